@@ -36,7 +36,8 @@ impl<E: RaftRuntime> RaftLog<E> {
 
     /// Consecutive entries from `start`, at least one unless there is none before `end`.
     async fn read(&self, start: u64, end: u64) -> io::Result<Vec<RaftEntry>> {
-        let entries = if self.log.cached(start).is_some() {
+        // Each apply ends with an empty read: that is not worth another thread.
+        let entries = if start >= end || self.log.cached(start).is_some() {
             self.log.read(start..end, READ_BYTES_MAX)
         } else {
             let log = self.log.clone();

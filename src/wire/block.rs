@@ -116,6 +116,13 @@ impl EventsBlockBuilder {
         EventsBlockBuilder::default()
     }
 
+    /// A builder with room for as many of these events as a frame holds: growing would copy them.
+    pub fn sized_for<'a>(events: impl Iterator<Item = &'a EventBytes>) -> EventsBlockBuilder {
+        let sizes = events.take(limits::FRAME_EVENTS_MAX).map(|event| LEN_BYTES + event.len());
+        let bytes = BytesMut::with_capacity(sizes.sum::<usize>().min(limits::FRAME_BYTES_TARGET));
+        EventsBlockBuilder { bytes, ..EventsBlockBuilder::default() }
+    }
+
     /// Whether one more event keeps the block within the limits of a frame. An empty block takes
     /// any event.
     pub fn has_room(&self, event: &EventBytes) -> bool {

@@ -235,8 +235,10 @@ impl Lane {
     /// timeout.
     fn take_frame(&self, first: u64, now: Duration) -> EventsBlock {
         let start = first.saturating_sub(self.base) as usize;
-        let mut block = EventsBlockBuilder::new();
-        for pending in self.queue.range(start.min(self.queue.len())..) {
+        let most = if self.flow.is_suspect(first) { 1 } else { usize::MAX };
+        let waiting = self.queue.range(start.min(self.queue.len())..).take(most);
+        let mut block = EventsBlockBuilder::sized_for(waiting.clone().map(|next| &next.event));
+        for pending in waiting {
             if !block.has_room(&pending.event) {
                 break;
             }
@@ -245,9 +247,6 @@ impl Lane {
                 block.push(&pending.event.clone().having_waited(waited));
             } else {
                 block.push(&pending.event);
-            }
-            if self.flow.is_suspect(first) {
-                break;
             }
         }
         block.finish()
