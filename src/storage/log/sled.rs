@@ -51,7 +51,7 @@ struct Spare {
 const READING_MAX: usize = 2;
 
 /// Where a sync covers fewer bytes than this, the next database's space is written to beforehand.
-const BLANK_BELOW: u64 = 64 << 10;
+const BLANK_BELOW: u64 = 32 << 10;
 
 /// A thread that opens something.
 type Opener<T> = JoinHandle<Result<T, StorageError>>;
