@@ -232,6 +232,12 @@ bugs! {
     OneHistory, "one-history", Test("machine::tests::scripts::every_script_has_its_trace"),
         "An event that has the sequence of one that was taken is a repeat of that, whatever became of its sender.",
         "no event is lost between clusters";
+    ImportBeginsAnew, "import-begins-anew", World,
+        "An import whose proxy is gone makes another as it made the first.",
+        "no event is lost between clusters";
+    FormerForgotten, "former-forgotten", World,
+        "A channel knows what came over a bridge, whichever proxy it came from.",
+        "no event comes twice";
     LostIsDelivered, "lost-is-delivered", World,
         "What went to a lost connection goes again when its end is noticed: new events need not wait.",
         "events arrive in the order of their supplier";
@@ -243,6 +249,9 @@ bugs! {
     StartForgotten, "start-forgotten", Simulation,
         "A new leader does not look at the start times of what its predecessor had accepted.",
         "nothing is delivered before its start";
+    DelayForgotten, "delay-forgotten", Test("dispatch::tests::property::follows_the_rules"),
+        "Whatever is unsettled when a leader begins is ready to go.",
+        "nothing goes again before its delay is over";
     UrgentMissed, "urgent-missed", Simulation,
         "How far a proxy has come in its order is not set back when something more urgent arrives.",
         "first deliveries are in order, no consumer is stuck";

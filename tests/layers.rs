@@ -73,8 +73,8 @@ fn imports_point_downwards() {
     for file in files {
         let inside = file.strip_prefix(&root).unwrap();
         let module = inside.iter().next().unwrap().to_str().unwrap().trim_end_matches(".rs");
-        // A patch is a crate of its own.
-        if matches!(module, "lib" | "main" | "patches") {
+        // The program with its heap is a crate of its own, and so is a patch.
+        if matches!(module, "lib" | "main" | "heap" | "patches") {
             continue;
         }
         let Some(layer) = layer_of.get(module) else {

@@ -1,6 +1,6 @@
 //! Bridges: what is defined, and how it fares on this node.
 
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 use futures::future::join_all;
 
@@ -198,7 +198,8 @@ impl<N: Net> Office<N> {
             hops_refused: counts.hops_refused,
             dead_lettered: counts.dead_lettered,
             bytes_saved: legs.iter().map(|leg| leg.bytes_saved).sum(),
-            last_error: progress.last_error,
+            proxies_lost: wish.legs.iter().filter_map(|leg| Some(bridge.mooring(leg)?.lost)).sum(),
+            last_error: progress.last_error.or_else(|| last_loss(bridge)),
             servers: wish.servers.clone(),
             legs,
             priorities: wish.priorities.iter().map(|(from, to)| (from.to_string(), *to)).collect(),
@@ -224,6 +225,15 @@ fn waiting(world: &World<'_>, leg: &Leg, proxy: &Name, progress: &Progress) -> W
         Some(Waiting { events, spared_bytes, since: oldest.map(|slot| slot.accepted) })
     };
     found().unwrap_or_default()
+}
+
+/// When an import last found its proxy gone, in words.
+fn last_loss(bridge: &Bridge) -> Option<String> {
+    let moored = bridge.wish().legs.iter().filter_map(|leg| Some((leg, bridge.mooring(leg)?)));
+    let (leg, mooring) = moored.filter(|(_, at)| at.lost > 0).max_by_key(|(_, at)| at.found)?;
+    let found = UNIX_EPOCH + Duration::from_micros(mooring.found.0);
+    let (from, at) = (&leg.remote, humantime::format_rfc3339_seconds(found));
+    Some(format!("the import from '{from}' found its proxy gone at {at}: events may be missing"))
 }
 
 fn unknown_bridge(name: &Name) -> Rejection {

@@ -8,9 +8,10 @@ use tokio::sync::mpsc;
 use tracing::debug;
 
 use super::board::{LegKey, LegState, Notes, State, Waiting};
-use super::keeper::{Home, Pair};
-use super::leg::Carrier;
+use super::keeper::{Home, Pair, propose};
+use super::leg::{Carrier, consuming};
 use super::passage::Passage;
+use super::source::Source;
 use crate::client::{
     AdminClient, AdminError, AdminOptions, Backoff, Client, ConnectionEvent, Options,
     SubscribeOptions,
@@ -111,7 +112,7 @@ impl<N: Net, E: Runtime, C: Cluster> Crossing<N, E, C> {
                 return Err(Rejection::new(Code::NotAllowed, message).hint("check the addresses"));
             }
             let (bridge, bond) = (self.bridge.id(), Some(Bond { home, peer }));
-            self.home.propose(Command::BindBridge { bridge, bond }).await
+            propose(&self.home.facts, Command::BindBridge { bridge, bond }).await
         };
         if let Err(rejection) = met.await {
             return rejection;
@@ -282,19 +283,9 @@ impl<N: Net, E: Runtime, C: Cluster> Crossing<N, E, C> {
         let pair = self.pair.filter(|_| leg.way == Way::Export);
         let mut carrier = Carrier {
             key: key_of(leg),
-            from: leg.source().clone(),
             to: leg.destination().clone(),
             lane: self.bridge.lane_name(leg),
-            proxy: SubscribeOptions {
-                name: Some(self.bridge.proxy_name(leg)),
-                qos: wish.proxy_qos(),
-                types: if planted(Bug::WantsAll) {
-                    Subscription::default()
-                } else {
-                    leg.types.clone()
-                },
-                ..SubscribeOptions::default()
-            },
+            source: self.source(leg, peer),
             passage: Passage {
                 way: leg.way,
                 known_as: wish.known_as.clone(),
@@ -318,15 +309,26 @@ impl<N: Net, E: Runtime, C: Cluster> Crossing<N, E, C> {
             let ended = carrier.run(&self.home.env, source, destination).await;
             match ended.code {
                 // One that is made from now on has nothing that was here before.
-                Code::UnknownChannel => carrier.proxy.from = Start::All,
-                code if !code.retryable() => carrier.proxy.from = Start::New,
+                Code::UnknownChannel => carrier.source.options.from = Start::All,
+                code if !code.retryable() => carrier.source.options.from = Start::New,
                 _ => {}
             }
-            let said = format!("{} from '{}' to '{}': {ended}", leg.way, carrier.from, carrier.to);
+            let said = format!("{} from '{}' to '{}': {ended}", leg.way, leg.source(), carrier.to);
             self.notes.write(|progress| progress.last_error = Some(said.clone()));
             self.notes.leg(&carrier.key, LegState::Blocked(said));
             self.pause(&mut attempt, began).await;
         }
+    }
+
+    fn source(&self, leg: &Leg, peer: ClusterId) -> Source<C> {
+        let options = SubscribeOptions {
+            name: Some(self.bridge.proxy_name(leg)),
+            qos: self.bridge.wish().proxy_qos(),
+            types: if planted(Bug::WantsAll) { Subscription::default() } else { leg.types.clone() },
+            ..consuming(leg.way)
+        };
+        let (facts, bridge) = (self.home.facts.clone(), self.bridge.id());
+        Source { facts, bridge, peer, leg: leg.clone(), options }
     }
 
     /// Waits before the next attempt: longer, unless the last one went well for a while.

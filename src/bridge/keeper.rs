@@ -63,17 +63,17 @@ impl<N, E, C: Cluster> Home<N, E, C> {
     pub(super) fn look_again(&self) {
         self.handle.look_again();
     }
+}
 
-    /// Has the log take a command.
-    pub(super) async fn propose(&self, command: Command) -> Result<(), Rejection> {
-        let (told, answer) = oneshot::channel();
-        let done = move |outcome| drop(told.send(outcome));
-        self.facts.submit(SOURCE, command, Box::new(done));
-        match answer.await {
-            Ok(Ok(Reply::Rejected(rejection)) | Err(rejection)) => Err(rejection),
-            Ok(Ok(_)) => Ok(()),
-            Err(_) => Err(Rejection::new(Code::ShuttingDown, "this node is stopping")),
-        }
+/// Has the log take a command.
+pub(super) async fn propose(facts: &impl Cluster, command: Command) -> Result<(), Rejection> {
+    let (told, answer) = oneshot::channel();
+    let done = move |outcome| drop(told.send(outcome));
+    facts.submit(SOURCE, command, Box::new(done));
+    match answer.await {
+        Ok(Ok(Reply::Rejected(rejection)) | Err(rejection)) => Err(rejection),
+        Ok(Ok(_)) => Ok(()),
+        Err(_) => Err(Rejection::new(Code::ShuttingDown, "this node is stopping")),
     }
 }
 

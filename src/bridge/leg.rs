@@ -10,7 +10,6 @@
 //! goes again; the destination knows it by its route.
 
 use std::collections::VecDeque;
-use std::convert::Infallible;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -18,15 +17,17 @@ use tokio::sync::Notify;
 
 use super::board::{LegKey, LegState, Notes, Waiting};
 use super::passage::{Fate, Passage};
+use super::source::Source;
 use super::window::{Room, Window};
 use crate::client::{
     self, AckRange, Client, Delivery, LaneChoice, PublishOptions, Publisher, Settler,
     SubscribeOptions, Subscriber,
 };
+use crate::delivery::Cluster;
 use crate::env::Runtime;
 use crate::planted::{Bug, planted};
 use crate::session::Suppliers;
-use crate::types::{Code, EventBytes, Name, Rejection, Seq, Stamp, Start, Way};
+use crate::types::{Code, EventBytes, Name, Rejection, Seq, Stamp, Way};
 use crate::wire::DATED_SINCE;
 
 /// Bytes of events that a leg takes from its source beforehand, and as many on their way.
@@ -43,16 +44,25 @@ const QUIET_LOOKS: u32 = 4;
 /// As good as for ever.
 const FOR_EVER: Duration = Duration::from_secs(u32::MAX as u64);
 
+/// How a leg consumes. A proxy that exists may have been changed since: it is taken as it is.
+pub fn consuming(way: Way) -> SubscribeOptions {
+    let usual = SubscribeOptions::default();
+    let credit_events = if way == Way::Export { NEAR_EVENTS } else { usual.credit_events };
+    SubscribeOptions {
+        credit_events,
+        credit_bytes: WINDOW_BYTES as u64,
+        takes_as_is: true,
+        ..usual
+    }
+}
+
 /// What a leg needs to know.
-#[derive(Debug, Clone)]
-pub struct Carrier {
+pub struct Carrier<C> {
     pub key: LegKey,
-    pub from: Name,
+    pub source: Source<C>,
     pub to: Name,
     /// Its lane there.
     pub lane: Name,
-    /// The proxy that the events wait at.
-    pub proxy: SubscribeOptions,
     pub passage: Passage,
     /// Whoever else publishes here.
     pub suppliers: Suppliers,
@@ -177,7 +187,7 @@ impl<'e, E: Runtime> Flight<'e, E> {
     }
 }
 
-impl Carrier {
+impl<C: Cluster> Carrier<C> {
     /// Carries events until something ends it: says what.
     pub async fn run<E: Runtime>(
         &mut self,
@@ -186,7 +196,7 @@ impl Carrier {
         destination: &Client,
     ) -> Rejection {
         let opened = async {
-            let subscriber = self.consume(source).await?;
+            let subscriber = self.source.attach(source).await?;
             // It waits for the destination as long as it takes.
             let options = PublishOptions {
                 lane: LaneChoice::Named(self.lane.clone()),
@@ -209,35 +219,19 @@ impl Carrier {
         tokio::select! { biased;
             ended = self.settle(&publisher, &settler, &flight) => ended,
             ended = self.send(&mut subscriber, &publisher, &flight) => ended,
-            never = self.watch(source, &publisher, &flight) => match never {},
+            ended = self.watch((source, &settler), &publisher, &flight) => ended,
         }
     }
 
-    /// Attaches to the proxy. One that exists may have been changed since: it is taken as it is.
-    async fn consume(&self, source: &Client) -> Result<Subscriber, Rejection> {
-        let mut options = self.proxy.clone();
-        options.credit_bytes = WINDOW_BYTES as u64;
-        if self.passage.way == Way::Export {
-            options.credit_events = NEAR_EVENTS;
-        }
-        options.takes_as_is = true;
-        let first = source.subscribe(self.from.clone(), options.clone()).await?;
-        if options.from == Start::New {
-            return Ok(first);
-        }
-        // Should somebody remove the proxy one day, what it had must not come again.
-        first.leave().await;
-        source.subscribe(self.from.clone(), SubscribeOptions { from: Start::New, ..options }).await
-    }
-
-    /// Says what waits, and whether the destination takes what is sent; for ever.
+    /// Says what waits, and whether the destination takes what is sent. Ends when an import is to be
+    /// moored that began while some member could not read that.
     async fn watch<E: Runtime>(
         &self,
-        source: &Client,
+        (source, settler): (&Client, &Settler),
         publisher: &Publisher,
         flight: &Flight<'_, E>,
-    ) -> Infallible {
-        loop {
+    ) -> Rejection {
+        while !settler.proxy().is_some_and(|proxy| self.source.is_adrift(proxy)) {
             let state = match publisher.hindrance() {
                 Some(rejection) => {
                     let there =
@@ -254,6 +248,7 @@ impl Carrier {
             flight.env.sleep(LOOK_EVERY).await;
             flight.look(source.server().is_some());
         }
+        Rejection::new(Code::UnknownProxy, "it begins again, to put its proxy on record")
     }
 
     /// Sends what the source delivers.
@@ -281,9 +276,7 @@ impl Carrier {
         publisher: &Publisher,
         flight: &Flight<'_, E>,
     ) -> Result<(), Rejection> {
-        let proxy = settler.proxy().ok_or_else(|| {
-            Rejection::new(Code::UnknownProxy, format!("the proxy of '{}' is gone", self.from))
-        })?;
+        let proxy = settler.proxy().ok_or_else(|| self.source.gone())?;
         // They may have waited here since they came.
         let now = settler.server_time();
         batch.iter_mut().for_each(|delivery| delivery.now = delivery.now.max(now));
@@ -294,7 +287,9 @@ impl Carrier {
             known.behind = last.pending.saturating_sub(told + known.sent.len() as u64);
             (known.quiet, known.spared_bytes) = (0, settler.spared_bytes());
         }
-        let (mut going, mut staying) = (Vec::with_capacity(batch.len()), Vec::new());
+        let repeats = self.source.take_repeats(&mut batch);
+        let mut staying: Vec<Seq> = repeats.into_iter().map(|delivery| delivery.seq).collect();
+        let mut going = Vec::with_capacity(batch.len());
         let (mut echoes, mut elsewhere, mut too_far) = (0, 0, 0);
         let wall = flight.env.wall().as_micros() as u64;
         for delivery in &batch {

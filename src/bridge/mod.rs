@@ -24,6 +24,7 @@ mod crossing;
 mod keeper;
 mod leg;
 mod passage;
+mod source;
 #[cfg(test)]
 mod tests;
 mod window;

@@ -169,12 +169,16 @@ fn show(bridge: &BridgeReport) -> String {
             leg.blocked.clone().unwrap_or_default(),
         ]);
     }
+    let lost = match bridge.proxies_lost {
+        0 => String::new(),
+        n => format!("proxies lost {n} at the peer: what it did not retain meanwhile is missing\n"),
+    };
     format!(
         "bridge       {}\nstate        {}{}\npeer         {} at {}\n\
          sent         {}, of which {} are settled ({} were there before)\n\
          not sent     {} that had been there, {} addressed elsewhere, {} that had passed too many clusters\n\
          given up     {} refused for good, dead letters at their source\n\
-         saved        {} of events of other types\nlast error   {}\n\n{legs}",
+         saved        {} of events of other types\n{lost}last error   {}\n\n{legs}",
         bridge.name,
         bridge.state,
         bridge.leader_node.map_or(String::new(), |node| format!(", run by node {node}")),

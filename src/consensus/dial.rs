@@ -12,6 +12,7 @@ use crate::wire::{Greeting, Hello, Service, Welcome, WireError, newest_version};
 
 use super::addresses::Addresses;
 use super::member::Member;
+use super::versions::Versions;
 
 /// Who a node says it is when it dials its peers.
 #[derive(Debug, Clone)]
@@ -68,6 +69,7 @@ impl DialError {
 pub(super) struct Dialer<N> {
     pub identity: PeerIdentity,
     pub addresses: Addresses,
+    pub versions: Versions,
     pub net: N,
 }
 
@@ -106,6 +108,7 @@ impl<N: Net> Dialer<N> {
             let (found, cluster) = (welcome.node, welcome.cluster);
             return Err(DialError::Stranger { addr, found, cluster });
         }
+        self.versions.note(target.id, welcome.newest);
         if welcome.newest > newest_version() {
             let (peer, newest) = (target.id, welcome.newest);
             tracing::debug!(%peer, newest, "a peer speaks a newer protocol version than this node");

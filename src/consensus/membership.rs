@@ -265,7 +265,7 @@ impl<E: RaftRuntime> Replica<E> {
         in_time.unwrap_or(Err(MembershipError::NoMajority { left, answering }))
     }
 
-    fn membership(&self) -> RaftMembership {
+    pub(super) fn membership(&self) -> RaftMembership {
         self.raft().metrics().borrow_watched().membership_config.membership().clone()
     }
 

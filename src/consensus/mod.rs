@@ -67,6 +67,7 @@ mod steward;
 mod tests;
 mod timekeeper;
 mod transfer;
+mod versions;
 
 pub use changes::Changes;
 pub use config::{RaftRuntime, Timing};

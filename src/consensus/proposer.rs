@@ -442,6 +442,7 @@ fn command_bytes(command: &Command) -> usize {
         Command::CountAttempts { sequences, .. }
         | Command::ReplayLetters { sequences, .. }
         | Command::DropLetters { sequences, .. } => 16 * sequences.range_count(),
+        Command::Delay { events, .. } => 16 * events.len(),
         Command::ExpireLanes { lanes } => 12 * lanes.len(),
         _ => 0,
     }

@@ -42,6 +42,7 @@ use super::state_machine::StateMachine;
 use super::steward::{SpaceOptions, Steward};
 use super::timekeeper::Timekeeper;
 use super::transfer::Sender;
+use super::versions::Versions;
 
 /// What a replica needs to know.
 #[derive(Debug, Clone)]
@@ -92,6 +93,7 @@ struct Inner<E: RaftRuntime> {
     raft: Raft<E>,
     facts: Arc<Facts>,
     addresses: Addresses,
+    versions: Versions,
     evidence: Evidence,
     proposer: Proposer,
     clock: SoftClock<E>,
@@ -138,8 +140,8 @@ pub async fn start<N: Net, E: RaftRuntime>(
     let facts = Arc::new(Facts::new(payloads, options.snapshot_log_bytes));
     let clock = SoftClock::new(env.clone());
     let identity = PeerIdentity { node, cluster, token, incarnation };
-    let addresses = Addresses::default();
-    let dialer = Dialer { identity, addresses: addresses.clone(), net };
+    let (addresses, versions) = (Addresses::default(), Versions::default());
+    let dialer = Dialer { identity, addresses: addresses.clone(), versions: versions.clone(), net };
     let (evidence, alarms) = Evidence::new();
     let raft = Raft::new(
         member.id.0,
@@ -177,6 +179,7 @@ pub async fn start<N: Net, E: RaftRuntime>(
         raft: raft.clone(),
         facts: facts.clone(),
         addresses: addresses.clone(),
+        versions,
         evidence: evidence.clone(),
         proposer: proposer.clone(),
         clock: clock.clone(),
@@ -308,6 +311,11 @@ impl<E: RaftRuntime> Replica<E> {
     /// Who leads, and whether this node may serve.
     pub fn leadership(&self) -> Watch<Leadership> {
         self.0.leadership.clone()
+    }
+
+    /// The newest protocol version that all members speak, as far as this node has met them.
+    pub fn common_version(&self) -> u16 {
+        self.0.versions.common(self.membership().nodes().map(|(id, _)| NodeId(*id)))
     }
 
     /// Looks at the machine. Keep it short: entries are not applied meanwhile.

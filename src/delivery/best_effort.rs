@@ -83,7 +83,9 @@ impl<C: Cluster> Cluster for BestEffort<C> {
             Err(command) => command,
         };
         let held = match &command {
-            Command::OpenLane { .. } | Command::CreateProxy { .. } => None,
+            Command::OpenLane { .. }
+            | Command::OpenSeatedLane { .. }
+            | Command::CreateProxy { .. } => None,
             Command::Hold { proxy, .. } => Some(*proxy),
             _ => return self.cluster.submit(source, command, done),
         };
@@ -99,6 +101,10 @@ impl<C: Cluster> Cluster for BestEffort<C> {
             done(outcome);
         };
         self.cluster.submit(source, command, Box::new(done));
+    }
+
+    fn common_version(&self) -> u16 {
+        self.cluster.common_version()
     }
 
     fn is_congested(&self) -> bool {

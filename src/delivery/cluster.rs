@@ -22,6 +22,9 @@ pub trait Cluster: Clone + Send + Sync + 'static {
     /// Whether so much is queued that nobody should be asked for more.
     fn is_congested(&self) -> bool;
 
+    /// The newest protocol version that all members speak: commands of a later one are not submitted.
+    fn common_version(&self) -> u16;
+
     /// Looks at the machine. Must be short: it holds up apply.
     fn read<T>(&self, look: impl FnOnce(&Machine) -> T) -> T;
 

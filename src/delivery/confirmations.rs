@@ -49,6 +49,14 @@ impl Confirmations {
         self.waiting.remove(&proxy).unwrap_or_default()
     }
 
+    /// Those among them who settle nothing: they wait for the delays that are proposed before.
+    pub fn take_delayers(&mut self, proxy: ProxyId) -> Vec<Waiter> {
+        let (delayers, others): (_, Vec<_>) =
+            self.take(proxy).into_iter().partition(|waiter| waiter.offered == 0);
+        others.into_iter().for_each(|waiter| self.wait(proxy, waiter));
+        delayers
+    }
+
     /// A proposal is on its way, under this token.
     pub fn fly(&mut self, token: u64, flight: Flight) {
         self.flights.insert(token, flight);

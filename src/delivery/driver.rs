@@ -172,7 +172,7 @@ impl Driver {
         }
     }
 
-    /// Acks and terminations are confirmed with their commit, a settlement without them at once.
+    /// Acks, terminations and delays are confirmed with their commit, a settlement without them at once.
     fn settle(
         &mut self,
         facts: &impl Facts,
@@ -213,8 +213,9 @@ impl Driver {
                 self.dispatcher.nack(proxy, from, &nack.sequences, nack.delay_ms, now);
             }
         }
+        let delays = !settle.nacks.is_empty() && self.dispatcher.has_delays(proxy);
         match concluded {
-            Ok(Concluded { offered: 0, late, .. }) => {
+            Ok(Concluded { offered: 0, late, .. }) if !delays => {
                 if answered {
                     let already = late.iter().map(|range| (range, None)).collect();
                     self.send(session, SettleConfirmed { already, ..confirm(None) });
@@ -384,6 +385,11 @@ impl Driver {
             Action::CountAttempts { proxy, proposal, sequences } => {
                 let command = Command::CountAttempts { proxy, sequences };
                 self.propose(Flight { proxy, proposal, waiters: Vec::new() }, command);
+            }
+            Action::Delay { proxy, proposal, events } => {
+                let command = Command::Delay { proxy, events };
+                let waiters = self.confirmations.take_delayers(proxy);
+                self.propose(Flight { proxy, proposal, waiters }, command);
             }
             Action::Hold { proxy, holder } => {
                 let token = self.token();

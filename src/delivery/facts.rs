@@ -6,8 +6,8 @@ use crate::dispatch::{Facts, ProxyFacts, SlotFacts};
 use crate::machine::{Channel, Machine, Proxy, Slot};
 use crate::planted::{Bug, planted};
 use crate::types::{
-    ChannelId, Discard, EventType, Interest, LaneId, ProxyId, Scheduling, Seq, SeqRange, Side,
-    Stamp, TypeId,
+    ChannelId, Delay, Discard, EventType, Interest, LaneId, ProxyId, Scheduling, Seq, SeqRange,
+    Side, Stamp, TypeId,
 };
 
 /// What is replicated, and what this leader alone has, neither of which changes meanwhile.
@@ -184,6 +184,10 @@ impl Facts for World<'_> {
             fencing: held.map_or(0, Proxy::fencing),
             start_seq: proxy.start_seq(),
         })
+    }
+
+    fn delay(&self, proxy: ProxyId, seq: Seq) -> Option<Delay> {
+        self.of_proxy(proxy).proxy(proxy)?.delay(seq)
     }
 
     fn attempts(&self, proxy: ProxyId, seq: Seq) -> u32 {

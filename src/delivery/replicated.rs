@@ -16,6 +16,10 @@ impl<E: RaftRuntime> Cluster for Replica<E> {
         Replica::submit(self, source, command, Box::new(done));
     }
 
+    fn common_version(&self) -> u16 {
+        Replica::common_version(self)
+    }
+
     fn is_congested(&self) -> bool {
         self.waiting_bytes() > limits::POLL_WAITING_BYTES_MAX
     }

@@ -14,8 +14,9 @@ use super::request::{Request, SessionId};
 use super::sweep::Sweep;
 use crate::dispatch::Departure;
 use crate::env::Runtime;
-use crate::machine::Reply;
+use crate::machine::{Command, Reply};
 use crate::types::{ChannelId, Rejection, Stamp, Tenure, limits};
+use crate::wire::DELAYS_SINCE;
 
 /// Housekeeping commands go to the log in this name: that of no session and no proxy.
 const SOURCE: u64 = u64::MAX;
@@ -257,7 +258,13 @@ impl<C: Cluster, E: Runtime> Task<C, E> {
                     // The task may have ended meanwhile.
                     let _ = ends.send((token, outcome));
                 };
-                self.cluster.submit(proxy.0, command, Box::new(done));
+                match command {
+                    // Other nodes may not know it yet: it holds as long as this leader does.
+                    Command::Delay { .. } if self.cluster.common_version() < DELAYS_SINCE => {
+                        done(Ok(Reply::Done))
+                    }
+                    _ => self.cluster.submit(proxy.0, command, Box::new(done)),
+                }
             }
         }
     }

@@ -169,7 +169,9 @@ impl Memory {
             Command::Publish(publish) => self.machine.channel(publish.channel).is_some(),
             Command::SkipSequences { lane, .. } => self.machine.lane(*lane).is_some(),
             Command::Settle(settle) => self.machine.proxy(settle.proxy).is_some(),
-            Command::CountAttempts { proxy, .. } => self.machine.proxy(*proxy).is_some(),
+            Command::CountAttempts { proxy, .. } | Command::Delay { proxy, .. } => {
+                self.machine.proxy(*proxy).is_some()
+            }
             _ => false,
         }
     }

@@ -1,8 +1,8 @@
 //! The words between dispatch and its driver.
 
 use crate::types::{
-    ChannelId, Member, Outcome, PayloadKey, ProxyId, Rejection, Seq, SeqRange, SeqRanges, Stamp,
-    Subscription,
+    ChannelId, Delay, Member, Outcome, PayloadKey, ProxyId, Rejection, Seq, SeqRange, SeqRanges,
+    Stamp, Subscription,
 };
 
 /// One attached consumer, numbered by the driver; a number is not reused within a tenure.
@@ -107,6 +107,8 @@ pub enum Action {
     Settle { proxy: ProxyId, proposal: u64, revision: u64, fencing: u64, parts: Vec<Settlement> },
     /// The same for attempts that are to go on record.
     CountAttempts { proxy: ProxyId, proposal: u64, sequences: SeqRanges },
+    /// The same for delays, which the next leader is to keep to.
+    Delay { proxy: ProxyId, proposal: u64, events: Vec<(Seq, Delay)> },
     /// Propose that an exclusive proxy is held by this member, or by nobody; then report it as `held`.
     Hold { proxy: ProxyId, holder: Option<Member> },
     /// Tell a volatile consumer what it missed because it is no longer retained.

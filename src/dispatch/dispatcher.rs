@@ -294,6 +294,11 @@ impl Dispatcher {
         self.change(proxy, ranges, |queue, range| queue.nack(range, from, until, now));
     }
 
+    /// Whether an [`Action::Delay`] is to come.
+    pub fn has_delays(&self, proxy: ProxyId) -> bool {
+        self.queues.get(&proxy).is_some_and(|queue| queue.verdicts.has_delays())
+    }
+
     /// Consumers of a proxy that have left, and what they had is still out: somebody else may speak for
     /// them.
     pub fn departed(&self, proxy: ProxyId) -> BTreeSet<ConsumerKey> {

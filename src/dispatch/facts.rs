@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use crate::types::{
-    ChannelId, Discard, EventType, Interest, Member, OrderKey, PayloadKey, ProxyId, Scheduling,
-    Seq, SeqRange, SeqRanges, Service, Stamp, TypeId,
+    ChannelId, Delay, Discard, EventType, Interest, Member, OrderKey, PayloadKey, ProxyId,
+    Scheduling, Seq, SeqRange, SeqRanges, Service, Stamp, TypeId,
 };
 
 /// A view of the replicated facts, the same for the whole of one call.
@@ -102,6 +102,9 @@ pub trait Facts {
 
     /// Failed attempts on record. Asked only for proxies with a limit of deliveries.
     fn attempts(&self, proxy: ProxyId, seq: Seq) -> u32;
+
+    /// The latest delay on record of an unsettled event, over or not.
+    fn delay(&self, proxy: ProxyId, seq: Seq) -> Option<Delay>;
 }
 
 /// One retained event.

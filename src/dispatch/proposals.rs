@@ -10,7 +10,7 @@ use super::pause::Pause;
 use super::queue::Queue;
 use super::verdicts::Verdicts;
 use super::{Action, Settlement};
-use crate::types::{Outcome, ProxyId, SeqRange, SeqRanges, Stamp};
+use crate::types::{Delay, Outcome, ProxyId, Seq, SeqRange, SeqRanges, Stamp, limits};
 
 /// What was proposed.
 #[derive(Debug)]
@@ -23,6 +23,7 @@ enum Proposal {
         parts: Vec<Settlement>,
     },
     Count(SeqRanges),
+    Delay(Vec<(Seq, Delay)>),
 }
 
 impl Proposal {
@@ -86,7 +87,7 @@ impl Proposals {
         }
     }
 
-    /// The same for attempts alone.
+    /// The same for attempts and delays alone.
     pub fn make_attempts(
         &mut self,
         verdicts: &mut Verdicts,
@@ -96,6 +97,10 @@ impl Proposals {
         for sequences in verdicts.take_attempts() {
             let proposal = self.launch(Proposal::Count(sequences.clone()));
             out.push(Action::CountAttempts { proxy, proposal, sequences });
+        }
+        for events in verdicts.take_delays().chunks(limits::ATTEMPTS_PER_COMMAND_MAX as usize) {
+            let proposal = self.launch(Proposal::Delay(events.to_vec()));
+            out.push(Action::Delay { proxy, proposal, events: events.to_vec() });
         }
     }
 
@@ -150,6 +155,9 @@ impl Queue {
                 self.sieve.press();
             }
             Proposal::Count(sequences) => self.verdicts.count_again(&sequences),
+            Proposal::Delay(events) => {
+                events.into_iter().for_each(|(seq, delay)| self.verdicts.delay(seq, delay));
+            }
         }
         self.proposals.pause.start(now);
         again

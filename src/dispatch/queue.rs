@@ -15,7 +15,9 @@ use super::window::{State, Window};
 use super::{Action, ConsumerKey, Departure, Facts, ProxyFacts};
 use crate::planted::{Bug, planted};
 use crate::schedule::{Claim, RoundRobin};
-use crate::types::{Member, Outcome, ProxyId, Seq, SeqRange, SeqRanges, Stamp, Tenure, limits};
+use crate::types::{
+    Delay, Member, Outcome, ProxyId, Seq, SeqRange, SeqRanges, Stamp, Tenure, limits,
+};
 
 /// Leases are looked through at most this often, as a part of the lease…
 const LEASE_GRAINS: u64 = 64;
@@ -326,9 +328,9 @@ impl Queue {
                 State::InFlight { .. } if from.is_none_or(|c| state.is_at(c)) => {
                     self.fail(seq, until.or_else(|| self.pause_after(seq, now)));
                 }
-                State::Ready if until.is_some() => self.requeue(seq, until),
+                State::Ready if until.is_some() => self.retry(seq, until),
                 State::Delayed { until: now } if until.is_some_and(|t| t > now) => {
-                    self.requeue(seq, until);
+                    self.retry(seq, until);
                 }
                 _ => {}
             }
@@ -384,8 +386,16 @@ impl Queue {
         }
         match spent {
             true => self.exhaust(SeqRange::one(seq)),
-            false => self.requeue(seq, until),
+            false => self.retry(seq, until),
         }
+    }
+
+    /// An event that failed goes again; that it waits before goes on record.
+    fn retry(&mut self, seq: Seq, until: Option<Stamp>) {
+        if let (Some(until), Some(slot)) = (until, self.window.get(seq)) {
+            self.verdicts.delay(seq, Delay { until, failed: slot.failed });
+        }
+        self.requeue(seq, until);
     }
 
     /// These events had all the deliveries they may have.

@@ -265,6 +265,9 @@ impl Queue {
         if !self.is_in_turn((next.rank, seq), slot.order_key, next.delivered > 0) {
             return None;
         }
+        let is_inherited = slot.key.index < self.tenure.0 && !self.window.holds(seq);
+        let delay = is_inherited.then(|| facts.delay(self.id, seq)).flatten().unwrap_or_default();
+        next.failed = next.failed.max(delay.failed);
         let max = self.facts.service.max_deliveries;
         if max > 0 {
             let recorded = facts.attempts(self.id, seq).saturating_sub(next.counted.into());
@@ -278,7 +281,22 @@ impl Queue {
                 return None;
             }
         }
+        if delay.until > sight.now && !planted(Bug::DelayForgotten) {
+            self.keep_delay(&next, &slot, delay.until);
+            return None;
+        }
         Some(Candidate { next, facts: slot })
+    }
+
+    /// An earlier leader has delayed this event: it waits as if this one had.
+    fn keep_delay(&mut self, next: &Next, event: &SlotFacts, until: Stamp) {
+        let Next { seq, rank, failed, counted, .. } = *next;
+        if self.facts.service.by_key {
+            self.succession.let_out(seq, event.order_key);
+        }
+        let delivery = failed.max(1);
+        self.window.put(Slot { seq, delivery, failed, counted, rank, state: State::Ready });
+        self.requeue(seq, Some(until));
     }
 
     /// Puts the event in flight.

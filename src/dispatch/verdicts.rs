@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 
 use super::Settlement;
-use crate::types::{Outcome, Seq, SeqRange, SeqRanges};
+use crate::types::{Delay, Outcome, Seq, SeqRange, SeqRanges};
 
 /// Different reasons for dead letters that wait at a time; others are not told apart.
 const REASONS_MAX: usize = 1024;
 
-/// Settlements and attempts that wait to be proposed.
+/// Settlements, attempts and delays that wait to be proposed.
 #[derive(Debug, Default)]
 pub(super) struct Verdicts {
     acked: SeqRanges,
@@ -21,6 +21,7 @@ pub(super) struct Verdicts {
     /// One set for each command, since a command counts an event once. There is more than one only
     /// if an event failed again while nothing could be proposed.
     attempts: Vec<SeqRanges>,
+    delays: BTreeMap<Seq, Delay>,
 }
 
 impl Verdicts {
@@ -54,6 +55,12 @@ impl Verdicts {
         }
     }
 
+    /// Puts on record how long an event waits.
+    pub fn delay(&mut self, seq: Seq, delay: Delay) {
+        let known = self.delays.entry(seq).or_default();
+        *known = delay.max(*known);
+    }
+
     /// What waits to be settled, ranges of one kind after those of another.
     pub fn ranges(&self) -> impl Iterator<Item = SeqRange> + '_ {
         let others = self.judged.values().chain(self.dead.values());
@@ -71,6 +78,7 @@ impl Verdicts {
             && self.judged.is_empty()
             && self.dead.is_empty()
             && self.attempts.is_empty()
+            && self.delays.is_empty()
     }
 
     /// How many ranges wait that the proxy does not want.
@@ -113,6 +121,16 @@ impl Verdicts {
     /// Takes the attempts, a set for each command.
     pub fn take_attempts(&mut self) -> Vec<SeqRanges> {
         std::mem::take(&mut self.attempts)
+    }
+
+    /// Whether delays wait.
+    pub fn has_delays(&self) -> bool {
+        !self.delays.is_empty()
+    }
+
+    /// Takes the delays.
+    pub fn take_delays(&mut self) -> Vec<(Seq, Delay)> {
+        std::mem::take(&mut self.delays).into_iter().collect()
     }
 
     /// Settlements taken before, judged under this revision, wait again.

@@ -1,7 +1,10 @@
 //! A bridge: which events other clusters get, and which of theirs come here.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 
+use super::Mooring;
 use super::fact::{self, Kind};
 use crate::types::{Bond, BridgeId, BridgeWish, Leg, Name, Way};
 
@@ -17,11 +20,15 @@ pub struct Bridge {
     pub(super) paused: bool,
     /// Known from the first contact on.
     pub(super) bond: Option<Bond>,
+    /// Of its imports, by their channels at the peer. Written apart: builds of before protocol version
+    /// 12 know of none.
+    #[serde(skip)]
+    pub(super) moorings: BTreeMap<Name, Mooring>,
 }
 
 impl Bridge {
     pub(super) fn new(id: BridgeId, name: Name, wish: BridgeWish) -> Bridge {
-        Bridge { id, name, wish, paused: false, bond: None }
+        Bridge { id, name, wish, paused: false, bond: None, moorings: BTreeMap::new() }
     }
 
     pub fn id(&self) -> BridgeId {
@@ -44,6 +51,11 @@ impl Bridge {
     /// The clusters that it is between; `None` before the first contact, and when it is to begin anew.
     pub fn bond(&self) -> Option<Bond> {
         self.bond
+    }
+
+    /// Where an import is tied to the peer; `None` before it has been there, and of exports.
+    pub fn mooring(&self, leg: &Leg) -> Option<&Mooring> {
+        self.moorings.get(&leg.remote).filter(|_| leg.way == Way::Import)
     }
 
     /// Whether it stands by for the bridge of this name.
@@ -81,7 +93,8 @@ impl Bridge {
 
     /// Hash of all its facts.
     pub(super) fn hash(&self) -> u64 {
-        fact::of_value(Kind::Bridge, self)
+        let moorings = self.moorings.iter().map(|of| fact::of_value(Kind::Mooring, &(self.id, of)));
+        moorings.fold(fact::of_value(Kind::Bridge, self), u64::wrapping_add)
     }
 }
 

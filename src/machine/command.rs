@@ -5,9 +5,9 @@ use serde::{Deserialize, Serialize};
 
 use super::Speaker;
 use crate::types::{
-    Bond, BridgeId, BridgeWish, ChannelId, ChannelSet, ClusterId, LaneId, Member, MemberCluster,
-    Name, NodeId, Opener, Outcome, ProxyId, Qos, QosChange, Rejection, Seq, SeqRange, SeqRanges,
-    Side, Stamp, Start, Subscription, Tenure, TypePattern,
+    Bond, BridgeId, BridgeWish, ChannelId, ChannelSet, ClusterId, Delay, LaneId, Member,
+    MemberCluster, Name, NodeId, Opener, Outcome, ProxyId, Qos, QosChange, Rejection, Seq,
+    SeqRange, SeqRanges, Side, Stamp, Start, Subscription, Tenure, TypePattern,
 };
 
 /// The content of one log entry: commands of many sources under one stamp and tenure.
@@ -195,6 +195,28 @@ pub enum Command {
         name: Name,
         publish: Option<ChannelSet>,
         consume: Option<ChannelSet>,
+    },
+    /// These events failed, and wait before they go again, whoever leads by then. At most
+    /// [`limits::ATTEMPTS_PER_COMMAND_MAX`](crate::types::limits::ATTEMPTS_PER_COMMAND_MAX). This and
+    /// the next two since protocol version 12.
+    Delay {
+        proxy: ProxyId,
+        events: Vec<(Seq, Delay)>,
+    },
+    /// As `OpenLane`, which counts lanes for `max_suppliers`, used or not. Here the leader has counted
+    /// who is connected.
+    OpenSeatedLane {
+        channel: ChannelId,
+        target: LaneTarget,
+        opener: Opener,
+        admin: Option<Name>,
+    },
+    /// The import from this channel of the cluster `peer` has found this proxy there.
+    MoorImport {
+        bridge: BridgeId,
+        remote: Name,
+        peer: ClusterId,
+        proxy: ProxyId,
     },
 }
 

@@ -14,7 +14,7 @@ use super::origins::Origins;
 use super::settled::Settled;
 #[cfg(not(test))]
 use crate::types::limits::CROSSINGS_MAX;
-use crate::types::{ChannelId, ClusterId, Outcome, ProxyId, Route, SeqRange, Stamp};
+use crate::types::{ChannelId, ClusterId, Outcome, ProxyId, Route, Seq, SeqRange, Stamp};
 
 /// Few, so that tests get there.
 #[cfg(test)]
@@ -70,6 +70,16 @@ impl Crossings {
         seq < floor
             || taken.is_some_and(|taken| taken.is_settled(seq))
             || route.first_place().is_some_and(|(first, at)| self.dated.origins.has(first, at))
+    }
+
+    /// Whether a proxy that is gone was done with this event. One that was accepted after all that it
+    /// brought is unknown to it, whatever its sequence: the channel may have been made anew.
+    pub fn passed(&self, sender: Sender, seq: Seq, accepted: Stamp) -> bool {
+        let history = self.dated.histories.get(&sender).filter(|known| known.reaches(accepted));
+        let known = history.zip(self.present.get(&sender));
+        let taken =
+            known.and_then(|(history, crossing)| history.of(&crossing.taken, seq, accepted));
+        taken.is_some_and(|taken| taken.is_settled(seq))
     }
 
     /// The event of this route was answered as accepted. Beyond [`limits::CROSSINGS_MAX`] the

@@ -38,6 +38,8 @@ pub(super) enum Kind {
     Spared = 32,
     History = 33,
     Origin = 34,
+    Delay = 35,
+    Mooring = 36,
 }
 
 /// Most words that a fact of numbers can have.

@@ -33,6 +33,11 @@ impl<T> History<T> {
         self.former.as_ref().map(|(_, known)| known)
     }
 
+    /// Whether an event was accepted no later than the latest one that was taken.
+    pub fn reaches(&self, accepted: Stamp) -> bool {
+        accepted <= self.latest.1
+    }
+
     /// Whether an event is of the history before.
     fn is_past(&self, accepted: Stamp) -> bool {
         self.former.as_ref().is_some_and(|(end, _)| accepted <= *end)

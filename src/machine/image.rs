@@ -2,10 +2,11 @@
 //!
 //! ```text
 //! 0  4    magic "AQMS"
-//! 4  u8   version (5; 7 or 8 if something of these is in it)
+//! 4  u8   version (5; 7, 8 or 9 if something of these is in it)
 //! 5  u64  state hash, little endian
 //! 13 ..   postcard: globals; then number and items of channels, proxies, lanes; in version 7 then
-//!         bridges, and what came over those of others; in version 8 then what was said of when
+//!         bridges, and what came over those of others; in version 8 then what was said of when;
+//!         in version 9 then delays and moorings
 //! ```
 //!
 //! Only facts are written. What is derived from them is computed anew, and the hash with it: an
@@ -18,16 +19,18 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use thiserror::Error;
 
 use super::crossings::{Crossings, Dated};
-use super::{Bridge, Channel, Lane, Machine, Proxy, Sighting, Speaker};
+use super::{Bridge, Channel, Lane, Machine, Mooring, Proxy, Sighting, Speaker};
 use crate::planted::{Bug, planted};
-use crate::types::{ChannelId, MemberCluster, ProxyId, Stamp, Tenure};
+use crate::types::{ChannelId, Delay, MemberCluster, Name, ProxyId, Seq, Stamp, Tenure};
 
 const MAGIC: &[u8; 4] = b"AQMS";
 /// What builds before bridges read, too.
 const PLAIN: u8 = 5;
 /// What builds before protocol version 11 read, too.
 const BRIDGED: u8 = 7;
+/// What builds before protocol version 12 read, too.
 const DATED: u8 = 8;
+const RETRIED: u8 = 9;
 
 /// Why bytes are not an image of a machine.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
@@ -35,7 +38,7 @@ pub enum ImageError {
     #[error("the image is cut short or does not begin with its magic bytes")]
     Magic,
     #[error(
-        "the image has version {0}, this build reads versions {PLAIN}, {BRIDGED} and {DATED}: \
+        "the image has version {0}, this build reads versions {PLAIN} and {BRIDGED} to {RETRIED}: \
          another build wrote it; use that build"
     )]
     Version(u8),
@@ -94,6 +97,35 @@ impl Bridged {
     }
 }
 
+/// How it goes on after failures: delays by proxy, moorings by bridge.
+#[derive(Serialize, Deserialize)]
+struct Retried {
+    delays: BTreeMap<ProxyId, BTreeMap<Seq, Delay>>,
+    moorings: BTreeMap<Name, BTreeMap<Name, Mooring>>,
+}
+
+impl Retried {
+    fn of(machine: &Machine) -> Option<Retried> {
+        let delayed = machine.all_proxies().filter(|proxy| !proxy.delays.is_empty());
+        let moored = machine.bridges().filter(|bridge| !bridge.moorings.is_empty());
+        let retried = Retried {
+            delays: delayed.map(|proxy| (proxy.id(), proxy.delays.clone())).collect(),
+            moorings: moored.map(|bridge| (bridge.name.clone(), bridge.moorings.clone())).collect(),
+        };
+        (!retried.delays.is_empty() || !retried.moorings.is_empty()).then_some(retried)
+    }
+
+    /// What belongs to nobody is missed in the hash.
+    fn restore(mut self, machine: &mut Machine) {
+        for (id, proxy) in &mut machine.proxies {
+            Arc::make_mut(proxy).delays = self.delays.remove(id).unwrap_or_default();
+        }
+        for (name, bridge) in &mut machine.bridges {
+            Arc::make_mut(bridge).moorings = self.moorings.remove(name).unwrap_or_default();
+        }
+    }
+}
+
 impl Machine {
     /// Encodes all facts.
     pub fn encode(&self) -> Vec<u8> {
@@ -104,11 +136,14 @@ impl Machine {
         let bridged = Bridged::of(self);
         let dated = self.channels().map(|channel| (channel.id(), &channel.crossings.dated));
         let dated: BTreeMap<ChannelId, &Dated> = dated.filter(|(_, of)| !of.is_empty()).collect();
-        out.push(match bridged {
+        let retried = Retried::of(self);
+        let version = match bridged {
+            _ if retried.is_some() => RETRIED,
             None => PLAIN,
             Some(_) if dated.is_empty() => BRIDGED,
             Some(_) => DATED,
-        });
+        };
+        out.push(version);
         out.extend_from_slice(&self.hash().to_le_bytes());
         let Machine { applied, stamp, tenure, last_id, .. } = *self;
         put(&mut out, &Globals { applied, stamp, tenure, last_id });
@@ -118,10 +153,13 @@ impl Machine {
         self.proxies.values().for_each(|proxy| put(&mut out, &**proxy));
         put(&mut out, &self.lanes.len());
         self.lanes.values().for_each(|lane| put(&mut out, &**lane));
-        bridged.iter().for_each(|bridged| put(&mut out, bridged));
-        if !dated.is_empty() {
+        if version >= BRIDGED {
+            put(&mut out, &bridged.unwrap_or_default());
+        }
+        if version >= DATED {
             put(&mut out, &dated);
         }
+        retried.iter().for_each(|retried| put(&mut out, retried));
         out
     }
 
@@ -129,19 +167,22 @@ impl Machine {
     pub fn decode(image: &[u8]) -> Result<Machine, ImageError> {
         let rest = image.strip_prefix(MAGIC).ok_or(ImageError::Magic)?;
         let (version, rest) = rest.split_first().ok_or(ImageError::Magic)?;
-        if ![PLAIN, BRIDGED, DATED].contains(version) {
+        if ![PLAIN, BRIDGED, DATED, RETRIED].contains(version) {
             return Err(ImageError::Version(*version));
         }
         let (stored, mut rest) = rest.split_first_chunk().ok_or(ImageError::Magic)?;
         let mut machine = Machine::from_facts(&mut rest)?;
         if *version >= BRIDGED {
             let mut bridged: Bridged = take(&mut rest)?;
-            if *version == DATED {
+            if *version >= DATED {
                 for (id, dated) in take::<BTreeMap<ChannelId, Dated>>(&mut rest)? {
                     bridged.crossings.entry(id).or_default().dated = dated;
                 }
             }
             bridged.restore(&mut machine)?;
+        }
+        if *version >= RETRIED {
+            take::<Retried>(&mut rest)?.restore(&mut machine);
         }
         if !rest.is_empty() {
             return Err(ImageError::Parse(format!("{} bytes follow its end", rest.len())));

@@ -7,7 +7,8 @@ use serde::{Deserialize, Serialize};
 use super::fact::{self, Kind, Sum};
 use super::settled::Settled;
 use crate::types::{
-    ChannelId, Counts, Member, Name, ProxyId, Qos, Seq, SeqRange, Service, Stamp, Subscription,
+    ChannelId, Counts, Delay, Member, Name, ProxyId, Qos, Seq, SeqRange, Service, Stamp,
+    Subscription,
 };
 
 /// A durable proxy of a channel.
@@ -46,6 +47,9 @@ pub struct Proxy {
     pub(super) attempts: BTreeMap<Seq, u32>,
     #[serde(skip)]
     pub(super) attempts_sum: Sum,
+    /// Of unsettled events. Written apart: builds of before protocol version 12 know of none.
+    #[serde(skip)]
+    pub(super) delays: BTreeMap<Seq, Delay>,
 }
 
 impl Proxy {
@@ -74,6 +78,7 @@ impl Proxy {
             settled: Settled::new(id, start_seq),
             attempts: BTreeMap::new(),
             attempts_sum: Sum::default(),
+            delays: BTreeMap::new(),
         }
     }
 
@@ -175,6 +180,11 @@ impl Proxy {
         self.attempts.get(&seq).copied().unwrap_or(0)
     }
 
+    /// The latest delay of an unsettled event, over or not.
+    pub fn delay(&self, seq: Seq) -> Option<Delay> {
+        self.delays.get(&seq).copied()
+    }
+
     /// Counts one delivery of an unsettled event.
     pub(super) fn count_attempt(&mut self, seq: Seq) {
         let count = self.attempts.entry(seq).or_insert(0);
@@ -185,15 +195,18 @@ impl Proxy {
         self.attempts_sum.add(attempts_fact(self.id, seq, *count));
     }
 
-    /// Forgets the attempts of events that were just settled.
+    /// Forgets attempts and delays of events that were just settled.
     pub(super) fn drop_attempts(&mut self, ranges: impl IntoIterator<Item = SeqRange>) {
-        if self.attempts.is_empty() {
+        if self.attempts.is_empty() && self.delays.is_empty() {
             return;
         }
         for range in ranges.into_iter().filter(|range| !range.is_empty()) {
             while let Some((&seq, &count)) = self.attempts.range(range.first..=range.last).next() {
                 self.attempts_sum.remove(attempts_fact(self.id, seq, count));
                 self.attempts.remove(&seq);
+            }
+            while let Some((&seq, _)) = self.delays.range(range.first..=range.last).next() {
+                self.delays.remove(&seq);
             }
         }
     }
@@ -210,12 +223,16 @@ impl Proxy {
         let activity = fact::of_words(Kind::Activity, [self.id.0, self.last_active.0]);
         let hold = (self.id, self.holder, self.fencing);
         let hold = if self.fencing > 0 { fact::of_value(Kind::Hold, &hold) } else { 0 };
+        let delay = |(seq, delay): (&Seq, &Delay)| {
+            fact::of_words(Kind::Delay, [self.id.0, *seq, delay.until.0, delay.failed.into()])
+        };
         fact::of_value(Kind::ProxyDefinition, &definition)
             .wrapping_add(hold)
             .wrapping_add(activity)
             .wrapping_add(fact::of_value(Kind::ProxyQos, &qos))
             .wrapping_add(self.settled.hash())
             .wrapping_add(self.attempts_sum.value())
+            .wrapping_add(self.delays.iter().map(delay).collect::<Sum>().value())
     }
 
     /// Computes the kept sum anew, as after decoding.

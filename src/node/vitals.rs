@@ -275,6 +275,7 @@ fn bridge_metrics(bridges: &[BridgeReport], sample: &mut Sample) {
             ("bridge_deduplicated", "Of these, those it had before.", bridge.deduplicated),
             ("bridge_echo_refused", "Events not sent where they had been.", bridge.echo_refused),
             ("bridge_dead_lettered", "Events refused for good.", bridge.dead_lettered),
+            ("bridge_proxies_lost", "Imports that found their proxy gone.", bridge.proxies_lost),
             ("bridge_saved_bytes", "Bytes of events of other types.", bridge.bytes_saved),
         ] {
             sample.counter_of(name, help, &labels, value as f64);

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use super::consumers::Consumer;
 use super::guests::{Refusals, begin_again, unknown_guest};
 use super::lane::Lane;
+use super::seats::Seat;
 use super::sources::Source;
 use super::suppliers::Suppliers;
 use super::view::View;
@@ -71,7 +72,7 @@ pub enum Effect {
 pub enum Pending {
     OpenLane {
         request: u32,
-        channel: ChannelId,
+        seat: Seat,
         best_effort: bool,
     },
     Publish {
@@ -174,8 +175,8 @@ impl Session {
             return self.close(rejection.clone());
         }
         match pending {
-            Pending::OpenLane { request, channel, best_effort } => {
-                self.lane_opened(request, (channel, best_effort), reply, view);
+            Pending::OpenLane { request, seat, best_effort } => {
+                self.lane_opened(request, (seat, best_effort), reply, view);
             }
             Pending::Publish { lane, epoch, ticket, .. } => {
                 self.published(lane, epoch, ticket, reply);

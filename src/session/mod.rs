@@ -29,6 +29,7 @@ mod conversation;
 mod guests;
 mod lane;
 mod publishing;
+mod seats;
 mod serve;
 mod sources;
 mod suppliers;
@@ -40,6 +41,7 @@ mod tests;
 
 pub use conversation::{Effect, Pending, Session, Terms};
 pub use guests::{Refusals, Refused, unknown_guest};
+pub use seats::Seat;
 pub use serve::{End, Options, serve};
 pub use suppliers::{Connected, Suppliers};
-pub use view::{ChannelView, ProxyView, View};
+pub use view::{ChannelView, ProxyView, SeatingView, View};

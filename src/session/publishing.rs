@@ -2,17 +2,18 @@
 
 use super::conversation::{Effect, Pending, Session, Terms, unexpected, unknown_channel};
 use super::lane::Lane;
-use super::view::{ChannelView, View};
+use super::seats::Seat;
+use super::view::{ChannelView, SeatingView, View};
 use crate::machine::{Command, LaneTarget, Publish, PublishRun, Published, Reply};
 use crate::planted::{Bug, planted};
-use crate::types::{ChannelId, ClusterId, Code, LaneId, MemberCluster, Name, Rejection, limits};
+use crate::types::{ClusterId, Code, LaneId, MemberCluster, Name, Rejection, limits};
 use crate::wire::{
-    self, AckRun, Done, EventsBlock, LaneOpened, PublishAck, ROUTES_SINCE, WireError,
+    self, AckRun, Done, EventsBlock, LaneOpened, PublishAck, ROUTES_SINCE, SEATS_SINCE, WireError,
 };
 
 impl Session {
     pub(super) fn open_lane(&mut self, open: wire::OpenLane, view: &impl View) {
-        let Some(channel) = view.channel(&open.channel) else {
+        let Some((channel, seating)) = view.channel(&open.channel).zip(view.seating(&open)) else {
             return self.fail(open.request, unknown_channel(&open.channel));
         };
         if channel.is_dead_letters {
@@ -32,18 +33,42 @@ impl Session {
             wire::LaneTarget::Reopened(lane) => LaneTarget::Reopened(lane),
         };
         let ChannelView { id: channel, best_effort, .. } = channel;
-        let pending = Pending::OpenLane { request: open.request, channel, best_effort };
         let (opener, admin) = (open.opener, open.admin);
-        self.propose(Command::OpenLane { channel, target, opener, admin }, pending);
+        let seat = Seat { channel, admin: seating.admin.clone(), client: opener.client };
+        if let Err(rejection) = self.take_seat(&seat, &seating, &target) {
+            return self.fail(open.request, rejection);
+        }
+        let is_limited = seating.channel_max > 0 || seating.admin_max > 0;
+        let command = match is_limited && view.common_version() >= SEATS_SINCE {
+            true => Command::OpenSeatedLane { channel, target, opener, admin },
+            false => Command::OpenLane { channel, target, opener, admin },
+        };
+        self.propose(command, Pending::OpenLane { request: open.request, seat, best_effort });
+    }
+
+    fn take_seat(
+        &self,
+        seat: &Seat,
+        seating: &SeatingView,
+        target: &LaneTarget,
+    ) -> Result<(), Rejection> {
+        let mut seats = self.suppliers.seats();
+        // Who lost its connection is let in again in any case: it must learn what became of its events.
+        if !matches!(target, LaneTarget::Reopened(_)) {
+            seats.check(seat, seating)?;
+        }
+        seats.take(self.id, seat.clone());
+        Ok(())
     }
 
     pub(super) fn lane_opened(
         &mut self,
         request: u32,
-        (channel, best_effort): (ChannelId, bool),
+        (seat, best_effort): (Seat, bool),
         reply: Result<Reply, Rejection>,
         view: &impl View,
     ) {
+        let channel = seat.channel;
         match reply {
             Ok(Reply::LaneOpened { lane, epoch, held_since, last_sequence }) => {
                 // Another user of this client may have had the lane: what is known of its
@@ -52,6 +77,7 @@ impl Session {
                 self.lanes.insert(lane, Lane::new(lane, channel, epoch));
                 self.sources.remove(&lane);
                 self.suppliers.connected(lane, self.id);
+                self.suppliers.seats().answered(self.id, seat, Some(lane));
                 let channel_interest = view.has_interest(channel);
                 self.send(LaneOpened {
                     request,
@@ -64,7 +90,10 @@ impl Session {
                 });
             }
             Ok(other) => self.fail(request, unexpected(&other)),
-            Err(rejection) => self.fail(request, rejection),
+            Err(rejection) => {
+                self.suppliers.seats().answered(self.id, seat, None);
+                self.fail(request, rejection);
+            }
         }
     }
 

@@ -11,7 +11,7 @@ use tokio::sync::mpsc;
 use super::conversation::{Effect, Pending, Session, Terms, goodbye};
 use super::guests::Refusals;
 use super::suppliers::Suppliers;
-use super::view::{ChannelView, ProxyView, View};
+use super::view::{ChannelView, ProxyView, SeatingView, View};
 use super::writer::Writer;
 use crate::delivery::{Cluster, Handle, Outbox};
 use crate::dispatch::Departure;
@@ -22,7 +22,7 @@ use crate::types::{
     ChannelId, ClusterId, Code, LaneId, MemberCluster, Name, ProxyId, Rejection, Seq, Supply,
     Tenure, TokenDigest, limits,
 };
-use crate::wire::{ClientMessage, Hello};
+use crate::wire::{ClientMessage, Hello, OpenLane};
 
 /// Submissions of sessions are told from those of delivery, which go by proxy, by this bit.
 const SOURCE_BIT: u64 = 1 << 63;
@@ -310,12 +310,20 @@ impl<C: Cluster> View for Look<'_, C> {
         self.cluster.read(|machine| View::member_cluster(machine, token))
     }
 
+    fn seating(&self, open: &OpenLane) -> Option<SeatingView> {
+        self.cluster.read(|machine| View::seating(machine, open))
+    }
+
     fn supply(&self, lane: LaneId) -> Result<Supply, Rejection> {
         let supply = self.cluster.see(|world| View::supply(world.of_lane(lane), lane))?;
         match self.cluster.is_congested() {
             true => Err(Rejection::new(Code::Overloaded, "the queue to the log is long")),
             false => Ok(supply),
         }
+    }
+
+    fn common_version(&self) -> u16 {
+        self.cluster.common_version()
     }
 
     fn has_interest(&self, channel: ChannelId) -> bool {

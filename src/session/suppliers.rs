@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use super::seats::Seats;
 use crate::delivery::SessionId;
 use crate::types::LaneId;
 
@@ -14,6 +15,7 @@ pub struct Suppliers(Arc<Shared>);
 #[derive(Debug, Default)]
 struct Shared {
     lanes: Mutex<BTreeMap<LaneId, Connected>>,
+    seats: Mutex<Seats>,
     published: AtomicU64,
 }
 
@@ -64,11 +66,17 @@ impl Suppliers {
     /// The session has ended; lanes that another has taken over stay.
     pub(super) fn left<'a>(&self, session: SessionId, lanes: impl Iterator<Item = &'a LaneId>) {
         let mut known = self.lock();
-        for lane in lanes {
-            if known.get(lane).is_some_and(|connected| connected.session == session) {
-                known.remove(lane);
-            }
+        let is_own = |lane: &LaneId| known.get(lane).is_some_and(|user| user.session == session);
+        let own: Vec<LaneId> = lanes.copied().filter(is_own).collect();
+        for lane in &own {
+            known.remove(lane);
         }
+        self.seats().leave(session, &own);
+    }
+
+    /// Who counts for `max_suppliers`.
+    pub(super) fn seats(&self) -> MutexGuard<'_, Seats> {
+        self.0.seats.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<LaneId, Connected>> {

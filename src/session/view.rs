@@ -2,11 +2,12 @@
 
 use std::sync::Arc;
 
-use crate::machine::Machine;
+use crate::machine::{Lane, Machine};
 use crate::types::{
-    ChannelId, LaneId, MemberCluster, Name, ProxyId, Qos, Rejection, Seq, Stamp, Supply,
-    TokenDigest,
+    ChannelId, LaneId, MemberCluster, Name, Property, ProxyId, Qos, Rejection, Seq, Side, Stamp,
+    Supply, TokenDigest,
 };
+use crate::wire::{LaneTarget, OpenLane, newest_version};
 
 /// A short look at the replicated state.
 pub trait View {
@@ -36,8 +37,14 @@ pub trait View {
     /// The member cluster whose token has this digest.
     fn member_cluster(&self, token: &TokenDigest) -> Option<Arc<MemberCluster>>;
 
+    /// Where a supplier would be that opens this lane; `None` if there is no such channel.
+    fn seating(&self, open: &OpenLane) -> Option<SeatingView>;
+
     /// How a lane is polled; refused while it should not be, and if there is no such lane.
     fn supply(&self, lane: LaneId) -> Result<Supply, Rejection>;
+
+    /// The newest protocol version that all members speak.
+    fn common_version(&self) -> u16;
 
     /// Whether anybody waits for the channel's events: a durable proxy, or a subscriber now.
     fn has_interest(&self, channel: ChannelId) -> bool;
@@ -60,6 +67,18 @@ pub struct ProxyView {
     pub revision: u64,
     /// What is set for it alone.
     pub qos: Qos,
+}
+
+/// Where a supplier would be, and how many may be there.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct SeatingView {
+    /// Its lane, if that exists.
+    pub lane: Option<LaneId>,
+    pub admin: Name,
+    /// `max_suppliers` of the channel; 0: any number.
+    pub channel_max: u64,
+    /// The same of the supplier admin.
+    pub admin_max: u64,
 }
 
 impl View for Machine {
@@ -106,8 +125,27 @@ impl View for Machine {
         Machine::member_cluster(self, token).cloned()
     }
 
+    fn seating(&self, open: &OpenLane) -> Option<SeatingView> {
+        let channel = self.channel_by_name(&open.channel)?;
+        let lane = match &open.target {
+            LaneTarget::Fresh => None,
+            LaneTarget::Named(name) => channel.lane(name),
+            LaneTarget::Existing(lane) | LaneTarget::Reopened(lane) => Some(*lane),
+        };
+        let admin = lane.and_then(|lane| self.lane(lane)).map(Lane::admin).or(open.admin.as_ref());
+        let admin = admin.cloned().unwrap_or_else(Name::default_admin);
+        let set = channel.admins().get(Side::Supplier, &admin);
+        let max = set.and_then(|set| set.qos.get(Property::MaxSuppliers)).unwrap_or_default();
+        let channel_max = channel.admission().max_suppliers;
+        Some(SeatingView { lane, admin, channel_max, admin_max: max.unsigned_abs() })
+    }
+
     fn supply(&self, lane: LaneId) -> Result<Supply, Rejection> {
         Machine::supply(self, lane)
+    }
+
+    fn common_version(&self) -> u16 {
+        newest_version()
     }
 
     fn has_interest(&self, channel: ChannelId) -> bool {

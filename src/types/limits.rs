@@ -18,7 +18,7 @@ pub const DEAD_LETTER_REASON_BYTES_MAX: usize = 256;
 /// Attempts that are counted for an event that its consumer gives up, where none were before because
 /// deliveries have no limit; of more deliveries the letter does not tell.
 pub const ATTEMPTS_TOLD_MAX: u32 = 100;
-/// Delivery attempts that one command may count.
+/// Delivery attempts that one command may count, and delays that one may name.
 pub const ATTEMPTS_PER_COMMAND_MAX: u64 = 65_536;
 
 /// Largest event (header and body) accepted by default, in bytes.
@@ -78,6 +78,12 @@ pub const DEDUP_KEYS_MAX: usize = 10_000;
 /// Proxies of other clusters from which a channel remembers what it took. Beyond it the one used
 /// longest ago is forgotten: what it repeats after that, above its floor, is a new event.
 pub const CROSSINGS_MAX: usize = 1_000;
+/// Proxies at the other cluster that an import remembers after they are gone. What came from an earlier
+/// one comes again if it is still kept there, and none of the later ones has brought anything.
+pub const FORMER_PROXIES_MAX: usize = 16;
+/// An import that has lost its proxy goes back so many milliseconds before its own beginning. Of a peer
+/// whose clock is further behind it may miss the first events.
+pub const PEER_SKEW_MS: u64 = 60_000;
 /// Runs of sequences by which a channel remembers what it took of one first cluster, whatever way it came.
 /// Beyond it the older half is forgotten: such an event that comes another way is a new one.
 pub const ORIGIN_RUNS_MAX: usize = 4_096;

@@ -9,6 +9,7 @@ mod backoff;
 mod bridge;
 mod cloud_event;
 mod dedup_key;
+mod delay;
 mod event;
 mod event_type;
 mod id;
@@ -31,6 +32,7 @@ pub use backoff::Backoff;
 pub use bridge::{Bond, BridgeWish, Leg, Way};
 pub use cloud_event::{CloudDefaults, CloudEventError};
 pub use dedup_key::DedupKey;
+pub use delay::Delay;
 pub use event::{Event, EventBytes, EventError, EventQos, Header, Payload, Value};
 pub use event_type::{
     EventType, Interest, PatternError, Subscription, TypeId, TypePattern, TypeRef,

@@ -180,8 +180,8 @@ table! {
         "events of the channel that some proxy waits for; 0: no limit but that of bytes";
     MaxConsumers "max_consumers" "MaxConsumers", number(0, limits::PROXIES_PER_CHANNEL_MAX as i64, "proxies"), default 0, CHANNEL,
         "durable proxies of the channel; 0: as many as a channel may have";
-    MaxSuppliers "max_suppliers" "MaxSuppliers", number(0, limits::LANES_MAX as i64, "lanes"), default 0, &[Level::Channel, Level::SupplierAdmin],
-        "lanes of the channel, or of the supplier admin; 0: as many as a cluster may have";
+    MaxSuppliers "max_suppliers" "MaxSuppliers", number(0, limits::LANES_MAX as i64, "suppliers"), default 0, &[Level::Channel, Level::SupplierAdmin],
+        "suppliers connected at a time to the channel, or to the supplier admin; 0: any number";
     RejectNewEvents "reject_new_events" "RejectNewEvents", Domain::Flag, default 1, CHANNEL,
         "at max_queue_length: whether new events are refused, or the discard policy of the channel acts";
     SchedulingPolicy "scheduling_policy" "SchedulingPolicy", SCHEDULES, default 0, CHANNEL,

@@ -12,8 +12,8 @@ use super::codec::{Encoded, WireError, put_head, take_head, whole_head};
 use crate::types::{ClusterId, NodeId, Rejection, TokenDigest, limits};
 
 /// The newest protocol version this build speaks. 10: events that came over bridges; 11: which say when
-/// they were accepted.
-pub const PROTOCOL_VERSION: u16 = 11;
+/// they were accepted; 12: more commands in the log.
+pub const PROTOCOL_VERSION: u16 = 12;
 /// The oldest one. Those before were of builds whose state has other facts: not of one cluster.
 pub const PROTOCOL_VERSION_MIN: u16 = 9;
 /// Events may have a route, and durable consumers are told of their proxy's backlog, from this version
@@ -27,6 +27,12 @@ pub const LEASES_SINCE: u16 = 10;
 
 /// Whoever opens a lane again after a lost connection says so, from this version on.
 pub const REOPENED_SINCE: u16 = 10;
+/// Delays of events that failed are facts, from this version on.
+pub const DELAYS_SINCE: u16 = 12;
+/// `max_suppliers` counts who is connected, from this version on.
+pub const SEATS_SINCE: u16 = 12;
+/// Which proxies an import has consumed from is a fact, from this version on.
+pub const MOORINGS_SINCE: u16 = 12;
 
 /// The newest one that this process speaks.
 static NEWEST: AtomicU16 = AtomicU16::new(PROTOCOL_VERSION);

@@ -41,8 +41,9 @@ pub use client::{
 pub use codec::{Encoded, Payload, WireError};
 pub use deliver::{DeadLetter, Deliver, Delivery};
 pub use handshake::{
-    DATED_SINCE, Greeting, Hello, LEASES_SINCE, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN,
-    REOPENED_SINCE, ROUTES_SINCE, Service, Welcome, newest_version, speak_at_most,
+    DATED_SINCE, DELAYS_SINCE, Greeting, Hello, LEASES_SINCE, MOORINGS_SINCE, PROTOCOL_VERSION,
+    PROTOCOL_VERSION_MIN, REOPENED_SINCE, ROUTES_SINCE, SEATS_SINCE, Service, Welcome,
+    newest_version, speak_at_most,
 };
 pub use server::{
     AckRun, Attached, Backlog, Closed, Done, Failed, Gap, Goodbye, LaneOpened, Poll, Pong,

@@ -215,6 +215,43 @@ async fn what_a_cluster_publishes_after_its_disks_were_put_back_is_no_repeat() {
 }
 
 #[tokio::test]
+async fn an_import_that_lost_its_proxy_brings_what_is_retained_once_and_says_so() {
+    let [mut here, there] = clusters([1; 2]).await;
+    let way = Forwarder::start(there.local.servers()).await.expect("listen");
+    there.lines(&["channel", "create", "news"]).await;
+    there.lines(&["pub", "news", "before the bridge"]).await;
+    here.consumer("default", "all").await;
+    add(&here, way.addr(), &["--import", "news", "--as", "default"]).await;
+    let bridge = until_bridge(&here, "the bridge runs", caught_up).await;
+    let remove = ["proxy", "rm", "news", bridge["legs"][0]["proxy"].as_str().expect("a name")];
+    there.lines(&["pub", "news", "first"]).await;
+    here.until("it has crossed", |s| s["channels"][0]["accepted"] == 1).await;
+    let mut expected = vec![Value::from(BASE64_STANDARD.encode("first"))];
+    for (lost, how) in (1..).zip(["alone", "with its channel", "under a new leader"]) {
+        way.cut();
+        until_bridge(&here, "the cut is seen", |b| b["state"] == "connecting").await;
+        if how == "with its channel" {
+            there.lines(&["channel", "rm", "news"]).await;
+            there.lines(&["channel", "create", "news"]).await;
+        } else {
+            there.lines(&remove).await;
+        }
+        there.lines(&["pub", "news", how, "--count", "3"]).await;
+        expected.extend([how; 3].map(|body| Value::from(BASE64_STANDARD.encode(body))));
+        if how == "under a new leader" {
+            let killed = here.kill_leader().await;
+            here.restart(killed).await;
+        }
+        way.mend();
+        here.until(how, |s| s["channels"][0]["accepted"].as_u64() > Some(3 * lost)).await;
+        until_bridge(&here, "it says so", |b| b["proxies_lost"] == lost && caught_up(b)).await;
+    }
+    let received = here.drain("default", "all", "1").await;
+    let bodies: Vec<_> = received.iter().map(|line| line["body_base64"].clone()).collect();
+    assert_eq!(bodies, expected);
+}
+
+#[tokio::test]
 async fn a_member_with_a_token_of_its_own_is_served_and_known() {
     let [here, there] = clusters([1; 2]).await;
     let added = there.lines(&["clusters", "add", "eu"]).await;

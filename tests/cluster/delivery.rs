@@ -127,6 +127,18 @@ async fn pulled_events_are_settled_by_token() {
 }
 
 #[tokio::test]
+async fn the_next_leader_keeps_to_the_delay_of_a_nack() {
+    let mut cluster = cluster(3, &[]).await;
+    cluster.lines(&["pub", "default", "--count", "2"]).await;
+    let pull = ["pull", "default", "--name", "p", "--batch", "2", "--wait", "9", "--ack", "manual"];
+    let events = cluster.lines(&pull).await;
+    let token = events[0]["token"].as_str().expect("a token");
+    cluster.lines(&["nack", "default", "p", token, "--delay", "600"]).await;
+    cluster.replace_leader().await;
+    assert_eq!(seqs(&cluster.lines(&pull).await), [2].into());
+}
+
+#[tokio::test]
 async fn clients_of_one_name_compete_and_plain_ones_fan_out() {
     let cluster = cluster(3, &[]).await;
     let named = ["sub", "default", "--name", "team", "--idle-exit", "4"];

@@ -1,6 +1,8 @@
 //! The suppliers' side of a channel: admins that group lanes, what is inherited, and who is
 //! suspended or ended with them.
 
+use aqueduct::client::{Client, LaneChoice, Options};
+use aqueduct::types::Name;
 use base64::prelude::*;
 use serde_json::{Value, json};
 
@@ -29,8 +31,12 @@ async fn suppliers_inherit_wait_while_suspended_and_end_with_their_admin() {
     cluster.lines(&["pub", "default", "plain"]).await;
     let words = ["qos", "set", "default", "--lane", "probe", "priority=9"];
     cluster.lines(&words).await;
+    let client = Client::connect(Options::new(cluster.local.servers())).await.expect("connect");
+    let lane = LaneChoice::Named(Name::new("probe").expect("a name"));
+    let connected = client.publisher(Name::default_channel(), lane).await.expect("open it");
     let refused = cluster.run(&["pub", "default", "x", "--admin", "sensors"]).await;
     assert_eq!(refused.status.code(), Some(3), "max_suppliers of the admin");
+    drop((connected, client));
 
     // Suspended, through a change of leader: the supplier waits, and is taken after it.
     cluster.lines(&["admin", "suspend", "default", "sensors", "--supplier"]).await;

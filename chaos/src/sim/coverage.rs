@@ -29,6 +29,7 @@ pub const OF_WORLDS: Needed = Needed {
         "fault:transfer",
         "fault:link-cut",
         "fault:bridge-paused",
+        "fault:proxy-lost",
         "snapshots_received",
         "crossed_again",
     ],

@@ -25,7 +25,12 @@ async fn peer() -> Peer {
     let target = Member { id: NodeId(2), peer_addr: "peer:1".into(), ..Member::default() };
     let identity =
         PeerIdentity { node: NodeId(1), cluster: CLUSTER, token: "secret".into(), incarnation: 3 };
-    let dialer = Dialer { identity, addresses: Addresses::default(), net: net.clone() };
+    let dialer = Dialer {
+        identity,
+        addresses: Addresses::default(),
+        versions: Default::default(),
+        net: net.clone(),
+    };
     let life = Life::new();
     let link = || Link::sharing(life.clone(), target.clone(), dialer.clone(), TokioRuntime::new());
     Peer { net, listener, link: link(), other: link() }

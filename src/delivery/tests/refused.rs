@@ -277,3 +277,20 @@ fn what_waits_for_room_is_bounded_and_more_is_refused() {
     rig.settle(settle(3, proxy, &[2]));
     assert_eq!(rig.run().1, [confirmed(3, proxy, 1).into()]);
 }
+
+#[test]
+fn a_nack_with_a_delay_is_confirmed_when_that_is_a_fact() {
+    let mut rig = Rig::new();
+    let proxy = rig.proxy(Qos::default());
+    rig.attach(SESSION.0, Attachment::Durable(proxy), Mode::Push { events: 9, bytes: 999 });
+    rig.publish(&["a"]);
+    rig.run();
+    rig.refusing = Some(full);
+    let nacks = vec![Nack { sequences: seqs(&[1]), delay_ms: 60_000 }];
+    rig.settle(Settle { nacks, ..settle(1, proxy, &[]) });
+    assert_eq!(rig.run().1, []);
+    rig.refusing = None;
+    rig.advance(PAUSES[0]);
+    assert_eq!(rig.run().1, [confirmed(1, proxy, 0).into()]);
+    assert!(rig.cluster.read(|facts| facts.proxy(proxy).unwrap().delay(1)).is_some());
+}

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use crate::dispatch::{Action, Facts, ProxyFacts, Settlement, SlotFacts};
 use crate::types::{
-    ChannelId, Discard, EventType, Interest, Member, OrderKey, Outcome, PayloadKey, ProxyId,
+    ChannelId, Delay, Discard, EventType, Interest, Member, OrderKey, Outcome, PayloadKey, ProxyId,
     Scheduling, Seq, SeqRange, SeqRanges, Service, Stamp, TypeId,
 };
 
@@ -40,6 +40,7 @@ pub struct FakeProxy {
     pub interest: Interest,
     pub settled: BTreeMap<Seq, Outcome>,
     pub attempts: BTreeMap<Seq, u32>,
+    pub delays: BTreeMap<Seq, Delay>,
 }
 
 impl Default for FakeFacts {
@@ -116,8 +117,8 @@ impl FakeFacts {
             start_seq: 1,
         };
         self.definitions += 1;
-        let (settled, attempts) = (BTreeMap::new(), BTreeMap::new());
-        let proxy = FakeProxy { facts, interest: Interest::default(), settled, attempts };
+        let (settled, attempts, delays) = Default::default();
+        let proxy = FakeProxy { facts, interest: Interest::default(), settled, attempts, delays };
         self.proxies.insert(id, proxy);
     }
 
@@ -145,6 +146,14 @@ impl FakeFacts {
             }
             Action::Hold { proxy, holder } => {
                 self.hold(*proxy, *holder);
+                false
+            }
+            Action::Delay { proxy, events, .. } => {
+                let Some(proxy) = self.proxies.get_mut(proxy) else { return false };
+                for &(seq, delay) in events {
+                    let known = proxy.delays.entry(seq).or_default();
+                    *known = delay.max(*known);
+                }
                 false
             }
             Action::CountAttempts { proxy, sequences, .. } => {
@@ -293,6 +302,10 @@ impl Facts for FakeFacts {
             (known.holder, known.fencing) = (None, 0);
         }
         Some(known)
+    }
+
+    fn delay(&self, proxy: ProxyId, seq: Seq) -> Option<Delay> {
+        self.proxies[&proxy].delays.get(&seq).copied()
     }
 
     fn attempts(&self, proxy: ProxyId, seq: Seq) -> u32 {

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::fake::{CHANNEL, FakeFacts};
 use crate::dispatch::*;
 use crate::types::{
-    Member, Order, Outcome, ProxyId, Seq, SeqRanges, Service, Stamp, Subscription, limits,
+    Delay, Member, Order, Outcome, ProxyId, Seq, SeqRanges, Service, Stamp, Subscription, limits,
 };
 
 /// The place of an event in the order of a proxy.
@@ -44,6 +44,13 @@ fn may_go(facts: &FakeFacts, id: ProxyId, seq: Seq, now: Stamp) -> bool {
     let recorded = proxy.attempts.get(&seq).copied().unwrap_or(0);
     let fresh = max == 0 || recorded < max;
     fresh && facts.wants(id, seq) && !has_ended(facts, id, seq, now)
+}
+
+/// Failures on record, for an event that is not in the window.
+fn failures(facts: &FakeFacts, id: ProxyId, seq: Seq) -> u32 {
+    let is_limited = facts.proxies[&id].facts.service.max_deliveries > 0;
+    let counted = if is_limited { facts.attempts(id, seq) } else { 0 };
+    counted.max(facts.delay(id, seq).unwrap_or_default().failed)
 }
 
 fn has_started(facts: &FakeFacts, id: ProxyId, seq: Seq, now: Stamp) -> bool {
@@ -107,6 +114,10 @@ impl Event {
 #[derive(Debug, Default)]
 pub struct ProxyModel {
     pub events: BTreeMap<Seq, Event>,
+    /// Events of entries before this one are of earlier tenures.
+    pub tenure: u64,
+    /// What the dispatcher says is delayed: when it comes upon an inherited delay is its own business.
+    pub kept: Vec<Seq>,
     /// Settled by a verdict that waits to be proposed.
     judged: BTreeSet<Seq>,
     /// The same, by one that says that it is not wanted.
@@ -377,6 +388,7 @@ impl ProxyModel {
                 assert!(!is_held, "{seq} ends while a consumer has it");
                 let recorded = proxy.attempts.get(&seq).copied().unwrap_or(0);
                 let failed = self.events.get(&seq).map_or(0, |event| event.failed);
+                let failed = failed.max(self.inherited(facts, id, seq).failed);
                 let exhausted = max > 0 && recorded.max(failed) >= max;
                 let ended = has_ended(facts, id, seq, now);
                 let unwanted = !facts.wants(id, seq);
@@ -428,6 +440,25 @@ impl ProxyModel {
         for event in self.events.values_mut() {
             if matches!(event.place, Place::InFlight { consumer, .. } if consumer == from) {
                 event.place = Place::Waiting { not_before: Stamp(0) };
+            }
+        }
+    }
+
+    /// The delay on record of an event of an earlier tenure that is not in the window.
+    fn inherited(&self, facts: &FakeFacts, id: ProxyId, seq: Seq) -> Delay {
+        let is_outside = self.events.get(&seq).is_none_or(|event| event.place == Place::Returned);
+        let is_old = facts.slot(CHANNEL, seq).unwrap().key.index < self.tenure;
+        facts.delay(id, seq).filter(|_| is_outside && is_old).unwrap_or_default()
+    }
+
+    /// What waits without having been delivered in this tenure does so by the record.
+    fn inherit(&mut self, facts: &FakeFacts, id: ProxyId) {
+        for seq in std::mem::take(&mut self.kept) {
+            if self.events.get(&seq).is_none_or(|event| event.place == Place::Returned) {
+                let not_before = facts.delay(id, seq).expect("a delay on record").until;
+                let (failed, waiting) =
+                    (failures(facts, id, seq), Event::new(Place::Waiting { not_before }));
+                self.events.insert(seq, Event { failed, is_out: true, ..waiting });
             }
         }
     }
@@ -513,6 +544,9 @@ impl ProxyModel {
             Some(other) => panic!("{} goes although {other:?}", d.seq),
         }
         let (before, failed) = old.map_or((0, 0), |e| (e.delivery, e.failed));
+        let delay = self.inherited(facts, id, d.seq);
+        assert!(delay.until <= now, "{} goes before the delay of an earlier tenure is over", d.seq);
+        let failed = failed.max(delay.failed);
         // Without a limit nobody asks what is on record.
         let recorded = recorded - u32::from(old.is_some_and(|event| event.ahead) && recorded > 0);
         let failed = failed.max(if settings.max_deliveries > 0 { recorded } else { 0 });
@@ -624,6 +658,7 @@ impl Model {
         for (id, proxy) in &mut self.proxies {
             proxy.compare_settling(facts, *id, &settling(*id), now);
         }
+        self.proxies.iter_mut().for_each(|(id, proxy)| proxy.inherit(facts, *id));
         self.judge_deliveries(facts, actions, now);
         self.proxies.values_mut().for_each(ProxyModel::hold_ended);
         for action in actions {

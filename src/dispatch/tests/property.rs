@@ -4,6 +4,8 @@ use proptest::prelude::*;
 
 use super::fake::{CHANNEL, FakeFacts, is_judged};
 use super::model::{ConsumerModel, Model, Place};
+use super::scripts::is_proposal;
+use crate::dispatch::window::{State, Window};
 use crate::dispatch::*;
 use crate::types::{
     Discard, Interest, Member, Order, OrderKey, Outcome, ProxyId, Seq, SeqRange, SeqRanges,
@@ -81,6 +83,7 @@ impl World {
         self.untold = false;
         self.model = Model::default();
         self.model.proxies = PROXIES.map(|id| (id, Default::default())).into();
+        self.model.proxies.values_mut().for_each(|proxy| proxy.tenure = self.tenure.0);
         for (id, proxy) in &mut self.model.proxies {
             proxy.go_by_key(self.facts.proxies[id].facts.service.by_key);
         }
@@ -123,6 +126,14 @@ impl World {
 
     fn poll(&mut self) {
         let actions = self.dispatcher.poll(&self.facts, self.now);
+        for (id, proxy) in &mut self.model.proxies {
+            let kept = self.dispatcher.queues.get(id).map(|queue| &queue.window);
+            let waits = kept
+                .into_iter()
+                .flat_map(Window::iter)
+                .filter(|slot| matches!(slot.state, State::Delayed { .. }));
+            proxy.kept = waits.map(|slot| slot.seq).collect();
+        }
         let settling = |id| self.dispatcher.settling(id);
         self.model.poll(&self.facts, &actions, settling, self.now);
         if !self.untold {
@@ -135,10 +146,7 @@ impl World {
         assert!(wakeup.is_none_or(|due| due > self.now), "no work is left");
         let waits = self.model.proxies.values().any(|proxy| proxy.waits());
         assert!(wakeup.is_some() || !waits, "what was refused is forgotten");
-        let to_log = |a: &Action| {
-            matches!(a, Action::Settle { .. } | Action::CountAttempts { .. } | Action::Hold { .. })
-        };
-        self.proposed.extend(actions.into_iter().filter(to_log));
+        self.proposed.extend(actions.into_iter().filter(is_proposal));
         PROXIES.into_iter().for_each(|id| self.somebody_will_hold(id));
     }
 
@@ -397,9 +405,10 @@ impl World {
                 };
                 self.decide_settlement(proxy, (proposal, revision, fencing), &parts, fate);
             }
-            Action::CountAttempts { proxy, proposal, sequences } => {
+            action @ (Action::CountAttempts { proxy, proposal, .. }
+            | Action::Delay { proxy, proposal, .. }) => {
                 if fate == Fate::Applied {
-                    self.facts.count_attempts(proxy, &sequences);
+                    self.facts.apply(&action);
                 }
                 let model = self.model.proxies.get_mut(&proxy).unwrap();
                 if fate == Fate::Refused {

@@ -76,6 +76,11 @@ fn show_action(action: &Action) -> String {
         Action::Hold { holder: Some(holder), .. } => format!("hold by m{}", holder.client),
         Action::Hold { holder: None, .. } => "hold by nobody".into(),
         Action::CountAttempts { sequences, .. } => format!("count attempts {}", show(sequences)),
+        Action::Delay { events, .. } => {
+            let each =
+                events.iter().map(|(seq, delay)| format!("{seq} until {}", delay.until.0 / 1000));
+            format!("delay {}", each.collect::<Vec<_>>().join(", "))
+        }
         Action::Gap { consumer, missed } => {
             format!("c{} missed {}-{}", consumer.0, missed.first, missed.last)
         }
@@ -87,8 +92,14 @@ fn show_action(action: &Action) -> String {
     }
 }
 
-fn is_proposal(action: &Action) -> bool {
-    matches!(action, Action::Settle { .. } | Action::CountAttempts { .. } | Action::Hold { .. })
+pub fn is_proposal(action: &Action) -> bool {
+    matches!(
+        action,
+        Action::Settle { .. }
+            | Action::CountAttempts { .. }
+            | Action::Delay { .. }
+            | Action::Hold { .. }
+    )
 }
 
 fn policy(args: &mut ArgumentConsumer, name: &str, default: Discard) -> Discard {
@@ -274,6 +285,7 @@ impl Script {
             }
             let (proxy, proposal) = match &action {
                 Action::Settle { proxy, proposal, .. }
+                | Action::Delay { proxy, proposal, .. }
                 | Action::CountAttempts { proxy, proposal, .. } => (*proxy, *proposal),
                 other => return Err(format!("{other:?} is no proposal").into()),
             };

@@ -9,7 +9,7 @@ use super::quality::check_qos;
 use super::settle::offered;
 use super::subscribe::check_types;
 use crate::machine::bridge::{bridge_of, export_proxy, is_of_bridge};
-use crate::machine::{Bridge, Machine, Proxy, Reply, Settle};
+use crate::machine::{Bridge, Machine, Mooring, Proxy, Reply, Settle};
 use crate::types::{
     Bond, BridgeId, BridgeWish, ChannelId, ClusterId, Code, Leg, Level, Name, Outcome, ProxyId,
     Rejection, SeqRange, Side, Start, Way, limits,
@@ -134,6 +134,24 @@ impl Machine {
                 .hint("`aqueduct bridge reseed` lets it begin anew with others"));
         }
         bridge.bond = bond;
+        Ok(Reply::Done)
+    }
+
+    /// Writes down which proxy of which cluster an import consumes from.
+    pub(super) fn moor_import(
+        &mut self,
+        id: BridgeId,
+        remote: &Name,
+        at: (ClusterId, ProxyId),
+    ) -> Answer {
+        let now = self.stamp;
+        let own = self.bridge_mut(id)?.moorings.remove(remote);
+        let others =
+            self.bridges.values_mut().flat_map(|of| Arc::make_mut(of).moorings.values_mut());
+        others.for_each(|other| other.give_up(at));
+        let mut own = own.unwrap_or_else(|| Mooring::new(at, now));
+        own.move_to(at, now);
+        self.bridge_mut(id)?.moorings.insert(remote.clone(), own);
         Ok(Reply::Done)
     }
 

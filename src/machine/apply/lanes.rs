@@ -16,6 +16,8 @@ pub(super) struct Opening<'a> {
     pub target: &'a LaneTarget,
     pub opener: Opener,
     pub admin: Option<&'a Name>,
+    /// The leader has judged `max_suppliers`.
+    pub seated: bool,
 }
 
 impl Machine {
@@ -53,7 +55,7 @@ impl Machine {
     ) -> Answer {
         let admin = asked.admin.cloned().unwrap_or_else(Name::default_admin);
         self.thin_out_lanes();
-        self.check_lanes(channel, &admin)?;
+        self.check_lanes(channel, &admin, asked.seated)?;
         let id = LaneId { index: place.index, position: place.command };
         if let Some(channel) = self.channels.get_mut(&channel) {
             Arc::make_mut(channel).add_lane(id, name);
@@ -85,7 +87,7 @@ impl Machine {
     }
 
     /// Refuses one more lane than the cluster, a channel or a supplier admin may have.
-    fn check_lanes(&self, id: ChannelId, admin: &Name) -> Result<(), Rejection> {
+    fn check_lanes(&self, id: ChannelId, admin: &Name, seated: bool) -> Result<(), Rejection> {
         if self.lanes.len() >= limits::LANES_MAX {
             return Err(Rejection::new(
                 Code::TooManyLanes,
@@ -96,6 +98,9 @@ impl Machine {
         let channel = self.channel(id).ok_or_else(|| unknown_channel(id))?;
         let set = channel.admins.get(Side::Supplier, admin);
         let set = set.ok_or_else(|| unknown_admin(channel, Side::Supplier, admin))?;
+        if seated {
+            return Ok(());
+        }
         let check = |max: u64, what: String, lanes: usize| match max > 0 && lanes as u64 >= max {
             false => Ok(()),
             true => {

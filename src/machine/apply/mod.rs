@@ -94,8 +94,10 @@ impl Machine {
             }
             Command::SetQos { target, changes } => self.set_qos(target, changes),
             Command::Suspend { target, suspended } => self.suspend(target, *suspended),
-            Command::OpenLane { channel, target, opener, admin } => {
-                let asked = Opening { target, opener: *opener, admin: admin.as_ref() };
+            Command::OpenLane { channel, target, opener, admin }
+            | Command::OpenSeatedLane { channel, target, opener, admin } => {
+                let seated = matches!(command, Command::OpenSeatedLane { .. });
+                let asked = Opening { target, opener: *opener, admin: admin.as_ref(), seated };
                 self.open_lane(place, *channel, &asked)
             }
             Command::ExpireLanes { lanes } => self.expire_lanes(lanes),
@@ -105,6 +107,7 @@ impl Machine {
             }
             Command::Settle(settle) => self.settle(settle),
             Command::CountAttempts { proxy, sequences } => self.count_attempts(*proxy, sequences),
+            Command::Delay { proxy, events } => self.delay(*proxy, events),
             Command::Checkpoint => Ok(Reply::Checkpoint { index: place.index, hash: self.hash() }),
             Command::ReplayLetters { channel, sequences, to } => {
                 self.replay_letters(*channel, sequences, *to)
@@ -122,6 +125,9 @@ impl Machine {
             Command::DeleteBridge { bridge } => self.delete_bridge(*bridge),
             Command::PauseBridge { bridge, paused } => self.pause_bridge(*bridge, *paused),
             Command::BindBridge { bridge, bond } => self.bind_bridge(*bridge, *bond),
+            Command::MoorImport { bridge, remote, peer, proxy } => {
+                self.moor_import(*bridge, remote, (*peer, *proxy))
+            }
             Command::SeeCluster { speaker, report } => self.see_cluster(speaker, report),
             Command::PermitCluster { name, publish, consume } => {
                 self.permit_cluster(name, publish.as_ref(), consume.as_ref())

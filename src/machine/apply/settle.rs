@@ -9,7 +9,8 @@ use crate::machine::{
 };
 use crate::planted::{Bug, planted};
 use crate::types::{
-    ChannelId, Code, EventType, Outcome, ProxyId, Rejection, SeqRange, SeqRanges, limits,
+    ChannelId, Code, Delay, EventType, Outcome, ProxyId, Rejection, Seq, SeqRange, SeqRanges,
+    limits,
 };
 
 /// So many ranges are settled together, if they can be.
@@ -82,13 +83,7 @@ impl Machine {
     }
 
     pub(super) fn count_attempts(&mut self, id: ProxyId, sequences: &SeqRanges) -> Answer {
-        if sequences.count() > limits::ATTEMPTS_PER_COMMAND_MAX {
-            return Err(Rejection::new(
-                Code::BadRequest,
-                format!("attempts on {} events in one command", sequences.count()),
-            )
-            .hint(format!("count at most {} at once", limits::ATTEMPTS_PER_COMMAND_MAX)));
-        }
+        check_attempts(sequences.count())?;
         let (proxy, channel) = self.proxy_and_channel(id)?;
         for range in sequences.iter() {
             let Some(range) = offered(proxy, channel, range) else { continue };
@@ -100,6 +95,27 @@ impl Machine {
         }
         Ok(Reply::Done)
     }
+
+    pub(super) fn delay(&mut self, id: ProxyId, events: &[(Seq, Delay)]) -> Answer {
+        check_attempts(events.len() as u64)?;
+        let (proxy, channel) = self.proxy_and_channel(id)?;
+        for &(seq, delay) in events {
+            let is_offered = offered(proxy, channel, SeqRange::one(seq)).is_some();
+            if is_offered && !proxy.settled.is_settled(seq) {
+                let known = proxy.delays.entry(seq).or_default();
+                *known = delay.max(*known);
+            }
+        }
+        Ok(Reply::Done)
+    }
+}
+
+fn check_attempts(events: u64) -> Result<(), Rejection> {
+    if events <= limits::ATTEMPTS_PER_COMMAND_MAX {
+        return Ok(());
+    }
+    Err(Rejection::new(Code::BadRequest, format!("attempts on {events} events in one command"))
+        .hint(format!("count at most {} at once", limits::ATTEMPTS_PER_COMMAND_MAX)))
 }
 
 /// Refuses what a consumer said that does not hold an exclusive proxy any more.

@@ -6,7 +6,7 @@ use super::{batch, typed_block};
 use crate::machine::{Command, LaneTarget, Machine, Publish, Reply, Settle, SettlePart, Target};
 use crate::types::{
     Bond, BridgeId, BridgeWish, ClusterId, Code, Event, Leg, MemberCluster, Name, NodeId, Opener,
-    Outcome, Property, Qos, Route, Seq, SeqRange, Side, Stamp, Start, TokenDigest, Way,
+    Outcome, Property, ProxyId, Qos, Route, Seq, SeqRange, Side, Stamp, Start, TokenDigest, Way,
 };
 
 fn name(text: &str) -> Name {
@@ -325,4 +325,18 @@ fn a_bridge_that_stands_by_has_the_exports_and_proxies_of_the_first() {
         world.apply(Command::DeleteBridge { bridge }).unwrap();
     }
     assert!(world.proxies().is_empty());
+}
+
+#[test]
+fn a_mooring_counts_lost_proxies_and_is_in_the_image() {
+    let mut world = World::new();
+    let bridge = world.define("a", &[(Way::Import, "default", "")]).unwrap();
+    for (peer, proxy, lost) in [(2, 5, 0), (2, 5, 0), (2, 6, 1), (2, 5, 2), (3, 9, 3)] {
+        let (peer, proxy) = (ClusterId(peer), ProxyId(proxy));
+        world.apply(Command::MoorImport { bridge, remote: name("default"), peer, proxy }).unwrap();
+        let copy = Machine::decode(&world.machine.encode()).unwrap();
+        let bridge = copy.bridge(&name("a")).unwrap();
+        let mooring = bridge.mooring(&bridge.wish().legs[0]).unwrap();
+        assert_eq!((mooring.proxy, mooring.lost), (Some(proxy), lost));
+    }
 }

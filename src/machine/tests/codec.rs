@@ -320,7 +320,7 @@ fn damaged_image_is_refused(machine: &Machine) {
     let good = machine.encode();
     assert_eq!(Machine::decode(&good).map(|m| m.hash()), Ok(machine.hash()));
     assert_eq!(Machine::decode(b"AQM").err(), Some(ImageError::Magic));
-    assert_eq!(Machine::decode(b"AQMS\x09").err(), Some(ImageError::Version(9)));
+    assert_eq!(Machine::decode(b"AQMS\x0a").err(), Some(ImageError::Version(10)));
     for at in 0..good.len() {
         for bit in 0..8 {
             let mut bytes = good.clone();

@@ -8,8 +8,8 @@ use crate::machine::{
     PublishRun, Published, ReplayTo, Reply, Settle, Settled, Tally, Target, events,
 };
 use crate::types::{
-    ChannelId, ClusterId, Code, DedupKey, EventType, LaneId, Level, Member, MemberCluster, Name,
-    Opener, Outcome, PayloadKey, Property, ProxyId, Qos, QosChange, Rejection, Route, Seq,
+    ChannelId, ClusterId, Code, DedupKey, Delay, EventType, LaneId, Level, Member, MemberCluster,
+    Name, Opener, Outcome, PayloadKey, Property, ProxyId, Qos, QosChange, Rejection, Route, Seq,
     SeqRange, SeqRanges, Side, Stamp, Start, Subscription, Tenure, TokenDigest, TypePattern,
     TypeRef, limits,
 };
@@ -135,6 +135,8 @@ pub struct ProxyModel {
     pub start: Seq,
     pub outcomes: BTreeMap<Seq, Outcome>,
     pub attempts: BTreeMap<Seq, u32>,
+    /// Also of events that are settled by now.
+    pub delays: BTreeMap<Seq, Delay>,
 }
 
 #[derive(Debug)]
@@ -441,6 +443,8 @@ impl Model {
             Command::SkipSequences { lane, epoch, through } => self.skip(*lane, *epoch, *through),
             Command::Settle(settle) => self.settle(settle),
             Command::CountAttempts { proxy, sequences } => self.count_attempts(*proxy, sequences),
+            Command::OpenSeatedLane { .. } => unreachable!("seats are tested with sessions"),
+            Command::Delay { proxy, events } => self.delay(*proxy, events),
             Command::Hold { proxy, holder } => self.hold(*proxy, *holder),
             Command::MarkActive { proxies } => {
                 let now = self.stamp;
@@ -453,6 +457,7 @@ impl Model {
             | Command::DeleteBridge { .. }
             | Command::PauseBridge { .. }
             | Command::BindBridge { .. }
+            | Command::MoorImport { .. }
             | Command::PermitCluster { .. }
             | Command::SeeCluster { .. } => unreachable!("bridges have tests of their own"),
             Command::TrimHistory { channels } => {
@@ -584,6 +589,7 @@ impl Model {
             start: start_seq,
             outcomes: holes.map(|seq| (seq, Outcome::Skipped)).collect(),
             attempts: BTreeMap::new(),
+            delays: BTreeMap::new(),
         };
         let id = ProxyId(self.next_id());
         self.proxies.insert(id, proxy);
@@ -1209,6 +1215,17 @@ impl Model {
             self.end_for_all(letter.channel, first, Outcome::Skipped, Some(letter.proxy));
         }
         Ok(LetterFate::Replayed { channel: letter.channel, first })
+    }
+
+    fn delay(&mut self, id: ProxyId, events: &[(Seq, Delay)]) -> Answer {
+        self.proxies.get(&id).ok_or(refuse(Code::UnknownProxy))?;
+        for &(seq, delay) in events {
+            for seq in self.offered(id, &SeqRanges::from_iter([seq])) {
+                let known = self.proxies.get_mut(&id).unwrap().delays.entry(seq).or_default();
+                *known = delay.max(*known);
+            }
+        }
+        Ok(Reply::Done)
     }
 
     fn count_attempts(&mut self, id: ProxyId, sequences: &SeqRanges) -> Answer {

@@ -159,6 +159,8 @@ fn compare_proxies(machine: &Machine, model: &Model) {
             assert_eq!(machine.is_pending(*id, seq), unsettled(seq) == Some(seq));
             let attempts = expected.attempts.get(&seq).copied().unwrap_or(0);
             assert_eq!(proxy.attempts(seq), attempts);
+            let delay = expected.delays.get(&seq).filter(|_| !expected.outcomes.contains_key(&seq));
+            assert_eq!(proxy.delay(seq), delay.copied());
         }
     }
 }

@@ -7,8 +7,8 @@ use super::model::Model;
 use super::{block, typed_block};
 use crate::machine::{Command, LaneTarget, Publish, ReplayTo, Settle, SettlePart, Target};
 use crate::types::{
-    ChannelId, ClusterId, DedupKey, Event, LaneId, Member, MemberCluster, Name, NodeId, Opener,
-    Outcome, Place, Property, ProxyId, Qos, Route, SeqRange, SeqRanges, Side, Stamp, Start,
+    ChannelId, ClusterId, DedupKey, Delay, Event, LaneId, Member, MemberCluster, Name, NodeId,
+    Opener, Outcome, Place, Property, ProxyId, Qos, Route, SeqRange, SeqRanges, Side, Stamp, Start,
     TokenDigest, TypePattern,
 };
 
@@ -92,6 +92,11 @@ pub enum Op {
         pick: u8,
         stale: bool,
         parts: Vec<(Outcome, Vec<(u8, u8)>)>,
+    },
+    Delay {
+        pick: u8,
+        ahead: u64,
+        until: u64,
     },
     CountAttempts {
         pick: u8,
@@ -195,6 +200,7 @@ pub fn op() -> impl Strategy<Value = Op> {
         20 => (any::<u8>(), prop::bool::weighted(0.1),
                prop::collection::vec((outcome(), ranges()), 0..3))
             .prop_map(|(pick, stale, parts)| Op::Settle { pick, stale, parts }),
+        4 => (any::<u8>(), 0..4u64, 0..9u64).prop_map(|(pick, ahead, until)| Op::Delay { pick, ahead, until }),
         4 => (any::<u8>(), ranges()).prop_map(|(pick, ranges)| Op::CountAttempts { pick, ranges }),
         2 => Just(Op::Trim),
         2 => any::<u8>().prop_map(|pick| Op::MarkActive { pick }),
@@ -385,6 +391,10 @@ impl Op {
                 let (revision, fencing) =
                     (revision + u64::from(*stale), fencing - fencing.min(u64::from(pick % 3)));
                 Command::Settle(Settle { proxy: id, revision, fencing, parts })
+            }
+            Op::Delay { pick, ahead, until } => {
+                let (id, delay) = (proxy(*pick), Delay { until: Stamp(*until), failed: 1 });
+                Command::Delay { proxy: id, events: vec![(floor(id) + ahead, delay)] }
             }
             Op::CountAttempts { pick, ranges } => {
                 let id = proxy(*pick);

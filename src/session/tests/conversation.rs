@@ -39,6 +39,13 @@ impl Rig {
         }
     }
 
+    /// Another connection to the same node.
+    pub fn beside(&self, id: u64) -> Rig {
+        let registers = (self.session.suppliers.clone(), Default::default());
+        let session = Session::new(SessionId(id), self.session.tenure, TERMS, registers);
+        Rig { cluster: self.cluster.clone(), session, proposed: Vec::new() }
+    }
+
     /// Says something; hands back what is to be sent, asked or closed.
     pub fn say(&mut self, message: impl Into<ClientMessage>) -> Vec<Effect> {
         let (session, message) = (&mut self.session, message.into());

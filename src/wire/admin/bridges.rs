@@ -39,6 +39,10 @@ pub struct BridgeReport {
     pub dead_lettered: u64,
     /// Bytes of events that type patterns kept from travelling, over all legs.
     pub bytes_saved: u64,
+    /// How often an import found its proxy at the peer gone, since the first contact: what the peer did not
+    /// retain until there was another is missing here.
+    #[serde(default)]
+    pub proxies_lost: u64,
     /// The last thing that went wrong, whether or not it is over.
     pub last_error: Option<String>,
     /// Where the peer is reached.

@@ -5,10 +5,10 @@
 //! before it. Where nobody leads it is asked later. An event that was not to travel is settled
 //! without being there: that shows in the end, when the readers have told what lies where.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use aqueduct::consensus::Replica;
-use aqueduct::types::{ClusterId, Name, Route, Seq, Stamp, Way};
+use aqueduct::types::{ClusterId, Name, ProxyId, Route, Seq, Stamp, Way};
 
 use super::plan::Plan;
 use super::world::{World, name};
@@ -32,6 +32,8 @@ struct Leg {
     to: usize,
     /// Where the events wait at their source.
     proxy: Name,
+    /// All that have had this name.
+    proxies: BTreeSet<ProxyId>,
     channel: Name,
     /// Below it everything is settled, and was looked for.
     seen: Seq,
@@ -48,7 +50,15 @@ impl Cursors {
             legs.extend(bridge.wish().legs.iter().map(|leg| {
                 let (from, to) = if leg.way == Way::Export { (number, 0) } else { (0, number) };
                 let (proxy, channel) = (bridge.proxy_name(leg), leg.source().clone());
-                Leg { from, to, proxy, channel, seen: 0, missing: Vec::new() }
+                Leg {
+                    from,
+                    to,
+                    proxy,
+                    proxies: BTreeSet::new(),
+                    channel,
+                    seen: 0,
+                    missing: Vec::new(),
+                }
             }));
         }
         Cursors { legs, terms: vec![0; world.clusters.len()] }
@@ -103,6 +113,7 @@ impl Leg {
             })
         };
         let Some((floor, proxy)) = source.iter().filter_map(cursor).max() else { return };
+        self.proxies.extend(source.iter().filter_map(cursor).map(|(_, proxy)| proxy));
         if floor <= self.seen {
             return;
         }
@@ -112,8 +123,11 @@ impl Leg {
             // Bridges here join channels of one name.
             let Some(channel) = machine.channel_by_name(&self.channel) else { return };
             for seq in self.seen.max(1)..floor {
-                route.seq = seq;
-                if !channel.crossed(&route) {
+                let came_from = |proxy: &ProxyId| {
+                    (route.proxy, route.seq) = (*proxy, seq);
+                    channel.crossed(&route)
+                };
+                if !self.proxies.iter().any(came_from) {
                     self.missing.push((seq, at));
                 }
             }

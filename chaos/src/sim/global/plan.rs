@@ -68,6 +68,8 @@ pub enum Trouble {
     Cut { place: Place, way: Direction, for_ms: u64, late_ms: u64 },
     /// Bridges are paused.
     Pause { place: Place, for_ms: u64 },
+    /// The proxies of imports are removed from the global cluster, which retains their events.
+    LoseProxy { place: Place },
 }
 
 /// Which clusters.
@@ -207,6 +209,7 @@ const KINDS: &[fn(&mut fastrand::Rng) -> Trouble] = &[
     absence,
     |rng| Trouble::Within { place: place(rng), step: Step::Grow },
     |rng| Trouble::Pause { place: member(rng), for_ms: rng.u64(1..2_000) },
+    |rng| Trouble::LoseProxy { place: member(rng) },
 ];
 
 fn member(rng: &mut fastrand::Rng) -> Place {

@@ -36,6 +36,16 @@ pub fn unleash(world: &World, plan: &Plan, scribe: &Scribe) {
                     say(&scribe, "link-cut", Stage::End, format!("{hit:?}"));
                 }));
             }
+            Trouble::LoseProxy { place } => {
+                for number in plan.at(place) {
+                    drop(SimRuntime::spawn(lose_proxy(
+                        world.clone(),
+                        number,
+                        at_ms,
+                        scribe.clone(),
+                    )));
+                }
+            }
             Trouble::Pause { place, for_ms } => {
                 for number in plan.at(place) {
                     let (world, scribe) = (world.clone(), scribe.clone());
@@ -49,6 +59,15 @@ pub fn unleash(world: &World, plan: &Plan, scribe: &Scribe) {
                     }));
                 }
             }
+        }
+    }
+}
+
+async fn lose_proxy(world: World, number: usize, at_ms: u64, scribe: Scribe) {
+    pass(at_ms).await;
+    if world.remove_import_proxy(number).await {
+        for stage in [Stage::Begin, Stage::End] {
+            say(&scribe, "proxy-lost", stage, format!("{number}"));
         }
     }
 }

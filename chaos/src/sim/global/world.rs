@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use aqueduct::bridge::Progress;
 use aqueduct::client::{Client, Options};
-use aqueduct::machine::{Bridge, Command, Target};
+use aqueduct::machine::{Bridge, Command, Machine, Target};
 use aqueduct::transport::Net;
 use aqueduct::types::{
     BridgeWish, Code, Leg, Name, Property, Rejection, Subscription, TypePattern, Way,
@@ -155,6 +155,19 @@ impl World {
         let bridge = self.bridge(number).id();
         let command = Command::PauseBridge { bridge, paused };
         let _ = self.clusters[number].insist(command, SETUP_MAX).await;
+    }
+
+    /// Removes the proxy that a member is known to import from; says whether that came about.
+    pub async fn remove_import_proxy(&self, number: usize) -> bool {
+        let member = &self.clusters[number];
+        let moored = |facts: &Machine| {
+            let bridge = facts.bridges().next()?;
+            bridge.wish().legs.iter().find_map(|leg| bridge.mooring(leg)?.proxy)
+        };
+        let known =
+            member.slots().into_iter().filter_map(|slot| member.replica(slot)?.read(moored));
+        let Some(proxy) = known.max() else { return false };
+        self.clusters[0].insist(Command::DeleteProxy { proxy }, SETUP_MAX).await.is_ok()
     }
 
     /// A client of a cluster.

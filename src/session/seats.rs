@@ -1,0 +1,75 @@
+//! `MaxSuppliers` (OMG 1.1, 2.5.7): how many suppliers may be connected at a time.
+//!
+//! Who is connected is no fact, so the leader counts. A client takes a *seat* in a supplier admin when
+//! it asks for a lane there, and leaves it with its connection, or when another takes the lane over.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::view::SeatingView;
+use crate::delivery::SessionId;
+use crate::types::{ChannelId, Code, LaneId, Name, Rejection};
+
+/// A client in a supplier admin.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Seat {
+    pub(super) channel: ChannelId,
+    pub(super) admin: Name,
+    /// The same over all its connections, one of which may be dead and not missed yet.
+    pub(super) client: u64,
+}
+
+/// Who has a lane open, or is about to.
+#[derive(Debug, Default)]
+pub(super) struct Seats {
+    asked: BTreeMap<SessionId, Vec<Seat>>,
+    open: BTreeMap<LaneId, Seat>,
+}
+
+impl Seats {
+    /// Refuses a client for whom there is no room. Who takes a lane over takes its seat.
+    pub fn check(&self, seat: &Seat, seating: &SeatingView) -> Result<(), Rejection> {
+        let limits = [(seating.channel_max, None), (seating.admin_max, Some(&seat.admin))];
+        for (max, admin) in limits.into_iter().filter(|(max, _)| *max > 0) {
+            let staying = self.open.iter().filter(|(lane, _)| Some(**lane) != seating.lane);
+            let clients: BTreeSet<u64> = staying
+                .map(|(_, other)| other)
+                .chain(self.asked.values().flatten())
+                .filter(|other| other.channel == seat.channel)
+                .filter(|other| admin.is_none_or(|admin| other.admin == *admin))
+                .map(|other| other.client)
+                .collect();
+            if clients.len() as u64 >= max && !clients.contains(&seat.client) {
+                let to =
+                    admin.map_or("the channel".into(), |name| format!("supplier admin '{name}'"));
+                let message =
+                    format!("{to} has {} of {max} suppliers (max_suppliers)", clients.len());
+                return Err(Rejection::new(Code::TooManyLanes, message)
+                    .hint("try again when one has disconnected, or raise max_suppliers there"));
+            }
+        }
+        Ok(())
+    }
+
+    /// A lane is asked for.
+    pub fn take(&mut self, session: SessionId, seat: Seat) {
+        self.asked.entry(session).or_default().push(seat);
+    }
+
+    /// It has this lane now, or was refused.
+    pub fn answered(&mut self, session: SessionId, seat: Seat, lane: Option<LaneId>) {
+        if let Some(asked) = self.asked.get_mut(&session)
+            && let Some(at) = asked.iter().position(|other| *other == seat)
+        {
+            asked.swap_remove(at);
+        }
+        self.open.extend(lane.map(|lane| (lane, seat)));
+    }
+
+    /// The session has ended, and had these lanes to the last.
+    pub fn leave(&mut self, session: SessionId, lanes: &[LaneId]) {
+        self.asked.remove(&session);
+        for lane in lanes {
+            self.open.remove(lane);
+        }
+    }
+}
