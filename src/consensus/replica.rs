@@ -313,6 +313,10 @@ impl<E: RaftRuntime> Replica<E> {
         self.0.leadership.clone()
     }
 
+    pub(super) fn versions(&self) -> &Versions {
+        &self.0.versions
+    }
+
     /// The newest protocol version that all members speak, as far as this node has met them.
     pub fn common_version(&self) -> u16 {
         self.0.versions.common(self.membership().nodes().map(|(id, _)| NodeId(*id)))

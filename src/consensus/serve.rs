@@ -10,6 +10,7 @@ use thiserror::Error;
 
 use crate::transport::{ByteStream, FrameError, FrameOut, Reader, Writer};
 use crate::types::limits;
+use crate::wire::Hello;
 
 use super::config::{RaftEntry, RaftRuntime, RaftVote};
 use super::entry::unpack;
@@ -41,16 +42,19 @@ impl From<RpcError> for PeerError {
 /// member's node, in this life of its process, that knows the cluster token.
 pub async fn serve_peer<E: RaftRuntime, S: ByteStream>(
     replica: Replica<E>,
-    incarnation: u64,
+    hello: &Hello,
     mut reader: Reader<S>,
     mut writer: Writer<S>,
 ) -> Result<(), PeerError> {
+    if let Some(peer) = hello.node {
+        replica.versions().note(peer, hello.version_max);
+    }
     let mut led = None;
     let mut receiver = Receiver::new(&replica);
     let done = converse(&replica, &mut reader, &mut writer, (&mut led, &mut receiver)).await;
     receiver.over().await;
     if let Some(vote) = led {
-        replica.evidence().lost(Lost { vote, incarnation });
+        replica.evidence().lost(Lost { vote, incarnation: hello.incarnation });
     }
     done
 }

@@ -11,12 +11,12 @@ use crate::wire::newest_version;
 pub(super) struct Versions(Arc<Mutex<BTreeMap<NodeId, u16>>>);
 
 impl Versions {
-    /// A peer has answered.
+    /// A peer has called, or answered.
     pub fn note(&self, peer: NodeId, newest: u16) {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).insert(peer, newest);
     }
 
-    /// The newest that this node and these speak. One that never answered does not count: a leader has
+    /// The newest that this node and these speak. One that was never met does not count: a leader has
     /// heard from a majority.
     pub fn common(&self, members: impl Iterator<Item = NodeId>) -> u16 {
         let known = self.0.lock().unwrap_or_else(PoisonError::into_inner);

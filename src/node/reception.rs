@@ -200,8 +200,7 @@ impl<N: Net> Services<N> {
         let _visit = Visit::of(&self.visits.peers);
         let Some(visitor) = self.welcome(visitor).await else { return };
         let Visitor { hello, reader, writer, .. } = visitor;
-        let incarnation = hello.incarnation;
-        let served = serve_peer(self.replica.clone(), incarnation, reader, writer).await;
+        let served = serve_peer(self.replica.clone(), &hello, reader, writer).await;
         if let Err(error) = served {
             debug!(peer = hello.name, %error, "a peer connection ended badly");
         }

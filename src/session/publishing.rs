@@ -76,8 +76,7 @@ impl Session {
                 self.collect_answers();
                 self.lanes.insert(lane, Lane::new(lane, channel, epoch));
                 self.sources.remove(&lane);
-                self.suppliers.connected(lane, self.id);
-                self.suppliers.seats().answered(self.id, seat, Some(lane));
+                self.suppliers.connected(lane, self.id, seat);
                 let channel_interest = view.has_interest(channel);
                 self.send(LaneOpened {
                     request,

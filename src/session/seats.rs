@@ -28,11 +28,14 @@ pub(super) struct Seats {
 impl Seats {
     /// Refuses a client for whom there is no room. Who takes a lane over takes its seat.
     pub fn check(&self, seat: &Seat, seating: &SeatingView) -> Result<(), Rejection> {
+        if seating.lane.is_some_and(|lane| self.open.contains_key(&lane)) {
+            return Ok(());
+        }
         let limits = [(seating.channel_max, None), (seating.admin_max, Some(&seat.admin))];
         for (max, admin) in limits.into_iter().filter(|(max, _)| *max > 0) {
-            let staying = self.open.iter().filter(|(lane, _)| Some(**lane) != seating.lane);
-            let clients: BTreeSet<u64> = staying
-                .map(|(_, other)| other)
+            let clients: BTreeSet<u64> = self
+                .open
+                .values()
                 .chain(self.asked.values().flatten())
                 .filter(|other| other.channel == seat.channel)
                 .filter(|other| admin.is_none_or(|admin| other.admin == *admin))

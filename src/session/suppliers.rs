@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use super::seats::Seats;
+use super::seats::{Seat, Seats};
 use crate::delivery::SessionId;
 use crate::types::LaneId;
 
@@ -47,8 +47,11 @@ impl Suppliers {
     }
 
     /// A session has opened the lane.
-    pub(super) fn connected(&self, lane: LaneId, session: SessionId) {
-        self.lock().insert(lane, Connected { session, pulled: false, polls: 0 });
+    pub(super) fn connected(&self, lane: LaneId, session: SessionId, seat: Seat) {
+        let mut known = self.lock();
+        known.insert(lane, Connected { session, pulled: false, polls: 0 });
+        // Under that lock, so that the seat is of the session that will give it up.
+        self.seats().answered(session, seat, Some(lane));
     }
 
     /// Its client serves a source.

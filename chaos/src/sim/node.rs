@@ -259,9 +259,10 @@ impl Desk {
     }
 
     async fn peer(&self, visitor: Visitor) {
-        let incarnation = visitor.hello.incarnation;
-        let Some(Visitor { reader, writer, .. }) = self.welcome(visitor).await else { return };
-        let _ended = serve_peer(self.0.replica.clone(), incarnation, reader, writer).await;
+        let Some(Visitor { hello, reader, writer, .. }) = self.welcome(visitor).await else {
+            return;
+        };
+        let _ended = serve_peer(self.0.replica.clone(), &hello, reader, writer).await;
     }
 
     async fn welcome(&self, mut visitor: Visitor) -> Option<Visitor> {

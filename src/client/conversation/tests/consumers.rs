@@ -359,6 +359,20 @@ fn what_was_settled_under_an_earlier_token_comes_again() {
 }
 
 #[test]
+fn a_nack_is_not_sent_again_once_its_event_has_come_again() {
+    let options = SubscribeOptions::durable(name("w"));
+    let mut c = Consumer::new(Name::default_channel(), options, Mode::Push);
+    c.attach(Duration::ZERO).unwrap();
+    assert!(c.attached(&attached()));
+    c.settling.settle(&[1, 2], Verdict::Nack { delay_ms: 1 }, &mut 0);
+    c.settling.say(Duration::ZERO, &mut 0).unwrap();
+    c.deliver(vec![delivery(1, 2)]).unwrap();
+    c.disconnected();
+    let again = c.settling.say(Duration::ZERO, &mut 1).unwrap();
+    assert_eq!(again.nacks[0].sequences, [2].into_iter().collect());
+}
+
+#[test]
 fn a_delivery_is_named_where_that_counts_and_is_understood() {
     let lease = Some(Lease { tenure: Tenure(1), delivery: 2 });
     let nack = Verdict::Nack { delay_ms: 0 };
