@@ -114,7 +114,10 @@ impl Dispatcher {
                     && let Some(queue) = self.queues.get_mut(&id)
                 {
                     queue.want(stretch);
-                    self.turns.wake(owner);
+                    // Else nothing is to be done before the rest is settled.
+                    if !queue.members.is_empty() || queue.facts.service.acts_alone() {
+                        self.turns.wake(owner);
+                    }
                 }
             }
         }

@@ -235,8 +235,13 @@ impl Queue {
 
     /// Whether the window has room for one more event.
     fn may_grow(&self) -> bool {
+        // Acks must not crowd out judgements, nor pile up while the log refuses them.
+        let most = match self.facts.acts_alone() || self.proposals.pause.until().is_some() {
+            true => limits::SETTLING_RANGES_MAX,
+            false => limits::UNCONFIRMED_RANGES_MAX,
+        };
         self.window.len() < self.facts.service.max_in_flight as usize
-            && self.settling.range_count() < limits::SETTLING_RANGES_MAX
+            && self.settling.range_count() < most
     }
 
     /// Completes what is known of an event, unless it may not be delivered (any more).

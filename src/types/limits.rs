@@ -238,6 +238,9 @@ pub const PULLS_PER_CONSUMER_MAX: usize = 64;
 /// proxy may have in flight, wait to be proposed again after a refusal; further settlements are
 /// refused with `overloaded`.
 pub const SETTLING_RANGES_MAX: usize = 4096;
+/// A proxy that settles nothing by itself delivers on up to so many. In an order of priorities or
+/// deadlines each event is a range: this lasts through a commit that takes a tenth of a second.
+pub const UNCONFIRMED_RANGES_MAX: usize = 65_536;
 /// Events of one proxy that may wait because another of their ordering key is out. With so many
 /// nothing new is looked for, of other keys neither, until some have gone.
 pub const WAITING_FOR_KEYS_MAX: usize = 65_536;

@@ -253,8 +253,10 @@ impl FromStr for Property {
     type Err = QosError;
 
     fn from_str(text: &str) -> Result<Property, QosError> {
-        let plain = |name: &str| name.replace(['_', '-'], "").to_ascii_lowercase();
-        let found = TABLE.iter().find(|spec| plain(spec.omg) == plain(text));
+        fn plain(name: &str) -> impl Iterator<Item = u8> {
+            name.bytes().filter(|byte| !b"_-".contains(byte)).map(|byte| byte.to_ascii_lowercase())
+        }
+        let found = TABLE.iter().find(|spec| plain(spec.omg).eq(plain(text)));
         found.map(|spec| spec.property).ok_or_else(|| QosError::BadProperty(text.to_string()))
     }
 }
