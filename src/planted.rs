@@ -249,7 +249,7 @@ bugs! {
     StartForgotten, "start-forgotten", Simulation,
         "A new leader does not look at the start times of what its predecessor had accepted.",
         "nothing is delivered before its start";
-    DelayForgotten, "delay-forgotten", Test("dispatch::tests::property::follows_the_rules"),
+    DelayForgotten, "delay-forgotten", Test("dispatch::tests::scripts::scenarios"),
         "Whatever is unsettled when a leader begins is ready to go.",
         "nothing goes again before its delay is over";
     UrgentMissed, "urgent-missed", Simulation,
