@@ -71,6 +71,20 @@ bugs! {
     SyncSkipped, "sync-skipped", Simulation,
         "The log writer leaves syncing to the kernel, and acknowledges what it wrote.",
         "no acknowledged event is lost, an undamaged node serves";
+    SegmentNumberKept, "segment-number-kept",
+        Test("storage::log::sled::tests::a_database_that_is_used_again_shows_nothing_of_its_past"),
+        "A log database that is used again begins as a new one does.",
+        "the log holds what was appended, and nothing else";
+    ProbesCarryBodies, "probes-carry-bodies",
+        Test("consensus::tests::elections::a_new_leader_reads_nothing_that_its_followers_have"),
+        "Whatever openraft wants to send is read and sent.",
+        "failover does not take longer with a long log";
+    BacklogInMemory, "backlog-in-memory", Scenario("backlog-beyond-memory"),
+        "Events stay in memory: somebody may want them.",
+        "memory is bounded";
+    PurgedLogStays, "purged-log-stays", Scenario("unacked-events-do-not-fill-the-disk"),
+        "Once the floor of the log is saved, what lies below it is as good as gone.",
+        "disk use follows what is pending";
     FlushTrusted, "flush-trusted", Scenario("coordinated-power-failure"),
         "sled has a flush, so no fdatasync of our own is needed.",
         "no acknowledged event is lost";
@@ -181,12 +195,10 @@ bugs! {
         "A leader serves at once, from a machine that has not applied what was committed before.",
         "a confirmed ack stays settled, one sequence per event";
 
-    DeathUnnoticed, "death-unnoticed",
-        Test("consensus::tests::elections::a_leader_that_died_is_replaced_without_a_timeout"),
+    DeathUnnoticed, "death-unnoticed", Scenario("quick-failovers"),
         "That a leader's connection has ended says little: whether it is gone is for timeouts to find.",
         "a dead leader is replaced at once";
-    AlarmTrusted, "alarm-trusted",
-        Test("consensus::tests::elections::connections_that_break_depose_nobody"),
+    AlarmTrusted, "alarm-trusted", Scenario("false-alarms"),
         "A leader whose connection has ended is gone: dialling it again would only take time.",
         "a false alarm deposes nobody";
 

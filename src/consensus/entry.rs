@@ -51,6 +51,16 @@ pub(super) fn unpack(packed: Entry) -> Result<RaftEntry, EntryError> {
     Ok(RaftEntry { log_id: log_id(id), payload })
 }
 
+/// Stands for an entry that is on the disk only, until somebody needs it. No batch is empty.
+pub(super) fn unread(id: EntryId) -> RaftEntry {
+    RaftEntry { log_id: log_id(id), payload: RaftPayload::Normal(Proposal(Bytes::new())) }
+}
+
+/// Whether [`unread`] made it.
+pub(super) fn is_unread(entry: &RaftEntry) -> bool {
+    matches!(&entry.payload, RaftPayload::Normal(Proposal(bytes)) if bytes.is_empty())
+}
+
 /// openraft's name of an entry.
 pub(super) fn log_id(id: EntryId) -> RaftLogId {
     RaftLogId { leader_id: RaftLeaderId { term: id.term, node_id: id.node.0 }, index: id.index }

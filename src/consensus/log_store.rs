@@ -13,10 +13,11 @@ use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
 use openraft::{OptionalSend, RaftLogReader};
 use tokio::sync::oneshot;
 
+use crate::planted::{Bug, planted};
 use crate::storage::{Done, Entry, LogStore, StorageError};
 
 use super::config::{RaftEntry, RaftLogId, RaftRuntime, RaftVote, Types};
-use super::entry::{entry_id, log_id, pack, unpack};
+use super::entry::{entry_id, log_id, pack, unpack, unread};
 
 /// Bytes of entries handed out by one limited read, so that a lagging follower does not pull the
 /// whole log into memory.
@@ -35,7 +36,7 @@ impl<E: RaftRuntime> RaftLog<E> {
     }
 
     /// Consecutive entries from `start`, at least one unless there is none before `end`.
-    async fn read(&self, start: u64, end: u64) -> io::Result<Vec<RaftEntry>> {
+    pub async fn read(&self, start: u64, end: u64) -> io::Result<Vec<RaftEntry>> {
         // Each apply ends with an empty read: that is not worth another thread.
         let entries = if start >= end || self.log.cached(start).is_some() {
             self.log.read(start..end, READ_BYTES_MAX)
@@ -96,12 +97,19 @@ impl<E: RaftRuntime> RaftLogReader<Types<E>> for RaftLog<E> {
         Ok(entries)
     }
 
+    /// Only replication asks, and mostly to find out how far a peer's log agrees. So what is not in memory
+    /// stays [`unread`]: the network reads it if the peer turns out to lack it.
     async fn limited_get_log_entries(
         &mut self,
         start: u64,
         end: u64,
     ) -> io::Result<Vec<RaftEntry>> {
-        self.read(start, end).await
+        let on_disk = |index| self.log.id(index).filter(|_| self.log.cached(index).is_none());
+        let unread: Vec<RaftEntry> = (start..end).map_while(on_disk).map(unread).collect();
+        match unread.is_empty() || planted(Bug::ProbesCarryBodies) {
+            true => self.read(start, end).await,
+            false => Ok(unread),
+        }
     }
 
     /// Piece by piece: a node that starts may have a gigabyte to apply.

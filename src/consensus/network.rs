@@ -4,6 +4,9 @@
 //! log entries and votes, one for heartbeats, one for snapshots. They are kept between elections.
 //! A transport failure is always reported as `Unreachable`, which makes openraft wait a little
 //! before it tries again; it would retry any other failure hot.
+//!
+//! A new leader finds out how far a peer's log agrees by halving its own, and openraft sends entries along
+//! with each guess. Those that would have to be read from the disk are left out until the peer lacks them.
 
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -24,12 +27,13 @@ use crate::planted::{Bug, planted};
 use crate::transport::Net;
 
 use super::appending::{self, Answers};
-use super::config::{RaftLogId, RaftRuntime, RaftVote, Types};
+use super::config::{RaftEntry, RaftLogId, RaftRuntime, RaftVote, Types};
 use super::dial::Dialer;
-use super::entry::pack;
+use super::entry::{is_unread, pack};
 use super::held::Confirmed;
 use super::life::Life;
 use super::link::{CallError, Link};
+use super::log_store::RaftLog;
 use super::member::Member;
 use super::rpc::{AppendHead, Appended, EntryHead, Request, Response};
 use super::snapshot::{RaftSnapshot, SnapshotData};
@@ -165,52 +169,9 @@ impl<E: RaftRuntime> RaftNetworkV2<Types<E>> for Peer<E> {
         if !rpc.entries.is_empty() {
             self.check_reach(&rpc.vote)?;
         }
-        let total = rpc.entries.len();
-        let (mut heads, mut bulk, mut bytes) = (Vec::new(), Vec::new(), 0);
-        let mut last = None;
-        for entry in rpc.entries {
-            let log_id = entry.log_id;
-            let entry = pack(entry);
-            bytes += entry.body.len();
-            if bytes > APPEND_BYTES_MAX && !heads.is_empty() {
-                break;
-            }
-            heads.push(EntryHead { id: entry.id, kind: entry.kind, len: entry.body.len() as u32 });
-            bulk.push(entry.body);
-            last = Some(log_id);
-        }
-        let partial = heads.len() < total;
-        let (vote, prev) = (rpc.vote, rpc.prev_log_id);
-        let head = AppendHead {
-            vote: rpc.vote,
-            prev: rpc.prev_log_id,
-            commit: rpc.leader_commit,
-            held: self.confirmed.by(self.target, &vote),
-            entries: heads,
-        };
-        let ttl = self.append_ttl(&option);
-        let answer = self.ask(Request::Append(head), bulk, ttl).await;
-        if planted(Bug::SilenceIsConsent) && answer.is_err() && !partial {
-            return Ok(AppendEntriesResponse::Success);
-        }
-        let confirm = |upto| self.confirmed.note(self.target, vote, upto);
-        match answer? {
-            Response::Appended(Appended::Success) => {
-                confirm(last.or(prev));
-                Ok(match partial {
-                    true => AppendEntriesResponse::PartialSuccess(last),
-                    false => AppendEntriesResponse::Success,
-                })
-            }
-            Response::Appended(Appended::Partial(upto)) => {
-                confirm(upto);
-                Ok(AppendEntriesResponse::PartialSuccess(upto))
-            }
-            Response::Appended(Appended::Conflict) => Ok(AppendEntriesResponse::Conflict),
-            Response::Appended(Appended::HigherVote(vote)) => {
-                Ok(AppendEntriesResponse::HigherVote(vote))
-            }
-            other => Err(unexpected(&other)),
+        match rpc.entries.first().is_some_and(is_unread) {
+            true => self.append_unread(rpc, &option).await,
+            false => self.append(rpc, &option).await,
         }
     }
 
@@ -277,6 +238,96 @@ impl<E: RaftRuntime> RaftNetworkV2<Types<E>> for Peer<E> {
 }
 
 impl<E: RaftRuntime> Peer<E> {
+    /// Sends as many of the entries as go in a frame.
+    async fn append(
+        &self,
+        rpc: AppendEntriesRequest<Types<E>>,
+        option: &RPCOption,
+    ) -> Result<AppendEntriesResponse<Types<E>>, RPCError<Types<E>>> {
+        let total = rpc.entries.len();
+        let (mut heads, mut bulk, mut bytes) = (Vec::new(), Vec::new(), 0);
+        let mut last = None;
+        for entry in rpc.entries {
+            let log_id = entry.log_id;
+            let entry = pack(entry);
+            bytes += entry.body.len();
+            if bytes > APPEND_BYTES_MAX && !heads.is_empty() {
+                break;
+            }
+            heads.push(EntryHead { id: entry.id, kind: entry.kind, len: entry.body.len() as u32 });
+            bulk.push(entry.body);
+            last = Some(log_id);
+        }
+        let partial = heads.len() < total;
+        let (vote, prev) = (rpc.vote, rpc.prev_log_id);
+        let head = AppendHead {
+            vote: rpc.vote,
+            prev: rpc.prev_log_id,
+            commit: rpc.leader_commit,
+            held: self.confirmed.by(self.target, &vote),
+            entries: heads,
+        };
+        let ttl = self.append_ttl(option);
+        let answer = self.ask(Request::Append(head), bulk, ttl).await;
+        if planted(Bug::SilenceIsConsent) && answer.is_err() && !partial {
+            return Ok(AppendEntriesResponse::Success);
+        }
+        let confirm = |upto| self.confirmed.note(self.target, vote, upto);
+        match answer? {
+            Response::Appended(Appended::Success) => {
+                confirm(last.or(prev));
+                Ok(match partial {
+                    true => AppendEntriesResponse::PartialSuccess(last),
+                    false => AppendEntriesResponse::Success,
+                })
+            }
+            Response::Appended(Appended::Partial(upto)) => {
+                confirm(upto);
+                Ok(AppendEntriesResponse::PartialSuccess(upto))
+            }
+            Response::Appended(Appended::Conflict) => Ok(AppendEntriesResponse::Conflict),
+            Response::Appended(Appended::HigherVote(vote)) => {
+                Ok(AppendEntriesResponse::HigherVote(vote))
+            }
+            other => Err(unexpected(&other)),
+        }
+    }
+
+    /// Asks without the entries first. They are read for a peer that answers, and of which it is no news
+    /// that it has all before them.
+    async fn append_unread(
+        &self,
+        rpc: AppendEntriesRequest<Types<E>>,
+        option: &RPCOption,
+    ) -> Result<AppendEntriesResponse<Types<E>>, RPCError<Types<E>>> {
+        let is_guess = rpc.prev_log_id > self.confirmed.by(self.target, &rpc.vote);
+        match self.append(AppendEntriesRequest { entries: Vec::new(), ..rpc }, option).await? {
+            AppendEntriesResponse::Success if is_guess => {
+                return Ok(AppendEntriesResponse::PartialSuccess(rpc.prev_log_id));
+            }
+            AppendEntriesResponse::Success => {}
+            refused => return Ok(refused),
+        }
+        let entries = self.read(&rpc.entries).await?;
+        let last = entries.last().map(|entry| entry.log_id).or(rpc.prev_log_id);
+        Ok(match self.append(AppendEntriesRequest { entries, ..rpc }, option).await? {
+            AppendEntriesResponse::Success => AppendEntriesResponse::PartialSuccess(last),
+            other => other,
+        })
+    }
+
+    /// The first of these entries, as many as are read at once. Another leader's may be in their place by
+    /// now: those are left out.
+    async fn read(&self, unread: &[RaftEntry]) -> Result<Vec<RaftEntry>, Unreachable<Types<E>>> {
+        let log = self.sender.facts.upgrade().map(|facts| facts.payloads.log.clone());
+        let log = log.ok_or_else(|| unreachable_peer("this node has stopped"))?;
+        let start = unread.first().map_or(0, |entry| entry.log_id.index);
+        let log = RaftLog::new(log, self.env.clone());
+        let read = log.read(start, start + unread.len() as u64).await.map_err(unreachable_peer)?;
+        let meant = read.into_iter().zip(unread).take_while(|(is, was)| is.log_id == was.log_id);
+        Ok(meant.map(|(entry, _)| entry).collect())
+    }
+
     async fn ask_vote(
         &self,
         rpc: VoteRequest<Types<E>>,

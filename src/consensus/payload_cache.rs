@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use crate::machine::{Batch, Command, EVENT_PREFIX_BYTES, Publish, events};
+use crate::planted::{Bug, planted};
 use crate::types::{ChannelId, EventBytes, Payload, PayloadKey, limits};
 
 /// The newest applied entries with events, up to a number of bytes.
@@ -46,6 +47,7 @@ pub(super) type Leaving = Vec<(u64, Arc<EntryEvents>)>;
 
 impl PayloadCache {
     pub fn new(bytes_max: usize) -> PayloadCache {
+        let bytes_max = if planted(Bug::BacklogInMemory) { usize::MAX } else { bytes_max };
         PayloadCache { bytes_max, inside: Mutex::default() }
     }
 

@@ -82,3 +82,31 @@ async fn connections_that_break_depose_nobody() {
     assert_eq!(leader.leadership().peek(), held);
     rig.stop().await;
 }
+
+/// Nor for the dead one, before it is back and lacks something.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_new_leader_reads_nothing_that_its_followers_have() {
+    let mut rig = Rig::with_timing(1, 64 << 20, PATIENT).await;
+    rig.tail_bytes = 64 << 10;
+    rig.join(2).await;
+    rig.join(3).await;
+    let mut supplier = Supplier::open(&rig.leader().await).await;
+    let mut fill = async |rig: &Rig| {
+        let leader = rig.leader().await;
+        supplier.resume(&leader).await;
+        for _ in 0..300 {
+            supplier.send(&leader, 1, 1000).await.unwrap();
+        }
+        rig.agree().await;
+    };
+    fill(&rig).await;
+    let reads = |rig: &Rig| rig.disks[&2].reads() + rig.disks[&3].reads();
+    let before = reads(&rig);
+    rig.kill(1).await;
+    fill(&rig).await;
+    assert_eq!(reads(&rig), before);
+    rig.start(1).await;
+    rig.agree().await;
+    assert!(reads(&rig) > before, "all of it was in memory");
+    rig.stop().await;
+}

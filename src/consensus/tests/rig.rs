@@ -49,6 +49,7 @@ pub struct Rig {
     pub nodes: BTreeMap<u64, Node>,
     pub snapshot_log_bytes: u64,
     pub payload_cache_bytes: usize,
+    pub tail_bytes: usize,
     pub scrub_pause: Duration,
     pub timing: Timing,
     /// How long it takes from now on to make a connection, in milliseconds.
@@ -102,6 +103,7 @@ impl Rig {
             nodes,
             snapshot_log_bytes,
             payload_cache_bytes,
+            tail_bytes: limits::LOG_TAIL_BYTES,
             scrub_pause,
             timing,
             dial_ms: Arc::default(),
@@ -149,7 +151,7 @@ impl Rig {
     pub fn open(&mut self, id: u64) -> Opened {
         let disk = self.disks.entry(id).or_default().clone();
         let owner = Owner { cluster: self.cluster, node: NodeId(id) };
-        let sizes = storage::Options::default();
+        let sizes = storage::Options { tail_bytes: self.tail_bytes, ..Default::default() };
         storage::open_on(Arc::new(disk), Some(owner), sizes, Drive::Thread).unwrap()
     }
 

@@ -37,6 +37,7 @@ struct Tree {
     /// Bytes said to be free.
     free: Option<u64>,
     syncs: u64,
+    reads: u64,
     /// Changes that will still succeed once a file has been removed.
     changes_after_removal: Option<u64>,
     /// Changes that still succeed before the power goes.
@@ -137,6 +138,11 @@ impl MemDisk {
     /// Paths of all files.
     pub fn paths(&self) -> Vec<String> {
         self.tree().names.keys().cloned().collect()
+    }
+
+    /// How often a file was opened to be read so far.
+    pub fn reads(&self) -> u64 {
+        self.tree().reads
     }
 
     /// Number of successful file syncs so far.
@@ -344,6 +350,7 @@ impl Disk for MemDisk {
 
     fn open_file(&self, path: &str) -> io::Result<Box<dyn OpenFile>> {
         self.tree().content(path)?;
+        self.tree().reads += 1;
         Ok(Box::new(MemFile { disk: self.clone(), path: path.to_string() }))
     }
 
