@@ -214,8 +214,7 @@ impl Disk for RealDisk {
     }
 
     fn free_bytes(&self) -> io::Result<u64> {
-        let stat = rustix::fs::statvfs(&self.root)?;
-        Ok(stat.f_bavail.saturating_mul(stat.f_frsize))
+        free_bytes(&self.root)
     }
 
     fn allocate(&self, path: &str, len: u64) -> io::Result<()> {
@@ -223,6 +222,12 @@ impl Disk for RealDisk {
         let taken = take(&file, len).and_then(|()| file.sync_all());
         taken.inspect_err(|_| drop(self.remove(path)))
     }
+}
+
+/// Bytes that may still be written to the file system of `path`.
+pub fn free_bytes(path: &Path) -> io::Result<u64> {
+    let stat = rustix::fs::statvfs(path)?;
+    Ok(stat.f_bavail.saturating_mul(stat.f_frsize))
 }
 
 /// Takes `len` bytes of disk for an empty file. The last of them is written, too: a promise of the

@@ -4,6 +4,7 @@ use std::fs;
 use std::path::Path;
 use std::sync::{Arc, Mutex, mpsc};
 use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use tokio::time::timeout;
@@ -167,7 +168,11 @@ fn a_log_over_several_databases_comes_back() {
     let floor = expected[200].id;
     wait(|done| storage.log.purge(floor, done));
     assert!(entries(&storage.log) == expected[201..]);
-    assert!(databases() < before, "{before} databases, {} after the purge", databases());
+    let deadline = Instant::now() + Duration::from_secs(60);
+    while databases() >= before {
+        assert!(Instant::now() < deadline, "{before} databases stay after the purge");
+        std::thread::sleep(Duration::from_millis(20));
+    }
     let beyond = EntryId { term: 9, node: NodeId(1), index: 5_000 };
     wait(|done| storage.log.purge(beyond, done));
     append(&storage.log, vec![entry(5_001, 10)]);
@@ -204,7 +209,7 @@ fn a_copy_taken_under_load_holds_what_was_acknowledged() {
 }
 
 #[test]
-fn a_flipped_bit_in_any_file_never_goes_unnoticed() {
+fn a_flipped_bit_or_a_cut_in_any_file_never_goes_unnoticed() {
     let dir = tempfile::tempdir().unwrap();
     let origin = dir.path().join("origin");
     furnish(&origin);
@@ -217,12 +222,16 @@ fn a_flipped_bit_in_any_file_never_goes_unnoticed() {
         let bytes = fs::read(&file).unwrap();
         let used = bytes.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1);
         let flips = if file.ends_with("db") { 12 } else { 4 };
-        for flip in 0..flips.min(used) {
+        let cuts = (0..flips.min(used)).step_by(3).map(|flip| (flip, true));
+        for (flip, is_cut) in (0..flips.min(used)).map(|flip| (flip, false)).chain(cuts) {
             let damaged = dir.path().join("damaged");
             copy(&origin, &damaged);
             let mut bytes = bytes.clone();
             let at = (used * flip / flips) + (flip * 7) % (used / flips).max(1);
-            bytes[at] ^= 1 << (flip % 8);
+            match is_cut {
+                true => bytes.truncate(at),
+                false => bytes[at] ^= 1 << (flip % 8),
+            }
             fs::write(damaged.join(file.strip_prefix(&origin).unwrap()), bytes).unwrap();
             match open(&damaged, Some(OWNER), options()).unwrap() {
                 Opened::Healthy(storage) => {

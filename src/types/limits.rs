@@ -273,8 +273,14 @@ pub const LOG_TAIL_BYTES: usize = 8 << 20;
 pub const LOG_RECORD_BYTES_MAX: usize = 96 << 10;
 /// Bytes after which the log goes on in a fresh database. What a database has taken stays in memory
 /// until it is closed: sled evicts from 256 shards, and few of them ever hold more than one page.
-/// A little less than two of its segments (8 MiB), which are on the disk as a whole.
-pub const LOG_DATABASE_BYTES: u64 = 14 << 20;
+/// A little less than one of its segments (8 MiB): that much of a database can be used again.
+pub const LOG_DATABASE_BYTES: u64 = (8 << 20) - (128 << 10);
+/// So many purged databases wait to be filled again, …
+pub const LOG_STOCK_MAX: usize = 16;
+/// … each for so many milliseconds, …
+pub const LOG_STOCK_MS: u64 = 5_000;
+/// … while the disk has so many bytes free. The others are removed.
+pub const LOG_STOCK_FREE_BYTES_MIN: u64 = 1 << 30;
 /// Largest ballast that a configuration may ask for, in bytes.
 pub const BALLAST_BYTES_MAX: u64 = 1 << 30;
 /// Room without which a node does not open its data directory, in bytes: for a fresh log database

@@ -1,5 +1,5 @@
 //! One sled database of the log: a directory that is created durably, filled tree by tree, closed
-//! when rolled, and removed whole.
+//! when rolled, and retired whole: to be removed, or filled again.
 //!
 //! sled is held to what it does well: records far below its blob limit, a fresh tree
 //! before leaves are consolidated or split, our own `fdatasync`, and no trust in its checksums.
@@ -19,12 +19,11 @@ use rustix::fs::FallocateFlags;
 
 use super::pool;
 use super::record::Record;
+use super::segment::{SEGMENT_BYTES, Segment};
 use crate::env::disk::{Disk, RealDisk};
 use crate::planted::{Bug, planted};
 use crate::storage::error::{StorageError, is_unread};
 
-/// Compiled in: opening with another value shows an empty database.
-const SEGMENT_BYTES: usize = 8 << 20;
 const CACHE_BYTES: u64 = 8 << 20;
 /// A tree takes at least this much before the next one is begun.
 const TREE_CHUNKS_MIN: usize = 8;
@@ -69,6 +68,9 @@ pub struct Filling {
     database: Database,
     file: File,
     tree: Option<(Tree, usize, usize)>,
+    /// Bytes that sled has written, its own included, and bytes of records that it has not.
+    flushed: u64,
+    unflushed: u64,
 }
 
 /// What a new database takes of the disk at once, so that syncs have less to write.
@@ -96,6 +98,22 @@ pub fn create(path: &Path, space: &Space) -> Result<Database, StorageError> {
     File::create(path.join(READY)).map_err(failed())?;
     make_durable(path)?;
     Ok(database)
+}
+
+/// Makes an empty database at `path` of one that was retired; durable on return. It gets its name last:
+/// a crash leaves it retired, or empty. sled knows the old name only, and needs it for blobs, of which
+/// there are none.
+pub fn reuse(retired: &Path, path: &Path) -> Result<Database, StorageError> {
+    let what = || format!("using {} again as {}", retired.display(), path.display());
+    let segment = Segment::clear(retired).map_err(StorageError::io(what()))?;
+    // This reads the file: a bad sector shows now, and no append waits for the rest of its block.
+    let database = Database::open(retired)?;
+    segment.begin().map_err(StorageError::io(what()))?;
+    database.protect("flushing", |db| db.flush())?;
+    sync(&retired.join("db")).and_then(|()| sync(retired)).map_err(StorageError::sync(what()))?;
+    std::fs::rename(retired, path).map_err(StorageError::io(what()))?;
+    sync(path.parent().unwrap_or(path)).map_err(StorageError::sync(what()))?;
+    Ok(Database { path: path.to_owned(), ..database })
 }
 
 /// Takes the space of whole segments: a sync of a file that grows writes its size, too, and the
@@ -183,13 +201,19 @@ pub fn is_ready(path: &Path) -> bool {
     path.join(READY).exists()
 }
 
-/// Removes a database: durably out of the way on return, its space free soon after.
-pub fn remove(path: &Path) -> Result<(), StorageError> {
-    let gone = path.with_extension("gone");
+/// Takes a database out of the log, durably; returns where it is now.
+pub fn retire(path: &Path) -> Result<PathBuf, StorageError> {
+    let retired = path.with_extension("gone");
     let failed = || StorageError::io(format!("removing log database {}", path.display()));
-    std::fs::rename(path, &gone).map_err(failed())?;
+    std::fs::rename(path, &retired).map_err(failed())?;
     sync(path.parent().unwrap_or(path)).map_err(failed())?;
-    std::fs::remove_dir_all(&gone).map_err(failed())
+    Ok(retired)
+}
+
+/// Frees the space of a database that was retired.
+pub fn remove(retired: &Path) -> Result<(), StorageError> {
+    let failed = StorageError::io(format!("removing log database {}", retired.display()));
+    std::fs::remove_dir_all(retired).map_err(failed)
 }
 
 fn sync(path: &Path) -> io::Result<()> {
@@ -277,12 +301,17 @@ impl Database {
 }
 
 impl Filling {
-    /// Goes on filling a database, beginning with a fresh tree.
-    pub fn new(database: Database) -> Result<Filling, StorageError> {
+    /// Goes on filling a database that holds so many bytes, beginning with a fresh tree.
+    pub fn new(database: Database, flushed: u64) -> Result<Filling, StorageError> {
         let path = database.path.join("db");
         let failed = StorageError::io(format!("opening {}", path.display()));
         let file = File::open(&path).map_err(failed)?;
-        Ok(Filling { database, file, tree: None })
+        Ok(Filling { database, file, tree: None, flushed, unflushed: 0 })
+    }
+
+    /// How much of its file is taken, nearly. Small records take several times their bytes.
+    pub fn bytes(&self) -> u64 {
+        self.flushed + self.unflushed
     }
 
     /// Puts a record behind all others.
@@ -304,12 +333,15 @@ impl Filling {
         (*chunks, *bytes) = (*chunks + 1, *bytes + record.bytes.len());
         contents.last = record.last;
         contents.bytes += record.bytes.len() as u64;
+        self.unflushed += record.bytes.len() as u64;
         Ok(())
     }
 
     /// Makes everything durable: sled's flush alone does not.
-    pub fn sync(&self) -> Result<(), StorageError> {
-        self.database.protect("flushing", |db| db.flush())?;
+    pub fn sync(&mut self) -> Result<(), StorageError> {
+        let written = self.database.protect("flushing", |db| db.flush())? as u64;
+        // A segment that is full was written without being asked for.
+        self.flushed += written.max(std::mem::take(&mut self.unflushed));
         if planted(Bug::FlushTrusted) {
             return Ok(());
         }

@@ -29,7 +29,10 @@ mod medium;
 mod pool;
 mod record;
 mod recovery;
+mod segment;
+mod shelf;
 mod sled;
+mod stock;
 mod store;
 mod tail;
 #[cfg(test)]

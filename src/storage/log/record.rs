@@ -99,13 +99,14 @@ impl Packer {
     }
 
     fn split(&mut self, entry: &Entry, records: &mut Vec<Record>) {
-        let mut body = BytesMut::with_capacity(encoded_len(entry));
-        encode(entry, &mut body);
-        let pieces = body.chunks(LOG_RECORD_BYTES_MAX);
-        let parts = pieces.len() as u32;
-        for (part, piece) in pieces.enumerate() {
-            let (part, body) = ((part as u32, parts), |to: &mut BytesMut| to.put_slice(piece));
-            records.push(self.record((entry.id.index, 1), part, piece.len(), body));
+        let mut head = BytesMut::with_capacity(ENTRY_FIXED_BYTES);
+        encode_head(entry, &mut head);
+        let mut rest = head.chain(&entry.body[..]);
+        let parts = rest.remaining().div_ceil(LOG_RECORD_BYTES_MAX) as u32;
+        for part in 0..parts {
+            let len = rest.remaining().min(LOG_RECORD_BYTES_MAX);
+            let body = |to: &mut BytesMut| to.put((&mut rest).take(len));
+            records.push(self.record((entry.id.index, 1), (part, parts), len, body));
         }
     }
 
@@ -139,11 +140,15 @@ fn encoded_len(entry: &Entry) -> usize {
 }
 
 fn encode(entry: &Entry, to: &mut BytesMut) {
+    encode_head(entry, to);
+    to.put_slice(&entry.body);
+}
+
+fn encode_head(entry: &Entry, to: &mut BytesMut) {
     to.put_u64_le(entry.id.term);
     to.put_u64_le(entry.id.node.0);
     to.put_u8(entry.kind);
     to.put_u32_le(entry.body.len() as u32);
-    to.put_slice(&entry.body);
 }
 
 /// Puts records back together, in order, checking each and the chain between them.

@@ -1,21 +1,23 @@
-//! The medium of a real node: sled databases of about 14 MiB, one after the other.
+//! The medium of a real node: sled databases of about 8 MiB, one after the other.
 //!
 //! `log/db-<generation>` directories; the greatest generation is being filled, all others are
-//! closed. The next one is opened on another thread before it is needed. Purging removes whole
-//! databases, so it costs nothing.
+//! closed. The next one is opened on another thread before it is needed. Purging retires whole
+//! databases to a stock, of which the next ones are made.
 
 use std::io;
-use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::thread::JoinHandle;
+use std::thread::{JoinHandle, Scope, ScopedJoinHandle};
+use std::time::Instant;
 
 use bytes::Bytes;
 
 use super::database::{self, Contents, Database, Filling, Space};
 use super::medium::{Medium, MediumReader, Visit};
 use super::record::{self, Record};
+use super::shelf::{Shelf, Volume};
+use crate::env::disk;
 use crate::storage::error::StorageError;
 
 /// Settings of the medium.
@@ -42,35 +44,12 @@ pub struct SledMedium {
 
 /// The next database, on its way.
 struct Spare {
-    opener: Opener<(u64, Database)>,
+    opener: JoinHandle<Result<(u64, Database), StorageError>>,
     wanted: Arc<AtomicBool>,
 }
 
-/// Closed databases open at a time: one for consumers that lag behind, one for the snapshot that
-/// is being built.
-const READING_MAX: usize = 2;
-
 /// Where a sync covers fewer bytes than this, the next database's space is written to beforehand.
 const BLANK_BELOW: u64 = 32 << 10;
-
-/// A thread that opens something.
-type Opener<T> = JoinHandle<Result<T, StorageError>>;
-
-/// All databases, for writer and readers.
-struct Shelf {
-    dir: PathBuf,
-    volumes: Mutex<Vec<Volume>>,
-    /// Closed databases that were opened to be read, the one used last in front.
-    reading: Mutex<Vec<(u64, Database)>>,
-}
-
-#[derive(Clone)]
-struct Volume {
-    generation: u64,
-    contents: Contents,
-    /// Open while it is being filled.
-    database: Option<Database>,
-}
 
 impl Spare {
     /// Waits for it, as short as can be.
@@ -102,15 +81,7 @@ impl SledMedium {
         }
         generations.sort_unstable();
         let next_generation = generations.last().map_or(1, |last| last + 1);
-        let volumes = generations
-            .into_iter()
-            .map(|generation| Volume { generation, contents: Contents::default(), database: None })
-            .collect();
-        let shelf = Arc::new(Shelf {
-            dir: dir.clone(),
-            volumes: Mutex::new(volumes),
-            reading: Mutex::default(),
-        });
+        let shelf = Arc::new(Shelf::new(dir.clone(), generations));
         Ok(SledMedium {
             shelf,
             options,
@@ -133,22 +104,73 @@ impl SledMedium {
 
     /// Opens a database on another thread: sled takes longer for it than the records take to be
     /// read.
-    fn open_ahead(&self, generation: Option<&u64>) -> Option<Opener<Database>> {
+    fn open_ahead<'s>(
+        &self,
+        scope: &'s Scope<'s, '_>,
+        generation: Option<&u64>,
+    ) -> Option<ScopedJoinHandle<'s, Result<Database, StorageError>>> {
         let path = self.shelf.path(*generation?);
         let open = move || Database::open(&path);
-        std::thread::Builder::new().name("log-open".into()).spawn(open).ok()
+        std::thread::Builder::new().name("log-open".into()).spawn_scoped(scope, open).ok()
+    }
+
+    /// See [`Medium::scan`].
+    fn scan_volumes<'s>(
+        &mut self,
+        scope: &'s Scope<'s, '_>,
+        visit: &mut Visit<'_>,
+    ) -> Result<(), StorageError> {
+        let generations: Vec<u64> = self.shelf.volumes().iter().map(|v| v.generation).collect();
+        let newest = generations.last().copied();
+        // The last one may be the next in store: then the one before was being filled.
+        for generation in generations.iter().rev().take(2) {
+            database::renew(&self.shelf.path(*generation))?;
+        }
+        let mut ahead = self.open_ahead(scope, generations.first());
+        for (place, generation) in generations.iter().copied().enumerate() {
+            let path = self.shelf.path(generation);
+            let opened = ahead.take().and_then(|ahead| ahead.join().ok());
+            ahead = self.open_ahead(scope, generations.get(place + 1));
+            let opened = opened.unwrap_or_else(|| Database::open(&path)).and_then(|database| {
+                let mut contents = Contents::default();
+                let more = scan_database(&database, &mut contents, visit)?;
+                Ok((database, contents, more))
+            });
+            let last = newest == Some(generation);
+            match opened {
+                Ok((database, contents, more)) => {
+                    let database = Some(database).filter(|_| last);
+                    // Names, and what opening it has changed.
+                    if place + 2 >= generations.len() {
+                        database::make_durable(&path)?;
+                    }
+                    let fill = |database| Filling::new(database, contents.bytes);
+                    self.filling = database.clone().map(fill).transpose()?;
+                    self.shelf.volumes()[place] = Volume { generation, contents, database };
+                    if !more {
+                        return Ok(());
+                    }
+                }
+                // What is missing shows as a gap, unless it was purged anyway.
+                Err(StorageError::Corrupt { what, detail }) if !last => {
+                    tracing::warn!(%what, %detail, "a log database cannot be read");
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(())
     }
 
     /// Opens the next database on another thread.
     fn prepare_spare(&mut self) {
         let generation = self.next_generation;
         self.next_generation += 1;
-        let path = self.shelf.path(generation);
+        let shelf = self.shelf.clone();
         let wanted = Arc::new(AtomicBool::new(false));
         let blank = self.shelf.last_bytes() < self.syncs * BLANK_BELOW;
         let space =
             Space { bytes: self.options.database_bytes, blank: blank.then(|| wanted.clone()) };
-        let work = move || database::create(&path, &space).map(|database| (generation, database));
+        let work = move || shelf.next(generation, &space).map(|database| (generation, database));
         let opener = std::thread::Builder::new().name("log-spare".into()).spawn(work).ok();
         self.spare = opener.map(|opener| Spare { opener, wanted });
     }
@@ -156,9 +178,29 @@ impl SledMedium {
     fn create_next(&mut self) -> Result<(u64, Database), StorageError> {
         let generation = self.next_generation;
         self.next_generation += 1;
-        let path = self.shelf.path(generation);
         let space = Space { bytes: self.options.database_bytes, blank: None };
-        Ok((generation, database::create(&path, &space)?))
+        Ok((generation, self.shelf.next(generation, &space)?))
+    }
+
+    /// Does it with each, off this thread and after what is being removed: file systems take their time
+    /// over what is large, and appends would wait.
+    fn remove_later<T: Send + 'static>(
+        &mut self,
+        databases: Vec<T>,
+        work: impl Fn(T) -> Result<(), StorageError> + Send + 'static,
+    ) {
+        if databases.is_empty() {
+            return;
+        }
+        let before = self.remover.take();
+        let remove = move || {
+            let _ = before.map(JoinHandle::join);
+            for error in databases.into_iter().map(work).filter_map(Result::err) {
+                tracing::warn!(%error, "a purged log database stays until the next start");
+            }
+        };
+        // Without a thread they stay as well.
+        self.remover = std::thread::Builder::new().name("log-remove".into()).spawn(remove).ok();
     }
 
     /// Closes the database being filled, off this thread, and goes on in the next.
@@ -169,7 +211,7 @@ impl SledMedium {
             Some(Ok(spare)) => spare,
             _ => self.create_next()?,
         };
-        let rolled = self.filling.replace(Filling::new(database.clone())?);
+        let rolled = self.filling.replace(Filling::new(database.clone(), 0)?);
         let mut volumes = self.shelf.volumes();
         let open = volumes.last_mut().and_then(|volume| volume.database.take());
         let database = Some(database);
@@ -179,67 +221,6 @@ impl SledMedium {
         let close = move || drop((rolled, open));
         let _ = std::thread::Builder::new().name("log-close".into()).spawn(close);
         Ok(())
-    }
-}
-
-impl Shelf {
-    fn volumes(&self) -> MutexGuard<'_, Vec<Volume>> {
-        self.volumes.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn reading(&self) -> MutexGuard<'_, Vec<(u64, Database)>> {
-        self.reading.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn last_bytes(&self) -> u64 {
-        self.volumes().last().map_or(0, |volume| volume.contents.bytes)
-    }
-
-    fn path(&self, generation: u64) -> PathBuf {
-        database::path_in(&self.dir, generation)
-    }
-
-    /// The database of a volume, opened if need be; `None` if it was purged meanwhile. A few
-    /// closed ones are kept open.
-    fn database(&self, generation: u64) -> Result<Option<Database>, StorageError> {
-        let mut reading = self.reading();
-        let filled = self.volumes().iter().find(|v| v.generation == generation).cloned();
-        let Some(volume) = filled else { return Ok(None) };
-        if volume.database.is_some() {
-            return Ok(volume.database);
-        }
-        let open = reading.iter().position(|(open, _)| *open == generation);
-        let database = match open.map(|place| reading.remove(place)) {
-            Some((_, database)) => database,
-            None => {
-                reading.truncate(READING_MAX - 1);
-                Database::open(&self.path(generation))?
-            }
-        };
-        reading.insert(0, (generation, database.clone()));
-        Ok(Some(database))
-    }
-
-    /// Opens the last volume to be filled again.
-    fn reopen_last(&self) -> Result<Option<Database>, StorageError> {
-        let Some(generation) = self.volumes().last().map(|volume| volume.generation) else {
-            return Ok(None);
-        };
-        let database = self.database(generation)?;
-        let mut reading = self.reading();
-        if let Some(volume) = self.volumes().last_mut() {
-            volume.database = database.clone();
-        }
-        reading.clear();
-        Ok(database)
-    }
-
-    /// Removes a volume that nobody needs any more.
-    fn remove(&self, volume: Volume) -> Result<(), StorageError> {
-        let mut reading = self.reading();
-        reading.retain(|(generation, _)| *generation != volume.generation);
-        drop(reading);
-        database::remove(&self.path(volume.generation))
     }
 }
 
@@ -265,66 +246,36 @@ fn scan_database(
 
 impl Medium for SledMedium {
     fn scan(&mut self, visit: &mut Visit<'_>) -> Result<(), StorageError> {
-        let generations: Vec<u64> = self.shelf.volumes().iter().map(|v| v.generation).collect();
-        let newest = generations.last().copied();
-        // The last one may be the next in store: then the one before was being filled.
-        for generation in generations.iter().rev().take(2) {
-            database::renew(&self.shelf.path(*generation))?;
-        }
-        let mut ahead = self.open_ahead(generations.first());
-        for (place, generation) in generations.iter().copied().enumerate() {
-            let path = self.shelf.path(generation);
-            let opened = ahead.take().and_then(|ahead| ahead.join().ok());
-            ahead = self.open_ahead(generations.get(place + 1));
-            let opened = opened.unwrap_or_else(|| Database::open(&path)).and_then(|database| {
-                let mut contents = Contents::default();
-                let more = scan_database(&database, &mut contents, visit)?;
-                Ok((database, contents, more))
-            });
-            let last = newest == Some(generation);
-            match opened {
-                Ok((database, contents, more)) => {
-                    let database = Some(database).filter(|_| last);
-                    // Names, and what opening it has changed.
-                    if place + 2 >= generations.len() {
-                        database::make_durable(&path)?;
-                    }
-                    self.filling = database.clone().map(Filling::new).transpose()?;
-                    self.shelf.volumes()[place] = Volume { generation, contents, database };
-                    if !more {
-                        return Ok(());
-                    }
-                }
-                // What is missing shows as a gap, unless it was purged anyway.
-                Err(StorageError::Corrupt { what, detail }) if !last => {
-                    tracing::warn!(%what, %detail, "a log database cannot be read");
-                }
-                Err(error) => return Err(error),
-            }
-        }
-        Ok(())
+        // Opening writes: none of that goes on in a directory that was found damaged, and is moved away.
+        std::thread::scope(|scope| self.scan_volumes(scope, visit))
     }
 
     fn write(&mut self, records: &[Record]) -> Result<(), StorageError> {
-        let full = |volume: &Volume| volume.contents.bytes >= self.options.database_bytes;
-        if self.filling.is_none() || self.shelf.volumes().last().is_none_or(full) {
-            self.roll()?;
-        }
-        if self.spare.is_none() && self.shelf.last_bytes() >= self.options.database_bytes / 2 {
-            self.prepare_spare();
-        }
-        let mut volumes = self.shelf.volumes();
-        if let (Some(filling), Some(volume)) = (&mut self.filling, volumes.last_mut()) {
-            for record in records {
-                filling.put(record, &mut volume.contents)?;
+        let most = self.options.database_bytes;
+        // The parts of an entry stay in one database.
+        for (nth, parts) in records.chunk_by(|a, b| a.first == b.first).enumerate() {
+            let more: u64 = parts.iter().map(|record| record.bytes.len() as u64).sum();
+            let taken = self.filling.as_ref().map(Filling::bytes);
+            if taken.is_none_or(|taken| taken > 0 && taken + more > most) {
+                if nth > 0 {
+                    self.sync()?;
+                }
+                self.roll()?;
             }
+            let mut volumes = self.shelf.volumes();
+            if let (Some(filling), Some(volume)) = (&mut self.filling, volumes.last_mut()) {
+                parts.iter().try_for_each(|record| filling.put(record, &mut volume.contents))?;
+            }
+        }
+        if self.spare.is_none() && self.filling.as_ref().is_some_and(|f| f.bytes() >= most / 2) {
+            self.prepare_spare();
         }
         Ok(())
     }
 
     fn sync(&mut self) -> Result<(), StorageError> {
         self.syncs += 1;
-        self.filling.as_ref().map_or(Ok(()), Filling::sync)
+        self.filling.as_mut().map_or(Ok(()), Filling::sync)
     }
 
     fn truncate_after(
@@ -344,11 +295,12 @@ impl Medium for SledMedium {
             if volume.database.take().is_some() {
                 self.filling = None;
             }
-            self.shelf.remove(volume)?;
+            database::remove(&self.shelf.retire(volume)?)?;
         }
         let Some(last) = last else { return Ok(()) };
         if self.filling.is_none() {
-            self.filling = self.shelf.reopen_last()?.map(Filling::new).transpose()?;
+            let fill = |database| Filling::new(database, self.shelf.last_bytes());
+            self.filling = self.shelf.reopen_last()?.map(fill).transpose()?;
         }
         let Some(filling) = &mut self.filling else { return Ok(()) };
         let contents = self.shelf.volumes().last().map(|volume| volume.contents.clone());
@@ -360,7 +312,6 @@ impl Medium for SledMedium {
         Ok(())
     }
 
-    /// Off this thread: file systems take their time to remove what is large, and appends would wait.
     fn drop_below(&mut self, index: u64) -> Result<(), StorageError> {
         let gone: Vec<Volume> = {
             let mut volumes = self.shelf.volumes();
@@ -368,19 +319,20 @@ impl Medium for SledMedium {
             let first = volumes.iter().rposition(holds).unwrap_or(0);
             volumes.drain(..first).collect()
         };
-        if gone.is_empty() {
-            return Ok(());
-        }
-        let (shelf, before) = (self.shelf.clone(), self.remover.take());
-        let remove = move || {
-            let _ = before.map(JoinHandle::join);
-            if let Err(error) = gone.into_iter().try_for_each(|volume| shelf.remove(volume)) {
-                tracing::warn!(%error, "purged log databases stay until the next start");
-            }
-        };
-        // Without a thread they stay as well.
-        self.remover = std::thread::Builder::new().name("log-remove".into()).spawn(remove).ok();
+        let shelf = self.shelf.clone();
+        self.remove_later(gone, move |volume| {
+            shelf.retire(volume).map(|retired| shelf.stock().put(retired, Instant::now()))
+        });
         Ok(())
+    }
+
+    fn tidy(&mut self) {
+        if self.shelf.stock().is_empty() {
+            return;
+        }
+        let free_bytes = disk::free_bytes(&self.shelf.dir).unwrap_or(0);
+        let surplus = self.shelf.stock().surplus(Instant::now(), free_bytes);
+        self.remove_later(surplus, |retired| database::remove(&retired));
     }
 
     fn reader(&self) -> Arc<dyn MediumReader> {
@@ -397,142 +349,14 @@ impl Medium for SledMedium {
         }
         // Whoever opens the directory next removes what is left of it, too.
         let _ = self.remover.take().map(JoinHandle::join);
+        while let Some(retired) = self.shelf.stock().take() {
+            let _ = database::remove(&retired);
+        }
         self.filling = None;
         self.shelf.reading().clear();
         self.shelf.volumes().iter_mut().for_each(|volume| volume.database = None);
     }
 }
 
-impl MediumReader for Shelf {
-    fn read(&self, from: u64, visit: &mut Visit<'_>) -> Result<(), StorageError> {
-        // Without handles: one kept here would lock whoever opens the database once it is rolled
-        // out, this reader included.
-        let known = |volume: &Volume| (volume.generation, volume.contents.clone());
-        let volumes: Vec<_> = self.volumes().iter().map(known).collect();
-        let holding = |contents: &Contents| contents.first().is_some_and(|first| first <= from);
-        let start = volumes.iter().rposition(|(_, contents)| holding(contents));
-        let Some(start) = start else { return Ok(()) };
-        let mut first = true;
-        for (generation, contents) in &volumes[start..] {
-            let trees = &contents.trees;
-            let skip = trees.partition_point(|(key, _)| *key <= (from, 0)).saturating_sub(1);
-            if trees.is_empty() {
-                continue;
-            }
-            let Some(database) = self.database(*generation)? else { return Ok(()) };
-            for (_, number) in &trees[if first { skip } else { 0 }..] {
-                let at = if first { database.key_before(*number, (from, 0))? } else { None };
-                first = false;
-                let mut goes_on = true;
-                database.visit(*number, at.unwrap_or_default(), &mut |_, value| {
-                    goes_on = visit(Bytes::copy_from_slice(value)) != ControlFlow::Break(());
-                    goes_on
-                })?;
-                if !goes_on {
-                    return Ok(());
-                }
-            }
-        }
-        Ok(())
-    }
-}
-
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::storage::log::Entry;
-    use crate::storage::log::record::Packer;
-    use crate::types::{EntryId, NodeId};
-
-    /// Appends one entry of so many bytes; how many databases there are then.
-    fn put(medium: &mut SledMedium, index: u64, len: usize) -> usize {
-        let id = EntryId { term: 1, node: NodeId(1), index };
-        let entry = Entry { id, kind: 0, body: Bytes::from(vec![7; len]) };
-        medium.write(&Packer::default().pack(&[entry])).unwrap();
-        medium.sync().unwrap();
-        medium.shelf.volumes().len()
-    }
-
-    #[test]
-    fn a_reader_goes_on_into_a_database_that_is_rolled_meanwhile() {
-        let dir = tempfile::tempdir().unwrap();
-        let options = SledOptions { dir: dir.path().join("log"), database_bytes: 10_000 };
-        let mut medium = SledMedium::open(options).unwrap();
-        let mut end = 1;
-        while put(&mut medium, end, 1000) < 2 {
-            end += 1;
-        }
-        let (reader, mut seen, mut rolled) = (medium.reader(), 0, false);
-        let read = reader.read(1, &mut |_| {
-            // The second one is filled and closed while the first is being read.
-            while !rolled {
-                end += 1;
-                rolled = put(&mut medium, end, 1000) == 3;
-            }
-            seen += 1;
-            ControlFlow::Continue(())
-        });
-        read.unwrap();
-        assert!(seen > 10, "only {seen} records: the second database was not read");
-    }
-
-    #[test]
-    fn a_database_whose_space_was_reserved_is_opened_and_filled_again() {
-        let dir = tempfile::tempdir().unwrap();
-        let options = SledOptions { dir: dir.path().join("log"), database_bytes: 40 << 20 };
-        for life in 0..3 {
-            let mut medium = SledMedium::open(options.clone()).unwrap();
-            let mut seen = 0;
-            let mut count = |_| {
-                seen += 1;
-                ControlFlow::Continue(())
-            };
-            medium.scan(&mut count).unwrap();
-            assert_eq!(seen, life * 100, "in life {life}");
-            // Six megabytes a life: it goes on into the next of sled's segments in each.
-            let mut more = |entry: u64| put(&mut medium, life * 100 + entry, 60_000);
-            (1..=100).for_each(|entry| assert_eq!(more(entry), 1));
-            // Whoever opens it again cuts off what was not used.
-            let db = std::fs::metadata(medium.shelf.path(1).join("db")).unwrap();
-            assert!(life > 0 || db.len() == 40 << 20, "{} bytes", db.len());
-        }
-    }
-
-    /// sled would take that for the end of its log, and write over the rest.
-    #[cfg(target_os = "linux")]
-    #[test]
-    fn a_database_that_the_disk_cannot_read_is_left_as_it_is() {
-        let dir = tempfile::tempdir().unwrap();
-        // There is nothing at address 0: reading this fails as a bad sector does.
-        std::os::unix::fs::symlink("/proc/self/mem", dir.path().join("db")).unwrap();
-        let opened = Database::open(dir.path()).map(drop);
-        assert!(opened.is_err_and(|error| error.is_corruption()));
-        assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 1, "sled was here");
-    }
-
-    #[test]
-    fn a_log_of_small_syncs_is_whole_in_space_that_was_written_to_before() {
-        let dir = tempfile::tempdir().unwrap();
-        let options = SledOptions { dir: dir.path().join("log"), database_bytes: 1 << 20 };
-        let mut medium = SledMedium::open(options.clone()).unwrap();
-        let mut end = 1;
-        while put(&mut medium, end, 20_000) < 4 {
-            end += 1;
-            if medium.spare.as_ref().is_some_and(|spare| !spare.opener.is_finished()) {
-                // So that the zeros come first.
-                let spare = medium.spare.take().unwrap();
-                let made = spare.opener.join();
-                let opener = std::thread::spawn(|| made.unwrap());
-                medium.spare = Some(Spare { opener, wanted: spare.wanted });
-            }
-        }
-        drop(medium);
-        let mut seen = 0;
-        let mut count = |_| {
-            seen += 1;
-            ControlFlow::Continue(())
-        };
-        SledMedium::open(options).unwrap().scan(&mut count).unwrap();
-        assert_eq!(seen, end);
-    }
-}
+mod tests;

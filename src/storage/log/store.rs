@@ -509,6 +509,7 @@ fn write_until_closed<M: Medium>(mut writer: Writer<M>, shared: &Shared) {
         }
         if idle || raised.elapsed() >= MARK_INTERVAL {
             writer.raise_mark();
+            writer.tidy();
             raised = std::time::Instant::now();
         }
     }

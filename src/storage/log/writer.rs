@@ -151,6 +151,11 @@ impl<M: Medium> Writer<M> {
         }
     }
 
+    /// See [`Medium::tidy`].
+    pub(super) fn tidy(&mut self) {
+        self.medium.tidy();
+    }
+
     /// Ends in order: mark raised, medium closed.
     pub(super) fn close(&mut self) {
         self.raise_mark();
@@ -268,6 +273,9 @@ impl<M: Medium> Writer<M> {
         if empties {
             self.packer.chain = 0;
             return self.medium.truncate_after(None, None);
+        }
+        if planted(Bug::PurgedLogStays) {
+            return Ok(());
         }
         self.medium.drop_below(upto.index + 1)
     }

@@ -1,0 +1,218 @@
+//! The medium on real files.
+
+use std::fs::{self, File};
+use std::ops::ControlFlow;
+use std::time::Duration;
+
+use super::*;
+use crate::storage::log::Entry;
+use crate::storage::log::record::Packer;
+use crate::types::{EntryId, NodeId, limits};
+
+/// Appends one entry of so many bytes; how many databases there are then.
+fn put(medium: &mut SledMedium, index: u64, len: usize) -> usize {
+    let id = EntryId { term: 1, node: NodeId(1), index };
+    let entry = Entry { id, kind: 0, body: Bytes::from(vec![7; len]) };
+    medium.write(&Packer::default().pack(&[entry])).unwrap();
+    medium.sync().unwrap();
+    medium.shelf.volumes().len()
+}
+
+#[test]
+fn a_reader_goes_on_into_a_database_that_is_rolled_meanwhile() {
+    let dir = tempfile::tempdir().unwrap();
+    let options = SledOptions { dir: dir.path().join("log"), database_bytes: 10_000 };
+    let mut medium = SledMedium::open(options).unwrap();
+    let mut end = 1;
+    while put(&mut medium, end, 1000) < 2 {
+        end += 1;
+    }
+    let (reader, mut seen, mut rolled) = (medium.reader(), 0, false);
+    let read = reader.read(1, &mut |_| {
+        // The second one is filled and closed while the first is being read.
+        while !rolled {
+            end += 1;
+            rolled = put(&mut medium, end, 1000) == 3;
+        }
+        seen += 1;
+        ControlFlow::Continue(())
+    });
+    read.unwrap();
+    assert!(seen > 10, "only {seen} records: the second database was not read");
+}
+
+#[test]
+fn a_database_whose_space_was_reserved_is_opened_and_filled_again() {
+    let dir = tempfile::tempdir().unwrap();
+    let options = SledOptions { dir: dir.path().join("log"), database_bytes: 40 << 20 };
+    for life in 0..3 {
+        let mut medium = SledMedium::open(options.clone()).unwrap();
+        let mut seen = 0;
+        let mut count = |_| {
+            seen += 1;
+            ControlFlow::Continue(())
+        };
+        medium.scan(&mut count).unwrap();
+        assert_eq!(seen, life * 100, "in life {life}");
+        // Six megabytes a life: it goes on into the next of sled's segments in each.
+        let mut more = |entry: u64| put(&mut medium, life * 100 + entry, 60_000);
+        (1..=100).for_each(|entry| assert_eq!(more(entry), 1));
+        // Whoever opens it again cuts off what was not used.
+        let db = fs::metadata(medium.shelf.path(1).join("db")).unwrap();
+        assert!(life > 0 || db.len() == 40 << 20, "{} bytes", db.len());
+    }
+}
+
+/// sled would take that for the end of its log, and write over the rest.
+#[cfg(target_os = "linux")]
+#[test]
+fn a_database_that_the_disk_cannot_read_is_left_as_it_is() {
+    let dir = tempfile::tempdir().unwrap();
+    // There is nothing at address 0: reading this fails as a bad sector does.
+    std::os::unix::fs::symlink("/proc/self/mem", dir.path().join("db")).unwrap();
+    let opened = Database::open(dir.path()).map(drop);
+    assert!(opened.is_err_and(|error| error.is_corruption()));
+    assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 1, "sled was here");
+}
+
+#[test]
+fn a_log_of_small_syncs_is_whole_in_space_that_was_written_to_before() {
+    let dir = tempfile::tempdir().unwrap();
+    let options = SledOptions { dir: dir.path().join("log"), database_bytes: 1 << 20 };
+    let mut medium = SledMedium::open(options.clone()).unwrap();
+    let mut end = 1;
+    while put(&mut medium, end, 20_000) < 4 {
+        end += 1;
+        if medium.spare.as_ref().is_some_and(|spare| !spare.opener.is_finished()) {
+            // So that the zeros come first.
+            let spare = medium.spare.take().unwrap();
+            let made = spare.opener.join();
+            let opener = std::thread::spawn(|| made.unwrap());
+            medium.spare = Some(Spare { opener, wanted: spare.wanted });
+        }
+    }
+    drop(medium);
+    let mut seen = 0;
+    let mut count = |_| {
+        seen += 1;
+        ControlFlow::Continue(())
+    };
+    SledMedium::open(options).unwrap().scan(&mut count).unwrap();
+    assert_eq!(seen, end);
+}
+
+fn until(what: &str, mut holds: impl FnMut() -> bool) {
+    let deadline = Instant::now() + Duration::from_secs(60);
+    while !holds() {
+        assert!(Instant::now() < deadline, "waited in vain: {what}");
+        std::thread::sleep(Duration::from_millis(5));
+    }
+}
+
+/// Appends entries of 20,000 bytes to a database, and closes it.
+fn fill(database: Database, path: &Path, indexes: std::ops::Range<u64>) {
+    let (mut filling, mut contents) = (Filling::new(database, 0).unwrap(), Contents::default());
+    for index in indexes {
+        let id = EntryId { term: 1, node: NodeId(1), index };
+        let entry = Entry { id, kind: 0, body: Bytes::from(vec![7; 20_000]) };
+        filling.put(&Packer::default().pack(&[entry])[0], &mut contents).unwrap();
+    }
+    filling.sync().unwrap();
+    drop(filling);
+    closed(path);
+}
+
+fn closed(path: &Path) {
+    until("sled lets go", || File::open(path.join("db")).unwrap().try_lock().is_ok());
+}
+
+/// The entries that whoever opens the log finds.
+fn found(dir: &Path) -> Vec<u64> {
+    let options = SledOptions { dir: dir.to_owned(), database_bytes: 1 << 20 };
+    let mut indexes = Vec::new();
+    let mut note = |bytes: Bytes| {
+        indexes.push(record::check(&bytes).unwrap().first);
+        ControlFlow::Continue(())
+    };
+    SledMedium::open(options).unwrap().scan(&mut note).unwrap();
+    indexes
+}
+
+/// All entries are of one size, so an old one begins right where the new ones end. 500 of them take a
+/// second segment.
+#[test]
+fn a_database_that_is_used_again_shows_nothing_of_its_past() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = |life| database::path_in(dir.path(), life);
+    let space = Space { bytes: 1 << 20, blank: None };
+    fill(database::create(&path(0), &space).unwrap(), &path(0), 0..40);
+    for (life, count) in (1..).zip([20, 3, 0, 500, 11]) {
+        let retired = database::retire(&path(life - 1)).unwrap();
+        let indexes = life * 1000..life * 1000 + count;
+        let before = fs::read(retired.join("db")).unwrap();
+        let database = database::reuse(&retired, &path(life)).unwrap();
+        let after = fs::read(path(life).join("db")).unwrap();
+        assert!(after[4096..] == before[4096..8 << 20], "it was written to in life {life}");
+        fill(database, &path(life), indexes.clone());
+        assert_eq!(found(dir.path()), Vec::from_iter(indexes));
+        closed(&path(life));
+    }
+}
+
+#[test]
+fn a_database_that_is_being_read_is_not_used_again() {
+    let dir = tempfile::tempdir().unwrap();
+    let options = SledOptions { dir: dir.path().to_owned(), database_bytes: 1 << 20 };
+    let (mut medium, space) = (SledMedium::open(options).unwrap(), Space { bytes: 1, blank: None });
+    put(&mut medium, 1, 1000);
+    let retired = database::retire(&medium.shelf.path(1)).unwrap();
+    let watched = dir.path().join("watched");
+    fs::hard_link(retired.join("db"), &watched).unwrap();
+    let before = fs::read(&watched).unwrap();
+    medium.shelf.stock().put(retired.clone(), Instant::now());
+    assert!(medium.shelf.next(2, &space).unwrap().tree_numbers().unwrap().is_empty());
+    assert!(!retired.exists() && fs::read(&watched).unwrap() == before);
+}
+
+#[test]
+fn what_is_purged_is_filled_again_or_goes() {
+    let dir = tempfile::tempdir().unwrap();
+    let options = SledOptions { dir: dir.path().to_owned(), database_bytes: 10_000 };
+    let mut medium = SledMedium::open(options).unwrap();
+    (1..=6).for_each(|index| assert_eq!(put(&mut medium, index, 8000), index as usize));
+    medium.spare.take().unwrap().take().unwrap().unwrap();
+    (1..=5).for_each(|generation| closed(&medium.shelf.path(generation)));
+    File::create(medium.shelf.path(5).join("known")).unwrap();
+    medium.drop_below(6).unwrap();
+    medium.remover.take().unwrap().join().unwrap();
+    put(&mut medium, 7, 8000);
+    assert!(medium.shelf.path(8).join("known").exists(), "it is a new one");
+    until("the others go", || {
+        medium.tidy();
+        fs::read_dir(dir.path()).unwrap().all(|entry| entry.unwrap().path().extension().is_none())
+    });
+    medium.close();
+    assert_eq!(found(dir.path()), [6, 7]);
+}
+
+#[test]
+fn small_records_and_large_batches_fill_one_segment_each() {
+    for (len, batch, batches) in [(2_000, 1, 2_500), (60_000, 70, 3)] {
+        let dir = tempfile::tempdir().unwrap();
+        let database_bytes = limits::LOG_DATABASE_BYTES;
+        let options = SledOptions { dir: dir.path().to_owned(), database_bytes };
+        let mut medium = SledMedium::open(options).unwrap();
+        let entry = |index| {
+            let id = EntryId { term: 1, node: NodeId(1), index };
+            Entry { id, kind: 0, body: Bytes::from(vec![7; len]) }
+        };
+        for entries in Vec::from_iter((0..batch * batches).map(entry)).chunks(batch as usize) {
+            medium.write(&Packer::default().pack(entries)).unwrap();
+            medium.sync().unwrap();
+        }
+        let first = fs::read(medium.shelf.path(1).join("db")).unwrap();
+        let used = first.iter().rposition(|byte| *byte != 0).unwrap();
+        assert!((7 << 20..8 << 20).contains(&used), "{used} bytes with entries of {len}");
+        medium.close();
+    }
+}
