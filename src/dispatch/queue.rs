@@ -222,7 +222,7 @@ impl Queue {
 
     fn start_settling(&mut self, events: &SeqRanges) {
         let ranges = self.settling.range_count() + events.range_count();
-        if ranges <= limits::SETTLING_RANGES_MAX {
+        if ranges <= limits::UNCONFIRMED_RANGES_MAX {
             self.forget(events.iter(), |_| {});
             return self.remember_settling(events);
         }
@@ -237,7 +237,7 @@ impl Queue {
         for range in events.iter() {
             let first = known.partition_point(|seq| *seq < range.first);
             let is_known = known.get(first).is_some_and(|seq| *seq <= range.last);
-            if is_known || self.settling.range_count() < limits::SETTLING_RANGES_MAX {
+            if is_known || self.settling.range_count() < limits::UNCONFIRMED_RANGES_MAX {
                 self.remember_settling(&SeqRanges::from_iter([range]));
             }
         }

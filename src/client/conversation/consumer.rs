@@ -303,6 +303,18 @@ impl Consumer {
         self.backlog.map_or(0, |backlog| backlog.spared_bytes)
     }
 
+    /// The user gives a verdict on deliveries.
+    pub fn settle(&mut self, seqs: &[Seq], verdict: Verdict, batch: &mut u64) {
+        if matches!(verdict, Verdict::Nack { .. }) && self.options.name.is_some() {
+            // Nobody holds these any more: what comes of them is no copy.
+            for seq in seqs {
+                self.stale.remove(seq);
+            }
+        }
+        self.settling.settle(seqs, verdict, batch);
+        self.rouse();
+    }
+
     /// The user works his way to what waits here.
     pub fn rouse(&mut self) {
         self.roused |= !std::mem::replace(&mut self.active, true);

@@ -212,8 +212,7 @@ impl Conversation {
     /// The user gives a verdict on deliveries of a consumer. The caller asked for room.
     pub fn settle(&mut self, key: Key, seqs: &[Seq], verdict: Verdict) {
         if let Some(consumer) = self.consumers.get_mut(&key) {
-            consumer.settling.settle(seqs, verdict, &mut self.last_batch);
-            consumer.rouse();
+            consumer.settle(seqs, verdict, &mut self.last_batch);
         }
     }
 

@@ -123,7 +123,7 @@ impl Settling {
     /// Takes note of a delivery and its fencing token; 0: it has none. True: it is a new one.
     pub fn delivered(&mut self, seq: Seq, token: u64) -> bool {
         // A nack that is not confirmed yet has done its work. Sent again, it would fail this delivery.
-        let sent = self.batches.values_mut().take_while(|batch| batch.sent);
+        let sent = self.batches.values_mut().filter(|batch| batch.sent);
         for nack in sent.flat_map(|batch| &mut batch.message.nacks) {
             nack.sequences.remove_range(SeqRange::one(seq));
         }

@@ -154,3 +154,22 @@ fn a_subscriber_knows_of_what_it_does_not_want() {
     let told = [4098, 8195].map(|before| Action::Passed { consumer: ConsumerKey(1), before });
     assert_eq!(actions, told);
 }
+
+/// A consumer repeats scattered acks after a failover, and their commit takes its time.
+#[test]
+fn delivery_goes_on_through_a_slow_commit_and_leaves_out_what_is_being_settled() {
+    let count = 2 * (limits::SETTLING_RANGES_MAX as u64 + 100);
+    let facts = facts(count as usize, Service::default());
+    let mut dispatcher = Dispatcher::new(Tenure(1));
+    dispatcher.ack(&facts, PROXY, &(1..=count).step_by(2).collect()).unwrap();
+    let who = (ConsumerKey(1), Member { client: 1, consumer: 1 });
+    let mode = Mode::Push { events: 1 << 20, bytes: 1 << 30 };
+    dispatcher.attach(&facts, who, Attachment::Durable(PROXY), mode).unwrap();
+    let mut given = Vec::new();
+    for action in (0..9).flat_map(|_| dispatcher.poll(&facts, Stamp(0))) {
+        if let Action::Deliver { events, .. } = action {
+            given.extend(events.iter().map(|event| event.seq));
+        }
+    }
+    assert!(given.iter().copied().eq((2..=count).step_by(2)), "{} of {count}", given.len());
+}

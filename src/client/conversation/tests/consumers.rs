@@ -605,3 +605,20 @@ fn never_is_a_time_to_wait() {
     conversation.tick(MS * 2);
     assert!(conversation.wake_at() > Some(MS * 2));
 }
+
+#[test]
+fn what_is_given_back_between_two_connections_is_taken_when_it_comes_again() {
+    let options = SubscribeOptions::durable(name("w"));
+    let mut c = Consumer::new(Name::default_channel(), options, Mode::Push);
+    c.attach(Duration::ZERO).unwrap();
+    assert!(c.attached(&attached()));
+    c.deliver(vec![delivery(1, 1), delivery(2, 1)]).unwrap();
+    c.disconnected();
+    assert_eq!(c.take(1)[0].seq, 1);
+    c.settle(&[1], Verdict::Nack { delay_ms: 0 }, &mut 0);
+    c.settling.say(Duration::ZERO, &mut 0).unwrap();
+    c.attach(Duration::ZERO).unwrap();
+    assert!(c.attached(&attached()));
+    c.deliver(vec![delivery(1, 2), delivery(2, 2)]).unwrap();
+    assert_eq!(Vec::from_iter(c.take(9).iter().map(|d| d.seq)), [2, 1]);
+}
