@@ -79,6 +79,7 @@ impl Town {
             cluster: self.facts.clone(),
             delivery: self.delivery.clone(),
             suppliers: self.suppliers.clone(),
+            audience: session::Audience::default(),
             refusals: session::Refusals::default(),
             env: self.facts.time(),
             home: self.id,

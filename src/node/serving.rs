@@ -139,6 +139,7 @@ impl Serving {
             cluster,
             delivery,
             suppliers,
+            audience: session::Audience::default(),
             refusals,
             env: env.clone(),
             home: identity.cluster,

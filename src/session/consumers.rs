@@ -1,5 +1,6 @@
 //! Consumers: attaching, credit, pulls and settlements.
 
+use super::audience::Place;
 use super::conversation::{Effect, Pending, Session, unexpected, unknown_channel};
 use super::view::{ChannelView, View};
 use crate::delivery::{ConsumerId, Request};
@@ -13,12 +14,13 @@ use crate::wire::{
 };
 
 /// A consumer as its session sees it.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug)]
 pub(super) struct Consumer {
     /// The request that attached it; tells it from a later one under the same handle.
     request: u32,
     attached: bool,
     pulls: bool,
+    _place: Option<Place>,
 }
 
 impl Session {
@@ -27,8 +29,12 @@ impl Session {
             Ok(channel) => channel,
             Err(rejection) => return self.fail(attach.request, rejection),
         };
+        let place = match self.admit(&attach.target, channel.id, view) {
+            Ok(place) => place,
+            Err(rejection) => return self.fail(attach.request, rejection),
+        };
         let pulls = attach.mode == FlowMode::Pull;
-        let consumer = Consumer { request: attach.request, attached: false, pulls };
+        let consumer = Consumer { request: attach.request, attached: false, pulls, _place: place };
         self.consumers.insert(attach.consumer, consumer);
         match attach.target.clone() {
             AttachTarget::Volatile { start, resume_after, types } => {
@@ -94,6 +100,24 @@ impl Session {
             return refuse(Code::ProxyExists, message, &hint);
         }
         Ok(channel)
+    }
+
+    /// Holds a newcomer to `max_consumers`. Who comes back is let in: its last connection may still count.
+    fn admit(
+        &self,
+        target: &AttachTarget,
+        channel: ChannelId,
+        view: &impl View,
+    ) -> Result<Option<Place>, Rejection> {
+        let places = view.places(channel);
+        match target {
+            AttachTarget::Volatile { resume_after, .. } => {
+                self.audience.join(channel, places.filter(|_| resume_after.is_none())).map(Some)
+            }
+            AttachTarget::Durable { name, .. } if view.proxy(channel, name).is_some() => Ok(None),
+            // From here on its proxy counts.
+            AttachTarget::Durable { .. } => self.audience.join(channel, places).map(|_| None),
+        }
     }
 
     /// Takes the proxy that exists, or has one made.

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use super::audience::Audience;
 use super::consumers::Consumer;
 use super::guests::{Refusals, begin_again, unknown_guest};
 use super::lane::Lane;
@@ -42,6 +43,7 @@ pub struct Session {
     /// Lanes that are polled.
     pub(super) sources: BTreeMap<LaneId, Source>,
     pub(super) suppliers: Suppliers,
+    pub(super) audience: Audience,
     pub(super) refusals: Refusals,
     /// The member cluster that the client is, as it was when it said something first.
     pub(super) guest: Option<Arc<MemberCluster>>,
@@ -99,7 +101,7 @@ impl Session {
         id: SessionId,
         tenure: Tenure,
         terms: Terms,
-        (suppliers, refusals): (Suppliers, Refusals),
+        (suppliers, audience, refusals): (Suppliers, Audience, Refusals),
     ) -> Session {
         Session {
             id,
@@ -109,6 +111,7 @@ impl Session {
             answered: BTreeSet::new(),
             sources: BTreeMap::new(),
             suppliers,
+            audience,
             refusals,
             guest: None,
             consumers: BTreeMap::new(),

@@ -24,6 +24,7 @@
 //! Left out: the handshake (the node does it), which events go to whom (`dispatch`), and resuming
 //! after a break (the client).
 
+mod audience;
 mod consumers;
 mod conversation;
 mod guests;
@@ -39,6 +40,7 @@ mod writer;
 #[cfg(test)]
 mod tests;
 
+pub use audience::Audience;
 pub use conversation::{Effect, Pending, Session, Terms};
 pub use guests::{Refusals, Refused, unknown_guest};
 pub use seats::Seat;

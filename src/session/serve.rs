@@ -8,6 +8,7 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::mpsc;
 
+use super::audience::Audience;
 use super::conversation::{Effect, Pending, Session, Terms, goodbye};
 use super::guests::Refusals;
 use super::suppliers::Suppliers;
@@ -36,6 +37,8 @@ pub struct Options<C, E> {
     pub delivery: Handle,
     /// Told which lanes are open.
     pub suppliers: Suppliers,
+    /// Counts plain subscribers.
+    pub audience: Audience,
     /// Told what was refused to member clusters.
     pub refusals: Refusals,
     pub env: E,
@@ -73,8 +76,17 @@ where
     C: Cluster,
     E: Runtime,
 {
-    let Options { cluster, delivery, suppliers, refusals, env, home, event_bytes_max, shutdown } =
-        options;
+    let Options {
+        cluster,
+        delivery,
+        suppliers,
+        audience,
+        refusals,
+        env,
+        home,
+        event_bytes_max,
+        shutdown,
+    } = options;
     let (version, member) = (hello.version(), hello.member);
     let terms = Terms { version, home, event_bytes_max, member };
     let outbox = Outbox::default();
@@ -92,7 +104,8 @@ where
     let mut write = pin!(writer.run());
     let end = match cluster.tenure() {
         Some(tenure) => {
-            let session = Session::new(connection.id(), tenure, terms, (suppliers, refusals));
+            let session =
+                Session::new(connection.id(), tenure, terms, (suppliers, audience, refusals));
             let (replies_in, replies) = mpsc::unbounded_channel();
             let talk = Talk {
                 session,
@@ -308,6 +321,10 @@ impl<C: Cluster> View for Look<'_, C> {
 
     fn member_cluster(&self, token: &TokenDigest) -> Option<Arc<MemberCluster>> {
         self.cluster.read(|machine| View::member_cluster(machine, token))
+    }
+
+    fn places(&self, channel: ChannelId) -> Option<u64> {
+        self.cluster.read(|machine| View::places(machine, channel))
     }
 
     fn seating(&self, open: &OpenLane) -> Option<SeatingView> {

@@ -54,9 +54,11 @@ impl Suppliers {
         self.seats().answered(session, seat, Some(lane));
     }
 
-    /// Its client serves a source.
+    /// Its client serves a source, unless another has taken the lane over.
     pub(super) fn pulled(&self, lane: LaneId, session: SessionId) {
-        self.lock().insert(lane, Connected { session, pulled: true, polls: 0 });
+        if let Some(user) = self.lock().get_mut(&lane).filter(|user| user.session == session) {
+            *user = Connected { session, pulled: true, polls: 0 };
+        }
     }
 
     /// It was asked for events.

@@ -37,6 +37,9 @@ pub trait View {
     /// The member cluster whose token has this digest.
     fn member_cluster(&self, token: &TokenDigest) -> Option<Arc<MemberCluster>>;
 
+    /// What durable proxies leave of the channel's `max_consumers`; `None`: it has no such limit.
+    fn places(&self, channel: ChannelId) -> Option<u64>;
+
     /// Where a supplier would be that opens this lane; `None` if there is no such channel.
     fn seating(&self, open: &OpenLane) -> Option<SeatingView>;
 
@@ -123,6 +126,12 @@ impl View for Machine {
 
     fn member_cluster(&self, token: &TokenDigest) -> Option<Arc<MemberCluster>> {
         Machine::member_cluster(self, token).cloned()
+    }
+
+    fn places(&self, channel: ChannelId) -> Option<u64> {
+        let channel = Machine::channel(self, channel)?;
+        let max = channel.admission().max_consumers;
+        (max > 0).then(|| max.saturating_sub(channel.proxies().count() as u64))
     }
 
     fn seating(&self, open: &OpenLane) -> Option<SeatingView> {

@@ -178,8 +178,8 @@ table! {
         "events are collected so long into a batch, unless it is full before; 0: they go at once";
     MaxQueueLength "max_queue_length" "MaxQueueLength", number(0, COUNT_MAX, "events"), default 0, CHANNEL,
         "events of the channel that some proxy waits for; 0: no limit but that of bytes";
-    MaxConsumers "max_consumers" "MaxConsumers", number(0, limits::PROXIES_PER_CHANNEL_MAX as i64, "proxies"), default 0, CHANNEL,
-        "durable proxies of the channel; 0: as many as a channel may have";
+    MaxConsumers "max_consumers" "MaxConsumers", number(0, limits::PROXIES_PER_CHANNEL_MAX as i64, "consumers"), default 0, CHANNEL,
+        "durable proxies of the channel and its plain subscribers together; 0: no limit of its own";
     MaxSuppliers "max_suppliers" "MaxSuppliers", number(0, limits::LANES_MAX as i64, "suppliers"), default 0, &[Level::Channel, Level::SupplierAdmin],
         "suppliers connected at a time to the channel, or to the supplier admin; 0: any number";
     RejectNewEvents "reject_new_events" "RejectNewEvents", Domain::Flag, default 1, CHANNEL,

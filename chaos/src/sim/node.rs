@@ -135,6 +135,7 @@ pub async fn start(
             cluster,
             delivery: delivery.clone(),
             suppliers,
+            audience: session::Audience::default(),
             refusals: session::Refusals::default(),
             env: env.clone(),
             home: identity.cluster,

@@ -56,6 +56,7 @@ impl Node {
             cluster: self.cluster.clone(),
             delivery: self.delivery.clone(),
             suppliers: Default::default(),
+            audience: Default::default(),
             refusals: Default::default(),
             env: self.time.clone(),
             home: ClusterId(7),

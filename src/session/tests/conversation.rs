@@ -41,7 +41,8 @@ impl Rig {
 
     /// Another connection to the same node.
     pub fn beside(&self, id: u64) -> Rig {
-        let registers = (self.session.suppliers.clone(), Default::default());
+        let registers =
+            (self.session.suppliers.clone(), self.session.audience.clone(), Default::default());
         let session = Session::new(SessionId(id), self.session.tenure, TERMS, registers);
         Rig { cluster: self.cluster.clone(), session, proposed: Vec::new() }
     }
@@ -120,7 +121,7 @@ pub(super) fn durable(qos: Qos) -> Attach {
     }
 }
 
-fn volatile(mode: FlowMode) -> Attach {
+pub(super) fn volatile(mode: FlowMode) -> Attach {
     let target =
         AttachTarget::Volatile { start: Start::New, resume_after: None, types: Default::default() };
     Attach { request: 5, consumer: 7, channel: Name::default_channel(), target, mode, client: 1 }

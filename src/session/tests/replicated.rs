@@ -38,6 +38,7 @@ async fn pipelined_publishes_reach_an_acking_consumer_through_the_log() {
         cluster: replica.clone(),
         delivery: delivery::start(replica.clone(), env.clone()),
         suppliers: Default::default(),
+        audience: Default::default(),
         refusals: Default::default(),
         env,
         home: crate::types::ClusterId(7),

@@ -1,11 +1,11 @@
-//! `max_suppliers` counts who is connected.
+//! `max_suppliers` and `max_consumers` count who is connected.
 
-use super::conversation::{Rig, failed, open};
+use super::conversation::{Rig, durable, failed, open, volatile};
 use crate::delivery::Cluster;
 use crate::machine::{Command, Target};
 use crate::session::Effect;
-use crate::types::{Code, LaneId, Name, Opener, Property, Side};
-use crate::wire::{LaneTarget, OpenLane, ServerMessage};
+use crate::types::{Code, LaneId, Name, Opener, Property, Qos, Side, Start};
+use crate::wire::{Attach, AttachTarget, Detach, FlowMode, LaneTarget, OpenLane, ServerMessage};
 
 /// Nodes with room for one supplier: by the channel, and by its default admin.
 fn nodes() -> [Rig; 2] {
@@ -61,4 +61,32 @@ fn who_comes_back_or_takes_a_lane_over_is_let_in() {
         ask(&mut rig.beside(4), (4, 1), named()).expect("its predecessor may hang");
         ask(&mut rig.beside(5), (5, 1), LaneTarget::Fresh).expect("who is fenced has no seat");
     }
+}
+
+fn attach(rig: &mut Rig, attach: Attach) -> Result<(), Code> {
+    let mut effects = rig.say(attach);
+    effects.extend(rig.reply());
+    match effects.as_slice() {
+        [Effect::Send(ServerMessage::Attached(_)), ..] => Ok(()),
+        other => Err(failed(other)),
+    }
+}
+
+#[test]
+fn plain_subscribers_and_durable_proxies_share_the_places_of_consumers() {
+    let mut rig = Rig::new();
+    let target = Target::Channel(rig.cluster.read(|facts| facts.channels().next().unwrap().id()));
+    rig.cluster.apply(Command::SetQos { target, changes: vec![(Property::MaxConsumers, Some(1))] });
+    let (plain, named) = (|| volatile(FlowMode::Pull), || durable(Qos::default()));
+    attach(&mut rig.beside(2), plain()).unwrap();
+    attach(&mut rig, plain()).expect("the other one has gone with its connection");
+    assert_eq!(attach(&mut rig.beside(3), plain()), Err(Code::TooManyProxies));
+    assert_eq!(attach(&mut rig.beside(4), named()), Err(Code::TooManyProxies));
+    let (start, resume_after, types) = (Start::New, Some(0), Default::default());
+    let target = AttachTarget::Volatile { start, resume_after, types };
+    attach(&mut rig.beside(5), Attach { target, ..plain() }).expect("it comes back");
+    rig.say(Detach { consumer: 7 });
+    attach(&mut rig, named()).unwrap();
+    attach(&mut rig.beside(6), named()).expect("clients of one proxy are one consumer");
+    assert_eq!(attach(&mut rig.beside(7), plain()), Err(Code::TooManyProxies));
 }

@@ -1,0 +1,42 @@
+//! `MaxConsumers` (OMG 1.1, 2.5.7): how many consumers a channel may have at a time.
+//!
+//! A durable proxy is one consumer as long as it exists, however many clients share its events. So is each
+//! plain subscriber while it is connected; that is no fact, so the leader counts them here.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, PoisonError, Weak};
+
+use crate::types::{ChannelId, Code, Rejection};
+
+/// The plain subscribers of each channel; cheap to clone, and shared by all sessions of a node.
+#[derive(Debug, Clone, Default)]
+pub struct Audience(Arc<Mutex<BTreeMap<ChannelId, Weak<()>>>>);
+
+/// A subscriber counts until this is dropped.
+#[derive(Debug)]
+pub(super) struct Place {
+    _counted: Arc<()>,
+}
+
+impl Audience {
+    /// Takes one of so many places; `None`: of any number.
+    pub(super) fn join(&self, channel: ChannelId, places: Option<u64>) -> Result<Place, Rejection> {
+        let mut channels = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let counted = channels.get(&channel).and_then(Weak::upgrade).unwrap_or_else(|| {
+            channels.retain(|_, counted| counted.strong_count() > 0);
+            let first = Arc::new(());
+            channels.insert(channel, Arc::downgrade(&first));
+            first
+        });
+        let others = Arc::strong_count(&counted) as u64 - 1;
+        if places.is_some_and(|places| others >= places) {
+            let message = format!(
+                "the channel has as many consumers as it may (max_consumers): its durable ones, and \
+                 {others} without a name"
+            );
+            let hint = "wait until one has left, delete a proxy, or raise max_consumers";
+            return Err(Rejection::new(Code::TooManyProxies, message).hint(hint));
+        }
+        Ok(Place { _counted: counted })
+    }
+}
