@@ -32,6 +32,7 @@ pub mod membership;
 pub mod partition;
 pub mod pause;
 pub mod power_cut;
+pub mod reset;
 pub mod rollback;
 pub mod rolling_restart;
 pub mod slow_disk;
@@ -155,6 +156,7 @@ faults! {
     Partition(partition),
     Pause(pause),
     PowerCut(power_cut),
+    Reset(reset),
     Rollback(rollback),
     RollingRestart(rolling_restart),
     SlowDisk(slow_disk),

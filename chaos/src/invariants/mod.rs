@@ -17,6 +17,7 @@ mod duplicates_justified;
 mod explicit_outcome;
 mod judged_rightly;
 mod lane_once;
+mod leader_stays;
 mod ledger_exact;
 mod no_client_starves;
 mod not_stuck;
@@ -89,6 +90,7 @@ pub fn all(rules: &Rules) -> Vec<Box<dyn Invariant>> {
         Box::new(states_agree::StatesAgree::default()),
         Box::new(one_holder::OneHolder::default()),
         Box::new(one_leader::OneLeader::default()),
+        Box::new(leader_stays::LeaderStays::new(rules)),
         Box::new(committed_immutable::CommittedImmutable::new(rules)),
         Box::new(status_linearizable::StatusLinearizable::default()),
         Box::new(stored_whole::StoredWhole::default()),

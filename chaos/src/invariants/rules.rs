@@ -31,6 +31,10 @@ pub struct Rules {
     pub descriptors_growth: u64,
     /// Most bytes of disk a node may use.
     pub disk_bytes_max: u64,
+    /// No fault of the run is a reason for an election.
+    pub leader_stays: bool,
+    /// Longest median from a kill of the leader to the next acknowledgement, in milliseconds.
+    pub failover_ms_max: u64,
 }
 
 impl Default for Rules {
@@ -47,6 +51,8 @@ impl Default for Rules {
             descriptors_max: 8192,
             descriptors_growth: 256,
             disk_bytes_max: 8 << 30,
+            leader_stays: false,
+            failover_ms_max: u64::MAX,
         }
     }
 }

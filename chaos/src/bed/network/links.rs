@@ -69,16 +69,12 @@ pub enum Fate {
 }
 
 /// All links. Clones are handles to the same.
-#[derive(Clone)]
+#[derive(Clone, Default)]
 pub struct Links {
     table: Arc<Mutex<BTreeMap<(Host, Host), Link>>>,
     changed: watch::Sender<u64>,
-}
-
-impl Default for Links {
-    fn default() -> Links {
-        Links { table: Arc::default(), changed: watch::Sender::new(0) }
-    }
+    /// How often the connections of each host were ended.
+    resets: watch::Sender<BTreeMap<Host, u64>>,
 }
 
 impl Links {
@@ -98,6 +94,19 @@ impl Links {
             link.shape = Some(shape).filter(|shape| *shape != Shape::default());
             link.free_at = None;
         });
+    }
+
+    /// Ends the connections that a host has made through proxies.
+    pub fn reset(&self, from: Host) {
+        self.resets.send_modify(|resets| *resets.entry(from).or_default() += 1);
+    }
+
+    /// Completes when that is done the next time.
+    pub(super) async fn next_reset(&self, from: Host) {
+        let mut resets = self.resets.subscribe();
+        let before = resets.borrow().get(&from).copied();
+        // The sender is here.
+        let _ = resets.wait_for(|resets| resets.get(&from).copied() != before).await;
     }
 
     /// Every link is whole again.

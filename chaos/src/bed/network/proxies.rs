@@ -169,8 +169,11 @@ async fn carry(
     let (in_read, in_write) = stream.into_split();
     let (out_read, out_write) = onward.into_split();
     let there = pass(in_read, out_write, (from, way.to), way.links.clone(), rng.fork());
-    let back = pass(out_read, in_write, (way.to, from), way.links, rng);
-    tokio::join!(there, back);
+    let back = pass(out_read, in_write, (way.to, from), way.links.clone(), rng);
+    tokio::select! {
+        _ = async { tokio::join!(there, back) } => {}
+        () = way.links.next_reset(from) => {}
+    }
     false
 }
 

@@ -36,15 +36,17 @@ pub const ALL: &[Scenario] = &[
         load: one_never_acks,
         plan: |_| Plan::of(Span::ms(10_000, 15_000), [(kill(Whom::Leader), Span::ms(0, 500))]),
         seconds: 90,
-        // Held is a hundredth of what is published. A node's own needs are two databases of the log
-        // (64 MiB each), the history and two snapshots.
-        rules: |rules| rules.disk_bytes_max = 256 << 20,
+        // Held is a hundredth of what is published. A node's own needs are some databases of the log,
+        // the history and two snapshots.
+        rules: |rules| rules.disk_bytes_max = 200_000_000,
         required: &[("acked", 300_000)],
         ..DEFAULT
     },
     Scenario {
         name: "backlog-beyond-memory",
-        guards: "a backlog that a sleeping consumer leaves, many times what nodes keep of the log                  in memory: it costs disk and not memory, also while nodes die and come back with                  it, and is delivered in order afterwards",
+        guards: "a backlog that a sleeping consumer leaves, more than a node may have of memory: it \
+                 costs disk, also while nodes die and come back with it, and is delivered in order \
+                 afterwards",
         load: one_sleeps,
         plan: |_| {
             let kills = [Whom::Leader, Whom::Follower].map(|whom| (kill(whom), Span::ms(0, 2_000)));
@@ -104,7 +106,7 @@ fn one_sleeps(_: &mut fastrand::Rng) -> Load {
         ..ConsumerSpec::new("sleeping")
     };
     let supplier =
-        SupplierSpec { rate: 5_000, bytes: Span::bytes(250, 260), ..SupplierSpec::default() };
+        SupplierSpec { rate: 5_000, bytes: Span::bytes(1_500, 1_600), ..SupplierSpec::default() };
     Load {
         suppliers: vec![supplier.clone(), supplier],
         consumers: vec![sleeping],

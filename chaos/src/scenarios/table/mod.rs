@@ -3,6 +3,7 @@
 mod consumers;
 mod crashes;
 mod damage;
+mod elections;
 mod links;
 mod members;
 mod power;
@@ -16,6 +17,7 @@ use crate::workloads::{Load, Span};
 pub fn all() -> impl Iterator<Item = &'static Scenario> {
     let tables = [
         crashes::ALL,
+        elections::ALL,
         power::ALL,
         damage::ALL,
         links::ALL,
