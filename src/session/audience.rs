@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 
+use super::view::PlacesView;
 use crate::types::{ChannelId, Code, Rejection};
 
 /// The plain subscribers of each channel; cheap to clone, and shared by all sessions of a node.
@@ -19,8 +20,12 @@ pub(super) struct Place {
 }
 
 impl Audience {
-    /// Takes one of so many places; `None`: of any number.
-    pub(super) fn join(&self, channel: ChannelId, places: Option<u64>) -> Result<Place, Rejection> {
+    /// Takes a place if one is free; `None`: there are any number.
+    pub(super) fn join(
+        &self,
+        channel: ChannelId,
+        places: Option<PlacesView>,
+    ) -> Result<Place, Rejection> {
         let mut channels = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let counted = channels.get(&channel).and_then(Weak::upgrade).unwrap_or_else(|| {
             channels.retain(|_, counted| counted.strong_count() > 0);
@@ -29,10 +34,11 @@ impl Audience {
             first
         });
         let others = Arc::strong_count(&counted) as u64 - 1;
-        if places.is_some_and(|places| others >= places) {
+        if let Some(PlacesView { max, proxies }) = places
+            && proxies + others >= max
+        {
             let message = format!(
-                "the channel has as many consumers as it may (max_consumers): its durable ones, and \
-                 {others} without a name"
+                "the channel has {proxies} durable and {others} plain consumers of {max} (max_consumers)"
             );
             let hint = "wait until one has left, delete a proxy, or raise max_consumers";
             return Err(Rejection::new(Code::TooManyProxies, message).hint(hint));

@@ -46,4 +46,4 @@ pub use guests::{Refusals, Refused, unknown_guest};
 pub use seats::Seat;
 pub use serve::{End, Options, serve};
 pub use suppliers::{Connected, Suppliers};
-pub use view::{ChannelView, ProxyView, SeatingView, View};
+pub use view::{ChannelView, PlacesView, ProxyView, SeatingView, View};

@@ -12,7 +12,7 @@ use super::audience::Audience;
 use super::conversation::{Effect, Pending, Session, Terms, goodbye};
 use super::guests::Refusals;
 use super::suppliers::Suppliers;
-use super::view::{ChannelView, ProxyView, SeatingView, View};
+use super::view::{ChannelView, PlacesView, ProxyView, SeatingView, View};
 use super::writer::Writer;
 use crate::delivery::{Cluster, Handle, Outbox};
 use crate::dispatch::Departure;
@@ -323,7 +323,7 @@ impl<C: Cluster> View for Look<'_, C> {
         self.cluster.read(|machine| View::member_cluster(machine, token))
     }
 
-    fn places(&self, channel: ChannelId) -> Option<u64> {
+    fn places(&self, channel: ChannelId) -> Option<PlacesView> {
         self.cluster.read(|machine| View::places(machine, channel))
     }
 

@@ -37,8 +37,8 @@ pub trait View {
     /// The member cluster whose token has this digest.
     fn member_cluster(&self, token: &TokenDigest) -> Option<Arc<MemberCluster>>;
 
-    /// What durable proxies leave of the channel's `max_consumers`; `None`: it has no such limit.
-    fn places(&self, channel: ChannelId) -> Option<u64>;
+    /// `None` if the channel takes any number of consumers.
+    fn places(&self, channel: ChannelId) -> Option<PlacesView>;
 
     /// Where a supplier would be that opens this lane; `None` if there is no such channel.
     fn seating(&self, open: &OpenLane) -> Option<SeatingView>;
@@ -70,6 +70,15 @@ pub struct ProxyView {
     pub revision: u64,
     /// What is set for it alone.
     pub qos: Qos,
+}
+
+/// How many consumers a channel may have.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct PlacesView {
+    /// `max_consumers`.
+    pub max: u64,
+    /// How many of the places its durable proxies take.
+    pub proxies: u64,
 }
 
 /// Where a supplier would be, and how many may be there.
@@ -128,10 +137,10 @@ impl View for Machine {
         Machine::member_cluster(self, token).cloned()
     }
 
-    fn places(&self, channel: ChannelId) -> Option<u64> {
+    fn places(&self, channel: ChannelId) -> Option<PlacesView> {
         let channel = Machine::channel(self, channel)?;
         let max = channel.admission().max_consumers;
-        (max > 0).then(|| max.saturating_sub(channel.proxies().count() as u64))
+        (max > 0).then(|| PlacesView { max, proxies: channel.proxies().count() as u64 })
     }
 
     fn seating(&self, open: &OpenLane) -> Option<SeatingView> {

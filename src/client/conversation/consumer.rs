@@ -238,10 +238,13 @@ impl Consumer {
         }
         // One that it had may have been changed since.
         let takes_as_is = self.options.takes_as_is || self.ever_attached;
+        // Its last connection may count for `max_consumers` a while longer.
+        let had_place =
+            rejection.code == Code::TooManyProxies && self.ever_attached && self.proxy().is_none();
         if rejection.code == Code::ProxyExists && takes_as_is && !self.as_is {
             self.as_is = true;
             self.standing = Standing::Absent(now);
-        } else if rejection.code.retryable() {
+        } else if rejection.code.retryable() || had_place {
             self.refusal = Some(rejection);
             self.standing = Standing::Absent(now + pause(self.attempts));
             self.attempts = self.attempts.saturating_add(1);
@@ -306,7 +309,8 @@ impl Consumer {
     /// The user gives a verdict on deliveries.
     pub fn settle(&mut self, seqs: &[Seq], verdict: Verdict, batch: &mut u64) {
         if matches!(verdict, Verdict::Nack { .. }) && self.options.name.is_some() {
-            // Nobody holds these any more: what comes of them is no copy.
+            // Nobody holds these any more. What comes of them may be a copy still, but dropping the
+            // redelivery would leave the event with nobody until its lease ends.
             for seq in seqs {
                 self.stale.remove(seq);
             }

@@ -60,7 +60,10 @@ impl Shelf {
         let Some(retired) = retired else { return database::create(&path, space) };
         database::reuse(&retired, &path).or_else(|error| {
             tracing::debug!(%error, "a log database is not used again");
-            // Fails if it has its new name already: then a sync has failed, and is not tried again.
+            // Its last sync has failed, and is not tried again.
+            if database::is_ready(&path) {
+                return Err(error);
+            }
             database::remove(&retired)?;
             database::create(&path, space)
         })

@@ -209,6 +209,10 @@ impl SledMedium {
         self.syncs = 0;
         let (generation, database) = match spare {
             Some(Ok(spare)) => spare,
+            // Whoever opens the log would find it among the others, and may take it for the last.
+            Some(Err(error)) if database::is_ready(&self.shelf.path(self.next_generation - 1)) => {
+                return Err(error);
+            }
             _ => self.create_next()?,
         };
         let rolled = self.filling.replace(Filling::new(database.clone(), 0)?);

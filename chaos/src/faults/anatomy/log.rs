@@ -68,10 +68,11 @@ pub fn choose(
     let all = records(log)?;
     let wanted =
         |record: &Found| after.is_none_or(|after| record.first > after) && record.last < before;
+    let candidates: Vec<&Found> = all.iter().filter(|record| wanted(record)).collect();
     // Comparing each with each is too much for a large log: candidates are drawn until one fits.
     for _ in 0..1000 {
-        let Some(record) = rng.choice(&all) else { break };
-        if wanted(record) && all.iter().all(|other| record.agrees_with(other)) {
+        let Some(record) = rng.choice(&candidates) else { break };
+        if all.iter().all(|other| record.agrees_with(other)) {
             return Ok(all.iter().filter(|other| record.is_copy_of(other)).cloned().collect());
         }
     }

@@ -15,7 +15,8 @@ pub const ALL: &[Scenario] = &[
         guards: "a leader whose process is gone is replaced by that evidence, not after a timeout",
         // It stays away longer than timeouts take.
         plan: |_| Plan::of(Span::ms(1_000, 2_000), [(kill(Whom::Leader), Span::ms(1_500, 2_000))]),
-        rules: |rules| rules.failover_ms_max = 300,
+        // Through the proxies of this network it takes some 200 ms; by timeout, 600 and more.
+        rules: |rules| rules.failover_ms_max = 500,
         required: &[("fault:kill(leader)", 3)],
         ..DEFAULT
     },

@@ -57,6 +57,21 @@ pub const ALL: &[Scenario] = &[
         ..DEFAULT
     },
     Scenario {
+        name: "power-cuts-in-a-used-log",
+        guards: "power cuts while the log goes round in files that it has filled before: what these \
+                 held does not come back, and what was synced over it stays",
+        bed: BedNeeds { config: FREQUENT_SNAPSHOTS, ..IMAGES },
+        load: |rng| {
+            let mut load = bulky(rng);
+            load.suppliers.iter_mut().for_each(|supplier| supplier.rate = 500);
+            load
+        },
+        plan: |_| Plan::of(Span::ms(3_000, 6_000), [(cut(Whom::All), Span::ms(0, 500))]),
+        // Ten databases.
+        required: &[("fault:power_cut(all)", 3), ("acked", 10_000)],
+        ..DEFAULT
+    },
+    Scenario {
         name: "failing-syncs",
         guards: "fsync that fails: what was written then may be gone, and no retry brings it back, \
                  so the node must not acknowledge anything after it",

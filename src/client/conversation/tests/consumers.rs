@@ -622,3 +622,19 @@ fn what_is_given_back_between_two_connections_is_taken_when_it_comes_again() {
     c.deliver(vec![delivery(1, 2), delivery(2, 2)]).unwrap();
     assert_eq!(Vec::from_iter(c.take(9).iter().map(|d| d.seq)), [2, 1]);
 }
+
+#[test]
+fn a_subscriber_that_had_a_place_asks_for_it_again() {
+    for had_one in [true, false] {
+        let options = SubscribeOptions::default().from(crate::types::Start::All);
+        let mut c = Consumer::new(Name::default_channel(), options, Mode::Push);
+        if had_one {
+            assert!(c.attached(&crate::wire::Attached { proxy: None, ..attached() }));
+            c.disconnected();
+        }
+        c.attach(Duration::ZERO).unwrap();
+        let full = crate::types::Rejection::new(Code::TooManyProxies, "full");
+        c.refused(full, Duration::ZERO, |_| Duration::ZERO);
+        assert_eq!(c.attach(Duration::ZERO).is_some(), had_one);
+    }
+}
