@@ -209,11 +209,16 @@ impl SledMedium {
         self.syncs = 0;
         let (generation, database) = match spare {
             Some(Ok(spare)) => spare,
-            // Whoever opens the log would find it among the others, and may take it for the last.
-            Some(Err(error)) if database::is_ready(&self.shelf.path(self.next_generation - 1)) => {
-                return Err(error);
+            Some(Err(error)) => {
+                tracing::warn!(%error, "the next log database has failed; making another");
+                // Whoever opens the log would find it among the others, and may take it for the last.
+                let failed = self.shelf.path(self.next_generation - 1);
+                if failed.exists() {
+                    database::remove(&database::retire(&failed)?)?;
+                }
+                self.create_next()?
             }
-            _ => self.create_next()?,
+            None => self.create_next()?,
         };
         let rolled = self.filling.replace(Filling::new(database.clone(), 0)?);
         let mut volumes = self.shelf.volumes();

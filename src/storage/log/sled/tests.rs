@@ -216,3 +216,18 @@ fn small_records_and_large_batches_fill_one_segment_each() {
         medium.close();
     }
 }
+
+#[test]
+fn a_spare_whose_last_sync_failed_goes_and_the_log_goes_on() {
+    let dir = tempfile::tempdir().unwrap();
+    let options = SledOptions { dir: dir.path().to_owned(), database_bytes: 10_000 };
+    let mut medium = SledMedium::open(options).unwrap();
+    put(&mut medium, 1, 8000);
+    medium.spare.take().unwrap().take().unwrap().unwrap();
+    let opener = std::thread::spawn(|| Err(StorageError::sync("it")(io::Error::other("EIO"))));
+    medium.spare = Some(Spare { opener, wanted: Arc::default() });
+    put(&mut medium, 2, 8000);
+    assert!(!medium.shelf.path(2).exists());
+    medium.close();
+    assert_eq!(found(dir.path()), [1, 2]);
+}
