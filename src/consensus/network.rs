@@ -1,7 +1,7 @@
 //! openraft's requests to other members.
 //!
 //! Each peer has three connections, so that nothing small waits behind something large: one for
-//! log entries and votes, one for heartbeats, one for snapshots. They are kept between elections.
+//! log entries and votes, one for heartbeats and hand-overs, one for snapshots. They are kept between elections.
 //! A transport failure is always reported as `Unreachable`, which makes openraft wait a little
 //! before it tries again; it would retry any other failure hot.
 //!
@@ -68,8 +68,8 @@ impl<N: Net, E: RaftRuntime> Peers<N, E> {
         Peers { dialer, env, links, lives, confirmed, sender }
     }
 
-    fn peer(&mut self, target: u64, member: &Member, lane: Lane) -> Peer<E> {
-        let link = match self.links.get(&(target, lane)) {
+    fn link(&mut self, target: u64, member: &Member, lane: Lane) -> Link<E> {
+        match self.links.get(&(target, lane)) {
             Some((known, link)) if known == member => link.clone(),
             _ => {
                 let life = self.lives.entry(target).or_insert_with(Life::new).clone();
@@ -78,9 +78,14 @@ impl<N: Net, E: RaftRuntime> Peers<N, E> {
                 self.links.insert((target, lane), (member.clone(), link.clone()));
                 link
             }
-        };
+        }
+    }
+
+    fn peer(&mut self, target: u64, member: &Member, lane: Lane) -> Peer<E> {
+        let [link, heartbeats] =
+            [lane, Lane::Heartbeat].map(|lane| self.link(target, member, lane));
         let (env, confirmed) = (self.env.clone(), self.confirmed.clone());
-        Peer { target, link, env, lane, confirmed, sender: self.sender.clone() }
+        Peer { target, link, heartbeats, env, lane, confirmed, sender: self.sender.clone() }
     }
 }
 
@@ -104,6 +109,7 @@ impl<N: Net, E: RaftRuntime> RaftNetworkFactory<Types<E>> for Peers<N, E> {
 pub(super) struct Peer<E> {
     target: u64,
     link: Link<E>,
+    heartbeats: Link<E>,
     pub(super) env: E,
     lane: Lane,
     confirmed: Confirmed,
@@ -226,7 +232,9 @@ impl<E: RaftRuntime> RaftNetworkV2<Types<E>> for Peer<E> {
     ) -> Result<TransferLeaderResponse<Types<E>>, RPCError<Types<E>>> {
         let (from, last) = (*rpc.from_leader(), rpc.last_log_id().copied());
         let request = Request::Transfer { from, to: *rpc.to_node_id(), last };
-        match self.ask(request, Vec::new(), option.soft_ttl()).await? {
+        // The peer answers when it has the last entry, so that must not queue up behind the question.
+        let answer = self.heartbeats.call(&request, Vec::new(), option.soft_ttl()).await;
+        match answer.map_err(unreachable_peer::<E>)?.0 {
             Response::Transferred(Ok(())) => Ok(Ok(())),
             Response::Transferred(Err(reason)) => {
                 tracing::info!(reason, "the peer did not take over leadership");

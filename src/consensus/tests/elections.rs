@@ -110,3 +110,16 @@ async fn a_new_leader_reads_nothing_that_its_followers_have() {
     assert!(reads(&rig) > before, "all of it was in memory");
     rig.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_successor_that_is_behind_gets_the_rest_and_takes_over() {
+    let rig = Rig::with_timing(3, 64 << 20, PATIENT).await;
+    let leader = rig.leader().await;
+    let mut supplier = Supplier::open(&leader).await;
+    rig.disks[&3].slow_syncs(Duration::from_millis(100));
+    for _ in 0..20 {
+        supplier.send(&leader, 1, 100).await.unwrap();
+    }
+    assert_eq!(leader.transfer(Some(NodeId(3))).await.unwrap(), NodeId(3));
+    rig.stop().await;
+}
