@@ -16,7 +16,7 @@ pub const ALL: &[Scenario] = &[
         // It stays away longer than timeouts take.
         plan: |_| Plan::of(Span::ms(1_000, 2_000), [(kill(Whom::Leader), Span::ms(1_500, 2_000))]),
         // Through the proxies of this network it takes some 200 ms; by timeout, 600 and more.
-        rules: |rules| rules.failover_ms_max = 500,
+        rules: |rules| rules.failover_ms_max = 300,
         required: &[("fault:kill(leader)", 3)],
         ..DEFAULT
     },
