@@ -24,7 +24,7 @@ use super::network::Peer;
 /// So long a commit waits for entries to go with.
 const COMMIT_PAUSE: Duration = Duration::from_millis(10);
 /// So long a follower that was not needed for the last entries waits for the next ones.
-const SPARE_PAUSE: Duration = Duration::from_millis(4);
+const SPARE_PAUSE: Duration = Duration::from_millis(10);
 
 /// What became of one request.
 type Answer<E> = Result<StreamAppendResult<Types<E>>, RPCError<Types<E>>>;

@@ -1,10 +1,12 @@
 //! The world, behind traits: time and tasks here, files in [`disk`]. A simulation brings its own.
 
+mod busy_poll;
 pub mod disk;
 mod runtime;
 #[cfg(test)]
 pub mod testing;
 mod watch;
 
+pub use busy_poll::BusyPoll;
 pub use runtime::{Runtime, TokioRuntime};
 pub use watch::{Publisher, Watch, watch};

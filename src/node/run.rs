@@ -4,6 +4,7 @@
 //! check settings ─► lock and open the directory ─► bind ─► found or join ─► serve ─► stop
 //! ```
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use rustix::process::{Resource, getrlimit};
@@ -24,7 +25,7 @@ use super::serving::Serving;
 use super::token::Token;
 use super::vitals::Health;
 use crate::consensus::Member;
-use crate::env::{Runtime, TokioRuntime, Watch, watch};
+use crate::env::{BusyPoll, Runtime, TokioRuntime, Watch, watch};
 use crate::storage::{self, Identity, Opened, Owner, StorageError};
 use crate::transport::{Listener, TcpNet};
 use crate::types::{Code, NodeId, Rejection, limits};
@@ -64,12 +65,22 @@ pub async fn run_until(
         cluster_token: Token::of(config.cluster_token_file.as_deref())?,
         client_token: Token::of(config.client_token_file.as_deref())?,
         env: TokioRuntime::new(),
+        busy_poll: (config.busy_poll && has_processors()).then(Arc::default),
         connections_max: connections_max(),
         config,
         stopping,
         reborn: false,
     };
+    let mut polling = JoinSet::new();
+    if let Some(poll) = frame.busy_poll.clone() {
+        polling.spawn(async move { poll.poll_sockets().await });
+    }
     frame.run(announce).await
+}
+
+/// Whether there are two at least. Polling would use up the quota of a container that has less.
+fn has_processors() -> bool {
+    std::thread::available_parallelism().is_ok_and(|processors| processors.get() > 1)
 }
 
 /// Without these a cluster cannot be.
@@ -85,6 +96,7 @@ fn connections_max() -> usize {
         warn!(
             files,
             connections = most,
+            enough = OWN_FILES + limits::SESSIONS_MAX as u64 * FILES_PER_CONNECTION,
             "the limit of open files (ulimit -n) leaves room for fewer connections than usual"
         );
     }
@@ -114,6 +126,7 @@ pub struct Frame {
     pub cluster_token: Token,
     pub client_token: Token,
     pub env: TokioRuntime,
+    busy_poll: Option<Arc<BusyPoll>>,
     /// Connections at a time, at each of the doors.
     pub connections_max: usize,
     pub stopping: Watch<bool>,
@@ -287,7 +300,11 @@ impl Frame {
         };
         let dir = self.config.data_dir.clone();
         let opened = self.env.blocking(move || storage::open(&dir, owner, options)).await;
-        Ok(opened.unwrap_or(Err(StorageError::Closed))?)
+        let opened = opened.unwrap_or(Err(StorageError::Closed))?;
+        if let (Opened::Healthy(storage), Some(poll)) = (&opened, &self.busy_poll) {
+            storage.log.poll_by(poll.clone());
+        }
+        Ok(opened)
     }
 
     /// What the client and admin ports ask for.

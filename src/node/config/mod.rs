@@ -77,6 +77,8 @@ pub struct Config {
     /// Largest event, header and body.
     pub event_bytes_max: ByteSize,
 
+    /// Stay awake between the entries of a busy log: quicker, for processor time that nobody wants.
+    pub busy_poll: bool,
     /// Milliseconds that a stopping node gives to what is under way.
     pub shutdown_grace_ms: u64,
     /// When the data directory turns out to be damaged: exit instead of staying up for questions.
@@ -122,6 +124,7 @@ impl Default for Config {
             free_space_floor: ByteSize::mib(512),
             ballast: ByteSize::mib(64),
             event_bytes_max: ByteSize::mib(1),
+            busy_poll: true,
             shutdown_grace_ms: 5000,
             exit_if_quarantined: false,
             rejoin: Rejoin::Manual,

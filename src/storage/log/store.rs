@@ -15,7 +15,7 @@ use super::record::Assembler;
 use super::tail::Tail;
 use super::writer::Writer;
 use super::{Done, Entry, LogState, absent};
-use crate::env::{Publisher, Watch, watch};
+use crate::env::{BusyPoll, Publisher, Watch, watch};
 use crate::storage::error::StorageError;
 use crate::storage::hold::{Hold, Place};
 use crate::types::EntryId;
@@ -67,6 +67,7 @@ pub(super) struct Shared {
     failed: (Publisher<bool>, Watch<bool>),
     /// Where the log is to be; not known of simulated disks.
     place: OnceLock<Place>,
+    busy_poll: OnceLock<Arc<BusyPoll>>,
 }
 
 pub(super) struct Inside {
@@ -135,7 +136,8 @@ impl Shared {
             closing: false,
         };
         let (inside, failed) = (Mutex::new(inside), watch(false));
-        Arc::new(Shared { inside, wake: Condvar::new(), reader, failed, place: OnceLock::new() })
+        let (wake, place, busy_poll) = Default::default();
+        Arc::new(Shared { inside, wake, reader, failed, place, busy_poll })
     }
 
     /// Fails if the directory is not there any more.
@@ -166,8 +168,15 @@ impl Shared {
         self.inside.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    fn is_idle(&self) -> bool {
+        self.lock().queue.is_empty()
+    }
+
     /// Waits for work. `None`: closing, and nothing left to do. Empty: idle for a while.
     fn wait(&self) -> Option<VecDeque<Op>> {
+        if let Some(poll) = self.busy_poll.get() {
+            while self.is_idle() && poll.again() {}
+        }
         let mut inside = self.lock();
         if inside.queue.is_empty() && !inside.closing {
             let waited = self.wake.wait_timeout(inside, MARK_INTERVAL);
@@ -217,10 +226,18 @@ impl LogStore {
         *self.0.hold.lock().unwrap_or_else(PoisonError::into_inner) = Some(hold);
     }
 
+    /// Tells `poll` of appends from now on, and has the writer go by it. Only the first call counts.
+    pub fn poll_by(&self, poll: Arc<BusyPoll>) {
+        let _ = self.0.shared.busy_poll.set(poll);
+    }
+
     /// Appends entries. They can be read when this returns; they are durable when `done` is told
     /// so. They must continue the log (any index may start an empty, unpurged one), else `done`
     /// gets [`StorageError::Hole`] in its turn.
     pub fn append(&self, entries: Vec<Entry>, done: Done) {
+        if let Some(poll) = self.0.shared.busy_poll.get() {
+            poll.appended(entries.iter().map(|entry| entry.body.len()).sum());
+        }
         self.submit(|inside| {
             let mut expected = inside.tail.expected();
             for entry in &entries {

@@ -1,0 +1,138 @@
+//! Busy polling: threads stay awake between log entries that follow each other closely.
+//!
+//! An entry is handed from thread to thread a dozen times on its way to a majority. A processor that
+//! has gone to sleep in between takes longer to wake than the step takes, above all a virtual one, whose
+//! host has given it to somebody else. So a thread looks for the next entry instead of sleeping, if
+//!
+//! - that would have met the entry before (as Linux decides on halt polling), within a time that the
+//!   entry has earned by its bytes: a trickle of events costs nothing; and
+//! - nobody else wants the processor. It is offered at each look; whoever keeps it for long ends the
+//!   polling for a while, as a thread that sleeps would have got it back at once.
+
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
+use std::thread;
+use std::time::Instant;
+
+use tokio::sync::Notify;
+
+/// An entry earns a microsecond with so many bytes: a log that takes less than 5 MB/s is not polled.
+const BYTES_PER_US: u64 = 5;
+/// No entry earns more.
+const POLL_US_MAX: u64 = 3_000;
+/// A processor that was given away for longer than this is wanted, …
+const YIELD_US_MAX: u64 = 1_500;
+/// … and is left alone so many times as long, …
+const REST_FACTOR: u64 = 10;
+/// … up to this.
+const REST_US_MAX: u64 = 1_000_000;
+
+/// Says when to poll, to all threads of a node. Moments are microseconds since it was made.
+#[derive(Debug)]
+pub struct BusyPoll {
+    made: Instant,
+    last_append: AtomicU64,
+    polls_until: AtomicU64,
+    rests_until: AtomicU64,
+    begun: Notify,
+}
+
+impl Default for BusyPoll {
+    fn default() -> BusyPoll {
+        let (last_append, polls_until, rests_until, begun) = Default::default();
+        BusyPoll { made: Instant::now(), last_append, polls_until, rests_until, begun }
+    }
+}
+
+impl BusyPoll {
+    /// So many bytes are appended to the log now.
+    pub fn appended(&self, bytes: usize) {
+        let now = self.now();
+        self.appended_at(now, bytes as u64);
+        if self.is_on(now) {
+            self.begun.notify_one();
+        }
+    }
+
+    /// Whether a thread that has found no work should look again; other threads have had their turn
+    /// then. If not, it should sleep.
+    pub fn again(&self) -> bool {
+        let now = self.now();
+        if !self.is_on(now) {
+            return false;
+        }
+        thread::yield_now();
+        self.yielded(now, self.now());
+        true
+    }
+
+    /// Has the runtime on which this is a task poll its sockets, until it is dropped. Ends at once if
+    /// the runtime has several workers: one of the others would sleep on the sockets all the same.
+    pub async fn poll_sockets(&self) {
+        if tokio::runtime::Handle::current().metrics().num_workers() > 1 {
+            return;
+        }
+        loop {
+            self.begun.notified().await;
+            // The entry's own work comes first.
+            tokio::task::yield_now().await;
+            while self.again() {
+                tokio::task::yield_now().await;
+            }
+        }
+    }
+
+    fn now(&self) -> u64 {
+        self.made.elapsed().as_micros() as u64
+    }
+
+    fn is_on(&self, now: u64) -> bool {
+        (self.rests_until.load(Relaxed)..self.polls_until.load(Relaxed)).contains(&now)
+    }
+
+    fn appended_at(&self, now: u64, bytes: u64) {
+        let earned = POLL_US_MAX.min(bytes / BYTES_PER_US);
+        if now <= self.last_append.swap(now, Relaxed) + earned {
+            self.polls_until.fetch_max(now + earned, Relaxed);
+        }
+    }
+
+    fn yielded(&self, from: u64, to: u64) {
+        let away = to.saturating_sub(from);
+        if away > YIELD_US_MAX {
+            self.rests_until.fetch_max(to + REST_US_MAX.min(away * REST_FACTOR), Relaxed);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Microseconds of polling in a fifth of a second, in the first half of which entries come.
+    fn polled(poll: &BusyPoll, every_us: u64, bytes: u64) -> usize {
+        let polls = |now: &u64| {
+            if *now <= 100_000 && now.is_multiple_of(every_us) {
+                poll.appended_at(*now, bytes);
+            }
+            poll.is_on(*now)
+        };
+        (1..200_000).filter(polls).count()
+    }
+
+    #[test]
+    fn only_a_busy_log_is_polled_and_only_while_it_is() {
+        assert_eq!(polled(&BusyPoll::default(), 500, 300), 0, "single events");
+        assert_eq!(polled(&BusyPoll::default(), 10_000, 1 << 20), 0, "large entries, far apart");
+        assert_eq!(polled(&BusyPoll::default(), 1_000, 1 << 20), 99_000 + 3_000);
+    }
+
+    #[test]
+    fn a_processor_that_is_wanted_is_left_alone_for_a_while() {
+        for (away, left) in [(1_000, 102_000), (4_000, 103_000 - 44_000)] {
+            let poll = BusyPoll::default();
+            poll.yielded(0, away);
+            assert_eq!(polled(&poll, 1_000, 20_000), left);
+        }
+    }
+}
