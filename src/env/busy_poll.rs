@@ -4,8 +4,8 @@
 //! has gone to sleep in between takes longer to wake than the step takes, above all a virtual one, whose
 //! host has given it to somebody else. So a thread looks for the next entry instead of sleeping, if
 //!
-//! - that would have met the entry before (as Linux decides on halt polling), within a time that the
-//!   entry has earned by its bytes: a trickle of events costs nothing; and
+//! - the entry came soon after the one before, and for no longer than it has earned by its bytes: a
+//!   trickle of events costs nothing; and
 //! - nobody else wants the processor. It is offered at each look; whoever keeps it for long ends the
 //!   polling for a while, as a thread that sleeps would have got it back at once.
 
@@ -16,10 +16,13 @@ use std::time::Instant;
 
 use tokio::sync::Notify;
 
-/// An entry earns a microsecond with so many bytes: a log that takes less than 5 MB/s is not polled.
+/// An entry earns a microsecond with so many bytes: a log that takes 5 MB/s is polled without a break.
 const BYTES_PER_US: u64 = 5;
 /// No entry earns more.
 const POLL_US_MAX: u64 = 3_000;
+/// It came soon if within so many times that. Entries come later while nobody polls: with 1, polling
+/// that has ended once hardly begins again.
+const GAP_FACTOR: u64 = 3;
 /// A processor that was given away for longer than this is wanted, …
 const YIELD_US_MAX: u64 = 1_500;
 /// … and is left alone so many times as long, …
@@ -92,7 +95,7 @@ impl BusyPoll {
 
     fn appended_at(&self, now: u64, bytes: u64) {
         let earned = POLL_US_MAX.min(bytes / BYTES_PER_US);
-        if now <= self.last_append.swap(now, Relaxed) + earned {
+        if now <= self.last_append.swap(now, Relaxed) + GAP_FACTOR * earned {
             self.polls_until.fetch_max(now + earned, Relaxed);
         }
     }
@@ -125,6 +128,7 @@ mod tests {
         assert_eq!(polled(&BusyPoll::default(), 500, 300), 0, "single events");
         assert_eq!(polled(&BusyPoll::default(), 10_000, 1 << 20), 0, "large entries, far apart");
         assert_eq!(polled(&BusyPoll::default(), 1_000, 1 << 20), 99_000 + 3_000);
+        assert_eq!(polled(&BusyPoll::default(), 5_000, 10_000), 20 * 2_000, "what was earned");
     }
 
     #[test]
