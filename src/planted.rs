@@ -136,6 +136,9 @@ bugs! {
         "A member that does not list the node any more has let it go: one look is enough.",
         "no node gives its data up before its removal is committed";
 
+    SyncRetried, "sync-retried", Scenario("failing-syncs"),
+        "A sync of the log that fails is tried once more: disks have their moments.",
+        "nothing goes on in a file whose sync has failed";
     SyncRepeated, "sync-repeated",
         Test("storage::log::tests::what_a_failed_sync_left_in_memory_counts_once_it_is_on_the_disk"),
         "A node that starts syncs what the one before it left: then it is on the disk.",
@@ -152,8 +155,10 @@ bugs! {
         Test("storage::events::tests::transfer::another_sender_brings_what_the_first_did_not"),
         "What came of a snapshot that is not whole is tidied away with everything nobody needs.",
         "what has arrived need not come again";
-    VersionIgnored, "version-ignored",
-        Test("storage::tests::versions::every_kind_of_file_of_a_newer_build_is_refused_and_left_alone"),
+    NextSenderBeginsAnew, "next-sender-begins-anew", Scenario("streamed-catch-up"),
+        "Another sender has another snapshot, so what came of the first one goes.",
+        "what has arrived need not come again";
+    VersionIgnored, "version-ignored", Scenario("newer-formats"),
         "A format is known by its magic bytes, so nobody looks at its version.",
         "what a newer build wrote is refused";
 

@@ -10,6 +10,7 @@
 #include <dlfcn.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <limits.h>
 #include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -27,7 +28,7 @@ struct control {
     uint32_t fail_syncs; /* so many fail; all of them if UINT32_MAX */
     uint32_t slow_sync_ms;
     uint32_t full; /* writes fail */
-    uint32_t unused;
+    uint32_t late; /* writing back succeeds: only the sync after it fails */
     int64_t clock_offset_ns;
     /* What happened, for whoever looks. */
     uint64_t syncs;
@@ -35,6 +36,9 @@ struct control {
     uint64_t slowed_syncs;
     uint64_t refused_writes;
     uint64_t shifted_reads;
+    uint64_t failed_log_syncs;
+    uint64_t writes_after_failure;
+    uint64_t failed_log; /* the last of them: see log_of */
 };
 
 static struct control *control;
@@ -74,8 +78,34 @@ static int take_failure(void) {
     return left != 0;
 }
 
+/* The length of the path of a regular file below the directory; 0 for anything else. */
+static size_t path_of(int fd, char path[static PATH_MAX]) {
+    int before = errno;
+    struct stat found;
+    char link[48];
+    ssize_t length = 0;
+    if (directory_length && fstat(fd, &found) == 0 && S_ISREG(found.st_mode)) {
+        snprintf(link, sizeof link, "/proc/self/fd/%d", fd);
+        length = readlink(link, path, PATH_MAX);
+    }
+    errno = before;
+    int ours = length > (ssize_t)directory_length &&
+               memcmp(path, directory, directory_length) == 0 && path[directory_length] == '/';
+    return ours ? (size_t)length : 0;
+}
+
+/* A hash of this process and a file of its log; 0 for any other file. */
+static uint64_t log_of(int fd) {
+    char path[PATH_MAX];
+    size_t length = path_of(fd, path);
+    if (length < 3 || memcmp(path + length - 3, "/db", 3) != 0) return 0;
+    uint64_t hash = (uint64_t)getpid();
+    for (size_t at = 0; at < length; at++) hash = hash * 1000003 + (unsigned char)path[at];
+    return hash;
+}
+
 /* Whether a sync is to fail; takes its time first. */
-static int spoil_sync(void) {
+static int spoil_sync(int fd, int only_writes_back) {
     if (!control) return 0;
     COUNT(syncs);
     uint32_t ms = LOOK(slow_sync_ms);
@@ -83,39 +113,35 @@ static int spoil_sync(void) {
         COUNT(slowed_syncs);
         sleep_ms(ms);
     }
-    if (!take_failure()) return 0;
+    if ((only_writes_back && LOOK(late)) || !take_failure()) return 0;
     COUNT(failed_syncs);
+    uint64_t log = log_of(fd);
+    if (log) {
+        COUNT(failed_log_syncs);
+        __atomic_store_n(&control->failed_log, log, __ATOMIC_RELAXED);
+    }
     errno = EIO;
     return 1;
 }
 
 int fsync(int fd) {
-    return spoil_sync() ? -1 : (int)syscall(SYS_fsync, fd);
+    return spoil_sync(fd, 0) ? -1 : (int)syscall(SYS_fsync, fd);
 }
 
 int fdatasync(int fd) {
-    return spoil_sync() ? -1 : (int)syscall(SYS_fdatasync, fd);
+    return spoil_sync(fd, 0) ? -1 : (int)syscall(SYS_fdatasync, fd);
 }
 
 int sync_file_range(int fd, off64_t offset, off64_t bytes, unsigned flags) {
-    return spoil_sync() ? -1 : (int)syscall(SYS_sync_file_range, fd, offset, bytes, flags);
+    return spoil_sync(fd, 1) ? -1 : (int)syscall(SYS_sync_file_range, fd, offset, bytes, flags);
 }
 
 /* Whether a write is to fail: the disk is full, and this is a regular file on it. */
 static int refuse_write(int fd) {
-    if (!control || !LOOK(full) || !directory_length) return 0;
-    int before = errno;
-    struct stat found;
-    char link[48], target[4096];
-    int ours = fstat(fd, &found) == 0 && S_ISREG(found.st_mode);
-    if (ours) {
-        snprintf(link, sizeof link, "/proc/self/fd/%d", fd);
-        ssize_t length = readlink(link, target, sizeof target);
-        ours = length > (ssize_t)directory_length &&
-               memcmp(target, directory, directory_length) == 0 && target[directory_length] == '/';
-    }
-    errno = before;
-    if (!ours) return 0;
+    char path[PATH_MAX];
+    if (!control) return 0;
+    if (LOOK(failed_log) && LOOK(failed_log) == log_of(fd)) COUNT(writes_after_failure);
+    if (!LOOK(full) || !path_of(fd, path)) return 0;
     COUNT(refused_writes);
     errno = ENOSPC;
     return 1;

@@ -14,8 +14,8 @@ use aqueduct_chaos::faults::rollback::{Old, Rollback};
 use aqueduct_chaos::faults::whom::Whom;
 use aqueduct_chaos::faults::{
     Fault, Scene, clock::Clock, disk_full::DiskFull, failing_sync::FailingSync, flip, flip::Flip,
-    flood::Flood, frames::Frames, kill::Kill, link::Link, pause::Pause, power_cut::PowerCut,
-    rolling_restart::RollingRestart, slow_disk::SlowDisk, truncate,
+    flood::Flood, frames::Frames, kill::Kill, link::Link, newer_format::NewerFormat, pause::Pause,
+    power_cut::PowerCut, rolling_restart::RollingRestart, slow_disk::SlowDisk, truncate,
 };
 use aqueduct_chaos::history::{Recorder, Stage, What};
 
@@ -198,13 +198,16 @@ async fn processes_and_disks_fail_and_a_cluster_survives() {
         Fault::PowerCut(PowerCut { whom: Whom::Majority }),
         Fault::PowerCut(PowerCut { whom: Whom::All }),
         Fault::DiskFull(DiskFull { whom: Whom::Follower, leave: 0 }),
-        Fault::FailingSync(FailingSync { whom: Whom::Leader, count: 1 }),
+        Fault::FailingSync(FailingSync { whom: Whom::Leader, count: 1, late: false }),
+        Fault::NewerFormat(NewerFormat { whom: Whom::Follower, register: "vote".into() }),
         Fault::SlowDisk(SlowDisk { whom: Whom::Follower, sync_ms: 20 }),
         Fault::Clock(Clock { whom: Whom::Leader, jump_ms: -3_600_000 }),
         Fault::RollingRestart(RollingRestart {}),
     ] {
         survive(&mut bed, &seen, fault).await;
     }
+    let refused = |what: &What| matches!(what, What::NewerMet { refusal: Some(_), kept: true, .. });
+    assert_eq!(seen.count(refused), 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -132,6 +132,7 @@ impl<'a, E: RaftRuntime> Receiver<'a, E> {
         let installed = self.replica.raft().install_full_snapshot(vote, snapshot).await;
         let vote = installed.map_err(|e| e.to_string())?.vote;
         self.transfers().received.fetch_add(1, Ordering::Relaxed);
+        tracing::info!(index = announced.map(|last| last.index), "a snapshot has arrived");
         Ok(Response::Installed { vote })
     }
 

@@ -16,6 +16,7 @@ const SOURCE: &str = include_str!("../../shim/shim.c");
 const FAIL_SYNCS: u64 = 0;
 const SLOW_SYNC_MS: u64 = 4;
 const FULL: u64 = 8;
+const LATE: u64 = 12;
 const CLOCK_OFFSET_NS: u64 = 16;
 const COUNTS: u64 = 24;
 const CONTROL_BYTES: u64 = 4096;
@@ -29,6 +30,9 @@ pub struct ShimCounts {
     pub refused_writes: u64,
     /// Readings of the wall clock that were shifted.
     pub shifted_reads: u64,
+    /// Failed syncs of files of the log, and writes of the same process to such a file afterwards.
+    pub failed_log_syncs: u64,
+    pub writes_after_failure: u64,
 }
 
 /// The control file of one node's shim. What it says outlives the node's process.
@@ -79,6 +83,11 @@ impl ShimControl {
         self.write(FAIL_SYNCS, &count.to_ne_bytes())
     }
 
+    /// Whether writing back (`sync_file_range`) is spared, so that it is the sync after it that fails.
+    pub fn fail_late(&self, late: bool) -> Result<()> {
+        self.write(LATE, &u32::from(late).to_ne_bytes())
+    }
+
     /// Each sync takes so many milliseconds longer.
     pub fn slow_syncs(&self, ms: u32) -> Result<()> {
         self.write(SLOW_SYNC_MS, &ms.to_ne_bytes())
@@ -101,15 +110,20 @@ impl ShimControl {
 
     /// What has happened so far.
     pub fn counts(&self) -> Result<ShimCounts> {
-        let mut counts = [0; 5];
-        for (place, count) in counts.iter_mut().enumerate() {
+        let count = |place: u64| {
             let mut bytes = [0; 8];
-            let at = COUNTS + 8 * place as u64;
-            self.file.read_exact_at(&mut bytes, at).context("read the shim's counters")?;
-            *count = u64::from_ne_bytes(bytes);
-        }
-        let [syncs, failed_syncs, slowed_syncs, refused_writes, shifted_reads] = counts;
-        Ok(ShimCounts { syncs, failed_syncs, slowed_syncs, refused_writes, shifted_reads })
+            let read = self.file.read_exact_at(&mut bytes, COUNTS + 8 * place);
+            read.map(|()| u64::from_ne_bytes(bytes)).context("read the shim's counters")
+        };
+        Ok(ShimCounts {
+            syncs: count(0)?,
+            failed_syncs: count(1)?,
+            slowed_syncs: count(2)?,
+            refused_writes: count(3)?,
+            shifted_reads: count(4)?,
+            failed_log_syncs: count(5)?,
+            writes_after_failure: count(6)?,
+        })
     }
 
     fn write(&self, at: u64, bytes: &[u8]) -> Result<()> {

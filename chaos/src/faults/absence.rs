@@ -1,6 +1,9 @@
 //! A follower that is away until the log no longer reaches back to it. When it is back and receives
 //! a snapshot its sender dies, and the next leader goes on.
 
+use std::collections::BTreeMap;
+use std::ffi::OsString;
+use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
@@ -45,6 +48,8 @@ impl Inject for Absence {
         // Late as often as not: the less is missing, the more there is to lose.
         let latest = self.sender_dies_at.max(1);
         let percent = if scene.rng.bool() { latest } else { scene.rng.u8(1..=latest) };
+        let data_dir = scene.bed.node(away)?.data_dir;
+        let had = event_files(&data_dir)?;
         if !scene.bed.node(away)?.state.is_running() {
             // It is not waited for: everything may be over when it is ready.
             scene.bed.launch(away)?;
@@ -65,6 +70,12 @@ impl Inject for Absence {
         // The others are a majority: they go on without it.
         let arrived = until(&admin, |seen| seen.received > 0).await;
         let received = arrived.context("receive a snapshot")?;
+        let new = event_files(&data_dir)?.into_iter().filter(|(name, _)| !had.contains_key(name));
+        scene.record(What::SnapshotReceived {
+            node: away,
+            arrived_bytes: received.received_bytes,
+            stored_bytes: new.map(|(_, bytes)| bytes).sum(),
+        });
         let note = What::Note {
             key: "snapshots_received".into(),
             count: received.received,
@@ -74,6 +85,12 @@ impl Inject for Absence {
         scene.restart_ended(&[leader]).await?;
         Ok(format!("{} bytes arrived", received.received_bytes))
     }
+}
+
+/// Snapshots and segments of a node, and their bytes. Those that go meanwhile are left out.
+fn event_files(data_dir: &Path) -> Result<BTreeMap<OsString, u64>> {
+    let files = data_dir.join("events").read_dir().context("list the event store")?.flatten();
+    Ok(files.filter_map(|file| Some((file.file_name(), file.metadata().ok()?.len()))).collect())
 }
 
 /// Looks until what is seen satisfies `wanted`.

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::whom::Whom;
 use super::{Begun, Inject, Scene};
 use crate::bed::Bed;
+use crate::history::What;
 
 /// Makes syncs of nodes fail with EIO.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -15,13 +16,17 @@ pub struct FailingSync {
     /// How many syncs of each node; 0: all until the end.
     #[serde(default)]
     pub count: u32,
+    /// sled writes back before the node syncs, and so meets a failure first, unless this is set.
+    #[serde(default)]
+    pub late: bool,
 }
 
 impl Inject for FailingSync {
     fn name(&self) -> String {
+        let late = if self.late { ", late" } else { "" };
         match self.count {
-            0 => format!("failing_sync({})", self.whom),
-            count => format!("failing_sync({}, {count} times)", self.whom),
+            0 => format!("failing_sync({}{late})", self.whom),
+            count => format!("failing_sync({}, {count} times{late})", self.whom),
         }
     }
 
@@ -34,7 +39,9 @@ impl Inject for FailingSync {
         let begun = scene.announce(self.name(), &targets, "");
         let count = if self.count == 0 { u32::MAX } else { self.count };
         for id in &targets {
-            scene.bed.shim(*id)?.fail_syncs(count)?;
+            let shim = scene.bed.shim(*id)?;
+            shim.fail_late(self.late)?;
+            shim.fail_syncs(count)?;
         }
         Ok(begun)
     }
@@ -44,7 +51,14 @@ impl Inject for FailingSync {
         for id in &begun.targets {
             let shim = scene.bed.shim(*id)?;
             shim.fail_syncs(0)?;
-            failed += shim.counts()?.failed_syncs;
+            let counts = shim.counts()?;
+            failed += counts.failed_syncs;
+            if counts.failed_log_syncs > 0 {
+                scene.record(What::LogSyncFailed {
+                    node: *id,
+                    writes_after: counts.writes_after_failure,
+                });
+            }
         }
         let ended = scene.restart_ended(&begun.targets).await?;
         Ok(format!("{failed} syncs have failed so far; nodes {ended:?} had ended"))

@@ -29,6 +29,7 @@ pub mod kill;
 pub mod link;
 pub mod lost_quorum;
 pub mod membership;
+pub mod newer_format;
 pub mod partition;
 pub mod pause;
 pub mod power_cut;
@@ -153,6 +154,7 @@ faults! {
     Link(link),
     LostQuorum(lost_quorum),
     Membership(membership),
+    NewerFormat(newer_format),
     Partition(partition),
     Pause(pause),
     PowerCut(power_cut),

@@ -241,6 +241,26 @@ pub enum What {
     Cleared {
         node: u64,
     },
+    /// Syncs of files of a node's log have failed; so often a process wrote to such a file afterwards.
+    LogSyncFailed {
+        node: u64,
+        writes_after: u64,
+    },
+    /// A node has installed a snapshot: so much came from all its senders, and so much is in the files
+    /// that it has since.
+    SnapshotReceived {
+        node: u64,
+        arrived_bytes: u64,
+        stored_bytes: u64,
+    },
+    /// A node was started on a file in a newer format. `refusal`: its last words, if it ended with an
+    /// error. `kept`: the file is as it was.
+    NewerMet {
+        node: u64,
+        file: String,
+        refusal: Option<String>,
+        kept: bool,
+    },
     /// Something the run says for a reader, or counts for coverage.
     Note {
         key: String,

@@ -15,10 +15,12 @@ mod damaged_stays_out;
 mod definitions;
 mod duplicates_justified;
 mod explicit_outcome;
+mod failed_sync_final;
 mod judged_rightly;
 mod lane_once;
 mod leader_stays;
 mod ledger_exact;
+mod newer_refused;
 mod no_client_starves;
 mod not_stuck;
 mod nothing_invented;
@@ -34,6 +36,7 @@ mod states_agree;
 mod status_linearizable;
 mod stored_whole;
 mod suspended_silent;
+mod transfer_resumed;
 mod within_its_time;
 
 #[cfg(test)]
@@ -97,6 +100,9 @@ pub fn all(rules: &Rules) -> Vec<Box<dyn Invariant>> {
         Box::new(damaged_stays_out::DamagedStaysOut::new(rules)),
         Box::new(cleared_after_removal::ClearedAfterRemoval::default()),
         Box::new(sound_stays_in::SoundStaysIn::default()),
+        Box::new(failed_sync_final::FailedSyncFinal::default()),
+        Box::new(transfer_resumed::TransferResumed),
+        Box::new(newer_refused::NewerRefused),
         Box::new(not_stuck::NotStuck::new(rules)),
         Box::new(no_client_starves::NoClientStarves::new(rules)),
         Box::new(explicit_outcome::ExplicitOutcome::default()),

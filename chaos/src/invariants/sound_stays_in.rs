@@ -4,7 +4,7 @@
 //!
 //! Damage excuses a node until it was wiped, or gave its data up, if something changed that counts. A
 //! disk that fails excuses the end of its process while it does, and a moment longer. One that is full
-//! does not: a node waits for room.
+//! does not: a node waits for room. A file of a newer build excuses one end.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,6 +24,8 @@ pub(super) struct SoundStaysIn {
     cleared: BTreeSet<u64>,
     /// Until when a node's disk excuses the end of its process.
     failing: BTreeMap<u64, u64>,
+    /// Nodes that are to refuse a start.
+    refusing: BTreeSet<u64>,
     told: BTreeSet<u64>,
 }
 
@@ -68,6 +70,12 @@ impl Invariant for SoundStaysIn {
                 };
                 self.failing.extend(targets.iter().map(|node| (*node, until)));
             }
+            What::Fault { fault, targets, stage: Stage::Begin, .. }
+                if fault.starts_with("newer_format") =>
+            {
+                self.refusing.extend(targets);
+            }
+            What::Exited { node, .. } if self.refusing.remove(node) => {}
             What::Node { node, view } if view.role == "quarantined" => {
                 let what = format!("node {node} is quarantined, and nobody damaged its disk");
                 return self.object(*node, what);
@@ -121,6 +129,16 @@ mod tests {
         holds(SoundStaysIn::default(), exits(over.wait(9_000)));
         let over = fault(fault(story(), Stage::Begin), Stage::End);
         catches(SoundStaysIn::default(), exits(over.wait(11_000)), "ended by itself");
+    }
+
+    #[test]
+    fn a_newer_format_excuses_one_end() {
+        let refused = || {
+            let (fault, targets, detail) = ("newer_format".into(), vec![2], String::new());
+            exits(story().then(What::Fault { fault, targets, stage: Stage::Begin, detail }))
+        };
+        holds(SoundStaysIn::default(), refused());
+        catches(SoundStaysIn::default(), exits(refused()), "ended by itself");
     }
 
     #[test]

@@ -17,6 +17,7 @@ use super::writer::SnapshotWriter;
 use super::{DIR, SnapshotInfo, files};
 use crate::env::disk::Disk;
 use crate::env::{Publisher, Watch, watch};
+use crate::planted::{Bug, planted};
 use crate::storage::error::StorageError;
 use crate::storage::hold::Hold as DirectoryHold;
 use crate::types::limits::{BLOCKS_READ_BYTES, SNAPSHOT_FREE_BYTES_MIN};
@@ -266,7 +267,8 @@ impl EventStore {
         let old = self.state();
         let (current, previous) = (old.current.clone(), old.previous.clone());
         let held = current.iter().chain(&previous).map(|snapshot| &snapshot.held);
-        let needed = Keys::union(held.chain([incoming]));
+        let incoming = Some(incoming).filter(|_| !planted(Bug::NextSenderBeginsAnew));
+        let needed = Keys::union(held.chain(incoming));
         let is_needed = |segment: &&Arc<Segment>| !segment.keys.both(&needed).is_empty();
         let segments: Vec<_> = old.segments.iter().filter(is_needed).cloned().collect();
         if segments.len() < old.segments.len() {

@@ -91,9 +91,12 @@ pub fn create(path: &Path, space: &Space) -> Result<Database, StorageError> {
     }
     let database = Database::open(path)?;
     database.protect("flushing", |db| db.flush())?;
-    if let Err(error) = reserve(&path.join("db"), space) {
+    match (reserve(&path.join("db"), space.bytes), &space.blank) {
+        (Ok((file, unused)), Some(wanted)) => blank(&file, unused, wanted)
+            .map_err(StorageError::sync(format!("syncing log database {}", path.display())))?,
+        (Ok(_), None) => {}
         // It works without, only slower; whether there is room is judged elsewhere.
-        tracing::debug!(%error, path = %path.display(), "no space was reserved");
+        (Err(error), _) => tracing::debug!(%error, path = %path.display(), "no space was reserved"),
     }
     File::create(path.join(READY)).map_err(failed())?;
     make_durable(path)?;
@@ -117,26 +120,24 @@ pub fn reuse(retired: &Path, path: &Path) -> Result<Database, StorageError> {
 }
 
 /// Takes the space of whole segments: a sync of a file that grows writes its size, too, and the
-/// first write to reserved space is followed by a note that it holds something now.
-fn reserve(file: &Path, space: &Space) -> io::Result<()> {
+/// first write to reserved space is followed by a note that it holds something now. Returns the file,
+/// and what is unused of it.
+fn reserve(file: &Path, bytes: u64) -> io::Result<(File, Range<u64>)> {
     let file = File::options().write(true).open(file)?;
-    let (used, end) = (file.metadata()?.len(), space.bytes.next_multiple_of(SEGMENT_BYTES as u64));
+    let (used, end) = (file.metadata()?.len(), bytes.next_multiple_of(SEGMENT_BYTES as u64));
     rustix::fs::fallocate(&file, FallocateFlags::empty(), 0, end)?;
-    match &space.blank {
-        Some(wanted) => blank(&file, used..end, wanted),
-        None => Ok(()),
-    }
+    Ok((file, used..end))
 }
 
-/// Writes zeros, in pieces that leave the disk to others in between, until somebody waits.
+/// Writes zeros, in pieces that leave the disk to others in between, until somebody waits or one cannot
+/// be written. Fails if a sync does: the first piece shares a block with what sled has written.
 fn blank(file: &File, range: Range<u64>, wanted: &AtomicBool) -> io::Result<()> {
     let zeros = vec![0; BLANK_PIECE_BYTES];
     for at in range.clone().step_by(BLANK_PIECE_BYTES) {
-        if wanted.load(Ordering::Relaxed) {
+        let len = BLANK_PIECE_BYTES.min((range.end - at) as usize);
+        if wanted.load(Ordering::Relaxed) || file.write_all_at(&zeros[..len], at).is_err() {
             break;
         }
-        let len = BLANK_PIECE_BYTES.min((range.end - at) as usize);
-        file.write_all_at(&zeros[..len], at)?;
         file.sync_data()?;
         std::thread::sleep(BLANK_PAUSE);
     }
@@ -346,7 +347,10 @@ impl Filling {
             return Ok(());
         }
         let failed = StorageError::sync(format!("syncing {}", self.database.path.display()));
-        self.file.sync_data().map_err(failed)
+        match self.file.sync_data() {
+            Err(_) if planted(Bug::SyncRetried) => self.file.sync_data().map_err(failed),
+            synced => synced.map_err(failed),
+        }
     }
 
     /// Removes what lies after entry `last`, newest first, and replaces the record that holds

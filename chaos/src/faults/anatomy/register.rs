@@ -49,6 +49,18 @@ pub fn floor(dir: &Path) -> Result<Option<EntryId>> {
     postcard::from_bytes(&value(dir, "floor")?).context("understand the floor")
 }
 
+/// The bytes of a whole slot, as a build would write them that has the next format.
+pub fn in_next_format(slot: &Slot) -> Result<Vec<u8>> {
+    let mut bytes =
+        std::fs::read(&slot.path).with_context(|| format!("read {}", slot.path.display()))?;
+    let head: &mut [u8; FIXED_BYTES] =
+        bytes.first_chunk_mut().context("a slot has become short")?;
+    head[4] += 1;
+    let crc = crc32fast::hash(&[&head[..20], &slot.payload].concat());
+    head[20..].copy_from_slice(&crc.to_le_bytes());
+    Ok(bytes)
+}
+
 fn read(path: PathBuf) -> Result<Slot> {
     let bytes = std::fs::read(&path).with_context(|| format!("read {}", path.display()))?;
     match parse(&bytes) {

@@ -97,19 +97,23 @@ fn misfits(_: &mut fastrand::Rng) -> Load {
     }
 }
 
-fn one_sleeps(_: &mut fastrand::Rng) -> Load {
-    let sleeping = ConsumerSpec {
+/// Settles nothing until the drain.
+pub fn sleeping() -> ConsumerSpec {
+    ConsumerSpec {
         behaviour: Behaviour { hold: 1.0, ..Behaviour::good() },
         ack_wait_ms: 600_000,
         clients: 1,
         max_in_flight: 1_000,
         ..ConsumerSpec::new("sleeping")
-    };
+    }
+}
+
+fn one_sleeps(_: &mut fastrand::Rng) -> Load {
     let supplier =
         SupplierSpec { rate: 5_000, bytes: Span::bytes(1_500, 1_600), ..SupplierSpec::default() };
     Load {
         suppliers: vec![supplier.clone(), supplier],
-        consumers: vec![sleeping],
+        consumers: vec![sleeping()],
         listeners: Vec::new(),
         ..Load::default()
     }

@@ -1,5 +1,6 @@
 //! Processes that die, or stop for a while.
 
+use super::consumers::sleeping;
 use super::{BUSY_SNAPSHOTS, DEFAULT, PLAIN};
 use crate::faults::Fault;
 use crate::faults::absence::Absence;
@@ -77,7 +78,7 @@ pub fn pause(whom: Whom) -> Fault {
     Fault::Pause(Pause { whom })
 }
 
-/// The usual, and one whose events fill the channel's history.
+/// The usual, and large events that all stay pending: what one sender's snapshot needs, the next one's does.
 fn bulky(_: &mut fastrand::Rng) -> Load {
     let bulk = SupplierSpec {
         rate: 60,
@@ -87,6 +88,7 @@ fn bulky(_: &mut fastrand::Rng) -> Load {
     };
     let mut load = Load::default();
     load.suppliers.push(bulk);
+    load.consumers.push(sleeping());
     load
 }
 

@@ -8,6 +8,7 @@ use crate::faults::clock::Clock;
 use crate::faults::flood::Flood;
 use crate::faults::frames::Frames;
 use crate::faults::membership::{Change, Membership};
+use crate::faults::newer_format::NewerFormat;
 use crate::faults::partition::{Cut, Partition};
 use crate::faults::rolling_restart::RollingRestart;
 use crate::faults::whom::Whom;
@@ -41,6 +42,20 @@ pub const ALL: &[Scenario] = &[
             Plan::of(Span::ms(1_000, 2_000), [(Fault::RollingRestart(RollingRestart {}), NOW)])
         },
         required: &[("fault:rolling_restart", 1)],
+        ..DEFAULT
+    },
+    Scenario {
+        name: "newer-formats",
+        guards: "an upgrade that is taken back too late: a node refuses what a newer build wrote, says \
+                 so, and does not take it for damage to be repaired",
+        bed: BUSY_SNAPSHOTS,
+        plan: |_| {
+            let faults = ["identity", "vote", "mark", "floor"].map(|register| {
+                Fault::NewerFormat(NewerFormat { whom: Whom::One, register: register.into() })
+            });
+            Plan::of(Span::ms(1_000, 2_000), faults.map(|fault| (fault, Span::ms(0, 500))))
+        },
+        required: &[("fault:newer_format(one, floor)", 1)],
         ..DEFAULT
     },
     Scenario {

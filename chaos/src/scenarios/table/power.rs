@@ -78,11 +78,16 @@ pub const ALL: &[Scenario] = &[
         smoke: true,
         bed: SHIMMED,
         plan: |_| {
-            let faults = [(Whom::Leader, 1), (Whom::Follower, 1), (Whom::One, 0)]
-                .map(|(whom, count)| Fault::FailingSync(FailingSync { whom, count }));
+            let faults = [
+                (Whom::Leader, 1, false),
+                (Whom::Follower, 1, true),
+                (Whom::Leader, 1, true),
+                (Whom::One, 0, false),
+            ]
+            .map(|(whom, count, late)| Fault::FailingSync(FailingSync { whom, count, late }));
             Plan::of(Span::ms(1_000, 2_500), faults.map(|fault| (fault, Span::ms(500, 2_500))))
         },
-        required: &[("fault:failing_sync(leader, 1 times)", 1)],
+        required: &[("fault:failing_sync(leader, 1 times)", 1), ("failed_logs_judged", 1)],
         ..DEFAULT
     },
     Scenario {

@@ -1,0 +1,49 @@
+//! What has arrived of a snapshot does not come again when its sender is replaced.
+//!
+//! Where events stay pending, a node has then stored about as much as was sent to it. A tenth more may
+//! have come, so a sender that dies earlier than that shows nothing.
+
+use super::Invariant;
+use crate::history::{Record, What};
+
+/// The snapshot's own file is another one at each sender.
+const IMAGE_BYTES_MAX: u64 = 1 << 20;
+
+pub(super) struct TransferResumed;
+
+impl Invariant for TransferResumed {
+    fn name(&self) -> &'static str {
+        "transfer-resumed"
+    }
+
+    fn judges(&self, what: &What) -> bool {
+        matches!(what, What::SnapshotReceived { .. })
+    }
+
+    fn observe(&mut self, record: &Record) -> Result<(), String> {
+        let What::SnapshotReceived { node, arrived_bytes, stored_bytes } = record.what else {
+            return Ok(());
+        };
+        match arrived_bytes <= stored_bytes + stored_bytes / 10 + IMAGE_BYTES_MAX {
+            true => Ok(()),
+            false => Err(format!(
+                "{arrived_bytes} bytes came to node {node} for a snapshot of {stored_bytes}"
+            )),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::invariants::testing::*;
+
+    #[test]
+    fn catches_a_transfer_that_began_anew() {
+        let came = |arrived_bytes| {
+            story().then(What::SnapshotReceived { node: 2, arrived_bytes, stored_bytes: 20 << 20 })
+        };
+        holds(TransferResumed, came(22 << 20));
+        catches(TransferResumed, came(30 << 20), "came to node 2");
+    }
+}
