@@ -79,6 +79,10 @@ bugs! {
         Test("consensus::tests::elections::a_new_leader_reads_nothing_that_its_followers_have"),
         "Whatever openraft wants to send is read and sent.",
         "failover does not take longer with a long log";
+    ReadEndsAtMemory, "read-ends-at-memory",
+        Test("consensus::tests::elections::an_append_from_the_disk_goes_on_into_memory"),
+        "A follower gets what one read brings: the rest comes with the next append.",
+        "a follower catches up while others publish";
     BacklogInMemory, "backlog-in-memory", Scenario("backlog-beyond-memory"),
         "Events stay in memory: somebody may want them.",
         "memory is bounded";

@@ -87,9 +87,10 @@ where
         };
         let result = answer.into_stream_result(prev, last);
         if let Ok(matched) = &result {
-            self.matched = *matched;
+            // A stream's first request may be one of a new leader's guesses, which everybody waits for.
+            let streams = std::mem::replace(&mut self.matched, *matched).is_some();
             self.ended = !whole;
-            self.spare = whole && last != prev && self.peer.is_applied(last);
+            self.spare = streams && whole && last != prev && self.peer.is_applied(last);
         }
         Some(Ok(result))
     }

@@ -36,7 +36,7 @@ impl<E: RaftRuntime> RaftLog<E> {
     }
 
     /// Consecutive entries from `start`, at least one unless there is none before `end`.
-    pub async fn read(&self, start: u64, end: u64) -> io::Result<Vec<RaftEntry>> {
+    async fn read(&self, start: u64, end: u64) -> io::Result<Vec<RaftEntry>> {
         // Each apply ends with an empty read: that is not worth another thread.
         let entries = if start >= end || self.log.cached(start).is_some() {
             self.log.read(start..end, READ_BYTES_MAX)
@@ -54,6 +54,21 @@ impl<E: RaftRuntime> RaftLog<E> {
         }
         let unpack = |entry: Entry| unpack(entry).map_err(io::Error::other);
         entries.map_err(io::Error::other)?.into_iter().map(unpack).collect()
+    }
+
+    /// As many as go in an append. A single read ends where memory begins, which moves on while the append
+    /// is on its way: a follower that got no more would trail that edge for as long as anybody publishes.
+    pub async fn read_append(&self, start: u64, end: u64) -> io::Result<Vec<RaftEntry>> {
+        let (mut entries, mut bytes) = (Vec::new(), 0);
+        while start + (entries.len() as u64) < end && bytes < READ_BYTES_MAX / 2 {
+            let more = self.read(start + entries.len() as u64, end).await?;
+            bytes += more.iter().map(|entry| pack(entry.clone()).body.len()).sum::<usize>();
+            entries.extend(more);
+            if planted(Bug::ReadEndsAtMemory) {
+                break;
+            }
+        }
+        Ok(entries)
     }
 
     /// The part of `range` that the log holds, as `start..end`.
@@ -97,18 +112,17 @@ impl<E: RaftRuntime> RaftLogReader<Types<E>> for RaftLog<E> {
         Ok(entries)
     }
 
-    /// Only replication asks, and mostly to find out how far a peer's log agrees. So what is not in memory
+    /// Only replication asks, and mostly to find out how far a peer's log agrees. So what begins on the disk
     /// stays [`unread`]: the network reads it if the peer turns out to lack it.
     async fn limited_get_log_entries(
         &mut self,
         start: u64,
         end: u64,
     ) -> io::Result<Vec<RaftEntry>> {
-        let on_disk = |index| self.log.id(index).filter(|_| self.log.cached(index).is_none());
-        let unread: Vec<RaftEntry> = (start..end).map_while(on_disk).map(unread).collect();
-        match unread.is_empty() || planted(Bug::ProbesCarryBodies) {
-            true => self.read(start, end).await,
-            false => Ok(unread),
+        let on_disk = self.log.id(start).is_some() && self.log.cached(start).is_none();
+        match on_disk && !planted(Bug::ProbesCarryBodies) {
+            true => Ok((start..end).map_while(|index| self.log.id(index)).map(unread).collect()),
+            false => self.read(start, end).await,
         }
     }
 

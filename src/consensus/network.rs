@@ -331,7 +331,8 @@ impl<E: RaftRuntime> Peer<E> {
         let log = log.ok_or_else(|| unreachable_peer("this node has stopped"))?;
         let start = unread.first().map_or(0, |entry| entry.log_id.index);
         let log = RaftLog::new(log, self.env.clone());
-        let read = log.read(start, start + unread.len() as u64).await.map_err(unreachable_peer)?;
+        let read =
+            log.read_append(start, start + unread.len() as u64).await.map_err(unreachable_peer)?;
         let meant = read.into_iter().zip(unread).take_while(|(is, was)| is.log_id == was.log_id);
         Ok(meant.map(|(entry, _)| entry).collect())
     }

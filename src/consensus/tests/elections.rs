@@ -112,6 +112,27 @@ async fn a_new_leader_reads_nothing_that_its_followers_have() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_append_from_the_disk_goes_on_into_memory() {
+    use openraft::RaftLogReader;
+
+    let mut rig = Rig::with_timing(1, 64 << 20, PATIENT).await;
+    rig.tail_bytes = 64 << 10;
+    rig.join(2).await;
+    let leader = rig.leader().await;
+    let mut supplier = Supplier::open(&leader).await;
+    for _ in 0..100 {
+        supplier.send(&leader, 1, 1000).await.unwrap();
+    }
+    let last = rig.agree().await;
+    let store = rig.nodes[&2].facts().payloads.log.clone();
+    assert!(store.cached(1).is_none() && store.cached(last).is_some());
+    let mut log = crate::consensus::log_store::RaftLog::new(store, leader.env().clone());
+    assert_eq!(log.limited_get_log_entries(1, last + 1).await.unwrap().len() as u64, last);
+    assert_eq!(log.read_append(1, last + 1).await.unwrap().len() as u64, last);
+    rig.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_successor_that_is_behind_gets_the_rest_and_takes_over() {
     let rig = Rig::with_timing(3, 64 << 20, PATIENT).await;
     let leader = rig.leader().await;
