@@ -53,30 +53,41 @@ pub fn path(name: &str) -> String {
 
 /// Writes a file and makes its content durable; its name becomes so with the manifest.
 pub fn write(disk: &dyn Disk, name: String, bytes: &[u8]) -> Result<FileInfo, StorageError> {
-    let (path, failed) = (path(&name), || StorageError::io(format!("writing {name}")));
-    let mut pieces = bytes.chunks(PIECE_BYTES as usize);
-    disk.create(&path, pieces.next().unwrap_or_default()).map_err(failed())?;
-    let mut offset = PIECE_BYTES;
-    loop {
-        // Piece by piece, so that the log's syncs need not wait for all of it.
-        if !planted(Bug::FilesNotSynced) {
-            disk.sync(&path).map_err(failed())?;
-        }
-        let Some(piece) = pieces.next() else { break };
-        disk.write_at(&path, offset, piece).map_err(failed())?;
-        offset += PIECE_BYTES;
-    }
+    create(disk, &name, &[])?;
+    write_at(disk, &name, 0, bytes)?;
     Ok(FileInfo { len: bytes.len() as u64, crc: crc32fast::hash(bytes), name })
 }
 
-/// Writes a file that a crash may take away before it is synced.
-pub fn write_unsynced(
+/// Begins a file with these bytes, unsynced.
+pub fn create(disk: &dyn Disk, name: &str, bytes: &[u8]) -> Result<(), StorageError> {
+    disk.create(&path(name), bytes).map_err(StorageError::io(format!("writing {name}")))
+}
+
+/// Writes some bytes to a file and makes its content durable: piece by piece, so that the log's syncs
+/// need not wait for all of it.
+pub fn write_at(
     disk: &dyn Disk,
-    name: String,
+    name: &str,
+    offset: u64,
     bytes: &[u8],
-) -> Result<FileInfo, StorageError> {
-    disk.create(&path(&name), bytes).map_err(StorageError::io(format!("writing {name}")))?;
-    Ok(FileInfo { len: bytes.len() as u64, crc: crc32fast::hash(bytes), name })
+) -> Result<(), StorageError> {
+    for (nth, piece) in (0..).zip(bytes.chunks(PIECE_BYTES as usize)) {
+        write_unsynced_at(disk, name, offset + nth * PIECE_BYTES, piece)?;
+        if !planted(Bug::FilesNotSynced) {
+            disk.sync(&path(name)).map_err(StorageError::io(format!("writing {name}")))?;
+        }
+    }
+    Ok(())
+}
+
+/// Writes bytes that a crash may take away before the file is synced.
+pub fn write_unsynced_at(
+    disk: &dyn Disk,
+    name: &str,
+    offset: u64,
+    bytes: &[u8],
+) -> Result<(), StorageError> {
+    disk.write_at(&path(name), offset, bytes).map_err(StorageError::io(format!("writing {name}")))
 }
 
 /// Path of a file on its way in.

@@ -17,19 +17,23 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use bytes::{Buf, BufMut, Bytes};
+use bytes::{Buf, Bytes};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::files;
 use super::keys::Keys;
-use super::layout::{self, Block, Layout, Notes, Places};
+use super::layout::{Block, Layout, Notes, Places};
 use super::manifest::{FileInfo, SegmentInfo};
 use super::record;
 use crate::env::disk::Disk;
 use crate::planted::{Bug, planted};
 use crate::storage::error::StorageError;
 use crate::types::{LaneId, Payload, PayloadKey, Stamp};
+
+mod draft;
+
+pub use draft::Draft;
 
 const MAGIC: &[u8; 4] = b"AQSG";
 const HEAD_BYTES: usize = 8;
@@ -73,9 +77,7 @@ impl Segment {
         name: String,
         events: &BTreeMap<PayloadKey, Payload>,
     ) -> Result<Segment, StorageError> {
-        let (bytes, places, index) = encode(events)?;
-        let file = files::write(disk, name, &bytes)?;
-        Ok(Segment::written(file, places, index))
+        Draft::begin(disk, name, files::write_at)?.finish(disk, events)
     }
 
     /// The same, but durable only after [`Segment::sync`].
@@ -84,9 +86,7 @@ impl Segment {
         name: String,
         events: &BTreeMap<PayloadKey, Payload>,
     ) -> Result<Segment, StorageError> {
-        let (bytes, places, index) = encode(events)?;
-        let file = files::write_unsynced(disk, name, &bytes)?;
-        Ok(Segment::written(file, places, index))
+        Draft::begin(disk, name, files::write_unsynced_at)?.finish(disk, events)
     }
 
     /// Makes its content durable.
@@ -96,10 +96,6 @@ impl Segment {
             return Ok(());
         }
         disk.sync(&files::path(name)).map_err(StorageError::io(format!("syncing {name}")))
-    }
-
-    fn written(file: FileInfo, places: Places, Index { blocks, keys, .. }: Index) -> Segment {
-        Segment::new(SegmentInfo { file, events: keys.count() }, places, (blocks, keys))
     }
 
     /// Opens a segment: checks its index, and reads all of it only if that is damaged.
@@ -219,43 +215,6 @@ pub fn known(
         Some((key, known))
     };
     Ok(index.keys.iter().enumerate().filter_map(one).collect())
-}
-
-/// The bytes of a segment, and what is known of its events.
-fn encode(
-    events: &BTreeMap<PayloadKey, Payload>,
-) -> Result<(Vec<u8>, Places, Index), StorageError> {
-    let mut bytes = MAGIC.to_vec();
-    bytes.resize(HEAD_BYTES, 0);
-    let mut notes = Notes::default();
-    for shelf in layout::shelve(events) {
-        notes.begin_shelf();
-        for (key, payload) in shelf {
-            let start = bytes.len() as u64;
-            record::encode(key, payload, &mut bytes);
-            notes.add(key, start, bytes.len() as u64 - start);
-        }
-    }
-    let (blocks, places) = notes.finish();
-    let mut index = Index { blocks, ..Index::default() };
-    events.iter().for_each(|(key, payload)| index.add(*key, payload));
-    let (version, columns) = match places.is_empty() {
-        true => (SORTED, postcard::to_stdvec(&index)),
-        false => (MIXED, postcard::to_stdvec(&(&places, &index))),
-    };
-    bytes[4..6].copy_from_slice(&version.to_le_bytes());
-    let at = bytes.len() as u64;
-    let columns =
-        columns.map_err(|error| StorageError::corrupt("a segment index", error.to_string()))?;
-    let footer = bytes.len() + columns.len();
-    bytes.extend_from_slice(&columns);
-    bytes.put_u64_le(at);
-    bytes.put_u32_le(columns.len() as u32);
-    bytes.put_u32_le(crc32fast::hash(&columns));
-    let crc = crc32fast::hash(&bytes[footer..]);
-    bytes.put_u32_le(crc);
-    bytes.put_slice(END_MAGIC);
-    Ok((bytes, places, index))
 }
 
 impl Index {

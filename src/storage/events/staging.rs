@@ -137,8 +137,9 @@ impl Staging {
         (needed, if self.wanted.is_some() { self.left } else { needed })
     }
 
-    /// Stores records of events that were asked for; returns how many. What is gathered becomes
-    /// durable in large pieces, or by [`Staging::keep`].
+    /// Stores records of events that were asked for; returns how many. They go to the disk at the
+    /// sender's pace, as a whole segment at once would hold up the syncs of everybody there. They stay
+    /// once their segment is full, or by [`Staging::keep`].
     pub fn put(&mut self, mut records: Bytes) -> Result<u64, StorageError> {
         let refused = |detail: String| StorageError::corrupt("a piece of a snapshot", detail);
         self.release()?;
@@ -164,6 +165,9 @@ impl Staging {
         }
         came.into_iter().try_for_each(|(key, payload)| self.writer.put(key, payload))?;
         self.store.take_in(self.writer.written())?;
+        if let Some(next) = self.wanted().and_then(Keys::first) {
+            self.writer.write_below(next)?;
+        }
         Ok(arrived.count())
     }
 

@@ -5,13 +5,13 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::SnapshotInfo;
 use super::anteroom::{Anteroom, Waiting};
 use super::keys::Keys;
 use super::scraps::Scraps;
-use super::segment::Segment;
+use super::segment::{Draft, Segment};
 use super::snapshot::{self, Snapshot};
 use super::store::{EventStore, State};
+use super::{SnapshotInfo, files};
 use crate::planted::{Bug, planted};
 use crate::storage::error::StorageError;
 use crate::types::limits::SEGMENT_BYTES_TARGET;
@@ -170,13 +170,22 @@ fn compact(
 pub(super) struct SegmentWriter {
     scraps: Arc<Scraps>,
     events: BTreeMap<PayloadKey, Payload>,
+    /// What was written ahead of the next segment.
+    draft: Option<Draft>,
+    /// Of the events in both.
     bytes: usize,
     written: Vec<Arc<Segment>>,
 }
 
 impl SegmentWriter {
     pub fn new(scraps: Arc<Scraps>) -> SegmentWriter {
-        SegmentWriter { scraps, events: BTreeMap::new(), bytes: 0, written: Vec::new() }
+        SegmentWriter {
+            scraps,
+            events: BTreeMap::new(),
+            draft: None,
+            bytes: 0,
+            written: Vec::new(),
+        }
     }
 
     fn holds(&self, key: PayloadKey) -> bool {
@@ -188,6 +197,22 @@ impl SegmentWriter {
         self.bytes += payload.event.len();
         self.events.insert(key, payload);
         if self.bytes >= SEGMENT_BYTES_TARGET { self.cut() } else { Ok(()) }
+    }
+
+    /// Writes ahead what was gathered of the keys below `next`, none of which may be put from now on.
+    pub fn write_below(&mut self, next: PayloadKey) -> Result<(), StorageError> {
+        let later = self.events.split_off(&next);
+        let events = std::mem::replace(&mut self.events, later);
+        if !events.is_empty() {
+            self.draft = Some(self.take_draft()?.append(self.scraps.store().disk(), &events)?);
+        }
+        Ok(())
+    }
+
+    fn take_draft(&mut self) -> Result<Draft, StorageError> {
+        let disk = self.scraps.store().disk();
+        let begin = || Draft::begin(disk, self.scraps.segment_name(), files::write_at);
+        self.draft.take().map_or_else(begin, Ok)
     }
 
     /// Copies what lives of a segment; returns false if some of it is damaged, in which case the
@@ -209,10 +234,9 @@ impl SegmentWriter {
     fn cut(&mut self) -> Result<(), StorageError> {
         let events = std::mem::take(&mut self.events);
         self.bytes = 0;
-        if !events.is_empty() {
-            let name = self.scraps.segment_name();
-            let disk = self.scraps.store().disk();
-            self.written.push(Arc::new(Segment::write(disk, name, &events)?));
+        if !events.is_empty() || self.draft.is_some() {
+            let segment = self.take_draft()?.finish(self.scraps.store().disk(), &events)?;
+            self.written.push(Arc::new(segment));
         }
         Ok(())
     }
