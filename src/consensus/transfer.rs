@@ -145,14 +145,15 @@ impl<E: RaftRuntime> Sending<'_, E> {
     async fn events(&self) -> Result<(), String> {
         let mut records = Bytes::new();
         loop {
-            let bytes = records.len() as u64;
+            let (bytes, asked) = (records.len() as u64, self.env.monotonic());
             let keys = match self.ask(&Request::Events, vec![records]).await? {
                 Response::Missing { keys } if keys.is_empty() => return Ok(()),
                 Response::Missing { keys } => keys,
                 other => return Err(unexpected(&other)),
             };
+            let next = piece_bytes(self.env.monotonic().saturating_sub(asked), self.bytes_per_s);
             self.was_sent(bytes).await;
-            let read = move |pinned: &Pinned| pinned.records(&keys, limits::SNAPSHOT_PIECE_BYTES);
+            let read = move |pinned: &Pinned| pinned.records(&keys, next);
             records = self.read(read).await?.into();
         }
     }
@@ -184,6 +185,13 @@ impl<E: RaftRuntime> Sending<'_, E> {
     fn suspect_image(&self) {
         self.pinned.files().first().into_iter().for_each(|file| self.pinned.suspect(&file.name));
     }
+}
+
+/// Each piece costs a round trip and a sync. Where the last one `took` long, the next brings what the pace
+/// would have allowed meanwhile: else a slow disk, or a distant one, might never catch up.
+fn piece_bytes(took: Duration, bytes_per_s: u64) -> usize {
+    let allowed = (took.as_secs_f64() * bytes_per_s as f64) as usize;
+    allowed.clamp(limits::SNAPSHOT_PIECE_BYTES, limits::SNAPSHOT_PIECE_BYTES_MAX)
 }
 
 fn unexpected(response: &Response) -> String {
@@ -225,5 +233,16 @@ impl Transfers {
     /// None is on its way in any more.
     pub fn none_receiving(&self) {
         self.receiving.store(0, Ordering::Relaxed);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn pieces_grow_with_the_time_that_the_receiver_takes() {
+        let after = |ms| piece_bytes(Duration::from_millis(ms), 4 << 20) >> 10;
+        assert_eq!([3, 125, 30_000].map(after), [256, 512, 1024]);
     }
 }

@@ -204,6 +204,8 @@ pub const FETCH_BYTES_MAX: usize = 4 << 20;
 pub const SNAPSHOT_KEYS_MAX: u32 = 4096;
 /// … bytes in one piece of it. The next one is asked for when this one is stored.
 pub const SNAPSHOT_PIECE_BYTES: usize = 256 << 10;
+/// Pieces of events grow up to this for a receiver that is slow to answer.
+pub const SNAPSHOT_PIECE_BYTES_MAX: usize = 1 << 20;
 /// Bytes of a snapshot sent in a second, at most: suppliers are not to notice much of it.
 pub const SNAPSHOT_BYTES_PER_S: u64 = 32 << 20;
 /// What follows a snapshot that is being sent stays in the log until so many times the bytes were

@@ -45,7 +45,7 @@ impl Pinned {
         read.map_err(StorageError::io(format!("reading {name}")))
     }
 
-    /// Records of some of the keys, each checked: at least one, until they exceed `bytes`. A damaged
+    /// Records of some of the keys, each checked: as many as fit in `bytes`, or one. A damaged
     /// event makes its segment a suspect.
     pub fn records(&self, keys: &Keys, bytes: usize) -> Result<Vec<u8>, StorageError> {
         let mut records = Vec::new();
@@ -53,14 +53,15 @@ impl Pinned {
         for segment in &self.segments {
             let keys: Vec<PayloadKey> = keys.both(&segment.keys).iter().collect();
             for at in 0..keys.len() {
-                if records.len() >= bytes {
-                    return Ok(records);
-                }
                 let record = reader.event(segment, &keys[at..]);
                 if record.as_ref().is_err_and(StorageError::is_corruption) {
                     self.suspect(&segment.info.file.name);
                 }
-                records.extend_from_slice(&record?.0);
+                let (record, _) = record?;
+                if !records.is_empty() && records.len() + record.len() > bytes {
+                    return Ok(records);
+                }
+                records.extend_from_slice(&record);
             }
         }
         match keys.first().filter(|_| records.is_empty()) {

@@ -116,7 +116,7 @@ fn found_snapshots(
     Ok(found)
 }
 
-/// Names of files that were finished: not what is still on its way in.
+/// Names of files, but for parts of a peer's. A segment among them may have been left unfinished.
 fn whole_names<'a>(names: &'a [String], prefix: &'a str) -> impl Iterator<Item = &'a String> {
     names.iter().filter(move |name| name.starts_with(prefix) && files::is_name(name))
 }

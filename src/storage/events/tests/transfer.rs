@@ -44,6 +44,50 @@ fn bring_file(pinned: &Pinned, staging: &mut Staging, file: &FileInfo) -> Result
     Ok(())
 }
 
+/// In the order of keys, and from a sender whose segments interleave; of one priority, and of several.
+#[test]
+fn events_go_to_the_disk_as_they_arrive_and_make_one_segment() {
+    for (interleaved, priorities) in [(false, 1), (false, 3), (true, 1), (true, 3)] {
+        let ((_, from), (disk, to)) = (create(1), create(2));
+        let event = |n: u32| {
+            let event = Event { priority: (n % priorities) as i16, ..Event::of_body(vec![7; 100]) };
+            (key(1, n), Payload { event: event.encode().unwrap(), ..payload(key(1, n)) })
+        };
+        let all: Model = (0..300).map(event).collect();
+        for (last, step) in [(1, 1 + usize::from(interleaved)), (2, 1)] {
+            let (mut writer, alive) = (from.writer(), all.keys().copied().step_by(step).collect());
+            from.missing(&alive).iter().for_each(|k| writer.relocate(k, all[&k].clone()).unwrap());
+            writer.finish(Bytes::new(), at(last), Bytes::new(), &alive).unwrap();
+        }
+        let (staging, _) = bring(&from, &to, u64::MAX).unwrap();
+        let ahead = disk.used_bytes();
+        staging.complete().unwrap().install().unwrap();
+        assert!(ahead > disk.used_bytes() * 3 / 4, "{ahead} of {}", disk.used_bytes());
+
+        let disk = disk.crash(Keep::Nothing, 0);
+        let to = reopen(&disk, 2);
+        check_holds(&to, &all);
+        let [_, segment] = &to.pin().unwrap().files().to_vec()[..] else { panic!("one segment") };
+        assert_eq!(&super::super::files::found(&disk, &segment.name).unwrap(), segment);
+    }
+}
+
+#[test]
+fn what_was_written_ahead_of_a_failed_sync_comes_again() {
+    let ((_, from), (disk, to)) = (create(1), create(2));
+    let alive: Vec<_> = (0..100).map(|n| key(n, 0)).collect();
+    snapshot(&from, 100, &alive).unwrap();
+    let (mut staging, _) = bring(&from, &to, 30).unwrap();
+    let next = from.pin().unwrap().records(staging.wanted().unwrap(), 2000).unwrap();
+    disk.fail_sync(true);
+    assert!(staging.put(next.into()).is_err());
+    disk.fail_sync(false);
+    assert!(staging.complete().is_err());
+    assert!(!disk.paths().iter().any(|path| path.contains("seg-")), "the file is gone");
+    transfer(&from, &to).unwrap();
+    check_holds(&reopen(&disk.crash(Keep::Nothing, 0), 2), &model(&alive));
+}
+
 #[test]
 fn a_transfer_by_files_serves_an_older_sender_and_a_backup() {
     let (_, from) = create(1);
