@@ -193,6 +193,11 @@ impl<N: Net, E: RaftRuntime> Office<N, E> {
     }
 
     fn publish(&self, view: &View, tenure: Option<Tenure>) {
+        match (self.publisher.get().tenure, tenure) {
+            (None, Some(_)) => tracing::info!(term = view.term, "this node leads"),
+            (Some(_), None) => tracing::info!(term = view.term, "this node leads no longer"),
+            _ => {}
+        }
         self.publisher.set(Leadership {
             me: self.me,
             leader: view.leader.clone(),
