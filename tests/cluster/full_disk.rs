@@ -79,13 +79,18 @@ async fn small_cluster(ballast: &str) -> Option<Small> {
     Some(Small { disks, cluster, _config: config })
 }
 
-/// Fills the file system at `root` with one file, up to `leave` bytes.
+fn free(root: &Path) -> u64 {
+    let found = statvfs(root).expect("look at the disk");
+    found.f_bavail * found.f_frsize
+}
+
+/// Fills the file system at `root` with one file, which may be there already, up to `leave` bytes.
 fn hog(root: &Path, leave: u64) {
-    let file = std::fs::File::create(root.join("hog")).expect("create a file");
-    let mut len = 0;
+    let file = std::fs::File::options().create(true).append(true).open(root.join("hog"));
+    let file = file.expect("create a file");
+    let mut len = file.metadata().expect("look at the file").len();
     loop {
-        let found = statvfs(root).expect("look at the disk");
-        let more = (found.f_bavail * found.f_frsize).saturating_sub(leave);
+        let more = free(root).saturating_sub(leave);
         if more < 4096 {
             return;
         }
@@ -210,6 +215,26 @@ async fn a_short_leader_leaves_and_short_disks_refuse_publishes_until_they_have_
     (1..=3).for_each(|id| small.relieve(id));
     accepted(cluster).await;
     cluster.until("all have room", |s| states(s) == ["healthy"; 3]).await;
+    cluster.audit().await;
+}
+
+/// Nobody frees anything here: settlements, snapshots and the purge do, out of the reserve.
+#[tokio::test]
+async fn consuming_a_backlog_makes_room_on_short_disks() {
+    let Some(small) = small_cluster("32MiB").await else { return };
+    let cluster = &small.cluster;
+    cluster.consumer("default", "all").await;
+    let acks = finish(publishing(cluster, "backlog", 2 * MANY)).await;
+    let all_short = |status: &Value| {
+        // Again and again: at first they find some room in their logs.
+        (1..=3).for_each(|id| small.hog(id, LEFT));
+        states(status) == ["disk short"; 3]
+    };
+    cluster.until("all are short", all_short).await;
+    nothing_lost(&acks, &cluster.drain("default", "all", "2").await);
+    let is_freed = |id| free(small.root(id)) > LEFT + MANY * 4096;
+    cluster.until("half of its space is back", |_| (1..=3).all(is_freed)).await;
+    accepted(cluster).await;
     cluster.audit().await;
 }
 

@@ -491,3 +491,18 @@ fn protect<T>(
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn blanking_may_fail_to_write_but_not_to_sync() {
+        let blanked = |device| {
+            let file = File::options().write(true).open(device).unwrap();
+            blank(&file, 0..1, &AtomicBool::new(false))
+        };
+        assert!(blanked("/dev/full").is_ok());
+        assert!(blanked("/dev/null").is_err(), "it takes all writes, and no sync");
+    }
+}
