@@ -207,6 +207,12 @@ bugs! {
     DeathUnnoticed, "death-unnoticed", Scenario("quick-failovers"),
         "That a leader's connection has ended says little: whether it is gone is for timeouts to find.",
         "a dead leader is replaced at once";
+    SilenceWaitedOut, "silence-waited-out", Scenario("silent-leaders"),
+        "An election is due when the patience with a leader ends, twice the longest timeout.",
+        "a silent leader is replaced in time";
+    SuccessorUntold, "successor-untold", Scenario("quick-transfers"),
+        "A leader that hands over just stops: its successor will notice.",
+        "a hand-over takes no timeout";
     AlarmTrusted, "alarm-trusted", Scenario("false-alarms"),
         "A leader whose connection has ended is gone: dialling it again would only take time.",
         "a false alarm deposes nobody";

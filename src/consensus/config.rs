@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::env;
 use crate::machine::Reply;
+use crate::planted::{Bug, planted};
 
 use super::member::Member;
 use super::responder::Callback;
@@ -147,11 +148,12 @@ impl Timing {
 
     /// openraft's configuration for this timing.
     pub(super) fn raft_config(self) -> Result<Arc<openraft::Config>, openraft::ConfigError> {
+        let late = if planted(Bug::SilenceWaitedOut) { self.election_max_ms } else { 0 };
         let config = openraft::Config {
             cluster_name: "aqueduct".to_string(),
             heartbeat_interval: self.heartbeat_ms,
-            election_timeout_min: self.election_min_ms,
-            election_timeout_max: self.election_max_ms,
+            election_timeout_min: self.election_min_ms + late,
+            election_timeout_max: self.election_max_ms + late,
             install_snapshot_timeout: SNAPSHOT_STEP_MS,
             max_payload_entries: APPEND_ENTRIES_MAX,
             max_append_entries: Some(APPEND_ENTRIES_MAX),

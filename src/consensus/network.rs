@@ -230,6 +230,9 @@ impl<E: RaftRuntime> RaftNetworkV2<Types<E>> for Peer<E> {
         rpc: TransferLeaderRequest<Types<E>>,
         option: RPCOption,
     ) -> Result<TransferLeaderResponse<Types<E>>, RPCError<Types<E>>> {
+        if planted(Bug::SuccessorUntold) {
+            return Ok(Ok(()));
+        }
         let (from, last) = (*rpc.from_leader(), rpc.last_log_id().copied());
         let request = Request::Transfer { from, to: *rpc.to_node_id(), last };
         // The peer answers when it has the last entry, so that must not queue up behind the question.

@@ -26,7 +26,7 @@ const SENDERS_DIED: &str = "senders_died";
 /// as so much of it has arrived.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Absence {
-    /// In percent, at most.
+    /// In percent.
     pub sender_dies_at: u8,
 }
 
@@ -45,9 +45,6 @@ impl Inject for Absence {
     async fn end(&self, begun: &mut Begun, scene: &mut Scene<'_>) -> Result<String> {
         let [away] = begun.targets[..] else { bail!("one node was to be away") };
         let leader = scene.bed.leader().await?;
-        // Late as often as not: the less is missing, the more there is to lose.
-        let latest = self.sender_dies_at.max(1);
-        let percent = if scene.rng.bool() { latest } else { scene.rng.u8(1..=latest) };
         let data_dir = scene.bed.node(away)?.data_dir;
         let had = event_files(&data_dir)?;
         if !scene.bed.node(away)?.state.is_running() {
@@ -56,7 +53,7 @@ impl Inject for Absence {
         }
         let admin = scene.bed.admin_at(away)?;
         let under_way = |seen: &SnapshotReport| {
-            seen.received > 0 || seen.receiving.is_some_and(|here| here >= percent)
+            seen.received > 0 || seen.receiving.is_some_and(|here| here >= self.sender_dies_at)
         };
         let before = until(&admin, under_way).await.context("wait for a snapshot")?;
         scene.bed.kill(&[leader]).await?;

@@ -36,6 +36,7 @@ pub mod power_cut;
 pub mod reset;
 pub mod rollback;
 pub mod rolling_restart;
+pub mod rot;
 pub mod slow_disk;
 pub mod truncate;
 pub mod vanish;
@@ -161,6 +162,7 @@ faults! {
     Reset(reset),
     Rollback(rollback),
     RollingRestart(rolling_restart),
+    Rot(rot),
     SlowDisk(slow_disk),
     Truncate(truncate),
     Vanish(vanish),

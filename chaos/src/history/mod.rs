@@ -253,6 +253,12 @@ pub enum What {
         arrived_bytes: u64,
         stored_bytes: u64,
     },
+    /// An event was damaged in a file of a node; whether it was on its disk again, whole, in time.
+    Rotted {
+        node: u64,
+        file: String,
+        repaired: bool,
+    },
     /// A node was started on a file in a newer format. `refusal`: its last words, if it ended with an
     /// error. `kept`: the file is as it was.
     NewerMet {

@@ -29,7 +29,9 @@ mod one_leader;
 mod one_sequence;
 mod order_at_dequeue;
 mod publishes;
+mod replaced_in_time;
 mod resources_bounded;
+mod rot_repaired;
 mod rules;
 mod sound_stays_in;
 mod states_agree;
@@ -94,9 +96,11 @@ pub fn all(rules: &Rules) -> Vec<Box<dyn Invariant>> {
         Box::new(one_holder::OneHolder::default()),
         Box::new(one_leader::OneLeader::default()),
         Box::new(leader_stays::LeaderStays::new(rules)),
+        Box::new(replaced_in_time::ReplacedInTime::new(rules)),
         Box::new(committed_immutable::CommittedImmutable::new(rules)),
         Box::new(status_linearizable::StatusLinearizable::default()),
         Box::new(stored_whole::StoredWhole::default()),
+        Box::new(rot_repaired::RotRepaired),
         Box::new(damaged_stays_out::DamagedStaysOut::new(rules)),
         Box::new(cleared_after_removal::ClearedAfterRemoval::default()),
         Box::new(sound_stays_in::SoundStaysIn::default()),

@@ -33,8 +33,8 @@ pub struct Rules {
     pub disk_bytes_max: u64,
     /// No fault of the run is a reason for an election.
     pub leader_stays: bool,
-    /// Longest median from a kill of the leader to the next acknowledgement, in milliseconds.
-    pub failover_ms_max: u64,
+    /// Longest median time without an acknowledgement for each kind of fault, in milliseconds.
+    pub failover_ms_max: Option<u64>,
 }
 
 impl Default for Rules {
@@ -52,7 +52,7 @@ impl Default for Rules {
             descriptors_growth: 256,
             disk_bytes_max: 8 << 30,
             leader_stays: false,
-            failover_ms_max: u64::MAX,
+            failover_ms_max: None,
         }
     }
 }

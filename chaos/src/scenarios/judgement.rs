@@ -31,8 +31,16 @@ pub mod note {
 }
 
 /// What is about being in time, and means nothing if the machine stood still before.
-const ABOUT_TIME: [&str; 7] =
-    ["not-stuck", "no-client-starves", "leader-stays", RECOVERS, REFUSES, REJOINS, REPLACED];
+const ABOUT_TIME: [&str; 8] = [
+    "not-stuck",
+    "no-client-starves",
+    "leader-stays",
+    "replaced-in-time",
+    "rot-repaired",
+    RECOVERS,
+    REFUSES,
+    REJOINS,
+];
 /// Standing still for so long, within so many microseconds before, excuses a cluster that is late.
 const STALLED_MS: u64 = 3_000;
 const STALLED_WITHIN: u64 = 90_000_000;
@@ -51,8 +59,6 @@ const REJOINED_WITHIN_MS: u64 = 60_000;
 /// How many did.
 const DID_REJOIN: &str = "rejoined";
 
-/// Another: a leader that died is replaced before any timeout, as a rule.
-const REPLACED: &str = "replaced-in-time";
 /// The fault whose end is timed.
 const LEADER_KILL: &str = "kill(leader)";
 
@@ -80,7 +86,7 @@ impl Judgement {
         (scenario.rules)(&mut rules);
         let required = REQUIRED.iter().chain(scenario.required);
         Judgement {
-            failovers: Failovers { median_ms_max: rules.failover_ms_max, ..Failovers::default() },
+            failovers: Failovers::default(),
             judge: Judge::new(rules),
             name: scenario.name,
             coverage: Coverage::new(),
@@ -147,8 +153,7 @@ impl Judgement {
     pub fn conclude(mut self) -> Verdict {
         let drained = self.coverage.contains_key(note::DRAINED);
         let conclusion = self.judge.conclude(drained);
-        let found =
-            self.own.into_iter().chain(self.failovers.objection()).chain(conclusion.violations);
+        let found = self.own.into_iter().chain(conclusion.violations);
         let (excused, violations): (Vec<_>, Vec<_>) =
             found.partition(|violation| is_excused(violation, &self.stalls));
         if let Some(first) = excused.first() {
@@ -211,19 +216,9 @@ struct Failovers {
     /// The latest kill, if nothing published since is acknowledged.
     killed: Option<u64>,
     times_ms: Vec<u64>,
-    /// When the last of them ended.
-    ended: u64,
-    median_ms_max: u64,
 }
 
 impl Failovers {
-    fn objection(&self) -> Option<Violation> {
-        let (most, all) = (self.median_ms_max, self.times_ms.len());
-        let late = self.times_ms.iter().filter(|ms| **ms > most).count();
-        let detail = format!("{late} of {all} failovers took more than {most} ms");
-        (late > all / 2).then(|| Violation { invariant: REPLACED.into(), at: self.ended, detail })
-    }
-
     fn observe(&mut self, record: &Record) {
         match &record.what {
             What::Fault { fault, stage: Stage::Begin, .. } if fault == LEADER_KILL => {
@@ -237,7 +232,7 @@ impl Failovers {
                     && published > killed
                 {
                     self.times_ms.push((record.at - killed) / 1000);
-                    (self.killed, self.ended) = (None, record.at);
+                    self.killed = None;
                 }
             }
             _ => {}
@@ -345,9 +340,5 @@ mod tests {
         see(901, publish(4));
         see(902, acked(4));
         assert_eq!(failovers.times_ms, [890]);
-        failovers.median_ms_max = 300;
-        assert_eq!(failovers.objection().unwrap().invariant, REPLACED);
-        failovers.times_ms.extend([40, 300]);
-        assert_eq!(failovers.objection(), None);
     }
 }

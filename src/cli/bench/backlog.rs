@@ -27,7 +27,7 @@ const PARTS: u64 = 10;
 /// A consumer that gets nothing for so long will get nothing more.
 const STALLED: Duration = Duration::from_secs(30);
 /// The disk counts as free again when each node uses less than this …
-const RECLAIMED_BYTES: u64 = 200 << 20;
+const RECLAIMED_BYTES: u64 = 200_000_000;
 /// … and has so long to get there.
 const RECLAIMED_WITHIN: Duration = Duration::from_secs(120);
 
@@ -44,7 +44,7 @@ pub struct Backlog {
     /// Used by the data directories, by node: with the whole backlog, and in the end.
     disk_full_bytes: BTreeMap<u64, u64>,
     disk_left_bytes: BTreeMap<u64, u64>,
-    /// From the last settlement until every node used less than 200 MiB; absent if it never did.
+    /// From the last settlement until every node used less than 200 MB; absent if it never did.
     reclaim_s: Option<f64>,
 }
 

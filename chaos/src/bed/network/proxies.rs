@@ -198,7 +198,10 @@ async fn pass(
     };
     let put = async move {
         while let Some((at, piece)) = pieces.recv().await {
-            tokio::time::sleep_until(at).await;
+            // A timer rounds up to the next millisecond, also for what is due.
+            if at > Instant::now() {
+                tokio::time::sleep_until(at).await;
+            }
             arriving.open(link.0, link.1).await;
             if to.write_all(&piece).await.is_err() {
                 return;

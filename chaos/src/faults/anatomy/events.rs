@@ -11,6 +11,7 @@ const MANIFEST_FIXED_BYTES: usize = 16;
 const SNAPSHOT_FIXED_BYTES: usize = 32;
 const SEGMENT_HEAD_BYTES: u64 = 8;
 const SEGMENT_FOOTER_BYTES: u64 = 24;
+const RECORD_FIXED_BYTES: usize = 48;
 
 /// A file that the manifest names.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
@@ -89,4 +90,34 @@ pub fn events_of(dir: &Path, segment: &FileInfo) -> Result<(std::ops::Range<u64>
     let end = u64::from_le_bytes(at.try_into()?);
     anyhow::ensure!((SEGMENT_HEAD_BYTES..footer).contains(&end), "the segment is damaged");
     Ok((SEGMENT_HEAD_BYTES..end, len))
+}
+
+/// The record of an event in a segment.
+#[derive(Debug, Clone)]
+pub struct Found {
+    pub path: PathBuf,
+    pub offset: u64,
+    /// Of the log entry that brought it.
+    pub index: u64,
+    pub bytes: Vec<u8>,
+}
+
+/// The records of all segments that count, unchecked; an error if a length in one is beyond belief.
+pub fn records(dir: &Path) -> Result<Vec<Found>> {
+    let mut found = Vec::new();
+    for SegmentInfo { file, events } in manifest(dir)?.segments {
+        let path = path(dir, &file.name);
+        let all = std::fs::read(&path).context("read a segment")?;
+        let part = |at: usize, len| all.get(at..at + len).context("the segment is damaged");
+        let mut at = SEGMENT_HEAD_BYTES as usize;
+        for _ in 0..events {
+            let fixed = part(at, RECORD_FIXED_BYTES)?;
+            let index = u64::from_le_bytes(fixed[4..12].try_into()?);
+            let len = RECORD_FIXED_BYTES + u32::from_le_bytes(fixed[44..].try_into()?) as usize;
+            let bytes = part(at, len)?.to_vec();
+            found.push(Found { path: path.clone(), offset: at as u64, index, bytes });
+            at += len;
+        }
+    }
+    Ok(found)
 }

@@ -49,9 +49,12 @@ pub const ALL: &[Scenario] = &[
                  while the leader serves; the leader dies on the way, and the next one goes on",
         bed: BUSY_SNAPSHOTS,
         load: bulky,
-        plan: |_| {
-            let absence = Fault::Absence(Absence { sender_dies_at: 90 });
-            Plan::of(Span::ms(1_000, 2_000), [(absence, Span::ms(8_000, 12_000))])
+        plan: |rng| {
+            // Late first: the less is missing, the more there is to lose.
+            let absences = [90, rng.u8(1..90)].map(|sender_dies_at| {
+                (Fault::Absence(Absence { sender_dies_at }), Span::ms(8_000, 12_000))
+            });
+            Plan::of(Span::ms(1_000, 2_000), absences)
         },
         required: &[("fault:absence", 1), ("snapshots_received", 1), ("senders_died", 1)],
         ..DEFAULT

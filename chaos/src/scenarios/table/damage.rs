@@ -1,5 +1,6 @@
 //! Data that rots, is cut off, or is old.
 
+use super::consumers::sleeping;
 use super::crashes::kill;
 use super::{BUSY_SNAPSHOTS, DEFAULT};
 use crate::faults::Fault;
@@ -7,6 +8,7 @@ use crate::faults::damage::{Copies, Part};
 use crate::faults::flip::Flip;
 use crate::faults::lost_quorum::LostQuorum;
 use crate::faults::rollback::{Old, Rollback};
+use crate::faults::rot::Rot;
 use crate::faults::truncate::Truncate;
 use crate::faults::vanish::Vanish;
 use crate::faults::whom::Whom;
@@ -61,6 +63,20 @@ pub const ALL: &[Scenario] = &[
             Plan::of(SOON, faults.map(|fault| (fault, WATCHED))).shuffled()
         },
         required: &[("damaged", 1), ("quarantined", 1)],
+        ..DEFAULT
+    },
+    Scenario {
+        name: "rot-in-a-backlog",
+        guards: "a bit rots in a pending event on a follower, where nobody reads it: the scrub finds \
+                 it, and a peer sends the event again",
+        bed: BUSY_SNAPSHOTS,
+        load: |rng| {
+            let mut load = snapshots_soon(rng);
+            load.consumers.push(sleeping());
+            load
+        },
+        plan: |_| Plan::of(SOON, [(Fault::Rot(Rot {}), Span::ms(0, 0))]).at_most(4),
+        required: &[("fault:rot", 1)],
         ..DEFAULT
     },
     Scenario {

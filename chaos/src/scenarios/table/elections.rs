@@ -1,8 +1,12 @@
 //! Elections that must come at once, and those that must not come.
 
-use super::crashes::kill;
+use super::crashes::{kill, pause};
+use super::links::{NETWORK, part};
+use super::power::heavy;
 use super::{DEFAULT, PLAIN};
 use crate::faults::Fault;
+use crate::faults::membership::{Change, Membership};
+use crate::faults::partition::Cut;
 use crate::faults::reset::Reset;
 use crate::faults::slow_disk::SlowDisk;
 use crate::faults::whom::Whom;
@@ -16,8 +20,47 @@ pub const ALL: &[Scenario] = &[
         // It stays away longer than timeouts take.
         plan: |_| Plan::of(Span::ms(1_000, 2_000), [(kill(Whom::Leader), Span::ms(1_500, 2_000))]),
         // Through the proxies of this network it takes some 200 ms; by timeout, 600 and more.
-        rules: |rules| rules.failover_ms_max = 300,
+        rules: |rules| rules.failover_ms_max = Some(300),
         required: &[("fault:kill(leader)", 3)],
+        ..DEFAULT
+    },
+    Scenario {
+        name: "silent-leaders",
+        guards: "a leader that hangs or is cut off is replaced within one and a half seconds",
+        bed: NETWORK,
+        plan: |_| {
+            let faults = [pause(Whom::Leader), part(Cut::IsolateLeader)];
+            Plan::of(Span::ms(2_000, 3_000), faults.map(|fault| (fault, Span::ms(2_500, 3_000))))
+        },
+        rules: |rules| rules.failover_ms_max = Some(1_500),
+        required: &[("fault:pause(leader)", 2), ("fault:partition(isolate_leader)", 2)],
+        ..DEFAULT
+    },
+    Scenario {
+        name: "quick-transfers",
+        guards: "a hand-over of the leadership holds suppliers up for a tenth of a second at most",
+        // A proxy takes milliseconds to find out who connects, and here everybody does.
+        bed: NETWORK,
+        plan: |_| {
+            let transfer = Fault::Membership(Membership { change: Change::Transfer });
+            Plan::of(Span::ms(1_000, 2_000), [(transfer, Span::ms(0, 0))])
+        },
+        rules: |rules| rules.failover_ms_max = Some(100),
+        required: &[("fault:membership(transfer)", 3)],
+        ..DEFAULT
+    },
+    Scenario {
+        name: "slow-follower-at-full-load",
+        guards: "suppliers that publish all they can, and a follower whose disk does not keep up, \
+                 are no reason for an election",
+        bed: BedNeeds { shim: true, ..PLAIN },
+        load: heavy,
+        plan: |_| {
+            let slow = Fault::SlowDisk(SlowDisk { whom: Whom::Follower, sync_ms: 100 });
+            Plan::of(Span::ms(0, 0), [(slow, Span::ms(30_000, 30_000))])
+        },
+        rules: |rules| rules.leader_stays = true,
+        required: &[("fault:slow_disk(follower, 100 ms)", 1), ("acked", 10_000)],
         ..DEFAULT
     },
     Scenario {

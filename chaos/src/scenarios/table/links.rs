@@ -9,7 +9,7 @@ use crate::faults::whom::Whom;
 use crate::scenarios::{BedNeeds, Plan, Scenario};
 use crate::workloads::Span;
 
-const NETWORK: BedNeeds = BedNeeds { network: NetworkKind::Auto, ..PLAIN };
+pub const NETWORK: BedNeeds = BedNeeds { network: NetworkKind::Auto, ..PLAIN };
 
 pub const ALL: &[Scenario] = &[
     Scenario {
@@ -73,6 +73,6 @@ pub const ALL: &[Scenario] = &[
     },
 ];
 
-fn part(cut: Cut) -> Fault {
+pub fn part(cut: Cut) -> Fault {
     Fault::Partition(Partition { cut })
 }

@@ -157,7 +157,7 @@ fn cut(whom: Whom) -> Fault {
 }
 
 /// As much as a few connections publish, with consumers that keep up.
-fn heavy(_: &mut fastrand::Rng) -> Load {
+pub fn heavy(_: &mut fastrand::Rng) -> Load {
     let fast = SupplierSpec { rate: 0, in_flight: 512, ..SupplierSpec::default() };
     let named = SupplierSpec {
         lane: LaneKind::Named("orders".into()),

@@ -1,0 +1,76 @@
+//! A bit rots in an event that a follower has nowhere else, and that nobody reads there: only its scrub can
+//! find it, and only a peer has it whole. For loads whose events all stay pending.
+
+use std::path::Path;
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+use aqueduct::types::limits::SCRUB_BYTES_PER_S;
+use serde::{Deserialize, Serialize};
+use tokio::time::{Instant, sleep};
+
+use super::anatomy::{self, events, register};
+use super::damage::{self, Expect};
+use super::whom::Whom;
+use super::{Begun, Inject, Scene, flip};
+use crate::history::What;
+
+/// How long a repair may take, beyond twice the time of a round of the scrub; and how long the log
+/// may take to leave an event behind.
+const WITHIN: Duration = Duration::from_secs(20);
+const LOOK_EVERY: Duration = Duration::from_millis(250);
+
+/// Flips the bit while the node is stopped, as a scrub begins with each start, and waits for the repair.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct Rot {}
+
+impl Inject for Rot {
+    fn name(&self) -> String {
+        "rot".into()
+    }
+
+    async fn begin(&self, scene: &mut Scene<'_>) -> Result<Begun> {
+        let targets = Whom::Follower.choose(scene).await?;
+        let node = *targets.first().context("there is no follower")?;
+        let dir = scene.bed.node(node)?.data_dir;
+        within(WITHIN, || Ok(!purged(&dir)?.is_empty())).await;
+        let mut begun = scene.announce(self.name(), &targets, "");
+        scene.bed.kill(&targets).await?;
+
+        let event = scene.rng.choice(purged(&dir)?).context("no event has left the log yet")?;
+        let offset = event.offset + scene.rng.u64(..event.bytes.len() as u64);
+        anatomy::flip(&event.path, offset, scene.rng.u8(..8))?;
+        let (file, how) = (flip::below(&dir, &event.path), format!("byte {offset} has rotted"));
+        damage::note(scene, &mut begun, node, vec![(file.clone(), how, Expect::Repair)]);
+        let stored: u64 = events::manifest(&dir)?.segments.iter().map(|s| s.file.len).sum();
+        damage::observe(scene, &mut begun).await?;
+
+        let is_back = || Ok(events::records(&dir)?.iter().any(|found| found.bytes == event.bytes));
+        let scrub = Duration::from_secs(stored / SCRUB_BYTES_PER_S);
+        let repaired = within(WITHIN + 2 * scrub, is_back).await;
+        scene.record(What::Rotted { node, file, repaired });
+        Ok(begun)
+    }
+
+    async fn end(&self, begun: &mut Begun, scene: &mut Scene<'_>) -> Result<String> {
+        damage::restore(begun, scene).await
+    }
+}
+
+/// The stored events that the log does not have any more.
+fn purged(dir: &Path) -> Result<Vec<events::Found>> {
+    let floor = register::floor(dir)?.map_or(0, |floor| floor.index);
+    Ok(events::records(dir)?.into_iter().filter(|event| event.index <= floor).collect())
+}
+
+/// Whether it comes to hold in time. Files may go while they are looked at: an error counts as no.
+async fn within(time: Duration, holds: impl Fn() -> Result<bool>) -> bool {
+    let deadline = Instant::now() + time;
+    while !holds().unwrap_or(false) {
+        if Instant::now() > deadline {
+            return false;
+        }
+        sleep(LOOK_EVERY).await;
+    }
+    true
+}
