@@ -13,8 +13,9 @@ const PROVEN_AFTER: Duration = Duration::from_millis(20);
 const PROVEN_QUICK_AFTER: Duration = Duration::from_secs(10);
 
 /// How long each of several servers may take to say welcome when it is first tried. It doubles with
-/// each round, up to [`Options::handshake_timeout`].
-const FIRST_PATIENCE: Duration = Duration::from_millis(300);
+/// each round, up to [`Options::handshake_timeout`]. A client that has waited for a silent server may try a
+/// hanging leader next: both waits together stay below the 1.5 s that such a failover may take.
+const FIRST_PATIENCE: Duration = Duration::from_millis(250);
 
 /// How often each of several servers is asked whether it leads, before any of them will do. Once is not
 /// enough: right after a failure those who are left may still name the leader that was lost.
@@ -466,7 +467,7 @@ mod tests {
 
     #[test]
     fn a_server_that_hangs_does_not_hold_up_the_others() {
-        assert_eq!(patience(&["a", "b"], 8), [300, 300, 600, 600, 1200, 1200, 2000, 2000]);
+        assert_eq!(patience(&["a", "b"], 8), [250, 250, 500, 500, 1000, 1000, 2000, 2000]);
         assert_eq!(patience(&["a"], 2), [2000, 2000], "there is no other");
     }
 
