@@ -124,7 +124,7 @@ impl Default for Config {
             free_space_floor: ByteSize::mib(512),
             ballast: ByteSize::mib(64),
             event_bytes_max: ByteSize::mib(1),
-            busy_poll: true,
+            busy_poll: false,
             shutdown_grace_ms: 5000,
             exit_if_quarantined: false,
             rejoin: Rejoin::Manual,
