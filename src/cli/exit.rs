@@ -84,6 +84,7 @@ impl Failure {
             code: "unreachable".into(),
             message: message.into(),
             hint: "check --servers (or AQUEDUCT_SERVERS) and that a majority of the nodes runs; \
+                   `aqueduct status --stale` needs no majority, and \
                    `aqueduct demo --keep` starts a cluster to try things on"
                 .into(),
             retryable: true,

@@ -469,6 +469,8 @@ mod tests {
     fn a_server_that_hangs_does_not_hold_up_the_others() {
         assert_eq!(patience(&["a", "b"], 8), [250, 250, 500, 500, 1000, 1000, 2000, 2000]);
         assert_eq!(patience(&["a"], 2), [2000, 2000], "there is no other");
+        let Options { silence_timeout, backoff, .. } = Options::new(["a", "b"]);
+        assert!(silence_timeout + FIRST_PATIENCE + 2 * backoff.initial < MS * 1500);
     }
 
     /// Servers that are dialled until one welcomes, each for the leader alone or not: `leader` welcomes,

@@ -77,7 +77,7 @@ pub struct Config {
     /// Largest event, header and body.
     pub event_bytes_max: ByteSize,
 
-    /// Stay awake between the entries of a busy log: quicker, for processor time that nobody wants.
+    /// Stay awake between the entries of a busy log: quicker where processors are slow to wake.
     pub busy_poll: bool,
     /// Milliseconds that a stopping node gives to what is under way.
     pub shutdown_grace_ms: u64,

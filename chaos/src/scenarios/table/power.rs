@@ -26,8 +26,9 @@ const NO_BALLAST: &str =
     "free_space_floor = \"48MiB\"\nsnapshot_log_bytes = \"8MiB\"\nballast = \"0MiB\"\n";
 const SHIMMED: BedNeeds = BedNeeds { shim: true, config: SHORT_LOG, ..PLAIN };
 
-/// Snapshots every few seconds of the load.
-const FREQUENT_SNAPSHOTS: &str = "snapshot_log_bytes = \"4MiB\"\nfree_space_floor = \"16MiB\"\n";
+/// Snapshots every few seconds of the load; and a log that is polled, as it is nowhere else.
+const FREQUENT_SNAPSHOTS: &str =
+    "snapshot_log_bytes = \"4MiB\"\nfree_space_floor = \"16MiB\"\nbusy_poll = true\n";
 
 pub const ALL: &[Scenario] = &[
     Scenario {
