@@ -77,9 +77,17 @@ pub struct Filling {
 #[derive(Debug, Clone)]
 pub struct Space {
     pub bytes: u64,
-    /// Set to have the space written to as well, until somebody is waiting for the database. Worth
-    /// it where syncs are small.
-    pub blank: Option<Arc<AtomicBool>>,
+    /// Set to have the space written to as well. Worth it where syncs are small.
+    pub blank: Option<Blank>,
+}
+
+/// How new space is filled with zeros.
+#[derive(Debug, Clone)]
+pub enum Blank {
+    /// All of it: there is no log yet that it could hold up.
+    AtOnce,
+    /// In pieces that leave the disk to the log in between, until this says that it waits for the database.
+    Until(Arc<AtomicBool>),
 }
 
 /// Creates a database, or opens an empty one; all its files and names are durable on return.
@@ -92,7 +100,7 @@ pub fn create(path: &Path, space: &Space) -> Result<Database, StorageError> {
     let database = Database::open(path)?;
     database.protect("flushing", |db| db.flush())?;
     match (reserve(&path.join("db"), space.bytes), &space.blank) {
-        (Ok((file, unused)), Some(wanted)) => blank(&file, unused, wanted)
+        (Ok((file, unused)), Some(how)) => blank(&file, unused, how)
             .map_err(StorageError::sync(format!("syncing log database {}", path.display())))?,
         (Ok(_), None) => {}
         // It works without, only slower; whether there is room is judged elsewhere.
@@ -129,17 +137,20 @@ fn reserve(file: &Path, bytes: u64) -> io::Result<(File, Range<u64>)> {
     Ok((file, used..end))
 }
 
-/// Writes zeros, in pieces that leave the disk to others in between, until somebody waits or one cannot
-/// be written. Fails if a sync does: the first piece shares a block with what sled has written.
-fn blank(file: &File, range: Range<u64>, wanted: &AtomicBool) -> io::Result<()> {
+/// Writes zeros, as far as there is room for them. Fails if a sync does: the first piece shares a block
+/// with what sled has written.
+fn blank(file: &File, range: Range<u64>, how: &Blank) -> io::Result<()> {
     let zeros = vec![0; BLANK_PIECE_BYTES];
+    let is_wanted = || matches!(how, Blank::Until(wanted) if wanted.load(Ordering::Relaxed));
     for at in range.clone().step_by(BLANK_PIECE_BYTES) {
         let len = BLANK_PIECE_BYTES.min((range.end - at) as usize);
-        if wanted.load(Ordering::Relaxed) || file.write_all_at(&zeros[..len], at).is_err() {
+        if is_wanted() || file.write_all_at(&zeros[..len], at).is_err() {
             break;
         }
-        file.sync_data()?;
-        std::thread::sleep(BLANK_PAUSE);
+        if let Blank::Until(_) = how {
+            file.sync_data()?;
+            std::thread::sleep(BLANK_PAUSE);
+        }
     }
     Ok(())
 }
@@ -500,7 +511,7 @@ mod tests {
     fn blanking_may_fail_to_write_but_not_to_sync() {
         let blanked = |device| {
             let file = File::options().write(true).open(device).unwrap();
-            blank(&file, 0..1, &AtomicBool::new(false))
+            blank(&file, 0..1, &Blank::Until(Arc::default()))
         };
         assert!(blanked("/dev/full").is_ok());
         assert!(blanked("/dev/null").is_err(), "it takes all writes, and no sync");

@@ -13,7 +13,7 @@ use std::time::Instant;
 
 use bytes::Bytes;
 
-use super::database::{self, Contents, Database, Filling, Space};
+use super::database::{self, Blank, Contents, Database, Filling, Space};
 use super::medium::{Medium, MediumReader, Visit};
 use super::record::{self, Record};
 use super::shelf::{Shelf, Volume};
@@ -48,6 +48,7 @@ struct Spare {
     wanted: Arc<AtomicBool>,
 }
 
+const FIRST_GENERATION: u64 = 1;
 /// Where a sync covers fewer bytes than this, the next database's space is written to beforehand.
 const BLANK_BELOW: u64 = 32 << 10;
 
@@ -80,7 +81,7 @@ impl SledMedium {
             }
         }
         generations.sort_unstable();
-        let next_generation = generations.last().map_or(1, |last| last + 1);
+        let next_generation = generations.last().map_or(FIRST_GENERATION, |last| last + 1);
         let shelf = Arc::new(Shelf::new(dir.clone(), generations));
         Ok(SledMedium {
             shelf,
@@ -167,9 +168,9 @@ impl SledMedium {
         self.next_generation += 1;
         let shelf = self.shelf.clone();
         let wanted = Arc::new(AtomicBool::new(false));
-        let blank = self.shelf.last_bytes() < self.syncs * BLANK_BELOW;
-        let space =
-            Space { bytes: self.options.database_bytes, blank: blank.then(|| wanted.clone()) };
+        let syncs_are_small = self.shelf.last_bytes() < self.syncs * BLANK_BELOW;
+        let blank = syncs_are_small.then(|| Blank::Until(wanted.clone()));
+        let space = Space { bytes: self.options.database_bytes, blank };
         let work = move || shelf.next(generation, &space).map(|database| (generation, database));
         let opener = std::thread::Builder::new().name("log-spare".into()).spawn(work).ok();
         self.spare = opener.map(|opener| Spare { opener, wanted });
@@ -178,7 +179,9 @@ impl SledMedium {
     fn create_next(&mut self) -> Result<(u64, Database), StorageError> {
         let generation = self.next_generation;
         self.next_generation += 1;
-        let space = Space { bytes: self.options.database_bytes, blank: None };
+        // A log begins with small syncs, and a quiet one stays in its first database for long.
+        let blank = (generation == FIRST_GENERATION).then_some(Blank::AtOnce);
+        let space = Space { bytes: self.options.database_bytes, blank };
         Ok((generation, self.shelf.next(generation, &space)?))
     }
 
