@@ -55,16 +55,21 @@ impl Anteroom {
         Ok(())
     }
 
-    /// Reads payloads, verified; `None` where one is not here, or not whole. Cheapest in the order of
-    /// keys.
+    /// Reads payloads, verified; `None` where one is not here, or not whole. A segment that fails is given
+    /// up, so that the next snapshot takes its events from the log. Cheapest in the order of keys.
     pub fn read_all(&self, keys: &[PayloadKey]) -> Vec<Option<Payload>> {
         let waiting = self.lock().clone();
         if waiting.is_empty() {
             return vec![None; keys.len()];
         }
         let segments: Vec<_> = waiting.iter().map(|waiting| waiting.segment.clone()).collect();
-        let found = self.store.read_in(&segments, keys).into_iter();
-        found.map(|found| found.ok().flatten()).collect()
+        let read = |(found, key): (Result<_, _>, &PayloadKey)| {
+            if found.is_err() {
+                self.give_up(|segment| segment.keys.contains(*key));
+            }
+            found.ok().flatten()
+        };
+        self.store.read_in(&segments, keys).into_iter().zip(keys).map(read).collect()
     }
 
     /// Makes the segments durable that hold something of what is alive and nothing that the store has,
@@ -78,8 +83,7 @@ impl Anteroom {
         let synced = waiting.iter().try_for_each(|one| one.segment.sync(self.store.disk()));
         if let Err(error) = synced {
             // A sync that failed must not be repeated.
-            let gone = std::mem::take(&mut *self.lock());
-            drop(gone);
+            self.give_up(|_| true);
             return Err(error);
         }
         Ok(waiting)
@@ -87,8 +91,11 @@ impl Anteroom {
 
     /// Lets go of what ends with this entry or before: a snapshot covers it.
     pub fn leave(&self, index: u64) {
-        let is_gone = |waiting: &mut Waiting| !waiting.segment.is_beyond(index);
-        let gone: Vec<Waiting> = self.lock().extract_if(.., is_gone).collect();
+        self.give_up(|segment| !segment.is_beyond(index));
+    }
+
+    fn give_up(&self, goes: impl Fn(&Segment) -> bool) {
+        let gone: Vec<Waiting> = self.lock().extract_if(.., |one| goes(&one.segment)).collect();
         // Not under the lock: files are removed.
         drop(gone);
     }

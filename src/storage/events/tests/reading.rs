@@ -122,6 +122,24 @@ fn a_snapshot_takes_over_what_is_in_the_anteroom() {
     check_holds(&store, &model(&keys(20..30)));
 }
 
+/// The log has it still, and must not be purged for the sake of a copy that is known to be bad.
+#[test]
+fn what_was_found_damaged_in_the_anteroom_is_not_taken_over() {
+    let (disk, store) = create(1);
+    let anteroom = Anteroom::new(store.clone());
+    let (bad, good) = ([key(1, 0), key(1, 1)], [key(2, 0)]);
+    anteroom.put(&model(&bad)).unwrap();
+    let segment = disk.paths().into_iter().find(|path| path.contains("/seg-")).unwrap();
+    assert!(disk.flip_bit(&segment, 8 * 100));
+    anteroom.put(&model(&good)).unwrap();
+    assert_eq!(anteroom.read_all(&[bad[0], good[0]]), [None, Some(payload(good[0]))]);
+
+    let alive: Keys = bad.into_iter().chain(good).collect();
+    let mut writer = store.writer();
+    writer.take_over(&anteroom, &alive).unwrap();
+    assert_eq!(Vec::from_iter(writer.missing(&alive).iter()), bad);
+}
+
 /// The disk after a crash and a start.
 fn reopen_files(disk: &MemDisk) -> MemDisk {
     let disk = disk.crash(Keep::Everything, 0);
