@@ -58,8 +58,20 @@ impl Staging {
         let writer = SegmentWriter::new(Scraps::of(&store));
         let (wanted, left, released) = (None, 0, opened.is_some());
         let mut staging = Staging { store, files, image, opened, wanted, left, released, writer };
+        staging.make_room()?;
         staging.take_up()?;
         Ok(staging)
+    }
+
+    /// What came of a snapshot that was too large for the disk must not keep out a later one that is not,
+    /// so it goes then. Otherwise it stays, for the day when somebody makes room.
+    fn make_room(&self) -> Result<(), StorageError> {
+        let (free, least) = (self.store.free_bytes()?, limits::SNAPSHOT_FREE_BYTES_MIN);
+        let needed = self.files.iter().fold(least, |sum, file| sum.saturating_add(file.len));
+        if free < least && needed <= free + self.store.staged_bytes() {
+            self.store.release(&Keys::default())?;
+        }
+        Ok(())
     }
 
     /// Goes on with parts that arrived before; others are of no use any more.

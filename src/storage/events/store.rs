@@ -291,10 +291,13 @@ impl EventStore {
         Staging::new(self.clone(), files)
     }
 
+    pub(super) fn free_bytes(&self) -> Result<u64, StorageError> {
+        self.disk().free_bytes().map_err(StorageError::io("looking for free space"))
+    }
+
     /// Whether there is room for more than the log needs; want of it is [`StorageError::Full`].
     pub(super) fn check_room(&self, what: &str) -> Result<(), StorageError> {
-        let free = self.disk().free_bytes().map_err(StorageError::io("looking for free space"))?;
-        match free < SNAPSHOT_FREE_BYTES_MIN {
+        match self.free_bytes()? < SNAPSHOT_FREE_BYTES_MIN {
             true => Err(StorageError::Full { what: what.into() }),
             false => Ok(()),
         }

@@ -1,6 +1,7 @@
 //! Snapshots on their way from one store to another.
 
 use super::*;
+use crate::types::limits::SNAPSHOT_FREE_BYTES_MIN;
 
 #[test]
 fn a_transfer_brings_only_what_is_missing() {
@@ -194,6 +195,25 @@ fn what_came_of_a_snapshot_goes_when_the_next_one_does_not_need_it() {
     check_holds(&to, &model(&alive[..10]));
     transfer(&from, &to).unwrap();
     check_holds(&to, &model(&alive[800..]));
+}
+
+#[test]
+fn a_disk_that_a_snapshot_has_filled_takes_a_later_one_that_needs_less() {
+    let ((_, from), (disk, to)) = (create(1), create(2));
+    let alive: Vec<_> = (0..500).map(|n| key(n, 0)).collect();
+    snapshot(&from, 500, &alive).unwrap();
+    bring(&from, &to, 400).unwrap().0.keep().unwrap();
+    disk.fill(Some(SNAPSHOT_FREE_BYTES_MIN - 10_000));
+    let arrived = to.staged_bytes();
+    assert!(transfer(&from, &to).unwrap_err().is_full());
+    assert_eq!(to.staged_bytes(), arrived, "beginning anew would not help");
+
+    // Consumers leave one in a hundred, of what has arrived and of what has not.
+    let left: Vec<_> = alive.into_iter().step_by(99).collect();
+    snapshot(&from, 600, &left).unwrap();
+    from.double().unwrap();
+    transfer(&from, &to).unwrap();
+    check_holds(&to, &model(&left));
 }
 
 #[test]
