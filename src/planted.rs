@@ -133,6 +133,9 @@ bugs! {
     ScrubSkipsSegments, "scrub-skips-segments", Simulation,
         "Events are checked when they are read, so a scrub need not look at segments.",
         "damage is found and repaired although nobody reads";
+    ScrubChasesLog, "scrub-chases-log", Test("consensus::tests::damage::a_scrub_comes_round_although_the_log_grows_faster_than_it_is_read"),
+        "A scrub reads the log to its end, wherever that is by then.",
+        "damage is found and repaired while events are published";
     RejoinUnasked, "rejoin-unasked", Scenario("rejoin-after-damage"),
         "A damaged node is of no use to its cluster: it clears its disk at once, and joins anew.",
         "no node gives its data up before its removal is committed";

@@ -62,22 +62,27 @@ impl<N: Net, E: RaftRuntime> Repairer<N, E> {
         }
     }
 
-    /// Looks at every suspect once.
+    /// Looks at every suspect once. A snapshot is asked for last: nothing is healed while one is being built.
     async fn round(&self) -> Result<(), StorageError> {
-        let store = self.store().clone();
+        let (store, mut snapshot_helps) = (self.store().clone(), false);
         for patient in self.blocking(move || store.examine()).await? {
             match patient {
                 Patient::Snapshot(name) => {
                     tracing::warn!(snapshot = name, "a snapshot is damaged: another one is due");
-                    self.facts.snapshot_due.notify_one();
+                    snapshot_helps = true;
                 }
-                Patient::Segment(wounded) => self.treat(wounded).await?,
+                // If what is lost is settled by now, the next snapshot does not need it.
+                Patient::Segment(wounded) => snapshot_helps |= self.treat(wounded).await? > 0,
             }
+        }
+        if snapshot_helps {
+            self.facts.snapshot_due.notify_one();
         }
         Ok(())
     }
 
-    async fn treat(&self, wounded: Wounded) -> Result<(), StorageError> {
+    /// Heals a segment if it can; how many of its events are nowhere to be had.
+    async fn treat(&self, wounded: Wounded) -> Result<usize, StorageError> {
         let (name, lost) = (wounded.name().to_owned(), wounded.lost.len());
         tracing::warn!(segment = name, lost, "a segment is damaged");
         let found = self.find(&wounded).await;
@@ -86,10 +91,8 @@ impl<N: Net, E: RaftRuntime> Repairer<N, E> {
         if let Some(key) = still.first() {
             let lost = still.len();
             tracing::error!(segment = name, lost, first = %key, "damaged events are nowhere to be had");
-            // If they are settled by now, the next snapshot does not need them.
-            self.facts.snapshot_due.notify_one();
         }
-        Ok(())
+        Ok(still.len())
     }
 
     /// What can be had of the lost events.

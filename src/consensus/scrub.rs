@@ -92,11 +92,13 @@ impl<E: RaftRuntime> Scrubber<E> {
         self.look_closely(check).await.map(drop)
     }
 
+    /// As far as it reaches now: a busy log grows faster than it is read, and the round must end.
     async fn log(&self) -> Result<(), StorageError> {
+        let Some(last) = self.facts.payloads.log.state().last else { return Ok(()) };
         let mut from = 0;
-        while let Some((next, bytes)) =
-            self.look_closely(move |log: &LogStore| log.verify(from, PIECE_BYTES as usize)).await?
-        {
+        while from <= last.index || planted(Bug::ScrubChasesLog) {
+            let verify = move |log: &LogStore| log.verify(from, PIECE_BYTES as usize);
+            let Some((next, bytes)) = self.look_closely(verify).await? else { break };
             from = next;
             self.was_read(bytes).await;
         }

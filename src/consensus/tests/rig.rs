@@ -50,7 +50,7 @@ pub struct Rig {
     pub snapshot_log_bytes: u64,
     pub payload_cache_bytes: usize,
     pub tail_bytes: usize,
-    pub scrub_pause: Duration,
+    pub scrub: Pace,
     pub timing: Timing,
     /// How long it takes from now on to make a connection, in milliseconds.
     pub dial_ms: Arc<AtomicU64>,
@@ -95,7 +95,7 @@ impl Rig {
         let (net, disks, nodes) = (MemNet::new("rig"), BTreeMap::new(), BTreeMap::new());
         let cluster = CLUSTER;
         let payload_cache_bytes = 64 << 20;
-        let scrub_pause = Duration::from_secs(3600);
+        let scrub = Pace { bytes_per_s: 64 << 20, pause: Duration::from_secs(3600) };
         let mut rig = Rig {
             cluster,
             net,
@@ -104,7 +104,7 @@ impl Rig {
             snapshot_log_bytes,
             payload_cache_bytes,
             tail_bytes: limits::LOG_TAIL_BYTES,
-            scrub_pause,
+            scrub,
             timing,
             dial_ms: Arc::default(),
         };
@@ -131,14 +131,13 @@ impl Rig {
         let (timing, snapshot_log_bytes) = (self.timing, self.snapshot_log_bytes);
         let payload_cache_bytes = self.payload_cache_bytes;
         let defaults = Options::new(member(id));
-        let scrub = Pace { bytes_per_s: 64 << 20, pause: self.scrub_pause };
         // Slow enough that a test can do something meanwhile.
         let snapshot_bytes_per_s = 4 << 20;
         let options = Options {
             timing,
             snapshot_log_bytes,
             payload_cache_bytes,
-            scrub,
+            scrub: self.scrub,
             snapshot_bytes_per_s,
             ..defaults
         };
