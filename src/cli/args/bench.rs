@@ -153,6 +153,9 @@ pub struct BenchBacklog {
     /// Events that pile up.
     #[arg(long, default_value_t = 5_000_000)]
     pub count: u64,
+    /// Of every so many events the consumer holds on to one, and never settles it.
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(2..))]
+    pub leave_one_in: Option<u64>,
 }
 
 #[derive(Debug, Args)]

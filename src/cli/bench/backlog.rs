@@ -1,5 +1,5 @@
 //! A backlog larger than memory: an idle durable consumer, a node that dies with it on its disk,
-//! then draining it, in order, and the disk afterwards.
+//! then draining it, in order, perhaps but for some events, and the disk afterwards.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -15,10 +15,10 @@ use super::super::output;
 use super::consume::fill;
 use super::failover::whole;
 use super::figures::Figures;
-use super::{Bed, progress};
+use super::{Bed, event, progress};
 use crate::client::{SubscribeOptions, Subscriber};
 use crate::storage::BALLAST;
-use crate::types::{Name, Start, limits};
+use crate::types::{Name, Property, Qos, Start, limits};
 
 /// Nodes if nothing is said.
 const NODES: u64 = 3;
@@ -30,6 +30,8 @@ const STALLED: Duration = Duration::from_secs(30);
 const RECLAIMED_BYTES: u64 = 200_000_000;
 /// … and has so long to get there.
 const RECLAIMED_WITHIN: Duration = Duration::from_secs(120);
+/// The lease of what the consumer holds on to, in milliseconds: longer than the run.
+const HELD_MS: i64 = 86_400_000;
 
 /// What is reported beside the common figures.
 #[derive(Debug, Default, Serialize)]
@@ -41,6 +43,8 @@ pub struct Backlog {
     ready_ms: u64,
     caught_up_ms: u64,
     drain_rate: f64,
+    /// Events that the consumer has not settled, on purpose.
+    left_over: u64,
     /// Used by the data directories, by node: with the whole backlog, and in the end.
     disk_full_bytes: BTreeMap<u64, u64>,
     disk_left_bytes: BTreeMap<u64, u64>,
@@ -57,13 +61,8 @@ pub async fn run(common: &Common, flags: &BenchBacklog) -> Result<Figures, Failu
     }
     let nodes = flags.target.spawn.unwrap_or(NODES);
     let target = BenchTarget { spawn: Some(nodes), ..flags.target.clone() };
+    let options = consumer(flags)?;
     let mut bed = Bed::new(common, &target).await?;
-    let options = SubscribeOptions {
-        from: Start::New,
-        credit_events: limits::CREDIT_EVENTS_MAX,
-        credit_bytes: limits::CREDIT_BYTES_MAX,
-        ..SubscribeOptions::durable(Name::new("idle").map_err(|e| Failure::usage(e.to_string()))?)
-    };
     let client = bed.client().await?;
     drop(client.puller(target.channel.clone(), options.clone()).await?);
 
@@ -86,7 +85,7 @@ pub async fn run(common: &Common, flags: &BenchBacklog) -> Result<Figures, Failu
 
     let meter = bed.meter();
     let mut subscriber = bed.client().await?.subscribe(target.channel.clone(), options).await?;
-    let errors = drain(&mut subscriber, flags.count, &mut backlog).await?;
+    let errors = drain(&mut subscriber, flags, &mut backlog).await?;
     reclaim(&bed, &mut backlog).await?;
     for (node, peak) in meter.map(|meter| meter.stop().rss_peak_bytes).unwrap_or_default() {
         let known = used.as_mut().and_then(|used| used.rss_peak_bytes.get_mut(&node));
@@ -96,6 +95,25 @@ pub async fn run(common: &Common, flags: &BenchBacklog) -> Result<Figures, Failu
     figures.errors = errors;
     figures.backlog = Some(backlog);
     Ok(figures)
+}
+
+/// What it leaves over stays in flight, and there has to be room for the others beside it.
+fn consumer(flags: &BenchBacklog) -> Result<SubscribeOptions, Failure> {
+    let (credit_events, credit_bytes) = (limits::CREDIT_EVENTS_MAX, limits::CREDIT_BYTES_MAX);
+    let mut qos = Qos::default();
+    if let Some(every) = flags.leave_one_in {
+        let fit = credit_bytes / event(flags.target.size)?.len() as u64;
+        let (left, most) = (flags.count / every, fit.min(credit_events.into()) - 1);
+        if left > most {
+            let message = format!("{left} events would be left over; a consumer holds {most}");
+            return Err(Failure::usage(message).hint("raise --leave-one-in, or lower --count"));
+        }
+        qos.set(Property::MaxInFlight, Some(credit_events.into()));
+        qos.set(Property::AckWait, Some(HELD_MS));
+    }
+    let name = Name::new("idle").map_err(|e| Failure::usage(e.to_string()))?;
+    let durable = SubscribeOptions::durable(name);
+    Ok(SubscribeOptions { from: Start::New, credit_events, credit_bytes, qos, ..durable })
 }
 
 /// SIGKILL and start; how long until it served, and until the cluster was whole.
@@ -116,25 +134,29 @@ async fn restart_leader(bed: &mut Bed, nodes: usize, backlog: &mut Backlog) -> R
 /// Consumes everything; how many events were missing or out of order.
 async fn drain(
     subscriber: &mut Subscriber,
-    count: u64,
+    flags: &BenchBacklog,
     backlog: &mut Backlog,
 ) -> Result<u64, Failure> {
+    let count = flags.count;
     let (bar, settler) = (progress(Some(count)), subscriber.settler());
     let (started, mut got, mut last, mut disorder) = (Instant::now(), 0, None, 0);
     while got < count {
         let Ok(batch) = tokio::time::timeout(STALLED, subscriber.next_batch()).await else { break };
-        let seqs: Vec<_> = batch?.iter().map(|delivery| delivery.seq).collect();
+        let mut seqs: Vec<_> = batch?.iter().map(|delivery| delivery.seq).collect();
         for seq in &seqs {
             disorder += u64::from(last.is_some_and(|last| *seq != last + 1));
             last = Some(*seq);
         }
+        let came = seqs.len() as u64;
+        seqs.retain(|seq| flags.leave_one_in.is_none_or(|every| !seq.is_multiple_of(every)));
         subscriber.ack(&seqs).await?;
-        got += seqs.len() as u64;
-        bar.inc(seqs.len() as u64);
+        backlog.left_over += came - seqs.len() as u64;
+        got += came;
+        bar.inc(came);
     }
     let confirmed = tokio::time::timeout(STALLED, async {
         let mut known = 0;
-        while known < got {
+        while known < got - backlog.left_over {
             known = settler.confirmed_beyond(known).await?;
         }
         Ok::<(), crate::types::Rejection>(())
@@ -205,7 +227,11 @@ impl Backlog {
                 "restart   of the killed leader: ready after {} ms, caught up after {} ms",
                 self.ready_ms, self.caught_up_ms
             ),
-            format!("drain     {} events/s", output::count(self.drain_rate as u64)),
+            format!(
+                "drain     {} events/s; {} left over",
+                output::count(self.drain_rate as u64),
+                output::count(self.left_over)
+            ),
             format!(
                 "on disk   {} with the backlog; {} in the end, below {} {reclaimed}",
                 sizes(&self.disk_full_bytes),
