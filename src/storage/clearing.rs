@@ -19,8 +19,9 @@ use super::hold::LOCK;
 
 const MARKER: &str = "CLEARING";
 const KEPT: &str = "damaged";
-/// What stays in its place: also where the members are, so that whoever comes next joins them.
-const STAYS: [&str; 5] = [MARKER, KEPT, LOCK, "members", BALLAST];
+/// What stays in its place: also where the members are, so that whoever comes next joins them; and
+/// what the root of a volume has, which only root may move.
+const STAYS: [&str; 6] = [MARKER, KEPT, LOCK, "members", BALLAST, "lost+found"];
 
 /// Moves everything into `damaged` beside it, where it takes the place of what was kept before.
 /// The caller holds the lock of the directory. Returns where it is now.
@@ -86,10 +87,11 @@ mod tests {
     #[test]
     fn one_copy_is_kept_and_the_place_is_free() {
         let home = tempfile::tempdir().unwrap();
+        fs::create_dir(home.path().join("lost+found")).unwrap();
         for text in ["first", "second"] {
             fill(home.path(), text);
             let kept = clear(home.path()).unwrap();
-            assert_eq!(names(home.path()), ["LOCK", "damaged"]);
+            assert_eq!(names(home.path()), ["LOCK", "damaged", "lost+found"]);
             assert_eq!(names(&kept), ["identity.a", "log"]);
             assert_eq!(fs::read_to_string(kept.join("log/db-1/db")).unwrap(), text);
         }
