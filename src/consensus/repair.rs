@@ -62,27 +62,22 @@ impl<N: Net, E: RaftRuntime> Repairer<N, E> {
         }
     }
 
-    /// Looks at every suspect once. A snapshot is asked for last: nothing is healed while one is being built.
+    /// Looks at every suspect once.
     async fn round(&self) -> Result<(), StorageError> {
-        let (store, mut snapshot_helps) = (self.store().clone(), false);
+        let store = self.store().clone();
         for patient in self.blocking(move || store.examine()).await? {
             match patient {
                 Patient::Snapshot(name) => {
                     tracing::warn!(snapshot = name, "a snapshot is damaged: another one is due");
-                    snapshot_helps = true;
+                    self.facts.snapshot_due.notify_one();
                 }
-                // If what is lost is settled by now, the next snapshot does not need it.
-                Patient::Segment(wounded) => snapshot_helps |= self.treat(wounded).await? > 0,
+                Patient::Segment(wounded) => self.treat(wounded).await?,
             }
-        }
-        if snapshot_helps {
-            self.facts.snapshot_due.notify_one();
         }
         Ok(())
     }
 
-    /// Heals a segment if it can; how many of its events are nowhere to be had.
-    async fn treat(&self, wounded: Wounded) -> Result<usize, StorageError> {
+    async fn treat(&self, wounded: Wounded) -> Result<(), StorageError> {
         let (name, lost) = (wounded.name().to_owned(), wounded.lost.len());
         tracing::warn!(segment = name, lost, "a segment is damaged");
         let found = self.find(&wounded).await;
@@ -91,8 +86,10 @@ impl<N: Net, E: RaftRuntime> Repairer<N, E> {
         if let Some(key) = still.first() {
             let lost = still.len();
             tracing::error!(segment = name, lost, first = %key, "damaged events are nowhere to be had");
+            // If they are settled by now, the next snapshot does not need them.
+            self.facts.snapshot_due.notify_one();
         }
-        Ok(still.len())
+        Ok(())
     }
 
     /// What can be had of the lost events.

@@ -1,6 +1,5 @@
 //! Damage: what is repaired from other members, and what is found out by them.
 
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use crate::env::disk::{Disk, Keep};
@@ -41,50 +40,6 @@ async fn damaged_events_are_fetched_from_whoever_has_them() {
         assert_eq!(check_payloads(node, supplier.channel).await, supplier.acked);
     }
     rig.stop().await;
-}
-
-/// The first segment asks for a snapshot. Nothing is healed while one is being built, which takes long where
-/// there is a backlog.
-#[tokio::test]
-async fn an_event_that_nobody_has_does_not_keep_others_from_being_fetched() {
-    let mut rig = Rig::new(3, 32 << 10).await;
-    rig.payload_cache_bytes = 1;
-    let mut supplier = Supplier::open(&rig.leader().await).await;
-    for _ in 0..100 {
-        supplier.send(&rig.leader().await, 8, 200).await.unwrap();
-    }
-    for id in 1..=3 {
-        until("a purge", || (rig.nodes[&id].status().purged > 40).then_some(())).await;
-        rig.kill(id).await;
-        rig.snapshot_log_bytes = 64 << 20;
-        rig.start(id).await;
-    }
-    let applied = rig.agree().await;
-    let node = &rig.nodes[&1];
-    for id in 1..=3 {
-        assert_eq!(rot(&rig, id, 1), 1);
-    }
-    assert_eq!(rot(&rig, 1, 250), 1);
-    rig.dial_ms.store(100, Ordering::Relaxed);
-    // Both in one round: nothing else runs on this one thread meanwhile.
-    let store = &node.facts().payloads.store;
-    rig.disks[&1].list("events").unwrap().iter().for_each(|name| store.suspect(name));
-    until("a snapshot", || (node.status().snapshot_index >= applied).then_some(())).await;
-    assert_eq!(node.status().damage.repaired, 1, "the other segment has to come first");
-    let lost = read_all(node, supplier.channel).await.into_iter().filter(|(_, read)| read.is_err());
-    assert_eq!(lost.count(), 1);
-    rig.stop().await;
-}
-
-/// Flips a bit in the event with this lane sequence, in the segments that hold it; how many do.
-fn rot(rig: &Rig, id: u64, sequence: u64) -> usize {
-    let (disk, body) = (&rig.disks[&id], [&sequence.to_le_bytes()[..], &[7; 8]].concat());
-    let hit = |path: &&String| {
-        let bytes = disk.read(path, 0, disk.len(path).unwrap() as usize).unwrap();
-        let at = bytes.windows(body.len()).position(|found| found == body);
-        at.is_some_and(|at| disk.flip_bit(path, 8 * at))
-    };
-    disk.paths().iter().filter(|path| path.contains("/seg-")).filter(hit).count()
 }
 
 /// A cluster that scrubs all the time, with snapshots and segments.

@@ -163,7 +163,10 @@ impl EventStore {
         let is_known = |key: PayloadKey| {
             whole.contains_key(&key) || lost.binary_search_by_key(&key, |lost| lost.key).is_ok()
         };
-        if self.is_building() || segment.keys.iter().any(|key| state.needs(key) && !is_known(key)) {
+        // A snapshot in the making needs no more than the newest one, of what that covers.
+        let covered = state.current.as_ref().map_or(0, |current| current.info.last.index);
+        let is_in_doubt = self.is_building() && segment.is_beyond(covered);
+        if is_in_doubt || segment.keys.iter().any(|key| state.needs(key) && !is_known(key)) {
             return Ok(Vec::new());
         }
         let missing: Vec<PayloadKey> = lost

@@ -86,7 +86,7 @@ fn what_nobody_has_stays_listed_and_what_nobody_needs_is_left_out() {
 #[test]
 fn what_is_needed_since_it_was_looked_at_survives_the_repair() {
     let (disk, store) = create(1);
-    snapshot(&store, 9, &[key(1, 0), key(1, 1)]).unwrap();
+    snapshot(&store, 9, &[key(1, 0), key(30, 1)]).unwrap();
     snapshot(&store, 19, &[key(1, 0)]).unwrap();
     snapshot(&store, 29, &[key(1, 0)]).unwrap();
     let name = name_of_segment(&disk);
@@ -98,11 +98,26 @@ fn what_is_needed_since_it_was_looked_at_survives_the_repair() {
     assert_eq!(store.heal(found(), model(&[key(1, 0)])).unwrap(), []);
     assert!(!store.damage().peek().suspects.is_empty(), "who knows what the snapshot needs");
     drop(building);
-    snapshot(&store, 39, &[key(1, 0), key(1, 1)]).unwrap();
+    snapshot(&store, 39, &[key(1, 0), key(30, 1)]).unwrap();
     assert_eq!(store.heal(before, model(&[key(1, 0)])).unwrap(), []);
-    assert!(store.holds(key(1, 1)) && !store.damage().peek().suspects.is_empty());
+    assert!(store.holds(key(30, 1)) && !store.damage().peek().suspects.is_empty());
     assert_eq!(store.heal(found(), model(&[key(1, 0)])).unwrap(), []);
-    check_holds(&store, &model(&[key(1, 0), key(1, 1)]));
+    check_holds(&store, &model(&[key(1, 0), key(30, 1)]));
+}
+
+/// Under load one is built after the other, and a segment that cannot be healed asks for them, too.
+#[test]
+fn a_segment_is_healed_while_a_snapshot_is_being_built() {
+    let (disk, store) = create(1);
+    let alive = [key(1, 0), key(1, 1)];
+    snapshot(&store, 9, &alive).unwrap();
+    disk.flip_bit(&format!("events/{}", name_of_segment(&disk)), 8 * 60);
+    assert!(store.read(alive[0]).is_err());
+    let building = store.writer();
+    assert_eq!(store.heal(wounded(&store).remove(0), model(&alive[..1])).unwrap(), []);
+    check_holds(&store, &model(&alive));
+    building.finish(Bytes::new(), at(19), Bytes::new(), &alive.into_iter().collect()).unwrap();
+    check_holds(&reopen(&disk.crash(Keep::Nothing, 0), 1), &model(&alive));
 }
 
 #[test]
