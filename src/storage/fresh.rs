@@ -24,7 +24,7 @@ impl Fresh {
     /// Begins on an empty disk.
     pub fn begin(disk: Arc<dyn Disk>) -> Result<Fresh, StorageError> {
         EventStore::create(&*disk)?;
-        // No node has this id, so the names of its files are nobody's.
+        // No node has this id, so the names of its files are no member's.
         let events = EventStore::open(disk.clone(), NodeId(0), None)?;
         Ok(Fresh { disk, events })
     }

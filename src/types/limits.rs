@@ -213,7 +213,7 @@ pub const SNAPSHOT_BYTES_PER_S: u64 = 32 << 20;
 /// has all but what is new. A follower that lacks more than this is not sent entries any more, but a
 /// snapshot: else one that is slow would fill the leader's disk.
 pub const SENDING_LOGS_MAX: u64 = 16;
-/// A snapshot is received, and segments are rewritten, only while the disk has this much room: the log
+/// Events of a snapshot are received, and segments are rewritten, only while the disk has this much room: the log
 /// needs some, too. The sender is told, and tries again.
 pub const SNAPSHOT_FREE_BYTES_MIN: u64 = 2 * SEGMENT_BYTES_TARGET as u64;
 /// A damaged file that could not be repaired is tried again after this long, in milliseconds.

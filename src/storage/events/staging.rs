@@ -54,24 +54,13 @@ impl Staging {
             let detail = "it has not one snapshot file";
             return Err(StorageError::corrupt("the list of files of a snapshot", detail));
         };
+        files.iter().for_each(|file| store.avoid_name(&file.name));
         let opened = store.state().current.clone().filter(|current| current.file == image);
         let writer = SegmentWriter::new(Scraps::of(&store));
         let (wanted, left, released) = (None, 0, opened.is_some());
         let mut staging = Staging { store, files, image, opened, wanted, left, released, writer };
-        staging.make_room()?;
         staging.take_up()?;
         Ok(staging)
-    }
-
-    /// What came of a snapshot that was too large for the disk must not keep out a later one that is not,
-    /// so it goes then. Otherwise it stays, for the day when somebody makes room.
-    fn make_room(&self) -> Result<(), StorageError> {
-        let (free, least) = (self.store.free_bytes()?, limits::SNAPSHOT_FREE_BYTES_MIN);
-        let needed = self.files.iter().fold(least, |sum, file| sum.saturating_add(file.len));
-        if free < least && needed <= free + self.store.staged_bytes() {
-            self.store.release(&Keys::default())?;
-        }
-        Ok(())
     }
 
     /// Goes on with parts that arrived before; others are of no use any more.
@@ -123,7 +112,10 @@ impl Staging {
             let detail = format!("{} bytes at {offset} reach beyond its end", bytes.len());
             return Err(StorageError::corrupt(format!("file {name} of a snapshot"), detail));
         };
-        self.store.check_room("receiving a snapshot")?;
+        // Only the snapshot's own file tells what may go to make room.
+        if file != self.image {
+            self.store.check_room("receiving a snapshot")?;
+        }
         let failed = StorageError::io(format!("writing {name}"));
         self.store.disk().write_at(&files::part(name), offset, bytes).map_err(failed)?;
         if end == file.len { self.check_part(&file) } else { Ok(()) }
@@ -251,9 +243,23 @@ impl Staging {
     /// Senders that die, one after the other, must not fill the disk with what none of the next needs.
     fn release(&mut self) -> Result<(), StorageError> {
         if let Some(opened) = self.opened.as_ref().filter(|_| !self.released) {
-            self.released = self.store.release(&opened.held)?;
+            let nothing = Keys::default();
+            let kept = if self.fits_only_anew(opened)? { &nothing } else { &opened.held };
+            self.released = self.store.release(kept)?;
         }
         Ok(())
+    }
+
+    /// Whether what came of larger snapshots has filled the disk, and this one would fit in its place. If
+    /// not it stays, for the day when somebody makes room.
+    fn fits_only_anew(&self, opened: &Snapshot) -> Result<bool, StorageError> {
+        let (free, least) = (self.store.free_bytes()?, limits::SNAPSHOT_FREE_BYTES_MIN);
+        let own = self.store.state().current.clone();
+        let all = opened.held.count();
+        let lacking = own.map_or(all, |own| opened.held.minus(&own.held).count());
+        let offered: u128 = self.files.iter().map(|file| u128::from(file.len)).sum();
+        let needed = offered * u128::from(lacking) / u128::from(all.max(1)) + u128::from(least);
+        Ok(free < least && needed <= u128::from(free + self.store.staged_bytes()))
     }
 }
 

@@ -345,6 +345,13 @@ impl EventStore {
         files::snapshot_name(self.0.node, self.0.next.fetch_add(1, Ordering::Relaxed))
     }
 
+    /// Gives no file this name from now on. Names are unique in a cluster, but every new incarnation begins
+    /// with those of node 0, and a backup brings them to the next.
+    pub(super) fn avoid_name(&self, name: &str) {
+        let next = files::number(name).and_then(|number| number.checked_add(1));
+        self.0.next.fetch_max(next.unwrap_or(0), Ordering::Relaxed);
+    }
+
     /// Keeps others from changing the manifest.
     pub(super) fn lock_commit(&self) -> MutexGuard<'_, ()> {
         lock(&self.0.commit)

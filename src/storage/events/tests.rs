@@ -13,6 +13,7 @@ use bytes::Bytes;
 use super::{EventStore, FileInfo, Keys, Patient, Pinned, SnapshotInfo, Staging, Wounded};
 use crate::env::disk::{Disk, Keep, MemDisk};
 use crate::storage::StorageError;
+use crate::types::limits::SNAPSHOT_FREE_BYTES_MIN;
 use crate::types::{EntryId, Event, LaneId, NodeId, Payload, PayloadKey, Stamp};
 
 type Model = BTreeMap<PayloadKey, Payload>;
@@ -22,6 +23,10 @@ fn payload(key: PayloadKey) -> Payload {
     let event = Event::of_body(body).encode().unwrap();
     let lane = LaneId { index: 3, position: 1 };
     Payload { lane, sequence: key.index, accepted: Stamp(key.index), event }
+}
+
+fn sized(key: PayloadKey, bytes: usize) -> Payload {
+    Payload { event: Event::of_body(vec![7; bytes]).encode().unwrap(), ..payload(key) }
 }
 
 fn key(index: u64, position: u32) -> PayloadKey {
@@ -49,6 +54,16 @@ fn snapshot(
     store: &EventStore,
     last: u64,
     alive: &[PayloadKey],
+) -> Result<SnapshotInfo, StorageError> {
+    snapshot_of(store, last, alive, payload)
+}
+
+/// The same with other events.
+fn snapshot_of(
+    store: &EventStore,
+    last: u64,
+    alive: &[PayloadKey],
+    payload: impl Fn(PayloadKey) -> Payload,
 ) -> Result<SnapshotInfo, StorageError> {
     let mut writer = store.writer();
     let alive = alive.iter().copied().collect();
@@ -100,6 +115,26 @@ fn a_payload_goes_only_when_neither_snapshot_needs_it() {
     assert!(!store.holds(alive[0]));
     let files = disk.list("events").unwrap();
     assert_eq!(files.len(), 3, "a manifest and two snapshots: {files:?}");
+}
+
+#[test]
+fn many_small_events_do_not_keep_the_space_of_a_few_large_ones() {
+    let (_, store) = create(1);
+    let all: Vec<_> = (0..100).map(|n| key(n, 0)).collect();
+    let is_large = |key: &PayloadKey| key.index.is_multiple_of(10);
+    let event = |key: PayloadKey| if is_large(&key) { sized(key, 50_000) } else { payload(key) };
+    snapshot_of(&store, 100, &all, event).unwrap();
+    let before = store.bytes();
+    let small: Vec<_> = all.iter().copied().filter(|key| !is_large(key)).collect();
+    // The large ones go one by one, so the segment is weighed again and again.
+    for (last, stay) in (200..).zip((0..=100).rev().step_by(10)) {
+        let alive = all.iter().copied().filter(|key| !is_large(key) || key.index < stay);
+        snapshot(&store, last, &Vec::from_iter(alive)).unwrap();
+        assert!(stay < 50 || store.holds(key(90, 0)), "it was rewritten with {stay} % alive");
+    }
+    store.double().unwrap();
+    assert!(store.bytes() < before / 10, "{} of {before} bytes stay", store.bytes());
+    check_holds(&store, &model(&small));
 }
 
 #[test]

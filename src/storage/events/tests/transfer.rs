@@ -1,7 +1,6 @@
 //! Snapshots on their way from one store to another.
 
 use super::*;
-use crate::types::limits::SNAPSHOT_FREE_BYTES_MIN;
 
 #[test]
 fn a_transfer_brings_only_what_is_missing() {
@@ -95,14 +94,32 @@ fn a_transfer_by_files_serves_an_older_sender_and_a_backup() {
     let (disk, to) = create(2);
     let alive: Vec<_> = (0..300).map(|n| key(n, 0)).collect();
     let info = snapshot(&from, 300, &alive).unwrap();
+    assert_eq!(transfer_files(&from, &to), info);
+    check_holds(&reopen(&disk.crash(Keep::Nothing, 0), 2), &model(&alive));
+}
+
+fn transfer_files(from: &EventStore, to: &EventStore) -> SnapshotInfo {
     let pinned = from.pin().unwrap();
     let mut staging = to.stage(pinned.files().to_vec()).unwrap();
     for file in staging.missing() {
         assert!(staging.wanted().is_none_or(|keys| keys.count() > 0));
         bring_file(&pinned, &mut staging, &file).unwrap();
     }
-    assert_eq!(staging.complete().unwrap().install().unwrap(), info);
-    check_holds(&reopen(&disk.crash(Keep::Nothing, 0), 2), &model(&alive));
+    staging.complete().unwrap().install().unwrap()
+}
+
+/// `recover` and `restore` both write as node 0: the backup of a recovered node has files of such names.
+#[test]
+fn a_store_gives_out_no_name_that_came_with_a_backup() {
+    let ((_, from), (disk, to)) = (create(0), create(0));
+    let all: Vec<_> = (0..200).map(|n| key(n, 0)).collect();
+    for (last, alive) in [(100, 100), (200, 200), (300, 103)] {
+        snapshot(&from, last, &all[..alive]).unwrap();
+    }
+    transfer_files(&from, &to);
+    // The second segment is rewritten for it.
+    snapshot(&to, 301, &all[..103]).unwrap();
+    check_holds(&reopen(&disk.crash(Keep::Nothing, 0), 1), &model(&all[..103]));
 }
 
 /// Each sender has other segments, and the state has gone on; what came from one counts for the next.
@@ -197,23 +214,28 @@ fn what_came_of_a_snapshot_goes_when_the_next_one_does_not_need_it() {
     check_holds(&to, &model(&alive[800..]));
 }
 
+/// With and without a backlog that both nodes have.
 #[test]
 fn a_disk_that_a_snapshot_has_filled_takes_a_later_one_that_needs_less() {
-    let ((_, from), (disk, to)) = (create(1), create(2));
-    let alive: Vec<_> = (0..500).map(|n| key(n, 0)).collect();
-    snapshot(&from, 500, &alive).unwrap();
-    bring(&from, &to, 400).unwrap().0.keep().unwrap();
-    disk.fill(Some(SNAPSHOT_FREE_BYTES_MIN - 10_000));
-    let arrived = to.staged_bytes();
-    assert!(transfer(&from, &to).unwrap_err().is_full());
-    assert_eq!(to.staged_bytes(), arrived, "beginning anew would not help");
+    for shared in [0, 1_000] {
+        let ((_, from), (disk, to)) = (create(1), create(2));
+        let all: Vec<_> = (0..shared + 500).map(|n| key(n as u64, 0)).collect();
+        snapshot(&to, shared as u64, &all[..shared]).unwrap();
+        snapshot(&from, 2_000, &all).unwrap();
+        bring(&from, &to, 400).unwrap().0.keep().unwrap();
+        disk.fill(Some(SNAPSHOT_FREE_BYTES_MIN - 10_000));
+        let arrived = to.staged_bytes();
+        assert!(transfer(&from, &to).unwrap_err().is_full());
+        assert_eq!(to.staged_bytes(), arrived, "beginning anew would not help");
 
-    // Consumers leave one in a hundred, of what has arrived and of what has not.
-    let left: Vec<_> = alive.into_iter().step_by(99).collect();
-    snapshot(&from, 600, &left).unwrap();
-    from.double().unwrap();
-    transfer(&from, &to).unwrap();
-    check_holds(&to, &model(&left));
+        // Consumers leave one in a hundred, of what has arrived and of what has not.
+        let left = all[..shared].iter().chain(all[shared..].iter().step_by(99));
+        let left: Vec<_> = left.copied().collect();
+        snapshot(&from, 3_000, &left).unwrap();
+        from.double().unwrap();
+        transfer(&from, &to).unwrap();
+        check_holds(&to, &model(&left));
+    }
 }
 
 #[test]
