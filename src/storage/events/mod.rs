@@ -18,6 +18,7 @@
 //! All calls block. What a snapshot means is the business of consensus and machine.
 
 mod anteroom;
+mod compaction;
 mod damage;
 mod files;
 mod keys;

@@ -10,7 +10,8 @@ use crate::planted::{Bug, planted};
 use crate::types::limits::EVENT_BYTES_CEILING;
 use crate::types::{EventBytes, LaneId, Payload, PayloadKey, Stamp};
 
-const FIXED_BYTES: usize = 48;
+/// What a record takes besides its event.
+pub const FIXED_BYTES: usize = 48;
 
 /// The length of the record of an event.
 pub fn len(payload: &Payload) -> usize {

@@ -16,6 +16,7 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Mutex, PoisonError};
 
 use bytes::{Buf, Bytes};
 use serde::de::DeserializeOwned;
@@ -51,6 +52,8 @@ pub struct Segment {
     pub info: SegmentInfo,
     pub keys: Keys,
     layout: Layout,
+    /// How many events were weighed last, and their bytes.
+    weighed: Mutex<(u64, u64)>,
 }
 
 /// What is kept of the index, but for the places.
@@ -153,7 +156,22 @@ impl Segment {
     fn new(info: SegmentInfo, places: Places, (blocks, keys): Head) -> Segment {
         static NEXT: AtomicU64 = AtomicU64::new(0);
         let id = NEXT.fetch_add(1, Ordering::Relaxed);
-        Segment { id, info, layout: Layout::new(blocks, places, &keys), keys }
+        let weighed = Mutex::new((info.events, info.file.len));
+        Segment { id, info, layout: Layout::new(blocks, places, &keys), keys, weighed }
+    }
+
+    /// How many bytes of the file are those of its `living` events. Events only ever die, so the index is
+    /// read only when their number has changed; without it all count alike.
+    pub fn weigh(&self, disk: &dyn Disk, living: &Keys) -> u64 {
+        let mut weighed = self.weighed.lock().unwrap_or_else(PoisonError::into_inner);
+        if weighed.0 != living.count() {
+            let (part, all) = match read_index::<Index>(disk, &self.info.file) {
+                Ok(Ok((_, index))) => (index.bytes_of(living), index.bytes_of(&index.keys)),
+                _ => (living.count(), self.info.events),
+            };
+            *weighed = (living.count(), self.info.file.len.saturating_mul(part) / all.max(1));
+        }
+        weighed.1
     }
 
     /// Whether it holds events of entries after this one.
@@ -218,6 +236,12 @@ pub fn known(
 }
 
 impl Index {
+    /// Bytes of the records of these events.
+    fn bytes_of(&self, keys: &Keys) -> u64 {
+        let sizes = self.keys.iter().zip(&self.sizes).filter(|(key, _)| keys.contains(*key));
+        sizes.map(|(_, size)| u64::from(*size) + record::FIXED_BYTES as u64).sum()
+    }
+
     /// Adds an event to all columns but that of blocks. Keys ascend.
     fn add(&mut self, key: PayloadKey, payload: &Payload) {
         self.keys.push(key);

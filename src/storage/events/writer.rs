@@ -6,6 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::anteroom::{Anteroom, Waiting};
+use super::compaction::Compaction;
 use super::keys::Keys;
 use super::scraps::Scraps;
 use super::segment::{Draft, Segment};
@@ -83,16 +84,16 @@ impl SnapshotWriter {
         }
         let previous = retained().find(is_whole).or(old.current.as_ref()).cloned();
         let fresh = self.segments.finish()?;
-        let all: Vec<Arc<Segment>> = old.segments.iter().cloned().chain(fresh).collect();
-        let held = live.both(&Keys::union(all.iter().map(|segment| &segment.keys)));
+        let segments: Vec<Arc<Segment>> = old.segments.iter().cloned().chain(fresh).collect();
+        let held = live.both(&Keys::union(segments.iter().map(|segment| &segment.keys)));
         let before = previous.as_ref().map(|snapshot| &snapshot.held);
         let before = before.filter(|_| !planted(Bug::OlderSnapshotForgotten));
         let needed = Keys::union(before.into_iter().chain([&held]));
-        let segments = compact_if_possible(&self.scraps, all, &needed, last.index)?;
         let name = self.scraps.snapshot_name();
         let snapshot = Snapshot::write(store.disk(), name, (last, meta, held), &machine)?;
         let info = snapshot.info.clone();
-        store.commit(State { current: Some(Arc::new(snapshot)), previous, segments })?;
+        let compaction = Compaction { scraps: &self.scraps, needed: &needed, last: last.index };
+        compaction.commit(State { current: Some(Arc::new(snapshot)), previous, segments })?;
         Ok(info)
     }
 }
@@ -108,62 +109,11 @@ impl EventStore {
         let machine = snapshot::read_machine(self.disk(), &current.file.name)?;
         let head = (current.info.last, current.info.meta.clone(), current.held.clone());
         let copy = Snapshot::write(self.disk(), scraps.snapshot_name(), head, &machine)?;
-        let last = current.info.last.index;
-        let segments = compact_if_possible(&scraps, old.segments.clone(), &current.held, last)?;
-        self.commit(State { current: Some(Arc::new(copy)), previous: Some(current), segments })
+        let (last, segments) = (current.info.last.index, old.segments.clone());
+        let state =
+            State { current: Some(Arc::new(copy)), previous: old.current.clone(), segments };
+        Compaction { scraps: &scraps, needed: &current.held, last }.commit(state)
     }
-}
-
-/// Leaves out dead segments, and rewrites those that are less than half alive if there is room.
-/// What was received of a snapshot beyond the entry at `last` stays: it is needed when the rest has
-/// come.
-fn compact_if_possible(
-    scraps: &Arc<Scraps>,
-    segments: Vec<Arc<Segment>>,
-    needed: &Keys,
-    last: u64,
-) -> Result<Vec<Arc<Segment>>, StorageError> {
-    let kept = scraps.count();
-    match compact(scraps.clone(), segments.clone(), needed, last) {
-        Err(error) if error.is_full() => {
-            tracing::info!(%error, "segments are left as they are");
-            scraps.discard_after(kept)?;
-            let stays = |segment: &Arc<Segment>| {
-                segment.is_beyond(last) || !segment.keys.both(needed).is_empty()
-            };
-            Ok(segments.into_iter().filter(stays).collect())
-        }
-        other => other,
-    }
-}
-
-fn compact(
-    scraps: Arc<Scraps>,
-    segments: Vec<Arc<Segment>>,
-    needed: &Keys,
-    last: u64,
-) -> Result<Vec<Arc<Segment>>, StorageError> {
-    let mut kept = Vec::new();
-    let mut rewriter = SegmentWriter::new(scraps);
-    for segment in segments {
-        if segment.is_beyond(last) && !planted(Bug::TransferBeginsAnew) {
-            kept.push(segment);
-            continue;
-        }
-        let living = segment.keys.both(needed);
-        if living.is_empty() {
-            continue;
-        }
-        let much = living.count() * 2 >= segment.info.events;
-        if !much {
-            rewriter.scraps.store().check_room("rewriting segments")?;
-        }
-        if much || !rewriter.copy(&segment, &living)? {
-            kept.push(segment);
-        }
-    }
-    kept.extend(rewriter.finish()?);
-    Ok(kept)
 }
 
 /// Gathers events and writes them as segments.
@@ -217,7 +167,7 @@ impl SegmentWriter {
 
     /// Copies what lives of a segment; returns false if some of it is damaged, in which case the
     /// segment must stay as it is.
-    fn copy(&mut self, segment: &Arc<Segment>, living: &Keys) -> Result<bool, StorageError> {
+    pub fn copy(&mut self, segment: &Arc<Segment>, living: &Keys) -> Result<bool, StorageError> {
         let keys: Vec<PayloadKey> = living.iter().collect();
         let mut copies = Vec::new();
         for found in self.scraps.store().read_in(std::slice::from_ref(segment), &keys) {

@@ -43,3 +43,22 @@ fn segments_are_rewritten_only_where_there_is_room() {
     snapshot(&store, 63, &alive[..100]).unwrap();
     assert!(disk.used_bytes() < before / 2, "{} of {before}", disk.used_bytes());
 }
+
+#[test]
+fn what_is_rewritten_makes_room_for_rewriting_the_rest() {
+    let (disk, store) = create(1);
+    let all: Vec<_> = (0..240).map(|n| key(n / 20, (n % 20) as u32)).collect();
+    for last in 0..12 {
+        let alive = &all[..20 * (last as usize + 1)];
+        snapshot_of(&store, last, alive, |key| sized(key, 100_000)).unwrap();
+    }
+    let before = store.bytes();
+    let left: Vec<_> = all.into_iter().filter(|key| key.position < 9).collect();
+    snapshot(&store, 20, &left).unwrap();
+    // Copies of all that lives take eleven times what can be spared.
+    disk.fill(Some(SNAPSHOT_FREE_BYTES_MIN + 1_000_000));
+    store.double().unwrap();
+    assert!(store.bytes() < before / 2, "{} of {before} bytes stay", store.bytes());
+    let left = left.into_iter().map(|key| (key, sized(key, 100_000))).collect();
+    check_holds(&reopen(&disk.crash(Keep::Nothing, 0), 1), &left);
+}
