@@ -10,7 +10,7 @@ use crate::storage::error::{StorageError, is_unread};
 use crate::types::NodeId;
 
 /// Bytes of a file that are read, or written and synced, at a time.
-const PIECE_BYTES: u64 = 1 << 20;
+pub const PIECE_BYTES: u64 = 1 << 20;
 
 /// Name of a segment.
 pub fn segment_name(node: NodeId, number: u64) -> String {

@@ -11,6 +11,7 @@ use super::super::{files, record};
 use super::{END_MAGIC, HEAD_BYTES, Index, MAGIC, MIXED, SORTED, Segment};
 use crate::env::disk::Disk;
 use crate::storage::error::StorageError;
+use crate::types::limits::BLOCKS_READ_BYTES;
 use crate::types::{Payload, PayloadKey};
 
 type Events = BTreeMap<PayloadKey, Payload>;
@@ -38,14 +39,14 @@ impl Draft {
 
     /// Writes events, whose keys must lie behind all that it has.
     pub fn append(mut self, disk: &dyn Disk, events: &Events) -> Result<Draft, StorageError> {
-        let bytes = self.encode(events);
+        let bytes = self.encode(disk, events)?;
         self.put(disk, &bytes)?;
         Ok(self)
     }
 
     /// The same with the last ones, which may be none.
     pub fn finish(mut self, disk: &dyn Disk, events: &Events) -> Result<Segment, StorageError> {
-        let mut bytes = self.encode(events);
+        let mut bytes = self.encode(disk, events)?;
         let (blocks, places) = std::mem::take(&mut self.notes).finish();
         self.index.blocks = blocks;
         let (version, columns) = match places.is_empty() {
@@ -70,10 +71,15 @@ impl Draft {
         Ok(Segment::new(SegmentInfo { file, events: keys.count() }, places, (blocks, keys)))
     }
 
-    /// The records of events, which are noted as lying at the end of the file.
-    fn encode(&mut self, events: &Events) -> Vec<u8> {
+    /// Writes the records of events but for the last piece, which is returned. All go through one small
+    /// buffer: new memory for a whole segment took longer to get than to fill.
+    fn encode(&mut self, disk: &dyn Disk, events: &Events) -> Result<Vec<u8>, StorageError> {
         let mut bytes = Vec::new();
         for shelf in layout::shelve(events) {
+            if (bytes.len() + BLOCKS_READ_BYTES) as u64 > files::PIECE_BYTES {
+                self.put(disk, &bytes)?;
+                bytes.clear();
+            }
             self.notes.begin_shelf();
             for (key, payload) in shelf {
                 self.notes.add(key, self.len + bytes.len() as u64, record::len(payload) as u64);
@@ -81,7 +87,7 @@ impl Draft {
             }
         }
         events.iter().for_each(|(key, payload)| self.index.add(*key, payload));
-        bytes
+        Ok(bytes)
     }
 
     fn put(&mut self, disk: &dyn Disk, bytes: &[u8]) -> Result<(), StorageError> {
