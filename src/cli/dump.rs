@@ -121,7 +121,7 @@ fn snapshot_text(snapshot: &SnapshotInside) -> Vec<String> {
     let members: Vec<_> = members.iter().map(ToString::to_string).collect();
     lines.push(format!(
         "  state {hash}, tenure {tenure}, {lanes} lanes, {} live events",
-        output::count(*live_events as u64)
+        output::count(*live_events)
     ));
     lines.push(format!(
         "  voters {voters:?} of {}; last id given out {last_node}",

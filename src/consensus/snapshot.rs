@@ -265,9 +265,7 @@ fn build(machine: &Machine, image: &Image, facts: &Facts) -> io::Result<RaftSnap
 
 /// The payloads that a machine needs.
 pub(super) fn live_keys(machine: &Machine) -> Keys {
-    let mut keys = Keys::default();
-    machine.live_keys().for_each(|live| keys.push(live.key));
-    keys
+    Keys::of_runs(machine.live_runs().map(|run| (run.first, run.count)))
 }
 
 fn relocate(writer: &mut SnapshotWriter, facts: &Facts, keys: &[PayloadKey]) -> io::Result<()> {

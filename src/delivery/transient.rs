@@ -257,7 +257,8 @@ impl Memory {
     }
 
     fn let_go(&mut self) {
-        let live: BTreeSet<PayloadKey> = self.machine.live_keys().map(|live| live.key).collect();
+        let live: BTreeSet<PayloadKey> =
+            self.machine.live_runs().flat_map(|run| run.keys()).collect();
         self.payloads.retain(|key, _| live.contains(key));
         self.payload_bytes = self.payloads.values().map(|payload| cost(&payload.event)).sum();
     }

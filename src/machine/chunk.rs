@@ -7,8 +7,9 @@ use std::ops::Range;
 use serde::{Deserialize, Serialize};
 
 use super::fact::Sum;
+use super::live::LiveRun;
 use super::slot::{Mark, Slot};
-use crate::types::{OrderKey, Stamp, TypeId};
+use crate::types::{OrderKey, PayloadKey, Stamp, TypeId};
 
 /// Slots in consecutive order. How many it may hold is the business of [`super::slots`].
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -84,6 +85,15 @@ impl Chunk {
                 run += 1;
             }
             (place, self.slot(run, place))
+        })
+    }
+
+    /// The payloads of all slots.
+    pub fn runs(&self) -> impl Iterator<Item = LiveRun> + '_ {
+        let ends = self.runs.iter().skip(1).map(|next| next.first).chain([self.len]);
+        self.runs.iter().zip(ends).map(|(run, end)| LiveRun {
+            first: PayloadKey { index: run.index, position: run.position },
+            count: end - run.first,
         })
     }
 
@@ -316,6 +326,7 @@ mod tests {
             }
             prop_assert!(chunk.is_sound());
             prop_assert_eq!(chunk.len(), model.len());
+            prop_assert!(chunk.runs().flat_map(LiveRun::keys).eq(model.iter().map(Slot::key)));
             prop_assert_eq!(chunk.is_awaited(), model.iter().any(|slot| slot.waiting > 0));
             for from in 0..=model.len() {
                 let rest: Vec<Slot> = chunk.iter(from).map(|(_, slot)| slot).collect();

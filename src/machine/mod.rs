@@ -89,7 +89,7 @@ pub use command::{
 pub use dead_letters::{DeadLetter, LetterCounts};
 pub use image::ImageError;
 pub use lane::Lane;
-pub use live::LiveKey;
+pub use live::LiveRun;
 pub use loss::Loss;
 pub use mooring::Mooring;
 pub use proxy::Proxy;

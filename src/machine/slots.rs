@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 
 use super::chunk::Chunk;
 use super::fact::{self, Kind, Sum};
+use super::live::LiveRun;
 use super::offered::Offered;
 use super::sequences::SeqSet;
 use super::shared;
@@ -168,6 +169,19 @@ impl Slots {
                 .iter(if *number == start { offset } else { 0 })
                 .map(move |(place, slot)| (first + place as u64, slot))
                 .filter(|(seq, slot)| slot.waiting > 0 || self.stays(*seq))
+        })
+    }
+
+    /// The payloads of the retained events. Only a chunk of which some are not is gone through slot by slot.
+    pub fn live_runs(&self) -> impl Iterator<Item = LiveRun> {
+        self.chunks.iter().flat_map(move |(number, chunk)| {
+            let first = first_of(*number);
+            let is_whole = chunk.is_all_awaited() || first >= self.history_start;
+            let slots = chunk.iter(if is_whole { chunk.len() } else { 0 });
+            let singles = slots
+                .filter(move |(place, slot)| slot.waiting > 0 || self.stays(first + *place as u64))
+                .map(|(_, slot)| LiveRun { first: slot.key(), count: 1 });
+            is_whole.then(|| chunk.runs()).into_iter().flatten().chain(singles)
         })
     }
 

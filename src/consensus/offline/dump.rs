@@ -17,6 +17,7 @@ use crate::types::{Counts, EntryId, EventBytes, NodeId, Outcome, PayloadKey, lim
 use super::super::config::{Proposal, RaftPayload, RaftVote};
 use super::super::entry::unpack;
 use super::super::member::Member;
+use super::super::snapshot::live_keys;
 use super::OfflineError;
 use super::survey::decode;
 
@@ -280,7 +281,7 @@ pub struct StateInside {
     pub last_node: u64,
     pub lanes: usize,
     /// Events whose bytes are needed.
-    pub live_events: usize,
+    pub live_events: u64,
     pub channels: Vec<ChannelInside>,
 }
 
@@ -397,7 +398,7 @@ fn state(machine: &crate::machine::Machine, image: &super::super::snapshot::Imag
         voters: membership.voter_ids().collect(),
         last_node: image.last_node,
         lanes: machine.lanes().count(),
-        live_events: machine.live_keys().count(),
+        live_events: live_keys(machine).count(),
         channels: machine.channels().map(channel).collect(),
     }
 }

@@ -15,7 +15,7 @@ use crate::types::{EntryId, Payload, PayloadKey};
 use super::super::config::{Proposal, RaftPayload};
 use super::super::entry::{EntryError, entry_id, log_id, unpack};
 use super::super::payload_cache::EntryEvents;
-use super::super::snapshot::Image;
+use super::super::snapshot::{Image, live_keys};
 use super::OfflineError;
 
 /// Findings that are told one by one; of the others only the number.
@@ -217,7 +217,7 @@ impl Survey {
     ) -> Result<BTreeSet<PayloadKey>, OfflineError> {
         let covered = self.snapshot.map_or(0, |last| last.index + 1);
         let mut homeless = BTreeSet::new();
-        for key in self.machine.live_keys().map(|live| live.key) {
+        for key in live_keys(&self.machine).iter() {
             if key.index >= covered {
                 homeless.insert(key);
                 continue;

@@ -404,7 +404,7 @@ async fn a_dump_shows_every_entry_and_damage_in_its_place() {
     let store = show_store(&look(disk)).unwrap();
     let state = store.snapshots[0].state.as_ref().unwrap();
     assert!(store.findings.is_empty() && state.last_node == 1 && state.live_events > 0);
-    assert_eq!(state.channels[0].consumers[0].pending, state.live_events as u64);
+    assert_eq!(state.channels[0].consumers[0].pending, state.live_events);
 
     let before = content(disk);
     for (path, bytes) in &before {

@@ -7,9 +7,10 @@ use proptest::prelude::*;
 use super::batch;
 use super::model::Model;
 use super::random::{Op, op};
-use crate::machine::{Batch, Channel, LetterFate, LetterRun, Machine, Reply};
+use crate::machine::{Batch, Channel, LetterFate, LetterRun, LiveRun, Machine, Reply};
 use crate::types::{
-    ChannelId, EventType, Interest, Outcome, Rejection, SeqRange, Service, Side, Stamp, Tenure,
+    ChannelId, EventType, Interest, Outcome, PayloadKey, Rejection, SeqRange, Service, Side, Stamp,
+    Tenure,
 };
 
 /// One entry of the log to come.
@@ -94,8 +95,11 @@ fn compare(machine: &Machine, model: &Model) {
     assert_eq!(clusters.collect::<BTreeMap<_, _>>(), model.clusters);
     let mut keys = BTreeMap::new();
     model.channels.values().for_each(|channel| keys.extend(channel.retained().into_values()));
-    let live: Vec<_> = machine.live_keys().map(|live| (live.key, live.size)).collect();
-    assert_eq!(live, keys.into_iter().collect::<Vec<_>>());
+    assert_eq!(live_keys(machine), keys.into_keys().collect());
+}
+
+fn live_keys(machine: &Machine) -> BTreeSet<PayloadKey> {
+    machine.live_runs().flat_map(LiveRun::keys).collect()
 }
 
 fn compare_channel(machine: &Machine, model: &Model, id: ChannelId) {
@@ -202,8 +206,7 @@ fn run(entries: &[Entry]) -> Machine {
 
 /// Gives up every `nth` live event, counted from `start`.
 fn give_up(machine: &mut Machine, start: usize, nth: usize) {
-    let lost: BTreeSet<_> =
-        machine.live_keys().map(|live| live.key).skip(start).step_by(nth).collect();
+    let lost: BTreeSet<_> = live_keys(machine).into_iter().skip(start).step_by(nth).collect();
     let settled = |machine: &Machine, outcome| -> u64 {
         machine.proxies.values().map(|proxy| proxy.counts().get(outcome)).sum()
     };
@@ -213,7 +216,7 @@ fn give_up(machine: &mut Machine, start: usize, nth: usize) {
     assert_eq!(machine.check_ledger(), Ok(()));
     assert_eq!(machine.hash(), machine.recompute_hash());
     assert_eq!(Machine::decode(&machine.encode()).unwrap().hash(), machine.hash());
-    assert!(machine.live_keys().all(|live| !lost.contains(&live.key)));
+    assert!(live_keys(machine).is_disjoint(&lost));
     let waited: u64 = losses.iter().flat_map(|loss| &loss.waited).map(|(_, count)| count).sum();
     for (outcome, (before, after)) in Outcome::ALL.into_iter().zip(before.into_iter().zip(after)) {
         let expected = if outcome == Outcome::Discarded { waited } else { 0 };

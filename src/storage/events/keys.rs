@@ -43,7 +43,7 @@ impl Keys {
         self.push_run(Run { index: key.index, first: key.position, len: 1 });
     }
 
-    /// Adds a run that begins behind all others.
+    /// Adds a run at the end, as part of the last one if it goes on from there.
     fn push_run(&mut self, run: Run) {
         match self.0.last_mut() {
             Some(last) if last.index == run.index && last.end() == run.first => last.len += run.len,
@@ -125,15 +125,25 @@ impl Keys {
 
     /// The keys that are in any of the sets.
     pub fn union<'a>(sets: impl IntoIterator<Item = &'a Keys>) -> Keys {
-        let mut runs: Vec<Run> = sets.into_iter().flat_map(|set| set.0.iter().copied()).collect();
-        runs.sort_unstable_by_key(Run::start);
-        let mut union = Keys::default();
-        for run in runs {
-            let known = union.0.last().filter(|last| last.index == run.index).map(Run::end);
-            let first = known.map_or(run.first, |end| run.first.max(end));
-            union.push_part(&run, first, run.end());
+        let runs = sets.into_iter().flat_map(|set| &set.0);
+        Keys::of_runs(runs.map(|run| (run.start(), run.len)))
+    }
+
+    /// The keys of runs, each a first key and how many positions of its entry: in any order, overlapping perhaps.
+    pub fn of_runs(runs: impl IntoIterator<Item = (PayloadKey, u32)>) -> Keys {
+        let mut keys = Keys::default();
+        for (PayloadKey { index, position }, len) in runs.into_iter().filter(|run| run.1 > 0) {
+            keys.push_run(Run { index, first: position, len });
         }
-        union
+        keys.0.sort_unstable_by_key(Run::start);
+        keys.0.dedup_by(|next, last| {
+            let joins = next.start() <= last.beyond();
+            if joins {
+                last.len = last.end().max(next.end()) - last.first;
+            }
+            joins
+        });
+        keys
     }
 
     /// The keys that are in both sets.
@@ -200,12 +210,7 @@ impl Keys {
 impl FromIterator<PayloadKey> for Keys {
     /// Takes keys in any order, repeated perhaps.
     fn from_iter<I: IntoIterator<Item = PayloadKey>>(keys: I) -> Keys {
-        let mut sorted: Vec<PayloadKey> = keys.into_iter().collect();
-        sorted.sort_unstable();
-        sorted.dedup();
-        let mut set = Keys::default();
-        sorted.into_iter().for_each(|key| set.push(key));
-        set
+        Keys::of_runs(keys.into_iter().map(|key| (key, 1)))
     }
 }
 
