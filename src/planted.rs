@@ -83,6 +83,9 @@ bugs! {
         Test("consensus::tests::elections::an_append_from_the_disk_goes_on_into_memory"),
         "A follower gets what one read brings: the rest comes with the next append.",
         "a follower catches up while others publish";
+    TailLeavesFollower, "tail-leaves-follower", Test("consensus::tests::elections::a_follower_that_lags_a_little_is_served_from_memory"),
+        "The newest entries are in memory, and who needs older ones gets them from the disk.",
+        "a follower keeps up under full load";
     BacklogInMemory, "backlog-in-memory", Scenario("backlog-beyond-memory"),
         "Events stay in memory: somebody may want them.",
         "memory is bounded";

@@ -25,6 +25,7 @@ use openraft::{OptionalSend, RaftNetworkV2};
 
 use crate::planted::{Bug, planted};
 use crate::transport::Net;
+use crate::types::NodeId;
 
 use super::appending::{self, Answers};
 use super::config::{RaftEntry, RaftLogId, RaftRuntime, RaftVote, Types};
@@ -283,17 +284,16 @@ impl<E: RaftRuntime> Peer<E> {
         if planted(Bug::SilenceIsConsent) && answer.is_err() && !partial {
             return Ok(AppendEntriesResponse::Success);
         }
-        let confirm = |upto| self.confirmed.note(self.target, vote, upto);
         match answer? {
             Response::Appended(Appended::Success) => {
-                confirm(last.or(prev));
+                self.confirm(vote, last.or(prev));
                 Ok(match partial {
                     true => AppendEntriesResponse::PartialSuccess(last),
                     false => AppendEntriesResponse::Success,
                 })
             }
             Response::Appended(Appended::Partial(upto)) => {
-                confirm(upto);
+                self.confirm(vote, upto);
                 Ok(AppendEntriesResponse::PartialSuccess(upto))
             }
             Response::Appended(Appended::Conflict) => Ok(AppendEntriesResponse::Conflict),
@@ -301,6 +301,14 @@ impl<E: RaftRuntime> Peer<E> {
                 Ok(AppendEntriesResponse::HigherVote(vote))
             }
             other => Err(unexpected(&other)),
+        }
+    }
+
+    /// The peer has everything up to this entry. The answer to a heartbeat may be overtaken.
+    fn confirm(&self, vote: RaftVote, upto: Option<RaftLogId>) {
+        self.confirmed.note(self.target, vote, upto);
+        if let Some(last) = self.confirmed.by(self.target, &vote) {
+            self.sender.keep_for(NodeId(self.target), last.index);
         }
     }
 

@@ -19,8 +19,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
+use crate::planted::{Bug, planted};
 use crate::storage::{Pinned, Staging, StorageError};
-use crate::types::limits;
+use crate::types::{NodeId, limits};
 
 use super::config::{RaftRuntime, RaftVote, SnapshotMeta};
 use super::facts::Facts;
@@ -46,6 +47,13 @@ impl Sender {
     /// Whether a follower that has confirmed `last` is to be sent a snapshot and no entries.
     pub fn has_left_behind(&self, last: u64) -> bool {
         self.facts.upgrade().is_some_and(|facts| facts.is_left_behind(last))
+    }
+
+    /// A follower has confirmed everything up to `last`: what follows stays in memory for it.
+    pub fn keep_for(&self, follower: NodeId, last: u64) {
+        if let Some(facts) = self.facts.upgrade().filter(|_| !planted(Bug::TailLeavesFollower)) {
+            facts.payloads.log.keep_for(follower, last + 1);
+        }
     }
 
     /// Whether this node has applied the entry at `index`.

@@ -270,6 +270,9 @@ pub const PULL_WAIT_MS_MAX: u64 = 60_000;
 
 /// Bytes of newest log entries kept in memory; older ones are read back from disk.
 pub const LOG_TAIL_BYTES: usize = 8 << 20;
+/// A leader keeps up to so many times as much for a follower that lags. One that is further behind is served
+/// from the disk, which under full load is slower than the log grows.
+pub const LOG_TAIL_STRETCH: usize = 8;
 /// Largest body of one packed log record. Seventeen records must stay below a quarter of a
 /// database segment (8 MiB), else the database moves them to files that it never syncs.
 pub const LOG_RECORD_BYTES_MAX: usize = 96 << 10;

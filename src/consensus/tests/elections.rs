@@ -3,10 +3,10 @@
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use crate::types::NodeId;
+use crate::types::{NodeId, limits};
 
-use super::super::Timing;
-use super::rig::{DEADLINE, Rig, Supplier, host};
+use super::super::{MemberInfo, Timing};
+use super::rig::{DEADLINE, Rig, Supplier, host, until};
 
 /// Nobody is elected by this in time.
 const PATIENT: Timing =
@@ -108,6 +108,34 @@ async fn a_new_leader_reads_nothing_that_its_followers_have() {
     rig.start(1).await;
     rig.agree().await;
     assert!(reads(&rig) > before, "all of it was in memory");
+    rig.stop().await;
+}
+
+/// Memory is kept for it only while it is of use, and only so much.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_follower_that_lags_a_little_is_served_from_memory() {
+    const TAIL_ENTRIES: usize = 16;
+    let mut rig = Rig::with_timing(1, 64 << 20, PATIENT).await;
+    rig.tail_bytes = TAIL_ENTRIES * 1000;
+    rig.join(2).await;
+    rig.join(3).await;
+    assert_eq!(rig.leader().await.transfer(Some(NodeId(2))).await.unwrap(), NodeId(2));
+    let leader = rig.nodes[&2].clone();
+    until("its tenure", || leader.leadership().peek().tenure).await;
+    let (mut supplier, log) = (Supplier::open(&leader).await, leader.log().clone());
+    for (tails, is_kept) in [(3, true), (limits::LOG_TAIL_STRETCH + 1, false)] {
+        let last = rig.agree().await;
+        let has_all = |member: &MemberInfo| member.member.id.0 == 3 && member.matched >= Some(last);
+        until("its word", || leader.members().iter().any(has_all).then_some(())).await;
+        rig.kill(3).await;
+        for _ in 0..tails * TAIL_ENTRIES {
+            supplier.send(&leader, 1, 1000).await.unwrap();
+        }
+        let is_in_memory = || log.cached(last + 1).is_some();
+        until("what is kept", || (is_in_memory() == is_kept).then_some(())).await;
+        rig.start(3).await;
+        until("memory to be let go", || (!is_in_memory()).then_some(())).await;
+    }
     rig.stop().await;
 }
 

@@ -68,7 +68,8 @@ pub struct Config {
 
     /// Log bytes written since the last snapshot that make the next one due.
     pub snapshot_log_bytes: ByteSize,
-    /// Memory for the newest log entries; older ones are read back from disk.
+    /// Memory for the newest log entries; older ones are read back from disk. A leader takes up to eight times
+    /// as much while a follower lags.
     pub log_tail_bytes: ByteSize,
     /// Free disk space below which publishes are refused.
     pub free_space_floor: ByteSize,

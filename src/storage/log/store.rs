@@ -18,7 +18,7 @@ use super::{Done, Entry, LogState, absent};
 use crate::env::{BusyPoll, Publisher, Watch, watch};
 use crate::storage::error::StorageError;
 use crate::storage::hold::{Hold, Place};
-use crate::types::EntryId;
+use crate::types::{EntryId, NodeId};
 
 /// An idle writer raises the high-water mark after this long; a busy one as often.
 const MARK_INTERVAL: Duration = Duration::from_millis(100);
@@ -257,6 +257,7 @@ impl LogStore {
     pub fn save_vote(&self, vote: Bytes, done: Done) {
         self.submit(|inside| {
             inside.vote = Some(vote.clone());
+            inside.tail.forget_followers();
             Op::Vote { vote, done }
         });
     }
@@ -284,6 +285,12 @@ impl LogStore {
     /// again.
     pub fn lose(&self, end: u64, done: Done) {
         self.submit(|_| Op::Lost { end, done });
+    }
+
+    /// Keeps the entries from `next` on in memory for a follower, if they still are, until the vote changes and
+    /// up to [`LOG_TAIL_STRETCH`](crate::types::limits::LOG_TAIL_STRETCH) times the tail's bytes.
+    pub fn keep_for(&self, follower: NodeId, next: u64) {
+        self.0.shared.lock().tail.keep_for(follower, next);
     }
 
     /// The bounds of the log.

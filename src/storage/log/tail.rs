@@ -1,14 +1,16 @@
 //! The newest entries in memory, and the ids of all.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
 use super::{Entry, LogState};
-use crate::types::EntryId;
+use crate::types::limits::LOG_TAIL_STRETCH;
+use crate::types::{EntryId, NodeId};
 
 /// What is known of the log without reading the disk.
 ///
 /// * `entries` are consecutive and end with the last entry of the log.
 /// * Nothing that is not durable is ever evicted.
+/// * Nor is what a follower needs next, up to [`LOG_TAIL_STRETCH`] times the budget.
 /// * `runs` holds the first id of each stretch of one leader, so that every id is known.
 #[derive(Debug, Default)]
 pub struct Tail {
@@ -20,6 +22,8 @@ pub struct Tail {
     bytes: usize,
     budget: usize,
     runs: VecDeque<EntryId>,
+    /// The entry that each follower needs next.
+    followers: BTreeMap<NodeId, u64>,
 }
 
 impl Tail {
@@ -65,11 +69,28 @@ impl Tail {
         if epoch == self.epoch {
             self.durable = Some(index);
         }
-        while self.bytes > self.budget && self.entries.len() > 1 {
-            match (self.entries.front(), self.durable) {
-                (Some(entry), Some(durable)) if entry.id.index <= durable => self.drop_front(),
-                _ => break,
+        self.evict();
+    }
+
+    /// Notes which entry a follower needs next. If that has left memory already, nothing is kept for it.
+    pub fn keep_for(&mut self, follower: NodeId, next: u64) {
+        self.followers.insert(follower, next);
+        self.evict();
+    }
+
+    /// Nobody follows this log any more.
+    pub fn forget_followers(&mut self) {
+        self.followers.clear();
+    }
+
+    fn evict(&mut self) {
+        while let Some(first) = self.memory_start().filter(|_| self.entries.len() > 1) {
+            let is_needed = self.followers.values().any(|next| *next == first);
+            let most = self.budget.saturating_mul(if is_needed { LOG_TAIL_STRETCH } else { 1 });
+            if self.bytes <= most || Some(first) > self.durable {
+                return;
             }
+            self.drop_front();
         }
     }
 
