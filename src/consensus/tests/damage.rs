@@ -119,7 +119,9 @@ async fn a_scrub_comes_round_although_the_log_grows_faster_than_it_is_read() {
     until("the turn of the log", || (node.status().scrubbed_bytes > 0).then_some(())).await;
 
     assert_eq!(flip(&rig, 1, "/MANIFEST", 100), 1);
+    let started = std::time::Instant::now();
     while node.status().damage.repaired == 0 {
+        assert!(started.elapsed() < DEADLINE, "the scrub stands still");
         let status = node.status();
         assert!(status.scrubbed_bytes < 10 * AHEAD, "it reads nothing but the log any more");
         match status.log_bytes < status.scrubbed_bytes + AHEAD {

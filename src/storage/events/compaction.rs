@@ -61,6 +61,7 @@ impl Compaction<'_> {
 
     /// Begins no further copy once they take `room` bytes.
     fn pass(&self, segments: &[Arc<Segment>], room: u64) -> Result<Pass, StorageError> {
+        let disk = self.scraps.store().disk();
         let mut rewriter = SegmentWriter::new(self.scraps.clone());
         let (mut kept, mut copied, mut goes_on) = (Vec::new(), 0, false);
         for segment in segments {
@@ -72,10 +73,9 @@ impl Compaction<'_> {
             if living.is_empty() {
                 continue;
             }
-            let bytes = segment.weigh(self.scraps.store().disk(), &living);
-            let is_sparse = bytes * 2 < segment.info.file.len;
+            let is_sparse = segment.is_sparse(disk, &living);
             if is_sparse && copied < room && rewriter.copy(segment, &living)? {
-                copied += bytes;
+                copied += segment.weigh(disk, &living);
                 continue;
             }
             goes_on |= is_sparse && copied >= room && copied > 0;

@@ -22,9 +22,9 @@ pub fn snapshot_name(node: NodeId, number: u64) -> String {
     format!("snap-{:016x}-{number:010}", node.0)
 }
 
-/// The number in the name of a file.
+/// The number in the name of a file, if one can count on from there.
 pub fn number(name: &str) -> Option<u64> {
-    name.rsplit_once('-')?.1.parse().ok()
+    name.rsplit_once('-')?.1.parse().ok().filter(|number| *number < u64::MAX / 2)
 }
 
 /// Whether a name, given by a peer, is one that this module makes.

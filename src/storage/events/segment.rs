@@ -160,6 +160,11 @@ impl Segment {
         Segment { id, info, layout: Layout::new(blocks, places, &keys), keys, weighed }
     }
 
+    /// Whether less than half of its bytes are those of its `living` events.
+    pub fn is_sparse(&self, disk: &dyn Disk, living: &Keys) -> bool {
+        self.weigh(disk, living) * 2 < self.info.file.len
+    }
+
     /// How many bytes of the file are those of its `living` events. Events only ever die, so the index is
     /// read only when their number has changed; without it all count alike.
     pub fn weigh(&self, disk: &dyn Disk, living: &Keys) -> u64 {

@@ -243,23 +243,11 @@ impl Staging {
     /// Senders that die, one after the other, must not fill the disk with what none of the next needs.
     fn release(&mut self) -> Result<(), StorageError> {
         if let Some(opened) = self.opened.as_ref().filter(|_| !self.released) {
-            let nothing = Keys::default();
-            let kept = if self.fits_only_anew(opened)? { &nothing } else { &opened.held };
-            self.released = self.store.release(kept)?;
+            // Once it is known what is missing, all else that is needed has to stay.
+            let is_short = self.wanted.is_none() && self.store.check_room("receiving").is_err();
+            self.released = self.store.release(&opened.held, is_short)?;
         }
         Ok(())
-    }
-
-    /// Whether what came of larger snapshots has filled the disk, and this one would fit in its place. If
-    /// not it stays, for the day when somebody makes room.
-    fn fits_only_anew(&self, opened: &Snapshot) -> Result<bool, StorageError> {
-        let (free, least) = (self.store.free_bytes()?, limits::SNAPSHOT_FREE_BYTES_MIN);
-        let own = self.store.state().current.clone();
-        let all = opened.held.count();
-        let lacking = own.map_or(all, |own| opened.held.minus(&own.held).count());
-        let offered: u128 = self.files.iter().map(|file| u128::from(file.len)).sum();
-        let needed = offered * u128::from(lacking) / u128::from(all.max(1)) + u128::from(least);
-        Ok(free < least && needed <= u128::from(free + self.store.staged_bytes()))
     }
 }
 

@@ -258,8 +258,9 @@ impl EventStore {
     }
 
     /// Lets go of what came for snapshots that never arrived: segments that neither a snapshot here
-    /// needs nor the one that is on its way now. Says no, and does nothing, while one is being built.
-    pub(super) fn release(&self, incoming: &Keys) -> Result<bool, StorageError> {
+    /// needs nor the one that is on its way now. If room `is_short`, also those of which that one needs
+    /// less than half: it brings that again. Says no, and does nothing, while one is being built.
+    pub(super) fn release(&self, incoming: &Keys, is_short: bool) -> Result<bool, StorageError> {
         let _commit = self.lock_commit();
         if self.is_building() {
             return Ok(false);
@@ -267,9 +268,14 @@ impl EventStore {
         let old = self.state();
         let (current, previous) = (old.current.clone(), old.previous.clone());
         let held = current.iter().chain(&previous).map(|snapshot| &snapshot.held);
-        let incoming = Some(incoming).filter(|_| !planted(Bug::NextSenderBeginsAnew));
-        let needed = Keys::union(held.chain(incoming));
-        let is_needed = |segment: &&Arc<Segment>| !segment.keys.both(&needed).is_empty();
+        let held = Keys::union(held);
+        let is_needed = |segment: &&Arc<Segment>| {
+            let living = segment.keys.both(incoming);
+            let is_in_vain = living.is_empty()
+                || is_short && segment.is_sparse(self.disk(), &living)
+                || planted(Bug::NextSenderBeginsAnew);
+            !is_in_vain || !segment.keys.both(&held).is_empty()
+        };
         let segments: Vec<_> = old.segments.iter().filter(is_needed).cloned().collect();
         if segments.len() < old.segments.len() {
             self.commit(State { current, previous, segments })?;
@@ -348,8 +354,8 @@ impl EventStore {
     /// Gives no file this name from now on. Names are unique in a cluster, but every new incarnation begins
     /// with those of node 0, and a backup brings them to the next.
     pub(super) fn avoid_name(&self, name: &str) {
-        let next = files::number(name).and_then(|number| number.checked_add(1));
-        self.0.next.fetch_max(next.unwrap_or(0), Ordering::Relaxed);
+        let next = files::number(name).map_or(0, |number| number + 1);
+        self.0.next.fetch_max(next, Ordering::Relaxed);
     }
 
     /// Keeps others from changing the manifest.
