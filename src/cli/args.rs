@@ -375,13 +375,15 @@ pub struct Publish {
     /// Publish a whole file as one event.
     #[arg(long, value_name = "FILE", conflicts_with_all = ["body", "size"])]
     pub file: Option<PathBuf>,
-    /// Name of a lane to open or resume: what was published on it is not published again.
+    /// Name of a lane to open or go on with. The first event that times out ends the run, so that the
+    /// next can go on from there.
     #[arg(long, value_name = "NAME")]
     pub lane: Option<Name>,
     /// Supplier admin that the lane is of [default: default].
     #[arg(long, value_name = "NAME")]
     pub admin: Option<Name>,
-    /// Lane sequence of the first event; a repeat is answered with its original place.
+    /// Lane sequence of the first event, which makes a run repeatable: what the lane has taken is
+    /// answered with its original place, and not published again.
     #[arg(long, value_name = "N", requires = "lane")]
     pub sequence: Option<u64>,
     /// Id of the event: published again within the channel's dedup_window, from anywhere, it is

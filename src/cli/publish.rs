@@ -34,6 +34,7 @@ pub async fn run(common: &Common, flags: &Publish) -> Result<Exit, Failure> {
         admin: flags.admin.clone(),
         first_sequence: flags.sequence,
         deadline: patience,
+        ends_at_deadline: flags.lane.is_some(),
         ..PublishOptions::default()
     };
     if let Some(ms @ 1..1000) = flags.event_timeout {

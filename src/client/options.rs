@@ -127,6 +127,9 @@ pub struct PublishOptions {
     /// An event not answered after this long is given up: [`super::PublishError`] then says
     /// whether it was refused or its outcome is unknown.
     pub deadline: Duration,
+    /// Such an event ends the lane, with all behind it. Otherwise its sequence is stepped over for good, and
+    /// later events go on: a run that repeats this one could not fill the gap.
+    pub ends_at_deadline: bool,
     /// Events that may wait for an answer, at most [`limits::LANE_IN_FLIGHT_MAX`]. Beyond it
     /// publishing waits.
     pub in_flight_events: usize,
@@ -143,6 +146,7 @@ impl Default for PublishOptions {
             bridged: false,
             first_sequence: None,
             deadline: Duration::from_secs(30),
+            ends_at_deadline: false,
             in_flight_events: limits::LANE_IN_FLIGHT_MAX,
             in_flight_bytes: 16 << 20,
         }

@@ -253,3 +253,18 @@ async fn a_consumer_that_says_goodbye_has_failed_nothing() {
     });
     status.await;
 }
+
+/// More events than may be in flight, so that some are given after others have timed out.
+#[tokio::test]
+async fn a_run_that_timed_out_on_a_named_lane_can_be_repeated_without_a_gap() {
+    let cluster = cluster(1, &[]).await;
+    cluster.consumer("default", "worker").await;
+    cluster.lines(&["qos", "set", "default", "max_queue_bytes=10000"]).await;
+    let run = ["pub", "default", "--count", "9000", "--lane", "import", "--sequence", "1", "-q"];
+    let full = cluster.run(&[&run[..], &["--timeout", "2"]].concat()).await;
+    assert!(!full.status.success(), "{}", both(&full));
+
+    cluster.lines(&["qos", "set", "default", "max_queue_bytes=10000000"]).await;
+    assert_eq!(cluster.lines(&run).await[0]["acked"], 9000);
+    cluster.until("each is there once", |s| s["channels"][0]["accepted"] == 9000).await;
+}

@@ -372,7 +372,10 @@ impl Lane {
                 Rejection::new(Code::NoLeader, message)
                     .hint("look at the cluster's status, or wait longer")
             });
-            self.give_up(due, &reason);
+            match self.options.ends_at_deadline {
+                true => self.fail(reason),
+                false => self.give_up(due, &reason),
+            }
         }
     }
 
