@@ -190,7 +190,7 @@ pub(super) async fn answer<E: RaftRuntime>(
         true => PayloadKey { position: key.position + 1, ..key },
         false => key,
     };
-    let read = replica.payloads(keys.iter().map(|key| of(*key)).collect()).await;
+    let read = replica.own_payloads(keys.iter().map(|key| of(*key)).collect()).await;
     for (key, payload) in keys.iter().zip(read) {
         if let Ok(payload) = payload {
             record::encode(*key, &payload, &mut records);

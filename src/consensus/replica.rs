@@ -337,8 +337,25 @@ impl<E: RaftRuntime> Replica<E> {
         self.0.facts.payloads.cache.get(key)
     }
 
-    /// Payloads from wherever they are, in the order of the keys; ascending keys are cheapest.
+    /// Payloads from wherever they are, in the order of the keys; ascending keys are cheapest. Waits up to
+    /// [`limits::REPAIR_WAIT_MS`] for those that are damaged here to be fetched from a member.
     pub async fn payloads(&self, keys: Vec<PayloadKey>) -> Vec<Result<Payload, PayloadError>> {
+        let found = self.own_payloads(keys.clone()).await;
+        if !found.iter().any(|read| matches!(read, Err(PayloadError::Unreadable { .. }))) {
+            return found;
+        }
+        let mut damage = self.0.facts.payloads.store.damage();
+        tokio::select! { biased;
+            _ = damage.wait_for(|damage| !damage.is_healing()) => self.own_payloads(keys).await,
+            () = self.0.env.sleep(Duration::from_millis(limits::REPAIR_WAIT_MS)) => found,
+        }
+    }
+
+    /// The same without waiting: members that wait for each other would repair nothing.
+    pub(super) async fn own_payloads(
+        &self,
+        keys: Vec<PayloadKey>,
+    ) -> Vec<Result<Payload, PayloadError>> {
         let payloads = self.0.facts.payloads.clone();
         let stopping = |key: &PayloadKey| {
             Err(PayloadError::Unreadable { key: *key, reason: "the node is stopping".into() })

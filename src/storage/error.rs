@@ -21,7 +21,7 @@ pub enum StorageError {
     #[error("{what} is damaged: {detail}")]
     Corrupt { what: String, detail: String },
     /// The payload of one event is damaged; a peer may have it intact.
-    #[error("payload {key} is damaged on disk: {detail}; fetch it from a peer")]
+    #[error("payload {key} is damaged on disk: {detail}; a running node fetches it from a member")]
     CorruptEvent { key: PayloadKey, detail: String },
     /// Another process works on the directory.
     #[error("{dir} is in use by another node; stop it, or choose another directory")]

@@ -193,7 +193,10 @@ pub const NACK_DELAY_MS_MAX: u64 = 3_600_000;
 pub const SETTLE_EVENTS_MAX: u64 = 262_144;
 /// Requests of sessions that may wait for the delivery task. Beyond it sessions wait.
 pub const DELIVERY_REQUESTS_MAX: usize = 4096;
-/// An event whose payload cannot be read is tried again after this long, in milliseconds.
+/// A read of a damaged event waits so long for its repair, in milliseconds, and what follows it for the
+/// same client waits, too. After that the others go first, and …
+pub const REPAIR_WAIT_MS: u64 = 2_000;
+/// … an event whose payload cannot be read is tried again after this long, in milliseconds.
 pub const UNREADABLE_RETRY_MS: u64 = 5_000;
 /// Damaged events that a member may ask another for at once. More are refused; the asker splits.
 pub const FETCH_KEYS_MAX: usize = 1024;

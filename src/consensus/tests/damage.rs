@@ -42,10 +42,27 @@ async fn damaged_events_are_fetched_from_whoever_has_them() {
     rig.stop().await;
 }
 
+/// Else a consumer would get the events behind it first.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_read_of_a_damaged_event_waits_for_its_repair() {
+    let (rig, supplier) = relocated(Duration::from_secs(3600)).await;
+    let (node, disk) = (&rig.nodes[&1], &rig.disks[&1]);
+    let oldest = disk.paths().into_iter().find(|path| path.contains("/seg-")).unwrap();
+    assert!(disk.flip_bit(&oldest, 8 * 300));
+    assert_eq!(check_payloads(node, supplier.channel).await, supplier.acked);
+    until("its repair", || (node.status().damage.repaired == 1).then_some(())).await;
+    rig.stop().await;
+}
+
 /// A cluster that scrubs all the time, with snapshots and segments.
 async fn scrubbing() -> (Rig, Supplier) {
+    relocated(Duration::from_millis(20)).await
+}
+
+/// The same with such pauses between rounds.
+async fn relocated(scrub_pause: Duration) -> (Rig, Supplier) {
     let mut rig = Rig::new(3, 32 << 10).await;
-    rig.scrub.pause = Duration::from_millis(20);
+    rig.scrub.pause = scrub_pause;
     let mut supplier = Supplier::open(&rig.leader().await).await;
     for _ in 0..100 {
         let leader = rig.leader().await;

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use super::files;
 use crate::types::PayloadKey;
 
 /// Damage found while the node runs.
@@ -24,12 +25,20 @@ pub struct Suspect {
     pub first: Option<PayloadKey>,
     /// How much [`Damage::found`] counts for this file; 0 until it was examined.
     pub(super) found: u64,
+    /// A repair was tried, and some of it was nowhere to be had.
+    pub(super) is_incurable: bool,
 }
 
 impl Damage {
     /// Events that cannot be read here.
     pub fn lost(&self) -> u64 {
         self.suspects.values().map(|suspect| suspect.lost).sum()
+    }
+
+    /// Whether events that cannot be read now may be whole again in a moment.
+    pub fn is_healing(&self) -> bool {
+        let mut suspects = self.suspects.iter();
+        suspects.any(|(name, suspect)| !files::is_snapshot(name) && !suspect.is_incurable)
     }
 
     /// One line for people; `None` if all is well.

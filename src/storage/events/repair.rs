@@ -183,6 +183,9 @@ impl EventStore {
             next.previous = None;
             let still: Vec<_> = missing.into_iter().filter(|key| next.needs(*key)).collect();
             if !still.is_empty() {
+                self.set_damage(|damage| {
+                    damage.suspects.entry(name).and_modify(|suspect| suspect.is_incurable = true);
+                });
                 return Ok(still);
             }
             tracing::warn!(

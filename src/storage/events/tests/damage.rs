@@ -68,7 +68,9 @@ fn what_nobody_has_stays_listed_and_what_nobody_needs_is_left_out() {
     assert!(store.read(key(1, 0)).unwrap_err().is_corruption());
     let found = wounded(&store).remove(0);
     assert!(!found.lost[0].is(&payload(key(2, 0))), "another event is not taken for it");
+    assert!(store.damage().peek().is_healing());
     assert_eq!(store.heal(found, Model::new()).unwrap(), [key(1, 0)]);
+    assert!(!store.damage().peek().is_healing(), "readers would wait for it again and again");
     assert_eq!((store.damage().peek().lost(), store.damage().peek().repaired), (1, 0));
     assert!(store.read(key(1, 0)).is_err(), "and the rest is there");
     check_holds(&store, &model(&[key(1, 1)]));
