@@ -89,6 +89,9 @@ bugs! {
     BacklogInMemory, "backlog-in-memory", Scenario("backlog-beyond-memory"),
         "Events stay in memory: somebody may want them.",
         "memory is bounded";
+    DeadSegmentsStay, "dead-segments-stay", Scenario("backlog-beyond-memory"),
+        "A segment of which nothing is needed has nothing to be copied, so it is left alone.",
+        "the space of what is settled comes back";
     PurgedLogStays, "purged-log-stays", Scenario("unacked-events-do-not-fill-the-disk"),
         "Once the floor of the log is saved, what lies below it is as good as gone.",
         "disk use follows what is pending";
@@ -109,7 +112,13 @@ bugs! {
         "an undamaged node serves, no acknowledged event is lost";
 
     // Full disks.
-    FloorIgnored, "floor-ignored", Scenario("full-disks"),
+    ShortLeaderStays, "short-leader-stays", Scenario("short-disks"),
+        "A majority has room, so whoever leads may as well go on.",
+        "a leader whose disk is short hands over";
+    GateShutsAll, "gate-shuts-all", Scenario("short-disks"),
+        "Where there is no room nothing goes into the log, whatever it is.",
+        "settlements go on from the reserve";
+    FloorIgnored, "floor-ignored", Scenario("short-disks"),
         "The disk is looked at, and never found short: there is always some room left.",
         "publishes are refused before a disk is full";
     FullIsWritten, "full-is-written", Simulation,
@@ -213,6 +222,12 @@ bugs! {
     DeathUnnoticed, "death-unnoticed", Scenario("quick-failovers"),
         "That a leader's connection has ended says little: whether it is gone is for timeouts to find.",
         "a dead leader is replaced at once";
+    LateAcksAwaited, "late-acks-awaited", Scenario("failovers-with-a-backlog"),
+        "A new leader delivers a second later: acks of the tenure before come first, and less is repeated.",
+        "consumers are served at once after a failover";
+    PatienceIsFlat, "patience-is-flat", Scenario("narrow-links"),
+        "A second is ample for an append, whatever its size.",
+        "a slow link is slow, and no more than that";
     SilenceWaitedOut, "silence-waited-out", Scenario("silent-leaders"),
         "An election is due when the patience with a leader ends, twice the longest timeout.",
         "a silent leader is replaced in time";

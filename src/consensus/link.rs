@@ -3,6 +3,9 @@
 //! A link never retries a request: openraft does that. It notices a dead connection in four ways
 //! (the stream ends, a write fails, requests go unanswered for [`SILENCE_MAX`], or another link met
 //! another [`Life`] of the peer), fails whatever waits on it, and dials again for the next request.
+//!
+//! A large request may need longer on a narrow way than anybody would wait for a dead peer. So it gets twice as
+//! long as the large one before it took, answered or not: repeating it gets it through in the end.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -13,7 +16,9 @@ use thiserror::Error;
 use tokio::sync::{Notify, mpsc, oneshot};
 
 use crate::env::Runtime;
+use crate::planted::{Bug, planted};
 use crate::transport::{FrameError, FrameOut, Net, Reader, Writer};
+use crate::types::limits::{SLOWEST_BYTES_PER_S, SMALL_MESSAGE_BYTES};
 use crate::wire::Welcome;
 
 use super::dial::Dialer;
@@ -72,6 +77,8 @@ struct Inside {
     waiting: BTreeMap<u64, oneshot::Sender<Answer>>,
     /// When the first request after the last sign of life was made.
     asked_at: Option<Duration>,
+    /// How long the last large request was waited for.
+    large_took: Duration,
 }
 
 impl Shared {
@@ -127,9 +134,24 @@ impl<E: Runtime> Link<E> {
         Link { calls, shared, env }
     }
 
-    /// Asks and waits for the answer, at most `ttl`. The bulk follows the head in the frame,
-    /// uncopied.
+    /// Asks and waits for the answer, at most `ttl`, and for a large bulk perhaps as much longer as it takes on
+    /// the slowest way. The bulk follows the head in the frame, uncopied.
     pub async fn call(&self, request: &Request, bulk: Vec<Bytes>, ttl: Duration) -> Answer {
+        let bytes: usize = bulk.iter().map(Bytes::len).sum();
+        if bytes <= SMALL_MESSAGE_BYTES || planted(Bug::PatienceIsFlat) {
+            return self.call_within(request, bulk, ttl).await;
+        }
+        let slowest = Duration::from_secs_f64(bytes as f64 / SLOWEST_BYTES_PER_S as f64);
+        let ttl = (2 * self.shared.lock().large_took).clamp(ttl, ttl + slowest);
+        let began = self.env.monotonic();
+        let answer = self.call_within(request, bulk, ttl).await;
+        if !matches!(answer, Err(CallError::Unreachable(_))) {
+            self.shared.lock().large_took = self.env.monotonic().saturating_sub(began).min(ttl);
+        }
+        answer
+    }
+
+    async fn call_within(&self, request: &Request, bulk: Vec<Bytes>, ttl: Duration) -> Answer {
         let (tell, told) = oneshot::channel();
         let id = {
             let mut inside = self.shared.lock();

@@ -12,11 +12,11 @@
 //! listed, its delivery is tried again, and so is this, every [`limits::REPAIR_RETRY_MS`].
 
 use std::collections::BTreeMap;
-use std::ops::Bound;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::stream::{FuturesUnordered, StreamExt};
 use openraft::async_runtime::WatchReceiver;
 
 use crate::planted::{Bug, planted};
@@ -34,8 +34,9 @@ use super::raft::Raft;
 use super::replica::Replica;
 use super::rpc::{Request, Response};
 
-/// Longest wait for an answer, which may have to be read from a busy disk.
-const FETCH_MAX: Duration = Duration::from_secs(5);
+/// Longest wait for an answer, which may have to be read from a busy disk and come the slowest way.
+const FETCH_MAX: Duration =
+    Duration::from_secs(5 + (limits::FETCH_BYTES_MAX / limits::SLOWEST_BYTES_PER_S) as u64);
 
 /// The task that repairs.
 pub(super) struct Repairer<N, E: RaftRuntime> {
@@ -92,40 +93,40 @@ impl<N: Net, E: RaftRuntime> Repairer<N, E> {
         Ok(())
     }
 
-    /// What can be had of the lost events.
+    /// What can be had of the lost events. All members are asked at once: deliveries wait meanwhile, and one
+    /// may be silent.
     async fn find(&self, wounded: &Wounded) -> BTreeMap<PayloadKey, Payload> {
-        let mut wanted: BTreeMap<_, _> =
-            wounded.lost.iter().map(|lost| (lost.key, *lost)).collect();
-        let mut found = BTreeMap::new();
-        let mut take = |wanted: &mut BTreeMap<PayloadKey, _>, payloads: BTreeMap<_, Payload>| {
-            for (key, payload) in payloads {
-                let fits = |lost: &crate::storage::events::Lost| lost.is(&payload);
-                if wanted.get(&key).is_some_and(fits) || planted(Bug::RepairUnchecked) {
-                    wanted.remove(&key);
-                    found.insert(key, payload);
-                }
-            }
+        let lost: BTreeMap<_, _> = wounded.lost.iter().map(|lost| (lost.key, *lost)).collect();
+        let fits = |(key, payload): &(PayloadKey, Payload)| {
+            lost.get(key).is_some_and(|lost| lost.is(payload)) || planted(Bug::RepairUnchecked)
         };
         let payloads = self.facts.payloads.clone();
-        let keys: Vec<_> = wanted.keys().copied().collect();
+        let keys: Vec<_> = lost.keys().copied().collect();
         let here = self.env.blocking(move || payloads.read_elsewhere(&keys)).await;
-        take(&mut wanted, here.unwrap_or_default());
-        for member in self.others() {
-            let link = Link::new(member, self.dialer.clone(), self.env.clone());
-            let mut after = None;
-            loop {
-                let rest = (after.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded);
-                let keys = wanted.range(rest).map(|(key, _)| *key);
-                let keys: Vec<_> = keys.take(limits::FETCH_KEYS_MAX).collect();
-                let Some(last) = keys.last().copied() else { break };
-                let Some(payloads) = self.ask(&link, keys.clone()).await else { break };
-                // An answer is limited; and a member may have given up some, and have others.
-                let came = keys.into_iter().rfind(|key| payloads.contains_key(key));
-                after = came.or(Some(last));
-                take(&mut wanted, payloads);
-            }
+        let mut found: BTreeMap<_, _> = here.into_iter().flatten().filter(fits).collect();
+        let wanted: Vec<_> = lost.keys().copied().filter(|key| !found.contains_key(key)).collect();
+        let fetch = |member| self.fetch(member, &wanted);
+        let mut answers: FuturesUnordered<_> = self.others().into_iter().map(fetch).collect();
+        while found.len() < lost.len()
+            && let Some(fetched) = answers.next().await
+        {
+            found.extend(fetched.into_iter().filter(fits));
         }
         found
+    }
+
+    /// What a member has of these events, ascending, for as long as it answers.
+    async fn fetch(&self, member: Member, mut wanted: &[PayloadKey]) -> Vec<(PayloadKey, Payload)> {
+        let link = Link::new(member, self.dialer.clone(), self.env.clone());
+        let mut fetched = Vec::new();
+        while let Some(keys) = wanted.chunks(limits::FETCH_KEYS_MAX).next() {
+            let Some(payloads) = self.ask(&link, keys.to_vec()).await else { break };
+            // An answer is limited; and a member may have given up some, and have others.
+            let came = keys.iter().rposition(|key| payloads.contains_key(key));
+            wanted = &wanted[came.map_or(keys.len(), |at| at + 1)..];
+            fetched.extend(payloads);
+        }
+        fetched
     }
 
     /// Those of the events that a member has; `None`: it does not answer.

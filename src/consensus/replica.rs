@@ -290,7 +290,7 @@ impl<E: RaftRuntime> Replica<E> {
 
     /// The same with a callback, which must be quick and may be called before this returns.
     pub fn submit(&self, source: u64, command: Command, done: Done) {
-        if matches!(command, Command::Publish(_))
+        if (matches!(command, Command::Publish(_)) || planted(Bug::GateShutsAll))
             && let Some(lack) = self.0.gate.peek()
         {
             return done(Err(ProposeError::NoRoom(lack)));
@@ -346,9 +346,11 @@ impl<E: RaftRuntime> Replica<E> {
         }
         let mut damage = self.0.facts.payloads.store.damage();
         tokio::select! { biased;
-            _ = damage.wait_for(|damage| !damage.is_healing()) => self.own_payloads(keys).await,
-            () = self.0.env.sleep(Duration::from_millis(limits::REPAIR_WAIT_MS)) => found,
+            _ = damage.wait_for(|damage| !damage.is_healing()) => {}
+            // It may be another file that takes so long.
+            () = self.0.env.sleep(Duration::from_millis(limits::REPAIR_WAIT_MS)) => {}
         }
+        self.own_payloads(keys).await
     }
 
     /// The same without waiting: members that wait for each other would repair nothing.

@@ -36,7 +36,7 @@ pub async fn route<E: Runtime>(
         }),
         () = env.sleep(patience) => {
             Err(Rejection::new(Code::NoLeader, "no leader is known here")
-                .hint("try again in a moment, or through another node"))
+                .hint("try again in a moment, or through another node; `aqueduct status --stale` shows who is missing"))
         }
     }
 }

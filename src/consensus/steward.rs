@@ -198,7 +198,7 @@ impl<N: Net, E: RaftRuntime> Steward<N, E> {
         let server = self.raft.server_metrics().borrow_watched().clone();
         let voters = server.membership_config.membership().get_joint_config().clone();
         let mut lack = lack(&voters, &census);
-        if mine.short && lack.is_none() {
+        if mine.short && lack.is_none() && !planted(Bug::ShortLeaderStays) {
             // Its own disk is to be spared, although there is a majority without it.
             if let Some(to) = successor(self.me(), &census, &self.lags())
                 && memory.leaving.begins(now)

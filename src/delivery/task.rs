@@ -15,6 +15,7 @@ use super::sweep::Sweep;
 use crate::dispatch::Departure;
 use crate::env::Runtime;
 use crate::machine::{Command, Reply};
+use crate::planted::{Bug, planted};
 use crate::types::{ChannelId, Rejection, Stamp, Tenure, limits};
 use crate::wire::DELAYS_SINCE;
 
@@ -90,6 +91,10 @@ impl<C: Cluster, E: Runtime> Task<C, E> {
         self.set_tenure(self.cluster.tenure());
         loop {
             match self.next_event().await {
+                Event::Tenure(Some(_)) if planted(Bug::LateAcksAwaited) => {
+                    self.env.sleep(Duration::from_secs(1)).await;
+                    self.set_tenure(self.cluster.tenure());
+                }
                 Event::Tenure(tenure) => self.set_tenure(tenure),
                 Event::Notice(notice) => self.notice(notice),
                 Event::End((token, outcome)) => self.completed(token, outcome),

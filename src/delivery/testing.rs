@@ -33,6 +33,8 @@ struct World {
     payloads: BTreeMap<PayloadKey, Payload>,
     unreadable: BTreeSet<PayloadKey>,
     on_disk: bool,
+    /// How long a read of the disk takes.
+    read_ms: u64,
     dirty: BTreeSet<ChannelId>,
     held: Option<Vec<(Command, Done)>>,
     refusing: Option<Rejection>,
@@ -47,6 +49,7 @@ impl FakeCluster {
             payloads: BTreeMap::new(),
             unreadable: BTreeSet::new(),
             on_disk: false,
+            read_ms: 0,
             dirty: BTreeSet::new(),
             held: None,
             refusing: None,
@@ -122,6 +125,12 @@ impl FakeCluster {
             true => world.unreadable.insert(key),
             false => world.unreadable.remove(&key),
         };
+    }
+
+    /// Payloads are on a disk that takes so long for each read.
+    pub fn slow_down(&self, read_ms: u64) {
+        let mut world = self.0.world.lock().unwrap();
+        (world.on_disk, world.read_ms) = (true, read_ms);
     }
 }
 
@@ -205,6 +214,8 @@ impl Cluster for FakeCluster {
     }
 
     async fn payloads(&self, keys: Vec<PayloadKey>) -> Vec<Result<Payload, String>> {
+        let read_ms = self.0.world.lock().unwrap().read_ms;
+        self.0.time.sleep(std::time::Duration::from_millis(read_ms)).await;
         let world = self.0.world.lock().unwrap();
         let read = |key: PayloadKey| match world.payloads.get(&key) {
             Some(payload) if !world.unreadable.contains(&key) => Ok(payload.clone()),

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::pin::pin;
 use std::time::Duration;
 
-use futures::{StreamExt, stream};
+use futures::{FutureExt, Stream, StreamExt, stream};
 use tokio::io::AsyncWrite;
 
 use super::serve::End;
@@ -16,7 +16,7 @@ use crate::planted::{Bug, planted};
 use crate::transport::{FrameError, FrameWriter};
 use crate::types::{ChannelId, Payload, PayloadKey, Seq, SeqRange, Stamp, limits};
 use crate::wire::{
-    Backlog, DATED_SINCE, DeadLetter, Deliver, Delivery, Gap, ROUTES_SINCE, ServerMessage,
+    Backlog, DATED_SINCE, DeadLetter, Deliver, Delivery, Gap, Pong, ROUTES_SINCE, ServerMessage,
 };
 
 /// Bytes of a delivery besides its event, about.
@@ -106,7 +106,7 @@ impl<W: AsyncWrite + Unpin, C: Cluster, E: Runtime> Writer<W, C, E> {
         let frames = stream::iter(frames(std::mem::take(&mut heads.events)));
         let loading = frames.map(|frame| load(cluster.clone(), frame));
         let mut loaded = pin!(loading.buffered(FRAMES_LOADING));
-        while let Some((frame, payloads)) = loaded.next().await {
+        while let Some((frame, payloads)) = self.next_loaded(&mut loaded).await? {
             let letters = match heads.dead_letters {
                 true => self.cluster.read(|machine| letters(machine, heads.channel, &frame)),
                 false => BTreeMap::new(),
@@ -128,6 +128,25 @@ impl<W: AsyncWrite + Unpin, C: Cluster, E: Runtime> Writer<W, C, E> {
             }
         }
         Ok(())
+    }
+
+    /// Waits for a disk, or for a repair; what was fed before does not. The answers to pings wait, too, so the
+    /// client is told unasked that the server lives: it would leave, and all that it was sent would count as failed.
+    async fn next_loaded<T>(
+        &mut self,
+        loaded: &mut (impl Stream<Item = T> + Unpin),
+    ) -> Result<Option<T>, End> {
+        if let Some(next) = loaded.next().now_or_never() {
+            return Ok(next);
+        }
+        loop {
+            self.flush().await?;
+            tokio::select! { biased;
+                next = loaded.next() => return Ok(next),
+                () = self.env.sleep(Duration::from_millis(limits::SIGN_OF_LIFE_MS)) => {}
+            }
+            self.feed(&Pong { nonce: 0 }.into()).await?;
+        }
     }
 
     /// Says how far a durable proxy is.

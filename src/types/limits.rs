@@ -193,6 +193,12 @@ pub const NACK_DELAY_MS_MAX: u64 = 3_600_000;
 pub const SETTLE_EVENTS_MAX: u64 = 262_144;
 /// Requests of sessions that may wait for the delivery task. Beyond it sessions wait.
 pub const DELIVERY_REQUESTS_MAX: usize = 4096;
+/// A client whose events take long to read hears from its session so often, in milliseconds.
+pub const SIGN_OF_LIFE_MS: u64 = 250;
+/// Bytes that the slowest way, to a client or between nodes, carries in a second: 1 Mbit/s.
+pub const SLOWEST_BYTES_PER_S: usize = 128 << 10;
+/// Messages up to this size count as there at once.
+pub const SMALL_MESSAGE_BYTES: usize = 64 << 10;
 /// A read of a damaged event waits so long for its repair, in milliseconds, and what follows it for the
 /// same client waits, too. After that the others go first, and …
 pub const REPAIR_WAIT_MS: u64 = 2_000;
@@ -298,6 +304,8 @@ pub const ROOM_TO_OPEN_BYTES: u64 = 32 << 20;
 pub const REGISTER_BYTES_MAX: usize = 4 << 10;
 /// Bytes of events gathered, sorted and written as one segment of the event store.
 pub const SEGMENT_BYTES_TARGET: usize = 8 << 20;
+/// Once the event store has so many bytes, new segments do not stay in the kernel's page cache.
+pub const SEGMENTS_CACHED_BYTES: u64 = 128 << 20;
 /// Bytes of events in one block of a segment; a larger event has a block of its own.
 pub const BLOCK_BYTES_MAX: usize = 16 << 10;
 /// Bytes of entries that leave memory and are looked at together: what somebody waits for is written

@@ -173,7 +173,7 @@ pub struct Goodbye {
     pub reason: Rejection,
 }
 
-/// The answer to `Ping`.
+/// The answer to `Ping`; or, with nonce 0, a sign of life of a server that takes long to read events.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Pong {
     pub nonce: u64,

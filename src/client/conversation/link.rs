@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use crate::client::Options;
+use crate::types::limits::{SLOWEST_BYTES_PER_S, SMALL_MESSAGE_BYTES};
 use crate::types::{Code, Rejection};
 use crate::wire::Welcome;
 
@@ -20,11 +21,6 @@ const FIRST_PATIENCE: Duration = Duration::from_millis(250);
 /// How often each of several servers is asked whether it leads, before any of them will do. Once is not
 /// enough: right after a failure those who are left may still name the leader that was lost.
 const SEEK_ROUNDS: usize = 2;
-
-/// Bytes that the slowest way carries in a second: 1 Mbit/s.
-const SLOWEST: usize = 128 << 10;
-/// Messages up to this size count as there at once.
-const SMALL: usize = 64 << 10;
 
 /// What whoever owns the sockets should do now.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -243,9 +239,10 @@ impl Link {
         }
         let patient = self.slow || self.options.servers.len() < 2;
         if let State::Up(up) = &mut self.state {
-            up.large_since = up.large_since.or((bytes > SMALL).then_some(now));
+            up.large_since = up.large_since.or((bytes > SMALL_MESSAGE_BYTES).then_some(now));
             if patient {
-                let takes = bytes.saturating_sub(SMALL) as f64 / SLOWEST as f64;
+                let takes =
+                    bytes.saturating_sub(SMALL_MESSAGE_BYTES) as f64 / SLOWEST_BYTES_PER_S as f64;
                 up.busy_until = up.busy_until.max(now + Duration::from_secs_f64(takes));
             }
         }

@@ -140,6 +140,24 @@ async fn a_silent_connection_is_given_up() {
 }
 
 #[tokio::test]
+async fn a_large_request_that_is_repeated_gets_ever_longer_up_to_what_the_slowest_way_takes() {
+    let (peer, ms) = (peer().await, Duration::from_millis);
+    let waited = async |bytes, ttl| {
+        let bulk = vec![Bytes::from(vec![0; bytes])];
+        match peer.link.call(&Request::Install, bulk, ttl).await {
+            Err(CallError::Timeout(waited)) => waited,
+            other => panic!("{other:?}"),
+        }
+    };
+    assert_eq!(waited(1 << 20, ms(5)).await, ms(5));
+    assert_eq!(waited(100, ms(5)).await, ms(5), "a small one does not");
+    assert_eq!(waited(1 << 20, ms(5)).await, ms(10));
+    assert_eq!(waited(1 << 20, ms(5)).await, ms(20));
+    peer.link.shared.lock().large_took = PATIENT;
+    assert_eq!(waited(80 << 10, ms(5)).await, ms(5 + 625));
+}
+
+#[tokio::test]
 async fn a_connection_to_an_earlier_life_ends_when_another_meets_the_next() {
     let mut peer = peer().await;
     let lost = tokio::spawn(peer.ask(PATIENT));

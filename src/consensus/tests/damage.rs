@@ -7,7 +7,7 @@ use crate::storage::Opened;
 use crate::types::NodeId;
 
 use super::super::{MemberInfo, Pace};
-use super::rig::{DEADLINE, Node, Rig, Supplier, check_payloads, read_all, until};
+use super::rig::{DEADLINE, Node, Rig, Supplier, check_payloads, host, read_all, until};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn damaged_events_are_fetched_from_whoever_has_them() {
@@ -51,6 +51,17 @@ async fn a_read_of_a_damaged_event_waits_for_its_repair() {
     assert!(disk.flip_bit(&oldest, 8 * 300));
     assert_eq!(check_payloads(node, supplier.channel).await, supplier.acked);
     until("its repair", || (node.status().damage.repaired == 1).then_some(())).await;
+    rig.stop().await;
+}
+
+#[tokio::test]
+async fn a_silent_member_does_not_hold_a_repair_up() {
+    let (rig, supplier) = relocated(Duration::from_secs(3600)).await;
+    let (node, disk) = (&rig.nodes[&1], &rig.disks[&1]);
+    let oldest = disk.paths().into_iter().find(|path| path.contains("/seg-")).unwrap();
+    assert!(disk.flip_bit(&oldest, 8 * 300));
+    rig.net.hold(&host(1), &host(2));
+    assert_eq!(check_payloads(node, supplier.channel).await, supplier.acked);
     rig.stop().await;
 }
 

@@ -248,6 +248,22 @@ async fn an_unreadable_payload_is_told_or_tried_again_and_the_rest_goes_on() {
 }
 
 #[tokio::test]
+async fn a_client_hears_of_the_server_while_its_event_waits_for_a_repair() {
+    let node = Node::new();
+    let (mut supplier, mut consumer) = (node.client(), node.client());
+    let lane = supplier.open_lane().await;
+    supplier.publish(lane, 1, &["a"]).await;
+    node.cluster.slow_down(limits::REPAIR_WAIT_MS);
+    let proxy = consumer.attach(Qos::default(), push(10)).await;
+    assert_eq!(node.delivery.stats(vec![proxy]).await.proxies[&proxy].in_flight, 1);
+    let silence = crate::client::Options::new(["a:1"]).silence_timeout.as_millis() as u64;
+    let heard = node.pass_time_until_heard(&mut consumer, silence / 2).await;
+    assert!(matches!(heard, ServerMessage::Pong(_)), "{heard:?}");
+    let heard = node.pass_time_until_heard(&mut consumer, limits::REPAIR_WAIT_MS).await;
+    assert!(matches!(heard, ServerMessage::Deliver(_)), "{heard:?}");
+}
+
+#[tokio::test]
 async fn the_end_of_a_tenure_sends_clients_elsewhere_and_a_new_one_redelivers() {
     let node = Node::new();
     let (mut supplier, mut consumer) = (node.client(), node.client());

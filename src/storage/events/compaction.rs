@@ -71,6 +71,7 @@ impl Compaction<'_> {
             }
             let living = segment.keys.both(self.needed);
             if living.is_empty() {
+                kept.extend(planted(Bug::DeadSegmentsStay).then(|| segment.clone()));
                 continue;
             }
             let is_sparse = segment.is_sparse(disk, &living);
