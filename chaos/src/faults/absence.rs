@@ -21,6 +21,8 @@ const WITHIN: Duration = Duration::from_secs(30);
 const LOOK_EVERY: Duration = Duration::from_millis(2);
 /// The note of a sender that died while it sent.
 const SENDERS_DIED: &str = "senders_died";
+/// Another, if at least so many percent had arrived.
+const SENDERS_DIED_LATE: (&str, u8) = ("senders_died_late", 90);
 
 /// SIGKILL to a follower; when it is back, SIGKILL to the leader that sends it a snapshot, as soon
 /// as so much of it has arrived.
@@ -61,8 +63,10 @@ impl Inject for Absence {
         if let (Some(here), 0) = (before.receiving, seen.received) {
             let bytes = seen.received_bytes;
             let text = format!("node {leader} died with {here} % there, {bytes} bytes");
-            let note = What::Note { key: SENDERS_DIED.into(), count: 1, text };
-            scene.recorder.record(super::NEMESIS, note);
+            let late = (here >= SENDERS_DIED_LATE.1).then_some(SENDERS_DIED_LATE.0);
+            for key in [SENDERS_DIED].into_iter().chain(late) {
+                scene.record(What::Note { key: key.into(), count: 1, text: text.clone() });
+            }
         }
         // The others are a majority: they go on without it.
         let arrived = until(&admin, |seen| seen.received > 0).await;

@@ -3,9 +3,10 @@
 use anyhow::Result;
 use serde::{Deserialize, Serialize};
 
-use super::whom::Whom;
+use super::whom::{Whom, members};
 use super::{Begun, Inject, Scene};
 use crate::bed::Bed;
+use crate::history::What;
 
 /// Fills the disks of nodes: for real if they have disks of their own, else by the shim.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -36,10 +37,12 @@ impl Inject for DiskFull {
                 _ => scene.bed.shim(*id)?.fill_disk(true)?,
             }
         }
+        scene.record(What::Filled { nodes: targets, of: members(scene).len() });
         Ok(begun)
     }
 
     async fn end(&self, begun: &mut Begun, scene: &mut Scene<'_>) -> Result<String> {
+        scene.record(What::Filled { nodes: Vec::new(), of: members(scene).len() });
         for id in &begun.targets {
             scene.bed.disk(*id)?.relieve()?;
             if let Ok(shim) = scene.bed.shim(*id) {

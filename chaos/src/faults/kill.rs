@@ -2,9 +2,14 @@
 
 use anyhow::Result;
 use serde::{Deserialize, Serialize};
+use tokio::time::Instant;
 
 use super::whom::Whom;
 use super::{Begun, Inject, Scene};
+use crate::history::What;
+
+/// The note of nodes that were started again; count: milliseconds until the first word of all.
+pub const RESTARTED: &str = "restarted_after_ms";
 
 /// Kills nodes, all at once.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -25,7 +30,10 @@ impl Inject for Kill {
     }
 
     async fn end(&self, begun: &mut Begun, scene: &mut Scene<'_>) -> Result<String> {
-        scene.restart_ended(&begun.targets).await?;
+        let began = Instant::now();
+        let text = format!("nodes {:?}", scene.restart_ended(&begun.targets).await?);
+        let count = began.elapsed().as_millis() as u64;
+        scene.record(What::Note { key: RESTARTED.into(), count, text });
         Ok(String::new())
     }
 }

@@ -241,6 +241,11 @@ pub enum What {
     Cleared {
         node: u64,
     },
+    /// The disks of these nodes, out of so many, are filled from here on; none: they are about to be relieved.
+    Filled {
+        nodes: Vec<u64>,
+        of: usize,
+    },
     /// Syncs of files of a node's log have failed; so often a process wrote to such a file afterwards.
     LogSyncFailed {
         node: u64,

@@ -31,6 +31,7 @@ mod order_at_dequeue;
 mod publishes;
 mod replaced_in_time;
 mod resources_bounded;
+mod room_spared;
 mod rot_repaired;
 mod rules;
 mod sound_stays_in;
@@ -105,6 +106,7 @@ pub fn all(rules: &Rules) -> Vec<Box<dyn Invariant>> {
         Box::new(cleared_after_removal::ClearedAfterRemoval::default()),
         Box::new(sound_stays_in::SoundStaysIn::default()),
         Box::new(failed_sync_final::FailedSyncFinal::default()),
+        Box::new(room_spared::RoomSpared::new(rules)),
         Box::new(transfer_resumed::TransferResumed),
         Box::new(newer_refused::NewerRefused),
         Box::new(not_stuck::NotStuck::new(rules)),

@@ -1,28 +1,82 @@
-//! A leader that dies, falls silent or hands over is replaced in time. Judged where the rules name a time,
-//! of faults that come one after the other.
+//! A leader that dies, falls silent or hands over is replaced in time, for suppliers and for each consumer.
+//! Judged where the rules name a time, of faults that come one after the other.
 //!
-//! What counts is the longest time without any acknowledgement, from a fault's beginning to the first one after
-//! its end. A busy machine makes some late, so most of each kind must be.
+//! What counts is the longest time without any acknowledgement, or delivery, from a fault's beginning to the first
+//! one after its end. A busy machine makes some late, so most of each kind must be.
 
 use std::collections::BTreeMap;
 
 use super::{Invariant, Rules};
 use crate::history::{Outcome, Record, Stage, What};
 
-#[derive(Default)]
 pub(super) struct ReplacedInTime {
-    ms_max: Option<u64>,
+    acks: Option<Gaps>,
+    delivery_ms_max: Option<u64>,
+    /// By consumer.
+    deliveries: BTreeMap<String, Gaps>,
+}
+
+/// How long faults hold up what comes steadily otherwise.
+#[derive(Default)]
+struct Gaps {
+    ms_max: u64,
     /// The name of the fault that is timed, and its stage.
     fault: Option<(String, Stage)>,
-    /// Since when nothing was acknowledged in it.
+    /// Since when nothing came in it.
     since: u64,
     /// The longest gap of each fault, by name.
     gaps_ms: BTreeMap<String, Vec<u64>>,
 }
 
+impl Gaps {
+    fn of_at_most(ms_max: u64) -> Gaps {
+        Gaps { ms_max, ..Gaps::default() }
+    }
+
+    /// `came`: the record is of what is waited for.
+    fn observe(&mut self, record: &Record, came: bool) {
+        let gaps = self.fault.as_ref().and_then(|(name, _)| self.gaps_ms.get_mut(name));
+        if let Some(longest) = gaps.and_then(|gaps| gaps.last_mut()) {
+            *longest = (*longest).max(record.at.saturating_sub(self.since) / 1000);
+        }
+        match &record.what {
+            What::Fault { fault, stage, .. } => {
+                if *stage == Stage::Begin {
+                    self.gaps_ms.entry(fault.clone()).or_default().push(0);
+                    self.since = record.at;
+                }
+                self.fault = Some((fault.clone(), *stage));
+            }
+            // Suppliers stop when the faults are over.
+            What::Phase { .. } => self.fault = None,
+            _ if came => {
+                self.since = record.at;
+                self.fault.take_if(|(_, stage)| *stage == Stage::End);
+            }
+            _ => {}
+        }
+    }
+
+    fn objections(&self, whom: &str) -> Vec<String> {
+        let most = self.ms_max;
+        let objection = |(name, gaps): (&String, &Vec<u64>)| {
+            let late = gaps.iter().filter(|ms| **ms > most).count();
+            (late > gaps.len() / 2).then(|| {
+                format!("failovers by {name} held {whom} up for more than {most} ms: {gaps:?}")
+            })
+        };
+        self.gaps_ms.iter().filter_map(objection).collect()
+    }
+
+    fn longest(&self) -> Option<u64> {
+        self.gaps_ms.values().flatten().copied().max()
+    }
+}
+
 impl ReplacedInTime {
     pub fn new(rules: &Rules) -> ReplacedInTime {
-        ReplacedInTime { ms_max: rules.failover_ms_max, ..ReplacedInTime::default() }
+        let acks = rules.failover_ms_max.map(Gaps::of_at_most);
+        ReplacedInTime { acks, delivery_ms_max: rules.delivery_ms_max, deliveries: BTreeMap::new() }
     }
 }
 
@@ -32,51 +86,38 @@ impl Invariant for ReplacedInTime {
     }
 
     fn judges(&self, what: &What) -> bool {
-        self.ms_max.is_some() && matches!(what, What::Fault { .. })
+        (self.acks.is_some() || self.delivery_ms_max.is_some())
+            && matches!(what, What::Fault { .. })
     }
 
     fn observe(&mut self, record: &Record) -> Result<(), String> {
-        let gaps = self.fault.as_ref().and_then(|(name, _)| self.gaps_ms.get_mut(name));
-        if let Some(longest) = gaps.and_then(|gaps| gaps.last_mut()) {
-            *longest = (*longest).max(record.at.saturating_sub(self.since) / 1000);
+        let what = &record.what;
+        if let (What::Subscribed { consumer, .. }, Some(most)) = (what, self.delivery_ms_max) {
+            self.deliveries.insert(consumer.clone(), Gaps::of_at_most(most));
         }
-        match &record.what {
-            What::Fault { fault, stage, .. } if self.ms_max.is_some() => {
-                if *stage == Stage::Begin {
-                    self.gaps_ms.entry(fault.clone()).or_default().push(0);
-                    self.since = record.at;
-                }
-                self.fault = Some((fault.clone(), *stage));
-            }
-            What::Published { outcome: Outcome::Ok(_), .. } => {
-                self.since = record.at;
-                self.fault.take_if(|(_, stage)| *stage == Stage::End);
-            }
-            // Suppliers stop when the faults are over.
-            What::Phase { .. } => self.fault = None,
-            _ => {}
+        if let Some(acks) = &mut self.acks {
+            acks.observe(record, matches!(what, What::Published { outcome: Outcome::Ok(_), .. }));
+        }
+        for (name, gaps) in &mut self.deliveries {
+            gaps.observe(
+                record,
+                matches!(what, What::Delivered { consumer, .. } if consumer == name),
+            );
         }
         Ok(())
     }
 
     fn finish(&mut self, _: bool) -> Vec<String> {
-        let Some(most) = self.ms_max else { return Vec::new() };
-        let objection = |(name, gaps): (&String, &Vec<u64>)| {
-            let late = gaps.iter().filter(|ms| **ms > most).count();
-            (late > gaps.len() / 2)
-                .then(|| format!("failovers by {name} took more than {most} ms: {gaps:?}"))
-        };
-        self.gaps_ms.iter().filter_map(objection).collect()
+        let suppliers = self.acks.iter().flat_map(|gaps| gaps.objections("suppliers"));
+        let consumers = self.deliveries.iter().flat_map(|(name, gaps)| gaps.objections(name));
+        suppliers.chain(consumers).collect()
     }
 
     fn figures(&self) -> Vec<(&'static str, u64)> {
-        self.gaps_ms
-            .values()
-            .flatten()
-            .max()
-            .map(|ms| ("longest_gap_ms", *ms))
-            .into_iter()
-            .collect()
+        let acks = self.acks.as_ref().and_then(Gaps::longest);
+        let deliveries = self.deliveries.values().filter_map(Gaps::longest).max();
+        let figures = [("longest_gap_ms", acks), ("longest_delivery_gap_ms", deliveries)];
+        figures.into_iter().filter_map(|(name, ms)| Some((name, ms?))).collect()
     }
 }
 
@@ -105,5 +146,17 @@ mod tests {
             || ReplacedInTime::new(&Rules { failover_ms_max: Some(300), ..Rules::default() });
         holds(judge(), gaps(&[("kill", 890), ("kill", 40), ("kill", 300)]));
         catches(judge(), gaps(&[("pause", 400), ("kill", 40), ("kill", 40)]), "by pause");
+    }
+
+    #[test]
+    fn catches_a_consumer_that_waits_long_after_suppliers_are_served() {
+        let judge =
+            || ReplacedInTime::new(&Rules { delivery_ms_max: Some(600), ..Rules::default() });
+        let after = |ms| {
+            let story = story().subscribed(0).fault(Stage::Begin).delivered(1, 1).wait(50);
+            story.published(2, 2).fault(Stage::End).wait(ms).delivered(2, 2).wait(5_000).ask(1)
+        };
+        holds(judge(), after(550));
+        catches(judge(), after(560), "held w up");
     }
 }

@@ -1,5 +1,6 @@
 //! Memory, disk and descriptors are bounded, and descriptors do not leak: at the end no node has
-//! many more open than any had at the beginning.
+//! many more open than any had at the beginning. Where the rules ask for it, the space of what is settled
+//! has come back by then.
 
 use std::collections::BTreeMap;
 
@@ -15,8 +16,8 @@ pub(super) struct ResourcesBounded {
     began: Option<u64>,
     /// Most descriptors of any node in the beginning.
     beginning: u64,
-    /// Descriptors of each node that runs, by its latest sample.
-    latest: BTreeMap<u64, u64>,
+    /// Descriptors and bytes of disk of each node that runs, by its latest sample.
+    latest: BTreeMap<u64, (u64, u64)>,
     rss_most: u64,
     disk_most: u64,
 }
@@ -37,7 +38,7 @@ impl ResourcesBounded {
         if self.began.is_none_or(|began| at <= began + BEGINNING) {
             self.beginning = self.beginning.max(open);
         }
-        self.latest.insert(node, open);
+        self.latest.insert(node, (open, disk));
         self.rss_most = self.rss_most.max(rss);
         self.disk_most = self.disk_most.max(disk);
         let rules = &self.rules;
@@ -78,14 +79,22 @@ impl Invariant for ResourcesBounded {
         Ok(())
     }
 
-    fn finish(&mut self, _drained: bool) -> Vec<String> {
-        let most = self.beginning + self.rules.descriptors_growth;
-        let leaks = self.latest.iter().filter(|(_, open)| **open > most);
-        let said = leaks.map(|(node, open)| {
-            let beginning = self.beginning;
-            format!("node {node} ends with {open} descriptors, of {beginning} in the beginning")
-        });
-        said.collect()
+    fn finish(&mut self, drained: bool) -> Vec<String> {
+        let (beginning, mut said) = (self.beginning, Vec::new());
+        let disk_max = self.rules.drained_disk_bytes_max.filter(|_| drained);
+        for (node, (open, disk)) in &self.latest {
+            if *open > beginning + self.rules.descriptors_growth {
+                said.push(format!(
+                    "node {node} ends with {open} descriptors, of {beginning} in the beginning"
+                ));
+            }
+            if disk_max.is_some_and(|most| *disk > most) {
+                said.push(format!(
+                    "node {node} keeps {disk} bytes of disk although all is settled"
+                ));
+            }
+        }
+        said
     }
 
     fn figures(&self) -> Vec<(&'static str, u64)> {
@@ -120,6 +129,14 @@ mod tests {
         catches(one(), uses(start(), (1 << 30) + 1, 1, 1), "bytes of memory");
         catches(one(), uses(start(), 1, 8193, 1), "8193 descriptors");
         catches(one(), uses(start(), 1, 1, (8 << 30) + 1), "bytes of disk");
+    }
+
+    #[test]
+    fn catches_space_that_does_not_come_back() {
+        let rules = Rules { drained_disk_bytes_max: Some(200), ..Rules::default() };
+        let backlog = || uses(story().phase(Phase::Faults), 1, 1, 900);
+        holds(ResourcesBounded::new(&rules), uses(backlog(), 1, 1, 200));
+        catches(ResourcesBounded::new(&rules), backlog(), "keeps 900 bytes");
     }
 
     #[test]

@@ -31,10 +31,18 @@ pub struct Rules {
     pub descriptors_growth: u64,
     /// Most bytes of disk a node may use.
     pub disk_bytes_max: u64,
+    /// The same once everything is settled, after a minute at most.
+    pub drained_disk_bytes_max: Option<u64>,
+    /// A disk that was filled is below its node's floor until it is relieved, and has room for settlements.
+    pub filled_is_short: bool,
     /// No fault of the run is a reason for an election.
     pub leader_stays: bool,
     /// Longest median time without an acknowledgement for each kind of fault, in milliseconds.
     pub failover_ms_max: Option<u64>,
+    /// The same without a delivery, for each consumer. All must have events waiting, and take them steadily.
+    pub delivery_ms_max: Option<u64>,
+    /// Longest time from the start of a node that was killed until it serves, in milliseconds.
+    pub restart_ms_max: Option<u64>,
 }
 
 impl Default for Rules {
@@ -51,8 +59,12 @@ impl Default for Rules {
             descriptors_max: 8192,
             descriptors_growth: 256,
             disk_bytes_max: 8 << 30,
+            drained_disk_bytes_max: None,
+            filled_is_short: false,
             leader_stays: false,
             failover_ms_max: None,
+            delivery_ms_max: None,
+            restart_ms_max: None,
         }
     }
 }

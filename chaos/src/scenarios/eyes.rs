@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use aqueduct::client::{AdminClient, AdminError, AdminOptions};
 use aqueduct::storage::BALLAST;
@@ -62,6 +62,20 @@ impl RealEyes {
     /// Counts who is asked for changes.
     pub fn turn(&self) -> usize {
         self.turns.fetch_add(1, Ordering::Relaxed)
+    }
+
+    /// What the nodes use as soon as none has more than so many bytes of disk, or after `patience`.
+    pub async fn usage_once_within(&self, disk_bytes_max: u64, patience: Duration) -> Vec<What> {
+        let deadline = Instant::now() + patience;
+        let is_within = |used: &What| matches!(used, What::Usage { disk_bytes, .. } if *disk_bytes <= disk_bytes_max);
+        loop {
+            let of = |node: NodeInfo| usage(node.id, node.pid?, &node.data_dir);
+            let used: Vec<What> = self.roster.nodes().into_iter().filter_map(of).collect();
+            if used.iter().all(is_within) || Instant::now() >= deadline {
+                return used;
+            }
+            tokio::time::sleep(LOOK_WITHIN).await;
+        }
     }
 
     /// Whether the process of this node is to be measured this time.

@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 
 use super::{REQUIRED, Scenario};
 use crate::faults::damage::{REFUSED, REJOINED};
+use crate::faults::kill::RESTARTED;
 use crate::history::{EventId, Outcome, Record, Stage, What};
-use crate::invariants::{Judge, Rules};
+use crate::invariants::Judge;
 use crate::verdict::{Coverage, Verdict, Violation, Word, cover, word};
 
 /// Notes by which a run tells about itself, so that its history is enough to judge it.
@@ -31,15 +32,17 @@ pub mod note {
 }
 
 /// What is about being in time, and means nothing if the machine stood still before.
-const ABOUT_TIME: [&str; 8] = [
+const ABOUT_TIME: [&str; 10] = [
     "not-stuck",
     "no-client-starves",
     "leader-stays",
     "replaced-in-time",
+    "room-spared",
     "rot-repaired",
     RECOVERS,
     REFUSES,
     REJOINS,
+    RESTARTS,
 ];
 /// Standing still for so long, within so many microseconds before, excuses a cluster that is late.
 const STALLED_MS: u64 = 3_000;
@@ -59,6 +62,11 @@ const REJOINED_WITHIN_MS: u64 = 60_000;
 /// How many did.
 const DID_REJOIN: &str = "rejoined";
 
+/// Another: a node that was killed serves again in time, where the rules name one.
+const RESTARTS: &str = "restarts-in-time";
+/// The longest that any took.
+const RESTARTED_MAX: &str = "restarted_ms_max";
+
 /// The fault whose end is timed.
 const LEADER_KILL: &str = "kill(leader)";
 
@@ -75,6 +83,7 @@ pub struct Judgement {
     figures: BTreeMap<String, u64>,
     failovers: Failovers,
     rejoin_ms: Vec<u64>,
+    restart_ms_max: Option<u64>,
     /// Until when the machine stood still, and for how many milliseconds.
     stalls: Vec<(u64, u64)>,
 }
@@ -82,11 +91,11 @@ pub struct Judgement {
 impl Judgement {
     /// Judges a run of `scenario`.
     pub fn new(scenario: &Scenario) -> Judgement {
-        let mut rules = Rules::default();
-        (scenario.rules)(&mut rules);
+        let rules = scenario.rules();
         let required = REQUIRED.iter().chain(scenario.required);
         Judgement {
             failovers: Failovers::default(),
+            restart_ms_max: rules.restart_ms_max,
             judge: Judge::new(rules),
             name: scenario.name,
             coverage: Coverage::new(),
@@ -121,11 +130,17 @@ impl Judgement {
                     return Some(self.object(record.at, RECOVERS, text.clone()));
                 }
                 REFUSED => {
-                    let longest = self.coverage.entry(REFUSED_MAX.into()).or_default();
-                    *longest = (*longest).max(*count);
+                    self.longest(REFUSED_MAX, *count);
                     if *count > REFUSED_WITHIN_MS {
                         let detail = format!("{text} took {count} ms to refuse");
                         return Some(self.object(record.at, REFUSES, detail));
+                    }
+                }
+                RESTARTED => {
+                    self.longest(RESTARTED_MAX, *count);
+                    if self.restart_ms_max.is_some_and(|most| *count > most) {
+                        let detail = format!("{text} took {count} ms to serve again");
+                        return Some(self.object(record.at, RESTARTS, detail));
                     }
                 }
                 REJOINED => {
@@ -141,6 +156,11 @@ impl Judgement {
             _ => cover(&mut self.coverage, record),
         }
         self.judge.observe(record)
+    }
+
+    fn longest(&mut self, key: &str, ms: u64) {
+        let longest = self.coverage.entry(key.into()).or_default();
+        *longest = ms.max(*longest);
     }
 
     fn object(&mut self, at: u64, invariant: &str, detail: String) -> Violation {
@@ -246,8 +266,11 @@ mod tests {
     use crate::scenarios::find;
 
     fn judged(notes: &[(u64, &str, u64)]) -> Verdict {
-        let scenario = find("leader-kills").unwrap();
-        let mut judgement = Judgement::new(scenario);
+        judged_as("leader-kills", notes)
+    }
+
+    fn judged_as(scenario: &str, notes: &[(u64, &str, u64)]) -> Verdict {
+        let mut judgement = Judgement::new(find(scenario).unwrap());
         for (second, key, count) in notes {
             let what = What::Note { key: key.to_string(), count: *count, text: "x".into() };
             judgement.observe(&Record { at: second * 1_000_000, by: "run".into(), what });
@@ -291,6 +314,14 @@ mod tests {
         assert!(verdict.violations.is_empty());
         let verdict = judged(&[(80, REJOINED, 60_001)]);
         assert_eq!(verdict.violations[0].invariant, REJOINS);
+    }
+
+    #[test]
+    fn a_slow_restart_fails_where_a_time_is_named() {
+        let with_backlog = |ms| judged_as("backlog-beyond-memory", &[(10, RESTARTED, ms)]);
+        assert_eq!(with_backlog(5_001).violations[0].invariant, RESTARTS);
+        assert!(with_backlog(5_000).violations.is_empty());
+        assert!(judged(&[(10, RESTARTED, 5_001)]).violations.is_empty());
     }
 
     #[test]

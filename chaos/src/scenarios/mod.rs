@@ -54,6 +54,15 @@ pub struct Scenario {
     pub required: &'static [(&'static str, u64)],
 }
 
+impl Scenario {
+    /// The thresholds by which it is judged.
+    pub fn rules(&self) -> Rules {
+        let mut rules = Rules::default();
+        (self.rules)(&mut rules);
+        rules
+    }
+}
+
 /// What a scenario needs of its bed.
 #[derive(Debug, Clone)]
 pub struct BedNeeds {

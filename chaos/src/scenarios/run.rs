@@ -34,6 +34,8 @@ const HEAL_FOR: Duration = Duration::from_secs(5);
 const QUIET_WITHIN: Duration = Duration::from_secs(30);
 /// How long well-behaved consumers may take to settle everything.
 const DRAIN_WITHIN: Duration = Duration::from_secs(90);
+/// How long the space of what is settled may take to come back.
+const SPACE_WITHIN: Duration = Duration::from_secs(60);
 /// How long the nodes may take to agree on their state in the end.
 const AUDIT_WITHIN: Duration = Duration::from_secs(30);
 /// Between two lines about how it goes.
@@ -361,6 +363,10 @@ impl Run<'_> {
                 );
                 self.note(note::UNRECOVERED, 1, text);
             }
+        }
+        if let Some(most) = self.scenario.rules().drained_disk_bytes_max {
+            let usage = watching.eyes.usage_once_within(most, SPACE_WITHIN).await;
+            usage.into_iter().for_each(|used| self.recorder.record("run", used));
         }
         watching.look_around(&running);
         self.phase(Phase::End);

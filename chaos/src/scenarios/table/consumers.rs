@@ -46,13 +46,17 @@ pub const ALL: &[Scenario] = &[
         name: "backlog-beyond-memory",
         guards: "a backlog that a sleeping consumer leaves, more than a node may have of memory: it \
                  costs disk, also while nodes die and come back with it, and is delivered in order \
-                 afterwards",
+                 afterwards; then the disk is free again",
         load: one_sleeps,
         plan: |_| {
             let kills = [Whom::Leader, Whom::Follower].map(|whom| (kill(whom), Span::ms(0, 2_000)));
             Plan::of(Span::ms(8_000, 12_000), kills)
         },
-        rules: |rules| rules.rss_bytes_max = 400 << 20,
+        rules: |rules| {
+            rules.rss_bytes_max = 400 << 20;
+            rules.restart_ms_max = Some(5_000);
+            rules.drained_disk_bytes_max = Some(200_000_000);
+        },
         required: &[("acked", 300_000), ("fault:kill(leader)", 1)],
         ..DEFAULT
     },

@@ -56,7 +56,7 @@ pub const ALL: &[Scenario] = &[
             });
             Plan::of(Span::ms(1_000, 2_000), absences)
         },
-        required: &[("fault:absence", 1), ("snapshots_received", 1), ("senders_died", 1)],
+        required: &[("fault:absence", 1), ("snapshots_received", 1), ("senders_died_late", 1)],
         ..DEFAULT
     },
     Scenario {

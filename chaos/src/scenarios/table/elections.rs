@@ -11,7 +11,7 @@ use crate::faults::reset::Reset;
 use crate::faults::slow_disk::SlowDisk;
 use crate::faults::whom::Whom;
 use crate::scenarios::{BedNeeds, Plan, Round, Scenario};
-use crate::workloads::Span;
+use crate::workloads::{Behaviour, ConsumerSpec, Load, Mode, Span, SupplierSpec};
 
 pub const ALL: &[Scenario] = &[
     Scenario {
@@ -22,6 +22,17 @@ pub const ALL: &[Scenario] = &[
         // Through the proxies of this network it takes some 200 ms; by timeout, 600 and more.
         rules: |rules| rules.failover_ms_max = Some(300),
         required: &[("fault:kill(leader)", 3)],
+        ..DEFAULT
+    },
+    Scenario {
+        name: "failovers-with-a-backlog",
+        guards: "a new leader serves each consumer at once, although up to a million events wait for it",
+        bed: NETWORK,
+        load: outpaced,
+        plan: |_| Plan::of(Span::ms(4_000, 6_000), [(kill(Whom::Leader), Span::ms(1_500, 2_000))]),
+        // The failover itself, and as much again.
+        rules: |rules| rules.delivery_ms_max = Some(600),
+        required: &[("fault:kill(leader)", 3), ("acked", 1_000_000)],
         ..DEFAULT
     },
     Scenario {
@@ -80,3 +91,21 @@ pub const ALL: &[Scenario] = &[
         ..DEFAULT
     },
 ];
+
+/// Consumers that take a hundred events every 50 ms, of ten times as many.
+fn outpaced(_: &mut fastrand::Rng) -> Load {
+    let supplier = SupplierSpec { rate: 10_000, in_flight: 4_096, ..SupplierSpec::default() };
+    let slow = |name, mode| ConsumerSpec {
+        mode,
+        clients: 1,
+        credit: 100,
+        behaviour: Behaviour { work: Span::ms(50, 50), ..Behaviour::good() },
+        ..ConsumerSpec::new(name)
+    };
+    Load {
+        suppliers: vec![supplier.clone(), supplier],
+        consumers: vec![slow("worker", Mode::Push), slow("audit", Mode::Pull)],
+        listeners: Vec::new(),
+        ..Load::default()
+    }
+}

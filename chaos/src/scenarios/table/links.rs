@@ -7,7 +7,7 @@ use crate::faults::link::Link;
 use crate::faults::partition::{Cut, Partition};
 use crate::faults::whom::Whom;
 use crate::scenarios::{BedNeeds, Plan, Scenario};
-use crate::workloads::Span;
+use crate::workloads::{Load, Span, SupplierSpec};
 
 pub const NETWORK: BedNeeds = BedNeeds { network: NetworkKind::Auto, ..PLAIN };
 
@@ -71,7 +71,29 @@ pub const ALL: &[Scenario] = &[
         required: &[("acked", 500)],
         ..DEFAULT
     },
+    Scenario {
+        name: "narrow-links",
+        guards: "an entry that takes seconds on the links between the nodes is committed all the same",
+        load: now_and_then_large,
+        plan: |_| {
+            let shape = Shape { rate: 400_000, ..Shape::default() };
+            let narrow = Fault::Link(Link { whom: Whom::All, shape, clients: false });
+            Plan::of(Span::ms(2_000, 3_000), [(narrow, Span::ms(25_000, 25_000))])
+        },
+        rules: |rules| rules.failover_ms_max = Some(15_000),
+        required: &[("fault:link(all, rate 400kB/s)", 1)],
+        seconds: 20,
+        ..DEFAULT
+    },
 ];
+
+/// A trickle of small events, and one large one after the other.
+fn now_and_then_large(_: &mut fastrand::Rng) -> Load {
+    let small = SupplierSpec { rate: 20, deadline_ms: 30_000, ..SupplierSpec::default() };
+    let bytes = Span::bytes(800_000, 900_000);
+    let large = SupplierSpec { rate: 1, in_flight: 1, bytes, ..small.clone() };
+    Load { suppliers: vec![small, large], ..Load::default() }
+}
 
 pub fn part(cut: Cut) -> Fault {
     Fault::Partition(Partition { cut })

@@ -24,6 +24,9 @@ const SMALL: BedNeeds = BedNeeds {
 /// The same without a ballast: nodes have nothing to give up, and wait.
 const NO_BALLAST: &str =
     "free_space_floor = \"48MiB\"\nsnapshot_log_bytes = \"8MiB\"\nballast = \"0MiB\"\n";
+/// Disks whose floor is more than their nodes can give back.
+const HIGH_FLOOR: BedNeeds =
+    BedNeeds { disk_bytes: 1 << 30, config: "free_space_floor = \"384MiB\"\n", ..IMAGES };
 const SHIMMED: BedNeeds = BedNeeds { shim: true, config: SHORT_LOG, ..PLAIN };
 
 /// Snapshots every few seconds of the load; and a log that is polled, as it is nowhere else.
@@ -105,6 +108,23 @@ pub const ALL: &[Scenario] = &[
         ..DEFAULT
     },
     Scenario {
+        name: "short-disks",
+        guards: "a disk that is nearly full is spared: its node hands the leadership over, and where \
+                 no majority has room nothing is accepted, while consumers go on settling",
+        bed: HIGH_FLOOR,
+        load: lagging,
+        plan: |_| {
+            let short = |whom| Fault::DiskFull(DiskFull { whom, leave: 128 << 20 });
+            let faults =
+                [Whom::Leader, Whom::All].map(|whom| (short(whom), Span::ms(9_000, 11_000)));
+            Plan::of(Span::ms(3_000, 4_000), faults)
+        },
+        rules: |rules| rules.filled_is_short = true,
+        required: &[("shortages_judged", 2), ("refused_for_room", 1)],
+        seconds: 30,
+        ..DEFAULT
+    },
+    Scenario {
         name: "full-disks",
         guards: "a disk that fills up: publishes are refused with a reason before anything breaks, \
                  and nothing acknowledged is lost",
@@ -177,7 +197,16 @@ pub fn heavy(_: &mut fastrand::Rng) -> Load {
     }
 }
 
-/// The same with events so large that they need more than what log databases have reserved.
+/// The usual load, and a consumer that always has something left to settle.
+fn lagging(_: &mut fastrand::Rng) -> Load {
+    let behaviour = Behaviour { work: Span::ms(200, 200), ..Behaviour::good() };
+    let slow = ConsumerSpec { behaviour, clients: 1, credit: 4, ..ConsumerSpec::new("slow") };
+    let mut load = Load::default();
+    load.consumers.push(slow);
+    load
+}
+
+/// The same as [`heavy`] with events so large that they need more than what log databases have reserved.
 fn bulky(rng: &mut fastrand::Rng) -> Load {
     let mut load = heavy(rng);
     load.suppliers.iter_mut().for_each(|supplier| supplier.bytes = Span::bytes(4_000, 12_000));
