@@ -49,6 +49,11 @@ pub trait Disk: Send + Sync + 'static {
     /// failure leaves of it is removed.
     fn allocate(&self, path: &str, len: u64) -> io::Result<()>;
 
+    /// Advises that a synced file will not be read soon: it need not stay in memory.
+    fn evict(&self, path: &str) {
+        let _ = path;
+    }
+
     /// Reads exactly `len` bytes at `offset`; `UnexpectedEof` if the file ends before.
     fn read(&self, path: &str, offset: u64, len: usize) -> io::Result<Vec<u8>> {
         let mut bytes = vec![0; len];
@@ -221,6 +226,13 @@ impl Disk for RealDisk {
         let file = File::create(self.at(path))?;
         let taken = take(&file, len).and_then(|()| file.sync_all());
         taken.inspect_err(|_| drop(self.remove(path)))
+    }
+
+    fn evict(&self, path: &str) {
+        // Advice that is not taken costs memory, which the kernel takes back when it needs it.
+        if let Ok(file) = File::open(self.at(path)) {
+            let _ = rustix::fs::fadvise(&file, 0, None, rustix::fs::Advice::DontNeed);
+        }
     }
 }
 

@@ -15,7 +15,7 @@ use super::store::{EventStore, State};
 use super::{SnapshotInfo, files};
 use crate::planted::{Bug, planted};
 use crate::storage::error::StorageError;
-use crate::types::limits::SEGMENT_BYTES_TARGET;
+use crate::types::limits::{SEGMENT_BYTES_TARGET, SEGMENTS_CACHED_BYTES};
 use crate::types::{EntryId, Payload, PayloadKey};
 
 /// A snapshot in the making. Dropped unfinished, it takes its files with it.
@@ -84,6 +84,10 @@ impl SnapshotWriter {
         }
         let previous = retained().find(is_whole).or(old.current.as_ref()).cloned();
         let fresh = self.segments.finish()?;
+        // The end of a long backlog is read last. Its pages serve the next segments, and push nobody else's out.
+        if store.bytes() > SEGMENTS_CACHED_BYTES {
+            fresh.iter().for_each(|new| store.disk().evict(&files::path(&new.info.file.name)));
+        }
         let segments: Vec<Arc<Segment>> = old.segments.iter().cloned().chain(fresh).collect();
         let held = live.both(&Keys::union(segments.iter().map(|segment| &segment.keys)));
         let before = previous.as_ref().map(|snapshot| &snapshot.held);
