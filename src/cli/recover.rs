@@ -6,7 +6,6 @@ use super::args::{Common, Recover};
 use super::exit::{Exit, Failure};
 use super::output;
 use crate::consensus::offline::{ChannelLeft, Lost, OfflineError, Recovery, Target, recover};
-use crate::storage::StorageError;
 use crate::types::ClusterId;
 
 /// Runs `recover`.
@@ -40,7 +39,6 @@ fn unconfirmed(flags: &Recover) -> Failure {
 impl From<OfflineError> for Failure {
     fn from(error: OfflineError) -> Failure {
         let hint = match &error {
-            OfflineError::Storage(StorageError::Locked { .. }) => "stop the node first",
             OfflineError::Nothing { .. } => "try the data of another member, or restore a backup",
             _ => "",
         };

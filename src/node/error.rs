@@ -26,8 +26,8 @@ pub enum NodeError {
     )]
     Nowhere { dir: String },
     #[error(
-        "{dir} belongs to a node of cluster {mine}, but {through} belongs to cluster {other}; \
-         give the right --join, or another --data-dir"
+        "{dir} belongs to a node of cluster {mine}, but a node of --join {through} answers for \
+         cluster {other}; give the right --join, or another --data-dir"
     )]
     OtherCluster { dir: String, mine: ClusterId, through: String, other: ClusterId },
     #[error("cannot join through {through}: {error}")]

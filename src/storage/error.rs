@@ -24,7 +24,7 @@ pub enum StorageError {
     #[error("payload {key} is damaged on disk: {detail}; a running node fetches it from a member")]
     CorruptEvent { key: PayloadKey, detail: String },
     /// Another process works on the directory.
-    #[error("{dir} is in use by another node; stop it, or choose another directory")]
+    #[error("{dir} is in use by another node; stop that one first (no two share a directory)")]
     Locked { dir: String },
     /// The directory was taken away from the node that works in it.
     #[error(

@@ -68,6 +68,16 @@ async fn killing_all_nodes_keeps_what_was_acknowledged() {
 }
 
 #[tokio::test]
+async fn a_node_without_a_majority_is_not_taken_for_one_that_does_not_answer() {
+    let mut cluster = cluster(3, &[]).await;
+    for id in [2, 1] {
+        cluster.local.node(id).expect("three nodes").kill().await.expect("kill");
+    }
+    let (exit, error) = cluster.failure(&["status", "--timeout", "5"]).await;
+    assert_eq!((exit, error["code"].as_str()), (4, Some("no_leader")), "{error}");
+}
+
+#[tokio::test]
 async fn a_rolling_restart_under_load_is_a_pause() {
     let mut cluster = cluster(3, &[]).await;
     cluster.consumer("default", "all").await;

@@ -267,7 +267,7 @@ impl<N: Net> AdminClient<N> {
         Asked: Future<Output = Result<Result<T, Rejection>, RpcError>>,
     {
         let deadline = Instant::now() + self.options.patience;
-        let mut pause = PAUSE_MIN;
+        let (mut pause, mut leaderless) = (PAUSE_MIN, None);
         loop {
             let failed = match self.service(deadline).await {
                 Ok(service) => {
@@ -285,10 +285,14 @@ impl<N: Net> AdminClient<N> {
                 }
                 Err(error) => error,
             };
-            let now = Instant::now();
-            if now + pause >= deadline {
-                return Err(failed);
+            if Instant::now() + pause >= deadline {
+                // That there is no leader says more than that the last attempt was cut short.
+                return Err(leaderless.map_or(failed, AdminError::Refused));
             }
+            leaderless = match failed {
+                AdminError::Refused(refusal) if refusal.code == Code::NoLeader => Some(refusal),
+                _ => None,
+            };
             tokio::time::sleep(pause.mul_f64(0.5 + fastrand::f64() / 2.0)).await;
             pause = (pause * 2).min(PAUSE_MAX);
         }

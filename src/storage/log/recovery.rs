@@ -173,16 +173,17 @@ impl Scan {
     fn damage(&self, mark: Mark) -> Option<String> {
         let end = self.tail.expected().unwrap_or(0);
         if end < mark.end {
-            let why = self.bad.as_deref().unwrap_or("records are missing");
+            let why =
+                self.bad.as_deref().unwrap_or("records are missing, or too damaged to be found");
             return Some(format!(
-                "the log ends before entry {end}, but entries before {} were durable: {why}",
+                "it ends before entry {end}, but entries before {} were durable: {why}",
                 mark.end
             ));
         }
         let held = self.tail.first() < mark.end && mark.end <= end;
         let other = mark.chain.filter(|chain| held && self.marked != Some(*chain));
         other.map(|_| {
-            format!("the log before entry {} is not what was durable: an old copy?", mark.end)
+            format!("what it has before entry {} is not what was durable: an old copy?", mark.end)
         })
     }
 
