@@ -12,6 +12,9 @@ use super::catch_up::CatchUp;
 use super::channels::Idle;
 use super::meter::Used;
 
+/// From so much steal on, in percent, people are told of it.
+const CROWDED_PERCENT: f64 = 3.0;
+
 /// The result of one benchmark.
 #[derive(Debug, Default, Serialize)]
 pub struct Figures {
@@ -32,6 +35,8 @@ pub struct Figures {
     pub rss_peak_bytes: BTreeMap<u64, u64>,
     /// Bytes written to disk by a node for one event, on average over nodes (with --spawn).
     pub disk_bytes_per_event: Option<f64>,
+    /// Percent of the processors' time that the host of this virtual machine gave to others (with --spawn).
+    pub steal_percent: Option<f64>,
     pub failover_ms: Vec<u64>,
     /// From the loss of a leader to the next delivery, where a consumer waited.
     pub delivery_ms: Vec<u64>,
@@ -83,6 +88,7 @@ impl Figures {
         self.cpu_s_per_100k = Some(used.cpu.as_secs_f64() * 100_000.0 / events);
         self.disk_bytes_per_event = Some(used.written_bytes as f64 / events);
         self.rss_peak_bytes = used.rss_peak_bytes;
+        self.steal_percent = used.steal_percent;
         self
     }
 
@@ -124,6 +130,11 @@ impl Figures {
             lines.push(format!("cpu       {cpu:.2} s per 100,000 {what}, all processes"));
             lines.push(format!("memory    {} (peak by node)", rss.join(", ")));
             lines.push(format!("disk      {disk:.0} bytes written by a node for each of them"));
+        }
+        if let Some(steal) = self.steal_percent.filter(|steal| *steal >= CROWDED_PERCENT) {
+            lines.push(format!(
+                "host      crowded: it took {steal:.0} % of the processors' time (steal); a quiet one is quicker"
+            ));
         }
         if self.errors > 0 {
             lines.push(format!("errors    {}", output::count(self.errors)));

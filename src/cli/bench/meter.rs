@@ -1,4 +1,5 @@
-//! What processes cost, read from `/proc`: CPU time, peak memory, bytes written to disk.
+//! What processes cost, read from `/proc`: CPU time, peak memory, bytes written to disk; and what the
+//! host of a virtual machine kept from them.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -39,10 +40,40 @@ fn cpu_time(stat: &str) -> Option<Duration> {
     Some(Duration::from_secs_f64(ticks as f64 / rustix::param::clock_ticks_per_second() as f64))
 }
 
+/// Time of all processors of this machine since it started, in ticks.
+#[derive(Debug, Clone, Copy, Default, PartialEq)]
+struct Ticks {
+    all: u64,
+    /// In which one had work, and the host ran somebody else.
+    stolen: u64,
+}
+
+impl Ticks {
+    fn now() -> Option<Ticks> {
+        Ticks::of(&std::fs::read_to_string("/proc/stat").ok()?)
+    }
+
+    /// From the first line of `/proc/stat`: steal is its eighth number, and the later ones are counted in the
+    /// first two (proc_stat(5)).
+    fn of(stat: &str) -> Option<Ticks> {
+        let numbers = stat.strip_prefix("cpu ")?.split_whitespace().take(8).map(str::parse);
+        let numbers: Vec<u64> = numbers.collect::<Result<_, _>>().ok()?;
+        Some(Ticks { all: numbers.iter().sum(), stolen: *numbers.get(7)? })
+    }
+
+    /// Percent of the time since `before` that was stolen, if any has passed.
+    fn steal_since(self, before: Ticks) -> Option<f64> {
+        let all = self.all.checked_sub(before.all).filter(|all| *all > 0)?;
+        Some(100.0 * self.stolen.saturating_sub(before.stolen) as f64 / all as f64)
+    }
+}
+
 /// Usage of several processes between two moments.
 pub struct Meter {
     nodes: BTreeMap<u64, (u32, Usage)>,
     own: Usage,
+    /// When the first lap began.
+    began: Option<Ticks>,
     /// What was used in the laps before.
     before: Used,
 }
@@ -57,6 +88,8 @@ pub struct Used {
     pub rss_peak_bytes: BTreeMap<u64, u64>,
     /// Written per node, on average.
     pub written_bytes: u64,
+    /// Percent of the time of all processors in which the host had given them to others.
+    pub steal_percent: Option<f64>,
 }
 
 impl Meter {
@@ -64,18 +97,19 @@ impl Meter {
     pub fn start(nodes: impl IntoIterator<Item = (u64, u32)>) -> Meter {
         let nodes = nodes.into_iter().filter_map(|(id, pid)| Some((id, (pid, Usage::of(pid)?))));
         let own = Usage::of(std::process::id()).unwrap_or_default();
-        Meter { nodes: nodes.collect(), own, before: Used::default() }
+        Meter { nodes: nodes.collect(), own, began: Ticks::now(), before: Used::default() }
     }
 
     /// Goes on measuring these nodes, of which some are other processes than before.
     pub fn lap(&mut self, nodes: impl IntoIterator<Item = (u64, u32)>) {
-        *self = Meter { before: self.sum(), ..Meter::start(nodes) };
+        *self = Meter { before: self.sum(), began: self.began, ..Meter::start(nodes) };
     }
 
     /// What was used since the start.
     pub fn stop(&self) -> Used {
         let mut used = self.sum();
         used.written_bytes /= used.cpu_by_node.len().max(1) as u64;
+        used.steal_percent = self.began.and_then(|began| Ticks::now()?.steal_since(began));
         used
     }
 
@@ -108,5 +142,14 @@ mod tests {
         assert_eq!(cpu_time(stat), Some(Duration::from_secs_f64(200.0 / ticks)));
         assert_eq!(labelled("VmPeak: 1 kB\nVmHWM:\t  77 kB\n", "VmHWM:"), Some(77));
         assert!(Usage::of(std::process::id()).is_some_and(|u| u.rss_peak_bytes > 0));
+    }
+
+    #[test]
+    fn steal_is_a_share_of_the_time_between_two_moments() {
+        let before = Ticks::of("cpu  10 0 10 70 0 0 0 10 5 0\ncpu0 1 1 1 1 1 1 1 1 1 1").unwrap();
+        let after = Ticks::of("cpu  60 0 30 150 0 0 0 60 50 0").unwrap();
+        assert_eq!(after.steal_since(before), Some(25.0));
+        assert_eq!(after.steal_since(after), None);
+        assert_eq!(Ticks::of("cpu  1 2 3 4"), None);
     }
 }
