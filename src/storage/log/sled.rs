@@ -128,38 +128,36 @@ impl SledMedium {
             database::renew(&self.shelf.path(*generation))?;
         }
         let mut ahead = self.open_ahead(scope, generations.first());
+        // A database that cannot be read, with no records after it.
+        let mut unread = None;
         for (place, generation) in generations.iter().copied().enumerate() {
             let path = self.shelf.path(generation);
             let opened = ahead.take().and_then(|ahead| ahead.join().ok());
             ahead = self.open_ahead(scope, generations.get(place + 1));
-            let opened = opened.unwrap_or_else(|| Database::open(&path)).and_then(|database| {
-                let mut contents = Contents::default();
-                let more = scan_database(&database, &mut contents, visit)?;
-                Ok((database, contents, more))
-            });
-            let last = newest == Some(generation);
-            match opened {
-                Ok((database, contents, more)) => {
-                    let database = Some(database).filter(|_| last);
-                    // Names, and what opening it has changed.
-                    if place + 2 >= generations.len() {
-                        database::make_durable(&path)?;
-                    }
-                    let fill = |database| Filling::new(database, contents.bytes);
-                    self.filling = database.clone().map(fill).transpose()?;
-                    self.shelf.volumes()[place] = Volume { generation, contents, database };
-                    if !more {
-                        return Ok(());
-                    }
+            let read = opened.unwrap_or_else(|| Database::open(&path)).and_then(read_whole);
+            let (database, contents, records) = match read {
+                Err(error @ StorageError::Corrupt { .. }) => {
+                    tracing::warn!(%error, "a log database cannot be read");
+                    unread = Some(error);
+                    continue;
                 }
-                // What is missing shows as a gap, unless it was purged anyway.
-                Err(StorageError::Corrupt { what, detail }) if !last => {
-                    tracing::warn!(%what, %detail, "a log database cannot be read");
-                }
-                Err(error) => return Err(error),
+                read => read?,
+            };
+            // What is missing before records shows as a gap, unless it was purged anyway.
+            unread = unread.filter(|_| records.is_empty());
+            let database = Some(database).filter(|_| newest == Some(generation));
+            // Names, and what opening it has changed.
+            if place + 2 >= generations.len() {
+                database::make_durable(&path)?;
+            }
+            let fill = |database| Filling::new(database, contents.bytes);
+            self.filling = database.clone().map(fill).transpose()?;
+            self.shelf.volumes()[place] = Volume { generation, contents, database };
+            if records.into_iter().try_for_each(&mut *visit).is_break() {
+                return Ok(());
             }
         }
-        Ok(())
+        unread.map_or(Ok(()), Err)
     }
 
     /// Opens the next database on another thread.
@@ -236,24 +234,21 @@ impl SledMedium {
     }
 }
 
-/// Reads all records of a database, also after the visitor broke off: returns false then.
-fn scan_database(
-    database: &Database,
-    contents: &mut Contents,
-    visit: &mut Visit<'_>,
-) -> Result<bool, StorageError> {
-    let mut goes_on = true;
+/// All records of a database, and where they lie. None counts before all are read: a database that fails
+/// half-way is removed as a whole, and the log must not go on as if it had its first half.
+fn read_whole(database: Database) -> Result<(Database, Contents, Vec<Bytes>), StorageError> {
+    let (mut contents, mut records) = (Contents::default(), Vec::new());
     for number in database.tree_numbers()? {
         contents.add_tree(number);
         database.visit(number, (0, 0), &mut |key, value| {
             let at = database::parse_key(key).unwrap_or_default();
             let last = record::check(value).map_or(at.0, |header| header.last());
             contents.add(number, at, last, value.len());
-            goes_on = goes_on && visit(Bytes::copy_from_slice(value)).is_continue();
+            records.push(Bytes::copy_from_slice(value));
             true
         })?;
     }
-    Ok(goes_on)
+    Ok((database, contents, records))
 }
 
 impl Medium for SledMedium {

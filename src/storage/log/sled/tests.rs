@@ -138,6 +138,43 @@ fn found(dir: &Path) -> Vec<u64> {
     indexes
 }
 
+/// Makes databases with these entries.
+fn log_of(dir: &Path, databases: &[std::ops::Range<u64>]) -> SledOptions {
+    for (generation, indexes) in (1..).zip(databases) {
+        let path = database::path_in(dir, generation);
+        let database = database::create(&path, &Space { bytes: 1 << 20, blank: None }).unwrap();
+        fill(database, &path, indexes.clone());
+    }
+    SledOptions { dir: dir.to_owned(), database_bytes: 1 << 20 }
+}
+
+/// Else it would stay where it is, and its entries come back behind those that were appended since.
+#[test]
+fn an_unreadable_database_is_told_of_unless_records_follow() {
+    for (next, is_told) in [(0..0, true), (20..30, false)] {
+        let dir = tempfile::tempdir().unwrap();
+        let options = log_of(dir.path(), &[1..10, 10..20, next]);
+        let conf = database::path_in(dir.path(), 2).join("conf");
+        fs::write(&conf, vec![0xff; fs::read(&conf).unwrap().len()]).unwrap();
+        let scanned = SledMedium::open(options).unwrap().scan(&mut |_| ControlFlow::Continue(()));
+        assert_eq!(scanned.is_err_and(|error| error.is_corruption()), is_told);
+    }
+}
+
+#[test]
+fn a_database_shows_all_of_its_records_or_none() {
+    let dir = tempfile::tempdir().unwrap();
+    let options = log_of(dir.path(), &[0..100, 0..0]);
+    let (file, mut seen) = (database::path_in(dir.path(), 1).join("db"), 0);
+    let mut fail_from_now_on = |_| {
+        File::create(&file).unwrap();
+        seen += 1;
+        ControlFlow::Continue(())
+    };
+    SledMedium::open(options).unwrap().scan(&mut fail_from_now_on).unwrap();
+    assert_eq!(seen, 100);
+}
+
 /// All entries are of one size, so an old one begins right where the new ones end. 500 of them take a
 /// second segment.
 #[test]
