@@ -92,6 +92,9 @@ bugs! {
     DeadSegmentsStay, "dead-segments-stay", Scenario("backlog-beyond-memory"),
         "A segment of which nothing is needed has nothing to be copied, so it is left alone.",
         "the space of what is settled comes back";
+    ScrubBeforeStart, "scrub-before-start", Scenario("backlog-beyond-memory"),
+        "A node should not serve what is damaged, so its files are scrubbed before it takes part.",
+        "a restart does not take longer with a backlog";
     PurgedLogStays, "purged-log-stays", Scenario("unacked-events-do-not-fill-the-disk"),
         "Once the floor of the log is saved, what lies below it is as good as gone.",
         "disk use follows what is pending";

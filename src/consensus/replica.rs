@@ -156,6 +156,9 @@ pub async fn start<N: Net, E: RaftRuntime>(
     );
     let (registers, pace) = (storage.registers(), options.scrub);
     let scrubber = Scrubber { facts: facts.clone(), registers, pace, env: env.clone() };
+    if planted(Bug::ScrubBeforeStart) {
+        let _ = scrubber.files().await;
+    }
     let raft = raft.await.map_err(|e| match facts.failure().filter(StorageError::is_full) {
         Some(full) => StartError::Full(full),
         None => StartError::Storage(e.to_string()),

@@ -61,7 +61,8 @@ impl<E: RaftRuntime> Scrubber<E> {
         self.log().await
     }
 
-    async fn files(&self) -> Result<(), StorageError> {
+    /// Reads segments and snapshots once.
+    pub async fn files(&self) -> Result<(), StorageError> {
         let store = &self.facts.payloads.store;
         let mut checks = store.checks();
         if planted(Bug::ScrubSkipsSegments) {
