@@ -18,7 +18,7 @@ use tokio::sync::{Notify, mpsc, oneshot};
 use crate::env::Runtime;
 use crate::planted::{Bug, planted};
 use crate::transport::{FrameError, FrameOut, Net, Reader, Writer};
-use crate::types::limits::{SLOWEST_BYTES_PER_S, SMALL_MESSAGE_BYTES};
+use crate::types::limits::{SLOWEST_SHARE_BYTES_PER_S, SMALL_MESSAGE_BYTES};
 use crate::wire::Welcome;
 
 use super::dial::Dialer;
@@ -135,13 +135,13 @@ impl<E: Runtime> Link<E> {
     }
 
     /// Asks and waits for the answer, at most `ttl`, and for a large bulk perhaps as much longer as it takes on
-    /// the slowest way. The bulk follows the head in the frame, uncopied.
+    /// a share of the slowest way. The bulk follows the head in the frame, uncopied.
     pub async fn call(&self, request: &Request, bulk: Vec<Bytes>, ttl: Duration) -> Answer {
         let bytes: usize = bulk.iter().map(Bytes::len).sum();
         if bytes <= SMALL_MESSAGE_BYTES || planted(Bug::PatienceIsFlat) {
             return self.call_within(request, bulk, ttl).await;
         }
-        let slowest = Duration::from_secs_f64(bytes as f64 / SLOWEST_BYTES_PER_S as f64);
+        let slowest = Duration::from_secs_f64(bytes as f64 / SLOWEST_SHARE_BYTES_PER_S as f64);
         let ttl = (2 * self.shared.lock().large_took).clamp(ttl, ttl + slowest);
         let began = self.env.monotonic();
         let answer = self.call_within(request, bulk, ttl).await;

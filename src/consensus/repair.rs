@@ -34,9 +34,10 @@ use super::raft::Raft;
 use super::replica::Replica;
 use super::rpc::{Request, Response};
 
-/// Longest wait for an answer, which may have to be read from a busy disk and come the slowest way.
+/// Longest wait for an answer, which may have to be read from a busy disk and come the slowest way
+/// together with those of the other members.
 const FETCH_MAX: Duration =
-    Duration::from_secs(5 + (limits::FETCH_BYTES_MAX / limits::SLOWEST_BYTES_PER_S) as u64);
+    Duration::from_secs(5 + (limits::FETCH_BYTES_MAX / limits::SLOWEST_SHARE_BYTES_PER_S) as u64);
 
 /// The task that repairs.
 pub(super) struct Repairer<N, E: RaftRuntime> {

@@ -197,6 +197,8 @@ pub const DELIVERY_REQUESTS_MAX: usize = 4096;
 pub const SIGN_OF_LIFE_MS: u64 = 250;
 /// Bytes that the slowest way, to a client or between nodes, carries in a second: 1 Mbit/s.
 pub const SLOWEST_BYTES_PER_S: usize = 128 << 10;
+/// What is left of it to one node: others may have their part, and packets have headers.
+pub const SLOWEST_SHARE_BYTES_PER_S: usize = SLOWEST_BYTES_PER_S / 5;
 /// Messages up to this size count as there at once.
 pub const SMALL_MESSAGE_BYTES: usize = 64 << 10;
 /// A read of a damaged event waits so long for its repair, in milliseconds, and what follows it for the

@@ -141,10 +141,11 @@ async fn a_silent_connection_is_given_up() {
 
 #[tokio::test]
 async fn a_large_request_that_is_repeated_gets_ever_longer_up_to_what_the_slowest_way_takes() {
-    let (peer, ms) = (peer().await, Duration::from_millis);
+    let (mut peer, ms) = (peer().await, Duration::from_millis);
+    let link = peer.link.clone();
     let waited = async |bytes, ttl| {
         let bulk = vec![Bytes::from(vec![0; bytes])];
-        match peer.link.call(&Request::Install, bulk, ttl).await {
+        match link.call(&Request::Install, bulk, ttl).await {
             Err(CallError::Timeout(waited)) => waited,
             other => panic!("{other:?}"),
         }
@@ -153,8 +154,10 @@ async fn a_large_request_that_is_repeated_gets_ever_longer_up_to_what_the_slowes
     assert_eq!(waited(100, ms(5)).await, ms(5), "a small one does not");
     assert_eq!(waited(1 << 20, ms(5)).await, ms(10));
     assert_eq!(waited(1 << 20, ms(5)).await, ms(20));
-    peer.link.shared.lock().large_took = PATIENT;
-    assert_eq!(waited(80 << 10, ms(5)).await, ms(5 + 625));
+    link.shared.lock().large_took = PATIENT;
+    let (bytes, one_mbit) = (66_000, ms(66_000 * 8 / 1000));
+    let (longest, _connection) = tokio::join!(waited(bytes, ms(5)), peer.accept(2));
+    assert!((4 * one_mbit..5 * one_mbit).contains(&longest), "four may share it: {longest:?}");
 }
 
 #[tokio::test]
