@@ -160,11 +160,18 @@ impl<N: Net> Office<N> {
             return Err(Rejection::new(Code::BadRequest, "the backup has no plan yet")
                 .hint("ask for the plan first"));
         };
-        let read = move || pinned.read_chunk(&name, offset, limits::BACKUP_PIECE_BYTES);
+        let read = move || {
+            // The client would find damage, too; but then nobody here would repair it.
+            if offset == 0 {
+                pinned.verify(&name)?;
+            }
+            pinned.read_chunk(&name, offset, limits::BACKUP_PIECE_BYTES)
+        };
         match self.env().blocking(read).await {
             Some(Ok(bytes)) => Ok(BackupPiece { base64: BASE64_STANDARD.encode(bytes) }),
-            Some(Err(error)) => Err(Rejection::new(Code::StorageFailed, error.to_string())
-                .hint("back up from another node, and look at this one's disk")),
+            Some(Err(error)) => Err(Rejection::new(Code::StorageFailed, error.to_string()).hint(
+                "try again when it is repaired, or from another node; and look at this one's disk",
+            )),
             None => Err(Rejection::new(Code::ShuttingDown, "the node is stopping")),
         }
     }

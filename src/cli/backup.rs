@@ -23,6 +23,10 @@ pub async fn backup(common: &Common, flags: &Backup) -> Result<Exit, Failure> {
             "name another file, or a directory, in which each backup gets a name of its own",
         ));
     }
+    if !flags.file.exists() && flags.file.to_string_lossy().ends_with('/') {
+        let message = format!("there is no directory {}", flags.file.display());
+        return Err(Failure::usage(message).hint("create it, or name a file"));
+    }
     let admin = connect_admin(common)?;
     let begun = admin.backup_begin().await?;
     let id = begun.value.backup;

@@ -183,6 +183,7 @@ impl<'a, E: RaftRuntime> Receiver<'a, E> {
                 Ok(done)
             }
             Err(error) => {
+                tracing::warn!(%error, "receiving a snapshot failed; it will be offered again");
                 self.put_aside(Some(reception)).await;
                 Err(error.to_string())
             }

@@ -123,7 +123,8 @@ pub(super) fn lack(voters: &[BTreeSet<u64>], census: &Census) -> Option<String> 
 fn describe(id: u64, known: Known) -> String {
     match known {
         Known::Said(Room { free, floor, .. }) => {
-            format!("node {id} has {} free, and publishes need {}", mib(free), mib(floor))
+            let needed = floor.saturating_add(margin(floor));
+            format!("node {id} has {} free, and publishes need {}", mib(free), mib(needed))
         }
         _ => format!("node {id} does not answer"),
     }
@@ -233,7 +234,7 @@ mod tests {
         let census = Census::from([(1, said(true)), (2, said(false)), (9, said(true))]);
         assert_eq!(
             lack(&[BTreeSet::from([1, 2, 3])], &census).unwrap(),
-            "node 1 has 1.5 MiB free, and publishes need 2.0 MiB; node 3 does not answer"
+            "node 1 has 1.5 MiB free, and publishes need 2.2 MiB; node 3 does not answer"
         );
         // Who is no voter does not count; each set of a joint configuration does.
         let set = |ids: &[u64]| ids.iter().copied().collect::<BTreeSet<_>>();

@@ -144,6 +144,10 @@ fn judge(status: &ReplicaStatus, leader_known: bool) -> Result<(), String> {
     if !leader_known {
         return Err("no leader is known".into());
     }
+    // Entries may be so large that the log does not reach back for as many as count as far.
+    if let Some(percent) = status.snapshots.receiving {
+        return Err(format!("receiving a snapshot, {percent} %"));
+    }
     // What it has heard of, too: it may wait for a snapshot.
     let committed = status.committed.max(status.committed_anywhere);
     let behind = committed.saturating_sub(status.applied);
@@ -335,7 +339,13 @@ mod tests {
             snapshots: SnapshotCounts::default(),
             failure: failure.map(str::to_string),
         };
+        let snapshots = SnapshotCounts { receiving: Some(29), ..SnapshotCounts::default() };
         for (status, leader, wanted) in [
+            (
+                ReplicaStatus { snapshots, ..status(6, None) },
+                true,
+                Err("receiving a snapshot, 29 %"),
+            ),
             (status(6, None), true, Ok(())),
             (status(6, None), false, Err("no leader is known")),
             (status(6 + BEHIND_MAX, None), true, Err("10001 log entries behind")),

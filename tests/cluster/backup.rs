@@ -1,5 +1,8 @@
 //! A backup of a cluster under load, and the cluster that comes of it.
 
+use std::os::unix::fs::FileExt;
+use std::time::{Duration, Instant};
+
 use crate::support::{both, cluster, finish, nothing_lost, seqs};
 
 #[tokio::test]
@@ -51,6 +54,32 @@ async fn a_backup_under_load_becomes_a_cluster_that_goes_on() {
     let twice = seqs(&settled).intersection(&seqs(&half)).count();
     assert_eq!(twice, 0, "settled before the backup, delivered after");
     old.audit().await;
+}
+
+#[tokio::test]
+async fn damage_that_a_backup_meets_is_repaired_for_the_next() {
+    let cluster = cluster(3, &[]).await;
+    cluster.consumer("default", "idle").await;
+    cluster.lines(&["pub", "default", "--count", "100", "--size", "300"]).await;
+    let (node, dir) = (&cluster.local.nodes[0], cluster.local.dir.display().to_string());
+    let back_up = async |name| {
+        let words = ["backup", &format!("{dir}/{name}"), "--servers", &node.ready.admin_addr];
+        cluster.run(&words).await
+    };
+    assert!(both(&back_up("none/").await).contains("there is no directory"));
+    assert!(back_up("first").await.status.success());
+    let files = std::fs::read_dir(node.data_dir.join("events")).expect("list");
+    let mut paths = files.map(|file| file.expect("list").path());
+    let segment = paths.find(|path| path.to_string_lossy().contains("/seg-")).expect("a segment");
+    let segment = std::fs::File::options().write(true).open(segment).expect("open it");
+    segment.write_all_at(b"rot", 1_000).expect("damage it");
+
+    let refused = back_up("second").await;
+    assert!(both(&refused).contains("wrong checksum"), "{}", both(&refused));
+    let deadline = Instant::now() + Duration::from_secs(30);
+    while !back_up("second").await.status.success() {
+        assert!(Instant::now() < deadline, "it was not repaired");
+    }
 }
 
 #[tokio::test]

@@ -48,7 +48,7 @@ pub struct Backup {
 pub struct Restore {
     /// What `aqueduct backup` wrote.
     pub file: PathBuf,
-    /// Data directory to make, for `aqueduct node --data-dir`; it must not exist yet.
+    /// Data directory to make, for `aqueduct node --data-dir`; it must be empty, or not exist.
     #[arg(long, value_name = "DIR")]
     pub data_dir: PathBuf,
 }

@@ -205,7 +205,7 @@ impl BackupReader {
     }
 
     /// Hands over all files, piece by piece, in order: the file, where in it, bytes. Each is
-    /// verified when its last piece was handed over.
+    /// verified before its last piece is handed over.
     pub fn read(&mut self, take: &mut TakePiece<'_>) -> Result<(), OfflineError> {
         let mut buffer = vec![0; PIECE_BYTES];
         for file in self.head.files.clone() {
@@ -215,12 +215,15 @@ impl BackupReader {
                 let failed = StorageError::io(format!("reading {}", self.name));
                 self.input.read_exact(piece).map_err(failed)?;
                 crc.update(piece);
+                let end = offset + piece.len() as u64;
+                if end == file.len && crc.clone().finalize() != file.crc {
+                    let detail = format!("wrong checksum of its file {}", file.name);
+                    return Err(
+                        StorageError::corrupt(format!("backup {}", self.name), detail).into()
+                    );
+                }
                 take(&file, offset, piece)?;
-                offset += piece.len() as u64;
-            }
-            if crc.finalize() != file.crc {
-                let detail = format!("wrong checksum of its file {}", file.name);
-                return Err(StorageError::corrupt(format!("backup {}", self.name), detail).into());
+                offset = end;
             }
         }
         let mut end = [0; END_MAGIC.len()];

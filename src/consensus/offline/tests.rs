@@ -327,7 +327,7 @@ async fn a_backup_that_is_not_whole_is_refused() {
     flipped[bytes.len() - 100] ^= 1;
     std::fs::write(&bad, &flipped).unwrap();
     let text = super::restore(&bad, &target, NEW).unwrap_err().to_string();
-    assert!(text.contains("wrong checksum"), "{text}");
+    assert!(text.contains("bad is damaged: wrong checksum"), "{text}");
     let left: Vec<_> = std::fs::read_dir(dir.path()).unwrap().map(|e| e.unwrap().path()).collect();
     assert_eq!(left.len(), 2, "{left:?}");
     assert_eq!(super::restore(&path, &target, NEW).unwrap().node_id, NodeId(2));

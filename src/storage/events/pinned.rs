@@ -45,6 +45,16 @@ impl Pinned {
         read.map_err(StorageError::io(format!("reading {name}")))
     }
 
+    /// Reads a pinned file as a whole; [`StorageError::Corrupt`], and a suspect, if it is not what was written.
+    pub fn verify(&self, name: &str) -> Result<(), StorageError> {
+        let file = files::find(&self.hold.files, name)?;
+        let verified = files::verify(self.hold.store.disk(), &files::path(name), file);
+        if verified.as_ref().is_err_and(StorageError::is_corruption) {
+            self.suspect(name);
+        }
+        verified
+    }
+
     /// Records of some of the keys, each checked: as many as fit in `bytes`, or one. A damaged
     /// event makes its segment a suspect.
     pub fn records(&self, keys: &Keys, bytes: usize) -> Result<Vec<u8>, StorageError> {
