@@ -3,10 +3,12 @@
 mod busy_poll;
 pub mod disk;
 mod runtime;
+mod steal;
 #[cfg(test)]
 pub mod testing;
 mod watch;
 
 pub use busy_poll::BusyPoll;
 pub use runtime::{Runtime, TokioRuntime};
+pub use steal::Ticks;
 pub use watch::{Publisher, Watch, watch};

@@ -23,7 +23,7 @@ pub mod telemetry;
 mod token;
 mod vitals;
 
-pub use config::{ByteSize, Config, ConfigError, Finding, Level, Loaded, Rejoin};
+pub use config::{ByteSize, Config, ConfigError, Finding, Level, Loaded, Polling, Rejoin};
 pub use error::NodeError;
 pub use ready::Announcement;
 pub use run::{run, run_until};

@@ -11,7 +11,7 @@ use rustix::process::{Resource, getrlimit};
 use tokio::task::JoinSet;
 use tracing::{error, info, warn};
 
-use super::config::{Config, Level, Rejoin, check};
+use super::config::{Config, Level, Polling, Rejoin, check};
 use super::door::{self, Rules};
 use super::entry::{Entered, enter, same_cluster};
 use super::error::NodeError;
@@ -65,7 +65,7 @@ pub async fn run_until(
         cluster_token: Token::of(config.cluster_token_file.as_deref())?,
         client_token: Token::of(config.client_token_file.as_deref())?,
         env: TokioRuntime::new(),
-        busy_poll: (config.busy_poll && has_processors()).then(Arc::default),
+        busy_poll: busy_poll(config.busy_poll).map(Arc::new),
         connections_max: connections_max(),
         config,
         stopping,
@@ -73,14 +73,19 @@ pub async fn run_until(
     };
     let mut polling = JoinSet::new();
     if let Some(poll) = frame.busy_poll.clone() {
-        polling.spawn(async move { poll.poll_sockets().await });
+        polling.spawn(async move { tokio::join!(poll.poll_sockets(), poll.watch_host()) });
     }
     frame.run(announce).await
 }
 
-/// Whether there are two at least. Polling would use up the quota of a container that has less.
-fn has_processors() -> bool {
-    std::thread::available_parallelism().is_ok_and(|processors| processors.get() > 1)
+/// None with less than two processors: polling would use up the quota of such a container.
+fn busy_poll(polling: Polling) -> Option<BusyPoll> {
+    std::thread::available_parallelism().ok().filter(|processors| processors.get() > 1)?;
+    match polling {
+        Polling::Auto => Some(BusyPoll::default()),
+        Polling::Always => Some(BusyPoll::always()),
+        Polling::Never => None,
+    }
 }
 
 /// Without these a cluster cannot be.

@@ -4,6 +4,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use crate::env::Ticks;
+
 /// What a process has used since it started.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
 pub struct Usage {
@@ -38,34 +40,6 @@ fn cpu_time(stat: &str) -> Option<Duration> {
     let fields: Vec<&str> = stat.rsplit_once(')')?.1.split_whitespace().collect();
     let ticks: u64 = fields.get(11)?.parse::<u64>().ok()? + fields.get(12)?.parse::<u64>().ok()?;
     Some(Duration::from_secs_f64(ticks as f64 / rustix::param::clock_ticks_per_second() as f64))
-}
-
-/// Time of all processors of this machine since it started, in ticks.
-#[derive(Debug, Clone, Copy, Default, PartialEq)]
-struct Ticks {
-    all: u64,
-    /// In which one had work, and the host ran somebody else.
-    stolen: u64,
-}
-
-impl Ticks {
-    fn now() -> Option<Ticks> {
-        Ticks::of(&std::fs::read_to_string("/proc/stat").ok()?)
-    }
-
-    /// From the first line of `/proc/stat`: steal is its eighth number, and the later ones are counted in the
-    /// first two (proc_stat(5)).
-    fn of(stat: &str) -> Option<Ticks> {
-        let numbers = stat.strip_prefix("cpu ")?.split_whitespace().take(8).map(str::parse);
-        let numbers: Vec<u64> = numbers.collect::<Result<_, _>>().ok()?;
-        Some(Ticks { all: numbers.iter().sum(), stolen: *numbers.get(7)? })
-    }
-
-    /// Percent of the time since `before` that was stolen, if any has passed.
-    fn steal_since(self, before: Ticks) -> Option<f64> {
-        let all = self.all.checked_sub(before.all).filter(|all| *all > 0)?;
-        Some(100.0 * self.stolen.saturating_sub(before.stolen) as f64 / all as f64)
-    }
 }
 
 /// Usage of several processes between two moments.
@@ -142,14 +116,5 @@ mod tests {
         assert_eq!(cpu_time(stat), Some(Duration::from_secs_f64(200.0 / ticks)));
         assert_eq!(labelled("VmPeak: 1 kB\nVmHWM:\t  77 kB\n", "VmHWM:"), Some(77));
         assert!(Usage::of(std::process::id()).is_some_and(|u| u.rss_peak_bytes > 0));
-    }
-
-    #[test]
-    fn steal_is_a_share_of_the_time_between_two_moments() {
-        let before = Ticks::of("cpu  10 0 10 70 0 0 0 10 5 0\ncpu0 1 1 1 1 1 1 1 1 1 1").unwrap();
-        let after = Ticks::of("cpu  60 0 30 150 0 0 0 60 50 0").unwrap();
-        assert_eq!(after.steal_since(before), Some(25.0));
-        assert_eq!(after.steal_since(after), None);
-        assert_eq!(Ticks::of("cpu  1 2 3 4"), None);
     }
 }

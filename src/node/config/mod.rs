@@ -78,8 +78,8 @@ pub struct Config {
     /// Largest event, header and body.
     pub event_bytes_max: ByteSize,
 
-    /// Stay awake between the entries of a busy log: quicker where processors are slow to wake.
-    pub busy_poll: bool,
+    /// Where to stay awake between the entries of a busy log.
+    pub busy_poll: Polling,
     /// Milliseconds that a stopping node gives to what is under way.
     pub shutdown_grace_ms: u64,
     /// When the data directory turns out to be damaged: exit instead of staying up for questions.
@@ -104,6 +104,18 @@ pub enum Rejoin {
     Auto,
 }
 
+/// Where a node spends idle processor time on quicker acknowledgements; see [`BusyPoll`](crate::env::BusyPoll).
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Polling {
+    /// On a virtual machine whose host keeps processors waiting that wake up.
+    Auto,
+    /// On any machine with two processors or more.
+    Always,
+    /// Nowhere.
+    Never,
+}
+
 impl Default for Config {
     fn default() -> Config {
         Config {
@@ -125,7 +137,7 @@ impl Default for Config {
             free_space_floor: ByteSize::mib(512),
             ballast: ByteSize::mib(64),
             event_bytes_max: ByteSize::mib(1),
-            busy_poll: false,
+            busy_poll: Polling::Auto,
             shutdown_grace_ms: 5000,
             exit_if_quarantined: false,
             rejoin: Rejoin::Manual,

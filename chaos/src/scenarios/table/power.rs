@@ -31,7 +31,7 @@ const SHIMMED: BedNeeds = BedNeeds { shim: true, config: SHORT_LOG, ..PLAIN };
 
 /// Snapshots every few seconds of the load; and a log that is polled, as it is nowhere else.
 const FREQUENT_SNAPSHOTS: &str =
-    "snapshot_log_bytes = \"4MiB\"\nfree_space_floor = \"16MiB\"\nbusy_poll = true\n";
+    "snapshot_log_bytes = \"4MiB\"\nfree_space_floor = \"16MiB\"\nbusy_poll = \"always\"\n";
 
 pub const ALL: &[Scenario] = &[
     Scenario {

@@ -1,0 +1,51 @@
+//! Steal: time in which a virtual processor had work, and its host ran somebody else (`proc_stat(5)`).
+
+/// Time of all processors of this machine since it started, in ticks.
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub struct Ticks {
+    all: u64,
+    idle: u64,
+    stolen: u64,
+}
+
+impl Ticks {
+    /// As they are now; `None` where the system does not tell.
+    pub fn now() -> Option<Ticks> {
+        Ticks::of(&std::fs::read_to_string("/proc/stat").ok()?)
+    }
+
+    /// From the first line of `/proc/stat`. What follows its eighth number is counted in the first two.
+    fn of(stat: &str) -> Option<Ticks> {
+        let numbers = stat.strip_prefix("cpu ")?.split_whitespace().take(8).map(str::parse);
+        let numbers: Vec<u64> = numbers.collect::<Result<_, _>>().ok()?;
+        let [_, _, _, idle, io_wait, _, _, stolen] = numbers[..] else { return None };
+        Some(Ticks { all: numbers.iter().sum(), idle: idle + io_wait, stolen })
+    }
+
+    /// Percent of the time since `before` that was stolen, if any has passed.
+    pub fn steal_since(self, before: Ticks) -> Option<f64> {
+        let all = self.all.checked_sub(before.all).filter(|all| *all > 0)?;
+        Some(100.0 * self.stolen.saturating_sub(before.stolen) as f64 / all as f64)
+    }
+
+    /// The same of the time in which there was work, so that processors without any do not count.
+    pub fn steal_of_work_since(self, before: Ticks) -> Option<f64> {
+        let working = |ticks: Ticks| Ticks { all: ticks.all - ticks.idle, idle: 0, ..ticks };
+        working(self).steal_since(working(before))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn steal_is_a_share_of_the_time_between_two_moments() {
+        let before = Ticks::of("cpu  10 0 10 70 0 0 0 10 5 0\ncpu0 1 1 1 1 1 1 1 1 1 1").unwrap();
+        let after = Ticks::of("cpu  40 0 30 150 20 0 0 60 50 0").unwrap();
+        assert_eq!(after.steal_since(before), Some(25.0));
+        assert_eq!(after.steal_of_work_since(before), Some(50.0));
+        assert_eq!(after.steal_since(after), None);
+        assert_eq!(Ticks::of("cpu  1 2 3 4"), None);
+    }
+}
