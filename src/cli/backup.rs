@@ -1,5 +1,6 @@
 //! `backup` and `restore`: a cluster in a file, and a new one out of it.
 
+use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use base64::Engine;
@@ -30,23 +31,10 @@ pub async fn backup(common: &Common, flags: &Backup) -> Result<Exit, Failure> {
     let admin = connect_admin(common)?;
     let begun = admin.backup_begin().await?;
     let id = begun.value.backup;
-    let plan = loop {
-        if let Some(plan) = admin.backup_plan(id).await? {
-            break plan;
-        }
-    };
-    let head = head(plan);
-    let path = match flags.file.is_dir() {
-        true => flags.file.join(format!("{}-{}.backup", head.cluster_id, head.last_index)),
-        false => flags.file.clone(),
-    };
-    let bar = progress(head.bytes());
-    let mut writer = BackupWriter::create(&path, &head)?;
-    carry(&admin, id, &mut writer, &bar).await?;
-    writer.finish()?;
-    bar.finish_and_clear();
-    // It would end by itself.
+    let saved = save(&admin, id, &flags.file).await;
+    // It would end by itself, but keep the next ones out until then.
     let _ = admin.backup_end(id).await;
+    let (path, head) = saved?;
     let bytes = head.bytes();
     let document = json!({
         "file": path, "bytes": bytes, "cluster_id": head.cluster_id, "node_id": head.node_id,
@@ -63,6 +51,26 @@ pub async fn backup(common: &Common, flags: &Backup) -> Result<Exit, Failure> {
         )
     });
     Ok(Exit::Ok)
+}
+
+/// Writes a backup that was begun to a file, or into a directory; where it is, and what.
+async fn save(admin: &AdminClient, id: u64, to: &Path) -> Result<(PathBuf, BackupHead), Failure> {
+    let plan = loop {
+        if let Some(plan) = admin.backup_plan(id).await? {
+            break plan;
+        }
+    };
+    let head = head(plan);
+    let path = match to.is_dir() {
+        true => to.join(format!("{}-{}.backup", head.cluster_id, head.last_index)),
+        false => to.to_path_buf(),
+    };
+    let bar = progress(head.bytes());
+    let mut writer = BackupWriter::create(&path, &head)?;
+    carry(admin, id, &mut writer, &bar).await?;
+    writer.finish()?;
+    bar.finish_and_clear();
+    Ok((path, head))
 }
 
 async fn carry(

@@ -95,6 +95,8 @@ pub enum AdminError {
 #[derive(Clone, Copy, PartialEq)]
 enum Kind {
     Question,
+    /// A question that only the server of the one before can answer: its refusal stands.
+    FollowUp,
     Change,
 }
 
@@ -238,7 +240,7 @@ impl<N: Net> AdminClient<N> {
 
     /// What the backup consists of; `None`: ask again.
     pub async fn backup_plan(&self, backup: u64) -> Result<Option<BackupPlan>, AdminError> {
-        self.call(Kind::Question, |s, c| async move { s.backup_plan(c, backup).await }).await
+        self.call(Kind::FollowUp, |s, c| async move { s.backup_plan(c, backup).await }).await
     }
 
     /// A piece of a file of the backup.
@@ -252,12 +254,12 @@ impl<N: Net> AdminClient<N> {
             let file = file.to_string();
             async move { s.backup_piece(c, backup, file, offset).await }
         };
-        self.call(Kind::Question, ask).await
+        self.call(Kind::FollowUp, ask).await
     }
 
     /// Lets go of the backup.
     pub async fn backup_end(&self, backup: u64) -> Result<(), AdminError> {
-        self.call(Kind::Question, |s, c| async move { s.backup_end(c, backup).await }).await
+        self.call(Kind::FollowUp, |s, c| async move { s.backup_end(c, backup).await }).await
     }
 
     /// Makes one request, at other servers or again where that is safe and promises anything.
@@ -342,6 +344,7 @@ impl<N: Net> AdminClient<N> {
     /// After a refusal: `Ok` if the same request may be made again.
     fn refused(&self, kind: Kind, rejection: Rejection) -> Result<AdminError, AdminError> {
         match rejection.code {
+            _ if kind == Kind::FollowUp => Err(AdminError::Refused(rejection)),
             Code::TenureLost if kind == Kind::Change => {
                 Err(AdminError::Unknown { reason: rejection.to_string() })
             }
@@ -365,7 +368,7 @@ impl<N: Net> AdminClient<N> {
         let reason = chain(&error);
         match (kind, error) {
             // It was never sent.
-            (_, RpcError::Send(_) | RpcError::Shutdown) | (Kind::Question, _) => {
+            (_, RpcError::Send(_) | RpcError::Shutdown) | (Kind::Question | Kind::FollowUp, _) => {
                 Ok(AdminError::Unreachable { patience: self.options.patience, last: reason })
             }
             (Kind::Change, _) => Err(AdminError::Unknown { reason }),
