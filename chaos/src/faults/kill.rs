@@ -31,9 +31,11 @@ impl Inject for Kill {
 
     async fn end(&self, begun: &mut Begun, scene: &mut Scene<'_>) -> Result<String> {
         let began = Instant::now();
-        let text = format!("nodes {:?}", scene.restart_ended(&begun.targets).await?);
+        let restarted = scene.restart_ended(&begun.targets).await;
+        // Also of nodes that were waited for in vain: they are the latest of all.
+        let text = format!("nodes {:?}", restarted.as_ref().unwrap_or(&begun.targets));
         let count = began.elapsed().as_millis() as u64;
         scene.record(What::Note { key: RESTARTED.into(), count, text });
-        Ok(String::new())
+        restarted.map(|_| String::new())
     }
 }
