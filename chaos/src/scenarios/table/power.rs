@@ -29,7 +29,7 @@ const HIGH_FLOOR: BedNeeds =
     BedNeeds { disk_bytes: 1 << 30, config: "free_space_floor = \"384MiB\"\n", ..IMAGES };
 const SHIMMED: BedNeeds = BedNeeds { shim: true, config: SHORT_LOG, ..PLAIN };
 
-/// Snapshots every few seconds of the load; and a log that is polled, as it is nowhere else.
+/// Snapshots every few seconds of the load; and a log that is polled, however quiet the host.
 const FREQUENT_SNAPSHOTS: &str =
     "snapshot_log_bytes = \"4MiB\"\nfree_space_floor = \"16MiB\"\nbusy_poll = \"always\"\n";
 
