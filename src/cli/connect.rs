@@ -11,7 +11,7 @@ use super::args::{Common, ConsumerSettings};
 use super::asked::{self, moment};
 use super::exit::Failure;
 use crate::client::{AdminClient, AdminOptions, Client, ConnectionEvent, Options};
-use crate::types::{Level, Property, Qos, Start, Value};
+use crate::types::{Level, Property, Qos, Start};
 
 /// The server asked when nobody is named.
 const DEFAULT_SERVER: &str = "127.0.0.1:7400";
@@ -122,26 +122,6 @@ pub fn start(text: &str) -> Result<Start, String> {
         None if text == "all" => Ok(Start::All),
         _ => Err(format!("'{text}' is not a start: use new, all, seq:N or time:T")),
     }
-}
-
-/// A named value in the form `NAME=VALUE`.
-pub fn assignment(text: &str) -> Result<(String, Value), String> {
-    let (name, value) = text
-        .split_once('=')
-        .filter(|(name, _)| !name.is_empty())
-        .ok_or_else(|| format!("'{text}' names no value: write NAME=VALUE"))?;
-    let quoted = value.strip_prefix('"').and_then(|rest| rest.strip_suffix('"'));
-    let value = match (quoted, value) {
-        (Some(text), _) => Value::Text(text.into()),
-        (None, "true") => Value::Bool(true),
-        (None, "false") => Value::Bool(false),
-        (None, text) => match (text.parse(), text.parse::<f64>()) {
-            (Ok(number), _) => Value::Int(number),
-            (_, Ok(number)) if number.is_finite() => Value::Float(number),
-            _ => Value::Text(text.into()),
-        },
-    };
-    Ok((name.into(), value))
 }
 
 /// What is to be set for a durable consumer: flags of their own are short for properties.

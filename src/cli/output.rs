@@ -1,5 +1,6 @@
 //! Tables for people, JSON for programs.
 
+use std::borrow::Cow;
 use std::fmt::Display;
 use std::io::Write;
 
@@ -30,6 +31,24 @@ pub fn effort(best_effort: bool) -> &'static str {
         true => " (best effort: its events are in the leader's memory alone, and lost with it)",
         false => "",
     }
+}
+
+/// A user's text as one line that cannot control a terminal: control characters, line ends and
+/// the marks that reorder text are written as escapes (`\n`, `\u{1b}`).
+pub fn escape(text: &str) -> Cow<'_, str> {
+    let is_unsafe =
+        |c: char| c.is_control() || matches!(c, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
+    if !text.contains(is_unsafe) {
+        return Cow::Borrowed(text);
+    }
+    let mut escaped = String::with_capacity(text.len() + 8);
+    for c in text.chars() {
+        match is_unsafe(c) {
+            true => escaped.extend(c.escape_default()),
+            false => escaped.push(c),
+        }
+    }
+    Cow::Owned(escaped)
 }
 
 /// Prints a line. Whoever closed stdout (`| head`) does not want it.

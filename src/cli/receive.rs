@@ -394,7 +394,7 @@ fn header_text(event: &EventBytes) -> Option<String> {
     words.push(header.name);
     words.extend(header.fields.iter().map(|(name, value)| format!("{name}={}", plain(value))));
     words.retain(|word| !word.is_empty());
-    (!words.is_empty()).then(|| words.join(" "))
+    (!words.is_empty()).then(|| output::escape(&words.join(" ")).into_owned())
 }
 
 fn plain(value: &types::Value) -> Value {
