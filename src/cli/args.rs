@@ -315,6 +315,9 @@ pub enum Channel {
     Rm {
         /// Name of the channel.
         name: Name,
+        /// Do not ask before removing a channel that has pending events.
+        #[arg(long, short)]
+        yes: bool,
     },
 }
 

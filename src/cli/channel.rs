@@ -26,7 +26,7 @@ pub async fn run(common: &Common, command: &Channel) -> Result<Exit, Failure> {
         Channel::Types { name } => {
             output::result(common.output, &admin.offered_types(name).await?, types);
         }
-        Channel::Rm { name } => {
+        Channel::Rm { name, .. } => {
             let answer = admin.remove_channel(name).await?;
             output::result(common.output, &answer, |a| format!("removed channel {}", a.value.name));
         }
