@@ -3,11 +3,12 @@
 use std::time::Duration;
 
 use crate::types::{
-    ClusterId, LaneId, Name, Property, Qos, Start, Subscription, TypePattern, limits,
+    ClusterId, LaneId, Name, Property, Qos, Start, Subscription, TypePattern, debug_without_token,
+    limits,
 };
 
 /// How to reach a cluster, and how patient to be.
-#[derive(Debug, Clone)]
+#[derive(Clone)]
 pub struct Options {
     /// Addresses (`host:port`) of members, any of them, tried in turn.
     pub servers: Vec<String>,
@@ -36,6 +37,19 @@ pub struct Options {
     /// So is one that speaks, and leaves requests unanswered for this long.
     pub answer_timeout: Duration,
 }
+
+debug_without_token!(Options {
+    servers,
+    seek_leader,
+    cluster,
+    name,
+    backoff,
+    handshake_timeout,
+    connect_timeout,
+    ping_after,
+    silence_timeout,
+    answer_timeout
+});
 
 impl Options {
     /// The defaults, for a cluster reached by any of `servers`.

@@ -7,7 +7,7 @@ use thiserror::Error;
 
 use crate::env::Runtime;
 use crate::transport::{FrameError, Net, Reader, Writer, exchange};
-use crate::types::{ClusterId, NodeId, Rejection, limits};
+use crate::types::{ClusterId, NodeId, Rejection, debug_without_token, limits};
 use crate::wire::{Greeting, Hello, Service, Welcome, WireError, newest_version};
 
 use super::addresses::Addresses;
@@ -15,7 +15,7 @@ use super::member::Member;
 use super::versions::Versions;
 
 /// Who a node says it is when it dials its peers.
-#[derive(Debug, Clone)]
+#[derive(Clone)]
 pub struct PeerIdentity {
     pub node: NodeId,
     pub cluster: ClusterId,
@@ -24,6 +24,8 @@ pub struct PeerIdentity {
     /// Which life of this process it is.
     pub incarnation: u64,
 }
+
+debug_without_token!(PeerIdentity { node, cluster, incarnation });
 
 /// Why there is no connection to a peer.
 #[derive(Debug, Error)]

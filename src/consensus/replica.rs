@@ -16,7 +16,9 @@ use crate::machine::{Command, Machine, Reply};
 use crate::planted::{Bug, planted};
 use crate::storage::{Identity, LogStore, Storage, StorageError};
 use crate::transport::Net;
-use crate::types::{ChannelId, LaneId, NodeId, Payload, PayloadKey, Stamp, limits};
+use crate::types::{
+    ChannelId, LaneId, NodeId, Payload, PayloadKey, Stamp, debug_without_token, limits,
+};
 
 use super::addresses::Addresses;
 use super::changes::Changes;
@@ -45,7 +47,7 @@ use super::transfer::Sender;
 use super::versions::Versions;
 
 /// What a replica needs to know.
-#[derive(Debug, Clone)]
+#[derive(Clone)]
 pub struct Options {
     /// This node, as the cluster knows it; the id is that of its disk.
     pub member: Member,
@@ -63,6 +65,16 @@ pub struct Options {
     /// Bytes of a snapshot that are sent in a second, at most.
     pub snapshot_bytes_per_s: u64,
 }
+
+debug_without_token!(Options {
+    member,
+    timing,
+    snapshot_log_bytes,
+    payload_cache_bytes,
+    scrub,
+    space,
+    snapshot_bytes_per_s
+});
 
 impl Options {
     /// Defaults for everything that has one.

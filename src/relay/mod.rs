@@ -14,7 +14,7 @@ use tracing::debug;
 use crate::consensus::{Leadership, Member};
 use crate::env::{Runtime, Watch};
 use crate::transport::{ByteStream, Net, Reader, Writer, exchange, splice};
-use crate::types::{ClusterId, Code, NodeId, Rejection, limits};
+use crate::types::{ClusterId, Code, NodeId, Rejection, debug_without_token, limits};
 use crate::wire::{Greeting, Hello, Service};
 
 /// Longest time to reach the leader and shake hands.
@@ -27,7 +27,7 @@ fn no_leader(why: impl Into<String>) -> Rejection {
 }
 
 /// Who relays.
-#[derive(Debug, Clone)]
+#[derive(Clone)]
 pub struct Relay<N> {
     pub net: N,
     pub node: NodeId,
@@ -37,6 +37,8 @@ pub struct Relay<N> {
     /// Which life of this process it is.
     pub incarnation: u64,
 }
+
+debug_without_token!(Relay<N> { net, node, cluster, incarnation });
 
 impl<N: Net> Relay<N> {
     /// Carries the client's connection to `leader` until either end closes it or `leadership` names

@@ -5,7 +5,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use super::{ClusterId, Name, Property, Qos, Subscription};
+use super::{ClusterId, Name, Property, Qos, Subscription, debug_without_token};
 
 /// Which way a leg goes, seen from the cluster that has the bridge.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -57,7 +57,7 @@ impl Leg {
 }
 
 /// A bridge as it is asked for.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BridgeWish {
     /// Names the proxies that it has at the peer: drawn by who defines it, so that no other bridge, past
     /// or present, has the same, and a cluster restored from a backup finds them again.
@@ -80,6 +80,8 @@ pub struct BridgeWish {
     #[serde(default)]
     pub standby_for: Option<Name>,
 }
+
+debug_without_token!(BridgeWish { tag, servers, legs, priorities, qos, known_as, standby_for });
 
 impl BridgeWish {
     /// What the proxies of its legs have. They wait for as long as it takes: only a bridge that is

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::codec::{Encoded, WireError, put_head, take_head, whole_head};
-use crate::types::{ClusterId, NodeId, Rejection, TokenDigest, limits};
+use crate::types::{ClusterId, NodeId, Rejection, TokenDigest, debug_without_token, limits};
 
 /// The newest protocol version this build speaks. 10: events that came over bridges; 11: which say when
 /// they were accepted; 12: more commands in the log.
@@ -71,7 +71,7 @@ pub enum Service {
 }
 
 /// The first frame on a connection, from the dialling side.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Hello {
     /// Oldest protocol version spoken; travels raw, before the rest.
     #[serde(skip)]
@@ -99,6 +99,18 @@ pub struct Hello {
     #[serde(skip)]
     pub leader_only: bool,
 }
+
+debug_without_token!(Hello {
+    version_min,
+    version_max,
+    service,
+    cluster,
+    node,
+    incarnation,
+    name,
+    member,
+    leader_only
+});
 
 /// The answer to an accepted hello.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]

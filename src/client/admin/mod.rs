@@ -33,7 +33,7 @@ use thiserror::Error;
 pub use dial::{DialError, dial_admin};
 
 use crate::transport::{Net, TcpNet};
-use crate::types::{ClusterId, Code, Name, NodeId, Rejection};
+use crate::types::{ClusterId, Code, Name, NodeId, Rejection, debug_without_token};
 use crate::wire::admin::{
     AdminServiceClient, Answer, Audit, BackupBegun, BackupPiece, BackupPlan, ChannelList,
     ChannelReport, ClusterInfo, ClusterStatus, Joined, Member, Members, NodeAudit, NodeReport,
@@ -50,7 +50,7 @@ const PAUSE_MIN: Duration = Duration::from_millis(40);
 const PAUSE_MAX: Duration = Duration::from_millis(500);
 
 /// How to reach a cluster, and how patient to be.
-#[derive(Debug, Clone)]
+#[derive(Clone)]
 pub struct AdminOptions {
     /// Client or admin addresses of members, any of them, tried in turn.
     pub servers: Vec<String>,
@@ -63,6 +63,8 @@ pub struct AdminOptions {
     /// A request is tried again for so long.
     pub patience: Duration,
 }
+
+debug_without_token!(AdminOptions { servers, name, cluster, patience });
 
 impl AdminOptions {
     /// The defaults, for a cluster reached by any of `servers`.

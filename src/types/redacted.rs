@@ -1,0 +1,19 @@
+//! `Debug` for structs that hold a token.
+
+/// Implements `Debug` like the derive does, except that the field `token` only shows whether it is set.
+/// The list names all other fields; one that is left out is a compile error.
+macro_rules! debug_without_token {
+    ($name:ident $(<$param:ident>)? { $($field:ident),* $(,)? }) => {
+        impl$(<$param: std::fmt::Debug>)? std::fmt::Debug for $name$(<$param>)? {
+            fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                let $name { token, $($field),* } = self;
+                f.debug_struct(stringify!($name))
+                    $(.field(stringify!($field), $field))*
+                    .field("token", &if token.is_empty() { "" } else { "<redacted>" })
+                    .finish()
+            }
+        }
+    };
+}
+
+pub(crate) use debug_without_token;
