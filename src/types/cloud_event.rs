@@ -169,6 +169,11 @@ impl Event {
         out
     }
 
+    /// The event as a CloudEvent in JSON, on one line without a line end.
+    pub fn to_cloud_event_json(&self, defaults: CloudDefaults) -> String {
+        Json::Object(self.to_cloud_event(defaults)).to_string()
+    }
+
     fn put_body(&self, out: &mut Map<String, Json>) {
         if self.body.is_empty() {
             return;
