@@ -4,16 +4,32 @@ use std::borrow::Cow;
 use std::fmt::Display;
 use std::io::Write;
 
-use comfy_table::{Table, presets};
+use comfy_table::presets;
 use serde::Serialize;
 
 use super::args::Format;
 
-/// A table with plain headings and no frame.
+/// A table with plain headings and no frame. Every cell is [escaped](escape).
+pub struct Table(comfy_table::Table);
+
+/// An empty table with these headings.
 pub fn table(headings: &[&str]) -> Table {
-    let mut table = Table::new();
+    let mut table = comfy_table::Table::new();
     table.load_style(presets::NOTHING).set_header(headings.iter().map(|h| h.to_uppercase()));
-    table
+    Table(table)
+}
+
+impl Table {
+    /// Appends a row.
+    pub fn add_row(&mut self, cells: impl IntoIterator<Item = impl AsRef<str>>) {
+        self.0.add_row(cells.into_iter().map(|cell| escape(cell.as_ref()).into_owned()));
+    }
+}
+
+impl Display for Table {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        self.0.fmt(f)
+    }
 }
 
 /// Prints one result: the document, or what `people` makes of it.
@@ -102,6 +118,15 @@ pub fn count(n: u64) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_cell_cannot_control_the_terminal_or_forge_a_row() {
+        let mut table = table(&["type"]);
+        table.add_row(["\u{1b}[31mKöln\n\u{9b}\u{202e}"]);
+        let text = table.to_string();
+        let rows: Vec<&str> = text.lines().map(str::trim).collect();
+        assert_eq!(rows, ["TYPE", r"\u{1b}[31mKöln\n\u{9b}\u{202e}"]);
+    }
 
     #[test]
     fn numbers_for_people() {

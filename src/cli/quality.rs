@@ -147,7 +147,8 @@ fn verdict(validation: &QosValidation) -> String {
     }
     let mut text = String::from("cannot be set:\n");
     for error in &validation.errors {
-        text.push_str(&format!("  {}={}: {}\n", error.property, error.value, error.message));
+        let line = format!("{}={}: {}", error.property, error.value, error.message);
+        text.push_str(&format!("  {}\n", output::escape(&line)));
     }
     let mut table = output::table(&["property", "values", "default"]);
     for line in &validation.possible {
