@@ -23,9 +23,9 @@ pub use self::dead::{Dead, Letters};
 pub use self::offline::{Backup, Log, LogDump, Recover, Restore, Snapshot, SnapshotDump};
 pub use self::publish::*;
 pub use self::receive::*;
-use super::asked::{millis, property_value};
-use super::connect::host_port;
+use super::asked::{property_value, seconds, server};
 use crate::node::ByteSize;
+use crate::types::parse::millis;
 use crate::types::{Name, QosChange};
 pub use quality::{
     Admin, AdminCreate, AdminName, AdminTypes, Proxy, ProxyCreate, ProxyName, ProxyOrLane,
@@ -60,8 +60,8 @@ pub struct Common {
         global = true,
         env = "AQUEDUCT_SERVERS",
         value_delimiter = ',',
-        value_name = "HOST:PORT",
-        value_parser = host_port
+        value_name = "HOST[:PORT]",
+        value_parser = server
     )]
     pub servers: Vec<String>,
 
@@ -70,11 +70,11 @@ pub struct Common {
     pub token_file: Option<PathBuf>,
 
     /// How results are printed; logs always go to stderr.
-    #[arg(long, short, global = true, value_enum, default_value_t = Format::Table)]
+    #[arg(long, short, global = true, value_enum, ignore_case = true, default_value_t = Format::Table)]
     pub output: Format,
 
-    /// Seconds to keep trying to reach a node or a leader before giving up.
-    #[arg(long, global = true, default_value_t = 15.0, value_name = "SECS")]
+    /// How long to keep trying to reach a node or a leader: seconds, 500ms, 2m, or forever.
+    #[arg(long, global = true, default_value_t = 15.0, value_name = "DURATION", value_parser = seconds)]
     pub timeout: f64,
 
     /// What to log to stderr, for example `info` or `aqueduct=debug`.
@@ -174,14 +174,14 @@ after the last line that was accepted.")]
 
 #[derive(Debug, Args)]
 pub struct Demo {
-    /// How long events flow.
-    #[arg(long, default_value_t = 15.0)]
+    /// How long events flow: seconds, or as in 2m.
+    #[arg(long, default_value_t = 15.0, value_name = "DURATION", value_parser = seconds)]
     pub seconds: f64,
     /// Nodes of the cluster.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u64).range(1..=9))]
     pub nodes: u64,
     /// How often the leader is killed (SIGKILL) and later restarted.
-    #[arg(long, default_value_t = 1)]
+    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u64).range(..=1_000_000))]
     pub kills: u64,
     /// Events per second.
     #[arg(long, default_value_t = 500, value_parser = clap::value_parser!(u64).range(1..=100_000))]
@@ -326,7 +326,7 @@ pub struct ChannelCreate {
     /// Name of the channel: letters, digits, `.`, `_` and `-`.
     pub name: Name,
     /// Cap on unsettled bytes; at the cap publishes are refused (channel_full), nothing is
-    /// dropped. Sizes: 10MiB, 2GiB, or a number of bytes.
+    /// dropped. Sizes: 10MiB, 1.5GB, or a number of bytes.
     #[arg(long, value_name = "SIZE")]
     pub max_bytes: Option<ByteSize>,
     /// Events kept for replay although everybody has settled them.
@@ -335,7 +335,7 @@ pub struct ChannelCreate {
     /// The same in bytes; whichever limit comes first counts.
     #[arg(long, value_name = "SIZE")]
     pub history_bytes: Option<ByteSize>,
-    /// Nothing older than this is kept for replay: 90s, 2h, 7days.
+    /// Nothing older than this is kept for replay: 90s, 2h, 7d, or milliseconds.
     #[arg(long, value_name = "DURATION", value_parser = millis)]
     pub history_age: Option<u64>,
     /// Property to set for the channel, as in max_queue_length=1000; may be repeated.

@@ -1,16 +1,24 @@
 //! Properties, durations and moments as people write them, read before anybody is asked.
 
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{SystemTime, UNIX_EPOCH};
 
 use super::exit::Failure;
-use crate::types::{Level, Property, Qos, QosChange, QosError};
+use super::output;
+use crate::types::parse::{self, ParseError};
+use crate::types::{Level, Property, Qos, QosChange, QosError, limits};
+
+/// The longest wait that a flag can ask for: ten years.
+pub const FOREVER_SECS: f64 = 315_360_000.0;
+
+/// The port of a server that is named without one.
+const CLIENT_PORT: u16 = 7400;
 
 /// What to say to somebody who does not know the properties.
 const LIST: &str = "`aqueduct qos properties` lists names, levels and values";
 
 /// A property and its value in the form `PROPERTY=VALUE`; `inherit` takes away what is set.
 pub fn property_change(text: &str) -> Result<QosChange, String> {
-    let (name, value) = text
+    let (name, value) = item(text)?
         .split_once('=')
         .ok_or_else(|| format!("'{text}' names no value: write PROPERTY=VALUE; {LIST}"))?;
     let read = || -> Result<QosChange, QosError> {
@@ -30,7 +38,7 @@ pub fn property_value(text: &str) -> Result<QosChange, String> {
 
 /// `PROPERTY=VALUE`, whatever it says: for those who want to hear from the cluster.
 pub fn property_words(text: &str) -> Result<(String, String), String> {
-    let words = text.split_once('=').map(|(name, value)| (name.trim(), value.trim()));
+    let words = item(text)?.split_once('=').map(|(name, value)| (name.trim(), value.trim()));
     words
         .map(|(name, value)| (name.into(), value.into()))
         .ok_or_else(|| format!("'{text}' names no value: write PROPERTY=VALUE"))
@@ -95,13 +103,7 @@ pub fn priority(text: &str) -> Result<i16, String> {
 
 /// The timeout of events in milliseconds: a number of them, or as in `90s`.
 pub fn event_timeout(text: &str) -> Result<u32, String> {
-    let in_words = |why: String| {
-        let allowed = Property::Timeout.spec().domain;
-        format!("bad_value: timeout cannot be '{text}' ({why}); allowed: {allowed}, as in 90s")
-    };
-    let millis = millis(text).map_err(in_words)?;
-    let value = number(Property::Timeout, &millis.to_string())?;
-    u32::try_from(value).map_err(|why| why.to_string())
+    u32::try_from(number(Property::Timeout, text)?).map_err(|why| why.to_string())
 }
 
 /// When events may be delivered, in milliseconds since the Unix epoch.
@@ -115,66 +117,50 @@ pub fn stop_time(text: &str) -> Result<u64, String> {
 }
 
 fn time_of(property: Property, text: &str) -> Result<u64, String> {
-    let moment = moment(text, SystemTime::now())
-        .map_err(|why| format!("bad_value: {property} cannot be '{text}': {why}"))?;
+    let moment = moment(text).map_err(|why| format!("bad_value: {property}: {why}"))?;
     number(property, &moment.to_string()).map(i64::unsigned_abs)
 }
 
-/// A duration in milliseconds: a number of them, or as in `1h 30m`, `90s`, `250ms`.
-pub fn millis(text: &str) -> Result<u64, String> {
-    if let Ok(millis) = text.parse() {
-        return Ok(millis);
+/// A point in time in milliseconds since the Unix epoch. Notes on stderr when UTC is assumed.
+pub fn moment(text: &str) -> Result<u64, ParseError> {
+    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    let moment = parse::moment(text, now.as_millis() as u64)?;
+    if moment.assumed_utc {
+        let text = text.trim();
+        eprintln!("note: '{text}' has no time zone and is read as UTC; add one, as Z or +01:00");
     }
-    let duration = humantime::parse_duration(text).map_err(|why| why.to_string())?;
-    let millis = duration.as_nanos().div_ceil(1_000_000);
-    u64::try_from(millis).map_err(|_| "it is too long".into())
+    Ok(moment.millis)
 }
 
-/// A moment in milliseconds since the Unix epoch: a number of them, `+DURATION` or `-DURATION`
-/// from now, or a date and time as in RFC 3339.
-pub fn moment(text: &str, now: SystemTime) -> Result<u64, String> {
-    if let Ok(moment) = text.parse()
-        && !text.starts_with('+')
-    {
-        return Ok(moment);
-    }
-    let since_epoch = |time: SystemTime| {
-        let since = time.duration_since(UNIX_EPOCH).map_err(|_| "it is before 1970".to_string())?;
-        u64::try_from(since.as_millis()).map_err(|_| "it is too late".to_string())
+/// A duration in seconds: a number of them, a duration with units, or `forever`. Anything longer
+/// than [`FOREVER_SECS`] counts as that, so that no deadline overflows.
+pub fn seconds(text: &str) -> Result<f64, ParseError> {
+    let seconds = match text.trim().parse::<f64>() {
+        Ok(seconds) if seconds >= 0.0 => seconds.abs(),
+        _ if parse::spells(text, "forever") => FOREVER_SECS,
+        _ => parse::duration(text)?.as_secs_f64(),
     };
-    let span = |text: &str| millis(text).map(Duration::from_millis);
-    if let Some(later) = text.strip_prefix('+') {
-        return since_epoch(now.checked_add(span(later)?).ok_or("it is too late")?);
-    }
-    if let Some(earlier) = text.strip_prefix('-') {
-        return since_epoch(now.checked_sub(span(earlier)?).ok_or("it is before 1970")?);
-    }
-    let (local, ahead) = offset(text);
-    let time = humantime::parse_rfc3339_weak(local).map_err(|_| {
-        "write +DURATION (as +90s), a date and time (as 2027-01-31T12:00:00Z), or milliseconds \
-         since 1970"
-            .to_string()
-    })?;
-    let moment = i128::from(since_epoch(time)?) - i128::from(ahead) * 60_000;
-    u64::try_from(moment).map_err(|_| "it is before 1970".into())
+    Ok(seconds.min(FOREVER_SECS))
 }
 
-/// Divides `2027-01-31T12:00:00+01:00` into the local time and the minutes that it is ahead of UTC.
-fn offset(text: &str) -> (&str, i64) {
-    let Some(at) = text.len().checked_sub(6).filter(|at| *at > 16 && text.is_char_boundary(*at))
-    else {
-        return (text, 0);
-    };
-    let (local, zone) = text.split_at(at);
-    let (sign, clock) = match zone.split_at(1) {
-        ("+", clock) => (1, clock),
-        ("-", clock) => (-1, clock),
-        _ => return (text, 0),
-    };
-    let clock = clock.split_once(':').and_then(|(h, m)| Some((h.parse().ok()?, m.parse().ok()?)));
-    match clock {
-        Some((hours @ 0..24, minutes @ 0..60)) => (local, sign * (hours * 60 + minutes)),
-        _ => (text, 0),
+/// The size of an event's body in bytes.
+pub fn body_size(text: &str) -> Result<usize, String> {
+    let bytes = parse::size(text).map_err(|why| why.to_string())?;
+    let most = limits::EVENT_BYTES_CEILING;
+    let fits = usize::try_from(bytes).ok().filter(|bytes| *bytes <= most);
+    fits.ok_or_else(|| format!("no event can be larger than {}", output::bytes(most as u64)))
+}
+
+/// The client address of a node, as an item of a list.
+pub fn server(text: &str) -> Result<String, String> {
+    parse::address(item(text)?, CLIENT_PORT).map_err(|why| why.to_string())
+}
+
+/// An item of a list with commas. An empty one usually means that the shell has split the list.
+pub fn item(text: &str) -> Result<&str, String> {
+    match text.trim() {
+        "" => Err("an item is empty: remove a stray comma, or quote a list that has spaces".into()),
+        item => Ok(item),
     }
 }
 
@@ -221,23 +207,23 @@ mod tests {
     }
 
     #[test]
-    fn moments_are_numbers_dates_or_from_now() {
-        let now = UNIX_EPOCH + Duration::from_secs(1000);
-        let read = |text| moment(text, now);
-        assert_eq!(read("12345"), Ok(12_345));
-        assert_eq!(read("+90s"), Ok(1_090_000));
-        assert_eq!(read("+500"), Ok(1_000_500));
-        assert_eq!(read("-10s"), Ok(990_000));
-        assert_eq!(read("2027-01-31T12:00:00Z"), Ok(1_801_396_800_000));
-        assert_eq!(read("2027-01-31T12:00:00.250Z"), Ok(1_801_396_800_250));
-        assert_eq!(read("2027-01-31T13:30:00+01:30"), Ok(1_801_396_800_000));
-        assert_eq!(read("2027-01-31T07:00:00-05:00"), Ok(1_801_396_800_000));
-        assert_eq!(read("-2000s"), Err("it is before 1970".into()));
-        for wrong in ["tomorrow", "", "+", "2027-01-31", "2027-01-31T12:00:00+99:00", "ü+01:00"] {
-            assert!(read(wrong).is_err(), "{wrong}");
-        }
+    fn times_of_events_name_their_property() {
+        assert_eq!(start_time("2027-01-31T13:00:00+0100"), Ok(1_801_396_800_000));
         let late = start_time("253402300800000").unwrap_err();
         assert!(late.contains("start_time") && late.contains("253402300799999"), "{late}");
-        assert!(stop_time("never").unwrap_err().contains("stop_time cannot be 'never'"));
+        assert!(stop_time("never").unwrap_err().contains("stop_time: 'never' is not a time"));
+    }
+
+    #[test]
+    fn seconds_are_bare_or_have_units_and_never_overflow() {
+        for (text, expected) in [("1.5", 1.5), ("0", 0.0), ("250ms", 0.25), ("2m", 120.0)] {
+            assert_eq!(seconds(text), Ok(expected), "{text}");
+        }
+        for text in ["forever", "inf", "1e400", "9223372036854775807", "5000y"] {
+            assert_eq!(seconds(text), Ok(FOREVER_SECS), "{text}");
+        }
+        for text in ["", "-1", "NaN", "soon"] {
+            assert!(seconds(text).is_err(), "{text}");
+        }
     }
 }

@@ -1,7 +1,7 @@
 //! From flags to connections.
 
 use std::sync::Once;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use futures::future::select_ok;
 use tokio::net::TcpStream;
@@ -21,15 +21,6 @@ fn servers(common: &Common) -> Vec<String> {
     match common.servers.as_slice() {
         [] => vec![DEFAULT_SERVER.into()],
         given => given.to_vec(),
-    }
-}
-
-/// An address in the form `HOST:PORT`.
-pub fn host_port(text: &str) -> Result<String, String> {
-    let port = text.rsplit_once(':').filter(|(host, _)| !host.is_empty()).map(|(_, port)| port);
-    match port.map(str::parse::<u16>) {
-        Some(Ok(_)) if !text.contains("://") => Ok(text.to_string()),
-        _ => Err(format!("'{text}' is not an address: write HOST:PORT, as in 127.0.0.1:7400")),
     }
 }
 
@@ -68,7 +59,11 @@ fn mind_silence(common: &Common) {
                 Err(_) => "no answer".into(),
             };
             let servers = servers.join(", ");
-            eprintln!("note: no connection to {servers} ({why}); trying for {patience} s");
+            let how_long = match patience < asked::FOREVER_SECS {
+                true => format!("for {patience} s"),
+                false => "for ever".into(),
+            };
+            eprintln!("note: no connection to {servers} ({why}); trying {how_long}");
         });
     });
 }
@@ -112,15 +107,20 @@ pub fn admin(common: &Common) -> Result<AdminClient, Failure> {
 
 /// Where a consumer starts, from the words `new`, `all`, `seq:N` or `time:T`.
 pub fn start(text: &str) -> Result<Start, String> {
-    if let Some(time) = text.strip_prefix("time:") {
-        let since = moment(time, SystemTime::now()).map(Start::Time);
-        return since.map_err(|why| format!("'{text}' is not a start: {why}"));
-    }
-    match text.strip_prefix("seq:").map(str::parse) {
-        Some(Ok(seq)) => Ok(Start::Seq(seq)),
-        None if text == "new" => Ok(Start::New),
-        None if text == "all" => Ok(Start::All),
-        _ => Err(format!("'{text}' is not a start: use new, all, seq:N or time:T")),
+    let wrong = || format!("'{text}' is not a start: use new, all, seq:N or time:T");
+    let (kind, value) = text.split_once(':').map_or((text, None), |(k, v)| (k, Some(v.trim())));
+    match (kind.trim().to_ascii_lowercase().as_str(), value) {
+        ("new", None) => Ok(Start::New),
+        ("all", None) => Ok(Start::All),
+        ("seq", Some(seq)) => seq.parse().map(Start::Seq).map_err(|_| wrong()),
+        ("time", Some(time)) => {
+            // Ten digits are today's dates in seconds, and the first months of 1970 in milliseconds.
+            if time.len() == 10 && time.bytes().all(|byte| byte.is_ascii_digit()) {
+                eprintln!("warning: time:{time} is in 1970; for Unix seconds write time:{time}000");
+            }
+            moment(time).map(Start::Time).map_err(|why| why.to_string())
+        }
+        _ => Err(wrong()),
     }
 }
 
@@ -128,7 +128,7 @@ pub fn start(text: &str) -> Result<Start, String> {
 pub fn qos(flags: &ConsumerSettings) -> Result<Qos, Failure> {
     let wait = flags.ack_wait.map(|wait| seconds("--ack-wait", wait)).transpose()?;
     let own = [
-        (Property::AckWait, wait.map(|wait| wait.as_millis() as u64)),
+        (Property::AckWait, wait.map(|wait| wait.as_micros().div_ceil(1000) as u64)),
         (Property::MaxDeliveries, flags.max_deliveries.map(u64::from)),
         (Property::MaxInFlight, flags.max_in_flight.map(u64::from)),
     ];

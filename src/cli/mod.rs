@@ -98,7 +98,7 @@ fn runtime() -> std::io::Result<Runtime> {
 /// Whether the words ask for JSON, as far as words that do not parse can tell.
 fn wants_json(words: &[OsString]) -> bool {
     let words: Vec<_> = words.iter().filter_map(|word| word.to_str()).collect();
-    let json = |word: &str| matches!(word, "json" | "jsonl");
+    let json = |word: &str| matches!(word.to_ascii_lowercase().as_str(), "json" | "jsonl");
     let joined = |word: &str| {
         let value = word.strip_prefix("--output=").or_else(|| word.strip_prefix("-o"));
         value.is_some_and(|value| json(value.trim_start_matches('=')))

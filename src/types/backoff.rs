@@ -77,7 +77,7 @@ impl FromStr for Backoff {
     fn from_str(text: &str) -> Result<Backoff, ()> {
         let mut number = 0;
         for (place, pause) in text.split('/').enumerate() {
-            let step = pause.parse().ok().and_then(step).ok_or(())?;
+            let step = super::parse::millis(pause).ok().and_then(step).ok_or(())?;
             if place as u32 >= i64::BITS / BITS {
                 return Err(());
             }

@@ -131,7 +131,7 @@ impl FromStr for ChannelSet {
 
     /// Patterns with commas between them; of an empty text, none.
     fn from_str(text: &str) -> Result<ChannelSet, ChannelPatternError> {
-        text.split(',').filter(|pattern| !pattern.is_empty()).map(str::parse).collect()
+        super::parse::list(text).map(str::parse).collect()
     }
 }
 

@@ -19,6 +19,7 @@ mod member_cluster;
 mod name;
 mod order_key;
 mod outcome;
+pub mod parse;
 mod qos;
 mod ranges;
 mod redacted;

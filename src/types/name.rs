@@ -91,11 +91,13 @@ impl fmt::Display for Name {
     }
 }
 
+/// A name as people type it: surrounding white space is ignored, and the name of a dead-letter
+/// channel may exceed the length limit by its suffix.
 impl FromStr for Name {
     type Err = NameError;
 
     fn from_str(text: &str) -> Result<Name, NameError> {
-        Name::new(text)
+        Name::try_from(text.trim().to_string())
     }
 }
 
@@ -137,5 +139,12 @@ mod tests {
         ] {
             assert_eq!(Name::new(text).is_ok(), good, "{text:?}");
         }
+    }
+
+    #[test]
+    fn the_dead_letter_channel_of_the_longest_name_can_be_named() {
+        let dead = Name::new("x".repeat(limits::NAME_BYTES_MAX)).unwrap().dead_letter();
+        assert_eq!(dead.as_str().parse(), Ok(dead.clone()));
+        assert!(dead.dead_letter().as_str().parse::<Name>().is_err());
     }
 }

@@ -12,7 +12,7 @@ use std::str::FromStr;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 use thiserror::Error;
 
-use super::{Backoff, limits};
+use super::{Backoff, limits, parse};
 
 /// Where a property can be set.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -253,10 +253,7 @@ impl FromStr for Property {
     type Err = QosError;
 
     fn from_str(text: &str) -> Result<Property, QosError> {
-        fn plain(name: &str) -> impl Iterator<Item = u8> {
-            name.bytes().filter(|byte| !b"_-".contains(byte)).map(|byte| byte.to_ascii_lowercase())
-        }
-        let found = TABLE.iter().find(|spec| plain(spec.omg).eq(plain(text)));
+        let found = TABLE.iter().find(|spec| parse::spells(text, spec.omg));
         found.map(|spec| spec.property).ok_or_else(|| QosError::BadProperty(text.to_string()))
     }
 }
@@ -314,11 +311,16 @@ impl Domain {
 
     fn read(self, text: &str) -> Option<i64> {
         match self {
-            Domain::Number { .. } => text.parse().ok(),
-            Domain::Flag => text.parse::<bool>().ok().map(i64::from),
+            Domain::Number { unit: "ms", .. } => parse::millis(text).ok()?.try_into().ok(),
+            Domain::Number { unit: "bytes", .. } => parse::size(text).ok()?.try_into().ok(),
+            Domain::Number { .. } => text.trim().parse().ok(),
+            Domain::Flag => parse::flag(text).ok().map(i64::from),
             Domain::Word(words) => {
-                let place = words.iter().position(|word| word.eq_ignore_ascii_case(text));
-                place.map(|place| place as i64)
+                // OMG writes `PriorityOrder` for `priority`.
+                let is_spelled = |word: &&str| {
+                    parse::spells(text, word) || parse::spells(text, &format!("{word}_order"))
+                };
+                words.iter().position(is_spelled).map(|place| place as i64)
             }
             Domain::Backoff => text.parse().ok().map(Backoff::number),
         }
@@ -382,7 +384,7 @@ impl Qos {
 
     /// Reads `value` for the property; `inherit` takes away what is set.
     pub fn parse(property: Property, value: &str) -> Result<Option<i64>, QosError> {
-        if value == "inherit" {
+        if parse::spells(value, "inherit") {
             return Ok(None);
         }
         let bad = || QosError::BadValue { property, value: value.to_string() };

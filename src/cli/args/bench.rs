@@ -31,8 +31,8 @@ pub struct BenchTarget {
     /// Start a cluster of N processes here for the measurement, and remove it afterwards.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=9))]
     pub spawn: Option<u64>,
-    /// Size of event bodies in bytes.
-    #[arg(long, default_value_t = 256)]
+    /// Size of event bodies: bytes, or as in 4KiB.
+    #[arg(long, default_value_t = 256, value_parser = asked::body_size)]
     pub size: usize,
     /// Channel to use.
     #[arg(long, default_value = "bench")]
@@ -46,7 +46,7 @@ pub struct BenchLength {
     #[arg(long, value_name = "N", conflicts_with = "seconds")]
     pub count: Option<u64>,
     /// Stop after so long.
-    #[arg(long, value_name = "SECS")]
+    #[arg(long, value_name = "DURATION", value_parser = asked::seconds)]
     pub seconds: Option<f64>,
 }
 
@@ -81,7 +81,7 @@ pub struct BenchConsume {
     #[arg(long, default_value_t = 500_000)]
     pub count: u64,
     /// Stop after so long, whatever is left of them.
-    #[arg(long, value_name = "SECS")]
+    #[arg(long, value_name = "DURATION", value_parser = asked::seconds)]
     pub seconds: Option<f64>,
     /// Consume them while they are published, and not afterwards.
     #[arg(long)]
@@ -93,7 +93,7 @@ pub struct BenchConsume {
     #[arg(long, value_name = "N")]
     pub inflight: Option<u32>,
     /// How events reach the consumer.
-    #[arg(long, value_enum, default_value_t = BenchMode::Push)]
+    #[arg(long, value_enum, ignore_case = true, default_value_t = BenchMode::Push)]
     pub mode: BenchMode,
     /// Events per pull.
     #[arg(long, default_value_t = 256)]
@@ -130,7 +130,8 @@ pub struct BenchLatency {
     /// Events per second.
     #[arg(long, default_value_t = 1000)]
     pub rate: u64,
-    #[arg(long, default_value_t = 10.0, value_name = "SECS")]
+    /// How long events flow.
+    #[arg(long, default_value_t = 10.0, value_name = "DURATION", value_parser = asked::seconds)]
     pub seconds: f64,
     /// Stop after this many events instead.
     #[arg(long, value_name = "N", conflicts_with = "seconds")]
@@ -142,7 +143,7 @@ pub struct BenchLatency {
     #[arg(long, default_value_t = 8192)]
     pub inflight: usize,
     /// Receive from these nodes: another cluster, to which a bridge brings the channel.
-    #[arg(long, value_name = "ADDR,...", value_delimiter = ',')]
+    #[arg(long, value_name = "ADDR,...", value_delimiter = ',', value_parser = asked::server)]
     pub across: Vec<String>,
 }
 
@@ -196,7 +197,7 @@ pub struct BenchCatchUp {
     #[arg(long, default_value_t = 1000)]
     pub rate: u64,
     /// How long publishing is timed before and after.
-    #[arg(long, default_value_t = 10.0, value_name = "SECS")]
+    #[arg(long, default_value_t = 10.0, value_name = "DURATION", value_parser = asked::seconds)]
     pub seconds: f64,
 }
 
@@ -205,10 +206,10 @@ pub struct BenchFailover {
     #[command(flatten)]
     pub target: BenchTarget,
     /// How often the leader is killed.
-    #[arg(long, default_value_t = 5)]
+    #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u64).range(..=1_000_000))]
     pub runs: u64,
     /// How the leader is lost.
-    #[arg(long, value_enum, default_value_t = LossBy::Kill)]
+    #[arg(long, value_enum, ignore_case = true, default_value_t = LossBy::Kill)]
     pub by: LossBy,
     /// Events that others keep in flight meanwhile. 0: the cluster has nothing else to do.
     #[arg(long, default_value_t = 0)]
@@ -217,7 +218,7 @@ pub struct BenchFailover {
     #[arg(long, default_value_t = 1)]
     pub connections: usize,
     /// Events pending on a consumer, whose next delivery is timed as well. 0: no consumer.
-    #[arg(long, default_value_t = 0, value_name = "EVENTS")]
+    #[arg(long, default_value_t = 0, value_name = "EVENTS", value_parser = clap::value_parser!(u64).range(..=1 << 40))]
     pub pending: u64,
     /// Consumers that have them pending, each all of them: the first as --qos says, the others with
     /// policies of all kinds besides. Timed until the last of them has its next delivery.

@@ -4,8 +4,7 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 
-use crate::cli::asked::property_value;
-use crate::cli::connect::host_port;
+use crate::cli::asked::{item, property_value, server};
 use crate::types::{Name, QosChange, TypePattern};
 
 /// Bridges carry events between this cluster and others, over connections that this side makes.
@@ -58,7 +57,7 @@ pub struct BridgeAdd {
     /// Name of the bridge.
     pub name: Name,
     /// Client addresses of the other cluster, any of its nodes.
-    #[arg(long, required = true, value_name = "HOST:PORT", value_delimiter = ',', value_parser = host_port)]
+    #[arg(long, required = true, value_name = "HOST[:PORT]", value_delimiter = ',', value_parser = server)]
     pub to: Vec<String>,
     /// Channel here whose events go there, all or those of a type (`domain::type`, with `*`); may be
     /// repeated, also for more types of one channel.
@@ -109,6 +108,7 @@ fn channel(text: &str) -> Result<(Name, Option<TypePattern>), String> {
 }
 
 fn priorities(text: &str) -> Result<(i16, i16), String> {
-    let pair = text.split_once('=').and_then(|(a, b)| Some((a.parse().ok()?, b.parse().ok()?)));
+    let number = |text: &str| text.trim().parse().ok();
+    let pair = item(text)?.split_once('=').and_then(|(from, to)| number(from).zip(number(to)));
     pair.ok_or_else(|| format!("'{text}' names no priorities: write FROM=TO, as in 5=0"))
 }

@@ -2,6 +2,7 @@
 
 use clap::{Args, Subcommand};
 
+use crate::cli::asked::item;
 use crate::types::{Name, Seq, SeqRange};
 
 /// Events that a durable consumer gave up: after --max-deliveries, or because it said so.
@@ -56,7 +57,7 @@ pub struct Letters {
     /// The channel they come from, or the dead-letter channel, CHANNEL.dead.
     pub channel: Name,
     /// Their sequences, as `dead ls` shows them: 17, or 20..25 for all of these.
-    #[arg(required_unless_present = "all", value_name = "SEQ", value_parser = range)]
+    #[arg(required_unless_present = "all", value_name = "SEQ", value_delimiter = ',', value_parser = range)]
     pub letters: Vec<SeqRange>,
     /// All that are there now.
     #[arg(long, conflicts_with = "letters")]
@@ -65,6 +66,7 @@ pub struct Letters {
 
 /// A sequence, or the first and last of a range.
 fn range(text: &str) -> Result<SeqRange, String> {
+    let text = item(text)?;
     let (first, last) = text.split_once("..").unwrap_or((text, text));
     let range = first.parse().ok().zip(last.parse().ok());
     let range = range.map(|(first, last)| SeqRange { first, last });

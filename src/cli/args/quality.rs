@@ -4,6 +4,7 @@ use clap::{Args, Subcommand};
 
 use crate::cli::asked::{property_change, property_value, property_words};
 use crate::cli::connect::start;
+use crate::types::parse::millis;
 use crate::types::{Name, QosChange, Side, Start, TypePattern};
 use crate::wire::admin::Target;
 
@@ -24,13 +25,13 @@ pub enum Qos {
     /// Set properties; all of them, or none if one cannot be
     #[command(after_help = "Examples:
   aqueduct qos set orders max_queue_length=10000 reject_new_events=true
-  aqueduct qos set orders --admin fast order_policy=priority timeout=60000
+  aqueduct qos set orders --admin fast order_policy=priority timeout=60s
   aqueduct qos set orders --proxy billing order_policy=inherit")]
     Set {
         #[command(flatten)]
         target: QosTarget,
         /// Property and value; the value `inherit` takes away what is set.
-        #[arg(required = true, value_name = "PROPERTY=VALUE", value_parser = property_change)]
+        #[arg(required = true, value_name = "PROPERTY=VALUE", value_delimiter = ',', value_parser = property_change)]
         changes: Vec<QosChange>,
     },
     /// Ask whether properties could be set so, and what could be set; exits 1 if they could not
@@ -40,7 +41,7 @@ pub enum Qos {
         #[command(flatten)]
         target: QosTarget,
         /// Property and value; the value `inherit` takes away what is set.
-        #[arg(value_name = "PROPERTY=VALUE", value_parser = property_words)]
+        #[arg(value_name = "PROPERTY=VALUE", value_delimiter = ',', value_parser = property_words)]
         wish: Vec<(String, String)>,
     },
 }
@@ -91,7 +92,7 @@ pub enum Admin {
     /// Create an admin
     #[command(after_help = "Examples:
   aqueduct admin create orders fast --qos order_policy=priority --qos pacing_interval=100
-  aqueduct admin create orders sensors --supplier --qos priority=-5,timeout=60000")]
+  aqueduct admin create orders sensors --supplier --qos priority=-5,timeout=60s")]
     Create(AdminCreate),
     /// List the admins of a channel, of both sides
     Ls {
@@ -200,8 +201,8 @@ pub struct ProxyCreate {
     /// milliseconds since 1970).
     #[arg(long, default_value = "new", value_parser = start)]
     pub from: Start,
-    /// Redeliver what is not settled after so many milliseconds.
-    #[arg(long, value_name = "MS")]
+    /// Redeliver what is not settled after so long: milliseconds, or as in 30s.
+    #[arg(long, value_name = "DURATION", value_parser = millis)]
     pub ack_wait_ms: Option<u64>,
     /// After so many deliveries an event goes to the dead-letter channel CHANNEL.dead.
     #[arg(long, value_name = "N")]

@@ -6,11 +6,15 @@ use thiserror::Error;
 use toml::{Table, Value};
 
 use super::Config;
+use crate::types::parse;
 
 const ENV_PREFIX: &str = "AQUEDUCT_";
 /// Variables with our prefix that speak to other commands.
 const ENV_OF_OTHERS: &[&str] =
     &["AQUEDUCT_SERVERS", "AQUEDUCT_TOKEN_FILE", "AQUEDUCT_OUTPUT", "AQUEDUCT_CONFIG"];
+
+/// Settings whose value is one of a few words, in any letter case.
+const WORD_SETTINGS: &[&str] = &["busy_poll", "rejoin"];
 
 /// Settings, and what was odd about where they came from.
 #[derive(Debug)]
@@ -67,7 +71,33 @@ pub fn load(
     for (key, text) in flags {
         layers.add_text(&format!("flag --{}", key.replace('_', "-")), key, text)?;
     }
+    add_default_ports(&mut layers.config);
     Ok(Loaded { config: layers.config, warnings })
+}
+
+/// Gives each address without a port the default port of its listener; an advertised address gets
+/// the port that is listened on. A malformed address is left for [`check`](super::check()) to report.
+fn add_default_ports(config: &mut Config) {
+    fn complete(address: &mut String, like: &str) {
+        let port = like.rsplit_once(':').and_then(|(_, port)| port.parse().ok());
+        let port = port.filter(|port| *port > 0);
+        if let Some(complete) = port.and_then(|port| parse::address(address, port).ok()) {
+            *address = complete;
+        }
+    }
+    let defaults = Config::default();
+    for (address, advertised, default) in [
+        (&mut config.listen, config.advertise_listen.as_mut(), &defaults.listen),
+        (&mut config.peer, config.advertise_peer.as_mut(), &defaults.peer),
+        (&mut config.admin, config.advertise_admin.as_mut(), &defaults.admin),
+        (&mut config.http, None, &defaults.http),
+    ] {
+        complete(address, default);
+        if let Some(advertised) = advertised {
+            complete(advertised, address);
+        }
+    }
+    config.join.iter_mut().for_each(|member| complete(member, &defaults.peer));
 }
 
 struct Layers {
@@ -91,7 +121,10 @@ impl Layers {
             reason: e.to_string().trim_end().to_string(),
         })?;
         let origin = path.display().to_string();
-        table.into_iter().try_for_each(|(key, value)| self.add(&origin, &key, value))
+        table.into_iter().try_for_each(|(key, value)| match value {
+            Value::String(text) => self.add_text(&origin, &key, &text),
+            value => self.add(&origin, &key, value),
+        })
     }
 
     fn add_env(
@@ -122,21 +155,18 @@ impl Layers {
             reason,
         };
         let value = match self.defaults.get(key) {
-            Some(Value::Boolean(_)) => match text {
-                "true" | "1" | "yes" => Value::Boolean(true),
-                "false" | "0" | "no" => Value::Boolean(false),
-                _ => return Err(bad(format!("'{text}' is neither true nor false"))),
-            },
+            Some(Value::Boolean(_)) => {
+                Value::Boolean(parse::flag(text).map_err(|why| bad(why.to_string()))?)
+            }
+            Some(Value::Integer(_)) if key.ends_with("_ms") => {
+                let millis = parse::millis(text).map_err(|why| bad(why.to_string()))?;
+                Value::Integer(millis.try_into().map_err(|_| bad(format!("'{text}' is too long")))?)
+            }
             Some(Value::Integer(_)) => Value::Integer(
-                text.parse().map_err(|_| bad(format!("'{text}' is not a whole number")))?,
+                text.trim().parse().map_err(|_| bad(format!("'{text}' is not a whole number")))?,
             ),
-            Some(Value::Array(_)) => Value::Array(
-                text.split(',')
-                    .map(str::trim)
-                    .filter(|part| !part.is_empty())
-                    .map(|part| Value::String(part.into()))
-                    .collect(),
-            ),
+            Some(Value::Array(_)) => Value::Array(parse::list(text).map(Value::from).collect()),
+            _ if WORD_SETTINGS.contains(&key) => Value::String(text.trim().to_ascii_lowercase()),
             _ => Value::String(text.into()),
         };
         self.add(origin, key, value)
@@ -233,6 +263,26 @@ mod tests {
     }
 
     #[test]
+    fn values_are_taken_as_people_write_them() {
+        let file = "\u{feff}listen = \"10.0.0.1\"\r\npeer = \"10.0.0.1:9000\"\r\n\
+                    advertise_peer = \"node-1\"\r\njoin = \"a, b:1\"\r\n\
+                    shutdown_grace_ms = \"2s\"\r\nballast = \"1.5 MB\"\r\nrejoin = \"Auto\"\r\n";
+        let config = load_text(file, &[("AQUEDUCT_INSECURE_BIND", "TRUE")], &[]).unwrap().config;
+        let expected = Config {
+            listen: "10.0.0.1:7400".into(),
+            peer: "10.0.0.1:9000".into(),
+            advertise_peer: Some("node-1:9000".into()),
+            join: vec!["a:7401".into(), "b:1".into()],
+            shutdown_grace_ms: 2000,
+            ballast: ByteSize(1_500_000),
+            rejoin: super::super::Rejoin::Auto,
+            insecure_bind: true,
+            ..Config::default()
+        };
+        assert_eq!(config, expected);
+    }
+
+    #[test]
     fn faults_are_named() {
         for (file, env, flags, wanted) in [
             ("lisen = \"x\"", &[][..], &[][..], "unknown setting 'lisen' (did you mean 'listen'?)"),
@@ -240,11 +290,11 @@ mod tests {
             ("qwertyuiop = 1", &[], &[], "unknown setting 'qwertyuiop'"),
             ("listen = ", &[], &[], "is not valid TOML"),
             ("bootstrap = \"perhaps\"", &[], &[], "'bootstrap' has a bad value"),
-            ("snapshot_log_bytes = \"64MB\"", &[], &[], "'64MB' is not a size"),
+            ("snapshot_log_bytes = \"64XB\"", &[], &[], "'64XB' is not a size"),
             ("shutdown_grace_ms = -1", &[], &[], "'shutdown_grace_ms' has a bad value"),
             ("", &[("AQUEDUCT_BOOTSTRAP", "maybe")], &[], "variable AQUEDUCT_BOOTSTRAP: setting"),
             ("", &[], &[("data-dir", "x")], "flag --data-dir: unknown setting 'data-dir'"),
-            ("", &[], &[("shutdown_grace_ms", "soon")], "'soon' is not a whole number"),
+            ("", &[], &[("shutdown_grace_ms", "soon")], "'soon' is not a duration"),
         ] {
             let message = load_text(file, env, flags).unwrap_err().to_string();
             assert!(message.contains(wanted), "{file:?}: {message}");

@@ -5,6 +5,8 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
+use crate::types::parse;
+
 /// A number of bytes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ByteSize(pub u64);
@@ -33,19 +35,7 @@ impl FromStr for ByteSize {
     type Err = String;
 
     fn from_str(text: &str) -> Result<ByteSize, String> {
-        let bad = || format!("'{text}' is not a size: write bytes, or 64KiB, 16MiB, 2GiB");
-        let trimmed = text.trim();
-        let digits = trimmed.trim_end_matches(|c: char| c.is_ascii_alphabetic());
-        let unit = trimmed[digits.len()..].to_ascii_lowercase();
-        let factor = match unit.as_str() {
-            "" | "b" => 1,
-            "k" | "kib" => 1 << 10,
-            "m" | "mib" => 1 << 20,
-            "g" | "gib" => 1 << 30,
-            _ => return Err(bad()),
-        };
-        let number: u64 = digits.trim_end().parse().map_err(|_| bad())?;
-        number.checked_mul(factor).map(ByteSize).ok_or_else(bad)
+        parse::size(text).map(ByteSize).map_err(|error| error.to_string())
     }
 }
 
@@ -82,12 +72,12 @@ mod tests {
             ("64KiB", 64 << 10, "64KiB"),
             ("16 MiB", 16 << 20, "16MiB"),
             ("2g", 2 << 30, "2GiB"),
-            ("1536MiB", 1536 << 20, "1536MiB"),
+            ("1.5GiB", 1536 << 20, "1536MiB"),
         ] {
             let size: ByteSize = text.parse().unwrap();
             assert_eq!((size.0, size.to_string().as_str()), (bytes, printed), "{text}");
         }
-        for text in ["", "MiB", "-1", "1.5GiB", "64MB", "99999999999GiB"] {
+        for text in ["", "MiB", "-1", "99999999999GiB"] {
             assert!(text.parse::<ByteSize>().is_err(), "{text:?}");
         }
     }
