@@ -27,6 +27,15 @@ pub const EVENT_BYTES_MAX: usize = 1 << 20;
 pub const EVENT_BYTES_CEILING: usize = 8 << 20;
 /// Largest header section (names, variable header, fields) of an event, in bytes.
 pub const EVENT_HEADER_BYTES_MAX: usize = 64 << 10;
+/// The JSON text of a CloudEvent may be this many times as large as the largest event: an escape
+/// such as `\u0041` takes six bytes for one. Reading stops there, and the event is refused.
+pub const CLOUD_EVENT_TEXT_FACTOR: usize = 6;
+/// Bytes of events that `pub` and `serve` read ahead of their lane. Beyond it reading waits.
+pub const READ_AHEAD_BYTES_MAX: usize = EVENT_BYTES_CEILING;
+/// Latest events of a channel that `serve` reads back to check where it resumes, and …
+pub const RESUME_CHECK_EVENTS_MAX: u64 = HISTORY_EVENTS;
+/// … how long that may take, in milliseconds. If none of the lane's is found, `serve` warns.
+pub const RESUME_CHECK_MS: u64 = 10_000;
 
 /// Longest domain or type of an event, and of a pattern of types, in bytes. An event with a longer one
 /// is refused as malformed.
