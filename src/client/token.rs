@@ -8,6 +8,8 @@ use crate::types::{Lease, ProxyId, Seq, Tenure};
 /// Names a delivery of a durable proxy: `PROXY-SEQ-TENURE-DELIVERY`, as in `17-4211-93-1`; of an
 /// exclusive one with its fencing token behind that. To be copied, not to be made.
 ///
+/// A restored or recovered cluster has new proxy ids, so it refuses earlier tokens (`unknown_proxy`).
+///
 /// Clients of before protocol version 10 made tokens without tenure and delivery: `17-4211`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Token {

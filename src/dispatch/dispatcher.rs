@@ -588,7 +588,7 @@ impl Dispatcher {
     }
 }
 
-fn unknown_proxy(proxy: ProxyId) -> Rejection {
+pub(super) fn unknown_proxy(proxy: ProxyId) -> Rejection {
     Rejection::new(Code::UnknownProxy, format!("proxy {proxy} does not exist"))
         .hint("it may have been removed: attach by name to make it anew")
 }

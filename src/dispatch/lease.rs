@@ -2,6 +2,7 @@
 //!
 //! Whoever has only a token may come late: the lease is over, and the event is at somebody else.
 
+use super::dispatcher::unknown_proxy;
 use super::window::State;
 use super::{ConsumerKey, Dispatcher, Facts};
 use crate::types::{Code, Lease, ProxyId, Rejection, Seq, SeqRanges};
@@ -47,12 +48,10 @@ impl Dispatcher {
         seq: Seq,
         lease: Lease,
     ) -> Result<(), Rejection> {
+        facts.proxy(proxy).ok_or_else(|| unknown_proxy(proxy))?;
         self.check_latest(proxy, seq, lease)?;
         let slot = self.queues.get(&proxy).and_then(|queue| queue.window.get(seq));
-        if facts.proxy(proxy).is_none()
-            || slot.is_some_and(|slot| matches!(slot.state, State::InFlight { .. }))
-        {
-            // Of a proxy that does not exist others speak.
+        if slot.is_some_and(|slot| matches!(slot.state, State::InFlight { .. })) {
             return Ok(());
         }
         if !facts.is_pending(proxy, seq) {

@@ -104,7 +104,7 @@ pub(super) fn export_proxy(bridge: &Name) -> Name {
 }
 
 /// Whether a proxy of this name is that of a bridge.
-pub(super) fn is_of_bridge(proxy: &Name) -> bool {
+pub(crate) fn is_of_bridge(proxy: &Name) -> bool {
     proxy.as_str().starts_with(PROXY_PREFIX)
 }
 

@@ -138,6 +138,14 @@ impl DeadLetters {
             && self.letters.last_key_value().is_none_or(within)
     }
 
+    /// Keeps each letter with its proxy when proxies get other ids.
+    pub fn renumber_proxies(&mut self, moved: impl Fn(ProxyId) -> ProxyId) {
+        for letter in self.letters.values_mut().map(Arc::make_mut) {
+            letter.proxy = moved(letter.proxy);
+        }
+        self.resum();
+    }
+
     /// Computes the kept sum anew, as after decoding.
     pub fn resum(&mut self) {
         self.sum = self.letters.iter().map(|(seq, letter)| self.fact(*seq, letter)).collect();

@@ -64,6 +64,7 @@ mod mooring;
 mod offered;
 mod origins;
 mod proxy;
+mod renumber;
 mod sequences;
 mod settled;
 mod shared;
@@ -81,6 +82,7 @@ pub use block::{
     EVENT_PREFIX_BYTES, PayloadLocation, block_holds, events, payload_location, payload_locations,
 };
 pub use bridge::Bridge;
+pub(crate) use bridge::is_of_bridge;
 pub use channel::Channel;
 pub use command::{
     Batch, Command, LaneTarget, LetterFate, LetterRun, Publish, PublishRun, Published, ReplayTo,

@@ -235,6 +235,12 @@ impl Proxy {
             .wrapping_add(self.delays.iter().map(delay).collect::<Sum>().value())
     }
 
+    /// Gives it another id.
+    pub(super) fn renumber(&mut self, id: ProxyId) {
+        (self.id, self.settled.proxy) = (id, id);
+        self.resum();
+    }
+
     /// Computes the kept sum anew, as after decoding.
     pub(super) fn resum(&mut self) {
         let facts = self.attempts.iter().map(|(seq, n)| attempts_fact(self.id, *seq, *n));

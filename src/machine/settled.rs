@@ -26,7 +26,7 @@ enum Border {
 ///   asks for the hash: an order of priorities settles a million single events, and hardly anybody asks.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(super) struct Settled {
-    proxy: ProxyId,
+    pub proxy: ProxyId,
     floor: Seq,
     counts: Counts,
     above: SeqSet,

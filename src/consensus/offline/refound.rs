@@ -64,6 +64,7 @@ impl Founder {
         image.last = Some(log_id(id));
         machine.pass(index);
         machine.part_bridges();
+        machine.renumber_proxies(self.cluster);
         id
     }
 

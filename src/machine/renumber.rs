@@ -1,0 +1,41 @@
+//! New proxy ids for a restored or recovered cluster.
+//!
+//! Such a cluster gives sequences to new events that its predecessor gave to others. Every
+//! settlement names a proxy id, so with new ids no token of the predecessor settles anything, whichever
+//! client sends it. Like [`Machine::give_up`], this runs offline and is not a log command.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use super::{Machine, is_of_bridge};
+use crate::types::{ClusterId, ProxyId};
+
+/// Ids move at least this far: past those that the predecessor gave out after this state.
+const OFFSET_MIN: u64 = 1 << 32;
+/// The random part of the offset, which separates two restores of one backup. It is small enough
+/// that ids stay exact as JSON numbers (2^53) through thousands of restores.
+const OFFSET_SPREAD: u64 = 1 << 40;
+
+impl Machine {
+    /// Moves the ids of all present and future proxies by an offset derived from the id of the new
+    /// cluster, which is random. The proxies of bridges keep theirs: they have no tokens, and the
+    /// other cluster would take another id for a lost proxy.
+    pub fn renumber_proxies(&mut self, cluster: ClusterId) {
+        let offset = OFFSET_MIN + cluster.0 % OFFSET_SPREAD;
+        let of_bridges = self.proxies.values().filter(|proxy| is_of_bridge(proxy.name()));
+        let kept: BTreeSet<ProxyId> = of_bridges.map(|proxy| proxy.id()).collect();
+        let moved = |id: ProxyId| match kept.contains(&id) {
+            true => id,
+            false => ProxyId(id.0.saturating_add(offset)),
+        };
+        self.last_id = self.last_id.saturating_add(offset);
+        for (id, mut proxy) in std::mem::take(&mut self.proxies) {
+            Arc::make_mut(&mut proxy).renumber(moved(id));
+            self.proxies.insert(moved(id), proxy);
+        }
+        for channel in self.channels.values_mut().map(Arc::make_mut) {
+            channel.proxies.values_mut().for_each(|id| *id = moved(*id));
+            channel.letters.renumber_proxies(moved);
+        }
+    }
+}
