@@ -11,7 +11,7 @@ use super::rate::Rate;
 use super::sieve::Sieve;
 use super::succession::Succession;
 use super::verdicts::Verdicts;
-use super::window::{State, Window};
+use super::window::{Slot, State, Window};
 use super::{Action, ConsumerKey, Departure, Facts, ProxyFacts};
 use crate::planted::{Bug, planted};
 use crate::schedule::{Claim, RoundRobin};
@@ -189,21 +189,28 @@ impl Queue {
 
     /// A consumer gave these up. Its attempts go on record first, so that the letters tell of them.
     pub fn give_up(&mut self, facts: &impl Facts, range: SeqRange, reason: &str) {
-        let is_limited = self.facts.service.max_deliveries > 0;
-        for slot in self.window.range(range) {
-            let is_out = matches!(slot.state, State::InFlight { .. });
-            let untold = match is_limited {
-                true => u32::from(is_out && !slot.counted),
-                // Without a limit failures are not put on record as they happen.
-                false => slot
-                    .failed
-                    .saturating_add(is_out.into())
-                    .saturating_sub(facts.attempts(self.id, slot.seq))
-                    .min(limits::ATTEMPTS_TOLD_MAX),
-            };
-            (0..untold).for_each(|_| self.verdicts.count(slot.seq));
-        }
+        let unrecorded = |slot: &Slot| {
+            let is_attempt = matches!(slot.state, State::InFlight { .. }) || slot.failed == 0;
+            (slot.seq, u32::from(slot.unrecorded) + u32::from(is_attempt && !slot.counted))
+        };
+        let mut attempts: Vec<(Seq, u32)> = self.window.range(range).map(unrecorded).collect();
+        // An earlier leader delivered these. Attempts on record may include the last one already.
+        let inherited = (range.first..=range.last).filter(|seq| {
+            let is_known = self.window.holds(*seq) || self.settling.contains(*seq);
+            !is_known
+                && facts.is_pending(self.id, *seq)
+                && facts.attempts(self.id, *seq) == 0
+                && facts.slot(self.facts.channel, *seq).is_some_and(|s| s.key.index < self.tenure.0)
+        });
+        let failed = |seq| facts.delay(self.id, seq).map_or(0, |delay| delay.failed);
+        attempts.extend(inherited.map(|seq| (seq, failed(seq).saturating_add(1))));
+        attempts.into_iter().for_each(|(seq, count)| self.record_attempts(seq, count));
         self.bury(range, reason);
+    }
+
+    /// Puts attempts on record for the dead letter that an event is about to become.
+    pub fn record_attempts(&mut self, seq: Seq, count: u32) {
+        (0..count.min(limits::ATTEMPTS_TOLD_MAX)).for_each(|_| self.verdicts.count(seq));
     }
 
     /// Gives these up.
@@ -381,13 +388,17 @@ impl Queue {
         let counted = std::mem::take(&mut slot.counted);
         let spent = max > 0 && slot.failed >= max;
         // The last one, too: it may be long until the event is buried.
-        if max > 0 && !counted {
-            self.verdicts.count(seq);
+        match (counted, max) {
+            (true, _) => {}
+            (false, 0) => slot.unrecorded = slot.unrecorded.saturating_add(1),
+            (false, _) => self.verdicts.count(seq),
         }
-        match spent {
-            true => self.exhaust(SeqRange::one(seq)),
-            false => self.retry(seq, until),
+        if !spent {
+            return self.retry(seq, until);
         }
+        let unrecorded = slot.unrecorded.into();
+        self.record_attempts(seq, unrecorded);
+        self.exhaust(SeqRange::one(seq));
     }
 
     /// An event that failed goes again; that it waits before goes on record.

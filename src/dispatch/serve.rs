@@ -25,6 +25,8 @@ struct Next {
     failed: u32,
     /// See [`Slot::counted`].
     counted: bool,
+    /// See [`Slot::unrecorded`].
+    unrecorded: u8,
 }
 
 /// An event that may go.
@@ -183,15 +185,15 @@ impl Queue {
         if ready == Some((rank, seq)) {
             self.ready.remove(&(rank, seq));
             let slot = self.window.get_mut(seq)?;
-            let Slot { delivery, failed, counted, .. } = *slot;
-            return Some(Next { seq, rank, delivered: delivery, failed, counted });
+            let Slot { delivery, failed, counted, unrecorded, .. } = *slot;
+            return Some(Next { seq, rank, delivered: delivery, failed, counted, unrecorded });
         }
         let delivered = u32::from(self.was_delivered(seq));
         match behind == Some((rank, seq)) {
             true => self.behind.remove(SeqRange::one(seq)),
             false => self.progress.pass(seq),
         }
-        Some(Next { seq, rank, delivered, failed: 0, counted: false })
+        Some(Next { seq, rank, delivered, failed: 0, counted: false, unrecorded: 0 })
     }
 
     /// The first of those behind. What turns out to be settled lets others follow.
@@ -273,6 +275,10 @@ impl Queue {
         let is_inherited = slot.key.index < self.tenure.0 && !self.window.holds(seq);
         let delay = is_inherited.then(|| facts.delay(self.id, seq)).flatten().unwrap_or_default();
         next.failed = next.failed.max(delay.failed);
+        if delay.failed > 0 {
+            let unrecorded = delay.failed.saturating_sub(facts.attempts(self.id, seq));
+            next.unrecorded = unrecorded.try_into().unwrap_or(u8::MAX);
+        }
         let max = self.facts.service.max_deliveries;
         if max > 0 {
             let recorded = facts.attempts(self.id, seq).saturating_sub(next.counted.into());
@@ -282,6 +288,7 @@ impl Queue {
                     // What follows it by its key waits until it is buried.
                     self.succession.let_out(seq, slot.order_key);
                 }
+                self.record_attempts(seq, next.unrecorded.into());
                 self.exhaust(SeqRange::one(seq));
                 return None;
             }
@@ -295,18 +302,20 @@ impl Queue {
 
     /// An earlier leader has delayed this event: it waits as if this one had.
     fn keep_delay(&mut self, next: &Next, event: &SlotFacts, until: Stamp) {
-        let Next { seq, rank, failed, counted, .. } = *next;
+        let Next { seq, rank, failed, counted, unrecorded, .. } = *next;
         if self.facts.service.by_key {
             self.succession.let_out(seq, event.order_key);
         }
         let delivery = failed.max(1);
-        self.window.put(Slot { seq, delivery, failed, counted, rank, state: State::Ready });
+        let state = State::Ready;
+        self.window.put(Slot { seq, delivery, failed, counted, unrecorded, rank, state });
         self.requeue(seq, Some(until));
     }
 
     /// Puts the event in flight.
     fn lease(&mut self, candidate: Candidate, consumer: ConsumerKey, now: Stamp) -> Delivery {
-        let Candidate { next: Next { seq, rank, delivered, failed, counted }, facts } = candidate;
+        let Candidate { next, facts } = candidate;
+        let Next { seq, rank, delivered, failed, counted, unrecorded } = next;
         let earlier_tenure = facts.key.index < self.tenure.0;
         let counted = counted || (delivered == 0 && earlier_tenure && self.count_head(seq));
         let delivery = delivered.max(failed).saturating_add(1);
@@ -315,7 +324,7 @@ impl Queue {
         }
         let due = self.lease_from(now);
         let state = State::InFlight { consumer, due };
-        let slot = Slot { seq, delivery, failed, counted, rank, state };
+        let slot = Slot { seq, delivery, failed, counted, unrecorded, rank, state };
         match delivered {
             0 => self.window.add(slot),
             _ => self.window.put(slot),

@@ -17,6 +17,9 @@ pub(super) struct Slot {
     pub failed: u32,
     /// An attempt is on record, or on its way there, that has not failed: it was written down in advance.
     pub counted: bool,
+    /// Failed attempts that were not put on record, because deliveries had no limit then. They are
+    /// recorded if the event becomes a dead letter.
+    pub unrecorded: u8,
     /// Its place in the order of the proxy.
     pub rank: Rank,
     pub state: State,
@@ -158,7 +161,15 @@ mod tests {
     use super::*;
 
     fn slot(seq: Seq) -> Slot {
-        Slot { seq, delivery: 1, failed: 0, counted: false, rank: 0, state: State::Ready }
+        Slot {
+            seq,
+            delivery: 1,
+            failed: 0,
+            counted: false,
+            unrecorded: 0,
+            rank: 0,
+            state: State::Ready,
+        }
     }
 
     fn sorted<'a>(slots: impl Iterator<Item = &'a Slot>) -> Vec<Seq> {

@@ -107,7 +107,15 @@ fn what_is_at_a_consumer_goes_to_nobody_else_when_a_verdict_on_it_falls() {
     let facts = facts(2, Service::default());
     let mut queue = Queue::new(PROXY, facts.proxy(PROXY).unwrap(), Tenure(1), false);
     let state = State::InFlight { consumer: ConsumerKey(1), due: Stamp(9) };
-    queue.window.add(Slot { seq: 1, delivery: 1, failed: 0, counted: false, rank: 0, state });
+    queue.window.add(Slot {
+        seq: 1,
+        delivery: 1,
+        failed: 0,
+        counted: false,
+        unrecorded: 0,
+        rank: 0,
+        state,
+    });
     queue.progress.pass(2);
     queue.reconsider(SeqRanges::from_iter([SeqRange { first: 1, last: 2 }]));
     assert!(!queue.behind.contains(1) && queue.behind.contains(2));
