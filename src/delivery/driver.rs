@@ -210,7 +210,12 @@ impl Driver {
         // A batch that is refused comes again as a whole: each nack is to count once.
         for from in holders.into_iter().filter(|_| concluded.is_ok()) {
             for nack in &settle.nacks {
-                self.dispatcher.nack(proxy, from, &nack.sequences, nack.delay_ms, now);
+                match (nack.delay_ms, from) {
+                    (wire::Nack::RELEASE, Some(from)) => {
+                        self.dispatcher.postpone(proxy, from, &nack.sequences, now);
+                    }
+                    _ => self.dispatcher.nack(proxy, from, &nack.sequences, nack.delay_ms, now),
+                }
             }
         }
         let delays = !settle.nacks.is_empty() && self.dispatcher.has_delays(proxy);

@@ -5,12 +5,12 @@ use super::conversation::{Effect, Pending, Session, unexpected, unknown_channel}
 use super::view::{ChannelView, View};
 use crate::delivery::{ConsumerId, Request};
 use crate::dispatch::{Attachment, Mode};
-use crate::machine::{Command, Reply};
+use crate::machine::{Command, Reply, is_of_bridge};
 use crate::types::{
     ChannelId, Code, Lease, Member, MemberCluster, ProxyId, Rejection, Start, limits,
 };
 use crate::wire::{
-    Attach, AttachTarget, Attached, Closed, Credit, FlowMode, Pull, Settle, SettleConfirmed,
+    Attach, AttachTarget, Attached, Closed, Credit, FlowMode, Nack, Pull, Settle, SettleConfirmed,
 };
 
 /// A consumer as its session sees it.
@@ -98,6 +98,19 @@ impl Session {
             let message = format!("consumer '{name}' of '{}' is another cluster's", attach.channel);
             let hint = format!("choose another name; to share its events say --admin {admin}");
             return refuse(Code::ProxyExists, message, &hint);
+        }
+        // A consumer that resumes or exists has a position already. A bridge's start is an estimate
+        // by the clock of another cluster.
+        let start = match &attach.target {
+            AttachTarget::Volatile { start, resume_after, .. } => {
+                resume_after.is_none().then_some(start)
+            }
+            AttachTarget::Durable { name, start, .. } => {
+                (view.proxy(channel.id, name).is_none() && !is_of_bridge(name)).then_some(start)
+            }
+        };
+        if let Some(start) = start {
+            start.check(&attach.channel, view.next_seq(channel.id), view.now())?;
         }
         Ok(channel)
     }
@@ -320,7 +333,8 @@ fn check_settle(settle: &Settle, of_one: bool) -> Result<(), Rejection> {
         let message = format!("a settlement of one delivery that names {events} events");
         return bad(message, "name the one that was delivered".into());
     }
-    if let Some(nack) = settle.nacks.iter().find(|n| n.delay_ms > limits::NACK_DELAY_MS_MAX) {
+    let mut delayed = settle.nacks.iter().filter(|n| of_one || n.delay_ms != Nack::RELEASE);
+    if let Some(nack) = delayed.find(|n| n.delay_ms > limits::NACK_DELAY_MS_MAX) {
         let message = format!("a delay of {} ms is too long", nack.delay_ms);
         return bad(message, format!("use at most {} ms", limits::NACK_DELAY_MS_MAX));
     }

@@ -20,8 +20,8 @@ use crate::env::{Runtime, Watch};
 use crate::machine::Reply;
 use crate::transport::{Frame, FrameError, FrameReader, FrameWriter};
 use crate::types::{
-    ChannelId, ClusterId, Code, LaneId, MemberCluster, Name, ProxyId, Rejection, Seq, Supply,
-    Tenure, TokenDigest, limits,
+    ChannelId, ClusterId, Code, LaneId, MemberCluster, Name, ProxyId, Rejection, Seq, Stamp,
+    Supply, Tenure, TokenDigest, limits,
 };
 use crate::wire::{ClientMessage, Hello, OpenLane};
 
@@ -301,6 +301,10 @@ impl<C: Cluster> View for Look<'_, C> {
 
     fn next_seq(&self, channel: ChannelId) -> Seq {
         self.cluster.see(|world| View::next_seq(world.of(channel), channel))
+    }
+
+    fn now(&self) -> Stamp {
+        self.cluster.now()
     }
 
     fn retained_from(&self, channel: ChannelId, from: Seq) -> Seq {

@@ -21,6 +21,9 @@ pub trait View {
     /// The sequence the channel will give to its next event; 0 if it is gone.
     fn next_seq(&self, channel: ChannelId) -> Seq;
 
+    /// Replicated time.
+    fn now(&self) -> Stamp;
+
     /// The first retained event at or after `from`, or the next one.
     fn retained_from(&self, channel: ChannelId, from: Seq) -> Seq;
 
@@ -109,6 +112,10 @@ impl View for Machine {
 
     fn next_seq(&self, channel: ChannelId) -> Seq {
         Machine::channel(self, channel).map_or(0, |channel| channel.next_seq())
+    }
+
+    fn now(&self) -> Stamp {
+        self.stamp()
     }
 
     fn retained_from(&self, channel: ChannelId, from: Seq) -> Seq {

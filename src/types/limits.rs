@@ -162,6 +162,12 @@ pub const CONSUMERS_PER_SESSION_MAX: usize = 1024;
 /// Frames waiting to be written to one client. A client that does not read gets no more
 /// deliveries (its credit ends), and nothing more is read from it at half of them.
 pub const SESSION_FRAMES_MAX: usize = 256;
+/// A new consumer waits for a start time that is at most this far in the future, in milliseconds. A
+/// later one is refused.
+pub const START_AHEAD_MS_MAX: u64 = 5_000;
+/// Bytes of environment variables that `--exec` makes of an event, well below what a system allows.
+/// Attributes beyond it are left out, with a warning.
+pub const EXEC_ENV_BYTES_MAX: usize = 96 << 10;
 /// Largest credit (events in flight) that a consumer may ask for.
 pub const CREDIT_EVENTS_MAX: u32 = 65_536;
 /// Largest credit in bytes that a consumer may ask for.

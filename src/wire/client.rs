@@ -202,8 +202,16 @@ pub struct SettleDelivery {
 pub struct Nack {
     #[serde(with = "super::ranges")]
     pub sequences: SeqRanges,
-    /// At most [`limits::NACK_DELAY_MS_MAX`].
+    /// At most [`limits::NACK_DELAY_MS_MAX`], or [`Nack::RELEASE`].
     pub delay_ms: u64,
+}
+
+impl Nack {
+    /// In place of a delay: nobody has worked on the events, so they go again at once and no attempt
+    /// is counted.
+    pub const RELEASE: u64 = u64::MAX;
+    /// The protocol version that brought [`Nack::RELEASE`].
+    pub const RELEASE_SINCE: u16 = 13;
 }
 
 /// Sequences given up by their consumer.

@@ -12,8 +12,8 @@ use super::codec::{Encoded, WireError, put_head, take_head, whole_head};
 use crate::types::{ClusterId, NodeId, Rejection, TokenDigest, debug_without_token, limits};
 
 /// The newest protocol version this build speaks. 10: events that came over bridges; 11: which say when
-/// they were accepted; 12: more commands in the log.
-pub const PROTOCOL_VERSION: u16 = 12;
+/// they were accepted; 12: more commands in the log; 13: deliveries can be released.
+pub const PROTOCOL_VERSION: u16 = 13;
 /// The oldest one. Those before were of builds whose state has other facts: not of one cluster.
 pub const PROTOCOL_VERSION_MIN: u16 = 9;
 /// Events may have a route, and durable consumers are told of their proxy's backlog, from this version

@@ -89,12 +89,7 @@ fn a_letter_tells_how_often_its_event_was_delivered() {
         rig.run();
         assert_eq!(rig.say(nack(proxy), 1), (vec![(1, 1, 2)], Ok(0)));
         assert_eq!(rig.say(give_up(proxy), 2), (vec![], Ok(1)));
-        let dead = Name::default_channel().dead_letter();
-        let attempts = rig.cluster.read(|machine| {
-            let letter = machine.channel_by_name(&dead).and_then(|channel| channel.dead_letter(1));
-            letter.map(|letter| letter.attempts)
-        });
-        assert_eq!(attempts, Some(counted), "at most {max} deliveries");
+        assert_eq!(rig.attempts_of_first_letter(), Some(counted), "at most {max} deliveries");
     }
 }
 
@@ -110,4 +105,47 @@ fn an_end_that_comes_late_takes_the_event_from_nobody() {
     rig.driver.disconnect(SessionId(2), Departure::Returned);
     rig.settle(give_up(proxy));
     assert_eq!(rig.run().1, [confirmed(9, proxy, 1).into()]);
+}
+
+impl Rig {
+    fn attempts_of_first_letter(&self) -> Option<u32> {
+        let dead = Name::default_channel().dead_letter();
+        self.cluster.read(|machine| Some(machine.channel_by_name(&dead)?.dead_letter(1)?.attempts))
+    }
+}
+
+#[test]
+fn a_released_event_goes_again_without_a_failed_attempt() {
+    let mut rig = Rig::new();
+    let proxy = rig.proxy(Qos::from([(Property::MaxDeliveries, 1)]));
+    rig.publish(&["a"]);
+    rig.attach(1, Attachment::Durable(proxy), PUSH);
+    rig.run();
+    let nacks = vec![Nack { sequences: seqs(&[1]), delay_ms: Nack::RELEASE }];
+    rig.settle(Settle { nacks, ..settle(9, proxy, &[]) });
+    assert_eq!(rig.run(), (vec![(1, 1, 2)], vec![confirmed(9, proxy, 0).into()]));
+    assert_eq!(rig.attempts_of_first_letter(), None);
+}
+
+#[test]
+fn a_letter_counts_the_attempt_under_an_earlier_leader() {
+    let mut rig = Rig::new();
+    let proxy = rig.proxy(Qos::default());
+    rig.publish(&["a"]);
+    rig.attach(1, Attachment::Durable(proxy), PUSH);
+    rig.run();
+    let lease = Lease { tenure: rig.cluster.tenure().unwrap(), delivery: 1 };
+    rig.cluster.begin_tenure();
+    rig.driver = Driver::new(rig.cluster.tenure().unwrap(), rig.driver.next_token(), false);
+    assert_eq!(rig.say_of(give_up(proxy), lease), (vec![], Ok(1)));
+    assert_eq!(rig.attempts_of_first_letter(), Some(1));
+}
+
+#[test]
+fn a_token_of_an_unknown_proxy_is_refused_whatever_it_says() {
+    let (mut rig, proxy) = Rig::delivered_twice();
+    let other = ProxyId(proxy.0 + 1);
+    for said in [nack(other), touch(other), give_up(other), settle(9, other, &[1])] {
+        assert_eq!(rig.say(said, 2), (vec![], Err(Code::UnknownProxy)));
+    }
 }

@@ -413,7 +413,7 @@ fn volatile_consumers_start_where_they_ask() {
         (Start::New, None, 4),
         (Start::All, None, 1),
         (Start::Seq(2), None, 2),
-        (Start::Seq(99), None, 4),
+        (Start::Seq(4), None, 4),
         (Start::New, Some(1), 2),
         (Start::New, Some(3), 4),
         (Start::New, Some(u64::MAX), 4),
