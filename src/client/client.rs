@@ -6,14 +6,14 @@ use tokio::sync::mpsc;
 
 use super::conversation::{Conversation, Key, Mode, Settlements, Verdict};
 use super::driver::Driver;
-use super::shared::Shared;
+use super::shared::{Shared, State};
 use super::{
     ConnectionEvent, Options, PublishOptions, Publisher, PullSupplier, Puller, SubscribeOptions,
     Subscriber, Token,
 };
 use crate::env::{Runtime, TokioRuntime};
 use crate::transport::{Net, TcpNet};
-use crate::types::{Code, Name, Rejection};
+use crate::types::{ClusterId, Code, Name, Rejection};
 use crate::wire::Welcome;
 
 /// A connection to a cluster that comes back by itself. Cheap to clone; it ends when the last
@@ -138,7 +138,8 @@ impl Client {
     /// alone: it takes the event from nobody who has it since.
     ///
     /// # Errors
-    /// What the cluster refuses, such as `unknown_proxy`; `lease_ended` or `already_settled` if there
+    /// What the cluster refuses, such as `unknown_proxy` (also for a token from before a restore or
+    /// recovery); `lease_ended` or `already_settled` if there
     /// was nothing to change. A cluster of before protocol version 10 does not tell, and takes it for
     /// whoever has the event.
     pub async fn settle_token(
@@ -173,6 +174,11 @@ impl Client {
         self.alive.shared.lock().conversation.welcome().copied()
     }
 
+    /// The cluster that this client is connected to, or was last.
+    pub fn cluster(&self) -> Option<ClusterId> {
+        self.alive.shared.lock().conversation.cluster()
+    }
+
     /// Events about the connection from now on. An observer that does not keep up misses some.
     pub fn observe(&self) -> mpsc::Receiver<ConnectionEvent> {
         self.alive.shared.lock().observe(OBSERVED_MAX)
@@ -182,7 +188,7 @@ impl Client {
     /// deadline of the last publish; verdicts wait for a leader without limit.
     pub async fn idle(&self) {
         let shared = &self.alive.shared;
-        let ready = |state: &mut super::shared::State| {
+        let ready = |state: &mut State| {
             let over = state.conversation.is_idle() || state.conversation.ended().is_some();
             over.then_some(())
         };
@@ -246,6 +252,13 @@ impl Attachment {
         let shared = &self.alive.shared;
         shared.lock().conversation.leave_consumer(self.key);
         shared.wake.notify_one();
+    }
+
+    /// Leaves, and waits until the server has confirmed it or the connection is gone.
+    pub async fn say_goodbye(&self) {
+        self.leave();
+        let has_left = |state: &mut State| state.conversation.has_left(self.key).then_some(());
+        self.alive.shared.wait(&self.news, has_left).await;
     }
 
     /// Waits for something of the consumer.

@@ -69,7 +69,7 @@ pub use outcome::{Ack, AckRange, ConnectionEvent, Fate, PublishError};
 pub use publisher::{Publisher, Receipt};
 pub use pull_supplier::{PullSupplier, Source};
 pub use puller::Puller;
-pub use subscriber::{Settler, Subscriber};
+pub use subscriber::{LeaseGuard, Settler, Subscriber};
 pub use token::{Token, TokenError};
 
 /// One event on its way to a consumer.

@@ -7,7 +7,7 @@ use super::SubscribeOptions;
 use super::client::{Alive, Attachment};
 use super::conversation::Mode;
 use super::subscriber::Settler;
-use crate::types::{Name, Rejection, limits};
+use crate::types::{Name, Rejection, Seq, limits};
 use crate::wire::Delivery;
 
 /// A consumer that asks for events. Verdicts are given as with [`super::Subscriber`]; by token,
@@ -36,6 +36,22 @@ impl Puller {
     /// What gives verdicts, for use elsewhere.
     pub fn settler(&self) -> Settler {
         self.settler.clone()
+    }
+
+    /// Says goodbye, and gives back `unprocessed` and whatever has arrived but was not fetched: they
+    /// go to others at once, and no attempt is counted. All other deliveries stay leased, to be settled
+    /// by token. A cluster before protocol version 13 lets the leases of all of them end instead.
+    ///
+    /// # Errors
+    /// As [`Settler::flush`].
+    pub async fn leave(self, unprocessed: &[Seq]) -> Result<(), Rejection> {
+        let attachment = &self.settler.attachment;
+        // After the goodbye no delivery is on its way any more.
+        attachment.say_goodbye().await;
+        let shared = &attachment.alive.shared;
+        shared.lock().conversation.release_pulled(attachment.key, unprocessed);
+        shared.wake.notify_one();
+        self.settler.flush().await.map(drop)
     }
 
     /// Fetches up to `max` events, waiting up to `wait` for the first. Fewer, or none, is no

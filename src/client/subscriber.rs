@@ -12,10 +12,33 @@ use crate::wire::Delivery;
 
 /// A consumer that is sent events. Dropping it ends it; verdicts given are still confirmed as long
 /// as the client lives.
+///
+/// The leases of events that wait in the client are renewed. An event that was taken must be settled
+/// within its lease, or be covered by [`Settler::keep_leased`]. Of an exclusive consumer, waiting
+/// events are renewed only while its user takes, settles or guards events: one that hangs is replaced.
 pub struct Subscriber {
     settler: Settler,
     channel: Name,
+    /// Taken from the client, and put back unprocessed.
     local: VecDeque<Delivery>,
+    local_leases: Option<LeaseGuard>,
+}
+
+/// Renews the leases of some deliveries until it is dropped. Made by [`Settler::keep_leased`].
+#[must_use = "the leases are renewed only while the guard lives"]
+pub struct LeaseGuard {
+    attachment: Arc<Attachment>,
+    number: Option<u64>,
+}
+
+impl Drop for LeaseGuard {
+    fn drop(&mut self) {
+        let mut state = self.attachment.alive.shared.lock();
+        let consumer = state.conversation.consumer(self.attachment.key);
+        if let Some((consumer, number)) = consumer.zip(self.number) {
+            consumer.unguard(number);
+        }
+    }
 }
 
 /// Gives verdicts on the deliveries of a durable consumer. Cheap to clone.
@@ -35,7 +58,7 @@ impl Subscriber {
     ) -> Result<Subscriber, Rejection> {
         let attachment = Attachment::open(alive, channel.clone(), options, Mode::Push).await?;
         let settler = Settler { attachment: Arc::new(attachment) };
-        Ok(Subscriber { settler, channel, local: VecDeque::new() })
+        Ok(Subscriber { settler, channel, local: VecDeque::new(), local_leases: None })
     }
 
     pub fn channel(&self) -> &Name {
@@ -46,10 +69,7 @@ impl Subscriber {
     /// once, and that it was here counts as no failure. Dropped without it, as when the process dies,
     /// a consumer may be one whose events made it fail.
     pub async fn leave(self) {
-        self.settler.attachment.leave();
-        let Attachment { alive, key, news } = &*self.settler.attachment;
-        let left = alive.shared.wait(news, |state| state.conversation.has_left(*key).then_some(()));
-        left.await;
+        self.settler.attachment.say_goodbye().await;
     }
 
     /// What gives verdicts, for use elsewhere.
@@ -64,6 +84,7 @@ impl Subscriber {
     pub async fn next(&mut self) -> Result<Delivery, Rejection> {
         loop {
             if let Some(delivery) = self.local.pop_front() {
+                self.guard_local();
                 return Ok(delivery);
             }
             // What the client keeps meanwhile has its leases renewed.
@@ -80,6 +101,7 @@ impl Subscriber {
         if self.local.is_empty() {
             return self.take(usize::MAX).await.map(Vec::from);
         }
+        self.local_leases = None;
         Ok(Vec::from(std::mem::take(&mut self.local)))
     }
 
@@ -91,7 +113,15 @@ impl Subscriber {
         if self.local.is_empty() {
             self.local = self.take(max.max(1)).await?;
         }
-        Ok(self.local.drain(..max.clamp(1, self.local.len())).collect())
+        let taken = self.local.drain(..max.clamp(1, self.local.len())).collect();
+        self.guard_local();
+        Ok(taken)
+    }
+
+    /// Keeps the leases of what was put back, after that has changed.
+    fn guard_local(&mut self) {
+        let seqs: Vec<Seq> = self.local.iter().map(|delivery| delivery.seq).collect();
+        self.local_leases = (!seqs.is_empty()).then(|| self.settler.keep_leased(&seqs));
     }
 
     async fn take(&self, max: usize) -> Result<VecDeque<Delivery>, Rejection> {
@@ -140,6 +170,7 @@ impl Subscriber {
             let batch = self.next_sequence(max).await?;
             if !work(&batch) {
                 batch.into_iter().rev().for_each(|delivery| self.local.push_front(delivery));
+                self.guard_local();
                 return Ok(());
             }
             let seqs: Vec<Seq> = batch.iter().map(|delivery| delivery.seq).collect();
@@ -160,6 +191,7 @@ impl Subscriber {
             let delivery = self.next().await?;
             if !work(&delivery) {
                 self.local.push_front(delivery);
+                self.guard_local();
                 return Ok(());
             }
             self.settler.ack(&[delivery.seq]).await?;
@@ -272,6 +304,18 @@ impl Settler {
     /// As [`Settler::settle`].
     pub async fn touch(&self, seqs: &[Seq]) -> Result<(), Rejection> {
         self.settle(seqs, Verdict::Touch).await
+    }
+
+    /// Renews the leases of these deliveries in the background while the guard lives: for work that may
+    /// take longer than `ack_wait`. The client's task must be able to run meanwhile.
+    pub fn keep_leased(&self, seqs: &[Seq]) -> LeaseGuard {
+        let attachment = self.attachment.clone();
+        let shared = &self.attachment.alive.shared;
+        let mut state = shared.lock();
+        let number = state.conversation.consumer(attachment.key).map(|c| c.guard(seqs.to_vec()));
+        drop(state);
+        shared.wake.notify_one();
+        LeaseGuard { attachment, number }
     }
 
     /// What settling came to so far.

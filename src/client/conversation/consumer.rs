@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use super::fetch::Fetch;
 use super::place::Place;
+use super::renewal::Renewals;
 use super::settling::{Settling, Verdict};
 use crate::client::SubscribeOptions;
 use crate::types::{
@@ -59,8 +60,9 @@ pub struct Consumer {
     active: bool,
     /// … and did not before that.
     roused: bool,
-    /// They need not be renewed before.
-    renew_at: Duration,
+    renewals: Renewals,
+    /// Pulled, and not taken before the user left: the server keeps these leased.
+    untaken: Vec<Seq>,
     /// The largest event that the server may send.
     event_bytes_max: u64,
     /// Taken by the user since credit was last given back.
@@ -77,8 +79,6 @@ pub struct Consumer {
     failed: Option<Rejection>,
 }
 
-/// Leases are renewed when such a part of them is over.
-const LEASE_PARTS: u32 = 3;
 /// Deliveries held at most, whatever a server does: credit, and what a cancelled fetch left.
 const RECEIVED_MAX: usize = 2 * limits::CREDIT_EVENTS_MAX as usize;
 
@@ -103,7 +103,8 @@ impl Consumer {
             clock: (Stamp(0), Duration::ZERO),
             active: false,
             roused: false,
-            renew_at: Duration::ZERO,
+            renewals: Renewals::default(),
+            untaken: Vec::new(),
             event_bytes_max: u64::MAX,
             taken_events: 0,
             taken_bytes: 0,
@@ -290,6 +291,7 @@ impl Consumer {
             return;
         }
         self.settling.settled_below(backlog.settled_below);
+        self.renewals.set_lease(Duration::from_millis(backlog.ack_wait_ms), now);
         (self.backlog, self.clock) = (Some(backlog), (backlog.now, now));
     }
 
@@ -324,32 +326,53 @@ impl Consumer {
         self.roused |= !std::mem::replace(&mut self.active, true);
     }
 
-    /// Renews the leases of what waits here for a user who works his way to it. Whoever takes nothing any
-    /// more loses it to others.
+    /// Renews the leases of the deliveries that wait here, and of those that the user guards.
     pub fn renew(&mut self, now: Duration, batch: &mut u64) {
-        let Some(at) = self.renewal().filter(|at| *at <= now) else { return };
-        let lease = Duration::from_millis(self.backlog.map_or(0, |backlog| backlog.ack_wait_ms));
-        self.renew_at = now + lease / LEASE_PARTS;
-        if at > Duration::ZERO {
-            let waiting: Vec<Seq> = self.received.iter().map(|delivery| delivery.seq).collect();
-            self.settling.settle(&waiting, Verdict::Touch, batch);
+        if self.renewal().is_some_and(|at| at <= now) && self.renewals.restart(now) {
+            let waiting = self.received.iter().map(|delivery| delivery.seq);
+            let held: Vec<Seq> = waiting.chain(self.renewals.guarded()).collect();
+            self.settling.settle(&held, Verdict::Touch, batch);
             self.active = false;
         }
     }
 
-    /// When leases are to be renewed, if they are.
+    /// When leases are to be renewed, if they are. For an exclusive proxy that takes a sign of life
+    /// from the user: a holder that hangs must fall silent, so that a standby takes over.
     fn renewal(&self) -> Option<Duration> {
-        let leased = self.mode == Mode::Push && self.backlog.is_some_and(|b| b.ack_wait_ms > 0);
-        (leased && self.active && !self.received.is_empty()).then_some(self.renew_at)
+        let waits = self.received.front().is_some_and(|first| first.fencing == 0 || self.active);
+        let holds = waits || self.renewals.guarded().next().is_some();
+        self.renewals.due().filter(|_| holds && self.standing == Standing::Attached)
+    }
+
+    /// Renews the leases of these deliveries until [`Consumer::unguard`] gets the number returned.
+    pub(in crate::client) fn guard(&mut self, seqs: Vec<Seq>) -> u64 {
+        self.renewals.guard(seqs)
+    }
+
+    pub(in crate::client) fn unguard(&mut self, guard: u64) {
+        self.renewals.unguard(guard);
+    }
+
+    /// Gives back these deliveries and those that the user never took, without a failed attempt.
+    pub(super) fn release(&mut self, unprocessed: &[Seq], batch: &mut u64) {
+        let mut seqs = std::mem::take(&mut self.untaken);
+        seqs.extend(unprocessed);
+        self.settling.release(&seqs, batch);
     }
 
     /// Events arrived. `Err`: far more than there was credit for; the connection should go.
     pub fn deliver(&mut self, mut events: Vec<Delivery>) -> Result<(), &'static str> {
-        if self.standing == Standing::Leaving || self.failed.is_some() {
+        let is_leaving = self.standing == Standing::Leaving;
+        if (is_leaving && self.mode == Mode::Push) || self.failed.is_some() {
             return Ok(());
         }
-        if self.received.len() + events.len() > RECEIVED_MAX {
+        if self.received.len() + self.untaken.len() + events.len() > RECEIVED_MAX {
             return Err("more was delivered than asked for");
+        }
+        if is_leaving {
+            self.take_note_of_tokens(&events);
+            self.untaken.extend(events.iter().map(|delivery| delivery.seq));
+            return Ok(());
         }
         if let Some(Backlog { settled_below, pending, now, .. }) = self.backlog {
             let told = |d: &mut Delivery| {
@@ -482,7 +505,7 @@ impl Consumer {
         if !fetch.is_late() {
             return Some(Ok(()));
         }
-        let message = "no server answered the request for events in time";
+        let message = "no leader answered the request for events in time";
         Some(Err(Rejection::new(Code::NoLeader, message).hint("look at the cluster's status")))
     }
 
@@ -535,6 +558,9 @@ impl Consumer {
     pub fn leave(&mut self) -> bool {
         let known = matches!(self.standing, Standing::Attached | Standing::Asked);
         self.standing = Standing::Leaving;
+        if self.mode == Mode::Pull {
+            self.untaken.extend(self.received.iter().map(|delivery| delivery.seq));
+        }
         self.received.clear();
         known
     }
@@ -558,7 +584,6 @@ impl Consumer {
         };
         let attached = self.standing == Standing::Attached;
         let pull = self.fetch.as_ref().filter(|_| attached).and_then(Fetch::ask_at);
-        let renewal = self.renewal().filter(|_| attached);
-        attach.into_iter().chain(pull).chain(renewal).chain(self.settling.wake_at()).min()
+        attach.into_iter().chain(pull).chain(self.renewal()).chain(self.settling.wake_at()).min()
     }
 }

@@ -32,6 +32,7 @@ mod lane;
 mod lane_flow;
 mod link;
 mod place;
+mod renewal;
 mod settling;
 mod talk;
 #[cfg(test)]
@@ -47,7 +48,7 @@ pub use settling::{Settlements, Settling, Verdict};
 
 use super::{ConnectionEvent, Options, PublishOptions, SubscribeOptions, Token};
 use crate::types::{ClusterId, Code, Name, Opener, Rejection, Seq};
-use crate::wire::{ClientMessage, Welcome};
+use crate::wire::{ClientMessage, Nack, Welcome};
 use link::Link;
 
 /// One of the things a user holds: a lane, a consumer, or a settlement by token. Numbers are never
@@ -231,6 +232,22 @@ impl Conversation {
         self.sweep();
     }
 
+    /// Gives back what a consumer that pulls has left unprocessed: these deliveries, and those that
+    /// its user never took. An older server does not know how, and lets their leases end.
+    pub(super) fn release_pulled(&mut self, key: Key, unprocessed: &[Seq]) {
+        let is_known = |welcome: &Welcome| welcome.version >= Nack::RELEASE_SINCE;
+        if self.link.welcome().is_some_and(is_known)
+            && let Some(consumer) = self.consumers.get_mut(&key)
+        {
+            consumer.release(unprocessed, &mut self.last_batch);
+        }
+    }
+
+    /// The cluster that was connected last.
+    pub(super) fn cluster(&self) -> Option<ClusterId> {
+        self.cluster
+    }
+
     /// Nobody has a handle of the consumer any more.
     pub fn release_consumer(&mut self, key: Key) {
         if let Some(consumer) = self.consumers.get_mut(&key) {
@@ -400,7 +417,7 @@ impl Conversation {
     /// What no server has known within its time is refused; without any server, everything.
     fn give_up_openings(&mut self, now: Duration) {
         let no_answer = |what: &str, loss: &str| {
-            let mut message = format!("no server answered in time, {what}");
+            let mut message = format!("no leader was reached in time, {what}");
             if !loss.is_empty() {
                 message = format!("{message}; the last problem was: {loss}");
             }

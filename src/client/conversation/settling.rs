@@ -146,7 +146,19 @@ impl Settling {
     }
 
     /// Gives a verdict on deliveries. Ignored as long as there is no durable proxy.
-    pub fn settle(&mut self, seqs: &[Seq], verdict: Verdict, batch: &mut u64) {
+    pub fn settle(&mut self, seqs: &[Seq], mut verdict: Verdict, batch: &mut u64) {
+        if let Verdict::Nack { delay_ms } = &mut verdict {
+            *delay_ms = limits::NACK_DELAY_MS_MAX.min(*delay_ms);
+        }
+        self.gather(seqs, verdict, batch);
+    }
+
+    /// Gives deliveries back without a failed attempt: see [`Nack::RELEASE`].
+    pub(super) fn release(&mut self, seqs: &[Seq], batch: &mut u64) {
+        self.gather(seqs, Verdict::Nack { delay_ms: Nack::RELEASE }, batch);
+    }
+
+    fn gather(&mut self, seqs: &[Seq], verdict: Verdict, batch: &mut u64) {
         if self.fence.token == 0 && self.fencing == 0 {
             return self.settle_part(seqs, &verdict, batch);
         }
@@ -207,9 +219,7 @@ impl Settling {
         match verdict {
             Verdict::Ack => &mut self.acks,
             Verdict::Touch => &mut self.touches,
-            Verdict::Nack { delay_ms } => {
-                self.nacks.entry((*delay_ms).min(limits::NACK_DELAY_MS_MAX)).or_default()
-            }
+            Verdict::Nack { delay_ms } => self.nacks.entry(*delay_ms).or_default(),
             Verdict::Terminate { reason } => {
                 let end = (0..=reason.len().min(REASON_BYTES_MAX))
                     .rev()

@@ -467,30 +467,63 @@ fn told(c: &mut Consumer, settled_below: Seq) {
     );
 }
 
-/// A slow consumer works for minutes at what came at once.
-#[test]
-fn what_waits_for_a_busy_user_keeps_its_leases() {
-    let options = SubscribeOptions::durable(name("w"));
-    let mut c = Consumer::new(Name::default_channel(), options, Mode::Push);
+/// A consumer with events 1 to 5 waiting under a lease of 30 s, since second 1.
+fn holding(mode: Mode, fencing: u64) -> Consumer {
+    let mut c = Consumer::new(Name::default_channel(), SubscribeOptions::durable(name("w")), mode);
     c.attach(Duration::ZERO).unwrap();
     assert!(c.attached(&attached()));
     told(&mut c, 1);
-    c.deliver((1..=5).map(|seq| delivery(seq, 1)).collect()).unwrap();
-    let mut batch = 0;
-    let mut touched = |c: &mut Consumer, seconds: u64| {
-        let now = Duration::from_secs(seconds);
-        c.renew(now, &mut batch);
-        let said = c.settling.say(now, &mut batch);
-        said.map_or(Vec::new(), |said| said.touches.iter().collect())
-    };
-    assert!(touched(&mut c, 1).is_empty(), "nobody has taken anything");
-    assert_eq!(c.take(1).len(), 1);
-    assert!(touched(&mut c, 2).is_empty());
-    assert!(touched(&mut c, 11).is_empty());
-    assert_eq!(touched(&mut c, 12), [SeqRange { first: 2, last: 5 }]);
-    assert!(touched(&mut c, 30).is_empty(), "a user that hangs loses them to others");
+    let events = (1..=5).map(|seq| crate::wire::Delivery { fencing, ..delivery(seq, 1) });
+    c.deliver(events.collect()).unwrap();
+    assert!(touched(&mut c, 1).is_empty());
+    c
+}
+
+/// The events whose leases are renewed at this second.
+fn touched(c: &mut Consumer, seconds: u64) -> Vec<Seq> {
+    let (now, mut batch) = (Duration::from_secs(seconds), seconds);
+    c.renew(now, &mut batch);
+    let touches = c.settling.say(now, &mut batch).map(|said| said.touches).unwrap_or_default();
+    touches.iter().flat_map(|range| range.first..=range.last).collect()
+}
+
+#[test]
+fn waiting_and_guarded_events_keep_their_leases() {
+    for mode in [Mode::Push, Mode::Pull] {
+        let mut c = holding(mode, 0);
+        assert!(touched(&mut c, 10).is_empty());
+        assert_eq!(touched(&mut c, 11), [1, 2, 3, 4, 5], "although nothing was taken");
+        c.take(2);
+        let guard = c.guard(vec![2]);
+        assert_eq!(touched(&mut c, 21), [2, 3, 4, 5]);
+        c.unguard(guard);
+        assert_eq!(touched(&mut c, 31), [3, 4, 5]);
+        c.disconnected();
+        assert!(touched(&mut c, 41).is_empty(), "touches do not pile up without a connection");
+    }
+}
+
+#[test]
+fn an_exclusive_consumer_that_hangs_falls_silent() {
+    let mut c = holding(Mode::Push, 57);
     c.take(1);
-    assert_eq!(touched(&mut c, 31), [SeqRange { first: 3, last: 5 }]);
+    assert!(touched(&mut c, 2).is_empty());
+    assert_eq!(touched(&mut c, 12), [2, 3, 4, 5]);
+    assert!(touched(&mut c, 30).is_empty());
+    c.guard(vec![1]);
+    assert_eq!(touched(&mut c, 31), [1, 2, 3, 4, 5]);
+}
+
+#[test]
+fn a_puller_releases_what_was_not_taken_or_came_after_its_goodbye() {
+    let mut c = holding(Mode::Pull, 0);
+    c.take(3);
+    c.leave();
+    c.deliver(vec![delivery(6, 1)]).unwrap();
+    c.release(&[3], &mut 0);
+    let nacks = c.settling.say(Duration::ZERO, &mut 0).unwrap().nacks;
+    let sequences = [SeqRange { first: 3, last: 6 }].into_iter().collect();
+    assert_eq!(nacks, [crate::wire::Nack { sequences, delay_ms: crate::wire::Nack::RELEASE }]);
 }
 
 /// An event may come twice to the holder of an exclusive consumer, and be settled twice.

@@ -1,0 +1,59 @@
+//! When a consumer renews leases, and which deliveries its user has asked to have renewed.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use crate::types::Seq;
+
+/// Leases are renewed this many times within their duration.
+const RENEWALS_PER_LEASE: u32 = 3;
+/// The shortest pause between renewals, however short the lease.
+const INTERVAL_MIN: Duration = Duration::from_millis(5);
+
+/// The renewal timer of one consumer.
+#[derive(Debug, Default)]
+pub struct Renewals {
+    /// `None` until the server has named a lease duration.
+    interval: Option<Duration>,
+    /// The next renewal; zero before the timer has started.
+    due: Duration,
+    /// Deliveries that the user has taken and still works on, by the number of their guard.
+    guarded: BTreeMap<u64, Vec<Seq>>,
+    last_guard: u64,
+}
+
+impl Renewals {
+    /// Takes note of the lease duration of the deliveries that arrive now.
+    pub fn set_lease(&mut self, lease: Duration, now: Duration) {
+        let interval = (lease / RENEWALS_PER_LEASE).max(INTERVAL_MIN);
+        self.interval = (!lease.is_zero()).then_some(interval);
+        // The lease may be shorter than it was.
+        self.due = self.due.min(now + interval);
+    }
+
+    /// When the next renewal is due, if deliveries have leases.
+    pub fn due(&self) -> Option<Duration> {
+        self.interval.map(|_| self.due)
+    }
+
+    /// Restarts the timer. Returns false the first time, when the leases have only just begun.
+    pub fn restart(&mut self, now: Duration) -> bool {
+        let next = now + self.interval.unwrap_or_default();
+        !std::mem::replace(&mut self.due, next).is_zero()
+    }
+
+    /// Includes these deliveries until [`Renewals::unguard`] is called with the number returned.
+    pub fn guard(&mut self, seqs: Vec<Seq>) -> u64 {
+        self.last_guard += 1;
+        self.guarded.insert(self.last_guard, seqs);
+        self.last_guard
+    }
+
+    pub fn unguard(&mut self, guard: u64) {
+        self.guarded.remove(&guard);
+    }
+
+    pub fn guarded(&self) -> impl Iterator<Item = Seq> + '_ {
+        self.guarded.values().flatten().copied()
+    }
+}
