@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::args::{Common, Dead, Letters};
 use super::exit::{Exit, Failure};
-use super::receive::{add_event, body_text, rfc3339};
+use super::receive::{add_event, body_lines, rfc3339};
 use super::{connect_admin, output};
 use crate::client::AdminClient;
 use crate::types::{EventBytes, Name, Seq, SeqRange, SeqRanges, limits};
@@ -85,7 +85,7 @@ fn table(answer: &Answer<LetterList>) -> String {
             letter.attempts.to_string(),
             output::bytes(letter.size.into()),
             age(letter),
-            letter.reason.clone(),
+            output::escape(&letter.reason).into_owned(),
         ]);
     }
     let (shown, kept) = (output::count(letters.len() as u64), output::count(ledger.kept));
@@ -139,17 +139,17 @@ fn show(shown: &LetterShown) -> Result<(Value, String), Failure> {
         letter.origin_seq,
         consumer(letter),
         letter.attempts,
-        letter.reason,
+        output::escape(&letter.reason),
         rfc3339(letter.given_up_us),
         age(letter),
         output::bytes(letter.size.into()),
     );
     for key in ["domain", "type", "name", "header", "fields", "priority", "timeout_ms"] {
         if let Some(value) = document.get(key).filter(|value| !is_empty(value)) {
-            people.push_str(&format!("{key:<11}{value}\n"));
+            people.push_str(&format!("{key:<11}{}\n", output::escape(&value.to_string())));
         }
     }
-    people.push_str(&format!("\n{}", body_text(&event)));
+    people.push_str(&format!("\n{}", body_lines(&event)));
     Ok((document, people))
 }
 

@@ -1,10 +1,12 @@
 //! SIGINT, SIGTERM and SIGHUP: whoever runs a command wants it to end.
 
 use std::pin::pin;
+use std::time::Duration;
 
+use futures::FutureExt;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-use super::exit::Failure;
+use super::exit::{Exit, Failure};
 
 const SIGNALS: [SignalKind; 3] =
     [SignalKind::interrupt(), SignalKind::terminate(), SignalKind::hangup()];
@@ -30,6 +32,56 @@ impl Interrupts {
             _ = hangup.recv() => {}
         }
     }
+}
+
+/// The process ends this long after a signal at the latest. Longer than an orderly end can take.
+const SHUTDOWN_MAX: Duration = Duration::from_secs(10);
+
+/// A request to stop, for commands that clean up first. It stays set after the first signal.
+pub struct Shutdown {
+    interrupts: Interrupts,
+    requested: bool,
+}
+
+impl Shutdown {
+    /// Catches the signals from now on. A thread of its own ends the process after [`SHUTDOWN_MAX`],
+    /// because any other may be blocked in a write to a full stdout or stderr.
+    pub fn catch() -> Result<Shutdown, Failure> {
+        let interrupts = Interrupts::catch()?;
+        std::thread::Builder::new().name("shutdown".into()).spawn(enforce_shutdown)?;
+        Ok(Shutdown { interrupts, requested: false })
+    }
+
+    /// Completes once a signal has come. Cancel-safe.
+    pub async fn requested(&mut self) {
+        if !self.requested {
+            self.interrupts.any().await;
+            self.requested = true;
+        }
+    }
+
+    /// Whether a signal has come.
+    pub fn is_requested(&mut self) -> bool {
+        self.requested().now_or_never().is_some()
+    }
+
+    /// Does the work, or drops it `grace` after a signal.
+    pub async fn allow<T>(&mut self, grace: Duration, work: impl Future<Output = T>) -> Option<T> {
+        let mut work = pin!(work);
+        tokio::select! { biased;
+            done = &mut work => Some(done),
+            () = self.requested() => tokio::time::timeout(grace, work).await.ok(),
+        }
+    }
+}
+
+/// Ends the process [`SHUTDOWN_MAX`] after the first signal.
+fn enforce_shutdown() -> Result<(), Failure> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_io().build()?;
+    let _entered = runtime.enter();
+    runtime.block_on(Interrupts::catch()?.any());
+    std::thread::sleep(SHUTDOWN_MAX);
+    std::process::exit(Exit::Unknown as i32)
 }
 
 /// Does the work, or drops it at the first signal: what it started is cleaned up as it is dropped.

@@ -215,10 +215,9 @@ async fn structured_events_and_cloud_events_come_back_as_they_went() {
 
     let clouds = cluster.lines(&[&all[..], &["--cloud-events"]].concat()).await;
     assert_eq!(clouds[0], serde_json::from_str::<serde_json::Value>(order).expect("JSON"));
-    assert_eq!(
-        (&clouds[1]["id"], &clouds[1]["source"]),
-        (&"2".into(), &"/channels/default".into())
-    );
+    let source =
+        format!("/clusters/{}/channels/default/1", cluster.local.nodes[0].ready.cluster_id);
+    assert_eq!((&clouds[1]["id"], &clouds[1]["source"]), (&"2".into(), &source.into()));
     assert_eq!((&clouds[1]["type"], &clouds[1]["total"]), (&"refund".into(), &3.into()));
 
     for (words, says) in [

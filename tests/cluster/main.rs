@@ -8,6 +8,7 @@ mod backup;
 mod best_effort;
 mod bridge;
 mod by_key;
+mod consuming;
 mod dead_letters;
 mod delivery;
 mod disaster;

@@ -1,8 +1,9 @@
 //! What consumers say: `sub`, `pull`, `ack`, `nack`.
 
+use clap::builder::{ArgPredicate, NonEmptyStringValueParser};
 use clap::{Args, ValueEnum};
 
-use crate::cli::asked::property_value;
+use crate::cli::asked::{property_value, seconds};
 use crate::cli::connect::start;
 use crate::types::{Name, QosChange, Start, TypePattern};
 
@@ -21,11 +22,12 @@ pub struct Subscribe {
     #[arg(long, value_name = "N")]
     pub max: Option<u64>,
     /// Events that this client holds beforehand. Others of the same --name cannot have them, and should it
-    /// die, each counts as one failed delivery.
+    /// die, each counts as one failed delivery. With --exec the default is 1.
     #[arg(long, value_name = "N", default_value_t = 256, value_parser = clap::value_parser!(u32).range(1..))]
+    #[arg(default_value_if("exec", ArgPredicate::IsPresent, "1"))]
     pub prefetch: u32,
-    /// Stop when nothing came for so long.
-    #[arg(long, value_name = "SECS")]
+    /// Stop when nothing came for so long: seconds, or as in 500ms.
+    #[arg(long, value_name = "DURATION", value_parser = seconds)]
     pub idle_exit: Option<f64>,
     /// Print each event as a CloudEvent 1.0 in JSON.
     #[arg(long)]
@@ -35,10 +37,30 @@ pub struct Subscribe {
     #[arg(long = "type", value_name = "PATTERN")]
     pub types: Vec<TypePattern>,
     /// What to answer to each event (durable consumers).
-    #[arg(long, value_enum, default_value_t = SubAck::Auto)]
+    #[arg(long, value_enum, ignore_case = true, default_value_t = SubAck::Auto, requires_if("manual", "name"))]
     pub ack: SubAck,
     #[command(flatten)]
+    pub handling: Handling,
+    #[command(flatten)]
     pub settings: ConsumerSettings,
+}
+
+/// What `sub` and `pull` do with events instead of printing a line for each.
+#[derive(Debug, Clone, Args)]
+pub struct Handling {
+    /// Run this with `sh -c` for each event, one at a time: exit status 0 acknowledges the event, any
+    /// other is a failed delivery. The lease is renewed meanwhile.
+    ///
+    /// The body is on stdin. The attributes are in EVENT_CHANNEL, EVENT_SEQ, EVENT_DOMAIN, EVENT_TYPE,
+    /// EVENT_NAME, EVENT_PRIORITY, EVENT_ACCEPTED, EVENT_DELIVERY, EVENT_MAYBE_REDELIVERED,
+    /// EVENT_FENCING_TOKEN, EVENT_DEAD_LETTER_REASON, EVENT_HEADER_<NAME> and EVENT_FIELD_<NAME>.
+    #[arg(long, value_name = "COMMAND", value_parser = NonEmptyStringValueParser::new())]
+    #[arg(conflicts_with_all = ["raw", "cloud_events"])]
+    pub exec: Option<String>,
+    /// Print only the bodies, byte for byte. A line feed follows each, unless just one event is asked
+    /// for (`sub --max 1`, `pull --batch 1`).
+    #[arg(long, conflicts_with = "cloud_events")]
+    pub raw: bool,
 }
 
 /// Settings of a durable consumer, used when it is created. One without a name that has any is shared
@@ -46,7 +68,7 @@ pub struct Subscribe {
 #[derive(Debug, Clone, Args)]
 pub struct ConsumerSettings {
     /// Redeliver what is not settled after so long.
-    #[arg(long, value_name = "SECS")]
+    #[arg(long, value_name = "DURATION", value_parser = seconds)]
     pub ack_wait: Option<f64>,
     /// After so many deliveries an event goes to the dead-letter channel CHANNEL.dead.
     #[arg(long, value_name = "N")]
@@ -72,6 +94,9 @@ pub enum SubAck {
     None,
     /// Give each event back: it is redelivered.
     Nack,
+    /// Print a token with each event, for `aqueduct ack`, `nack` or `touch`; needs --name. The lease
+    /// runs from then on, also after this command has ended.
+    Manual,
 }
 
 #[derive(Debug, Args)]
@@ -88,8 +113,8 @@ pub struct Pull {
     /// Fetch at most this many events.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..))]
     pub batch: u32,
-    /// Wait so long for the first event.
-    #[arg(long, default_value_t = 1.0, value_name = "SECS")]
+    /// Wait so long for the first event: seconds, as in 2m, or forever.
+    #[arg(long, default_value_t = 1.0, value_name = "DURATION", value_parser = seconds)]
     pub wait: f64,
     /// Print each event as a CloudEvent 1.0 in JSON; only with --ack auto.
     #[arg(long)]
@@ -99,8 +124,10 @@ pub struct Pull {
     #[arg(long = "type", value_name = "PATTERN")]
     pub types: Vec<TypePattern>,
     /// auto: confirmed once printed; manual: use `aqueduct ack` or `nack` with the token.
-    #[arg(long, value_enum, default_value_t = PullAck::Auto)]
+    #[arg(long, value_enum, ignore_case = true, default_value_t = PullAck::Auto)]
     pub ack: PullAck,
+    #[command(flatten)]
+    pub handling: Handling,
     #[command(flatten)]
     pub settings: ConsumerSettings,
 }
@@ -120,7 +147,7 @@ pub struct Token {
     pub channel: Name,
     /// Name of the durable consumer.
     pub name: Name,
-    /// The token that `pull` printed.
+    /// The token that `pull` or `sub` printed.
     pub token: String,
 }
 
@@ -129,7 +156,7 @@ pub struct Nack {
     #[command(flatten)]
     pub token: Token,
     /// Redeliver not before so long; 0: after the proxy's `redelivery_delay`.
-    #[arg(long, default_value_t = 0.0, value_name = "SECS")]
+    #[arg(long, default_value_t = 0.0, value_name = "DURATION", value_parser = seconds)]
     pub delay: f64,
     /// It can never be processed: a dead letter at once, with this reason.
     #[arg(long, value_name = "REASON", conflicts_with = "delay")]
