@@ -1,0 +1,133 @@
+//! The JSON event format of CloudEvents.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use base64::prelude::*;
+use serde::de::{Deserialize, Deserializer, MapAccess, Visitor};
+use serde_json::value::RawValue;
+use serde_json::{Map, Value as Json};
+
+use super::attributes::{Attributes, CONTENT_TYPE};
+use super::data::{self, Data};
+use super::{CloudDefaults, CloudEventError, wrong};
+use crate::types::{Event, Value};
+
+const DATA: &str = "data";
+const DATA_BASE64: &str = "data_base64";
+
+impl Event {
+    /// Reads a CloudEvent in its JSON format ("structured mode"). A byte order mark before it is
+    /// ignored. JSON data becomes the body byte for byte.
+    pub fn from_cloud_event(json: &[u8]) -> Result<Event, CloudEventError> {
+        let json = json.strip_prefix("\u{feff}".as_bytes()).unwrap_or(json);
+        let Members(listed) =
+            serde_json::from_slice(json).map_err(|e| CloudEventError::NotJson(e.to_string()))?;
+        let mut members = BTreeMap::new();
+        for (name, json) in listed {
+            if members.contains_key(&name) {
+                return Err(wrong(&name, "appears twice"));
+            }
+            members.insert(name, json);
+        }
+        let (data, base64) = (members.remove(DATA), members.remove(DATA_BASE64));
+        let mut attributes = Attributes::default();
+        for (name, json) in members {
+            if let Some(value) = attribute_value(&name, json)? {
+                attributes.0.insert(name, value);
+            }
+        }
+        let mut event = attributes.into_event()?;
+        data::read(&mut event, data, base64)?;
+        Ok(event)
+    }
+
+    /// The event as a CloudEvent in its JSON format, with `defaults` for what it does not say: one
+    /// line without a line end. JSON data is written as it is stored, without its line breaks.
+    pub fn to_cloud_event_json(&self, defaults: CloudDefaults) -> String {
+        let (members, data) = self.cloud_event_members(defaults);
+        let mut text = Json::Object(members).to_string();
+        if let Data::Json(json) = data {
+            // Reopens the object, which has the required attributes at least.
+            text.pop();
+            text.push_str(",\"data\":");
+            // Valid JSON has line breaks only between tokens.
+            text.extend(json.split(['\n', '\r']));
+            text.push('}');
+        }
+        text
+    }
+
+    /// The event as a CloudEvent in parsed JSON. Parsing rounds long numbers and sorts keys: to
+    /// pass an event on, use [`Event::to_cloud_event_json`].
+    pub fn to_cloud_event(&self, defaults: CloudDefaults) -> Map<String, Json> {
+        let (mut members, data) = self.cloud_event_members(defaults);
+        if let Data::Json(json) = data {
+            match serde_json::from_str(json) {
+                Ok(parsed) => members.insert(DATA.into(), parsed),
+                // Such as a number beyond the range of a float.
+                Err(_) => members.insert(DATA_BASE64.into(), BASE64_STANDARD.encode(json).into()),
+            };
+        }
+        members
+    }
+
+    /// All members except data that is JSON, and the data.
+    fn cloud_event_members(&self, defaults: CloudDefaults) -> (Map<String, Json>, Data<'_>) {
+        let written = data::write(self);
+        let mut attributes = Attributes::of(self, defaults, written.form_entry).0;
+        if written.implies_type {
+            attributes.remove(CONTENT_TYPE);
+        }
+        let member = |(name, value)| match value {
+            Value::Bool(truth) => (name, Json::from(truth)),
+            Value::Int(number) => (name, number.into()),
+            Value::Float(number) => (name, number.into()),
+            Value::Text(text) => (name, text.into()),
+        };
+        let mut members: Map<String, Json> = attributes.into_iter().map(member).collect();
+        members.extend(match written.data {
+            Data::Absent | Data::Json(_) => None,
+            Data::Text(text) => Some((DATA.into(), text.into())),
+            Data::Binary(bytes) => Some((DATA_BASE64.into(), BASE64_STANDARD.encode(bytes).into())),
+        });
+        (members, written.data)
+    }
+}
+
+/// The value of an attribute; `None` for `null`, which means unset.
+fn attribute_value(name: &str, json: &RawValue) -> Result<Option<Value>, CloudEventError> {
+    Ok(match serde_json::from_str(json.get()) {
+        Ok(Json::Null) => None,
+        Ok(Json::Bool(truth)) => Some(Value::Bool(truth)),
+        Ok(Json::String(text)) => Some(Value::Text(text)),
+        Ok(Json::Number(number)) => {
+            number.as_i64().map(Value::Int).or(number.as_f64().map(Value::Float))
+        }
+        _ => return Err(wrong(name, "must be a text, a number or a truth")),
+    })
+}
+
+/// The members of a JSON object, unparsed. A map would hide a name that appears twice.
+struct Members<'a>(Vec<(String, &'a RawValue)>);
+
+impl<'de> Deserialize<'de> for Members<'de> {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_map(Members(Vec::new()))
+    }
+}
+
+impl<'de> Visitor<'de> for Members<'de> {
+    type Value = Self;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("one CloudEvent")
+    }
+
+    fn visit_map<A: MapAccess<'de>>(mut self, mut map: A) -> Result<Self, A::Error> {
+        while let Some(member) = map.next_entry()? {
+            self.0.push(member);
+        }
+        Ok(self)
+    }
+}
