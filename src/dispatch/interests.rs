@@ -173,7 +173,9 @@ impl Interests {
         if self.types.get(&id).is_some_and(same) {
             return;
         }
-        let exact = self.exact.get(&**name).into_iter().flatten();
+        let qualified = EventType::borrow(name).qualified().map(EventType::from);
+        let names = std::iter::once(&**name).chain(&qualified);
+        let exact = names.filter_map(|name| self.exact.get(name)).flatten();
         let wild = self.wild.iter().filter(|(pattern, _)| pattern.picks(name.borrow()));
         let candidates = exact.chain(wild.flat_map(|(_, owners)| owners));
         let wants = |owner: &&Owner| self.owners.get(owner).is_some_and(|i| i.wants(name.borrow()));

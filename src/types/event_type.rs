@@ -56,6 +56,12 @@ impl<'a> TypeRef<'a> {
         self.domain.len().max(self.kind.len()) <= limits::TYPE_NAME_BYTES_MAX
     }
 
+    /// The domain and type that its type spells, if it has no domain and a type like `shop::order`.
+    pub fn qualified(&self) -> Option<TypeRef<'a>> {
+        let (domain, kind) = self.kind.split_once(BETWEEN).filter(|_| self.domain.is_empty())?;
+        Some(TypeRef { domain, kind })
+    }
+
     /// Whether it is that of events without one.
     pub fn is_empty(&self) -> bool {
         self.domain.is_empty() && self.kind.is_empty()
@@ -105,17 +111,21 @@ pub enum PatternError {
         "pattern '{0}' has a control character in it: write 'domain::type', with '*' for any text"
     )]
     BadCharacter(String),
-    #[error("pattern '{0}' has one ':' where two separate domain and type: write 'domain::type'")]
+    #[error(
+        "pattern '{0}' has one ':' where two separate domain and type: write 'domain::type', or \
+         '*::{0}' if the ':' is part of the type"
+    )]
     OneColon(String),
 }
 
 impl TypePattern {
-    /// Whether it picks events of this type.
+    /// Whether it picks events of this type, as it is or [qualified](TypeRef::qualified).
     pub fn picks(&self, of: TypeRef) -> bool {
-        glob(&self.domain, of.domain) && glob(&self.kind, of.kind)
+        let matches = |of: TypeRef| glob(&self.domain, of.domain) && glob(&self.kind, of.kind);
+        matches(of) || of.qualified().is_some_and(matches)
     }
 
-    /// The only type that it picks, if there is only one.
+    /// The type that it names, if it has no `*`.
     pub fn exact(&self) -> Option<EventType> {
         let exact = !self.domain.contains('*') && !self.kind.contains('*');
         exact.then(|| EventType { domain: self.domain.clone(), kind: self.kind.clone() })
@@ -292,6 +302,12 @@ mod tests {
             ("Telecom::%ALL", "Telecom", "Alarm", true),
             ("%ALL::Alarm", "Telecom", "Call", false),
             ("a::b::c", "a", "b::c", true),
+            ("shop::order", "", "shop::order", true),
+            ("shop::*", "", "shop::order::paid", true),
+            ("order", "", "shop::order", true),
+            ("*::shop::order", "", "shop::order", true),
+            ("shop::order", "billing", "shop::order", false),
+            ("*::urn:order", "", "urn:order", true),
             ("com.example.*", "", "com.example.order.created", true),
         ] {
             let got = pattern(text).picks(TypeRef { domain, kind });
