@@ -115,6 +115,13 @@ impl Publisher {
         self.best_effort
     }
 
+    /// Makes an event that the cluster can never accept, such as one larger than its channel, end
+    /// the lane with all events behind it. By default its sequence is skipped and later events go
+    /// on. [`PublishOptions::ends_at_deadline`] does the same for an event that times out.
+    pub fn end_at_refusal(&self) {
+        self.on_lane(Lane::end_at_refusal);
+    }
+
     /// The lane sequence that the next event gets.
     pub fn next_sequence(&self) -> u64 {
         let mut state = self.alive.shared.lock();

@@ -55,12 +55,15 @@ impl PullSupplier {
     ///
     /// # Errors
     /// The lane is of no more use: it was removed, somebody else has opened it, or the client ended.
-    /// Events that the cluster refused one by one are told to [`Source::answered`] alone.
+    /// Or the source gave an event that is too large. In each case the source is first told what
+    /// became of the events that the lane took. Events that the cluster refused one by one are told
+    /// to [`Source::answered`] alone.
     pub async fn serve(&self, mut source: impl Source) -> Result<(), PublishError> {
         let (mut given, mut answered) = (0, 0);
         // What came before is answered to whoever gave it, and may be gone.
         let first = self.publisher.next_sequence();
         let mut ended = false;
+        let mut outcome = Ok(());
         while !ended || answered < given {
             tokio::select! { biased;
                 answers = self.publisher.acks() => answered += self.tell(&mut source, answers, first)?,
@@ -69,14 +72,13 @@ impl PullSupplier {
                     let taken = source.take(poll.most as usize).await;
                     ended = taken.is_none();
                     let events = taken.unwrap_or_default();
-                    let count = events.len();
-                    given += count as u64;
+                    let before = self.publisher.next_sequence();
                     // Room for more may have to be made by taking answers.
                     let mut giving = pin!(self.publisher.publish_many(events));
                     loop {
                         tokio::select! { biased;
-                            given = &mut giving => {
-                                given?;
+                            result = &mut giving => {
+                                outcome = result.map(drop);
                                 break;
                             }
                             answers = self.publisher.acks() => {
@@ -84,11 +86,14 @@ impl PullSupplier {
                             }
                         }
                     }
+                    let count = self.publisher.next_sequence().saturating_sub(before);
+                    given += count;
+                    ended |= outcome.is_err();
                     self.publisher.answer_poll(poll, count as u32);
                 }
             }
         }
-        Ok(())
+        outcome
     }
 
     /// Tells the source what became of its events, which begin with `first`; of how many.

@@ -85,6 +85,8 @@ pub struct Lane {
     spoke: Option<Duration>,
     /// What the server asked for over it.
     polls: Polls,
+    /// An event that the server can never accept ends the lane.
+    ends_at_refusal: bool,
     /// Why the lane is of no more use.
     failed: Option<Rejection>,
     /// Answers for the user, in lane order.
@@ -111,6 +113,7 @@ impl Lane {
             flow: Flow::default(),
             spoke: None,
             polls: Polls::default(),
+            ends_at_refusal: false,
             failed: None,
             reports: VecDeque::new(),
         }
@@ -136,6 +139,11 @@ impl Lane {
 
     pub fn failed(&self) -> Option<&Rejection> {
         self.failed.as_ref()
+    }
+
+    /// From now on an event that the server can never accept ends the lane.
+    pub fn end_at_refusal(&mut self) {
+        self.ends_at_refusal = true;
     }
 
     /// The sequence that the next queued event gets.
@@ -351,7 +359,11 @@ impl Lane {
         if let Some((sequence, rejection)) = drained.refused_event
             && sequence == self.base
         {
-            self.finish(1, Fate::Refused(rejection));
+            self.finish(1, Fate::Refused(rejection.clone()));
+            // A gap that an earlier run left cannot be filled: ending here would not help.
+            if self.ends_at_refusal && rejection.code != Code::OutOfSequence {
+                self.fail(rejection);
+            }
         }
     }
 
