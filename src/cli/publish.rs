@@ -1,40 +1,47 @@
 //! `pub`: events from an argument, a file, stdin, or made up.
 
-use std::cell::Cell;
-use std::io::Write;
+pub mod form;
+pub mod input;
+pub mod records;
+pub mod report;
+mod times;
+mod waiting;
+
+use std::io::{BufRead, Cursor, Read};
 use std::pin::pin;
-use std::time::Duration;
 
 use base64::prelude::*;
 use futures::FutureExt;
-use serde_json::json;
-use tokio::io::{AsyncBufReadExt, BufReader, Lines, Stdin};
+use futures::future::{Fuse, FusedFuture};
 
-use super::args::{Common, Format, Publish};
+use self::form::Form;
+use self::input::Input;
+use self::records::{Records, too_large};
+use self::report::Report;
+use self::waiting::Waiting;
+use super::args::{Common, Publish};
 use super::connect;
 use super::exit::{Exit, Failure};
-use super::output;
-use crate::client::{AckRange, Fate, LaneChoice, PublishError, PublishOptions, Publisher};
-use crate::types::{
-    Address, DedupKey, Event, EventBytes, Header, Name, OrderKey, Rejection, Value,
-};
+use crate::client::{Fate, LaneChoice, PublishError, PublishOptions, Publisher};
+use crate::types::{EventBytes, limits};
 
-/// After so long without an answer people are told that there is none.
-const SILENCE: Duration = Duration::from_secs(2);
 /// Events given to the lane in one go.
 const CHUNK: usize = 512;
+/// Size of generated bodies unless `--size` says otherwise.
+const GENERATED_BYTES: usize = 64;
 
 /// Publishes, and prints what became of each event.
 pub async fn run(common: &Common, flags: &Publish) -> Result<Exit, Failure> {
-    let mut source = Source::of(flags)?;
+    let supply = Supply::of(flags)?;
     let client = connect::client(common).await?;
-    let patience = connect::patience(common)?;
+    // Made-up events need no order and no resuming, unless their lane has a name.
+    let skips_nothing = flags.count.is_none() || flags.lane.is_some();
     let options = PublishOptions {
         lane: flags.lane.clone().map_or(LaneChoice::Fresh, LaneChoice::Named),
         admin: flags.admin.clone(),
         first_sequence: flags.sequence,
-        deadline: patience,
-        ends_at_deadline: flags.lane.is_some(),
+        deadline: connect::patience(common)?,
+        ends_at_deadline: skips_nothing,
         ..PublishOptions::default()
     };
     if let Some(ms @ 1..1000) = flags.event_timeout {
@@ -42,7 +49,19 @@ pub async fn run(common: &Common, flags: &Publish) -> Result<Exit, Failure> {
             "note: these events end {ms} ms after they were accepted; for seconds write {ms}s"
         );
     }
-    let publisher = client.publisher(flags.channel.clone(), options).await?;
+    let mut source = supply.start(input::event_bytes_max(&client));
+    let mut waiting = Waiting::new(&client, options.deadline);
+    let mut opening = pin!(client.publisher(flags.channel.clone(), options));
+    let publisher = loop {
+        match tokio::time::timeout(waiting::TICK, &mut opening).await {
+            Ok(opened) => break opened?,
+            Err(_) => waiting.remind("the cluster to open a lane", None),
+        }
+    };
+    waiting.progressed();
+    if skips_nothing {
+        publisher.end_at_refusal();
+    }
     if !publisher.channel_interest() {
         eprintln!(
             "warning: nobody is interested in channel '{0}' now; events stay only while its \
@@ -52,8 +71,12 @@ pub async fn run(common: &Common, flags: &Publish) -> Result<Exit, Failure> {
     }
     tell_of_effort(&publisher);
     let mut report = Report::new(common.output, flags.quiet, &publisher);
-    let pumped = pump(&publisher, &mut source, &mut report, patience).await;
-    Ok(report.end(pumped))
+    report.inherited_timeout_ms = times::inherited_timeout_ms(common, flags).await;
+    let pumped = pump(&publisher, &mut source, &mut report, &mut waiting).await;
+    Ok(report.end(pumped.map_err(|failure| match flags.file {
+        Some(_) => as_usage(failure),
+        None => failure,
+    })))
 }
 
 /// Says so if an acknowledgement promises little.
@@ -67,298 +90,138 @@ pub fn tell_of_effort(publisher: &Publisher) {
     }
 }
 
-/// Gives events to the lane and reads answers, at the same time.
+/// Invalid input is a usage error if the command line gave or named it.
+fn as_usage(failure: Failure) -> Failure {
+    match failure.exit {
+        Exit::CheckFailed => Failure::usage(failure.message),
+        _ => failure,
+    }
+}
+
+/// Gives events to the lane and reads answers, at the same time. Whatever ends the input, the
+/// events before it are answered first.
 async fn pump(
     publisher: &Publisher,
     source: &mut Source,
     report: &mut Report,
-    patience: Duration,
+    waiting: &mut Waiting,
 ) -> Result<(), Failure> {
-    let given = Cell::new(0u64);
-    let mut failed = None;
-    {
-        let mut supply = pin!(async {
-            while let Some(events) = source.next().await? {
-                given.set(given.get() + events.len() as u64);
-                publisher.publish_many(events).await.map_err(Stop::Lane)?;
-            }
-            Ok::<(), Stop>(())
-        });
-        let mut supplied = false;
-        while !supplied || report.answered() < given.get() {
-            tokio::select! { biased;
-                outcome = &mut supply, if !supplied => {
-                    supplied = true;
-                    match outcome {
-                        Ok(()) => {}
-                        // What was given before is still answered.
-                        Err(stop) => {
-                            failed = Some(stop);
-                            publisher.flush().await;
-                            while let Some(Some(ranges)) = publisher.acks().now_or_never() {
-                                report.add(&ranges);
-                            }
-                            break;
-                        }
-                    }
+    let first = publisher.next_sequence();
+    let is_owed = |report: &Report| first + report.answered() < publisher.next_sequence();
+    let mut giving = pin!(Fuse::terminated());
+    let mut ticks = tokio::time::interval(waiting::TICK);
+    let mut end = None;
+    loop {
+        if let Some(outcome) = end.take_if(|_| !is_owed(report)) {
+            return outcome;
+        }
+        tokio::select! { biased;
+            acks = publisher.acks() => {
+                // Also if nothing was on its way: what follows would be lost.
+                let ranges = acks.ok_or_else(|| publisher.failure())?;
+                if ranges.iter().any(|range| matches!(range.fate, Fate::Accepted { .. })) {
+                    waiting.progressed();
                 }
-                acks = publisher.acks() => match acks {
-                    Some(ranges) => report.add(&ranges),
-                    // Also if nothing was on its way: what follows would be lost.
-                    None => {
-                        failed = Some(Stop::Lane(PublishError::Refused(publisher.failure())));
-                        break;
-                    }
-                },
-                () = tokio::time::sleep(SILENCE), if report.answered() < given.get() => {
-                    report.tell_of_silence(patience);
-                }
+                report.outage = waiting.outage().map(str::to_string);
+                report.add(&ranges);
             }
+            _ = ticks.tick() => match report.awaited() {
+                _ if !is_owed(report) => waiting.idle(),
+                Some(place) => waiting.remind(&format!("{place} to be accepted"), Some(publisher)),
+                None => waiting.remind("events to be accepted", Some(publisher)),
+            },
+            given = &mut giving, if !giving.is_terminated() => {
+                let given: Result<u64, PublishError> = given;
+                end = given.err().map(|error| Err(error.rejection().clone().into()));
+            }
+            next = source.next(report), if end.is_none() && giving.is_terminated() => match next {
+                Ok(Some(events)) => giving.set(publisher.publish_many(events).fuse()),
+                ended => end = Some(ended.map(drop)),
+            },
         }
     }
-    match failed {
-        None => Ok(()),
-        Some(Stop::Input(error)) => Err(error.into()),
-        Some(Stop::Lane(error)) => Err(error.rejection().clone().into()),
+}
+
+/// What is to be published, checked as far as that is possible without a cluster.
+enum Supply {
+    Repeat { event: EventBytes, times: u64 },
+    Stream { input: Box<dyn BufRead + Send>, form: Form },
+}
+
+impl Supply {
+    fn of(flags: &Publish) -> Result<Supply, Failure> {
+        // The cluster's own limit is not known yet. It is never above this one.
+        let max = limits::EVENT_BYTES_CEILING;
+        let form = Form::of(flags)?;
+        let open = || match &flags.body {
+            Some(body) => Ok(Box::new(Cursor::new(body.clone())) as Box<dyn BufRead + Send>),
+            None => input::open(flags.file.as_deref()),
+        };
+        let body = match (&flags.file, &flags.body, flags.count) {
+            (None, None, None) => return Ok(Supply::Stream { input: open()?, form }),
+            (None, None, Some(_)) => vec![b'x'; flags.size.unwrap_or(GENERATED_BYTES)],
+            (_, Some(body), None) if flags.cloud_event => {
+                if body.trim().is_empty() {
+                    return Err(Failure::usage("the body is empty: give a CloudEvent in JSON"));
+                }
+                for record in Records::new(open()?, form.framing(), max) {
+                    record.and_then(|record| form.item(record, max)).map_err(as_usage)?;
+                }
+                return Ok(Supply::Stream { input: open()?, form });
+            }
+            (Some(_), _, None) if flags.cloud_event => {
+                return Ok(Supply::Stream { input: open()?, form });
+            }
+            (Some(path), ..) => {
+                let mut body = Vec::new();
+                let read = open()?.take(max as u64 + 1).read_to_end(&mut body);
+                if read.map_err(|error| Failure::unreadable(path, &error))? > max {
+                    return Err(too_large(path.display(), max));
+                }
+                body
+            }
+            (None, Some(body), _) => body.clone().into_bytes(),
+        };
+        let event = form.event(body).map_err(Failure::usage)?;
+        Ok(Supply::Repeat { event, times: flags.count.unwrap_or(1) })
     }
-}
 
-enum Stop {
-    Input(std::io::Error),
-    Lane(PublishError),
-}
-
-impl From<std::io::Error> for Stop {
-    fn from(error: std::io::Error) -> Stop {
-        Stop::Input(error)
+    /// Starts reading, for events of at most `max` bytes.
+    fn start(self, max: usize) -> Source {
+        match self {
+            Supply::Repeat { event, times } => Source::Repeat { event, left: times },
+            Supply::Stream { input, form } => {
+                Source::Input(Input::read(Records::new(input, form.framing(), max), form, max))
+            }
+        }
     }
 }
 
 /// Where events come from.
 enum Source {
     /// The same event so many times.
-    Repeat { event: EventBytes, left: u64 },
-    /// Each line of stdin.
-    Lines { lines: Lines<BufReader<Stdin>>, number: u64, form: Form },
+    Repeat {
+        event: EventBytes,
+        left: u64,
+    },
+    Input(Input),
 }
 
 impl Source {
-    fn of(flags: &Publish) -> Result<Source, Failure> {
-        let form = Form::of(flags)?;
-        let body: Vec<u8> = match (&flags.file, &flags.body, flags.count) {
-            (Some(path), ..) => std::fs::read(path).map_err(|e| Failure::unreadable(path, &e))?,
-            (None, Some(body), _) => body.clone().into_bytes(),
-            (None, None, Some(_)) => vec![b'x'; flags.size.unwrap_or(64)],
-            (None, None, None) => {
-                let lines = BufReader::new(tokio::io::stdin()).lines();
-                return Ok(Source::Lines { lines, number: 0, form });
-            }
-        };
-        let event = form.event(body).map_err(Failure::usage)?;
-        Ok(Source::Repeat { event, left: flags.count.unwrap_or(1) })
-    }
-
-    /// The next events, at least one; `None` at the end.
-    async fn next(&mut self) -> std::io::Result<Option<Vec<EventBytes>>> {
+    /// The next events, at least one; `None` at the end. Cancel-safe.
+    async fn next(&mut self, report: &mut Report) -> Result<Option<Vec<EventBytes>>, Failure> {
         match self {
             Source::Repeat { left: 0, .. } => Ok(None),
             Source::Repeat { event, left } => {
+                report.check_times(event, None);
                 let count = (*left).min(CHUNK as u64);
                 *left -= count;
                 Ok(Some(vec![event.clone(); count as usize]))
             }
-            Source::Lines { lines, number, form } => {
-                let Some(line) = lines.next_line().await? else { return Ok(None) };
-                *number += 1;
-                let event = form.event(line.into_bytes());
-                let named = |why| std::io::Error::other(format!("line {number}: {why}"));
-                Ok(Some(vec![event.map_err(named)?]))
-            }
-        }
-    }
-}
-
-/// How a body becomes an event.
-pub enum Form {
-    /// It is the body of events like this one.
-    Body(Box<Event>),
-    /// It is a CloudEvent.
-    CloudEvent,
-}
-
-impl Form {
-    /// It is the body of an event that says nothing else.
-    pub fn plain() -> Form {
-        Form::Body(Box::default())
-    }
-
-    fn of(flags: &Publish) -> Result<Form, Failure> {
-        if flags.cloud_event {
-            return Ok(Form::CloudEvent);
-        }
-        let (start_ms, stop_ms) = (flags.start_time.unwrap_or(0), flags.stop_time.unwrap_or(0));
-        if stop_ms > 0 && stop_ms <= start_ms {
-            let message = format!("stop_time {stop_ms} is not after start_time {start_ms}");
-            return Err(Failure::usage(message).hint("such events would expire undelivered"));
-        }
-        if flags.id.is_some() && flags.body.is_none() && flags.file.is_none() {
-            return Err(Failure::usage("--id is the id of one event: give its body, or --file"));
-        }
-        let to: Vec<&str> = flags.to.iter().map(Name::as_str).collect();
-        let to = (!to.is_empty()).then(|| to.join(","));
-        let named = [("id", &flags.id), (OrderKey::HEADER, &flags.key), (Address::HEADER, &to)];
-        let named = named.into_iter().filter_map(|(name, text)| {
-            text.clone().map(|text| (name.to_string(), Value::Text(text)))
-        });
-        let header = Header {
-            domain: flags.domain.clone(),
-            kind: flags.kind.clone(),
-            name: flags.event_name.clone(),
-            variable: named.chain(flags.header.iter().cloned()).collect(),
-            fields: flags.field.clone(),
-        };
-        Ok(Form::Body(Box::new(Event {
-            priority: flags.priority.unwrap_or(0),
-            timeout_ms: flags.event_timeout.unwrap_or(0),
-            start_ms,
-            stop_ms,
-            dedup: flags.id.as_ref().map(|id| DedupKey::of("", id)),
-            header,
-            ..Event::default()
-        })))
-    }
-
-    /// The event of a body, or why it is none.
-    pub fn event(&self, body: Vec<u8>) -> Result<EventBytes, String> {
-        let event = match self {
-            Form::Body(like) => Event { body: body.into(), ..(**like).clone() },
-            Form::CloudEvent => Event::from_cloud_event(&body)
-                .map_err(|why| format!("this is no CloudEvent 1.0: {why}"))?,
-        };
-        event.encode().map_err(|why| why.to_string())
-    }
-}
-
-/// Prints answers and counts them.
-pub struct Report {
-    format: Format,
-    quiet: bool,
-    lane: String,
-    best_effort: bool,
-    acked: u64,
-    refused: u64,
-    unknown: u64,
-    last_refusal: Option<Rejection>,
-}
-
-impl Report {
-    /// Nothing was answered yet.
-    pub fn new(format: Format, quiet: bool, publisher: &Publisher) -> Report {
-        Report {
-            format,
-            quiet,
-            lane: publisher.lane().to_string(),
-            best_effort: publisher.is_best_effort(),
-            acked: 0,
-            refused: 0,
-            unknown: 0,
-            last_refusal: None,
-        }
-    }
-
-    fn answered(&self) -> u64 {
-        self.acked + self.refused + self.unknown
-    }
-
-    /// Prints answers.
-    pub fn add(&mut self, ranges: &[AckRange]) {
-        let mut out = std::io::stdout().lock();
-        for range in ranges {
-            let count = u64::from(range.count);
-            match &range.fate {
-                Fate::Accepted { first_seq, duplicate } => {
-                    self.acked += count;
-                    for i in (0..count).filter(|_| !self.quiet) {
-                        // A place that is forgotten is 0 for all of them.
-                        let seq = if *first_seq == 0 { 0 } else { first_seq + i };
-                        self.line(&mut out, seq, range.first_sequence + i, *duplicate);
-                    }
-                }
-                Fate::Refused(rejection) => {
-                    self.refused += count;
-                    self.last_refusal = Some(rejection.clone());
-                }
-                Fate::Unknown(rejection) => {
-                    self.unknown += count;
-                    self.last_refusal = Some(rejection.clone());
-                }
-            }
-        }
-    }
-
-    fn line(&self, out: &mut impl Write, seq: u64, sequence: u64, duplicate: bool) {
-        // A closed stdout (`| head`) is no reason to stop publishing.
-        let _ = match self.format {
-            Format::Table => {
-                let note = if duplicate { ", was there already" } else { "" };
-                writeln!(out, "accepted as {seq} (lane {}, sequence {sequence}{note})", self.lane)
-            }
-            _ => {
-                let line = json!({"seq": seq, "lane": self.lane, "sequence": sequence, "duplicate": duplicate});
-                writeln!(out, "{line}")
-            }
-        };
-    }
-
-    /// Says on stderr that answers are waited for, to people.
-    fn tell_of_silence(&self, patience: Duration) {
-        if matches!(self.format, Format::Table) {
-            let why = self.last_refusal.as_ref().map_or(String::new(), |r| format!("; last: {r}"));
-            let acked = self.acked;
-            eprintln!(
-                "waiting for answers, {acked} acked; each is given up after {patience:?}{why}"
-            );
-        }
-    }
-
-    /// Prints why it ended before its time, if it did, and closes.
-    pub fn end(mut self, outcome: Result<(), Failure>) -> Exit {
-        let Err(failure) = outcome else { return self.close() };
-        // That is the last error, and says it.
-        self.last_refusal = None;
-        failure.print(self.format);
-        match self.close() {
-            Exit::Unknown => Exit::Unknown,
-            _ => failure.exit,
-        }
-    }
-
-    /// Prints why something was not accepted, if so, and the closing line, which is the last.
-    fn close(self) -> Exit {
-        let mut refusal = Exit::Refused;
-        if let Some(rejection) = self.last_refusal.clone() {
-            let failure = Failure::from(rejection);
-            failure.print(self.format);
-            refusal = failure.exit;
-        }
-        let Report { acked, refused, unknown, .. } = self;
-        let reliability = if self.best_effort { "best_effort" } else { "persistent" };
-        match self.format {
-            Format::Table if self.answered() == 1 && !self.quiet => {}
-            Format::Table => {
-                output::say(format_args!("{acked} acked, {refused} refused, {unknown} unknown"))
-            }
-            _ => output::say(json!({
-                "acked": acked,
-                "refused": refused,
-                "unknown": unknown,
-                "reliability": reliability,
-            })),
-        }
-        match (unknown, refused) {
-            (0, 0) => Exit::Ok,
-            (0, _) => refusal,
-            _ => Exit::Unknown,
+            Source::Input(input) => match input.next(CHUNK).await {
+                Some(items) => Ok(Some(report.expect(items))),
+                None => input.outcome().map(|()| None),
+            },
         }
     }
 }

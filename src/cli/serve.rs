@@ -1,23 +1,25 @@
 //! `serve`: a source of events that the cluster polls.
 
-use std::fs::File;
-use std::io::{self, BufRead, BufReader};
-use std::path::Path;
-
-use tokio::sync::{mpsc, oneshot};
+mod resume;
 
 use super::args::{Common, Serve};
 use super::connect;
 use super::exit::{Exit, Failure};
-use super::publish::{Form, Report, tell_of_effort};
+use super::publish::form::Form;
+use super::publish::input::{self, Input};
+use super::publish::records::{Record, Records};
+use super::publish::report::Report;
+use super::publish::tell_of_effort;
 use crate::client::{AckRange, LaneChoice, PublishOptions, Source};
-use crate::types::{EventBytes, limits};
+use crate::types::EventBytes;
 
 /// Serves the lines of a file or of stdin; ends when all of them are answered.
 pub async fn run(common: &Common, flags: &Serve) -> Result<Exit, Failure> {
     let form = if flags.cloud_event { Form::CloudEvent } else { Form::plain() };
-    let input = open(flags.file.as_deref())?;
+    let input = input::open(flags.file.as_deref())?;
     let client = connect::client(common).await?;
+    let max = input::event_bytes_max(&client);
+    connect::mind_losses(&client);
     let options = PublishOptions {
         lane: flags.lane.clone().map_or(LaneChoice::Fresh, LaneChoice::Named),
         admin: flags.admin.clone(),
@@ -26,70 +28,39 @@ pub async fn run(common: &Common, flags: &Serve) -> Result<Exit, Failure> {
     };
     let supplier = client.pull_supplier(flags.channel.clone(), options).await?;
     let publisher = supplier.publisher();
+    publisher.end_at_refusal();
     tell_of_effort(publisher);
-    // What was accepted of a file is not offered again.
-    let skip = match flags.file {
-        Some(_) => publisher.next_sequence().saturating_sub(1),
-        None => 0,
-    };
-    let report = Report::new(common.output, flags.quiet, publisher);
-    let (lines, queue) = mpsc::channel(limits::FRAME_EVENTS_MAX);
-    let (tell, outcome) = oneshot::channel();
-    // A thread of its own: nothing waits for it at the end, when it may wait for stdin for ever.
-    std::thread::spawn(move || {
-        let _ = tell.send(read(input, &form, skip, &lines));
+    let mut report = Report::new(common.output, flags.quiet, publisher);
+    let mut records = Records::new(input, form.framing(), max);
+    let resumes = flags.file.is_some() && flags.lane.is_some();
+    if resumes {
+        records = resume::skip(common, flags, &client, publisher, records, &mut report).await?;
+    }
+    let records = records.inspect(move |record| {
+        if let (true, Ok(Record { place, is_unterminated: true, .. })) = (resumes, record) {
+            eprintln!(
+                "note: {place} has no line end and is served as it is; if it grows, the next run \
+                 publishes it again, whole"
+            );
+        }
     });
-    let mut source = Lines { queue, report };
+    let mut source = Lines { input: Input::read(records, form, max), report };
     let ended = match supplier.serve(&mut source).await {
         Err(error) => Err(Failure::from(error.rejection().clone())),
-        // The source has ended, and with it who read it.
-        Ok(()) => outcome.await.unwrap_or(Ok(())).map_err(Failure::from),
+        Ok(()) => source.input.outcome(),
     };
     Ok(source.report.end(ended))
 }
 
-type Input = Box<dyn BufRead + Send>;
-
-fn open(file: Option<&Path>) -> Result<Input, Failure> {
-    let Some(path) = file else { return Ok(Box::new(BufReader::new(io::stdin()))) };
-    let file = File::open(path).map_err(|error| Failure::unreadable(path, &error))?;
-    Ok(Box::new(BufReader::new(file)))
-}
-
-/// Makes events of the lines after the first `skip`, until nobody takes them.
-fn read(input: Input, form: &Form, skip: u64, events: &mpsc::Sender<EventBytes>) -> io::Result<()> {
-    for (number, line) in (1u64..).zip(input.lines()) {
-        let line = line?;
-        if number <= skip {
-            continue;
-        }
-        let named = |why| io::Error::other(format!("line {number}: {why}"));
-        let event = form.event(line.into_bytes()).map_err(named)?;
-        if events.blocking_send(event).is_err() {
-            break;
-        }
-    }
-    Ok(())
-}
-
 /// Lines that were read, and what became of them.
 struct Lines {
-    queue: mpsc::Receiver<EventBytes>,
+    input: Input,
     report: Report,
 }
 
 impl Source for &mut Lines {
     async fn take(&mut self, most: usize) -> Option<Vec<EventBytes>> {
-        let mut events = Vec::new();
-        while events.len() < most {
-            match self.queue.try_recv() {
-                Ok(event) => events.push(event),
-                Err(mpsc::error::TryRecvError::Empty) => break,
-                Err(mpsc::error::TryRecvError::Disconnected) if events.is_empty() => return None,
-                Err(mpsc::error::TryRecvError::Disconnected) => break,
-            }
-        }
-        Some(events)
+        self.input.ready(most).map(|items| self.report.expect(items))
     }
 
     fn answered(&mut self, answers: &[AckRange]) {

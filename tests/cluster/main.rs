@@ -17,6 +17,7 @@ mod exclusive;
 mod failover;
 mod full_disk;
 mod inactivity;
+mod input;
 mod interrupt;
 mod member_clusters;
 mod membership;

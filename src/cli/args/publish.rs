@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 
-use crate::cli::asked::{event_timeout, priority, start_time, stop_time};
+use crate::cli::asked::{body_size, event_timeout, priority, start_time, stop_time};
 use crate::types::{Name, Value};
 
 #[derive(Debug, Args)]
@@ -14,13 +14,14 @@ pub struct Serve {
     /// Serve the lines of this file; without it, those of stdin.
     #[arg(long, value_name = "FILE")]
     pub file: Option<PathBuf>,
-    /// Name of the lane: line N of a file is its sequence N.
+    /// Name of the lane: line N of a file is its sequence N, and the next run resumes after the last
+    /// accepted line. A file that no longer begins with those lines is refused.
     #[arg(long, value_name = "NAME")]
     pub lane: Option<Name>,
     /// Supplier admin that the lane is of [default: default].
     #[arg(long, value_name = "NAME")]
     pub admin: Option<Name>,
-    /// Each line is a CloudEvent 1.0 in JSON.
+    /// The input is CloudEvents 1.0 in JSON: one a line, pretty-printed, or in batches.
     #[arg(long)]
     pub cloud_event: bool,
     /// Print nothing per event, only the closing line.
@@ -33,14 +34,15 @@ pub struct Publish {
     /// Channel to publish to.
     pub channel: Name,
     /// Body of the event; without it (and without --file or --count) each line of stdin is one.
+    /// The first line that is refused or times out ends the run; `--timeout forever` waits instead.
     pub body: Option<String>,
     /// Publish this many events (the body, or generated ones).
     #[arg(long, value_name = "N")]
     pub count: Option<u64>,
-    /// Size of generated bodies in bytes.
-    #[arg(long, value_name = "BYTES", conflicts_with = "body")]
+    /// Size of generated bodies: bytes, or as in 4KiB.
+    #[arg(long, value_name = "SIZE", conflicts_with = "body", value_parser = body_size)]
     pub size: Option<usize>,
-    /// Publish a whole file as one event.
+    /// Publish a whole file as one event; with --cloud-event, each CloudEvent in it.
     #[arg(long, value_name = "FILE", conflicts_with_all = ["body", "size"])]
     pub file: Option<PathBuf>,
     /// Name of a lane to open or go on with. The first event that times out ends the run, so that the
@@ -76,8 +78,8 @@ pub struct Publish {
     /// Name of the events (OMG event_name).
     #[arg(long, value_name = "NAME", default_value = "")]
     pub event_name: String,
-    /// Entry of the variable header; may be repeated. Values are true, false, numbers, or texts
-    /// (in "quotes" whatever they look like).
+    /// Entry of the variable header; may be repeated. Values are true, false, numbers that print back
+    /// the same (7 and 1.5, but not 007 or 1.50), or texts (in "quotes" whatever they look like).
     #[arg(long, value_name = "NAME=VALUE", value_parser = assignment)]
     pub header: Vec<(String, Value)>,
     /// Filterable field; may be repeated.
@@ -96,7 +98,8 @@ pub struct Publish {
     /// Each event expires at this moment, given like --start-time.
     #[arg(long, value_name = "TIME", value_parser = stop_time)]
     pub stop_time: Option<u64>,
-    /// Each body is a CloudEvent 1.0 in JSON, which says all of this itself.
+    /// Body, file or stdin is CloudEvents 1.0 in JSON, which say all of this themselves: one, one a
+    /// line, pretty-printed, or in batches.
     #[arg(
         long,
         conflicts_with_all = [
@@ -121,11 +124,45 @@ fn assignment(text: &str) -> Result<(String, Value), String> {
         (Some(text), _) => Value::Text(text.into()),
         (None, "true") => Value::Bool(true),
         (None, "false") => Value::Bool(false),
-        (None, text) => match (text.parse(), text.parse::<f64>()) {
-            (Ok(number), _) => Value::Int(number),
-            (_, Ok(number)) if number.is_finite() => Value::Float(number),
+        // A number only if it prints back the same: 01067 is a postal code, and 1.10 a version.
+        (None, text) => match (text.parse::<i64>(), text.parse::<f64>()) {
+            (Ok(number), _) if number.to_string() == text => Value::Int(number),
+            (_, Ok(number)) if serde_json::to_string(&number).is_ok_and(|json| json == text) => {
+                Value::Float(number)
+            }
             _ => Value::Text(text.into()),
         },
     };
     Ok((name.into(), value))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_value_is_a_number_only_if_it_prints_back_the_same() {
+        let value = |text: &str| assignment(&format!("n={text}")).unwrap().1;
+        assert_eq!(["0", "-7"].map(value), [Value::Int(0), Value::Int(-7)]);
+        assert_eq!(["1.5", "-2.0"].map(value), [Value::Float(1.5), Value::Float(-2.0)]);
+        for text in [
+            "01067",
+            "+49",
+            "-0",
+            "1.10",
+            "1.",
+            ".5",
+            "1e3",
+            "12345678901234567890123",
+            "9223372036854775808",
+            "0.12345678901234567890",
+            "NaN",
+            "inf",
+            "null",
+            " 1",
+            "",
+        ] {
+            assert_eq!(value(text), Value::Text(text.into()));
+        }
+    }
 }
