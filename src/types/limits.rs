@@ -350,5 +350,16 @@ pub const BACKUP_IDLE_MS: u64 = 60_000;
 /// Bytes of a file in one piece of a backup.
 pub const BACKUP_PIECE_BYTES: usize = 1 << 20;
 
-/// Largest admin request or answer, in bytes. A larger one closes the admin connection.
+/// Largest admin message, in bytes. A larger request closes the admin connection; a larger answer
+/// travels in pages, and is refused to a client that takes none.
 pub const ADMIN_BYTES_MAX: usize = 32 << 20;
+/// Bytes of an admin answer in one page.
+pub const ADMIN_PAGE_BYTES: usize = 1 << 20;
+/// Bytes of all pages of one answer: more than the status of as many channels and proxies as there
+/// may be, with the longest names. A larger answer is refused.
+pub const ADMIN_PAGED_BYTES_MAX: u64 = 16 << 30;
+/// Unanswered requests of one admin connection that are known to take pages. Beyond it the oldest
+/// is answered in one message.
+pub const ADMIN_PAGED_REQUESTS_MAX: usize = 1024;
+/// Longest deadline of one admin request, in milliseconds. A longer one is cut to this.
+pub const ADMIN_DEADLINE_MS_MAX: u64 = 24 * 3600 * 1000;

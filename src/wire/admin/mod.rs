@@ -3,7 +3,7 @@
 //! An admin connection begins with the same hello as every other
 //! ([`Service::Admin`](super::Service::Admin)); then both sides hand the byte stream to
 //! [`client_transport`] or [`server_transport`]. Each message is a `u32` length (big endian, as
-//! tarpc's codec has it) and a JSON text.
+//! tarpc's codec has it) and a JSON text; a long answer travels in pages.
 //!
 //! Every answer about the cluster is wrapped in [`Answer`], which says who answered, in which role
 //! and tenure, at which applied index, and whether it is linearizable or how stale. The JSON of
@@ -14,6 +14,7 @@ mod clusters;
 mod letters;
 mod quality;
 mod service;
+mod transport;
 mod values;
 
 pub use bridges::{BridgeChange, BridgeList, BridgeRemoved, BridgeReport, LegReport};
@@ -28,10 +29,8 @@ pub use quality::{
     PropertyReport, PropertyValue, ProxyCreated, ProxyWish, QosFault, QosReport, QosSet,
     QosValidation, QosWish, Subscribed, Suspension, Target, qos_wish, read_wish, unit,
 };
-pub use service::{
-    AdminService, AdminServiceClient, AdminServiceRequest, AdminServiceResponse, client_transport,
-    server_transport,
-};
+pub use service::{AdminService, AdminServiceClient, AdminServiceRequest, AdminServiceResponse};
+pub use transport::{client_transport, server_transport};
 pub use values::{
     Answer, Audit, BackupBegun, BackupFile, BackupPiece, BackupPlan, ChannelEntry, ChannelList,
     ChannelReport, ClusterInfo, ClusterStatus, Joined, LaneReport, Member, MemberEntry, Members,

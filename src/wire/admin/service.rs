@@ -1,12 +1,4 @@
-//! The service trait and its transport.
-
-use std::io;
-
-use serde::{Deserialize, Serialize};
-use tarpc::{ClientMessage, Response, Transport};
-use tokio::io::{AsyncRead, AsyncWrite};
-use tokio_serde::formats::Json;
-use tokio_util::codec::LengthDelimitedCodec;
+//! The service trait.
 
 use super::bridges::{BridgeChange, BridgeList, BridgeRemoved, BridgeReport};
 use super::clusters::{ClusterChange, ClusterList, ClusterReport};
@@ -21,7 +13,7 @@ use super::values::{
 };
 use crate::types::{
     BridgeWish, Name, NodeId, Rejection, Seq, SeqRanges, Side, Subscription, TokenDigest,
-    TypePattern, limits,
+    TypePattern,
 };
 
 /// What can be asked of any node. Unless said otherwise a node that does not lead passes the
@@ -151,7 +143,7 @@ pub trait AdminService {
     async fn backup_end(backup: u64) -> Result<(), Rejection>;
 
     /// Dead letters from sequence `from` on, oldest first, at most `limit` and
-    /// [`limits::LETTERS_PER_COMMAND_MAX`]. Here and below `channel` is the one that they come from or
+    /// [`crate::types::limits::LETTERS_PER_COMMAND_MAX`]. Here and below `channel` is the one that they come from or
     /// the dead-letter channel itself.
     async fn dead_letters(
         channel: Name,
@@ -204,48 +196,4 @@ pub trait AdminService {
         report: ClusterReport,
         member: Option<TokenDigest>,
     ) -> Result<(), Rejection>;
-}
-
-/// The asking end, over a stream whose handshake is done.
-pub fn client_transport<S>(
-    stream: S,
-) -> impl Transport<
-    ClientMessage<AdminServiceRequest>,
-    Response<AdminServiceResponse>,
-    TransportError = io::Error,
-> + Send
-+ 'static
-where
-    S: AsyncRead + AsyncWrite + Send + 'static,
-{
-    json_transport(stream)
-}
-
-/// The answering end, over a stream whose handshake is done.
-pub fn server_transport<S>(
-    stream: S,
-) -> impl Transport<
-    Response<AdminServiceResponse>,
-    ClientMessage<AdminServiceRequest>,
-    TransportError = io::Error,
-> + Send
-+ 'static
-where
-    S: AsyncRead + AsyncWrite + Send + 'static,
-{
-    json_transport(stream)
-}
-
-fn json_transport<S, In, Out>(
-    stream: S,
-) -> tarpc::serde_transport::Transport<S, In, Out, Json<In, Out>>
-where
-    S: AsyncRead + AsyncWrite,
-    In: for<'de> Deserialize<'de>,
-    Out: Serialize,
-{
-    let frames = LengthDelimitedCodec::builder()
-        .max_frame_length(limits::ADMIN_BYTES_MAX)
-        .new_framed(stream);
-    tarpc::serde_transport::new(frames, Json::default())
 }

@@ -1,0 +1,306 @@
+//! The framing of admin messages: a `u32` length (big endian), then JSON.
+//!
+//! A request may say `"pages": true`. A long answer to it is then sent as consecutive pages, and
+//! the client's transport joins them. So every operation is paged in the same way, and all pages
+//! of an answer show the same state.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::pin::Pin;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::task::{Context, Poll};
+use std::time::{Duration, Instant};
+
+use bytes::{Bytes, BytesMut};
+use futures::{Sink, SinkExt, Stream, StreamExt, TryStreamExt, future, sink, stream};
+use serde::{Deserialize, Serialize};
+use tarpc::{ClientMessage, Request, Response, Transport, trace};
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio_util::codec::{Encoder, FramedRead, FramedWrite, LengthDelimitedCodec};
+
+use super::{AdminServiceRequest, AdminServiceResponse};
+use crate::types::{Code, Rejection, limits};
+
+type Question = ClientMessage<AdminServiceRequest>;
+type Reply = Response<AdminServiceResponse>;
+
+/// First byte of a page that is followed by another one.
+const MORE: u8 = b'+';
+/// First byte of the last page of an answer.
+const LAST: u8 = b'=';
+
+/// The asking end, over a stream whose handshake is done.
+pub fn client_transport<S>(
+    stream: S,
+) -> impl Transport<Question, Reply, TransportError = io::Error> + Send + 'static
+where
+    S: AsyncRead + AsyncWrite + Send + 'static,
+{
+    let (reader, writer) = tokio::io::split(stream);
+    let replies = stream::try_unfold(FramedRead::new(reader, frames()), |mut frames| async {
+        Ok(read_reply(&mut frames).await?.map(|reply| (reply, frames)))
+    });
+    let questions = FramedWrite::new(writer, QuestionEncoder);
+    Duplex { incoming: Box::pin(replies), outgoing: Box::pin(questions) }
+}
+
+/// The answering end, over a stream whose handshake is done.
+pub fn server_transport<S>(
+    stream: S,
+) -> impl Transport<Reply, Question, TransportError = io::Error> + Send + 'static
+where
+    S: AsyncRead + AsyncWrite + Send + 'static,
+{
+    let (reader, writer) = tokio::io::split(stream);
+    let paged = PagedRequests::default();
+    let noted = paged.clone();
+    let questions = FramedRead::new(reader, frames())
+        .and_then(move |frame| future::ready(decode_question(&frame, &noted)));
+    let replies = sink::unfold(FramedWrite::new(writer, frames()), move |mut out, reply: Reply| {
+        let pages = paged.lock().remove(&reply.request_id);
+        async move { write_reply(&mut out, reply, pages).await.map(|()| out) }
+    });
+    Duplex { incoming: Box::pin(questions), outgoing: Box::pin(replies) }
+}
+
+fn frames() -> LengthDelimitedCodec {
+    LengthDelimitedCodec::builder().max_frame_length(limits::ADMIN_BYTES_MAX).new_codec()
+}
+
+/// The JSON of tarpc's `ClientMessage`, with `pages` added. Older nodes ignore that field.
+#[derive(Serialize, Deserialize)]
+enum WireQuestion {
+    Request {
+        context: WireContext,
+        id: u64,
+        message: Box<AdminServiceRequest>,
+        #[serde(default)]
+        pages: bool,
+    },
+    Cancel {
+        #[serde(default)]
+        trace_context: trace::Context,
+        request_id: u64,
+    },
+}
+
+/// The JSON of tarpc's `Context`. tarpc itself panics on a deadline that is years away.
+#[derive(Serialize, Deserialize)]
+struct WireContext {
+    #[serde(default = "default_deadline")]
+    deadline: Duration,
+    trace_context: trace::Context,
+}
+
+fn default_deadline() -> Duration {
+    Duration::from_secs(10)
+}
+
+struct QuestionEncoder;
+
+impl Encoder<Question> for QuestionEncoder {
+    type Error = io::Error;
+
+    fn encode(&mut self, question: Question, out: &mut BytesMut) -> io::Result<()> {
+        let question = match question {
+            ClientMessage::Request(Request { context, id, message }) => {
+                let deadline = context.deadline.saturating_duration_since(Instant::now());
+                let context = WireContext { deadline, trace_context: context.trace_context };
+                WireQuestion::Request { context, id, message: Box::new(message), pages: true }
+            }
+            ClientMessage::Cancel { trace_context, request_id } => {
+                WireQuestion::Cancel { trace_context, request_id }
+            }
+            _ => return Err(io::Error::other("an admin message of an unknown kind")),
+        };
+        frames().encode(Bytes::from(serde_json::to_vec(&question)?), out)
+    }
+}
+
+/// The ids of the unanswered requests that accept pages.
+#[derive(Clone, Default)]
+struct PagedRequests(Arc<Mutex<BTreeSet<u64>>>);
+
+impl PagedRequests {
+    fn lock(&self) -> MutexGuard<'_, BTreeSet<u64>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+fn decode_question(frame: &[u8], paged: &PagedRequests) -> io::Result<Question> {
+    let mut paged = paged.lock();
+    Ok(match serde_json::from_slice(frame)? {
+        WireQuestion::Request { context: sent, id, message, pages } => {
+            if pages {
+                paged.insert(id);
+            }
+            // An expired request is never answered, so its id would stay for ever.
+            if paged.len() > limits::ADMIN_PAGED_REQUESTS_MAX {
+                paged.pop_first();
+            }
+            let longest = Duration::from_millis(limits::ADMIN_DEADLINE_MS_MAX);
+            let mut context = tarpc::context::current();
+            context.deadline = Instant::now() + sent.deadline.min(longest);
+            context.trace_context = sent.trace_context;
+            ClientMessage::Request(Request { context, id, message: *message })
+        }
+        WireQuestion::Cancel { trace_context, request_id } => {
+            paged.remove(&request_id);
+            ClientMessage::Cancel { trace_context, request_id }
+        }
+    })
+}
+
+async fn write_reply(
+    out: &mut (impl Sink<Bytes, Error = io::Error> + Unpin),
+    reply: Reply,
+    pages: bool,
+) -> io::Result<()> {
+    let text = match encode_reply(&reply, limits::ADMIN_PAGE_BYTES as u64) {
+        Ok(text) => text,
+        Err(_) => {
+            let max = match pages {
+                true => limits::ADMIN_PAGED_BYTES_MAX,
+                false => limits::ADMIN_BYTES_MAX as u64,
+            };
+            let encode = move || {
+                encode_reply(&reply, max).unwrap_or_else(|start| too_large(&reply, &start, pages))
+            };
+            off_runtime(encode).await?
+        }
+    };
+    if !pages || text.len() <= limits::ADMIN_PAGE_BYTES {
+        return out.send(text.into()).await;
+    }
+    let mut pages = text.chunks(limits::ADMIN_PAGE_BYTES);
+    while let Some(page) = pages.next() {
+        let mark = if pages.len() > 0 { MORE } else { LAST };
+        out.send([&[mark][..], page].concat().into()).await?;
+    }
+    Ok(())
+}
+
+/// The JSON of a reply, or its beginning as the error if it has more than `max` bytes.
+fn encode_reply(reply: &Reply, max: u64) -> Result<Vec<u8>, Vec<u8>> {
+    struct Bounded(Vec<u8>, u64);
+    impl io::Write for Bounded {
+        fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+            if (self.0.len() + bytes.len()) as u64 > self.1 {
+                return Err(io::ErrorKind::FileTooLarge.into());
+            }
+            self.0.extend_from_slice(bytes);
+            Ok(bytes.len())
+        }
+
+        fn flush(&mut self) -> io::Result<()> {
+            Ok(())
+        }
+    }
+    let mut text = Bounded(Vec::new(), max);
+    match serde_json::to_writer(&mut text, reply) {
+        Ok(()) => Ok(text.0),
+        Err(_) => Err(text.0),
+    }
+}
+
+/// The rejection that is sent in place of a reply whose JSON begins with `start`.
+fn too_large(reply: &Reply, start: &[u8], pages: bool) -> Vec<u8> {
+    use AdminServiceResponse::*;
+    let (code, size, hint) = match pages {
+        true => (Code::NotAllowed, limits::ADMIN_PAGED_BYTES_MAX, "ask for one channel at a time"),
+        false => (
+            Code::VersionMismatch,
+            limits::ADMIN_BYTES_MAX as u64,
+            "upgrade the client and the node that it asks: newer ones take answers in pages",
+        ),
+    };
+    let why =
+        format!("the answer has more than {} MiB, the most that this client takes", size >> 20);
+    let rejection = match &reply.message {
+        Ok(
+            Status(_) | Channels(_) | Channel(_) | Admins(_) | OfferedTypes(_) | Bridges(_)
+            | Clusters(_) | DeadLetters(_) | DeadLetter(_) | BackupPlan(_),
+        ) => Rejection::new(code, why),
+        // Any other code would tell the client that nothing was changed.
+        _ => Rejection::new(Code::TenureLost, format!("the change was made, but {why}")),
+    };
+    // The text begins with `{"request_id":1,"message":{"Ok":{"OPERATION":`.
+    let operation = start.split(|byte| *byte == b'"').nth(7).unwrap_or_default();
+    let operation = String::from_utf8_lossy(operation).into_owned();
+    let message = serde_json::json!({"Ok": {operation: {"Err": rejection.hint(hint)}}});
+    serde_json::json!({"request_id": reply.request_id, "message": message}).to_string().into()
+}
+
+/// The next reply, joined from its pages; `None` if the connection ends between replies.
+async fn read_reply(
+    frames: &mut (impl Stream<Item = io::Result<BytesMut>> + Unpin),
+) -> io::Result<Option<Reply>> {
+    let mut text = Vec::new();
+    loop {
+        let frame = match frames.next().await.transpose()? {
+            Some(frame) => frame,
+            None if text.is_empty() => return Ok(None),
+            None => return Err(io::Error::other("the connection ended between two pages")),
+        };
+        let (page, is_last) = match frame.split_first() {
+            Some((&MORE, page)) => (page, false),
+            Some((&LAST, page)) => (page, true),
+            _ => (&frame[..], true),
+        };
+        if (text.len() + page.len()) as u64 > limits::ADMIN_PAGED_BYTES_MAX {
+            return Err(io::Error::other("the pages of an answer exceed their limit"));
+        }
+        text.try_reserve(page.len()).map_err(io::Error::other)?;
+        text.extend_from_slice(page);
+        if is_last {
+            break;
+        }
+    }
+    let is_short = text.len() <= limits::ADMIN_PAGE_BYTES;
+    let decode = move || serde_json::from_slice::<Reply>(&text);
+    Ok(Some(if is_short { decode()? } else { off_runtime(decode).await?? }))
+}
+
+/// The JSON of a long answer takes too long for a thread that also sends Raft's heartbeats.
+async fn off_runtime<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> io::Result<T> {
+    tokio::task::spawn_blocking(work).await.map_err(io::Error::other)
+}
+
+/// A stream and a sink as one transport.
+struct Duplex<In, Out> {
+    incoming: Pin<Box<dyn Stream<Item = io::Result<In>> + Send>>,
+    outgoing: Pin<Box<dyn Sink<Out, Error = io::Error> + Send>>,
+}
+
+impl<In, Out> Stream for Duplex<In, Out> {
+    type Item = io::Result<In>;
+
+    fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        self.incoming.as_mut().poll_next(cx)
+    }
+}
+
+impl<In, Out> Sink<Out> for Duplex<In, Out> {
+    type Error = io::Error;
+
+    fn poll_ready(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.outgoing.as_mut().poll_ready(cx)
+    }
+
+    fn start_send(mut self: Pin<&mut Self>, item: Out) -> io::Result<()> {
+        self.outgoing.as_mut().start_send(item)
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.outgoing.as_mut().poll_flush(cx)
+    }
+
+    fn poll_close(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.outgoing.as_mut().poll_close(cx)
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,121 @@
+//! This transport against itself, and against tarpc's own, which older builds use.
+
+use serde_json::{Value, json};
+use tarpc::context;
+use tarpc::server::{BaseChannel, Channel, serve};
+use tokio::io::{DuplexStream, duplex};
+use tokio_serde::formats::Json;
+
+use super::*;
+use crate::types::{Name, NodeId, Tenure};
+use crate::wire::admin::{
+    AdminServiceClient, Answer, ClusterChange, ClusterEntry, ClusterList, Role,
+};
+
+fn clusters(text_bytes: usize) -> Answer<ClusterList> {
+    let entry = ClusterEntry {
+        name: Name::default_channel(),
+        cluster_id: None,
+        member: true,
+        publish: Default::default(),
+        consume: Default::default(),
+        refused: 1,
+        // Two bytes a character, so that pages may end inside one.
+        last_refusal: Some("é".repeat(text_bytes / 2)),
+        last_seen_ms: None,
+        report: None,
+    };
+    Answer {
+        answered_by: NodeId(1),
+        role: Role::Leader,
+        tenure: Tenure(1),
+        applied: 1,
+        linearizable: true,
+        stale_ms: 0,
+        value: ClusterList { clusters: vec![entry] },
+    }
+}
+
+fn unpaged<In: for<'de> Deserialize<'de>, Out: Serialize>(
+    stream: DuplexStream,
+) -> tarpc::serde_transport::Transport<DuplexStream, In, Out, Json<In, Out>> {
+    tarpc::serde_transport::new(tokio_util::codec::Framed::new(stream, frames()), Json::default())
+}
+
+/// Answers every request with a list of about `bytes` bytes.
+fn spawn_server(transport: impl Transport<Reply, Question> + Send + 'static, bytes: usize) {
+    let answers = BaseChannel::with_defaults(transport).execute(serve(move |_, request| {
+        future::ok(match request {
+            AdminServiceRequest::Clusters {} => AdminServiceResponse::Clusters(Ok(clusters(bytes))),
+            _ => AdminServiceResponse::ChangeClusters(Ok(clusters(bytes))),
+        })
+    }));
+    tokio::spawn(answers.for_each_concurrent(None, |answer| answer));
+}
+
+fn connect(client_pages: bool, server_pages: bool, bytes: usize) -> AdminServiceClient {
+    let (near, far) = duplex(64 << 10);
+    match server_pages {
+        true => spawn_server(server_transport(far), bytes),
+        false => spawn_server(unpaged(far), bytes),
+    }
+    match client_pages {
+        true => AdminServiceClient::new(Default::default(), client_transport(near)).spawn(),
+        false => AdminServiceClient::new(Default::default(), unpaged(near)).spawn(),
+    }
+}
+
+fn patient() -> context::Context {
+    let mut context = context::current();
+    context.deadline = Instant::now() + Duration::from_secs(120);
+    context
+}
+
+#[tokio::test]
+async fn old_and_new_ends_exchange_short_and_long_answers() {
+    for (client_pages, server_pages) in [(true, true), (true, false), (false, true)] {
+        for bytes in [10, 2 * limits::ADMIN_PAGE_BYTES] {
+            let client = connect(client_pages, server_pages, bytes);
+            let both = future::join(client.clusters(patient()), client.clusters(patient())).await;
+            for answer in [both.0, both.1] {
+                let is_whole = answer.unwrap() == Ok(clusters(bytes));
+                assert!(is_whole, "client {client_pages}, server {server_pages}, {bytes} bytes");
+            }
+        }
+    }
+}
+
+#[tokio::test]
+async fn an_answer_larger_than_a_frame_arrives_in_pages() {
+    let answer = connect(true, true, limits::ADMIN_BYTES_MAX).clusters(patient()).await;
+    assert!(answer.unwrap() == Ok(clusters(limits::ADMIN_BYTES_MAX)));
+}
+
+#[tokio::test]
+async fn an_old_client_is_told_that_an_answer_is_too_large() {
+    let client = connect(false, true, limits::ADMIN_BYTES_MAX);
+    let listing = client.clusters(patient()).await.unwrap().map(drop).unwrap_err();
+    assert_eq!(listing.code, Code::VersionMismatch);
+    assert!(listing.message.contains("more than 32 MiB"), "{listing}");
+
+    let change = ClusterChange::Reseed(Name::default_channel());
+    let change = client.change_clusters(patient(), change).await.unwrap().map(drop).unwrap_err();
+    assert_eq!(change.code, Code::TenureLost, "a change that was made is not refused");
+}
+
+#[tokio::test]
+async fn a_deadline_of_any_length_is_served() {
+    for secs in [99_999_999, u64::MAX] {
+        let (near, far) = duplex(4096);
+        spawn_server(server_transport(far), 10);
+        let mut client = unpaged::<Value, Value>(near);
+        let context = json!({
+            "deadline": {"secs": secs, "nanos": 0},
+            "trace_context": trace::Context::default(),
+        });
+        let request = json!({"context": context, "id": 7, "message": {"Clusters": {}}});
+        client.send(json!({"Request": request})).await.unwrap();
+        let reply = client.next().await.unwrap().unwrap();
+        assert_eq!(reply["message"]["Ok"]["Clusters"]["Ok"]["answered_by"], 1, "{reply}");
+    }
+}
