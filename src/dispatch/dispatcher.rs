@@ -103,7 +103,7 @@ impl Dispatcher {
                 (Owner::Proxy(proxy), origin)
             }
             Attachment::Volatile { channel, next_seq, types, resumes } => {
-                let end = facts.next_seq(channel).ok_or_else(|| unknown_channel(channel))?;
+                let end = facts.next_seq(channel).ok_or_else(unknown_channel)?;
                 let next = next_seq.min(end).max(1);
                 let cursor = Cursor::new(consumer, channel, self.tenure, (next, resumes));
                 self.cursors.insert(consumer, cursor);
@@ -265,7 +265,7 @@ impl Dispatcher {
     ) -> Result<u64, Rejection> {
         let queue = self.queue(facts, proxy)?;
         if queue.is_crowded() {
-            return Err(crowded(proxy));
+            return Err(crowded());
         }
         queue.hear_from(None);
         let (channel, start) = (queue.facts.channel, queue.facts.start_seq);
@@ -551,7 +551,7 @@ impl Dispatcher {
             return cursor.serve(&Sight { facts, catalog, now }, turn, &mut self.consumers, out);
         }
         self.detach(consumer, Departure::Returned);
-        out.push(Action::Close { consumer, rejection: unknown_channel(channel) });
+        out.push(Action::Close { consumer, rejection: unknown_channel() });
         0
     }
 
@@ -560,7 +560,7 @@ impl Dispatcher {
         let channel = queue.facts.channel;
         let rejection = match facts.next_seq(channel) {
             Some(_) => unknown_proxy(proxy),
-            None => unknown_channel(channel),
+            None => unknown_channel(),
         };
         // Whoever waits for these settlements learns from their refusal.
         queue.flush_all(out);
@@ -588,17 +588,17 @@ impl Dispatcher {
     }
 }
 
-pub(super) fn unknown_proxy(proxy: ProxyId) -> Rejection {
-    Rejection::new(Code::UnknownProxy, format!("proxy {proxy} does not exist"))
+pub(super) fn unknown_proxy(_: ProxyId) -> Rejection {
+    Rejection::new(Code::UnknownProxy, "the proxy does not exist any more")
         .hint("it may have been removed: attach by name to make it anew")
 }
 
-fn crowded(proxy: ProxyId) -> Rejection {
-    let message = format!("proxy {proxy}: too many settlements wait for room in the log");
+fn crowded() -> Rejection {
+    let message = "too many settlements wait for room in the log";
     Rejection::new(Code::Overloaded, message).hint("wait for answers, then send again")
 }
 
-fn unknown_channel(channel: ChannelId) -> Rejection {
-    Rejection::new(Code::UnknownChannel, format!("channel {channel} does not exist"))
+fn unknown_channel() -> Rejection {
+    Rejection::new(Code::UnknownChannel, "the channel does not exist any more")
         .hint("it may have been removed: create it first")
 }

@@ -144,8 +144,8 @@ impl Machine {
     /// What holds for a lane, its own or inherited. Refused while it takes no events: it or its
     /// supplier admin is suspended, or its channel is full; and if there is no such lane.
     pub fn supply(&self, id: LaneId) -> Result<Supply, Rejection> {
-        let lane = self.lane(id).ok_or_else(|| apply::unknown_lane(id))?;
-        let channel = self.channel(lane.channel()).ok_or_else(|| apply::unknown_lane(id))?;
+        let lane = self.lane(id).ok_or_else(apply::unknown_lane)?;
+        let channel = self.channel(lane.channel()).ok_or_else(apply::unknown_lane)?;
         let supply = self.supply_of(channel, lane)?;
         match channel.is_full() {
             true => Err(apply::full(channel)),

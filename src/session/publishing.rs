@@ -227,7 +227,7 @@ fn check(
     }
     if !lane.has_room(count as usize) {
         let max = limits::LANE_IN_FLIGHT_MAX;
-        let message = format!("lane {} has {max} events in flight, as many as it may", lane.id);
+        let message = format!("the lane has {max} events in flight, as many as it may");
         let rejection = Rejection::new(Code::Overloaded, message);
         let rejection = rejection.hint("wait for answers, then resend");
         return Err(match lane.is_flooded() {
@@ -305,7 +305,7 @@ fn lane_not_open(lane: LaneId) -> Rejection {
 }
 
 fn fenced(lane: &Lane, epoch: u32) -> Rejection {
-    let message = format!("lane {} is at epoch {}, not {epoch}", lane.id, lane.epoch);
+    let message = format!("the lane is at epoch {}, not {epoch}", lane.epoch);
     let hint = "open the lane again, and publish with the epoch of the answer";
     Rejection::new(Code::LaneFenced, message).hint(hint)
 }

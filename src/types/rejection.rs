@@ -177,9 +177,9 @@ impl Rejection {
     }
 
     /// A settlement under another token than the current one of an exclusive proxy.
-    pub fn fenced(proxy: ProxyId, named: u64, current: u64) -> Rejection {
+    pub fn fenced(_proxy: ProxyId, named: u64, current: u64) -> Rejection {
         let message =
-            format!("proxy {proxy} is exclusive: token {named} is not the current one, {current}");
+            format!("the proxy is exclusive: token {named} is not the current one, {current}");
         Rejection::new(Code::Fenced, message)
             .hint("another holds it since; what was not settled is delivered to that one")
     }

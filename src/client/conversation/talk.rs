@@ -1,5 +1,7 @@
 //! What is said on a connection, and what is made of the answers.
 
+mod subject;
+
 use std::time::Duration;
 
 use super::lane::{Lane, Say};
@@ -206,7 +208,8 @@ impl Conversation {
         self.news.insert(key);
         let code = answer.refused.as_ref().map(|rejection| rejection.code);
         let link = &mut self.link;
-        lane.answered(&answer.runs, answer.refused, now, |attempt| link.pause(attempt))?;
+        let refused = answer.refused.map(|rejection| subject::of_lane(lane, rejection));
+        lane.answered(&answer.runs, refused, now, |attempt| link.pause(attempt))?;
         self.look_elsewhere(code);
         Ok(())
     }
@@ -242,12 +245,14 @@ impl Conversation {
             Asked::Attach(key) => {
                 self.leaving.remove(&key);
                 if let Some(consumer) = self.consumers.get_mut(&key) {
+                    let rejection = subject::of_consumer(consumer, rejection);
                     consumer.refused(rejection, now, |attempt| link.pause(attempt));
                     self.news.insert(key);
                 }
             }
             Asked::Pull(key) => {
                 if let Some(consumer) = self.consumers.get_mut(&key) {
+                    let rejection = subject::of_consumer(consumer, rejection);
                     consumer.pull_refused(rejection, now, |attempt| link.pause(attempt));
                     self.news.insert(key);
                 }
@@ -259,7 +264,7 @@ impl Conversation {
 
     fn fail_lane(&mut self, key: Key, rejection: Rejection) {
         if let Some(lane) = self.lanes.get_mut(&key).filter(|lane| lane.failed().is_none()) {
-            lane.fail(rejection);
+            lane.fail(subject::of_lane(lane, rejection));
             self.news.insert(key);
         }
     }
@@ -269,6 +274,7 @@ impl Conversation {
         let is_used_up = self.lanes_opened >= limits::LANES_PER_SESSION_MAX / 2
             && self.lanes_opened >= 2 * self.lanes.len();
         let Some(lane) = self.lanes.get_mut(&key) else { return };
+        let rejection = subject::of_lane(lane, rejection);
         if rejection.code == Code::TooManyLanes && is_used_up {
             // All that are still in use are opened over the next one, this one among them.
             self.leave.get_or_insert_with(|| "it has no room for another lane".to_string());
@@ -326,9 +332,19 @@ impl Conversation {
         Ok(())
     }
 
-    fn settle_confirmed(&mut self, answer: SettleConfirmed, now: Duration) -> Result<(), Nonsense> {
+    fn settle_confirmed(
+        &mut self,
+        mut answer: SettleConfirmed,
+        now: Duration,
+    ) -> Result<(), Nonsense> {
         let code = answer.refused.as_ref().map(|rejection| rejection.code);
         let batch = answer.batch;
+        answer.refused = answer.refused.map(|rejection| {
+            match self.consumers.values().find(|consumer| consumer.settling.owns(batch)) {
+                Some(consumer) => subject::of_consumer(consumer, rejection),
+                None => rejection,
+            }
+        });
         let link = &mut self.link;
         let consumers = self.consumers.iter_mut().map(|(key, c)| (*key, &mut c.settling));
         let tokens = self.tokens.iter_mut().map(|(key, settling)| (*key, settling));
@@ -355,6 +371,7 @@ impl Conversation {
         };
         let code = reason.code;
         let link = &mut self.link;
+        let reason = subject::of_consumer(consumer, reason);
         consumer.refused(reason, now, |attempt| link.pause(attempt));
         self.news.insert(key);
         self.look_elsewhere(Some(code));

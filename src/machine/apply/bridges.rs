@@ -166,14 +166,14 @@ impl Machine {
     fn bridge_mut(&mut self, id: BridgeId) -> Result<&mut Bridge, Rejection> {
         let found = self.bridges.values_mut().find(|bridge| bridge.id == id);
         found.map(Arc::make_mut).ok_or_else(|| {
-            Rejection::new(Code::UnknownBridge, format!("bridge {id} does not exist"))
+            Rejection::new(Code::UnknownBridge, "the bridge does not exist any more")
                 .hint("it may have been removed; `aqueduct bridge ls` lists those there are")
         })
     }
 
     /// A proxy of a bridge goes with it, not before: what waits there is to travel.
     pub(super) fn check_unbridged(&self, id: ProxyId) -> Result<(), Rejection> {
-        let proxy = self.proxy(id).ok_or_else(|| unknown_proxy(id))?;
+        let proxy = self.proxy(id).ok_or_else(unknown_proxy)?;
         let Some(bridge) = self.bridge_of(proxy) else { return Ok(()) };
         let message = format!("proxy '{}' is that of a bridge", proxy.name());
         Err(Rejection::new(Code::NotAllowed, message)

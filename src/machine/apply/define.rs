@@ -45,7 +45,7 @@ impl Machine {
     }
 
     pub(super) fn delete_channel(&mut self, id: ChannelId) -> Answer {
-        let channel = self.channel(id).ok_or_else(|| unknown_channel(id))?;
+        let channel = self.channel(id).ok_or_else(unknown_channel)?;
         if *channel.name() == Name::default_channel() {
             let message = "the default channel cannot be deleted";
             return Err(Rejection::new(Code::NotAllowed, message));
@@ -76,7 +76,7 @@ impl Machine {
     pub(super) fn create_proxy(&mut self, channel: ChannelId, wish: &Wish) -> Answer {
         check_qos(wish.qos, Level::Proxy, &format!("proxy '{}'", wish.name))?;
         check_types(wish.types, Side::Consumer)?;
-        let found = self.channel(channel).ok_or_else(|| unknown_channel(channel))?;
+        let found = self.channel(channel).ok_or_else(unknown_channel)?;
         if let Some(proxy) = found.proxy(wish.name).and_then(|id| self.proxy(id)) {
             return self.existing(proxy, wish);
         }
@@ -88,7 +88,7 @@ impl Machine {
         check_number(found)?;
         let id = ProxyId(self.next_id());
         let reply = self.add_proxy(id, channel, wish);
-        reply.ok_or_else(|| unknown_channel(channel))
+        reply.ok_or_else(unknown_channel)
     }
 
     /// Adds a proxy that waits for every retained event from its start on. Events after its start
@@ -122,7 +122,7 @@ impl Machine {
     }
 
     pub(in crate::machine) fn delete_proxy(&mut self, id: ProxyId) -> Answer {
-        let proxy = self.proxies.remove(&id).ok_or_else(|| unknown_proxy(id))?;
+        let proxy = self.proxies.remove(&id).ok_or_else(unknown_proxy)?;
         self.spared.remove(&id);
         let Some(channel) = self.channels.get_mut(&proxy.channel()) else { return Ok(Reply::Done) };
         let channel = Arc::make_mut(channel);
@@ -211,12 +211,12 @@ pub(super) fn check_number(channel: &Channel) -> Result<(), Rejection> {
     Ok(())
 }
 
-pub(super) fn unknown_channel(channel: ChannelId) -> Rejection {
-    Rejection::new(Code::UnknownChannel, format!("channel {channel} does not exist"))
-        .hint("it may have been deleted; create it again")
+pub(super) fn unknown_channel() -> Rejection {
+    Rejection::new(Code::UnknownChannel, "the channel does not exist any more")
+        .hint("it was removed; create it again")
 }
 
-pub(super) fn unknown_proxy(proxy: ProxyId) -> Rejection {
-    Rejection::new(Code::UnknownProxy, format!("proxy {proxy} does not exist"))
-        .hint("it may have been deleted; attach again by its name")
+pub(super) fn unknown_proxy() -> Rejection {
+    Rejection::new(Code::UnknownProxy, "the proxy does not exist any more")
+        .hint("it was removed; attach again by its name")
 }

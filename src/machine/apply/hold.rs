@@ -12,7 +12,7 @@ impl Machine {
     /// still out.
     pub(super) fn hold(&mut self, id: ProxyId, holder: Option<Member>) -> Answer {
         let applied = self.applied;
-        let proxy = self.proxies.get_mut(&id).ok_or_else(|| unknown_proxy(id))?;
+        let proxy = self.proxies.get_mut(&id).ok_or_else(unknown_proxy)?;
         if !proxy.service().exclusive {
             let message =
                 format!("proxy '{}' is not exclusive: all its clients consume", proxy.name());

@@ -27,7 +27,7 @@ impl Machine {
         channel: ChannelId,
         asked: &Opening,
     ) -> Answer {
-        let found = self.channel(channel).ok_or_else(|| unknown_channel(channel))?;
+        let found = self.channel(channel).ok_or_else(unknown_channel)?;
         if found.is_dead_letters() {
             return Err(Rejection::new(
                 Code::NotAllowed,
@@ -95,7 +95,7 @@ impl Machine {
             )
             .hint("reuse named lanes; unused ones expire after a day"));
         }
-        let channel = self.channel(id).ok_or_else(|| unknown_channel(id))?;
+        let channel = self.channel(id).ok_or_else(unknown_channel)?;
         let set = channel.admins.get(Side::Supplier, admin);
         let set = set.ok_or_else(|| unknown_admin(channel, Side::Supplier, admin))?;
         if seated {
@@ -133,7 +133,7 @@ impl Machine {
                 .hint("nothing is lost: what is sent again after `resume` is taken")
         };
         match (lane.is_suspended(), admin.suspended) {
-            (true, _) => Err(suspended(format!("lane {}", lane.id()))),
+            (true, _) => Err(suspended(label(lane))),
             (_, true) => Err(suspended(format!("supplier admin '{name}'"))),
             _ => Ok(Supply::new(lane.qos(), &admin.qos, channel.qos())),
         }
@@ -142,10 +142,10 @@ impl Machine {
     fn reopen_lane(&mut self, channel: ChannelId, id: LaneId, asked: &Opening) -> Answer {
         let opener = asked.opener;
         let lane = self.lanes.get_mut(&id).filter(|lane| lane.channel() == channel);
-        let lane = lane.ok_or_else(|| unknown_lane(id))?;
+        let lane = lane.ok_or_else(unknown_lane)?;
         if let Some(admin) = asked.admin.filter(|admin| *admin != lane.admin()) {
             let message =
-                format!("lane {id} is of supplier admin '{}', not '{admin}'", lane.admin());
+                format!("{} is of supplier admin '{}', not '{admin}'", label(lane), lane.admin());
             return Err(Rejection::new(Code::LaneExists, message)
                 .hint("open it without naming an admin, or choose another name"));
         }
@@ -161,7 +161,7 @@ impl Machine {
             return Err(fenced_by_other(lane));
         }
         let epoch = lane.epoch().checked_add(1).ok_or_else(|| {
-            Rejection::new(Code::NotAllowed, format!("lane {id} was opened too often"))
+            Rejection::new(Code::NotAllowed, format!("{} was opened too often", label(lane)))
                 .hint("open another lane")
         })?;
         let lane = Arc::make_mut(lane);
@@ -173,7 +173,7 @@ impl Machine {
     }
 
     pub(super) fn skip_sequences(&mut self, id: LaneId, epoch: u32, through: u64) -> Answer {
-        let lane = self.lanes.get_mut(&id).ok_or_else(|| unknown_lane(id))?;
+        let lane = self.lanes.get_mut(&id).ok_or_else(unknown_lane)?;
         if epoch != lane.epoch() {
             return Err(fenced(lane, epoch));
         }
@@ -210,13 +210,18 @@ fn opened(lane: &Lane) -> Reply {
     Reply::LaneOpened { lane, epoch, held_since, last_sequence }
 }
 
-pub(in crate::machine) fn unknown_lane(lane: LaneId) -> Rejection {
-    Rejection::new(Code::UnknownLane, format!("lane {lane} does not exist here or has expired"))
+pub(in crate::machine) fn unknown_lane() -> Rejection {
+    Rejection::new(Code::UnknownLane, "the lane does not exist here or has expired")
         .hint("open a new lane; whether events not yet answered were accepted is unknown")
 }
 
+/// What messages call a lane: its name, or else the id that `proxy ls` shows.
+pub(super) fn label(lane: &Lane) -> String {
+    lane.name().map_or_else(|| format!("lane {}", lane.id()), |name| format!("lane '{name}'"))
+}
+
 fn fenced_by_other(lane: &Lane) -> Rejection {
-    let message = format!("lane {} was opened by another supplier since", lane.id());
+    let message = format!("{} was opened by another supplier since", label(lane));
     Rejection::new(Code::LaneFenced, message)
         .hint("a lane has one user at a time; open it by name to take over")
 }
@@ -224,11 +229,7 @@ fn fenced_by_other(lane: &Lane) -> Rejection {
 pub(super) fn fenced(lane: &Lane, epoch: u32) -> Rejection {
     Rejection::new(
         Code::LaneFenced,
-        format!(
-            "lane {} is at epoch {}, not {epoch}: it was opened again",
-            lane.id(),
-            lane.epoch()
-        ),
+        format!("{} is at epoch {}, not {epoch}: it was opened again", label(lane), lane.epoch()),
     )
     .hint("a lane has one user at a time; open it again to take over")
 }

@@ -73,7 +73,7 @@ impl Machine {
     }
 
     fn check_letters_named(&self, id: ChannelId, sequences: &SeqRanges) -> Result<(), Rejection> {
-        let channel = self.channel(id).ok_or_else(|| unknown_channel(id))?;
+        let channel = self.channel(id).ok_or_else(unknown_channel)?;
         if !channel.is_dead_letters() {
             let message = format!("channel '{}' holds no dead letters", channel.name());
             return Err(Rejection::new(Code::NotAllowed, message).hint(format!(
@@ -113,7 +113,7 @@ impl Machine {
         };
         let now = self.stamp;
         let origin = self.channels.get_mut(&letter.channel);
-        let origin = Arc::make_mut(origin.ok_or_else(|| origin_gone(&letter))?);
+        let origin = Arc::make_mut(origin.ok_or_else(origin_gone)?);
         if origin.proxies.is_empty() {
             return Err(nobody_there(origin));
         }
@@ -211,8 +211,8 @@ fn goes_on(run: &LetterRun, next: &LetterFate) -> bool {
     }
 }
 
-fn origin_gone(letter: &DeadLetter) -> Rejection {
-    let message = format!("channel {}, where it comes from, was deleted", letter.channel);
+fn origin_gone() -> Rejection {
+    let message = "the channel that it comes from was deleted";
     Rejection::new(Code::UnknownChannel, message).hint("drop it")
 }
 

@@ -15,14 +15,14 @@ impl Machine {
     /// Answers `Published` once the lane is known and not fenced, even if nothing was accepted.
     pub(super) fn publish(&mut self, key: PayloadKey, publish: &Publish) -> Answer {
         let channel = self.channel(publish.channel);
-        let channel = channel.ok_or_else(|| super::define::unknown_channel(publish.channel))?;
+        let channel = channel.ok_or_else(super::define::unknown_channel)?;
         if channel.admission.best_effort && !self.is_transient {
             let message =
                 format!("events of best-effort channel '{}' enter no log", channel.name());
             return Err(Rejection::new(Code::NotAllowed, message));
         }
         let lane = self.lane(publish.lane).filter(|lane| lane.channel() == publish.channel);
-        let lane = lane.ok_or_else(|| unknown_lane(publish.lane))?;
+        let lane = lane.ok_or_else(unknown_lane)?;
         if publish.epoch != lane.epoch() {
             return Err(fenced(lane, publish.epoch));
         }
@@ -40,7 +40,7 @@ impl Machine {
         let (Some(lane), Some(channel)) =
             (self.lanes.get_mut(&publish.lane), self.channels.get_mut(&publish.channel))
         else {
-            return Err(unknown_lane(publish.lane));
+            return Err(unknown_lane());
         };
         let lane = Arc::make_mut(lane);
         lane.last_used = self.stamp;

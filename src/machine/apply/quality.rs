@@ -43,7 +43,7 @@ impl Machine {
         let level = side.admin_level();
         check_qos(qos, level, &format!("{level} '{name}'"))?;
         check_types(types, side)?;
-        let channel = self.channels.get_mut(&id).ok_or_else(|| unknown_channel(id))?;
+        let channel = self.channels.get_mut(&id).ok_or_else(unknown_channel)?;
         if channel.admins.get(side, name).is_some() {
             let message = format!("{level} '{name}' exists in channel '{}'", channel.name());
             return Err(Rejection::new(Code::AdminExists, message));
@@ -65,7 +65,7 @@ impl Machine {
     }
 
     pub(super) fn delete_admin(&mut self, id: ChannelId, side: Side, name: &Name) -> Answer {
-        let channel = self.channels.get_mut(&id).ok_or_else(|| unknown_channel(id))?;
+        let channel = self.channels.get_mut(&id).ok_or_else(unknown_channel)?;
         if *name == Name::default_admin() {
             let message = "the default admins cannot be deleted";
             return Err(Rejection::new(Code::NotAllowed, message));
@@ -110,18 +110,18 @@ impl Machine {
         let found = self.find(target)?;
         match target {
             Target::Channel(id) => {
-                let channel = self.channels.get_mut(id).ok_or_else(|| unknown_channel(*id))?;
+                let channel = self.channels.get_mut(id).ok_or_else(unknown_channel)?;
                 Arc::make_mut(channel).qos.change(changes);
             }
             Target::Admin(id, side, name) => {
                 self.admin_mut(*id, *side, name)?.qos.change(changes);
             }
             Target::Proxy(id) => {
-                let proxy = self.proxies.get_mut(id).ok_or_else(|| unknown_proxy(*id))?;
+                let proxy = self.proxies.get_mut(id).ok_or_else(unknown_proxy)?;
                 Arc::make_mut(proxy).qos.change(changes);
             }
             Target::Lane(id) => {
-                let lane = self.lanes.get_mut(id).ok_or_else(|| unknown_lane(*id))?;
+                let lane = self.lanes.get_mut(id).ok_or_else(unknown_lane)?;
                 Arc::make_mut(lane).qos.change(changes);
             }
         }
@@ -131,7 +131,7 @@ impl Machine {
     /// Events of both classes in one channel would have no common order: the class is chosen while
     /// the channel is new.
     fn check_reliability(&self, id: ChannelId, changes: &[QosChange]) -> Result<(), Rejection> {
-        let channel = self.channel(id).ok_or_else(|| unknown_channel(id))?;
+        let channel = self.channel(id).ok_or_else(unknown_channel)?;
         let mut changes = changes.iter().rev();
         let asked = changes.find(|(property, _)| *property == Property::EventReliability);
         let Some((_, value)) = asked else { return Ok(()) };
@@ -158,11 +158,11 @@ impl Machine {
                 self.admin_mut(*id, *side, name)?.suspended = suspended;
             }
             Target::Proxy(id) => {
-                let proxy = self.proxies.get_mut(id).ok_or_else(|| unknown_proxy(*id))?;
+                let proxy = self.proxies.get_mut(id).ok_or_else(unknown_proxy)?;
                 Arc::make_mut(proxy).suspended = suspended;
             }
             Target::Lane(id) => {
-                let lane = self.lanes.get_mut(id).ok_or_else(|| unknown_lane(*id))?;
+                let lane = self.lanes.get_mut(id).ok_or_else(unknown_lane)?;
                 Arc::make_mut(lane).suspended = suspended;
             }
         }
@@ -170,7 +170,7 @@ impl Machine {
     }
 
     pub(super) fn find(&self, target: &Target) -> Result<Found, Rejection> {
-        let known = |id: &ChannelId| self.channel(*id).ok_or_else(|| unknown_channel(*id));
+        let known = |id: &ChannelId| self.channel(*id).ok_or_else(unknown_channel);
         Ok(match target {
             Target::Channel(id) => {
                 let what = format!("channel '{}'", known(id)?.name());
@@ -184,13 +184,13 @@ impl Machine {
                 Found { channel: *id, side: *side, level, what: format!("{level} '{name}'") }
             }
             Target::Proxy(id) => {
-                let proxy = self.proxy(*id).ok_or_else(|| unknown_proxy(*id))?;
+                let proxy = self.proxy(*id).ok_or_else(unknown_proxy)?;
                 let (channel, what) = (proxy.channel(), format!("proxy '{}'", proxy.name()));
                 Found { channel, side: Side::Consumer, level: Level::Proxy, what }
             }
             Target::Lane(id) => {
-                let lane = self.lane(*id).ok_or_else(|| unknown_lane(*id))?;
-                let (channel, what) = (lane.channel(), format!("lane {id}"));
+                let lane = self.lane(*id).ok_or_else(unknown_lane)?;
+                let (channel, what) = (lane.channel(), super::lanes::label(lane));
                 Found { channel, side: Side::Supplier, level: Level::Lane, what }
             }
         })
@@ -215,7 +215,7 @@ impl Machine {
         side: Side,
         name: &Name,
     ) -> Result<&mut Admin, Rejection> {
-        let channel = self.channels.get_mut(&id).ok_or_else(|| unknown_channel(id))?;
+        let channel = self.channels.get_mut(&id).ok_or_else(unknown_channel)?;
         if channel.admins.get(side, name).is_none() {
             return Err(unknown_admin(channel, side, name));
         }

@@ -45,9 +45,9 @@ impl Machine {
 
     /// Both ends of a settlement, to be written.
     fn proxy_and_channel(&mut self, id: ProxyId) -> Result<(&mut Proxy, &mut Channel), Rejection> {
-        let proxy = self.proxies.get_mut(&id).ok_or_else(|| unknown_proxy(id))?;
+        let proxy = self.proxies.get_mut(&id).ok_or_else(unknown_proxy)?;
         let channel = self.channels.get_mut(&proxy.channel());
-        let channel = channel.ok_or_else(|| unknown_channel(proxy.channel()))?;
+        let channel = channel.ok_or_else(unknown_channel)?;
         Ok((Arc::make_mut(proxy), Arc::make_mut(channel)))
     }
 

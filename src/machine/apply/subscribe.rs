@@ -32,7 +32,7 @@ impl Machine {
             Target::Admin(_, Side::Supplier, _) | Target::Lane(_) => return Err(for_consumers()),
             Target::Admin(id, side, name) => change(&mut self.admin_mut(*id, *side, name)?.types)?,
             Target::Proxy(id) => {
-                let proxy = self.proxies.get_mut(id).ok_or_else(|| unknown_proxy(*id))?;
+                let proxy = self.proxies.get_mut(id).ok_or_else(unknown_proxy)?;
                 change(&mut Arc::make_mut(proxy).types)?;
             }
         }
