@@ -5,7 +5,7 @@ use std::time::{Duration, UNIX_EPOCH};
 use futures::future::join_all;
 
 use super::audit::unfit;
-use super::office::Office;
+use super::office::{Office, after_change};
 use crate::bridge::{LegState, Progress, State, Waiting};
 use crate::client::{AdminClient, AdminError, AdminOptions};
 use crate::delivery::World;
@@ -42,7 +42,7 @@ impl<N: Net> Office<N> {
             other => return Err(unfit(&other)),
         }
         self.runner().look_again();
-        self.bridge(name)
+        self.bridge(name).map_err(after_change)
     }
 
     /// All bridges, by name.
@@ -72,7 +72,7 @@ impl<N: Net> Office<N> {
         };
         self.propose(command).await?;
         self.runner().look_again();
-        self.bridge(name)
+        self.bridge(name).map_err(after_change)
     }
 
     /// Removes a bridge, also if whoever asked is gone before it is done.
@@ -80,7 +80,7 @@ impl<N: Net> Office<N> {
         let (office, name) = (self.clone(), name.clone());
         let removing = tokio::spawn(async move { office.take_down(&name).await });
         removing.await.unwrap_or_else(|_| {
-            Err(Rejection::new(Code::ShuttingDown, "the node stops; the bridge may be there still"))
+            Err(Rejection::new(Code::TenureLost, "the node stops; the bridge may be there still"))
         })
     }
 
@@ -115,7 +115,13 @@ impl<N: Net> Office<N> {
             }
         });
         let left_at_peer = join_all(removals).await.into_iter().flatten().collect();
-        self.propose(Command::DeleteBridge { bridge }).await?;
+        self.propose(Command::DeleteBridge { bridge }).await.map_err(|rejection| {
+            let message = format!(
+                "bridge '{name}' was paused, and its removal was not confirmed: {}",
+                rejection.message
+            );
+            Rejection::new(Code::TenureLost, message).hint("remove it again if it is still there")
+        })?;
         self.runner().look_again();
         Ok(BridgeRemoved { name: name.clone(), left_at_peer })
     }

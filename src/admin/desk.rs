@@ -1,11 +1,12 @@
 //! Where one administrator is answered: who asks, and who has to answer.
 
 use std::future::Future;
+use std::time::Instant;
 
 use tarpc::client::RpcError;
 use tarpc::context::Context;
 
-use super::office::Office;
+use super::office::{Office, after_change};
 use super::quality::unknown_proxy;
 use super::report;
 use crate::consensus::Route;
@@ -67,7 +68,9 @@ impl<N: Net> Desk<N> {
     where
         Asked: Future<Output = Result<Result<T, Rejection>, RpcError>>,
     {
-        match self.office.route().await? {
+        // The caller must hear that there is no leader before its deadline.
+        let left = context.deadline.saturating_duration_since(Instant::now());
+        match self.office.route_within(left / 2).await? {
             Route::Here => here.await,
             Route::Elsewhere(leader) if self.caller == Caller::Member => Err(Rejection::new(
                 Code::NoLeader,
@@ -123,7 +126,7 @@ impl<N: Net> Desk<N> {
             return Err(unknown_proxy(&channel, &proxy));
         };
         self.office.propose(Command::DeleteProxy { proxy: found.id }).await?;
-        self.office.channel(&channel).await
+        self.office.channel(&channel).await.map_err(after_change)
     }
 }
 

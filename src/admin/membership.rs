@@ -2,6 +2,7 @@
 
 use super::office::Office;
 use super::report;
+use crate::consensus::MembershipError;
 use crate::transport::Net;
 use crate::types::{Code, NodeId, Rejection};
 use crate::wire::admin::{ClusterInfo, Joined, Member, Members, Transferred};
@@ -72,7 +73,11 @@ impl<N: Net> Office<N> {
             return Err(Rejection::new(Code::MembershipRefused, message)
                 .hint("list the members with `aqueduct cluster`"));
         }
-        self.replica().remove(node).await?;
+        self.replica().remove(node).await.map_err(|error| match error {
+            // Consensus ended while the change was on its way.
+            MembershipError::Failed(_) => Rejection::new(Code::TenureLost, error.to_string()),
+            other => other.into(),
+        })?;
         let Members { mut members } = self.members();
         // This node hears of its own removal last.
         members.retain(|member| member.id != node);

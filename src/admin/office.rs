@@ -2,7 +2,7 @@
 //! put together.
 
 use std::future::Future;
-use std::sync::Arc;
+use std::sync::{Arc, PoisonError};
 use std::time::{Duration, Instant};
 
 use futures::future::join_all;
@@ -16,7 +16,7 @@ use super::report;
 use crate::bridge;
 use crate::client::admin::{DialError, dial_admin};
 use crate::consensus::{
-    LEADER_WAIT, Leadership, Member, MemberInfo, Replica, Route, Timing, route,
+    LEADER_WAIT, Leadership, Member, MemberInfo, ProposeError, Replica, Route, Timing, route,
 };
 use crate::delivery::{self, World};
 use crate::env::{Runtime, TokioRuntime, Watch};
@@ -36,6 +36,10 @@ const SOURCE: u64 = u64::MAX - 1;
 const MEMBER_WAIT: Duration = Duration::from_millis(800);
 /// How long the connection to another member may take.
 const DIAL_WAIT: Duration = Duration::from_millis(800);
+/// The shortest wait for a leader.
+const LEADER_WAIT_MIN: Duration = Duration::from_millis(100);
+/// `status` reads channels until it has so many proxies, then lets the log be applied again.
+const PROXIES_PER_LOOK: usize = 5_000;
 
 /// What the node says of itself.
 pub trait Local: Send + Sync + 'static {
@@ -77,6 +81,8 @@ struct Inner<N> {
     leadership: Watch<Leadership>,
     /// When a leader was last known, on the runtime's clock; `None`: not in this life.
     led_at: std::sync::Mutex<Option<Duration>>,
+    /// Since when no node serves clients, on the runtime's clock; `None`: one does.
+    unserved_since: std::sync::Mutex<Option<Duration>>,
     backups: Backups,
     reports: Reports,
 }
@@ -96,6 +102,7 @@ impl<N: Net> Office<N> {
             options,
             leadership,
             led_at,
+            unserved_since: std::sync::Mutex::default(),
             backups: Backups::default(),
             reports: Reports::default(),
         }));
@@ -111,14 +118,22 @@ impl<N: Net> Office<N> {
         drop(self);
         let clock = env.clone();
         env.spawn(async move {
-            let mut known = leadership.get().leader.is_some();
-            while let Some(now) = leadership.changed().await {
-                let Some(inner) = inner.upgrade() else { return };
-                if known || now.leader.is_some() {
-                    *inner.led_at.lock().unwrap_or_else(std::sync::PoisonError::into_inner) =
-                        Some(clock.monotonic());
+            let (mut known, mut unserved_since) = (false, None);
+            let mut seen = Some(leadership.get());
+            while let Some(now) = seen {
+                {
+                    let Some(inner) = inner.upgrade() else { return };
+                    if known || now.leader.is_some() {
+                        *inner.led_at.lock().unwrap_or_else(PoisonError::into_inner) =
+                            Some(clock.monotonic());
+                    }
+                    known = now.leader.is_some();
+                    let since = unserved_since.unwrap_or_else(|| clock.monotonic());
+                    unserved_since = (!is_served(&now)).then_some(since);
+                    *inner.unserved_since.lock().unwrap_or_else(PoisonError::into_inner) =
+                        unserved_since;
                 }
-                known = now.leader.is_some();
+                seen = leadership.changed().await;
             }
         });
     }
@@ -163,7 +178,32 @@ impl<N: Net> Office<N> {
 
     /// Who has to answer what needs the leader.
     pub async fn route(&self) -> Result<Route, Rejection> {
-        route(self.env(), &self.0.leadership, LEADER_WAIT).await
+        self.route_within(LEADER_WAIT).await
+    }
+
+    /// The same, waiting no longer than `most`. An election is waited for; after a longer time
+    /// without a leader the caller is told so before its own timeout ends the attempt.
+    pub(super) async fn route_within(&self, most: Duration) -> Result<Route, Rejection> {
+        let since = *self.0.unserved_since.lock().unwrap_or_else(PoisonError::into_inner);
+        let waited = since.map(|since| self.env().monotonic().saturating_sub(since));
+        let wait = LEADER_WAIT.saturating_sub(waited.unwrap_or_default()).max(LEADER_WAIT_MIN);
+        let route = route(self.env(), &self.0.leadership, wait.min(most)).await;
+        route.map_err(|rejection| match rejection.code {
+            Code::NoLeader => self.no_majority(),
+            _ => rejection,
+        })
+    }
+
+    fn no_majority(&self) -> Rejection {
+        let voters = self.replica().members().iter().filter(|info| info.voter).count();
+        let message = format!(
+            "node {} has no leader: no majority ({} of {voters} voters) has elected one",
+            self.me(),
+            voters / 2 + 1
+        );
+        Rejection::new(Code::NoLeader, message).hint(
+            "start or reconnect the missing nodes; `aqueduct status --stale` shows which they are",
+        )
     }
 
     /// Wraps what this node knows. `reached`: the index a linearizable read was made at.
@@ -187,7 +227,7 @@ impl<N: Net> Office<N> {
         if self.leadership().leader.is_some() {
             return patience.as_millis() as u64;
         }
-        let led_at = *self.0.led_at.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
+        let led_at = *self.0.led_at.lock().unwrap_or_else(PoisonError::into_inner);
         let age = match led_at {
             Some(led_at) => self.env().monotonic().saturating_sub(led_at) + patience,
             // As old as the newest entry.
@@ -201,7 +241,10 @@ impl<N: Net> Office<N> {
 
     /// Waits until this node, leading, has applied everything acknowledged so far.
     pub async fn linearize(&self) -> Result<u64, Rejection> {
-        Ok(self.replica().linearize().await?)
+        self.replica().linearize().await.map_err(|error| match error {
+            ProposeError::NotLeader { leader: None } => self.no_majority(),
+            other => other.into(),
+        })
     }
 
     /// Proposes a command and unwraps its refusal.
@@ -248,7 +291,7 @@ impl<N: Net> Office<N> {
             // The request may have arrived.
             Err(error) => Err(Rejection::new(
                 Code::TenureLost,
-                format!("{member} did not answer to the end: {error}"),
+                format!("the request was passed on to {member}, whose answer was lost: {error}"),
             )
             .hint("look at the state before trying again")),
         }
@@ -335,8 +378,7 @@ impl<N: Net> Office<N> {
 
     /// The whole cluster. The channels are those of this node's machine.
     pub async fn cluster_status(&self) -> ClusterStatus {
-        let mut channels = self.look(|world| report::channels(&world));
-        self.add_soft_state(&mut channels).await;
+        let channels = self.channel_reports().await;
         let nodes = self.nodes().await;
         let leadership = self.leadership();
         ClusterStatus {
@@ -346,6 +388,32 @@ impl<N: Net> Office<N> {
             nodes,
             channels,
             bridges: self.bridges().bridges,
+        }
+    }
+
+    /// All channels, by name. Each one is read at one log index; those of a large cluster are not
+    /// all read at the same.
+    async fn channel_reports(&self) -> Vec<ChannelReport> {
+        let (mut reports, mut ids) = (Vec::new(), None);
+        loop {
+            let (first, mut proxies) = (reports.len(), 0);
+            self.look(|world| {
+                let all = || world.all_channels().map(|c| c.id()).collect::<Vec<_>>().into_iter();
+                for report in
+                    ids.get_or_insert_with(all).filter_map(|id| report::channel(&world, id))
+                {
+                    proxies += report.proxies.len();
+                    reports.push(report);
+                    if proxies >= PROXIES_PER_LOOK {
+                        break;
+                    }
+                }
+            });
+            self.add_soft_state(&mut reports[first..]).await;
+            if proxies < PROXIES_PER_LOOK {
+                reports.sort_by(|a, b| a.name.cmp(&b.name));
+                return reports;
+            }
         }
     }
 
@@ -386,6 +454,16 @@ impl<N: Net> Office<N> {
     pub fn me(&self) -> NodeId {
         self.replica().me()
     }
+}
+
+fn is_served(now: &Leadership) -> bool {
+    now.tenure.is_some() || now.leader.as_ref().is_some_and(|leader| leader.id != now.me)
+}
+
+/// For a failure after the change was committed: any other code would say that nothing changed.
+pub(super) fn after_change(rejection: Rejection) -> Rejection {
+    let message = format!("the change was made, but now {}", rejection.message);
+    Rejection::new(Code::TenureLost, message).hint("somebody else changed the same thing meanwhile")
 }
 
 fn unreachable_member(why: String) -> Rejection {

@@ -1,7 +1,7 @@
 //! Quality of service, admins and proxies: what is set, what is inherited, and changes.
 
 use super::audit::unfit;
-use super::office::Office;
+use super::office::{Office, after_change};
 use super::report;
 use crate::machine::{self, Admin, Channel, Command, Lane, Machine, Proxy, Reply};
 use crate::transport::Net;
@@ -46,7 +46,7 @@ impl<N: Net> Office<N> {
         let changes = understand(target.level(), wish, &target.to_string())?;
         let of = self.machine_target(target)?;
         let cut = cut(self.propose(Command::SetQos { target: of, changes }).await?)?;
-        Ok(QosSet { report: self.qos(target).await?, cut })
+        Ok(QosSet { report: self.qos(target).await.map_err(after_change)?, cut })
     }
 
     /// Creates a channel, with what is set for it.
@@ -58,7 +58,7 @@ impl<N: Net> Office<N> {
         let changes = understand(Level::Channel, wish, &format!("channel '{name}'"))?;
         let command = Command::CreateChannel { name: name.clone(), qos: qos_of(&changes) };
         match self.propose(command).await? {
-            Reply::ChannelCreated { .. } => self.channel(name).await,
+            Reply::ChannelCreated { .. } => self.channel(name).await.map_err(after_change),
             other => Err(unfit(&other)),
         }
     }
@@ -86,7 +86,7 @@ impl<N: Net> Office<N> {
         let (name, qos) = (name.clone(), qos_of(&changes));
         let command = Command::CreateAdmin { channel: id, side, name: name.clone(), qos, types };
         let cut = cut(self.propose(command).await?)?;
-        let admin = self.admin(channel, side, &name)?;
+        let admin = self.admin(channel, side, &name).map_err(after_change)?;
         Ok(AdminChanged { channel: channel.clone(), admin, cut })
     }
 
@@ -122,13 +122,21 @@ impl<N: Net> Office<N> {
         let ProxyWish { name, start, admin, qos, types } = wish;
         let changes = understand(Level::Proxy, &qos, &format!("proxy '{name}'"))?;
         let id = self.replica().read(|machine| find_channel(machine, channel).map(Channel::id))?;
+        // A proxy that exists keeps its position.
+        if self
+            .replica()
+            .read(|machine| machine.channel(id).is_some_and(|c| c.proxy(&name).is_none()))
+        {
+            let next_seq = self.look(|world| world.of(id).channel(id).map_or(1, Channel::next_seq));
+            start.check(channel, next_seq, self.replica().now())?;
+        }
         let (qos, known) = (qos_of(&changes), name.clone());
         let command = Command::CreateProxy { channel: id, name, start, admin, qos, types };
         match self.propose(command).await? {
             Reply::ProxyReady { start_seq, created, .. } => {
-                let report = self.channel(channel).await?;
+                let report = self.channel(channel).await.map_err(after_change)?;
                 let proxy = report.proxies.into_iter().find(|proxy| proxy.name == known);
-                let proxy = proxy.ok_or_else(|| unknown_proxy(channel, &known))?;
+                let proxy = proxy.ok_or_else(|| after_change(unknown_proxy(channel, &known)))?;
                 Ok(ProxyCreated { channel: channel.clone(), created, start_seq, proxy })
             }
             other => Err(unfit(&other)),
@@ -157,7 +165,8 @@ impl<N: Net> Office<N> {
             let admin = found.admin.as_ref().map(|(_, _, admin)| &admin.types);
             let types = found.proxy.map(Proxy::types).or(admin);
             Ok::<_, Rejection>(types.cloned().unwrap_or_default())
-        })?;
+        });
+        let types = types.map_err(after_change)?;
         let (channel, level, name) = (target.channel().clone(), target.level(), target.name());
         Ok(Subscribed { channel, level, name: name.clone(), types, cut })
     }

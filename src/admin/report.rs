@@ -14,14 +14,6 @@ use crate::wire::admin::{
     ProxyReport, Role, SnapshotReport, Suppliers, Turns,
 };
 
-/// All channels, by name.
-pub fn channels(world: &World) -> Vec<ChannelReport> {
-    let ids = world.all_channels().map(|channel| channel.id());
-    let mut reports: Vec<_> = ids.filter_map(|id| channel(world, id)).collect();
-    reports.sort_by(|a, b| a.name.cmp(&b.name));
-    reports
-}
-
 /// One channel with its proxies; nothing in flight, and nothing of its suppliers.
 pub fn channel(world: &World, id: ChannelId) -> Option<ChannelReport> {
     let (machine, defined) = (world.of(id), world.facts.channel(id)?);

@@ -84,6 +84,7 @@ async fn suspend(common: &Common, of: &AdminName, suspended: bool) -> Result<(),
 /// What an admin or a proxy wants now.
 pub fn subscribed(answer: &Answer<Subscribed>) -> String {
     let Subscribed { channel, level, name, types, cut } = &answer.value;
+    let types = output::escape(&types.to_string()).into_owned();
     format!(
         "{level} {name} of channel {channel} wants {types}\n\n\
          holds from log index {} on, for all events that are not settled; the first event accepted \

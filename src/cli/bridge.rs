@@ -183,7 +183,7 @@ fn show(bridge: &BridgeReport) -> String {
         bridge.state,
         bridge.leader_node.map_or(String::new(), |node| format!(", run by node {node}")),
         bridge.peer_cluster.map_or("unknown".into(), |cluster| format!("cluster {cluster}")),
-        bridge.servers.join(", "),
+        output::escape(&bridge.servers.join(", ")),
         output::count(bridge.sent),
         output::count(bridge.settled),
         output::count(bridge.deduplicated),
@@ -192,7 +192,7 @@ fn show(bridge: &BridgeReport) -> String {
         output::count(bridge.hops_refused),
         output::count(bridge.dead_lettered),
         output::bytes(bridge.bytes_saved),
-        bridge.last_error.as_deref().unwrap_or("none"),
+        output::escape(bridge.last_error.as_deref().unwrap_or("none")),
     )
 }
 

@@ -1,5 +1,6 @@
 //! `channel`: create, list, show, remove.
 
+use std::io::IsTerminal;
 use std::time::Duration;
 
 use super::args::{Channel, ChannelCreate, Common};
@@ -26,12 +27,41 @@ pub async fn run(common: &Common, command: &Channel) -> Result<Exit, Failure> {
         Channel::Types { name } => {
             output::result(common.output, &admin.offered_types(name).await?, types);
         }
-        Channel::Rm { name, .. } => {
+        Channel::Rm { name, yes } => {
+            if !yes && std::io::stdin().is_terminal() {
+                confirm_removal(&admin.channel(name).await?.value).await?;
+            }
             let answer = admin.remove_channel(name).await?;
             output::result(common.output, &answer, |a| format!("removed channel {}", a.value.name));
         }
     }
     Ok(Exit::Ok)
+}
+
+/// Asks on the terminal before events are removed that a consumer has not settled.
+async fn confirm_removal(channel: &ChannelReport) -> Result<(), Failure> {
+    let pending = channel.proxies.iter().map(|proxy| proxy.pending).filter(|events| *events > 0);
+    let (consumers, name) = (pending.clone().count(), &channel.name);
+    let at_stake = match pending.max() {
+        Some(most) if consumers == 1 => format!("{} pending events", output::count(most)),
+        Some(most) => {
+            format!("pending events for {consumers} consumers, up to {}", output::count(most))
+        }
+        None => match &channel.dead_letters {
+            Some(letters) if letters.dead_channel == *name && letters.kept > 0 => {
+                format!("{} dead letters", output::count(letters.kept))
+            }
+            _ => return Ok(()),
+        },
+    };
+    eprint!("channel {name} has {at_stake}. Remove it with its events? [y/N] ");
+    let read = tokio::task::spawn_blocking(|| std::io::stdin().lines().next().transpose());
+    let answer = read.await.map_err(anyhow::Error::from)??.unwrap_or_default();
+    if matches!(answer.trim().to_lowercase().as_str(), "y" | "yes") {
+        return Ok(());
+    }
+    let kept = Failure::from(anyhow::anyhow!("channel {name} was not removed"));
+    Err(kept.hint("answer y, or pass --yes"))
 }
 
 /// What is to be set: flags of their own are short for properties.

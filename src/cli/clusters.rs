@@ -1,13 +1,16 @@
 //! `clusters`: those that exchange events through this one.
 
 use std::collections::BTreeSet;
-use std::io::Read;
+use std::io::{Read, Write};
+use std::os::fd::AsFd;
 
 use serde::Serialize;
 
-use super::args::{ClusterAdd, Clusters, Common};
+use super::args::{ClusterAdd, Clusters, Common, Format};
 use super::exit::{Exit, Failure};
+use super::interrupt::Interrupts;
 use super::{connect_admin, output};
+use crate::client::{AdminClient, AdminError};
 use crate::types::{ChannelSet, MemberCluster, Name, TokenDigest};
 use crate::wire::admin::{Answer, ClusterEntry, ClusterList, ClusterReport};
 
@@ -16,12 +19,7 @@ pub async fn run(common: &Common, command: &Clusters) -> Result<Exit, Failure> {
     let admin = connect_admin(common)?;
     match command {
         Clusters::Ls => output::result(common.output, &admin.clusters().await?, table),
-        Clusters::Add(flags) => {
-            let (token, member) = new_member(flags)?;
-            admin.add_cluster(&member).await?;
-            let MemberCluster { name, publish, consume, .. } = member;
-            output::result(common.output, &Added { name, publish, consume, token }, added);
-        }
+        Clusters::Add(flags) => return add(&admin, common.output, flags).await,
         Clusters::Set { name, publish, consume } => {
             let answer = admin.permit_cluster(name, publish.clone(), consume.clone()).await?;
             output::result(common.output, &answer, |answer| {
@@ -46,6 +44,74 @@ pub async fn run(common: &Common, command: &Clusters) -> Result<Exit, Failure> {
         }
     }
     Ok(Exit::Ok)
+}
+
+/// Adds a member. Whenever the member may exist afterwards, its token has been shown.
+async fn add(admin: &AdminClient, format: Format, flags: &ClusterAdd) -> Result<Exit, Failure> {
+    let (token, member) = new_member(flags)?;
+    let mut interrupts = Interrupts::catch()?;
+    let outcome = tokio::select! { biased;
+        outcome = admin.add_cluster(&member) => outcome.map(drop),
+        () = interrupts.any() => Err(AdminError::Unknown { reason: "interrupted".into() }),
+    };
+    let MemberCluster { name, publish, consume, .. } = member;
+    let shown = Added { name, publish, consume, token };
+    match outcome {
+        Ok(()) => {
+            let text = match format {
+                Format::Table => added(&shown),
+                _ => output::to_json(&shown, format == Format::Json),
+            };
+            let Err(error) = write_line(&text) else { return Ok(Exit::Ok) };
+            let removed = tokio::select! { biased;
+                removed = admin.remove_cluster(&shown.name) => removed.is_ok(),
+                () = interrupts.any() => false,
+            };
+            let Added { name, token, .. } = &shown;
+            let (exit, state) = match removed {
+                true => (Exit::CheckFailed, "was removed again".to_string()),
+                false => (Exit::Unknown, format!("may still exist, with the token {token}")),
+            };
+            // Not as a `Failure`, whose JSON would go to the stdout that has just failed.
+            eprintln!("error: cannot write the token to stdout: {error}; member {name} {state}");
+            Ok(exit)
+        }
+        Err(error @ AdminError::Unknown { .. }) => {
+            show_unconfirmed(format, &shown, error);
+            Ok(Exit::Unknown)
+        }
+        Err(error) => Err(error.into()),
+    }
+}
+
+/// Shows the token of a member that may or may not have been added.
+fn show_unconfirmed(format: Format, Added { name, token, .. }: &Added, error: AdminError) {
+    let failure = Failure::from(error).hint(format!(
+        "if `aqueduct clusters ls` now shows a new member {name}, the token is valid; \
+         otherwise add it again"
+    ));
+    let text = match format {
+        Format::Table => {
+            failure.print(format);
+            format!("The token of {name}, if it was added:\n{token}")
+        }
+        _ => {
+            let mut document = failure.to_json();
+            document["name"] = name.as_str().into();
+            document["token"] = token.as_str().into();
+            document.to_string()
+        }
+    };
+    if let Err(error) = write_line(&text) {
+        eprintln!("error: cannot write to stdout: {error}\n{text}");
+    }
+}
+
+/// Prints a line that must not get lost unnoticed.
+fn write_line(text: &str) -> std::io::Result<()> {
+    // Not through `Stdout`, which ignores some errors and would write its buffer again at exit.
+    let stdout = std::io::stdout().as_fd().try_clone_to_owned()?;
+    std::fs::File::from(stdout).write_all(format!("{text}\n").as_bytes())
 }
 
 /// Said once: the token is nowhere else.
@@ -75,7 +141,8 @@ fn added(Added { name, publish, consume, token }: &Added) -> String {
 }
 
 fn may(name: &Name, publish: &ChannelSet, consume: &ChannelSet) -> String {
-    format!("{name} may publish to {publish}; consume from {consume}")
+    let text = format!("{name} may publish to {publish}; consume from {consume}");
+    output::escape(&text).into_owned()
 }
 
 /// What a cluster said of itself so long ago, in milliseconds, need not be true any more.
@@ -93,7 +160,8 @@ fn table(answer: &Answer<ClusterList>) -> String {
         table.add_row(row(cluster));
     }
     let refusals = clusters.iter().filter_map(|cluster| {
-        Some(format!("\n{} was refused last: {}", cluster.name, cluster.last_refusal.as_ref()?))
+        let why = output::escape(cluster.last_refusal.as_ref()?);
+        Some(format!("\n{} was refused last: {why}", cluster.name))
     });
     format!("{table}{}", refusals.collect::<String>())
 }
@@ -127,7 +195,7 @@ fn row(cluster: &ClusterEntry) -> Vec<String> {
             let state = if b.state.is_empty() { "" } else { &format!("{}, ", b.state) };
             format!("{}: {state}{} events, {} s behind", b.name, b.lag_events, b.lag_s)
         };
-        report.bridges.iter().map(lag).collect::<Vec<_>>().join("\n")
+        report.bridges.iter().map(lag).collect::<Vec<_>>().join("; ")
     });
     vec![
         name(&cluster.name),

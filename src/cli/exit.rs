@@ -6,6 +6,7 @@ use std::process::ExitCode;
 use serde_json::json;
 
 use super::args::Format;
+use super::output::escape;
 use crate::client::AdminError;
 use crate::types::{Code, QosError, Rejection};
 
@@ -94,15 +95,21 @@ impl Failure {
     /// Prints it, to stdout as JSON if JSON was asked for, to stderr for people.
     pub fn print(&self, format: Format) {
         if format == Format::Table {
-            eprintln!("error: {}", self.message);
+            eprintln!("error: {}", escape(&self.message));
             if !self.hint.is_empty() {
-                eprintln!("  try: {}", self.hint);
+                // Our own hints may have several lines; a peer's cannot pose as other output.
+                let lines: Vec<_> = self.hint.lines().map(escape).collect();
+                eprintln!("  try: {}", lines.join("\n       "));
             }
             return;
         }
-        let error = json!({"error": {"code": self.code, "message": self.message,
-            "hint": self.hint, "retryable": self.retryable}});
-        super::output::say(error);
+        super::output::say(self.to_json());
+    }
+
+    /// The document that scripts get.
+    pub fn to_json(&self) -> serde_json::Value {
+        json!({"error": {"code": self.code, "message": self.message,
+            "hint": self.hint, "retryable": self.retryable}})
     }
 }
 

@@ -385,10 +385,13 @@ fn people(shown: &Shown) -> String {
         proxy.admin,
         shown.state,
         delivery(proxy),
-        proxy.types,
+        output::escape(&proxy.types.to_string()),
         match shown.admin_types.is_empty() {
             true => String::new(),
-            false => format!("; of these what its admin wants: {}", shown.admin_types),
+            false => format!(
+                "; of these what its admin wants: {}",
+                output::escape(&shown.admin_types.to_string())
+            ),
         },
         count(proxy.offered),
         count(proxy.acked),

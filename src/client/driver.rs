@@ -10,7 +10,7 @@ use super::shared::Shared;
 use super::{Options, handshake};
 use crate::env::Runtime;
 use crate::transport::{ByteStream, FrameOut, Net, Reader, Writer};
-use crate::types::Rejection;
+use crate::types::{Code, Rejection};
 use crate::wire::{ServerMessage, Welcome};
 
 /// Bytes handed to the socket before the conversation is asked for more.
@@ -36,10 +36,11 @@ impl<N: Net, E: Runtime> Driver<N, E> {
     /// Runs until the conversation ends.
     pub async fn run(self) {
         let mut alarm = Alarm::new(self.env.clone());
+        let mut leaderless = None;
         loop {
             let step = self.shared.lock().conversation.step(self.shared.now());
             match step {
-                Step::Dial(dial) => self.connect(dial, &mut alarm).await,
+                Step::Dial(dial) => self.connect(dial, &mut alarm, &mut leaderless).await,
                 Step::WaitUntil(until) => {
                     let pause = until.saturating_sub(self.env.monotonic());
                     self.ticking(self.env.sleep(pause), &mut alarm).await;
@@ -51,17 +52,34 @@ impl<N: Net, E: Runtime> Driver<N, E> {
         }
     }
 
-    async fn connect(&self, dial: Dial, alarm: &mut Alarm<E>) {
+    /// `leaderless`: the last server that said it has no leader, and its words. They explain an
+    /// outage better than the servers that are down, so they stay until that server says otherwise.
+    async fn connect(
+        &self,
+        dial: Dial,
+        alarm: &mut Alarm<E>,
+        leaderless: &mut Option<(usize, String)>,
+    ) {
         let Some(addr) = self.options.servers.get(dial.server) else {
             return self.lost(Failure::Lost("no server is known".into()));
         };
         let Some(dialled) = self.ticking(self.dial(addr, dial), alarm).await else { return };
+        leaderless.take_if(|(server, _)| *server == dial.server || dialled.is_ok());
         let failure = match dialled {
             Ok((welcome, reader, writer)) => {
                 self.tell(|c, now| c.connected(addr, welcome, now));
                 Failure::Lost(self.talk(reader, writer, alarm).await)
             }
-            Err(failure) => failure,
+            Err(Failure::Refused(rejection)) => {
+                if rejection.code == Code::NoLeader {
+                    *leaderless = Some((dial.server, rejection.message.clone()));
+                }
+                Failure::Refused(rejection)
+            }
+            Err(Failure::Lost(reason)) => Failure::Lost(match leaderless {
+                Some((_, cause)) => format!("{cause}, and {addr} cannot be reached"),
+                None => reason,
+            }),
         };
         self.lost(failure);
     }

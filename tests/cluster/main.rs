@@ -3,6 +3,7 @@
 //! Everything goes through the program as a user runs it, so that these tests hold the command
 //! contract too.
 
+mod administration;
 mod admission;
 mod backup;
 mod best_effort;

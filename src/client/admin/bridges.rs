@@ -26,7 +26,7 @@ impl<N: Net> AdminClient<N> {
         self.call(Kind::Question, |s, c| async move { s.bridges(c).await }).await
     }
 
-    /// Pauses a bridge, resumes it, or lets it begin anew: harmless to repeat.
+    /// Pauses a bridge, resumes it, or lets it begin anew.
     pub async fn change_bridge(
         &self,
         name: &Name,
@@ -36,7 +36,9 @@ impl<N: Net> AdminClient<N> {
             let name = name.clone();
             async move { s.change_bridge(c, name, change).await }
         };
-        self.call(Kind::Question, ask).await
+        // A second reseed would undo the first contact after the first one.
+        let kind = if change == BridgeChange::Reseed { Kind::Change } else { Kind::Idempotent };
+        self.call(kind, ask).await
     }
 
     /// Removes a bridge with its proxies.

@@ -5,10 +5,6 @@ use crate::transport::Net;
 use crate::types::{Name, Seq, SeqRanges};
 use crate::wire::admin::{AdminServiceClient, Answer, LetterList, LetterShown, LettersDone};
 
-/// A letter that was replayed or dropped is a letter no more, so asking for it again is harmless; the
-/// answer to a repeat says `unknown` of what the first one did.
-const REPEATABLE: Kind = Kind::Question;
-
 impl<N: Net> AdminClient<N> {
     /// Dead letters of a channel (or of a dead-letter channel), oldest first: at most `limit` of them,
     /// and at most [`LETTERS_PER_COMMAND_MAX`](crate::types::limits::LETTERS_PER_COMMAND_MAX), with
@@ -50,7 +46,7 @@ impl<N: Net> AdminClient<N> {
             let (channel, sequences) = (channel.clone(), sequences.clone());
             async move { s.replay_letters(c, channel, sequences, to_all).await }
         };
-        self.call(REPEATABLE, ask).await
+        known(self.call_noting_loss(Kind::Idempotent, ask).await?)
     }
 
     /// Gives dead letters up for good.
@@ -63,6 +59,19 @@ impl<N: Net> AdminClient<N> {
             let (channel, sequences) = (channel.clone(), sequences.clone());
             async move { s.drop_letters(c, channel, sequences).await }
         };
-        self.call(REPEATABLE, ask).await
+        known(self.call_noting_loss(Kind::Idempotent, ask).await?)
+    }
+}
+
+/// A letter that was replayed or dropped is a letter no more, so a repeat is harmless. But it cannot
+/// tell whether the letters that it misses were taken by the attempt whose answer was lost.
+fn known(
+    (answer, lost): (Answer<LettersDone>, Option<String>),
+) -> Result<Answer<LettersDone>, AdminError> {
+    match (lost, answer.value.unknown) {
+        (Some(lost), missing @ 1..) => Err(AdminError::Unknown {
+            reason: format!("{lost}; {missing} of the letters were gone when it was repeated"),
+        }),
+        _ => Ok(answer),
     }
 }

@@ -3,7 +3,8 @@
 //! [`AdminClient`] talks to any member. What only the leader can do is passed on by the member; what
 //! fails for a moment (a dead member, an election) is tried again elsewhere until the client's
 //! patience ends. A *change* whose answer got lost is not repeated: the error says that its outcome
-//! is unknown.
+//! is unknown. One that is harmless to repeat is repeated, and ends as done or unknown. Long answers
+//! arrive in pages, which the client joins.
 //!
 //! ```no_run
 //! # async fn example() -> Result<(), aqueduct::client::AdminError> {
@@ -17,37 +18,27 @@
 //! ```
 
 mod bridges;
+mod call;
 mod clusters;
 mod dial;
 mod letters;
 mod quality;
 
-use std::future::Future;
-use std::sync::{Mutex, PoisonError};
-use std::time::{Duration, Instant};
+use std::sync::Mutex;
+use std::time::Duration;
 
-use tarpc::client::RpcError;
-use tarpc::context::Context;
 use thiserror::Error;
 
 pub use dial::{DialError, dial_admin};
 
+use self::call::{Kind, Link};
 use crate::transport::{Net, TcpNet};
-use crate::types::{ClusterId, Code, Name, NodeId, Rejection, debug_without_token};
+use crate::types::{ClusterId, Name, NodeId, Rejection, debug_without_token};
 use crate::wire::admin::{
     AdminServiceClient, Answer, Audit, BackupBegun, BackupPiece, BackupPlan, ChannelList,
     ChannelReport, ClusterInfo, ClusterStatus, Joined, Member, Members, NodeAudit, NodeReport,
     Transferred,
 };
-use crate::wire::{Hello, Service};
-
-/// Time for one attempt to reach one of several servers, twice as long each round, …
-const DIAL_FIRST: Duration = Duration::from_millis(300);
-/// … and the longest.
-const DIAL_MAX: Duration = Duration::from_secs(3);
-/// Pauses between rounds of attempts; the actual one is random between half and all of it.
-const PAUSE_MIN: Duration = Duration::from_millis(40);
-const PAUSE_MAX: Duration = Duration::from_millis(500);
 
 /// How to reach a cluster, and how patient to be.
 #[derive(Clone)]
@@ -60,7 +51,7 @@ pub struct AdminOptions {
     pub name: String,
     /// Servers of another cluster than this are not asked; `None`: of any.
     pub cluster: Option<ClusterId>,
-    /// A request is tried again for so long.
+    /// A request is tried again for so long; [`Duration::MAX`] means for ever.
     pub patience: Duration,
 }
 
@@ -93,30 +84,12 @@ pub enum AdminError {
     Unknown { reason: String },
 }
 
-/// Whether a request may be made again when its answer got lost.
-#[derive(Clone, Copy, PartialEq)]
-enum Kind {
-    Question,
-    /// A question that only the server of the one before can answer: its refusal stands.
-    FollowUp,
-    Change,
-}
-
 /// An asker of a cluster. One connection, made when needed; share it by reference.
 #[derive(Debug)]
 pub struct AdminClient<N: Net = TcpNet> {
     options: AdminOptions,
     net: N,
     link: Mutex<Link>,
-}
-
-#[derive(Debug, Default)]
-struct Link {
-    service: Option<AdminServiceClient>,
-    /// Which server comes next.
-    turn: usize,
-    /// Attempts to reach one that failed in a row.
-    failures: usize,
 }
 
 impl AdminClient {
@@ -169,19 +142,19 @@ impl<N: Net> AdminClient<N> {
     }
 
     /// Asks for an id (`member.id` 0), or to be taken in under a promised one. Repeating either is
-    /// harmless, so it counts as a question. Needs the cluster token and peer addresses.
+    /// harmless. Needs the cluster token and peer addresses.
     pub async fn join(&self, member: Member) -> Result<Joined, AdminError> {
         let ask = |s: AdminServiceClient, c| {
             let member = member.clone();
             async move { s.join(c, member).await }
         };
-        self.call(Kind::Question, ask).await
+        self.call(Kind::Idempotent, ask).await
     }
 
     /// Makes a learner that has caught up a voter; harmless to repeat. Needs the cluster token and
     /// peer addresses.
     pub async fn promote(&self, node: NodeId) -> Result<Answer<Members>, AdminError> {
-        self.call(Kind::Question, |s, c| async move { s.promote(c, node).await }).await
+        self.call(Kind::Idempotent, |s, c| async move { s.promote(c, node).await }).await
     }
 
     /// Takes a member out for good.
@@ -263,132 +236,4 @@ impl<N: Net> AdminClient<N> {
     pub async fn backup_end(&self, backup: u64) -> Result<(), AdminError> {
         self.call(Kind::FollowUp, |s, c| async move { s.backup_end(c, backup).await }).await
     }
-
-    /// Makes one request, at other servers or again where that is safe and promises anything.
-    async fn call<T, F, Asked>(&self, kind: Kind, ask: F) -> Result<T, AdminError>
-    where
-        F: Fn(AdminServiceClient, Context) -> Asked,
-        Asked: Future<Output = Result<Result<T, Rejection>, RpcError>>,
-    {
-        let deadline = Instant::now() + self.options.patience;
-        let (mut pause, mut leaderless) = (PAUSE_MIN, None);
-        loop {
-            let failed = match self.service(deadline).await {
-                Ok(service) => {
-                    let mut context = Context::current();
-                    context.deadline = deadline;
-                    match ask(service, context).await {
-                        Ok(Ok(answer)) => return Ok(answer),
-                        Ok(Err(rejection)) => self.refused(kind, rejection)?,
-                        Err(error) => self.broken(kind, error)?,
-                    }
-                }
-                // It is the same token everywhere.
-                Err(AdminError::Refused(rejection)) if rejection.code == Code::Unauthorized => {
-                    return Err(AdminError::Refused(rejection));
-                }
-                Err(error) => error,
-            };
-            if Instant::now() + pause >= deadline {
-                // That there is no leader says more than that the last attempt was cut short.
-                return Err(leaderless.map_or(failed, AdminError::Refused));
-            }
-            leaderless = match failed {
-                AdminError::Refused(refusal) if refusal.code == Code::NoLeader => Some(refusal),
-                _ => None,
-            };
-            tokio::time::sleep(pause.mul_f64(0.5 + fastrand::f64() / 2.0)).await;
-            pause = (pause * 2).min(PAUSE_MAX);
-        }
-    }
-
-    /// The present connection, or a new one to the next server that answers.
-    async fn service(&self, deadline: Instant) -> Result<AdminServiceClient, AdminError> {
-        if let Some(service) = self.lock().service.clone() {
-            return Ok(service);
-        }
-        let servers = &self.options.servers;
-        let hello = Hello {
-            token: self.options.token.clone(),
-            cluster: self.options.cluster,
-            ..Hello::new(Service::Admin, &self.options.name)
-        };
-        let mut last = "no server was given".to_string();
-        for _ in servers {
-            let turn = {
-                let mut link = self.lock();
-                link.turn = link.turn.wrapping_add(1);
-                link.turn.wrapping_sub(1)
-            };
-            let addr = &servers[turn % servers.len()];
-            let round = (self.lock().failures / servers.len()).min(8) as u32;
-            let most = if servers.len() > 1 { DIAL_FIRST * (1 << round) } else { DIAL_MAX };
-            let left = deadline.saturating_duration_since(Instant::now());
-            let patience = left.min(most).min(DIAL_MAX);
-            match dial_admin(&self.net, addr, &hello, patience).await {
-                Ok((service, _)) => {
-                    let mut link = self.lock();
-                    (link.service, link.failures) = (Some(service.clone()), 0);
-                    return Ok(service);
-                }
-                Err(DialError::Refused { rejection, .. }) if !rejection.code.retryable() => {
-                    return Err(AdminError::Refused(rejection));
-                }
-                Err(error) => {
-                    self.lock().failures += 1;
-                    last = error.to_string();
-                }
-            }
-        }
-        Err(AdminError::Unreachable { patience: self.options.patience, last })
-    }
-
-    /// After a refusal: `Ok` if the same request may be made again.
-    fn refused(&self, kind: Kind, rejection: Rejection) -> Result<AdminError, AdminError> {
-        match rejection.code {
-            _ if kind == Kind::FollowUp => Err(AdminError::Refused(rejection)),
-            Code::TenureLost if kind == Kind::Change => {
-                Err(AdminError::Unknown { reason: rejection.to_string() })
-            }
-            Code::NoLeader | Code::ShuttingDown | Code::Overloaded | Code::TenureLost => {
-                // Another server may know better.
-                self.lock().service = None;
-                Ok(AdminError::Refused(rejection))
-            }
-            // It waits for room on its disk, or to be repaired; others may do better.
-            Code::StorageFailed | Code::Quarantined if self.options.servers.len() > 1 => {
-                self.lock().service = None;
-                Ok(AdminError::Refused(rejection))
-            }
-            _ => Err(AdminError::Refused(rejection)),
-        }
-    }
-
-    /// After a broken connection: `Ok` if the same request may be made again.
-    fn broken(&self, kind: Kind, error: RpcError) -> Result<AdminError, AdminError> {
-        self.lock().service = None;
-        let reason = chain(&error);
-        match (kind, error) {
-            // It was never sent.
-            (_, RpcError::Send(_) | RpcError::Shutdown) | (Kind::Question | Kind::FollowUp, _) => {
-                Ok(AdminError::Unreachable { patience: self.options.patience, last: reason })
-            }
-            (Kind::Change, _) => Err(AdminError::Unknown { reason }),
-        }
-    }
-
-    fn lock(&self) -> std::sync::MutexGuard<'_, Link> {
-        self.link.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
-/// An error with its causes.
-fn chain(error: &dyn std::error::Error) -> String {
-    let mut text = error.to_string();
-    let mut cause = error.source();
-    while let Some(error) = cause {
-        text = format!("{text}: {error}");
-        cause = error.source();
-    }
-    text
 }

@@ -107,7 +107,7 @@ impl<N: Net> AdminClient<N> {
             let (channel, wish) = (channel.clone(), wish.clone());
             async move { s.create_proxy(c, channel, wish).await }
         };
-        self.call(Kind::Question, ask).await
+        self.call(Kind::Idempotent, ask).await
     }
 
     /// Changes which types of events an admin or a proxy wants: harmless to repeat.
@@ -121,7 +121,7 @@ impl<N: Net> AdminClient<N> {
             let (target, add, remove) = (target.clone(), add.to_vec(), remove.to_vec());
             async move { s.subscribe(c, target, add, remove).await }
         };
-        self.call(Kind::Question, ask).await
+        self.call(Kind::Idempotent, ask).await
     }
 
     /// The types of a channel's retained events.

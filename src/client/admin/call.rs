@@ -1,0 +1,241 @@
+//! One request: which server gets it, when it is repeated, and what a lost answer means.
+
+use std::future::Future;
+use std::sync::{MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use tarpc::client::RpcError;
+use tarpc::context::Context;
+
+use super::{AdminClient, AdminError, DialError, dial_admin};
+use crate::transport::Net;
+use crate::types::{Code, Rejection, limits};
+use crate::wire::admin::AdminServiceClient;
+use crate::wire::{Hello, Service};
+
+/// Time for one attempt to reach one of several servers, twice as long each round, …
+const DIAL_FIRST: Duration = Duration::from_millis(300);
+/// … and the longest.
+const DIAL_MAX: Duration = Duration::from_secs(3);
+/// Pauses between rounds of attempts; the actual one is random between half and all of it.
+const PAUSE_MIN: Duration = Duration::from_millis(40);
+const PAUSE_MAX: Duration = Duration::from_millis(500);
+/// A change is not sent again with less time left: a late answer would turn a known outcome into
+/// an unknown one.
+const CHANGE_TIME_MIN: Duration = Duration::from_millis(250);
+/// Stands for any longer patience, which the clock could not represent.
+const PATIENCE_MAX: Duration = Duration::from_secs(100 * 365 * 24 * 3600);
+
+/// Whether a request may be made again when its answer got lost.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Kind {
+    /// Changes nothing, so it is repeated.
+    Question,
+    /// A question that only the server of the one before can answer: its refusal stands.
+    FollowUp,
+    /// A change that has no further effect when it is repeated. After a lost answer it ends as done
+    /// or unknown.
+    Idempotent,
+    /// Not repeated once it may have arrived.
+    Change,
+}
+
+impl Kind {
+    fn changes(self) -> bool {
+        matches!(self, Kind::Idempotent | Kind::Change)
+    }
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Link {
+    service: Option<AdminServiceClient>,
+    /// Which server comes next.
+    turn: usize,
+    /// Attempts to reach one that failed in a row.
+    failures: usize,
+}
+
+/// Why one attempt has no result.
+enum Failed {
+    /// It had no effect, and another attempt would end in the same way.
+    Final(AdminError),
+    /// It had no effect; another attempt may succeed.
+    Transient(AdminError),
+    /// It may have had an effect.
+    Lost(String),
+}
+
+impl<N: Net> AdminClient<N> {
+    /// Makes one request, at other servers or again where that is safe and promises anything.
+    pub(super) async fn call<T, F, Asked>(&self, kind: Kind, ask: F) -> Result<T, AdminError>
+    where
+        F: Fn(AdminServiceClient, Context) -> Asked,
+        Asked: Future<Output = Result<Result<T, Rejection>, RpcError>>,
+    {
+        self.call_noting_loss(kind, ask).await.map(|(answer, _)| answer)
+    }
+
+    /// The same; also says why the answer to an earlier attempt of a change was lost, if one was.
+    pub(super) async fn call_noting_loss<T, F, Asked>(
+        &self,
+        kind: Kind,
+        ask: F,
+    ) -> Result<(T, Option<String>), AdminError>
+    where
+        F: Fn(AdminServiceClient, Context) -> Asked,
+        Asked: Future<Output = Result<Result<T, Rejection>, RpcError>>,
+    {
+        let deadline = Instant::now() + self.options.patience.min(PATIENCE_MAX);
+        let reserve = if kind.changes() { CHANGE_TIME_MIN } else { Duration::ZERO };
+        let (mut pause, mut leaderless, mut lost) = (PAUSE_MIN, None, None);
+        let error = loop {
+            let failed = match self.service(kind, deadline).await {
+                Ok(service) => match ask(service, context(deadline)).await {
+                    Ok(Ok(answer)) => return Ok((answer, lost)),
+                    Ok(Err(rejection)) => self.refused(kind, rejection),
+                    Err(error) => self.broken(error),
+                },
+                Err(failed) => failed,
+            };
+            let error = match failed {
+                Failed::Final(error) => break error,
+                Failed::Transient(error) => error,
+                Failed::Lost(reason) if kind == Kind::Change => {
+                    return Err(AdminError::Unknown { reason });
+                }
+                Failed::Lost(reason) => {
+                    lost = kind.changes().then(|| reason.clone());
+                    self.unreachable(reason)
+                }
+            };
+            if Instant::now() + pause + reserve >= deadline {
+                // That there is no leader says more than that the last attempt was cut short.
+                break leaderless.map_or(error, AdminError::Refused);
+            }
+            leaderless = match error {
+                AdminError::Refused(refusal) if refusal.code == Code::NoLeader => Some(refusal),
+                _ => None,
+            };
+            tokio::time::sleep(pause.mul_f64(0.5 + fastrand::f64() / 2.0)).await;
+            pause = (pause * 2).min(PAUSE_MAX);
+        };
+        Err(match lost {
+            Some(lost) => AdminError::Unknown { reason: format!("{lost}; then: {error}") },
+            None => error,
+        })
+    }
+
+    /// The present connection, or a new one to the next server that answers.
+    async fn service(&self, kind: Kind, deadline: Instant) -> Result<AdminServiceClient, Failed> {
+        let present = self.lock().service.clone();
+        if let Some(service) = present {
+            // tarpc reports a connection that was closed before a request in the same way as one
+            // that closed after it, so a question goes first. Any answer will do.
+            let left = deadline.saturating_duration_since(Instant::now());
+            let probe = context(Instant::now() + DIAL_MAX.min(left / 2));
+            if !kind.changes() || service.cluster_info(probe).await.is_ok() {
+                return Ok(service);
+            }
+            self.lock().service = None;
+        }
+        self.dial(deadline).await
+    }
+
+    async fn dial(&self, deadline: Instant) -> Result<AdminServiceClient, Failed> {
+        let servers = &self.options.servers;
+        let hello = Hello {
+            token: self.options.token.clone(),
+            cluster: self.options.cluster,
+            ..Hello::new(Service::Admin, &self.options.name)
+        };
+        let (mut last, mut refusal) = ("no server was given".to_string(), None);
+        for _ in servers {
+            let turn = {
+                let mut link = self.lock();
+                link.turn = link.turn.wrapping_add(1);
+                link.turn.wrapping_sub(1)
+            };
+            let addr = &servers[turn % servers.len()];
+            let round = (self.lock().failures / servers.len()).min(8) as u32;
+            let most = if servers.len() > 1 { DIAL_FIRST * (1 << round) } else { DIAL_MAX };
+            let left = deadline.saturating_duration_since(Instant::now());
+            let patience = left.min(most).min(DIAL_MAX);
+            match dial_admin(&self.net, addr, &hello, patience).await {
+                Ok((service, _)) => {
+                    let mut link = self.lock();
+                    (link.service, link.failures) = (Some(service.clone()), 0);
+                    return Ok(service);
+                }
+                // It is the same token everywhere.
+                Err(DialError::Refused { rejection, .. })
+                    if rejection.code == Code::Unauthorized =>
+                {
+                    return Err(Failed::Final(AdminError::Refused(rejection)));
+                }
+                Err(DialError::Refused { rejection, .. }) if !rejection.code.retryable() => {
+                    return Err(Failed::Transient(AdminError::Refused(rejection)));
+                }
+                Err(error @ DialError::Refused { .. }) => refusal = Some(error.to_string()),
+                Err(error) => last = error.to_string(),
+            }
+            self.lock().failures += 1;
+        }
+        // A node that answered knows more about the cause than one that is down.
+        Err(Failed::Transient(self.unreachable(refusal.unwrap_or(last))))
+    }
+
+    fn refused(&self, kind: Kind, rejection: Rejection) -> Failed {
+        let try_another = match rejection.code {
+            _ if kind == Kind::FollowUp => false,
+            Code::NoLeader | Code::ShuttingDown | Code::Overloaded | Code::TenureLost => true,
+            // It waits for room on its disk, or to be repaired; others may do better.
+            Code::StorageFailed | Code::Quarantined => self.options.servers.len() > 1,
+            _ => false,
+        };
+        if !try_another {
+            return Failed::Final(AdminError::Refused(rejection));
+        }
+        self.lock().service = None;
+        match rejection.code {
+            Code::TenureLost => Failed::Lost(rejection.to_string()),
+            _ => Failed::Transient(AdminError::Refused(rejection)),
+        }
+    }
+
+    fn broken(&self, error: RpcError) -> Failed {
+        self.lock().service = None;
+        match error {
+            // It could not be encoded, so it was never sent.
+            RpcError::Send(_) => Failed::Transient(self.unreachable(chain(&error))),
+            RpcError::Shutdown => Failed::Lost("the connection closed before the answer".into()),
+            _ => Failed::Lost(chain(&error)),
+        }
+    }
+
+    fn unreachable(&self, last: String) -> AdminError {
+        AdminError::Unreachable { patience: self.options.patience, last }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Link> {
+        self.link.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// The context of one attempt. tarpc panics on a deadline that is years away, in older nodes too.
+fn context(deadline: Instant) -> Context {
+    let mut context = Context::current();
+    let longest = Duration::from_millis(limits::ADMIN_DEADLINE_MS_MAX);
+    context.deadline = deadline.min(Instant::now() + longest);
+    context
+}
+
+/// An error with its causes.
+fn chain(error: &dyn std::error::Error) -> String {
+    let mut text = error.to_string();
+    let mut cause = error.source();
+    while let Some(error) = cause {
+        text = format!("{text}: {error}");
+        cause = error.source();
+    }
+    text
+}
