@@ -114,6 +114,10 @@ impl<E: RaftRuntime> RaftLogReader<Types<E>> for RaftLog<E> {
 
     /// Only replication asks, and mostly to find out how far a peer's log agrees. So what begins on the disk
     /// stays [`unread`]: the network reads it if the peer turns out to lack it.
+    ///
+    /// openraft does not wait for a deposed leader's replication before it truncates or purges, and stops
+    /// the node on any error here. So a range that is gone reads as empty: openraft takes that as a
+    /// heartbeat, sees that the leader has changed, and ends the stream.
     async fn limited_get_log_entries(
         &mut self,
         start: u64,
@@ -122,7 +126,10 @@ impl<E: RaftRuntime> RaftLogReader<Types<E>> for RaftLog<E> {
         let on_disk = self.log.id(start).is_some() && self.log.cached(start).is_none();
         match on_disk && !planted(Bug::ProbesCarryBodies) {
             true => Ok((start..end).map_while(|index| self.log.id(index)).map(unread).collect()),
-            false => self.read(start, end).await,
+            false => match self.read(start, end).await {
+                Err(error) if is_absent(&error) => Ok(Vec::new()),
+                read => read,
+            },
         }
     }
 
@@ -199,6 +206,11 @@ impl<E: RaftRuntime> RaftLogStorage<Types<E>> for RaftLog<E> {
         self.log.purge(entry_id(&upto), Box::new(done));
         Ok(())
     }
+}
+
+fn is_absent(error: &io::Error) -> bool {
+    let cause = error.get_ref().and_then(|cause| cause.downcast_ref::<StorageError>());
+    matches!(cause, Some(StorageError::Absent { .. }))
 }
 
 /// Waits for the log writer to finish an operation.

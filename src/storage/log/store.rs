@@ -331,7 +331,7 @@ impl LogStore {
         if range.is_empty() {
             return Ok(Vec::new());
         }
-        let (first, last, disk_end) = {
+        let (id, disk_end) = {
             let inside = self.0.shared.lock();
             let (first, last) = (inside.tail.first(), inside.tail.last_index());
             if range.start < first || last.is_none_or(|last| range.start > last) {
@@ -349,16 +349,21 @@ impl LogStore {
             }
             // What the tail holds may not be on disk yet, and something older in its place.
             let end = inside.tail.memory_start().or(last.map(|last| last.saturating_add(1)));
-            (first, last, end.unwrap_or(range.end))
+            (inside.tail.id(range.start), end.unwrap_or(range.end))
         };
-        let entries = self.read_disk(range.start..range.end.min(disk_end), max_bytes)?;
-        if entries.first().is_some_and(|entry| entry.id.index == range.start) {
-            return Ok(entries);
-        }
-        // Purged or cut off meanwhile, or lost: sled leaves out what is damaged, without a word.
+        let failure = match self.read_disk(range.start..range.end.min(disk_end), max_bytes) {
+            Ok(entries) if entries.first().is_some_and(|entry| entry.id.index == range.start) => {
+                return Ok(entries);
+            }
+            // sled skips damaged records without an error.
+            Ok(_) => not_there(range.start),
+            Err(error) => error,
+        };
+        // It is no damage if the entry was purged, truncated or replaced during the read.
         let inside = self.0.shared.lock();
-        match inside.tail.first() <= range.start && inside.tail.id(range.start).is_some() {
-            true => Err(not_there(range.start)),
+        let (first, last) = (inside.tail.first(), inside.tail.last_index());
+        match first <= range.start && id.is_some() && inside.tail.id(range.start) == id {
+            true => Err(failure),
             false => Err(absent(&range, first, last)),
         }
     }
