@@ -50,6 +50,14 @@ impl Addresses {
         }
     }
 
+    /// A member of the configuration, with the peer address that it has announced since, if any.
+    pub fn current(&self, member: &Member) -> Member {
+        let all = self.lock();
+        let known = all.get(&member.id).filter(|known| known.configured == member.peer_addr);
+        let said = known.and_then(|known| known.said.as_ref());
+        Member { peer_addr: said.unwrap_or(&member.peer_addr).clone(), ..member.clone() }
+    }
+
     fn lock(&self) -> MutexGuard<'_, BTreeMap<NodeId, Known>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -69,6 +77,8 @@ mod tests {
         addresses.hear(&at("new:1"));
         addresses.learn([at("old:1")].iter());
         assert_eq!(addresses.of(&at("old:1")), "new:1");
+        assert_eq!(addresses.current(&at("old:1")), at("new:1"));
+        assert_eq!(addresses.current(&at("newer:1")), at("newer:1"));
         addresses.learn([at("newer:1")].iter());
         assert_eq!(addresses.of(&at("old:1")), "newer:1");
     }

@@ -30,7 +30,8 @@ const CATCH_UP_MAX: Duration = Duration::from_secs(120);
 const TRANSFER_MAX: Duration = Duration::from_secs(5);
 
 impl<E: RaftRuntime> Replica<E> {
-    /// The members of the effective configuration, by id.
+    /// The members of the effective configuration, by id. One that has moved has the peer address
+    /// that it announced, even before that is recorded.
     pub fn members(&self) -> Vec<MemberInfo> {
         let metrics = self.raft().metrics();
         let metrics = metrics.borrow_watched();
@@ -42,7 +43,7 @@ impl<E: RaftRuntime> Replica<E> {
             None => None,
         };
         let info = |(id, member): (&u64, &Member)| MemberInfo {
-            member: member.clone(),
+            member: self.addresses().current(member),
             voter: voters.contains(id),
             matched: matched(id),
         };

@@ -3,10 +3,15 @@
 //! Joining: the leader admits the node as a learner and gives it an id; the node writes the id down,
 //! starts, receives the log, and asks to be made a voter. A node that crashes on the way asks again;
 //! a learner nobody heard of since is dropped when the same address joins anew.
+//!
+//! Moving: a node announces its addresses to every member that it can find. Without a leader it also asks
+//! them where the others are, so one reachable member is enough for all to find each other and to vote.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures::StreamExt;
+use futures::future::join_all;
 use futures::stream::FuturesUnordered;
 use tracing::{debug, info, warn};
 
@@ -30,6 +35,9 @@ const JOIN_ROUND: Duration = Duration::from_secs(5);
 const PROMOTE_ROUND: Duration = Duration::from_secs(150);
 /// Pause between attempts to be taken note of.
 const ATTEND_PAUSE: Duration = Duration::from_millis(100);
+/// Pause between two searches for members that have moved, and the patience of one question.
+const SEARCH_PAUSE: Duration = Duration::from_millis(250);
+const SEARCH_ROUND: Duration = Duration::from_secs(1);
 /// How long a returning node asks which cluster it was told to join.
 const SAME_CLUSTER_MAX: Duration = Duration::from_millis(500);
 /// Pause between rounds.
@@ -124,8 +132,9 @@ pub async fn attend<N: Net>(
     helpers: &[String],
     token: &Token,
 ) -> Result<(), NodeError> {
+    let mut helpers: BTreeSet<String> = helpers.iter().cloned().collect();
     loop {
-        let error = match attempt(office, member, helpers, token).await {
+        let error = match attempt(office, member, &mut helpers, token).await {
             Ok(()) => return Ok(()),
             Err(AdminError::Refused(rejection)) if rejection.code == Code::NotAllowed => {
                 return Err(NodeError::Removed(member.id));
@@ -137,10 +146,11 @@ pub async fn attend<N: Net>(
     }
 }
 
+/// One attempt. It ends early when it finds members at other addresses, which it adds to `helpers`.
 async fn attempt<N: Net>(
     office: &Office<N>,
     member: &Member,
-    helpers: &[String],
+    helpers: &mut BTreeSet<String>,
     token: &Token,
 ) -> Result<(), AdminError> {
     if office.leadership().tenure.is_some() {
@@ -150,22 +160,63 @@ async fn attempt<N: Net>(
     }
     let known = office.replica().members().into_iter().filter(|info| info.member.id != member.id);
     let mut servers: Vec<_> = known.map(|info| info.member.peer_addr).collect();
-    servers.extend_from_slice(helpers);
+    servers.extend(helpers.iter().cloned());
     servers.retain(|addr| *addr != member.peer_addr);
+    servers.sort();
     servers.dedup();
     if servers.is_empty() {
         // Alone: it will lead, and then be asked again.
-        return Err(AdminError::Refused(Rejection::new(Code::NoLeader, "no leader yet")));
+        return Err(again("no leader yet"));
     }
-    let name = format!("node {}", member.id);
     // Each is told by itself: recording a new address may need a member that has to hear it first.
     let told = servers.iter().map(|server| {
-        let asker = asker(vec![server.clone()], token, &name, JOIN_ROUND);
+        let asker = member_asker(office, vec![server.clone()], token, JOIN_ROUND);
         async move { asker.join(on_wire(member)).await }
     });
-    first_taken(told.collect()).await?;
-    asker(servers, token, &name, PROMOTE_ROUND).promote(member.id).await?;
+    let mut leadership = office.replica().leadership();
+    tokio::select! { biased;
+        taken = first_taken(told.collect()) => taken?,
+        Some(_) = leadership.wait_for(|now| now.tenure.is_some()) => {
+            return Err(again("this node leads now"));
+        }
+        found = search(office, member, &servers, token) => {
+            helpers.extend(found);
+            return Err(again("members have moved"));
+        }
+    }
+    member_asker(office, servers, token, PROMOTE_ROUND).promote(member.id).await?;
     Ok(())
+}
+
+fn again(why: &str) -> AdminError {
+    AdminError::Refused(Rejection::new(Code::NoLeader, why))
+}
+
+/// Waits until this node or one of `servers` knows of members at other addresses; returns those.
+async fn search<N: Net>(
+    office: &Office<N>,
+    member: &Member,
+    servers: &[String],
+    token: &Token,
+) -> Vec<String> {
+    let askers: Vec<_> = servers
+        .iter()
+        .map(|server| member_asker(office, vec![server.clone()], token, SEARCH_ROUND))
+        .collect();
+    loop {
+        office.env().sleep(SEARCH_PAUSE).await;
+        let answers = join_all(askers.iter().map(|asker| asker.cluster_info())).await;
+        let infos = answers.into_iter().flatten().chain([office.cluster_info()]);
+        let found: Vec<String> = infos
+            .flat_map(|info| info.members)
+            .filter(|other| other.id != member.id)
+            .map(|other| other.peer_addr)
+            .filter(|addr| *addr != member.peer_addr && !servers.contains(addr))
+            .collect();
+        if !found.is_empty() {
+            return found;
+        }
+    }
 }
 
 /// Waits until one member has taken note, or one says that this node is no member.
@@ -194,6 +245,22 @@ pub fn asker(servers: Vec<String>, token: &Token, name: &str, patience: Duration
         ..AdminOptions::new(servers)
     };
     AdminClient::over(TcpNet, options)
+}
+
+/// Asks only nodes of this node's cluster: the old address of a member may be another cluster's by now.
+fn member_asker<N: Net>(
+    office: &Office<N>,
+    servers: Vec<String>,
+    token: &Token,
+    patience: Duration,
+) -> AdminClient {
+    AdminClient::new(AdminOptions {
+        servers,
+        token: token.text().to_string(),
+        name: format!("node {}", office.replica().me()),
+        cluster: Some(office.cluster()),
+        patience,
+    })
 }
 
 fn on_wire(member: &Member) -> admin::Member {
