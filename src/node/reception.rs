@@ -8,7 +8,7 @@ use tracing::{debug, warn};
 
 use super::door::{Reception, Visitor};
 use crate::admin::{self, Caller, Closed, Desk, Office};
-use crate::consensus::{LEADER_WAIT, Replica, Route, route, serve_peer};
+use crate::consensus::{Replica, Route, route, serve_peer};
 use crate::delivery::BestEffort;
 use crate::env::{Runtime, TokioRuntime};
 use crate::relay::{RELAYED_WAIT, Relay};
@@ -100,9 +100,16 @@ impl<S: ByteStream + Sync, N: Net> Reception<S> for FrontDesk<N> {
 impl<N: Net> Services<N> {
     async fn client<S: ByteStream + Sync>(&self, visitor: Visitor<S>) {
         let leadership = self.replica.leadership();
-        match route(&self.env, &leadership, LEADER_WAIT).await {
+        match self.office.route().await {
             Ok(Route::Here) => self.session(visitor).await,
             Ok(Route::Elsewhere(leader)) => {
+                // Such a client is not relayed but told who leads, so the leader would not see its token.
+                if visitor.hello.leader_only
+                    && let Some(token) = visitor.hello.member
+                    && let Err(rejection) = self.verify_member(&visitor.hello, &token).await
+                {
+                    return visitor.refuse(rejection).await;
+                }
                 let _visit = Visit::of(&self.visits.relayed);
                 let client = (visitor.hello, visitor.reader, visitor.writer);
                 let mut leaving = self.sessions.shutdown.clone();
@@ -135,6 +142,20 @@ impl<N: Net> Services<N> {
         }
     }
 
+    /// Checks a member cluster's token at the leader: a follower may not know yet that it was added
+    /// or removed.
+    async fn verify_member(&self, hello: &Hello, token: &TokenDigest) -> Result<(), Rejection> {
+        match self.office.route().await? {
+            Route::Here => self.look_up_member(token),
+            Route::Elsewhere(leader) => self.relay.verify(&self.env, &leader, hello).await,
+        }
+    }
+
+    fn look_up_member(&self, token: &TokenDigest) -> Result<(), Rejection> {
+        let known = self.replica.read(|machine| machine.member_cluster(token).is_some());
+        if known { Ok(()) } else { Err(session::unknown_guest()) }
+    }
+
     fn is_full(&self) -> Option<Rejection> {
         let sessions = self.visits.sessions.load(Ordering::Relaxed);
         (sessions >= self.sessions_max as u64).then(|| {
@@ -159,9 +180,9 @@ impl<N: Net> Services<N> {
     async fn session<S: ByteStream + Sync>(&self, visitor: Visitor<S>) {
         let _visit = Visit::of(&self.visits.sessions);
         if let Some(token) = visitor.hello.member
-            && self.replica.read(|machine| machine.member_cluster(&token).is_none())
+            && let Err(rejection) = self.look_up_member(&token)
         {
-            return visitor.refuse(session::unknown_guest()).await;
+            return visitor.refuse(rejection).await;
         }
         let Some(visitor) = self.welcome(visitor).await else { return };
         let Visitor { hello, mut reader, mut writer, from, .. } = visitor;
@@ -180,6 +201,9 @@ impl<N: Net> Services<N> {
     /// A member cluster may say how it is, and nothing else.
     async fn reporter<S: ByteStream>(&self, visitor: Visitor<S>, token: TokenDigest) {
         let _visit = Visit::of(&self.visits.admins);
+        if let Err(rejection) = self.verify_member(&visitor.hello, &token).await {
+            return visitor.refuse(rejection).await;
+        }
         let Some(visitor) = self.welcome(visitor).await else { return };
         match reunite(visitor.reader, visitor.writer) {
             Ok(stream) => admin::hear_member(stream, self.office.clone(), token).await,
@@ -251,6 +275,12 @@ impl<S: ByteStream> Reception<S> for ClosedDesk {
     }
 
     async fn receive(&self, mut visitor: Visitor<S>) {
+        // Without the replicated state the token cannot be verified, so the caller learns nothing.
+        if visitor.hello.member.is_some() {
+            let message = "this node cannot verify a member cluster's token now";
+            let rejection = Rejection::new(Code::NoLeader, message).hint("use another node");
+            return visitor.refuse(rejection).await;
+        }
         let Some(identity) = &self.identity else {
             return visitor.refuse(self.desk.reason.clone()).await;
         };

@@ -55,10 +55,7 @@ impl<N: Net> Relay<N> {
         let greeted = if hello.leader_only {
             Err(no_leader(format!("node {} does not lead, but {leader}", self.node)))
         } else {
-            tokio::select! { biased;
-                greeted = self.greet(leader, &hello) => greeted,
-                () = env.sleep(DIAL_MAX) => Err(no_leader(format!("{leader} does not answer"))),
-            }
+            self.greet_in_time(env, leader, &hello).await
         };
         let (welcome, upstream) = match greeted {
             Ok(greeted) => greeted,
@@ -78,6 +75,28 @@ impl<N: Net> Relay<N> {
         tokio::select! { biased;
             _ = moved => debug!(%leader, client = hello.name, "the leader changed under a relay"),
             end = carried => debug!(?end, %leader, client = hello.name, "a relay ended"),
+        }
+    }
+
+    /// Asks `leader` whether it admits this client, and closes the connection again.
+    pub async fn verify<E: Runtime>(
+        &self,
+        env: &E,
+        leader: &Member,
+        client: &Hello,
+    ) -> Result<(), Rejection> {
+        self.greet_in_time(env, leader, client).await.map(drop)
+    }
+
+    async fn greet_in_time<E: Runtime>(
+        &self,
+        env: &E,
+        leader: &Member,
+        client: &Hello,
+    ) -> Result<(Greeting, (Reader<N::Stream>, Writer<N::Stream>)), Rejection> {
+        tokio::select! { biased;
+            greeted = self.greet(leader, client) => greeted,
+            () = env.sleep(DIAL_MAX) => Err(no_leader(format!("{leader} does not answer"))),
         }
     }
 
