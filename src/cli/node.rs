@@ -3,7 +3,8 @@
 use std::ffi::OsString;
 use std::path::Path;
 
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use rustix::fs::Mode;
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit, umask};
 
 use super::args::{Common, Config as ConfigCommand, Node, NodeOverrides};
 use super::exit::{Exit, Failure};
@@ -21,16 +22,22 @@ pub async fn run(common: &Common, flags: &Node) -> Result<Exit, Failure> {
     let config = load(flags.config.as_deref(), &overrides)?;
     node::telemetry::start(&config.log).map_err(Failure::usage)?;
     lift_descriptors();
+    // sled creates its files with the default mode.
+    umask(Mode::RWXG | Mode::RWXO);
     node::run(config).await.map_err(|error| {
-        // What another start would meet again, as those who start nodes like to know.
-        let exit = match &error {
-            NodeError::Config(_) | NodeError::Token(_) | NodeError::Nowhere { .. } => Exit::Usage,
-            NodeError::Removed(_) => Exit::Refused,
-            _ => Exit::CheckFailed,
-        };
+        let exit = exit_of(&error);
         Failure { exit, ..Failure::from(anyhow::Error::from(error)) }
     })?;
     Ok(Exit::Ok)
+}
+
+/// `scripts/aqueduct.service` decides by these codes whether to start the node again.
+fn exit_of(error: &NodeError) -> Exit {
+    match error {
+        NodeError::Config(_) | NodeError::Token(_) | NodeError::Nowhere { .. } => Exit::Usage,
+        NodeError::Removed(_) => Exit::Refused,
+        _ => Exit::CheckFailed,
+    }
 }
 
 /// The environment as far as it is text. What is not is no setting, or one that says so.
@@ -121,4 +128,32 @@ fn texts(flags: &NodeOverrides) -> Vec<(&'static str, String)> {
         ("snapshot_log_bytes", flags.snapshot_log_bytes.map(|bytes| bytes.to_string())),
     ];
     given.into_iter().filter_map(|(key, text)| Some((key, text?))).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::storage::StorageError;
+    use crate::types::NodeId;
+
+    #[test]
+    fn systemd_does_not_restart_a_node_whose_disk_has_failed() {
+        let unit = include_str!("../../scripts/aqueduct.service");
+        let (general, service) = unit.split_once("\n[Service]\n").unwrap();
+        // systemd reads the interval only in the section [Unit].
+        for key in ["\nStartLimitIntervalSec=", "\nStartLimitBurst="] {
+            assert!(general.contains(key), "{key}");
+        }
+        let codes = service.lines().find_map(|line| line.strip_prefix("RestartPreventExitStatus="));
+        let codes: Vec<u8> = codes.unwrap().split(' ').map(|code| code.parse().unwrap()).collect();
+        let eio = || StorageError::io("syncing")(std::io::Error::from(rustix::io::Errno::IO));
+        for error in [
+            NodeError::Storage(eio()),
+            NodeError::Failed(eio().to_string()),
+            NodeError::Quarantined("the log is damaged".into()),
+            NodeError::Removed(NodeId(2)),
+        ] {
+            assert!(codes.contains(&(exit_of(&error) as u8)), "{error}");
+        }
+    }
 }

@@ -3,15 +3,17 @@
 //! Paths are relative to the root and use `/`. Nothing written is durable before [`Disk::sync`]
 //! of the file, and no name (created, renamed, removed) before [`Disk::sync_dir`] of its
 //! directory; [`MemDisk`] takes both away in a crash, [`RealDisk`] leaves it to the kernel.
-//! What is left out: permissions, links, and files held open to be written (each call opens its file).
+//! What [`RealDisk`] creates is private to its owner. Left out: links, and files held open to be
+//! written (each call opens its file).
 
-use std::fs::{File, OpenOptions, TryLockError};
-use std::io;
+use std::fs::{File, TryLockError};
+use std::io::{self, Write};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
 use rustix::fs::FallocateFlags;
 
+use super::private;
 use crate::planted::{Bug, planted};
 
 mod mem;
@@ -126,7 +128,7 @@ impl RealDisk {
     /// The tree below `root`, which is created when absent.
     pub fn open(root: impl Into<PathBuf>) -> io::Result<RealDisk> {
         let root = root.into();
-        std::fs::create_dir_all(&root)?;
+        private::create_dir(&root)?;
         Ok(RealDisk { root })
     }
 
@@ -138,8 +140,7 @@ impl RealDisk {
     /// Takes the exclusive advisory lock on a file of this tree; `None` if somebody holds it.
     /// Held until the file returned is dropped.
     pub fn lock(&self, path: &str) -> io::Result<Option<File>> {
-        let file =
-            OpenOptions::new().create(true).truncate(false).write(true).open(self.at(path))?;
+        let file = private::options().open(self.at(path))?;
         match file.try_lock() {
             Ok(()) => Ok(Some(file)),
             Err(TryLockError::WouldBlock) => Ok(None),
@@ -160,13 +161,11 @@ impl OpenFile for File {
 
 impl Disk for RealDisk {
     fn write_at(&self, path: &str, offset: u64, bytes: &[u8]) -> io::Result<()> {
-        let file =
-            OpenOptions::new().create(true).truncate(false).write(true).open(self.at(path))?;
-        file.write_all_at(bytes, offset)
+        private::options().open(self.at(path))?.write_all_at(bytes, offset)
     }
 
     fn create(&self, path: &str, bytes: &[u8]) -> io::Result<()> {
-        std::fs::write(self.at(path), bytes)
+        private::options().truncate(true).open(self.at(path))?.write_all(bytes)
     }
 
     fn open_file(&self, path: &str) -> io::Result<Box<dyn OpenFile>> {
@@ -213,7 +212,7 @@ impl Disk for RealDisk {
     }
 
     fn make_dir(&self, dir: &str) -> io::Result<()> {
-        std::fs::create_dir_all(self.at(dir))?;
+        private::create_dir(&self.at(dir))?;
         self.sync_dir(dir)?;
         self.sync_dir(directory_of(dir))
     }
@@ -223,7 +222,7 @@ impl Disk for RealDisk {
     }
 
     fn allocate(&self, path: &str, len: u64) -> io::Result<()> {
-        let file = File::create(self.at(path))?;
+        let file = private::options().truncate(true).open(self.at(path))?;
         let taken = take(&file, len).and_then(|()| file.sync_all());
         taken.inspect_err(|_| drop(self.remove(path)))
     }

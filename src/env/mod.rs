@@ -2,6 +2,7 @@
 
 mod busy_poll;
 pub mod disk;
+pub mod private;
 mod runtime;
 mod steal;
 #[cfg(test)]

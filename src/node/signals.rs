@@ -1,4 +1,5 @@
 //! SIGTERM and SIGINT: the first asks the node to stop in order, the second ends it at once.
+//! SIGHUP is logged and otherwise ignored.
 
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tracing::{error, info, warn};
@@ -10,6 +11,20 @@ const TOLD_TWICE: i32 = 130;
 
 /// Sets `stop` at the first signal and exits the process at the second. Ends never otherwise.
 pub async fn relay(stop: Publisher<bool>) {
+    tokio::join!(relay_stop(stop), log_hangups());
+}
+
+/// Operators send SIGHUP to ask for a reload, and a terminal sends it when it closes.
+async fn log_hangups() {
+    let Ok(mut hangup) = signal(SignalKind::hangup()) else {
+        return error!("SIGHUP cannot be caught here and would end the node");
+    };
+    while hangup.recv().await.is_some() {
+        warn!("SIGHUP is ignored: to apply new settings, restart the node; SIGTERM stops it");
+    }
+}
+
+async fn relay_stop(stop: Publisher<bool>) {
     let signals = [SignalKind::terminate(), SignalKind::interrupt()].map(signal);
     let [Ok(mut terminate), Ok(mut interrupt)] = signals else {
         error!("signals cannot be caught here: stop the node with SIGKILL");

@@ -14,6 +14,7 @@ use super::log::{
 use super::register::Register;
 use super::registers::Registers as NodeRegisters;
 use crate::env::disk::{Disk, RealDisk};
+use crate::env::private;
 use crate::types::{ClusterId, NodeId, limits};
 
 /// Who is to live in a directory.
@@ -104,6 +105,7 @@ pub fn open(dir: &Path, owner: Option<Owner>, options: Options) -> Result<Opened
     let failed = StorageError::io(format!("locking {name}"));
     let lock = disk.lock(LOCK).map_err(failed)?;
     let lock = Some(lock.ok_or_else(|| StorageError::Locked { dir: name.clone() })?);
+    make_private(dir);
     let disk: Arc<dyn Disk> = Arc::new(disk);
     let sled = SledOptions { dir: dir.join("log"), database_bytes: options.database_bytes };
     let is_empty = || SledMedium::is_empty(&dir.join("log"));
@@ -123,6 +125,20 @@ pub fn open_on(
     let is_empty = || FileMedium::is_empty(&*files);
     let name = "the simulated disk".to_owned();
     Opening { disk, name, lock: None, options, drive }.run(owner, is_empty, medium)
+}
+
+/// For a directory that an operator or an earlier release created. A failure is only logged: the owner of
+/// a mounted volume may be another user.
+pub(super) fn make_private(path: &Path) {
+    let dir = path.display();
+    match private::restrict(path) {
+        Ok(false) => {}
+        Ok(true) => tracing::info!(%dir, "the data directory is now private to its owner"),
+        Err(error) => tracing::warn!(
+            %dir, %error,
+            "other users have access to the data directory; use one that belongs to this user alone"
+        ),
+    }
 }
 
 fn real_disk(dir: &Path) -> Result<RealDisk, StorageError> {

@@ -17,6 +17,8 @@ use std::path::{Path, PathBuf};
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 
 use super::error::StorageError;
+use super::open::make_private;
+use crate::env::private;
 
 const UNFINISHED: &str = "UNFINISHED";
 
@@ -40,7 +42,7 @@ impl Site {
             rename(&work, &kept)?;
         }
         let failed = || StorageError::io(format!("creating {}", work.display()));
-        fs::create_dir_all(&work).map_err(failed())?;
+        private::create_dir(&work).map_err(failed())?;
         File::create(work.join(UNFINISHED)).map_err(failed())?;
         sync(&work)?;
         sync(parent(&work))?;
@@ -83,6 +85,8 @@ impl Site {
             .map_err(|error| StorageError::io(what)(error.into()))
             .inspect_err(|_| self.clear())?;
         sync(parent(&self.target))?;
+        // The old directory stays, with all its events.
+        make_private(&self.work);
         let kept = free_name(&self.target);
         match rename(&self.work, &kept) {
             Ok(()) => Ok(kept),
@@ -96,7 +100,6 @@ impl Site {
         let failed = || StorageError::io(format!("handing over {}", self.work.display()));
         let old = fs::metadata(&self.target).map_err(failed())?;
         let new = fs::metadata(&self.work).map_err(failed())?;
-        fs::set_permissions(&self.work, old.permissions()).map_err(failed())?;
         if (old.uid(), old.gid()) == (new.uid(), new.gid()) {
             return Ok(());
         }

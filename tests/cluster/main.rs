@@ -22,6 +22,7 @@ mod input;
 mod interrupt;
 mod member_clusters;
 mod membership;
+mod operating;
 mod quality;
 mod suppliers;
 mod support;

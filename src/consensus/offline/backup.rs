@@ -19,6 +19,7 @@ use bytes::Buf;
 use serde::{Deserialize, Serialize};
 
 use super::OfflineError;
+use crate::env::private;
 use crate::storage::{FileInfo, StorageError};
 use crate::types::{ClusterId, NodeId};
 
@@ -76,7 +77,10 @@ impl BackupWriter {
         let mut name = path.file_name().unwrap_or_default().to_os_string();
         name.push(".part");
         let part = path.with_file_name(name);
-        let out = BufWriter::new(File::create(&part).map_err(failed())?);
+        // A leftover would keep its permissions. If it cannot be removed, creating the file fails.
+        let _ = fs::remove_file(&part);
+        let out =
+            BufWriter::new(private::options().create_new(true).open(&part).map_err(failed())?);
         let files = head.files.iter().rev().cloned().collect();
         let (path, crc) = (path.to_path_buf(), crc32fast::Hasher::new());
         let mut writer = BackupWriter { path, part, out, files, written: 0, crc };

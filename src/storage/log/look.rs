@@ -162,7 +162,7 @@ impl Drop for Scratch {
 }
 
 fn copy(from: &Path, to: &Path) -> io::Result<u64> {
-    fs::create_dir_all(to)?;
+    crate::env::private::create_dir(to)?;
     let mut unread = 0;
     for entry in fs::read_dir(from)? {
         let entry = entry?;
