@@ -1,0 +1,126 @@
+//! A data directory and a backup that release 11c9717 wrote; `scripts/release-samples` made them.
+//!
+//! The archive also holds a transcript: commands, each followed by what the release answered for this
+//! state. Every build must give the same answers, to which it may add fields.
+
+use std::path::Path;
+
+use aqueduct::client::{Client, Options, SubscribeOptions};
+use aqueduct::types::Name;
+use serde_json::Value;
+use tempfile::TempDir;
+
+use crate::node::{Node, SOON, aqueduct, json_lines};
+
+/// Fields that describe the running node or the moment of asking, and not what was stored.
+const NOT_STORED: &[&str] = &[
+    "answered_by",
+    "applied",
+    "tenure",
+    "token",
+    "age_ms",
+    "idle_ms",
+    "lag_s",
+    "leader_node",
+    "waiting_ms",
+    "longest_wait_ms",
+    "last_active_us",
+    "maybe_redelivered",
+    // Follows the tenure on a best-effort channel.
+    "first_retained",
+    // The catalog of all properties, which may grow. What was set is in `qos`.
+    "properties",
+];
+
+fn unpack() -> TempDir {
+    let dir = tempfile::tempdir().unwrap();
+    let archive = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/release/11c9717.tar.gz");
+    let mut tar = std::process::Command::new("tar");
+    assert!(tar.args(["-xzf", archive, "-C"]).arg(dir.path()).status().unwrap().success());
+    dir
+}
+
+fn assert_contains(got: &Value, released: &Value, place: &str) {
+    match (got, released) {
+        (Value::Object(got), Value::Object(released)) => {
+            for (key, value) in released.iter().filter(|(key, _)| !NOT_STORED.contains(&&key[..])) {
+                let found = got.get(key).unwrap_or_else(|| panic!("{place}.{key} is missing"));
+                assert_contains(found, value, &format!("{place}.{key}"));
+            }
+        }
+        (Value::Array(got), Value::Array(released)) if got.len() == released.len() => {
+            for (index, (got, released)) in got.iter().zip(released).enumerate() {
+                assert_contains(got, released, &format!("{place}[{index}]"));
+            }
+        }
+        _ => assert_eq!(got, released, "{place}"),
+    }
+}
+
+/// Whether the proxies have the ids that were stored. A restore or recovery gives them new ones, so that
+/// an old delivery token settles nothing.
+#[derive(PartialEq)]
+enum ProxyIds {
+    Kept,
+    New,
+}
+
+async fn assert_whole(sample: &Path, data_dir: &Path, ids: ProxyIds) {
+    let node = Node::start(data_dir, &[]).await;
+    let ask = async |words: &str| {
+        let mut command = aqueduct();
+        command.args(words.split(' ')).args(["--servers", &node.addr]).current_dir(sample);
+        json_lines(&mut command).await
+    };
+
+    let transcript = std::fs::read_to_string(sample.join("transcript")).unwrap();
+    let exchanges: Vec<&str> = transcript.split("$ ").skip(1).collect();
+    assert!(exchanges.len() >= 20, "the transcript has only {} commands", exchanges.len());
+    for exchange in exchanges {
+        let (words, answers) = exchange.split_once('\n').unwrap();
+        let released = answers.lines().map(|line| {
+            let mut answer: Value = serde_json::from_str(line).unwrap();
+            let proxies = answer.get_mut("proxies").and_then(Value::as_array_mut);
+            for proxy in proxies.into_iter().flatten().filter(|_| ids == ProxyIds::New) {
+                proxy.as_object_mut().unwrap().remove("id");
+            }
+            answer
+        });
+        assert_contains(&ask(words).await.into(), &released.collect(), words);
+    }
+
+    // Every byte value: one event from a segment of the snapshot, one from the log's tail.
+    let client = Client::connect(Options::new([&node.addr])).await.unwrap();
+    let durable = SubscribeOptions::durable(Name::new("reader").unwrap());
+    let mut reader = client.subscribe(Name::new("binary").unwrap(), durable).await.unwrap();
+    for body in [(0..=255).collect::<Vec<u8>>(), (0..=255).rev().collect()] {
+        let delivery = tokio::time::timeout(SOON, reader.next()).await.unwrap().unwrap();
+        assert_eq!(delivery.event.body(), body);
+    }
+    // It fails unless every ledger adds up.
+    ask("audit").await;
+}
+
+#[tokio::test]
+async fn a_released_data_directory_opens_whole() {
+    let sample = unpack();
+    assert_whole(sample.path(), &sample.path().join("data"), ProxyIds::Kept).await;
+}
+
+#[tokio::test]
+async fn a_released_backup_restores_whole() {
+    let sample = unpack();
+    let mut restore = aqueduct();
+    restore.args(["restore", "backup", "--data-dir", "restored"]).current_dir(sample.path());
+    json_lines(&mut restore).await;
+    assert_whole(sample.path(), &sample.path().join("restored"), ProxyIds::New).await;
+}
+
+#[tokio::test]
+async fn a_released_data_directory_recovers_whole() {
+    let sample = unpack();
+    let mut recover = aqueduct();
+    recover.args(["recover", "data", "--yes-data-may-be-lost"]).current_dir(sample.path());
+    json_lines(&mut recover).await;
+    assert_whole(sample.path(), &sample.path().join("data"), ProxyIds::New).await;
+}
