@@ -47,7 +47,8 @@ async fn outlast_leases(cluster: &Cluster) {
 /// Starts the command with a pipe for its stdout, and returns when it has written the first line.
 async fn started(cluster: &Cluster, words: &[&str]) -> Child {
     let mut command = cluster.command(words);
-    let mut child = command.stdout(Stdio::piped()).kill_on_drop(true).spawn().expect("start");
+    command.stdout(Stdio::piped()).stderr(Stdio::null()).kill_on_drop(true);
+    let mut child = command.spawn().expect("start");
     let mut stdout = BufReader::with_capacity(1, child.stdout.as_mut().expect("piped"));
     let first = tokio::time::timeout(SOON, stdout.read_line(&mut String::new())).await;
     assert!(first.expect("a line in time").expect("read") > 0, "{words:?} printed nothing");
