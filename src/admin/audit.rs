@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::office::Office;
+use super::office::AdminContext;
 use crate::env::Runtime;
 use crate::machine::{Command, Reply};
 use crate::transport::Net;
@@ -14,7 +14,7 @@ const AUDIT_WAIT: Duration = Duration::from_secs(8);
 /// How often a node looks whether it has reached the checkpoint.
 const LOOK_EVERY: Duration = Duration::from_millis(5);
 
-impl<N: Net> Office<N> {
+impl<N: Net> AdminContext<N> {
     /// Commits a checkpoint; its log index.
     pub async fn checkpoint(&self) -> Result<u64, Rejection> {
         match self.propose(Command::Checkpoint).await? {

@@ -7,7 +7,7 @@ use std::time::Duration;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 
-use super::office::Office;
+use super::office::AdminContext;
 use crate::env::Runtime;
 use crate::storage::Pinned;
 use crate::transport::Net;
@@ -81,7 +81,7 @@ impl Backups {
     }
 }
 
-impl<N: Net> Office<N> {
+impl<N: Net> AdminContext<N> {
     /// Begins a backup of everything up to the entry at `index`, and perhaps more; its number.
     pub fn backup_begin(&self, index: u64) -> Result<u64, Rejection> {
         let env = self.env();

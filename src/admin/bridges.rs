@@ -5,14 +5,16 @@ use std::time::{Duration, UNIX_EPOCH};
 use futures::future::join_all;
 
 use super::audit::unfit;
-use super::office::{Office, after_change};
-use crate::bridge::{LegState, Progress, State, Waiting};
+use super::office::{AdminContext, after_change};
+use crate::bridge::{BridgeState, BridgeStatus, LegBacklog, LegState};
 use crate::client::{AdminClient, AdminError, AdminOptions};
-use crate::delivery::World;
+use crate::delivery::MachinePair;
 use crate::env::Runtime;
 use crate::machine::{Bridge, Command, Reply};
 use crate::transport::Net;
-use crate::types::{BridgeId, BridgeWish, ClusterId, Code, Leg, Name, Rejection, Stamp, Way};
+use crate::types::{
+    BridgeId, BridgeSpec, ClusterId, Code, Direction, Leg, Name, Rejection, Timestamp,
+};
 use crate::wire::admin::{
     BridgeChange, BridgeLag, BridgeList, BridgeRemoved, BridgeReport, ClusterNode, ClusterReport,
     LegReport,
@@ -22,12 +24,12 @@ use crate::wire::{ROUTES_SINCE, newest_version};
 /// How long the peer may take to remove what a bridge had there.
 const PEER_WAIT: Duration = Duration::from_secs(3);
 
-impl<N: Net> Office<N> {
+impl<N: Net> AdminContext<N> {
     /// Defines a bridge.
     pub async fn define_bridge(
         &self,
         name: &Name,
-        mut wish: BridgeWish,
+        mut wish: BridgeSpec,
     ) -> Result<BridgeReport, Rejection> {
         if newest_version() < ROUTES_SINCE {
             let message = format!("bridges need protocol version {ROUTES_SINCE}");
@@ -48,7 +50,8 @@ impl<N: Net> Office<N> {
     /// All bridges, by name.
     pub fn bridges(&self) -> BridgeList {
         let now = self.replica().now();
-        let report = |world: &World<'_>, bridge: &Bridge| self.bridge_report(world, bridge, now);
+        let report =
+            |world: &MachinePair<'_>, bridge: &Bridge| self.bridge_report(world, bridge, now);
         let reports = self.look(|world| world.facts.bridges().map(|b| report(&world, b)).collect());
         BridgeList { bridges: reports }
     }
@@ -100,7 +103,7 @@ impl<N: Net> Office<N> {
         let peer = AdminClient::over(self.net(), options);
         // In a copy of the cluster that had the bridge they are those of that cluster.
         let is_ours = defined.bond().is_none_or(|bond| bond.home == self.cluster());
-        let imports = wish.legs.iter().filter(|leg| is_ours && leg.way == Way::Import);
+        let imports = wish.legs.iter().filter(|leg| is_ours && leg.way == Direction::Import);
         let removals = imports.map(|leg| async {
             let proxy = defined.proxy_name(leg);
             let removed = tokio::time::timeout(PEER_WAIT, peer.remove_proxy(&leg.remote, &proxy));
@@ -153,7 +156,12 @@ impl<N: Net> Office<N> {
         found.map(|bridge| (bridge.id(), bridge)).ok_or_else(|| unknown_bridge(name))
     }
 
-    fn bridge_report(&self, world: &World<'_>, bridge: &Bridge, now: Stamp) -> BridgeReport {
+    fn bridge_report(
+        &self,
+        world: &MachinePair<'_>,
+        bridge: &Bridge,
+        now: Timestamp,
+    ) -> BridgeReport {
         let running = self.runner().board.progress(bridge.id());
         let leads = self.leadership().tenure.is_some();
         let progress = running.unwrap_or_default();
@@ -164,7 +172,7 @@ impl<N: Net> Office<N> {
             let waiting = waiting(world, leg, &proxy, &progress);
             let key = (leg.way, leg.source().clone());
             // Of what the facts do not know, a bridge here told by its wall clock.
-            let now = if leg.way == Way::Import { wall } else { now };
+            let now = if leg.way == Direction::Import { wall } else { now };
             LegReport {
                 bytes_saved: waiting.spared_bytes,
                 way: leg.way,
@@ -182,11 +190,11 @@ impl<N: Net> Office<N> {
         };
         let legs: Vec<LegReport> = wish.legs.iter().map(leg).collect();
         let state = match bridge.is_paused() {
-            true => State::Paused,
+            true => BridgeState::Paused,
             // It has not heard yet that it goes on.
-            false if leads && progress.link == State::Paused => State::Connecting,
+            false if leads && progress.link == BridgeState::Paused => BridgeState::Connecting,
             false if leads => progress.state(),
-            false => State::Unknown,
+            false => BridgeState::Unknown,
         };
         let counts = progress.counts;
         BridgeReport {
@@ -217,8 +225,13 @@ impl<N: Net> Office<N> {
 }
 
 /// What waits for a leg: the facts know of this cluster's events, the peer told of its own.
-fn waiting(world: &World<'_>, leg: &Leg, proxy: &Name, progress: &Progress) -> Waiting {
-    if leg.way == Way::Import {
+fn waiting(
+    world: &MachinePair<'_>,
+    leg: &Leg,
+    proxy: &Name,
+    progress: &BridgeStatus,
+) -> LegBacklog {
+    if leg.way == Direction::Import {
         return progress.waiting.get(&(leg.way, leg.source().clone())).copied().unwrap_or_default();
     }
     let found = || {
@@ -228,7 +241,7 @@ fn waiting(world: &World<'_>, leg: &Leg, proxy: &Name, progress: &Progress) -> W
         let (events, spared_bytes) =
             (machine.pending(machine.proxy(proxy)?), machine.spared_bytes(proxy));
         let oldest = machine.next_unsettled(proxy, 0).and_then(|seq| channel.slot(seq));
-        Some(Waiting { events, spared_bytes, since: oldest.map(|slot| slot.accepted) })
+        Some(LegBacklog { events, spared_bytes, since: oldest.map(|slot| slot.accepted) })
     };
     found().unwrap_or_default()
 }

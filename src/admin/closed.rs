@@ -3,27 +3,27 @@
 use tarpc::context::Context;
 
 use crate::types::{
-    BridgeWish, Name, NodeId, Rejection, Seq, SeqRanges, Side, Subscription, TokenDigest,
+    BridgeSpec, Name, NodeId, Rejection, Seq, SeqRanges, Side, Subscription, TokenDigest,
     TypePattern,
 };
 use crate::wire::admin::{
     AdminChanged, AdminList, AdminService, Answer, Audit, BackupBegun, BackupPiece, BackupPlan,
     BridgeChange, BridgeList, BridgeRemoved, BridgeReport, ChannelList, ChannelReport,
-    ClusterChange, ClusterInfo, ClusterList, ClusterReport, ClusterStatus, Joined, LetterList,
-    LetterShown, LettersDone, Member, Members, NodeAudit, NodeReport, OfferedTypes, ProxyCreated,
-    ProxyWish, QosReport, QosSet, QosValidation, QosWish, Subscribed, Suspension, Target,
-    Transferred,
+    ClusterChange, ClusterInfo, ClusterList, ClusterReport, ClusterStatus, DeadLetterDetail,
+    DeadLetterList, DeadLettersDone, Joined, Member, Members, NodeAudit, NodeReport, OfferedTypes,
+    ProxyCreated, ProxySpec, QosReport, QosSet, QosSpec, QosValidation, Subscribed, Suspension,
+    Target, Transferred,
 };
 
 /// What a node says while it takes no part.
 #[derive(Debug, Clone)]
-pub struct Closed {
+pub struct UnavailableHandler {
     pub report: NodeReport,
     /// The answer to everything but "who are you".
     pub reason: Rejection,
 }
 
-impl AdminService for Closed {
+impl AdminService for UnavailableHandler {
     async fn node_status(self, _: Context) -> Result<NodeReport, Rejection> {
         Ok(self.report)
     }
@@ -88,7 +88,7 @@ impl AdminService for Closed {
         self,
         _: Context,
         _: Name,
-        _: QosWish,
+        _: QosSpec,
     ) -> Result<Answer<ChannelReport>, Rejection> {
         Err(self.reason)
     }
@@ -110,7 +110,7 @@ impl AdminService for Closed {
         Err(self.reason)
     }
 
-    async fn set_qos(self, _: Context, _: Target, _: QosWish) -> Result<Answer<QosSet>, Rejection> {
+    async fn set_qos(self, _: Context, _: Target, _: QosSpec) -> Result<Answer<QosSet>, Rejection> {
         Err(self.reason)
     }
 
@@ -118,7 +118,7 @@ impl AdminService for Closed {
         self,
         _: Context,
         _: Target,
-        _: QosWish,
+        _: QosSpec,
     ) -> Result<Answer<QosValidation>, Rejection> {
         Err(self.reason)
     }
@@ -133,7 +133,7 @@ impl AdminService for Closed {
         _: Name,
         _: Side,
         _: Name,
-        _: QosWish,
+        _: QosSpec,
         _: Subscription,
     ) -> Result<Answer<AdminChanged>, Rejection> {
         Err(self.reason)
@@ -153,7 +153,7 @@ impl AdminService for Closed {
         self,
         _: Context,
         _: Name,
-        _: ProxyWish,
+        _: ProxySpec,
     ) -> Result<Answer<ProxyCreated>, Rejection> {
         Err(self.reason)
     }
@@ -209,7 +209,7 @@ impl AdminService for Closed {
         _: Name,
         _: Seq,
         _: u32,
-    ) -> Result<Answer<LetterList>, Rejection> {
+    ) -> Result<Answer<DeadLetterList>, Rejection> {
         Err(self.reason)
     }
 
@@ -218,7 +218,7 @@ impl AdminService for Closed {
         _: Context,
         _: Name,
         _: Seq,
-    ) -> Result<Answer<LetterShown>, Rejection> {
+    ) -> Result<Answer<DeadLetterDetail>, Rejection> {
         Err(self.reason)
     }
 
@@ -228,7 +228,7 @@ impl AdminService for Closed {
         _: Name,
         _: SeqRanges,
         _: bool,
-    ) -> Result<Answer<LettersDone>, Rejection> {
+    ) -> Result<Answer<DeadLettersDone>, Rejection> {
         Err(self.reason)
     }
 
@@ -236,7 +236,7 @@ impl AdminService for Closed {
         self,
         _: Context,
         _: Name,
-        _: BridgeWish,
+        _: BridgeSpec,
     ) -> Result<Answer<BridgeReport>, Rejection> {
         Err(self.reason)
     }
@@ -263,7 +263,7 @@ impl AdminService for Closed {
         _: Context,
         _: Name,
         _: SeqRanges,
-    ) -> Result<Answer<LettersDone>, Rejection> {
+    ) -> Result<Answer<DeadLettersDone>, Rejection> {
         Err(self.reason)
     }
 

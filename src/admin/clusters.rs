@@ -3,23 +3,25 @@
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
 
-use super::office::Office;
-use crate::machine::{Command, Sighting, Speaker};
+use super::office::AdminContext;
+use crate::machine::{ClusterReportRecord, Command, ReporterId};
 use crate::session::unknown_guest;
 use crate::transport::Net;
-use crate::types::{ChannelSet, Code, MemberCluster, Name, Rejection, Stamp, TokenDigest, limits};
+use crate::types::{
+    ChannelSet, Code, MemberCluster, Name, Rejection, Timestamp, TokenDigest, limits,
+};
 use crate::wire::admin::{ClusterChange, ClusterEntry, ClusterList, ClusterReport};
 use crate::wire::{ROUTES_SINCE, newest_version};
 
 /// The last report of each cluster, and when it came.
-type Heard = BTreeMap<Speaker, (Stamp, ClusterReport)>;
+type LatestReports = BTreeMap<ReporterId, (Timestamp, ClusterReport)>;
 
 /// What clusters said of themselves to this node. What matters of it is a fact, too, for the next leader.
 #[derive(Debug, Default)]
-pub struct Reports(Mutex<Heard>);
+pub struct Reports(Mutex<LatestReports>);
 
 impl Reports {
-    fn hear(&self, speaker: Speaker, report: ClusterReport, now: Stamp) {
+    fn hear(&self, speaker: ReporterId, report: ClusterReport, now: Timestamp) {
         let mut heard = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         heard.insert(speaker, (now, report));
         if heard.len() > limits::MEMBER_CLUSTERS_MAX {
@@ -35,7 +37,7 @@ impl Reports {
     }
 
     /// These, or what is remembered of them if that is newer.
-    fn with(&self, sightings: Heard) -> Heard {
+    fn with(&self, sightings: LatestReports) -> LatestReports {
         let mut heard = self.0.lock().unwrap_or_else(PoisonError::into_inner).clone();
         for (speaker, seen) in sightings {
             let known = heard.entry(speaker).or_insert_with(|| seen.clone());
@@ -47,7 +49,9 @@ impl Reports {
     }
 }
 
-fn decode((speaker, seen): (&Speaker, &Sighting)) -> Option<(Speaker, (Stamp, ClusterReport))> {
+fn decode(
+    (speaker, seen): (&ReporterId, &ClusterReportRecord),
+) -> Option<(ReporterId, (Timestamp, ClusterReport))> {
     // Of a newer build, perhaps: then it is not known until it comes again.
     Some((speaker.clone(), (seen.at, serde_json::from_slice(&seen.report).ok()?)))
 }
@@ -62,15 +66,15 @@ fn differ(a: &ClusterReport, b: &ClusterReport) -> bool {
     essence(a) != essence(b)
 }
 
-impl<N: Net> Office<N> {
+impl<N: Net> AdminContext<N> {
     /// The member clusters, and others that were heard of.
     pub async fn clusters(&self) -> ClusterList {
-        let (members, sightings): (Vec<_>, Heard) = self.replica().read(|machine| {
+        let (members, sightings): (Vec<_>, LatestReports) = self.replica().read(|machine| {
             let members = machine.member_clusters().cloned().collect();
             (members, machine.sightings().filter_map(decode).collect())
         });
         let (mut heard, now) = (self.reports().with(sightings), self.replica().now());
-        let ago = |at: Stamp| now.millis_since(at);
+        let ago = |at: Timestamp| now.millis_since(at);
         let mut clusters: Vec<ClusterEntry> = Vec::new();
         for member in members {
             let refused = self.refusals().of(&member.token);
@@ -171,7 +175,7 @@ impl<N: Net> Office<N> {
     }
 
     /// Writes down what is new, and now and then that the cluster is still there.
-    async fn remember(&self, speaker: &Speaker, report: &ClusterReport) {
+    async fn remember(&self, speaker: &ReporterId, report: &ClusterReport) {
         let (known, is_crowded) = self.replica().read(|machine| {
             let is_crowded = machine.sightings().count() >= limits::MEMBER_CLUSTERS_MAX;
             (machine.sighting(speaker).cloned(), is_crowded)

@@ -6,23 +6,23 @@ use std::time::Instant;
 use tarpc::client::RpcError;
 use tarpc::context::Context;
 
-use super::office::{Office, after_change};
+use super::office::{AdminContext, after_change};
 use super::quality::unknown_proxy;
 use super::report;
-use crate::consensus::Route;
+use crate::consensus::ClientRoute;
 use crate::machine::Command;
 use crate::transport::Net;
 use crate::types::{
-    BridgeWish, Code, Name, NodeId, Rejection, Seq, SeqRanges, Side, Subscription, TokenDigest,
+    BridgeSpec, Code, Name, NodeId, Rejection, Seq, SeqRanges, Side, Subscription, TokenDigest,
     TypePattern,
 };
 use crate::wire::admin::{
     AdminChanged, AdminList, AdminService, AdminServiceClient, Answer, Audit, BackupBegun,
     BackupPiece, BackupPlan, BridgeChange, BridgeList, BridgeRemoved, BridgeReport, ChannelList,
-    ChannelReport, ClusterChange, ClusterInfo, ClusterList, ClusterReport, ClusterStatus, Joined,
-    LetterList, LetterShown, LettersDone, Member, Members, NodeAudit, NodeReport, OfferedTypes,
-    ProxyCreated, ProxyWish, QosReport, QosSet, QosValidation, QosWish, Subscribed, Suspension,
-    Target, Transferred,
+    ChannelReport, ClusterChange, ClusterInfo, ClusterList, ClusterReport, ClusterStatus,
+    DeadLetterDetail, DeadLetterList, DeadLettersDone, Joined, Member, Members, NodeAudit,
+    NodeReport, OfferedTypes, ProxyCreated, ProxySpec, QosReport, QosSet, QosSpec, QosValidation,
+    Subscribed, Suspension, Target, Transferred,
 };
 
 /// Who asks.
@@ -39,23 +39,23 @@ pub enum Caller {
 }
 
 /// One connection's answers.
-pub struct Desk<N> {
-    office: Office<N>,
+pub struct AdminHandler<N> {
+    office: AdminContext<N>,
     caller: Caller,
 }
 
-impl<N> Clone for Desk<N> {
+impl<N> Clone for AdminHandler<N> {
     fn clone(&self) -> Self {
-        Desk { office: self.office.clone(), caller: self.caller }
+        AdminHandler { office: self.office.clone(), caller: self.caller }
     }
 }
 
 type Answered<T> = Result<Answer<T>, Rejection>;
 
-impl<N: Net> Desk<N> {
+impl<N: Net> AdminHandler<N> {
     /// A desk for one caller.
-    pub fn new(office: Office<N>, caller: Caller) -> Desk<N> {
-        Desk { office, caller }
+    pub fn new(office: AdminContext<N>, caller: Caller) -> AdminHandler<N> {
+        AdminHandler { office, caller }
     }
 
     /// Answers here if this node leads, else asks the leader.
@@ -71,13 +71,13 @@ impl<N: Net> Desk<N> {
         // The caller must hear that there is no leader before its deadline.
         let left = context.deadline.saturating_duration_since(Instant::now());
         match self.office.route_within(left / 2).await? {
-            Route::Here => here.await,
-            Route::Elsewhere(leader) if self.caller == Caller::Member => Err(Rejection::new(
+            ClientRoute::Here => here.await,
+            ClientRoute::Elsewhere(leader) if self.caller == Caller::Member => Err(Rejection::new(
                 Code::NoLeader,
                 format!("this node does not lead, {leader} does"),
             )
             .hint("try again")),
-            Route::Elsewhere(leader) => self.office.ask(&leader, context.deadline, ask).await,
+            ClientRoute::Elsewhere(leader) => self.office.ask(&leader, context.deadline, ask).await,
         }
     }
 
@@ -130,7 +130,7 @@ impl<N: Net> Desk<N> {
     }
 }
 
-impl<N: Net> AdminService for Desk<N> {
+impl<N: Net> AdminService for AdminHandler<N> {
     async fn status(self, c: Context, stale: bool) -> Answered<ClusterStatus> {
         let office = &self.office;
         let look = async { Ok(office.cluster_status().await) };
@@ -208,7 +208,7 @@ impl<N: Net> AdminService for Desk<N> {
         self.at_leader(c, here, |s, c| async move { s.channel(c, asked).await }).await
     }
 
-    async fn create_channel(self, c: Context, name: Name, qos: QosWish) -> Answered<ChannelReport> {
+    async fn create_channel(self, c: Context, name: Name, qos: QosSpec) -> Answered<ChannelReport> {
         let here = self.change(self.office.create_channel(&name, &qos));
         let asked = (name.clone(), qos.clone());
         let ask =
@@ -233,7 +233,7 @@ impl<N: Net> AdminService for Desk<N> {
         self.at_leader(c, here, |s, c| async move { s.qos(c, asked).await }).await
     }
 
-    async fn set_qos(self, c: Context, target: Target, wish: QosWish) -> Answered<QosSet> {
+    async fn set_qos(self, c: Context, target: Target, wish: QosSpec) -> Answered<QosSet> {
         let here = self.change(self.office.set_qos(&target, &wish));
         let asked = (target.clone(), wish.clone());
         let ask = |s: AdminServiceClient, c| async move { s.set_qos(c, asked.0, asked.1).await };
@@ -244,7 +244,7 @@ impl<N: Net> AdminService for Desk<N> {
         self,
         c: Context,
         target: Target,
-        wish: QosWish,
+        wish: QosSpec,
     ) -> Answered<QosValidation> {
         let here = self.read(self.office.validate_qos(&target, &wish));
         let asked = (target.clone(), wish.clone());
@@ -265,7 +265,7 @@ impl<N: Net> AdminService for Desk<N> {
         channel: Name,
         side: Side,
         name: Name,
-        qos: QosWish,
+        qos: QosSpec,
         types: Subscription,
     ) -> Answered<AdminChanged> {
         let types = types.clone();
@@ -297,7 +297,7 @@ impl<N: Net> AdminService for Desk<N> {
         self,
         c: Context,
         channel: Name,
-        wish: ProxyWish,
+        wish: ProxySpec,
     ) -> Answered<ProxyCreated> {
         let here = self.change(self.office.create_proxy(&channel, wish.clone()));
         let asked = (channel.clone(), wish.clone());
@@ -366,7 +366,7 @@ impl<N: Net> AdminService for Desk<N> {
         channel: Name,
         from: Seq,
         limit: u32,
-    ) -> Answered<LetterList> {
+    ) -> Answered<DeadLetterList> {
         let here = self.read(self.office.letters(&channel, from, limit));
         let asked = channel.clone();
         let ask =
@@ -374,7 +374,7 @@ impl<N: Net> AdminService for Desk<N> {
         self.at_leader(c, here, ask).await
     }
 
-    async fn dead_letter(self, c: Context, channel: Name, seq: Seq) -> Answered<LetterShown> {
+    async fn dead_letter(self, c: Context, channel: Name, seq: Seq) -> Answered<DeadLetterDetail> {
         let here = self.read(self.office.letter(&channel, seq));
         let asked = channel.clone();
         self.at_leader(c, here, |s, c| async move { s.dead_letter(c, asked, seq).await }).await
@@ -386,7 +386,7 @@ impl<N: Net> AdminService for Desk<N> {
         channel: Name,
         sequences: SeqRanges,
         to_all: bool,
-    ) -> Answered<LettersDone> {
+    ) -> Answered<DeadLettersDone> {
         let here = self.change(self.office.replay_letters(&channel, sequences.clone(), to_all));
         let asked = (channel.clone(), sequences.clone());
         let ask = |s: AdminServiceClient, c| async move {
@@ -399,7 +399,7 @@ impl<N: Net> AdminService for Desk<N> {
         self,
         c: Context,
         name: Name,
-        wish: BridgeWish,
+        wish: BridgeSpec,
     ) -> Answered<BridgeReport> {
         let here = self.change(self.office.define_bridge(&name, wish.clone()));
         let asked = (name.clone(), wish.clone());
@@ -436,7 +436,7 @@ impl<N: Net> AdminService for Desk<N> {
         c: Context,
         channel: Name,
         sequences: SeqRanges,
-    ) -> Answered<LettersDone> {
+    ) -> Answered<DeadLettersDone> {
         let here = self.change(self.office.drop_letters(&channel, sequences.clone()));
         let asked = (channel.clone(), sequences.clone());
         let ask =

@@ -4,43 +4,44 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 
 use super::audit::unfit;
-use super::office::Office;
+use super::office::AdminContext;
 use super::quality::unknown_channel;
 use crate::env::Runtime;
 use crate::machine::{
-    Channel, Command, DeadLetter, LetterFate, LetterRun, Machine, ReplayTo, Reply, Slot,
+    Channel, Command, DeadLetter, DeadLetterEffect, DeadLetterRun, Machine, ReplayTo, Reply, Slot,
 };
 use crate::transport::Net;
 use crate::types::{ChannelId, Code, Name, PayloadKey, Rejection, Seq, SeqRanges, limits};
 use crate::wire::admin::{
-    LetterLedger, LetterList, LetterOutcome, LetterReport, LetterResult, LetterShown, LettersDone,
+    DeadLetterDetail, DeadLetterLedger, DeadLetterList, DeadLetterOutcome, DeadLetterReport,
+    DeadLetterResult, DeadLettersDone,
 };
 
-impl<N: Net> Office<N> {
+impl<N: Net> AdminContext<N> {
     /// Dead letters from `from` on, as this node's machine has them.
     pub async fn letters(
         &self,
         name: &Name,
         from: Seq,
         limit: u32,
-    ) -> Result<LetterList, Rejection> {
+    ) -> Result<DeadLetterList, Rejection> {
         let limit = u64::from(limit).min(limits::LETTERS_PER_COMMAND_MAX) as usize;
         let now_us = self.now_us();
         self.replica().read(|machine| {
             let Some(channel) = find(machine, name)? else {
                 let ledger = no_ledger(dead_name(name));
-                return Ok(LetterList { ledger, letters: Vec::new() });
+                return Ok(DeadLetterList { ledger, letters: Vec::new() });
             };
             let letters = channel.dead_letters_from(from).take(limit);
             let letters = letters.filter_map(|(seq, letter)| {
                 Some(report(machine, seq, letter, &channel.slot(seq)?, now_us))
             });
-            Ok(LetterList { ledger: ledger(channel), letters: letters.collect() })
+            Ok(DeadLetterList { ledger: ledger(channel), letters: letters.collect() })
         })
     }
 
     /// A dead letter with its event.
-    pub async fn letter(&self, name: &Name, seq: Seq) -> Result<LetterShown, Rejection> {
+    pub async fn letter(&self, name: &Name, seq: Seq) -> Result<DeadLetterDetail, Rejection> {
         let now_us = self.now_us();
         let (letter, key) = self.replica().read(|machine| {
             let channel = found(machine, name)?;
@@ -53,9 +54,9 @@ impl<N: Net> Office<N> {
 
     async fn with_event(
         &self,
-        letter: LetterReport,
+        letter: DeadLetterReport,
         key: PayloadKey,
-    ) -> Result<LetterShown, Rejection> {
+    ) -> Result<DeadLetterDetail, Rejection> {
         let payload = match self.replica().cached_payload(key) {
             Some(payload) => payload,
             None => {
@@ -71,7 +72,7 @@ impl<N: Net> Office<N> {
                 })?
             }
         };
-        Ok(LetterShown {
+        Ok(DeadLetterDetail {
             letter,
             lane: payload.lane.to_string(),
             sequence: payload.sequence,
@@ -85,7 +86,7 @@ impl<N: Net> Office<N> {
         name: &Name,
         sequences: SeqRanges,
         to_all: bool,
-    ) -> Result<LettersDone, Rejection> {
+    ) -> Result<DeadLettersDone, Rejection> {
         let (channel, dead) = self.dead_channel(name)?;
         let to = if to_all { ReplayTo::All } else { ReplayTo::Proxy };
         self.end_letters(dead, Command::ReplayLetters { channel, sequences, to }).await
@@ -96,7 +97,7 @@ impl<N: Net> Office<N> {
         &self,
         name: &Name,
         sequences: SeqRanges,
-    ) -> Result<LettersDone, Rejection> {
+    ) -> Result<DeadLettersDone, Rejection> {
         let (channel, dead) = self.dead_channel(name)?;
         self.end_letters(dead, Command::DropLetters { channel, sequences }).await
     }
@@ -107,12 +108,16 @@ impl<N: Net> Office<N> {
         })
     }
 
-    async fn end_letters(&self, dead: Name, command: Command) -> Result<LettersDone, Rejection> {
+    async fn end_letters(
+        &self,
+        dead: Name,
+        command: Command,
+    ) -> Result<DeadLettersDone, Rejection> {
         let runs = match self.propose(command).await? {
             Reply::Letters(runs) => runs,
             other => return Err(unfit(&other)),
         };
-        let mut done = LettersDone::new(dead);
+        let mut done = DeadLettersDone::new(dead);
         self.replica().read(|machine| {
             runs.into_iter().for_each(|run| done.add(outcome(machine, run)));
         });
@@ -154,9 +159,9 @@ fn unknown_letter(dead: &Name, seq: Seq) -> Rejection {
 }
 
 /// What became of the letters of this dead-letter channel.
-pub fn ledger(channel: &Channel) -> LetterLedger {
+pub fn ledger(channel: &Channel) -> DeadLetterLedger {
     let counts = channel.letter_counts();
-    LetterLedger {
+    DeadLetterLedger {
         dead_channel: channel.name().clone(),
         kept: channel.dead_letter_count(),
         kept_bytes: channel.retained().bytes,
@@ -167,8 +172,8 @@ pub fn ledger(channel: &Channel) -> LetterLedger {
     }
 }
 
-fn no_ledger(dead_channel: Name) -> LetterLedger {
-    LetterLedger {
+fn no_ledger(dead_channel: Name) -> DeadLetterLedger {
+    DeadLetterLedger {
         dead_channel,
         kept: 0,
         kept_bytes: 0,
@@ -185,8 +190,8 @@ fn report(
     letter: &DeadLetter,
     slot: &Slot,
     now_us: u64,
-) -> LetterReport {
-    LetterReport {
+) -> DeadLetterReport {
+    DeadLetterReport {
         seq,
         channel: machine.channel(letter.channel).map(|channel| channel.name().clone()),
         origin_seq: letter.seq,
@@ -200,20 +205,20 @@ fn report(
     }
 }
 
-fn outcome(machine: &Machine, run: LetterRun) -> LetterOutcome {
+fn outcome(machine: &Machine, run: DeadLetterRun) -> DeadLetterOutcome {
     let (mut channel, mut first_seq, mut error) = (None, None, None);
     let result = match run.fate {
-        LetterFate::Replayed { channel: id, first } => {
+        DeadLetterEffect::Replayed { channel: id, first } => {
             channel = machine.channel(id).map(|channel| channel.name().clone());
             first_seq = Some(first);
-            LetterResult::Replayed
+            DeadLetterResult::Replayed
         }
-        LetterFate::Dropped => LetterResult::Dropped,
-        LetterFate::Unknown => LetterResult::Unknown,
-        LetterFate::Refused(rejection) => {
+        DeadLetterEffect::Dropped => DeadLetterResult::Dropped,
+        DeadLetterEffect::Unknown => DeadLetterResult::Unknown,
+        DeadLetterEffect::Refused(rejection) => {
             error = Some(rejection);
-            LetterResult::Refused
+            DeadLetterResult::Refused
         }
     };
-    LetterOutcome { result, letters: run.letters, channel, first_seq, error }
+    DeadLetterOutcome { result, letters: run.letters, channel, first_seq, error }
 }

@@ -1,13 +1,13 @@
 //! Joining, leaving, removing, transferring.
 
-use super::office::Office;
+use super::office::AdminContext;
 use super::report;
 use crate::consensus::MembershipError;
 use crate::transport::Net;
 use crate::types::{Code, NodeId, Rejection};
 use crate::wire::admin::{ClusterInfo, Joined, Member, Members, Transferred};
 
-impl<N: Net> Office<N> {
+impl<N: Net> AdminContext<N> {
     /// The members as this node knows them.
     pub fn members(&self) -> Members {
         let leader = self.leadership().leader;

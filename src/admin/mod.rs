@@ -11,7 +11,7 @@
 //! caller accepts a stale answer; each answer says which it is. Status and audit ask all members in
 //! parallel and report those that do not answer as what they are: unreachable.
 //!
-//! [`Closed`] is the desk of a node that takes no part: quarantined, or not yet a member.
+//! [`UnavailableHandler`] is the desk of a node that takes no part: quarantined, or not yet a member.
 //!
 //! Left out: pages for people (`console`), and stopping the node (it is told that it has left).
 
@@ -32,14 +32,20 @@ use tarpc::ServerError;
 use tarpc::context::Context;
 use tarpc::server::{BaseChannel, Channel, Serve};
 
-pub use closed::Closed;
-pub use desk::{Caller, Desk};
-pub use office::{Local, Office, Options};
+pub use closed::UnavailableHandler;
+pub use desk::{AdminHandler, Caller};
+pub use office::{AdminContext, LocalNode, Options};
 
 use crate::transport::{ByteStream, Net};
 use crate::types::{Code, Rejection, TokenDigest, limits};
 use crate::wire::admin::{
     AdminService, AdminServiceRequest, AdminServiceResponse, server_transport,
+};
+
+// Former names, for programs that use them.
+#[doc(hidden)]
+pub use self::{
+    AdminContext as Office, AdminHandler as Desk, LocalNode as Local, UnavailableHandler as Closed,
 };
 
 /// Answers one administrator, whose handshake is done, until they leave. Requests are answered as
@@ -51,30 +57,34 @@ pub async fn serve<S: ByteStream>(stream: S, desk: impl AdminService + Clone) {
 }
 
 /// Hears a member cluster, whose handshake is done, until it leaves.
-pub async fn hear_member<S: ByteStream, N: Net>(stream: S, office: Office<N>, token: TokenDigest) {
+pub async fn hear_member<S: ByteStream, N: Net>(
+    stream: S,
+    office: AdminContext<N>,
+    token: TokenDigest,
+) {
     let message = "a member cluster's token allows no administration here";
     let reason = Rejection::new(Code::Unauthorized, message)
         .hint("it may report its own cluster; use the client token for anything else");
-    let closed = Closed { report: office.node_report(), reason };
-    let desk = Desk::new(office, Caller::Cluster(token));
+    let closed = UnavailableHandler { report: office.node_report(), reason };
+    let desk = AdminHandler::new(office, Caller::Cluster(token));
     let channel = BaseChannel::with_defaults(server_transport(stream));
-    let answers = channel.execute(Hearing { desk, closed });
+    let answers = channel.execute(MemberHandler { desk, closed });
     answers.for_each_concurrent(limits::ADMIN_REQUESTS_MAX, |answer| answer).await;
 }
 
 /// Takes reports, and refuses everything else.
-struct Hearing<N> {
-    desk: Desk<N>,
-    closed: Closed,
+struct MemberHandler<N> {
+    desk: AdminHandler<N>,
+    closed: UnavailableHandler,
 }
 
-impl<N> Clone for Hearing<N> {
+impl<N> Clone for MemberHandler<N> {
     fn clone(&self) -> Self {
-        Hearing { desk: self.desk.clone(), closed: self.closed.clone() }
+        MemberHandler { desk: self.desk.clone(), closed: self.closed.clone() }
     }
 }
 
-impl<N: Net> Serve for Hearing<N> {
+impl<N: Net> Serve for MemberHandler<N> {
     type Req = AdminServiceRequest;
     type Resp = AdminServiceResponse;
 

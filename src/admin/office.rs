@@ -16,9 +16,9 @@ use super::report;
 use crate::bridge;
 use crate::client::admin::{DialError, dial_admin};
 use crate::consensus::{
-    LEADER_WAIT, Leadership, Member, MemberInfo, ProposeError, Replica, Route, Timing, route,
+    ClientRoute, LEADER_WAIT, Leadership, Member, MemberInfo, ProposeError, Replica, Timing, route,
 };
-use crate::delivery::{self, World};
+use crate::delivery::{self, MachinePair};
 use crate::env::{Runtime, TokioRuntime, Watch};
 use crate::machine::{Command, Reply};
 use crate::session;
@@ -42,7 +42,7 @@ const LEADER_WAIT_MIN: Duration = Duration::from_millis(100);
 const PROXIES_PER_LOOK: usize = 5_000;
 
 /// What the node says of itself.
-pub trait Local: Send + Sync + 'static {
+pub trait LocalNode: Send + Sync + 'static {
     /// `healthy`, `stopping`, `disk short`.
     fn state(&self) -> String;
     /// The cluster has let this node go, at its own request: it may stop.
@@ -70,11 +70,11 @@ pub struct Options<N> {
     pub token: String,
     /// Which life of this process it is.
     pub incarnation: u64,
-    pub local: Arc<dyn Local>,
+    pub local: Arc<dyn LocalNode>,
 }
 
 /// The shared part; cheap to clone.
-pub struct Office<N>(Arc<Inner<N>>);
+pub struct AdminContext<N>(Arc<Inner<N>>);
 
 struct Inner<N> {
     options: Options<N>,
@@ -87,18 +87,18 @@ struct Inner<N> {
     reports: Reports,
 }
 
-impl<N> Clone for Office<N> {
+impl<N> Clone for AdminContext<N> {
     fn clone(&self) -> Self {
-        Office(self.0.clone())
+        AdminContext(self.0.clone())
     }
 }
 
-impl<N: Net> Office<N> {
+impl<N: Net> AdminContext<N> {
     /// Opens the office of a node.
-    pub fn new(options: Options<N>) -> Office<N> {
+    pub fn new(options: Options<N>) -> AdminContext<N> {
         let leadership = options.replica.leadership();
         let led_at = std::sync::Mutex::default();
-        let office = Office(Arc::new(Inner {
+        let office = AdminContext(Arc::new(Inner {
             options,
             leadership,
             led_at,
@@ -177,13 +177,13 @@ impl<N: Net> Office<N> {
     }
 
     /// Who has to answer what needs the leader.
-    pub async fn route(&self) -> Result<Route, Rejection> {
+    pub async fn route(&self) -> Result<ClientRoute, Rejection> {
         self.route_within(LEADER_WAIT).await
     }
 
     /// The same, waiting no longer than `most`. An election is waited for; after a longer time
     /// without a leader the caller is told so before its own timeout ends the attempt.
-    pub(super) async fn route_within(&self, most: Duration) -> Result<Route, Rejection> {
+    pub(super) async fn route_within(&self, most: Duration) -> Result<ClientRoute, Rejection> {
         let since = *self.0.unserved_since.lock().unwrap_or_else(PoisonError::into_inner);
         let waited = since.map(|since| self.env().monotonic().saturating_sub(since));
         let wait = LEADER_WAIT.saturating_sub(waited.unwrap_or_default()).max(LEADER_WAIT_MIN);
@@ -418,7 +418,7 @@ impl<N: Net> Office<N> {
     }
 
     /// Looks at the facts, and at what this node, leading, has in memory beside them.
-    pub fn look<T>(&self, look: impl FnOnce(World<'_>) -> T) -> T {
+    pub fn look<T>(&self, look: impl FnOnce(MachinePair<'_>) -> T) -> T {
         let moment = || (self.leadership().tenure, self.replica().now());
         self.replica().read(|facts| self.0.options.transient.see(facts, moment, look))
     }

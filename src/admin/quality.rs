@@ -1,7 +1,7 @@
 //! Quality of service, admins and proxies: what is set, what is inherited, and changes.
 
 use super::audit::unfit;
-use super::office::{Office, after_change};
+use super::office::{AdminContext, after_change};
 use super::report;
 use crate::machine::{self, Admin, Channel, Command, Lane, Machine, Proxy, Reply};
 use crate::transport::Net;
@@ -10,12 +10,12 @@ use crate::types::{
     TypePattern,
 };
 use crate::wire::admin::{
-    AdminChanged, AdminList, AdminReport, ChannelReport, Cut, OfferedType, OfferedTypes, Origin,
-    PropertyReport, PropertyValue, ProxyCreated, ProxyWish, QosFault, QosReport, QosSet,
-    QosValidation, QosWish, Subscribed, Suspension, Target, read_wish, unit,
+    AdminChanged, AdminList, AdminReport, ChannelReport, Cut, OfferedType, OfferedTypes,
+    PropertyReport, PropertyValue, ProxyCreated, ProxySpec, QosFault, QosReport, QosSet, QosSource,
+    QosSpec, QosValidation, Subscribed, Suspension, Target, read_wish, unit,
 };
 
-impl<N: Net> Office<N> {
+impl<N: Net> AdminContext<N> {
     /// What is set for a target and what it inherits, as this node's machine has it.
     pub async fn qos(&self, target: &Target) -> Result<QosReport, Rejection> {
         self.replica().read(|machine| qos_report(machine, target))
@@ -25,7 +25,7 @@ impl<N: Net> Office<N> {
     pub async fn validate_qos(
         &self,
         target: &Target,
-        wish: &QosWish,
+        wish: &QosSpec,
     ) -> Result<QosValidation, Rejection> {
         let (of, level) = (self.machine_target(target)?, target.level());
         let mut answer = QosValidation::new(level, wish);
@@ -42,7 +42,7 @@ impl<N: Net> Office<N> {
     }
 
     /// Sets properties; all of the wish, or nothing.
-    pub async fn set_qos(&self, target: &Target, wish: &QosWish) -> Result<QosSet, Rejection> {
+    pub async fn set_qos(&self, target: &Target, wish: &QosSpec) -> Result<QosSet, Rejection> {
         let changes = understand(target.level(), wish, &target.to_string())?;
         let of = self.machine_target(target)?;
         let cut = cut(self.propose(Command::SetQos { target: of, changes }).await?)?;
@@ -53,7 +53,7 @@ impl<N: Net> Office<N> {
     pub async fn create_channel(
         &self,
         name: &Name,
-        wish: &QosWish,
+        wish: &QosSpec,
     ) -> Result<ChannelReport, Rejection> {
         let changes = understand(Level::Channel, wish, &format!("channel '{name}'"))?;
         let command = Command::CreateChannel { name: name.clone(), qos: qos_of(&changes) };
@@ -77,7 +77,7 @@ impl<N: Net> Office<N> {
         channel: &Name,
         side: Side,
         name: &Name,
-        wish: &QosWish,
+        wish: &QosSpec,
         types: Subscription,
     ) -> Result<AdminChanged, Rejection> {
         let level = side.admin_level();
@@ -117,9 +117,9 @@ impl<N: Net> Office<N> {
     pub async fn create_proxy(
         &self,
         channel: &Name,
-        wish: ProxyWish,
+        wish: ProxySpec,
     ) -> Result<ProxyCreated, Rejection> {
-        let ProxyWish { name, start, admin, qos, types } = wish;
+        let ProxySpec { name, start, admin, qos, types } = wish;
         let changes = understand(Level::Proxy, &qos, &format!("proxy '{name}'"))?;
         let id = self.replica().read(|machine| find_channel(machine, channel).map(Channel::id))?;
         // A proxy that exists keeps its position.
@@ -161,7 +161,7 @@ impl<N: Net> Office<N> {
         let of = self.machine_target(target)?;
         let cut = cut(self.propose(Command::Subscribe { target: of, add, remove }).await?)?;
         let types = self.replica().read(|machine| {
-            let found = Found::new(machine, target)?;
+            let found = ResolvedTarget::new(machine, target)?;
             let admin = found.admin.as_ref().map(|(_, _, admin)| &admin.types);
             let types = found.proxy.map(Proxy::types).or(admin);
             Ok::<_, Rejection>(types.cloned().unwrap_or_default())
@@ -187,12 +187,13 @@ impl<N: Net> Office<N> {
     }
 
     fn machine_target(&self, target: &Target) -> Result<machine::Target, Rejection> {
-        self.replica().read(|machine| Found::new(machine, target).map(|found| found.target()))
+        self.replica()
+            .read(|machine| ResolvedTarget::new(machine, target).map(|found| found.target()))
     }
 }
 
 /// A target with what it inherits from.
-struct Found<'a> {
+struct ResolvedTarget<'a> {
     level: Level,
     channel: &'a Channel,
     /// The admin that is meant, or that of the proxy or lane.
@@ -201,8 +202,8 @@ struct Found<'a> {
     lane: Option<&'a Lane>,
 }
 
-impl<'a> Found<'a> {
-    fn new(machine: &'a Machine, target: &Target) -> Result<Found<'a>, Rejection> {
+impl<'a> ResolvedTarget<'a> {
+    fn new(machine: &'a Machine, target: &Target) -> Result<ResolvedTarget<'a>, Rejection> {
         let name = target.channel();
         let channel = find_channel(machine, name)?;
         let (mut proxy, mut lane) = (None, None);
@@ -228,7 +229,7 @@ impl<'a> Found<'a> {
                 Some((side, known.clone(), found))
             }
         };
-        Ok(Found { level: target.level(), channel, admin, proxy, lane })
+        Ok(ResolvedTarget { level: target.level(), channel, admin, proxy, lane })
     }
 
     fn target(&self) -> machine::Target {
@@ -242,20 +243,20 @@ impl<'a> Found<'a> {
     }
 
     /// What is set on each level, narrowest first; its own is the first.
-    fn levels(&self) -> Vec<(Origin, &Qos)> {
-        let proxy = self.proxy.map(|proxy| (Origin::Proxy, proxy.qos()));
-        let lane = self.lane.map(|lane| (Origin::Lane, lane.qos()));
+    fn levels(&self) -> Vec<(QosSource, &Qos)> {
+        let proxy = self.proxy.map(|proxy| (QosSource::Proxy, proxy.qos()));
+        let lane = self.lane.map(|lane| (QosSource::Lane, lane.qos()));
         let admin = self.admin.as_ref().map(|(side, _, admin)| match side {
-            Side::Consumer => (Origin::Admin, &admin.qos),
-            Side::Supplier => (Origin::SupplierAdmin, &admin.qos),
+            Side::Consumer => (QosSource::Admin, &admin.qos),
+            Side::Supplier => (QosSource::SupplierAdmin, &admin.qos),
         });
-        let channel = Some((Origin::Channel, self.channel.qos()));
+        let channel = Some((QosSource::Channel, self.channel.qos()));
         [proxy, lane, admin, channel].into_iter().flatten().collect()
     }
 }
 
 fn qos_report(machine: &Machine, target: &Target) -> Result<QosReport, Rejection> {
-    let found = Found::new(machine, target)?;
+    let found = ResolvedTarget::new(machine, target)?;
     let levels = found.levels();
     let settable = Property::all().iter().filter(|spec| spec.levels.contains(&found.level));
     let mut properties: Vec<PropertyReport> =
@@ -286,12 +287,12 @@ fn qos_report(machine: &Machine, target: &Target) -> Result<QosReport, Rejection
     })
 }
 
-fn property_report(property: Property, levels: &[(Origin, &Qos)]) -> PropertyReport {
+fn property_report(property: Property, levels: &[(QosSource, &Qos)]) -> PropertyReport {
     let spec = property.spec();
     let show = |value: i64| PropertyValue::new(property, value);
-    let first = |levels: &[(Origin, &Qos)]| {
+    let first = |levels: &[(QosSource, &Qos)]| {
         let set = levels.iter().find_map(|(from, qos)| Some((qos.get(property)?, *from)));
-        set.unwrap_or((spec.default, Origin::Default))
+        set.unwrap_or((spec.default, QosSource::Default))
     };
     let own = levels.first().and_then(|(_, qos)| qos.get(property));
     let (inherited, inherited_from) = first(levels.get(1..).unwrap_or_default());
@@ -311,7 +312,7 @@ fn property_report(property: Property, levels: &[(Origin, &Qos)]) -> PropertyRep
 }
 
 /// The changes of a wish, or a refusal with everything that is wrong with it.
-fn understand(level: Level, wish: &QosWish, what: &str) -> Result<Vec<QosChange>, Rejection> {
+fn understand(level: Level, wish: &QosSpec, what: &str) -> Result<Vec<QosChange>, Rejection> {
     read_wish(level, wish).map_err(|faults| {
         let faults: Vec<String> = faults.into_iter().map(|fault| fault.message).collect();
         Rejection::new(Code::InvalidQos, format!("{what}: {}", faults.join("; ")))

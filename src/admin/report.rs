@@ -4,18 +4,18 @@ use std::collections::BTreeMap;
 
 use super::letters;
 use crate::consensus;
-use crate::delivery::{ProxyStats, Stats, World};
+use crate::delivery::{MachinePair, ProxyStats, Stats};
 use crate::intake::LaneTurns;
 use crate::machine::{Admin, Channel, Lane, Machine, Proxy};
 use crate::session;
 use crate::types::{ChannelId, LaneId, Name, Outcome, Seq, Side};
 use crate::wire::admin::{
-    AdminReport, ChannelEntry, ChannelReport, LaneReport, LetterLedger, Member, MemberEntry,
+    AdminReport, ChannelEntry, ChannelReport, DeadLetterLedger, LaneReport, Member, MemberEntry,
     ProxyReport, Role, SnapshotReport, Suppliers, Turns,
 };
 
 /// One channel with its proxies; nothing in flight, and nothing of its suppliers.
-pub fn channel(world: &World, id: ChannelId) -> Option<ChannelReport> {
+pub fn channel(world: &MachinePair, id: ChannelId) -> Option<ChannelReport> {
     let (machine, defined) = (world.of(id), world.facts.channel(id)?);
     let channel = machine.channel(id)?;
     let history = channel.admission().history;
@@ -51,7 +51,7 @@ fn last_seq(channel: &Channel) -> Seq {
 }
 
 /// What became of the dead letters of a channel, or of those in it.
-fn dead_letters(machine: &Machine, channel: &Channel) -> Option<LetterLedger> {
+fn dead_letters(machine: &Machine, channel: &Channel) -> Option<DeadLetterLedger> {
     match channel.is_dead_letters() {
         true => Some(letters::ledger(channel)),
         false => machine.channel_by_name(&channel.name().dead_letter()).map(letters::ledger),
@@ -78,7 +78,7 @@ pub fn admins(machine: &Machine, channel: &Channel) -> Vec<AdminReport> {
 
 /// What the suppliers of a channel are connected to, and which of it is in use on this node.
 pub fn suppliers(
-    world: &World,
+    world: &MachinePair,
     channel: &Channel,
     connected: &session::Suppliers,
     fared: impl Fn(&[(ChannelId, LaneId)]) -> Vec<LaneTurns>,
@@ -188,7 +188,7 @@ pub fn add_soft_state(channels: &mut [ChannelReport], stats: &Stats) {
 }
 
 /// One line for each channel, by name.
-pub fn entries(world: &World) -> Vec<ChannelEntry> {
+pub fn entries(world: &MachinePair) -> Vec<ChannelEntry> {
     let entry = |channel: &Channel| ChannelEntry {
         id: channel.id(),
         name: channel.name().clone(),

@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use crate::types::{BridgeId, Name, Stamp, Way};
+use crate::types::{BridgeId, Direction, Name, Timestamp};
 
 /// How a bridge is.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub enum State {
+pub enum BridgeState {
     /// There is no connection to the peer, or not to this cluster.
     #[default]
     Connecting,
@@ -25,24 +25,24 @@ pub enum State {
     Unknown,
 }
 
-impl State {
+impl BridgeState {
     /// The stable name used in JSON and tables.
     pub fn as_str(self) -> &'static str {
         match self {
-            State::Connecting => "connecting",
-            State::Running => "running",
-            State::Standby => "standby",
-            State::Blocked => "blocked",
-            State::Replaced => "replaced",
-            State::Paused => "paused",
-            State::Unknown => "unknown",
+            BridgeState::Connecting => "connecting",
+            BridgeState::Running => "running",
+            BridgeState::Standby => "standby",
+            BridgeState::Blocked => "blocked",
+            BridgeState::Replaced => "replaced",
+            BridgeState::Paused => "paused",
+            BridgeState::Unknown => "unknown",
         }
     }
 }
 
 /// What a bridge did since this leader runs it.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Counts {
+pub struct BridgeCounts {
     /// Events given to the destination.
     pub sent: u64,
     /// Events that the destination has, and of which the source was told.
@@ -61,17 +61,17 @@ pub struct Counts {
 
 /// What is known of the events of a leg at its source.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Waiting {
+pub struct LegBacklog {
     pub events: u64,
     /// Bytes of events that its types kept from travelling.
     pub spared_bytes: u64,
     /// When the oldest of them was accepted there; without a connection to the source, when that was lost
     /// at the latest.
-    pub since: Option<Stamp>,
+    pub since: Option<Timestamp>,
 }
 
 /// A leg, by which way it goes and the channel that it comes from.
-pub type LegKey = (Way, Name);
+pub type LegKey = (Direction, Name);
 
 /// How a leg is while there is a connection.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -87,25 +87,29 @@ pub enum LegState {
 
 /// Everything that is told of a bridge.
 #[derive(Debug, Clone, Default)]
-pub struct Progress {
+pub struct BridgeStatus {
     /// Whether there is a connection, and between the right clusters.
-    pub link: State,
+    pub link: BridgeState,
     pub legs: BTreeMap<LegKey, LegState>,
     /// The last thing that went wrong, whether or not it is over.
     pub last_error: Option<String>,
-    pub counts: Counts,
+    pub counts: BridgeCounts,
     /// As far as the source has told.
-    pub waiting: BTreeMap<LegKey, Waiting>,
+    pub waiting: BTreeMap<LegKey, LegBacklog>,
 }
 
-impl Progress {
+impl BridgeStatus {
     /// How the bridge is, all in all.
-    pub fn state(&self) -> State {
+    pub fn state(&self) -> BridgeState {
         let any = |wanted: fn(&LegState) -> bool| self.legs.values().any(wanted);
         match self.link {
-            State::Running if any(|leg| matches!(leg, LegState::Blocked(_))) => State::Blocked,
-            State::Running if any(|leg| *leg == LegState::Beginning) => State::Connecting,
-            State::Running if any(|leg| *leg == LegState::Standby) => State::Standby,
+            BridgeState::Running if any(|leg| matches!(leg, LegState::Blocked(_))) => {
+                BridgeState::Blocked
+            }
+            BridgeState::Running if any(|leg| *leg == LegState::Beginning) => {
+                BridgeState::Connecting
+            }
+            BridgeState::Running if any(|leg| *leg == LegState::Standby) => BridgeState::Standby,
             link => link,
         }
     }
@@ -113,28 +117,28 @@ impl Progress {
 
 /// The progress of all bridges that run here.
 #[derive(Debug, Clone, Default)]
-pub struct Board(Arc<Mutex<BTreeMap<BridgeId, Progress>>>);
+pub struct StatusTable(Arc<Mutex<BTreeMap<BridgeId, BridgeStatus>>>);
 
-impl Board {
+impl StatusTable {
     /// How this bridge fares; `None`: it does not run here.
-    pub fn progress(&self, bridge: BridgeId) -> Option<Progress> {
+    pub fn progress(&self, bridge: BridgeId) -> Option<BridgeStatus> {
         self.lock().get(&bridge).cloned()
     }
 
     /// Whether a bridge that is to carry events has no link to its peer.
     pub(super) fn is_cut(&self, bridge: BridgeId) -> bool {
         let link = self.lock().get(&bridge).map(|progress| progress.link);
-        matches!(link, Some(State::Connecting | State::Replaced))
+        matches!(link, Some(BridgeState::Connecting | BridgeState::Replaced))
     }
 
     /// The place of a bridge that begins to run here, or begins anew.
-    pub(super) fn open(&self, bridge: BridgeId) -> Notes {
+    pub(super) fn open(&self, bridge: BridgeId) -> StatusWriter {
         let mut board = self.lock();
         let progress = board.entry(bridge).or_default();
-        progress.link = State::Connecting;
+        progress.link = BridgeState::Connecting;
         progress.legs.clear();
         drop(board);
-        Notes { board: self.clone(), bridge }
+        StatusWriter { board: self.clone(), bridge }
     }
 
     /// Forgets all bridges but these.
@@ -142,28 +146,28 @@ impl Board {
         self.lock().retain(|bridge, _| bridges(*bridge));
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<BridgeId, Progress>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<BridgeId, BridgeStatus>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 /// Where one bridge writes down how it fares.
 #[derive(Debug, Clone)]
-pub struct Notes {
-    board: Board,
+pub struct StatusWriter {
+    board: StatusTable,
     bridge: BridgeId,
 }
 
-impl Notes {
+impl StatusWriter {
     /// Changes what is written. A bridge that is gone has nothing to say any more.
-    pub fn write(&self, change: impl FnOnce(&mut Progress)) {
+    pub fn write(&self, change: impl FnOnce(&mut BridgeStatus)) {
         if let Some(progress) = self.board.lock().get_mut(&self.bridge) {
             change(progress);
         }
     }
 
     /// Counts something.
-    pub fn count(&self, change: impl FnOnce(&mut Counts)) {
+    pub fn count(&self, change: impl FnOnce(&mut BridgeCounts)) {
         self.write(|progress| change(&mut progress.counts));
     }
 
@@ -173,14 +177,14 @@ impl Notes {
     }
 
     /// Says what is left to carry of a leg.
-    pub fn waiting(&self, key: &LegKey, waiting: Waiting) {
+    pub fn waiting(&self, key: &LegKey, waiting: LegBacklog) {
         self.write(|progress| {
             progress.waiting.insert(key.clone(), waiting);
         });
     }
 
     /// Says how the link is, and what went wrong if something did.
-    pub fn link(&self, state: State, error: Option<String>) {
+    pub fn link(&self, state: BridgeState, error: Option<String>) {
         self.write(|progress| {
             progress.link = state;
             progress.last_error = error.or(progress.last_error.take());

@@ -7,11 +7,11 @@ use futures::future::join_all;
 use tokio::sync::mpsc;
 use tracing::debug;
 
-use super::board::{LegKey, LegState, Notes, State, Waiting};
-use super::keeper::{Home, Pair, propose};
-use super::leg::{Carrier, consuming};
-use super::passage::Passage;
-use super::source::Source;
+use super::board::{BridgeState, LegBacklog, LegKey, LegState, StatusWriter};
+use super::keeper::{HomeCluster, StandbyPair, propose};
+use super::leg::{LegTask, consuming};
+use super::passage::Transform;
+use super::source::SourceProxy;
 use crate::client::{
     AdminClient, AdminError, AdminOptions, Backoff, Client, ConnectionEvent, Options,
     SubscribeOptions,
@@ -22,8 +22,8 @@ use crate::machine::{Bridge, Command};
 use crate::planted::{Bug, planted};
 use crate::transport::Net;
 use crate::types::{
-    Bond, BridgeId, ClusterId, Code, Leg, Rejection, Stamp, Start, Subscription, TokenDigest, Way,
-    limits,
+    BridgeId, ClusterId, Code, Direction, Leg, PinnedClusters, Rejection, Start, Subscription,
+    Timestamp, TokenDigest, limits,
 };
 
 /// Pauses before a bridge or a leg is begun again.
@@ -41,18 +41,18 @@ const LOOK_EVERY: Duration = Duration::from_millis(250);
 const STANDBY_AFTER: Duration = Duration::from_millis(limits::STANDBY_AFTER_MS);
 
 /// A bridge that runs.
-pub struct Crossing<N, E, C> {
-    pub home: Home<N, E, C>,
+pub struct BridgeConnection<N, E, C> {
+    pub home: HomeCluster<N, E, C>,
     pub bridge: Bridge,
-    pub pair: Option<Pair>,
-    pub notes: Notes,
+    pub pair: Option<StandbyPair>,
+    pub notes: StatusWriter,
 }
 
-impl<N: Net, E: Runtime, C: Cluster> Crossing<N, E, C> {
+impl<N: Net, E: Runtime, C: Cluster> BridgeConnection<N, E, C> {
     /// Runs until it is dropped.
     pub async fn run(self) {
         if self.bridge.is_paused() {
-            self.notes.link(State::Paused, None);
+            self.notes.link(BridgeState::Paused, None);
             match self.report().await {}
         }
         self.expect_imports();
@@ -65,8 +65,8 @@ impl<N: Net, E: Runtime, C: Cluster> Crossing<N, E, C> {
                 None => self.meet(patience).await,
             };
             let state = match ended.code {
-                Code::WrongCluster => State::Replaced,
-                _ => State::Connecting,
+                Code::WrongCluster => BridgeState::Replaced,
+                _ => BridgeState::Connecting,
             };
             let said = match ended.hint.as_str() {
                 "" => ended.to_string(),
@@ -79,10 +79,10 @@ impl<N: Net, E: Runtime, C: Cluster> Crossing<N, E, C> {
 
     /// As long as there is no connection, events may wait at the peer that nobody here knows of.
     fn expect_imports(&self) {
-        let since = Some(Stamp(self.home.env.wall().as_micros() as u64));
-        let imports = self.bridge.wish().legs.iter().filter(|leg| leg.way == Way::Import);
+        let since = Some(Timestamp(self.home.env.wall().as_micros() as u64));
+        let imports = self.bridge.wish().legs.iter().filter(|leg| leg.way == Direction::Import);
         imports.for_each(|leg| {
-            self.notes.waiting(&key_of(leg), Waiting { since, ..Waiting::default() });
+            self.notes.waiting(&key_of(leg), LegBacklog { since, ..LegBacklog::default() });
         });
     }
 
@@ -111,7 +111,7 @@ impl<N: Net, E: Runtime, C: Cluster> Crossing<N, E, C> {
                 let message = format!("the peer is this very cluster, {home}");
                 return Err(Rejection::new(Code::NotAllowed, message).hint("check the addresses"));
             }
-            let (bridge, bond) = (self.bridge.id(), Some(Bond { home, peer }));
+            let (bridge, bond) = (self.bridge.id(), Some(PinnedClusters { home, peer }));
             propose(&self.home.facts, Command::BindBridge { bridge, bond }).await
         };
         if let Err(rejection) = met.await {
@@ -124,8 +124,8 @@ impl<N: Net, E: Runtime, C: Cluster> Crossing<N, E, C> {
     }
 
     /// Carries events between the two clusters, until there is no client to one of them any more.
-    async fn cross(&self, bond: Bond, patience: Duration) -> Rejection {
-        let Bond { home, peer } = bond;
+    async fn cross(&self, bond: PinnedClusters, patience: Duration) -> Rejection {
+        let PinnedClusters { home, peer } = bond;
         if home != self.home.cluster {
             let message = "this cluster was made of another, which had the bridge";
             return Rejection::new(Code::WrongCluster, message).hint(RESEED);
@@ -156,7 +156,7 @@ impl<N: Net, E: Runtime, C: Cluster> Crossing<N, E, C> {
             let legs = self.bridge.wish().legs.iter();
             progress.legs = legs.map(|leg| (key_of(leg), LegState::Beginning)).collect();
         });
-        self.notes.link(State::Running, None);
+        self.notes.link(BridgeState::Running, None);
         let legs = self.bridge.wish().legs.iter().map(|leg| self.serve(leg, bond, &here, &there));
         tokio::select! { biased;
             ended = self.watch(remote, local) => ended,
@@ -197,11 +197,11 @@ impl<N: Net, E: Runtime, C: Cluster> Crossing<N, E, C> {
             match event {
                 Some(ConnectionEvent::Connected { .. }) => {
                     cut = None;
-                    self.notes.link(State::Running, None);
+                    self.notes.link(BridgeState::Running, None);
                 }
                 Some(ConnectionEvent::Reconnecting { reason, .. }) => {
                     cut = cut.or(Some(env.monotonic()));
-                    self.notes.link(State::Connecting, Some(reason));
+                    self.notes.link(BridgeState::Connecting, Some(reason));
                 }
                 Some(ConnectionEvent::Gap { .. }) => {}
                 Some(ConnectionEvent::Closed { reason }) => {
@@ -237,8 +237,8 @@ impl<N: Net, E: Runtime, C: Cluster> Crossing<N, E, C> {
     }
 
     /// Carries the events of one leg, for ever; those of another bridge only while that has no link.
-    async fn serve(&self, leg: &Leg, bond: Bond, here: &Client, there: &Client) {
-        let pair = self.pair.filter(|_| leg.way == Way::Export);
+    async fn serve(&self, leg: &Leg, bond: PinnedClusters, here: &Client, there: &Client) {
+        let pair = self.pair.filter(|_| leg.way == Direction::Export);
         let Some(first) = pair.and_then(|pair| pair.first) else {
             return self.carry(leg, bond, here, there).await;
         };
@@ -273,20 +273,20 @@ impl<N: Net, E: Runtime, C: Cluster> Crossing<N, E, C> {
     }
 
     /// Carries the events of one leg, for ever.
-    async fn carry(&self, leg: &Leg, bond: Bond, here: &Client, there: &Client) {
-        let Bond { home, peer } = bond;
+    async fn carry(&self, leg: &Leg, bond: PinnedClusters, here: &Client, there: &Client) {
+        let PinnedClusters { home, peer } = bond;
         let (source, destination, from, to) = match leg.way {
-            Way::Export => (here, there, home, peer),
-            Way::Import => (there, here, peer, home),
+            Direction::Export => (here, there, home, peer),
+            Direction::Import => (there, here, peer, home),
         };
         let wish = self.bridge.wish();
-        let pair = self.pair.filter(|_| leg.way == Way::Export);
-        let mut carrier = Carrier {
+        let pair = self.pair.filter(|_| leg.way == Direction::Export);
+        let mut carrier = LegTask {
             key: key_of(leg),
             to: leg.destination().clone(),
             lane: self.bridge.lane_name(leg),
             source: self.source(leg, peer),
-            passage: Passage {
+            passage: Transform {
                 way: leg.way,
                 known_as: wish.known_as.clone(),
                 beside: pair.and_then(|pair| pair.beside),
@@ -294,7 +294,7 @@ impl<N: Net, E: Runtime, C: Cluster> Crossing<N, E, C> {
                 destination: to,
                 // With a member's token a cluster speaks for itself alone.
                 hops_max: match leg.way {
-                    Way::Export if TokenDigest::of(&wish.token).is_some() => 1,
+                    Direction::Export if TokenDigest::of(&wish.token).is_some() => 1,
                     _ => limits::HOPS_MAX,
                 },
                 dated: false,
@@ -320,7 +320,7 @@ impl<N: Net, E: Runtime, C: Cluster> Crossing<N, E, C> {
         }
     }
 
-    fn source(&self, leg: &Leg, peer: ClusterId) -> Source<C> {
+    fn source(&self, leg: &Leg, peer: ClusterId) -> SourceProxy<C> {
         let options = SubscribeOptions {
             name: Some(self.bridge.proxy_name(leg)),
             qos: self.bridge.wish().proxy_qos(),
@@ -328,7 +328,7 @@ impl<N: Net, E: Runtime, C: Cluster> Crossing<N, E, C> {
             ..consuming(leg.way)
         };
         let (facts, bridge) = (self.home.facts.clone(), self.bridge.id());
-        Source { facts, bridge, peer, leg: leg.clone(), options }
+        SourceProxy { facts, bridge, peer, leg: leg.clone(), options }
     }
 
     /// Waits before the next attempt: longer, unless the last one went well for a while.

@@ -7,15 +7,15 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use tokio::sync::{Notify, oneshot};
 
-use super::board::Board;
-use super::crossing::Crossing;
+use super::board::StatusTable;
+use super::crossing::BridgeConnection;
 use crate::client::Options;
 use crate::delivery::Cluster;
-use crate::env::{Publisher, Runtime, watch};
+use crate::env::{Runtime, WatchSender, watch};
 use crate::machine::{Bridge, Command, Reply};
 use crate::session::Suppliers;
 use crate::transport::Net;
-use crate::types::{Bond, BridgeId, BridgeWish, ClusterId, Code, Rejection, Tenure};
+use crate::types::{BridgeId, BridgeSpec, ClusterId, Code, PinnedClusters, Rejection, Tenure};
 use crate::wire::admin::ClusterReport;
 
 /// Fairness of the intake is between sources: this one is told from sessions, proxies and
@@ -26,7 +26,7 @@ const LOOK_EVERY: Duration = Duration::from_secs(1);
 
 /// What bridges need of their own cluster.
 #[derive(Clone)]
-pub struct Home<N, E, C> {
+pub struct HomeCluster<N, E, C> {
     pub net: N,
     pub env: E,
     /// The facts. Events come and go over ordinary connections.
@@ -47,7 +47,7 @@ pub type Describe = Arc<dyn Fn() -> BoxFuture<'static, ClusterReport> + Send + S
 /// How bridges fare, and who tells them of a change. Cheap to clone.
 #[derive(Clone, Default)]
 pub struct Handle {
-    pub board: Board,
+    pub board: StatusTable,
     changed: Arc<Notify>,
 }
 
@@ -58,7 +58,7 @@ impl Handle {
     }
 }
 
-impl<N, E, C: Cluster> Home<N, E, C> {
+impl<N, E, C: Cluster> HomeCluster<N, E, C> {
     /// See [`Handle::look_again`].
     pub(super) fn look_again(&self) {
         self.handle.look_again();
@@ -80,10 +80,10 @@ pub(super) async fn propose(facts: &impl Cluster, command: Command) -> Result<()
 /// What a running bridge was begun with: with anything else it begins anew.
 #[derive(PartialEq)]
 struct Definition {
-    wish: BridgeWish,
+    wish: BridgeSpec,
     paused: bool,
-    bond: Option<Bond>,
-    pair: Option<Pair>,
+    bond: Option<PinnedClusters>,
+    pair: Option<StandbyPair>,
 }
 
 impl Definition {
@@ -92,37 +92,40 @@ impl Definition {
             wish: bridge.wish().clone(),
             paused: bridge.is_paused(),
             bond: bridge.bond(),
-            pair: Pair::of(bridge, all),
+            pair: StandbyPair::of(bridge, all),
         }
     }
 }
 
 /// Two bridges that share their exports, seen from one of them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Pair {
+pub struct StandbyPair {
     /// The bridge that this one stands by for; `None`: the other stands by for this one.
     pub first: Option<BridgeId>,
     /// The cluster that the other leads to, if there was contact.
     pub beside: Option<ClusterId>,
 }
 
-impl Pair {
-    fn of(bridge: &Bridge, all: &[Bridge]) -> Option<Pair> {
+impl StandbyPair {
+    fn of(bridge: &Bridge, all: &[Bridge]) -> Option<StandbyPair> {
         let first = all.iter().find(|other| bridge.stands_by_for(other.name()));
         let standby = || all.iter().find(|other| other.stands_by_for(bridge.name()));
         let other = first.or_else(standby)?;
-        Some(Pair { first: first.map(Bridge::id), beside: other.bond().map(|bond| bond.peer) })
+        Some(StandbyPair {
+            first: first.map(Bridge::id),
+            beside: other.bond().map(|bond| bond.peer),
+        })
     }
 }
 
 /// A bridge that runs; it ends when this is dropped.
 struct Running {
     definition: Definition,
-    _stop: Publisher<()>,
+    _stop: WatchSender<()>,
 }
 
 /// Runs the bridges whenever this node leads. Never completes.
-pub async fn keep<N: Net, E: Runtime, C: Cluster>(home: Home<N, E, C>) {
+pub async fn keep<N: Net, E: Runtime, C: Cluster>(home: HomeCluster<N, E, C>) {
     let mut tenure = None;
     loop {
         tenure = home.facts.tenure_after(tenure).await;
@@ -134,7 +137,7 @@ pub async fn keep<N: Net, E: Runtime, C: Cluster>(home: Home<N, E, C>) {
 }
 
 /// Runs the bridges as they are defined, until the tenure is over.
-async fn lead<N: Net, E: Runtime, C: Cluster>(home: &Home<N, E, C>, tenure: Option<Tenure>) {
+async fn lead<N: Net, E: Runtime, C: Cluster>(home: &HomeCluster<N, E, C>, tenure: Option<Tenure>) {
     let mut running: BTreeMap<BridgeId, Running> = BTreeMap::new();
     while home.facts.tenure() == tenure {
         let defined: Vec<Bridge> = home.facts.read(|facts| facts.bridges().cloned().collect());
@@ -156,14 +159,14 @@ async fn lead<N: Net, E: Runtime, C: Cluster>(home: &Home<N, E, C>, tenure: Opti
 }
 
 fn begin<N: Net, E: Runtime, C: Cluster>(
-    home: &Home<N, E, C>,
+    home: &HomeCluster<N, E, C>,
     bridge: &Bridge,
     definition: Definition,
 ) -> Running {
     let notes = home.handle.board.open(bridge.id());
     let (home, bridge, pair) = (home.clone(), bridge.clone(), definition.pair);
     let env = home.env.clone();
-    let crossing = Crossing { home, bridge, pair, notes };
+    let crossing = BridgeConnection { home, bridge, pair, notes };
     let (stop, mut stopped) = watch(());
     env.spawn(async move {
         tokio::select! { biased;

@@ -15,10 +15,10 @@ use std::time::Duration;
 
 use tokio::sync::Notify;
 
-use super::board::{LegKey, LegState, Notes, Waiting};
-use super::passage::{Fate, Passage};
-use super::source::Source;
-use super::window::{Room, Window};
+use super::board::{LegBacklog, LegKey, LegState, StatusWriter};
+use super::passage::{Decision, Transform};
+use super::source::SourceProxy;
+use super::window::{SendPermission, SendWindow};
 use crate::client::{
     self, AckRange, Client, Delivery, LaneChoice, PublishOptions, Publisher, Settler,
     SubscribeOptions, Subscriber,
@@ -27,7 +27,7 @@ use crate::delivery::Cluster;
 use crate::env::Runtime;
 use crate::planted::{Bug, planted};
 use crate::session::Suppliers;
-use crate::types::{Code, EventBytes, Name, Rejection, Seq, Stamp, Way};
+use crate::types::{Code, Direction, EventBytes, Name, Rejection, Seq, Timestamp};
 use crate::wire::DATED_SINCE;
 
 /// Bytes of events that a leg takes from its source beforehand, and as many on their way.
@@ -45,9 +45,9 @@ const QUIET_LOOKS: u32 = 4;
 const FOR_EVER: Duration = Duration::from_secs(u32::MAX as u64);
 
 /// How a leg consumes. A proxy that exists may have been changed since: it is taken as it is.
-pub fn consuming(way: Way) -> SubscribeOptions {
+pub fn consuming(way: Direction) -> SubscribeOptions {
     let usual = SubscribeOptions::default();
-    let credit_events = if way == Way::Export { NEAR_EVENTS } else { usual.credit_events };
+    let credit_events = if way == Direction::Export { NEAR_EVENTS } else { usual.credit_events };
     SubscribeOptions {
         credit_events,
         credit_bytes: WINDOW_BYTES as u64,
@@ -57,57 +57,57 @@ pub fn consuming(way: Way) -> SubscribeOptions {
 }
 
 /// What a leg needs to know.
-pub struct Carrier<C> {
+pub struct LegTask<C> {
     pub key: LegKey,
-    pub source: Source<C>,
+    pub source: SourceProxy<C>,
     pub to: Name,
     /// Its lane there.
     pub lane: Name,
-    pub passage: Passage,
+    pub passage: Transform,
     /// Whoever else publishes here.
     pub suppliers: Suppliers,
-    pub notes: Notes,
+    pub notes: StatusWriter,
 }
 
 /// What is on its way, and what is to follow.
-struct Flight<'e, E> {
+struct InFlight<'e, E> {
     env: &'e E,
     /// Whoever else publishes here.
     suppliers: &'e Suppliers,
-    known: Mutex<Known>,
+    known: Mutex<SourceProgress>,
     /// Something was answered: there may be room for more.
     answered: Notify,
 }
 
-struct Known {
+struct SourceProgress {
     /// In the order in which they were sent.
-    sent: VecDeque<Sent>,
-    window: Window,
+    sent: VecDeque<SentEvent>,
+    window: SendWindow,
     /// Events that the source has not delivered yet, about: what it told last, less what was settled
     /// meanwhile.
     behind: u64,
-    /// See [`Waiting::spared_bytes`].
+    /// See [`LegBacklog::spared_bytes`].
     spared_bytes: u64,
     /// Looks in a row without a delivery.
     quiet: u32,
     /// Since when there is no connection to the source: events may wait there that nobody tells of.
-    away: Option<Stamp>,
+    away: Option<Timestamp>,
 }
 
 /// An event on its way.
-struct Sent {
+struct SentEvent {
     /// Its place at the source.
     seq: Seq,
     /// When it was accepted there.
-    accepted: Stamp,
+    accepted: Timestamp,
     /// When it was sent, by the monotonic clock.
     at: Duration,
 }
 
-impl<'e, E: Runtime> Flight<'e, E> {
+impl<'e, E: Runtime> InFlight<'e, E> {
     fn new(env: &'e E, suppliers: &'e Suppliers) -> Self {
-        let window = Window::new(env.monotonic());
-        let known = Known {
+        let window = SendWindow::new(env.monotonic());
+        let known = SourceProgress {
             sent: VecDeque::new(),
             window,
             behind: 0,
@@ -115,19 +115,19 @@ impl<'e, E: Runtime> Flight<'e, E> {
             quiet: 0,
             away: None,
         };
-        Flight { env, suppliers, known: Mutex::new(known), answered: Notify::new() }
+        InFlight { env, suppliers, known: Mutex::new(known), answered: Notify::new() }
     }
 
-    fn lock(&self) -> MutexGuard<'_, Known> {
+    fn lock(&self) -> MutexGuard<'_, SourceProgress> {
         self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Writes down an event that is about to go: before it can be answered.
-    fn goes(&self, seq: Seq, accepted: Stamp) {
+    fn goes(&self, seq: Seq, accepted: Timestamp) {
         let at = self.env.monotonic();
         let mut known = self.lock();
         known.window.sent();
-        known.sent.push_back(Sent { seq, accepted, at });
+        known.sent.push_back(SentEvent { seq, accepted, at });
     }
 
     /// Waits until more events may go: how many.
@@ -139,9 +139,9 @@ impl<'e, E: Runtime> Flight<'e, E> {
                 known.window.room(known.sent.len(), now)
             };
             match room {
-                Room::For(events) => return events,
-                Room::Full => self.answered.notified().await,
-                Room::From(due) => {
+                SendPermission::For(events) => return events,
+                SendPermission::Full => self.answered.notified().await,
+                SendPermission::From(due) => {
                     self.env.sleep(due.saturating_sub(self.env.monotonic())).await;
                 }
             }
@@ -151,7 +151,7 @@ impl<'e, E: Runtime> Flight<'e, E> {
     /// The oldest so many, which were answered.
     fn take(&self, count: u32) -> Vec<Seq> {
         let now = self.env.monotonic();
-        let Known { sent, window, .. } = &mut *self.lock();
+        let SourceProgress { sent, window, .. } = &mut *self.lock();
         let count = sent.len().min(count as usize);
         self.answered.notify_one();
         let answered = sent.drain(..count).map(|event| {
@@ -166,7 +166,7 @@ impl<'e, E: Runtime> Flight<'e, E> {
     fn look(&self, there: bool) {
         let mut known = self.lock();
         if !there {
-            let now = Stamp(self.env.wall().as_micros() as u64);
+            let now = Timestamp(self.env.wall().as_micros() as u64);
             (known.away, known.quiet) = (known.away.or(Some(now)), 0);
             return;
         }
@@ -178,16 +178,16 @@ impl<'e, E: Runtime> Flight<'e, E> {
     }
 
     /// What waits at the source: what it has not delivered, and what the destination has not answered.
-    fn waiting(&self) -> Waiting {
+    fn waiting(&self) -> LegBacklog {
         let known = self.lock();
         let events = known.behind + known.sent.len() as u64;
         let oldest = known.sent.front().map(|event| event.accepted);
         let since = oldest.into_iter().chain(known.away).min();
-        Waiting { events, spared_bytes: known.spared_bytes, since }
+        LegBacklog { events, spared_bytes: known.spared_bytes, since }
     }
 }
 
-impl<C: Cluster> Carrier<C> {
+impl<C: Cluster> LegTask<C> {
     /// Carries events until something ends it: says what.
     pub async fn run<E: Runtime>(
         &mut self,
@@ -215,7 +215,7 @@ impl<C: Cluster> Carrier<C> {
             return Rejection::new(Code::NoLeader, "the connection was gone at once");
         };
         self.passage.dated = there.version >= DATED_SINCE;
-        let (settler, flight) = (subscriber.settler(), Flight::new(env, &self.suppliers));
+        let (settler, flight) = (subscriber.settler(), InFlight::new(env, &self.suppliers));
         tokio::select! { biased;
             ended = self.settle(&publisher, &settler, &flight) => ended,
             ended = self.send(&mut subscriber, &publisher, &flight) => ended,
@@ -229,13 +229,16 @@ impl<C: Cluster> Carrier<C> {
         &self,
         (source, settler): (&Client, &Settler),
         publisher: &Publisher,
-        flight: &Flight<'_, E>,
+        flight: &InFlight<'_, E>,
     ) -> Rejection {
         while !settler.proxy().is_some_and(|proxy| self.source.is_adrift(proxy)) {
             let state = match publisher.hindrance() {
                 Some(rejection) => {
-                    let there =
-                        if self.passage.way == Way::Export { "in the other cluster, " } else { "" };
+                    let there = if self.passage.way == Direction::Export {
+                        "in the other cluster, "
+                    } else {
+                        ""
+                    };
                     LegState::Blocked(format!("{there}'{}': {rejection}", self.to))
                 }
                 None => LegState::Carrying,
@@ -256,7 +259,7 @@ impl<C: Cluster> Carrier<C> {
         &self,
         subscriber: &mut Subscriber,
         publisher: &Publisher,
-        flight: &Flight<'_, E>,
+        flight: &InFlight<'_, E>,
     ) -> Rejection {
         loop {
             let sent = match subscriber.next_batch().await {
@@ -274,7 +277,7 @@ impl<C: Cluster> Carrier<C> {
         mut batch: Vec<Delivery>,
         settler: &Settler,
         publisher: &Publisher,
-        flight: &Flight<'_, E>,
+        flight: &InFlight<'_, E>,
     ) -> Result<(), Rejection> {
         let proxy = settler.proxy().ok_or_else(|| self.source.gone())?;
         // They may have waited here since they came.
@@ -294,16 +297,18 @@ impl<C: Cluster> Carrier<C> {
         let wall = flight.env.wall().as_micros() as u64;
         for delivery in &batch {
             match self.passage.judge(delivery, proxy) {
-                Fate::Goes(event) => going.push((delivery.seq, accepted(delivery, wall), event)),
-                Fate::Echo => {
+                Decision::Goes(event) => {
+                    going.push((delivery.seq, accepted(delivery, wall), event))
+                }
+                Decision::Echo => {
                     staying.push(delivery.seq);
                     echoes += 1;
                 }
-                Fate::Elsewhere => {
+                Decision::Elsewhere => {
                     staying.push(delivery.seq);
                     elsewhere += 1;
                 }
-                Fate::TooFar => {
+                Decision::TooFar => {
                     staying.push(delivery.seq);
                     too_far += 1;
                 }
@@ -332,10 +337,10 @@ impl<C: Cluster> Carrier<C> {
 
     async fn publish<E: Runtime>(
         &self,
-        events: Vec<(Seq, Stamp, EventBytes)>,
+        events: Vec<(Seq, Timestamp, EventBytes)>,
         settler: &Settler,
         publisher: &Publisher,
-        flight: &Flight<'_, E>,
+        flight: &InFlight<'_, E>,
     ) -> Result<(), Rejection> {
         let judged = flight.env.monotonic();
         let mut events = events.into_iter();
@@ -362,7 +367,7 @@ impl<C: Cluster> Carrier<C> {
         &self,
         publisher: &Publisher,
         settler: &Settler,
-        flight: &Flight<'_, E>,
+        flight: &InFlight<'_, E>,
     ) -> Rejection {
         while let Some(ranges) = publisher.acks().await {
             for range in ranges {
@@ -378,11 +383,11 @@ impl<C: Cluster> Carrier<C> {
         &self,
         range: AckRange,
         settler: &Settler,
-        flight: &Flight<'_, E>,
+        flight: &InFlight<'_, E>,
     ) -> Result<(), Rejection> {
         let seqs = flight.take(range.count);
         match range.fate {
-            client::Fate::Accepted { duplicate, .. } => {
+            client::PublishOutcome::Accepted { duplicate, .. } => {
                 settler.ack(&seqs).await?;
                 let events = seqs.len() as u64;
                 self.notes.count(|counts| {
@@ -393,14 +398,15 @@ impl<C: Cluster> Carrier<C> {
                 self.notes.waiting(&self.key, waiting);
                 Ok(())
             }
-            client::Fate::Refused(Rejection { code: Code::Echo, .. }) => {
+            client::PublishOutcome::Refused(Rejection { code: Code::Echo, .. }) => {
                 self.notes.count(|counts| counts.echo_refused += seqs.len() as u64);
                 settler.ack(&seqs).await
             }
-            client::Fate::Refused(rejection) if is_about_the_event(&rejection) => {
+            client::PublishOutcome::Refused(rejection) if is_about_the_event(&rejection) => {
                 self.give_up(&seqs, &rejection, settler).await
             }
-            client::Fate::Refused(rejection) | client::Fate::Unknown(rejection) => Err(rejection),
+            client::PublishOutcome::Refused(rejection)
+            | client::PublishOutcome::Unknown(rejection) => Err(rejection),
         }
     }
 
@@ -420,10 +426,10 @@ impl<C: Cluster> Carrier<C> {
 }
 
 /// When the source accepted an event, by the clock here: its own may be another.
-fn accepted(delivery: &Delivery, wall: u64) -> Stamp {
+fn accepted(delivery: &Delivery, wall: u64) -> Timestamp {
     match delivery.now {
-        Stamp(0) => delivery.accepted,
-        now => Stamp(wall.saturating_sub(now.0.saturating_sub(delivery.accepted.0))),
+        Timestamp(0) => delivery.accepted,
+        now => Timestamp(wall.saturating_sub(now.0.saturating_sub(delivery.accepted.0))),
     }
 }
 

@@ -29,5 +29,12 @@ mod source;
 mod tests;
 mod window;
 
-pub use board::{Board, Counts, LegState, Progress, State, Waiting};
-pub use keeper::{Describe, Handle, Home, keep};
+pub use board::{BridgeCounts, BridgeState, BridgeStatus, LegBacklog, LegState, StatusTable};
+pub use keeper::{Describe, Handle, HomeCluster, keep};
+
+// Former names, for programs that use them.
+#[doc(hidden)]
+pub use self::{
+    BridgeCounts as Counts, BridgeState as State, BridgeStatus as Progress, HomeCluster as Home,
+    LegBacklog as Waiting, StatusTable as Board,
+};

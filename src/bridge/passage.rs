@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 
 use crate::client::Delivery;
-use crate::types::{Address, ClusterId, EventBytes, Name, ProxyId, Route, Stamp, Way};
+use crate::types::{ClusterId, Direction, EventBytes, Name, ProxyId, Recipients, Route, Timestamp};
 
 /// A way from cluster to cluster.
 #[derive(Debug, Clone)]
-pub struct Passage {
-    pub way: Way,
+pub struct Transform {
+    pub way: Direction,
     /// The name of the cluster that has the bridge in addresses of events.
     pub known_as: Option<Name>,
     /// The cluster that the other bridge leads to: what was there need not come this way.
@@ -25,7 +25,7 @@ pub struct Passage {
 
 /// What becomes of an event.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Fate {
+pub enum Decision {
     /// It goes, as these bytes.
     Goes(EventBytes),
     /// It has been at its destination, or at the one beside it.
@@ -36,28 +36,28 @@ pub enum Fate {
     TooFar,
 }
 
-impl Passage {
+impl Transform {
     /// Judges an event that was delivered by the source's `proxy`. Its header and body stay as they
     /// are, byte for byte.
-    pub fn judge(&self, delivery: &Delivery, proxy: ProxyId) -> Fate {
+    pub fn judge(&self, delivery: &Delivery, proxy: ProxyId) -> Decision {
         let event = &delivery.event;
         let route = event.route();
         let passed = |cluster| route.as_ref().is_some_and(|route| route.passed(cluster));
         if passed(self.destination) || self.beside.is_some_and(passed) {
-            return Fate::Echo;
+            return Decision::Echo;
         }
         if self.leads_away(event) {
-            return Fate::Elsewhere;
+            return Decision::Elsewhere;
         }
         let begins = route.is_none();
         let first = route.as_ref().and_then(Route::first_place).map(|(_, place)| place);
         let mut path = route.map(|route| route.path).unwrap_or_default();
         if path.len() >= self.hops_max {
-            return Fate::TooFar;
+            return Decision::TooFar;
         }
         path.push(self.source);
         let (seq, floor) = (delivery.seq, delivery.settled_below);
-        let accepted = if self.dated { delivery.accepted } else { Stamp(0) };
+        let accepted = if self.dated { delivery.accepted } else { Timestamp(0) };
         let route = Route { path, proxy, seq, floor, accepted, first };
         let mut routed = event.routed(&route);
         if begins {
@@ -73,7 +73,7 @@ impl Passage {
             routed = routed.having_waited(delivery.now.millis_since(delivery.accepted));
         }
         let priority = self.priorities.get(&event.qos().priority);
-        Fate::Goes(match priority {
+        Decision::Goes(match priority {
             Some(priority) => routed.prioritized(*priority),
             None => routed,
         })
@@ -82,11 +82,11 @@ impl Passage {
     /// Whether an event has an address that is not this way. Beyond the peer there may be any cluster;
     /// what comes in stays here.
     fn leads_away(&self, event: &EventBytes) -> bool {
-        let Some(address) = Address::of(event) else { return false };
+        let Some(address) = Recipients::of(event) else { return false };
         let known_as = self.known_as.as_ref();
         match self.way {
-            Way::Export => known_as.is_some_and(|name| address.is_only(name)),
-            Way::Import => !known_as.is_some_and(|name| address.includes(name)),
+            Direction::Export => known_as.is_some_and(|name| address.is_only(name)),
+            Direction::Import => !known_as.is_some_and(|name| address.includes(name)),
         }
     }
 }

@@ -5,12 +5,12 @@ use tracing::warn;
 use super::keeper::propose;
 use crate::client::{Client, Delivery, SubscribeOptions, Subscriber};
 use crate::delivery::Cluster;
-use crate::machine::{Command, Machine, Mooring};
-use crate::types::{BridgeId, ClusterId, Code, Leg, ProxyId, Rejection, Start, Way};
+use crate::machine::{Command, ImportBinding, Machine};
+use crate::types::{BridgeId, ClusterId, Code, Direction, Leg, ProxyId, Rejection, Start};
 use crate::wire::MOORINGS_SINCE;
 
 /// The proxy that the events of a leg wait at.
-pub struct Source<C> {
+pub struct SourceProxy<C> {
     /// Of the cluster that has the bridge.
     pub facts: C,
     pub bridge: BridgeId,
@@ -20,7 +20,7 @@ pub struct Source<C> {
     pub options: SubscribeOptions,
 }
 
-impl<C: Cluster> Source<C> {
+impl<C: Cluster> SourceProxy<C> {
     /// Attaches to the proxy. Which one an import has found is a fact before anything is taken from it.
     pub async fn attach(&self, client: &Client) -> Result<Subscriber, Rejection> {
         let mut from = if self.options.from == Start::All { Start::All } else { self.start() };
@@ -61,7 +61,9 @@ impl<C: Cluster> Source<C> {
     pub fn is_adrift(&self, proxy: ProxyId) -> bool {
         match self.facts.read(|facts| self.mooring(facts).map(|at| (at.peer, at.proxy))) {
             Some(known) => known != (self.peer, Some(proxy)),
-            None => self.leg.way == Way::Import && self.facts.common_version() >= MOORINGS_SINCE,
+            None => {
+                self.leg.way == Direction::Import && self.facts.common_version() >= MOORINGS_SINCE
+            }
         }
     }
 
@@ -81,11 +83,11 @@ impl<C: Cluster> Source<C> {
         self.facts.read(|facts| {
             let into = facts.channel_by_name(&self.leg.local);
             let remembers = into.is_some_and(|channel| !channel.admission().best_effort);
-            self.mooring(facts).filter(|_| remembers).map_or(Start::New, Mooring::start)
+            self.mooring(facts).filter(|_| remembers).map_or(Start::New, ImportBinding::start)
         })
     }
 
-    fn mooring<'f>(&self, facts: &'f Machine) -> Option<&'f Mooring> {
+    fn mooring<'f>(&self, facts: &'f Machine) -> Option<&'f ImportBinding> {
         facts.bridges().find(|bridge| bridge.id() == self.bridge)?.mooring(&self.leg)
     }
 }

@@ -5,18 +5,19 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
-use super::passage::{Fate, Passage};
-use super::{Handle, Home, State, keep};
+use super::passage::{Decision, Transform};
+use super::{BridgeState, Handle, HomeCluster, keep};
 use crate::client::{Client, Delivery, LaneChoice, Options, PublishOptions};
 use crate::delivery::testing::FakeCluster;
 use crate::delivery::{self, Cluster};
-use crate::env::{Publisher, TokioRuntime, Watch, watch};
+use crate::env::{TokioRuntime, Watch, WatchSender, watch};
 use crate::machine::{Command, Machine, Target};
 use crate::session;
 use crate::transport::{Listener, MemNet, MemStream, Net, split};
 use crate::types::{
-    BridgeWish, ClusterId, Code, DedupKey, Event, LaneId, Leg, Name, NodeId, Outcome, Place,
-    Property, ProxyId, Qos, Rejection, Route, Stamp, Start, Tenure, Value, Way, limits,
+    BridgeSpec, ClusterId, Code, DedupKey, Direction, Event, HopPosition, LaneId, Leg, Name,
+    NodeId, Outcome, Property, ProxyId, Qos, Rejection, Route, Start, Tenure, Timestamp, Value,
+    limits,
 };
 use crate::wire::{Greeting, Hello, Welcome, newest_version};
 
@@ -40,7 +41,7 @@ impl Town {
         name: &str,
         id: u64,
         event_bytes_max: u32,
-    ) -> (Town, Publisher<bool>) {
+    ) -> (Town, WatchSender<bool>) {
         let facts = FakeCluster::new();
         let delivery = delivery::start(facts.clone(), facts.time());
         let (stop, stopping) = watch(false);
@@ -79,7 +80,7 @@ impl Town {
             cluster: self.facts.clone(),
             delivery: self.delivery.clone(),
             suppliers: self.suppliers.clone(),
-            audience: session::Audience::default(),
+            audience: session::SubscriberCount::default(),
             refusals: session::Refusals::default(),
             env: self.facts.time(),
             home: self.id,
@@ -108,30 +109,30 @@ struct Rig {
     net: MemNet,
     here: Town,
     there: Town,
-    home: Home<MemNet, TokioRuntime, FakeCluster>,
+    home: HomeCluster<MemNet, TokioRuntime, FakeCluster>,
     keeper: tokio::task::JoinHandle<()>,
     supplier: Client,
-    _stop: [Publisher<bool>; 2],
+    _stop: [WatchSender<bool>; 2],
 }
 
 impl Rig {
-    async fn new(event_bytes_max: u32, ways: &[Way]) -> Rig {
+    async fn new(event_bytes_max: u32, ways: &[Direction]) -> Rig {
         let net = MemNet::new("bridge");
         let (here, stop_here) = Town::found(&net, "here", 1, 1 << 20).await;
         let (there, stop_there) = Town::found(&net, "there", 2, event_bytes_max).await;
         let env = TokioRuntime::new();
         let channel = Name::default_channel();
-        let leg = |way: &Way| Leg {
+        let leg = |way: &Direction| Leg {
             way: *way,
             local: channel.clone(),
             remote: channel.clone(),
             types: Default::default(),
         };
         let legs = ways.iter().map(leg).collect();
-        let wish = BridgeWish { servers: vec!["there:1".into()], legs, ..Default::default() };
+        let wish = BridgeSpec { servers: vec!["there:1".into()], legs, ..Default::default() };
         here.facts
             .apply(Command::DefineBridge { name: Name::new("b").unwrap(), wish: Box::new(wish) });
-        let home = Home {
+        let home = HomeCluster {
             net: net.clone(),
             env: env.clone(),
             facts: here.facts.clone(),
@@ -155,7 +156,7 @@ impl Rig {
         lane.publish_all(&events).await.unwrap();
     }
 
-    fn state(&self) -> Option<State> {
+    fn state(&self) -> Option<BridgeState> {
         let bridge =
             self.here.facts.read(|facts| facts.bridges().next().map(|bridge| bridge.id()))?;
         self.home.handle.board.progress(bridge).map(|progress| progress.state())
@@ -173,7 +174,7 @@ fn waiting(facts: &Machine) -> u64 {
 
 #[tokio::test]
 async fn what_a_bridge_brings_is_not_published_there() {
-    let rig = Rig::new(1 << 20, &[Way::Export]).await;
+    let rig = Rig::new(1 << 20, &[Direction::Export]).await;
     rig.publish(&["one", "two"]).await;
     rig.there.until("both are there", |facts| accepted(facts) == 2).await;
     assert!(rig.here.suppliers.published() > 0);
@@ -183,13 +184,13 @@ async fn what_a_bridge_brings_is_not_published_there() {
 /// What was carried over since the backup it does not know, so all of it would come twice.
 #[tokio::test]
 async fn a_source_restored_from_a_backup_sends_nothing() {
-    let mut rig = Rig::new(1 << 20, &[Way::Export]).await;
+    let mut rig = Rig::new(1 << 20, &[Direction::Export]).await;
     rig.publish(&["before"]).await;
     rig.there.until("it is there", |facts| accepted(facts) == 1).await;
     rig.keeper.abort();
-    rig.home = Home { cluster: ClusterId(7), handle: Handle::default(), ..rig.home };
+    rig.home = HomeCluster { cluster: ClusterId(7), handle: Handle::default(), ..rig.home };
     rig.keeper = tokio::spawn(keep(rig.home.clone()));
-    until("it is told from the first", || rig.state() == Some(State::Replaced)).await;
+    until("it is told from the first", || rig.state() == Some(BridgeState::Replaced)).await;
     rig.publish(&["after"]).await;
     sleep(Duration::from_millis(50)).await;
     assert_eq!(rig.there.facts.read(accepted), 1);
@@ -197,7 +198,7 @@ async fn a_source_restored_from_a_backup_sends_nothing() {
 
 #[tokio::test]
 async fn an_event_is_settled_when_the_destination_has_it() {
-    let rig = Rig::new(1 << 20, &[Way::Export]).await;
+    let rig = Rig::new(1 << 20, &[Direction::Export]).await;
     rig.publish(&["first"]).await;
     rig.here.until("it is settled", |facts| waiting(facts) == 0).await;
     rig.there.until("it is there", |facts| accepted(facts) == 1).await;
@@ -217,7 +218,7 @@ async fn an_event_is_settled_when_the_destination_has_it() {
 
 #[tokio::test]
 async fn only_a_bridge_says_where_an_event_has_been() {
-    let rig = Rig::new(1 << 20, &[Way::Export]).await;
+    let rig = Rig::new(1 << 20, &[Direction::Export]).await;
     let route = Route::plain(&[9], 4, 7);
     let event = Event { route: Some(route), ..Event::of_body("received, and published again") };
     for (bridged, taken) in [(true, 1), (false, 2)] {
@@ -231,7 +232,7 @@ async fn only_a_bridge_says_where_an_event_has_been() {
 
 #[tokio::test]
 async fn what_is_refused_for_good_becomes_a_dead_letter_and_the_rest_goes_on() {
-    let rig = Rig::new(500, &[Way::Export]).await;
+    let rig = Rig::new(500, &[Direction::Export]).await;
     rig.publish(&["small", &"x".repeat(1000), "as small"]).await;
     rig.here.until("all is settled", |facts| waiting(facts) == 0).await;
     assert_eq!(rig.there.facts.read(accepted), 2);
@@ -244,10 +245,10 @@ async fn what_is_refused_for_good_becomes_a_dead_letter_and_the_rest_goes_on() {
 
 #[tokio::test]
 async fn a_cut_link_is_a_state_and_what_waits_goes_on_after_it() {
-    let rig = Rig::new(1 << 20, &[Way::Export, Way::Import]).await;
-    until("it runs", || rig.state() == Some(State::Running)).await;
+    let rig = Rig::new(1 << 20, &[Direction::Export, Direction::Import]).await;
+    until("it runs", || rig.state() == Some(BridgeState::Running)).await;
     rig.net.cut("bridge", "there");
-    until("the cut is seen", || rig.state() == Some(State::Connecting)).await;
+    until("the cut is seen", || rig.state() == Some(BridgeState::Connecting)).await;
     rig.publish(&["meanwhile"]).await;
     assert_eq!(rig.there.facts.read(accepted), 0);
     rig.net.heal("bridge", "there");
@@ -255,14 +256,14 @@ async fn a_cut_link_is_a_state_and_what_waits_goes_on_after_it() {
     // It waits for the import there, and does not come back.
     rig.there.until("its echo was refused", |facts| waiting(facts) == 0).await;
     assert_eq!(rig.here.facts.read(accepted), 1);
-    until("it runs again", || rig.state() == Some(State::Running)).await;
+    until("it runs again", || rig.state() == Some(BridgeState::Running)).await;
 }
 
 /// What ended here is not missed there, and an order other than that of sequences is no repeat.
 #[tokio::test]
 async fn events_cross_whatever_their_ends_and_their_order_are() {
-    let rig = Rig::new(1 << 20, &[Way::Export]).await;
-    until("it runs", || rig.state() == Some(State::Running)).await;
+    let rig = Rig::new(1 << 20, &[Direction::Export]).await;
+    until("it runs", || rig.state() == Some(BridgeState::Running)).await;
     let channel = Name::default_channel();
     let (bridge, proxy) = rig.here.facts.read(|facts| {
         (facts.bridges().next().unwrap().id(), facts.all_proxies().next().unwrap().id())
@@ -272,7 +273,7 @@ async fn events_cross_whatever_their_ends_and_their_order_are() {
         rig.home.handle.look_again();
     };
     pause(true);
-    until("it is paused", || rig.state() == Some(State::Paused)).await;
+    until("it is paused", || rig.state() == Some(BridgeState::Paused)).await;
     let urgent = (Property::OrderPolicy, Qos::parse(Property::OrderPolicy, "priority").unwrap());
     rig.here.facts.apply(Command::SetQos { target: Target::Proxy(proxy), changes: vec![urgent] });
     let reader = |facts: &Machine| Command::CreateProxy {
@@ -302,8 +303,8 @@ async fn events_cross_whatever_their_ends_and_their_order_are() {
     assert_eq!(expired, 1);
 }
 
-fn passage(way: Way, known_as: Option<&str>) -> Passage {
-    Passage {
+fn passage(way: Direction, known_as: Option<&str>) -> Transform {
+    Transform {
         way,
         known_as: known_as.map(|name| Name::new(name).unwrap()),
         beside: None,
@@ -324,10 +325,10 @@ fn delivery(event: &Event) -> Delivery {
         delivery: 1,
         maybe_redelivered: false,
         fencing: 0,
-        accepted: Stamp(0),
+        accepted: Timestamp(0),
         dead_letter: None,
         settled_below: 6,
-        now: Stamp(0),
+        now: Timestamp(0),
         pending: 2,
         event: event.encode().unwrap(),
     }
@@ -335,7 +336,7 @@ fn delivery(event: &Event) -> Delivery {
 
 #[test]
 fn events_go_where_they_have_not_been_and_not_too_far() {
-    let passage = passage(Way::Export, None);
+    let passage = passage(Direction::Export, None);
     let event = Event { priority: 5, ..Event::of_body("x") };
     let with_path = |path: &[u64]| {
         let route = Route::plain(path, 9, 9);
@@ -343,7 +344,7 @@ fn events_go_where_they_have_not_been_and_not_too_far() {
     };
     let judge = |path: &[u64]| passage.judge(&delivery(&with_path(path)), ProxyId(4));
     for (path, expected) in [(&[][..], &[1][..]), (&[3, 4], &[3, 4, 1])] {
-        let Fate::Goes(sent) = judge(path) else { panic!("{path:?}") };
+        let Decision::Goes(sent) = judge(path) else { panic!("{path:?}") };
         let sent = sent.decode().unwrap();
         let route = sent.route.clone().unwrap();
         let ids: Vec<u64> = route.path.iter().map(|cluster| cluster.0).collect();
@@ -352,17 +353,17 @@ fn events_go_where_they_have_not_been_and_not_too_far() {
         assert_eq!(Event { route: None, priority: 5, ..sent.clone() }, event);
         assert_eq!(sent.priority, -1);
     }
-    assert_eq!(judge(&[3, 2]), Fate::Echo);
-    assert_eq!(judge(&[9; limits::HOPS_MAX]), Fate::TooFar);
+    assert_eq!(judge(&[3, 2]), Decision::Echo);
+    assert_eq!(judge(&[9; limits::HOPS_MAX]), Decision::TooFar);
     // With a member's token only what began here goes.
-    let own = Passage { hops_max: 1, ..passage };
-    assert!(matches!(own.judge(&delivery(&event), ProxyId(4)), Fate::Goes(_)));
-    assert_eq!(own.judge(&delivery(&with_path(&[3])), ProxyId(4)), Fate::TooFar);
+    let own = Transform { hops_max: 1, ..passage };
+    assert!(matches!(own.judge(&delivery(&event), ProxyId(4)), Decision::Goes(_)));
+    assert_eq!(own.judge(&delivery(&with_path(&[3])), ProxyId(4)), Decision::TooFar);
 }
 
 #[test]
 fn what_is_addressed_goes_to_those_clusters_alone() {
-    use Way::{Export, Import};
+    use Direction::{Export, Import};
     for (to, way, known_as, goes) in [
         (None, Import, None, true),
         (None, Import, Some("eu"), true),
@@ -383,7 +384,8 @@ fn what_is_addressed_goes_to_those_clusters_alone() {
         event.header.variable =
             to.map(|to| ("to".into(), Value::Text(to.into()))).into_iter().collect();
         let fate = passage(way, known_as).judge(&delivery(&event), ProxyId(4));
-        let expected = if goes { matches!(fate, Fate::Goes(_)) } else { fate == Fate::Elsewhere };
+        let expected =
+            if goes { matches!(fate, Decision::Goes(_)) } else { fate == Decision::Elsewhere };
         assert!(expected, "{way} to {to:?} where this is {known_as:?}: {fate:?}");
     }
 }
@@ -391,14 +393,14 @@ fn what_is_addressed_goes_to_those_clusters_alone() {
 #[test]
 fn an_event_keeps_its_first_place_and_no_key_of_its_supplier() {
     let hop = |path: &[u64], seq, first| {
-        let accepted = Stamp(5);
+        let accepted = Timestamp(5);
         Route { accepted, first, ..Route::plain(path, 9, seq) }
     };
-    let place = Place { proxy: ProxyId(9), seq: 3, accepted: Stamp(5) };
-    let passage = passage(Way::Export, None);
-    let judge = |passage: &Passage, event: &Event| {
-        let came = Delivery { accepted: Stamp(7), now: Stamp(7), ..delivery(event) };
-        let Fate::Goes(sent) = passage.judge(&came, ProxyId(4)) else { panic!("it stays") };
+    let place = HopPosition { proxy: ProxyId(9), seq: 3, accepted: Timestamp(5) };
+    let passage = passage(Direction::Export, None);
+    let judge = |passage: &Transform, event: &Event| {
+        let came = Delivery { accepted: Timestamp(7), now: Timestamp(7), ..delivery(event) };
+        let Decision::Goes(sent) = passage.judge(&came, ProxyId(4)) else { panic!("it stays") };
         let sent = sent.decode().unwrap();
         assert_eq!(Event { route: None, dedup: None, ..sent.clone() }, Event::of_body("x"));
         (sent.route.map(|route| (route.seq, route.accepted, route.first)), sent.dedup)
@@ -410,9 +412,13 @@ fn an_event_keeps_its_first_place_and_no_key_of_its_supplier() {
         (Some(hop(&[8, 3], 6, None)), None),
     ] {
         let event = Event { route, ..Event::of_body("x") };
-        assert_eq!(judge(&passage, &event).0, Some((7, Stamp(7), first)));
-        let before = Passage { dated: false, ..passage.clone() };
-        assert_eq!(judge(&before, &event).0, Some((7, Stamp(0), None)), "version 10 knows neither");
+        assert_eq!(judge(&passage, &event).0, Some((7, Timestamp(7), first)));
+        let before = Transform { dated: false, ..passage.clone() };
+        assert_eq!(
+            judge(&before, &event).0,
+            Some((7, Timestamp(0), None)),
+            "version 10 knows neither"
+        );
     }
 
     // A key tells repeats where it was published, and nowhere else; those of earlier bridges everywhere.
@@ -422,8 +428,8 @@ fn an_event_keeps_its_first_place_and_no_key_of_its_supplier() {
 
     let routed = delivery(&Event { route: Some(hop(&[8, 3], 6, None)), ..Event::of_body("x") });
     for (beside, echo) in [(3, true), (4, false)] {
-        let passage = Passage { beside: Some(ClusterId(beside)), ..passage.clone() };
-        assert_eq!(passage.judge(&routed, ProxyId(4)) == Fate::Echo, echo, "{beside}");
+        let passage = Transform { beside: Some(ClusterId(beside)), ..passage.clone() };
+        assert_eq!(passage.judge(&routed, ProxyId(4)) == Decision::Echo, echo, "{beside}");
     }
 }
 
@@ -444,9 +450,9 @@ fn what_is_left_of_a_timeout_travels() {
         (99_000, None, (1, 3, 8)),
         (7_000, Some(Box::new(letter)), (0, 0, 0)),
     ] {
-        let (now, accepted) = (Stamp(now), Stamp(3_000));
+        let (now, accepted) = (Timestamp(now), Timestamp(3_000));
         let came = Delivery { now, accepted, dead_letter, ..delivery(&timed) };
-        let Fate::Goes(sent) = passage(Way::Export, None).judge(&came, ProxyId(4)) else {
+        let Decision::Goes(sent) = passage(Direction::Export, None).judge(&came, ProxyId(4)) else {
             panic!("it stays")
         };
         let sent = sent.qos();

@@ -33,7 +33,7 @@ const GAP_MAX: Duration = Duration::from_secs(1);
 
 /// The window of a leg.
 #[derive(Debug)]
-pub struct Window {
+pub struct SendWindow {
     size: usize,
     /// Whether events have had to wait for it since the last change.
     was_full: bool,
@@ -55,7 +55,7 @@ pub struct Window {
 
 /// Whether more events may go.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Room {
+pub enum SendPermission {
     /// So many, at least one.
     For(usize),
     /// Not before an answer comes.
@@ -64,10 +64,10 @@ pub enum Room {
     From(Duration),
 }
 
-impl Window {
+impl SendWindow {
     /// A window for a way that nothing is known about.
     pub fn new(now: Duration) -> Self {
-        Window {
+        SendWindow {
             size: SIZE_MIN,
             was_full: false,
             answered: 0,
@@ -90,26 +90,26 @@ impl Window {
     }
 
     /// How many more events may go at `now` while so many are on their way.
-    pub fn room(&mut self, on_way: usize, now: Duration) -> Room {
+    pub fn room(&mut self, on_way: usize, now: Duration) -> SendPermission {
         if now >= self.shares_until {
             return match self.size.saturating_sub(on_way) {
                 0 => {
                     self.was_full = true;
-                    Room::Full
+                    SendPermission::Full
                 }
-                free => Room::For(free),
+                free => SendPermission::For(free),
             };
         }
         if self.left > 0 {
-            return Room::For(self.left);
+            return SendPermission::For(self.left);
         }
         let room = if now < self.next_burst {
-            Room::From(self.next_burst)
+            SendPermission::From(self.next_burst)
         } else if on_way + BURST > self.size {
-            Room::Full
+            SendPermission::Full
         } else {
             (self.left, self.next_burst) = (BURST, now + self.gap);
-            return Room::For(BURST);
+            return SendPermission::For(BURST);
         };
         self.was_full = true;
         room
@@ -167,7 +167,7 @@ mod tests {
     /// then.
     fn run(delay: Duration, rate: usize, shares: bool) -> (usize, usize) {
         const TICK: Duration = Duration::from_millis(1);
-        let mut window = Window::new(Duration::ZERO);
+        let mut window = SendWindow::new(Duration::ZERO);
         // What arrives at the destination when, what waits there, and what is answered when; each with
         // the time it was sent, and a number of events.
         let mut flying: VecDeque<(Duration, Duration, usize)> = VecDeque::new();
@@ -183,7 +183,7 @@ mod tests {
                 crossed += if tick >= 9_000 { events } else { 0 };
             }
             window.hear(if shares { u64::from(tick) } else { 0 }, now);
-            if let Room::For(events) = window.room(on_way, now) {
+            if let SendPermission::For(events) = window.room(on_way, now) {
                 on_way += events;
                 (0..events).for_each(|_| window.sent());
                 flying.push_back((now + delay / 2, now, events));
@@ -224,10 +224,10 @@ mod tests {
 
     #[test]
     fn a_way_that_is_not_filled_leaves_the_window_alone() {
-        let mut window = Window::new(Duration::ZERO);
+        let mut window = SendWindow::new(Duration::ZERO);
         for ms in 1..10_000 {
             let now = Duration::from_millis(ms);
-            assert!(matches!(window.room(1, now), Room::For(_)));
+            assert!(matches!(window.room(1, now), SendPermission::For(_)));
             window.sent();
             window.answered(Duration::from_millis(2), now);
         }
@@ -236,10 +236,10 @@ mod tests {
 
     #[test]
     fn a_destination_that_was_full_for_hours_is_not_waited_for_again() {
-        let mut window = Window::new(Duration::ZERO);
+        let mut window = SendWindow::new(Duration::ZERO);
         let mut now = Duration::from_secs(7200);
         for _ in 0..4 {
-            let Room::For(events) = window.room(0, now) else { panic!("{window:?}") };
+            let SendPermission::For(events) = window.room(0, now) else { panic!("{window:?}") };
             (0..events).for_each(|_| window.sent());
             (0..events).for_each(|_| window.answered(now, now));
             now += GAP_MAX;

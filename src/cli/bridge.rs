@@ -7,7 +7,9 @@ use serde::Serialize;
 use super::args::{Bridge, BridgeAdd, Common};
 use super::exit::{Exit, Failure};
 use super::{asked, connect_admin, output};
-use crate::types::{BridgeWish, Code, Leg, Level, Name, Property, Rejection, TypePattern, Way};
+use crate::types::{
+    BridgeSpec, Code, Direction, Leg, Level, Name, Property, Rejection, TypePattern,
+};
 use crate::wire::admin::{Answer, BridgeChange, BridgeReport};
 
 /// Runs a `bridge` command.
@@ -57,12 +59,12 @@ pub async fn run(common: &Common, command: &Bridge) -> Result<Exit, Failure> {
     Ok(Exit::Ok)
 }
 
-fn wish(flags: &BridgeAdd) -> Result<BridgeWish, Failure> {
-    let mut legs = legs(Way::Export, &flags.export, flags.export_as.as_ref())?;
-    legs.extend(self::legs(Way::Import, &flags.import, flags.import_as.as_ref())?);
+fn wish(flags: &BridgeAdd) -> Result<BridgeSpec, Failure> {
+    let mut legs = legs(Direction::Export, &flags.export, flags.export_as.as_ref())?;
+    legs.extend(self::legs(Direction::Import, &flags.import, flags.import_as.as_ref())?);
     let token = flags.peer_token_file.as_ref().map(|path| token_in(path));
     let own = [(Property::RateLimit, flags.rate), (Property::MaximumBatchSize, flags.batch)];
-    Ok(BridgeWish {
+    Ok(BridgeSpec {
         tag: 0,
         servers: flags.to.clone(),
         token: token.transpose()?.unwrap_or_default(),
@@ -89,7 +91,7 @@ fn token_in(path: &Path) -> Result<String, Failure> {
 
 /// One leg for each channel, with all types that are named for it.
 fn legs(
-    way: Way,
+    way: Direction,
     asked: &[(Name, Option<TypePattern>)],
     renamed: Option<&Name>,
 ) -> Result<Vec<Leg>, Failure> {
@@ -114,8 +116,8 @@ fn legs(
                 .hint("define a bridge for each channel that is to have another name"));
         };
         match way {
-            Way::Export => leg.remote = renamed.clone(),
-            Way::Import => leg.local = renamed.clone(),
+            Direction::Export => leg.remote = renamed.clone(),
+            Direction::Import => leg.local = renamed.clone(),
         }
     }
     Ok(legs)

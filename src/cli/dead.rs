@@ -13,7 +13,8 @@ use super::{connect_admin, output};
 use crate::client::AdminClient;
 use crate::types::{EventBytes, Name, Seq, SeqRange, SeqRanges, limits};
 use crate::wire::admin::{
-    Answer, LetterList, LetterOutcome, LetterReport, LetterResult, LetterShown, LettersDone,
+    Answer, DeadLetterDetail, DeadLetterList, DeadLetterOutcome, DeadLetterReport,
+    DeadLetterResult, DeadLettersDone,
 };
 
 /// Runs a `dead` command.
@@ -44,7 +45,7 @@ async fn list(
     channel: &Name,
     from: Seq,
     limit: u64,
-) -> Result<Answer<LetterList>, Failure> {
+) -> Result<Answer<DeadLetterList>, Failure> {
     let page = |left: u64| left.min(limits::LETTERS_PER_COMMAND_MAX) as u32;
     let mut answer = admin.dead_letters(channel, from, page(limit)).await?;
     loop {
@@ -61,8 +62,8 @@ async fn list(
     }
 }
 
-fn table(answer: &Answer<LetterList>) -> String {
-    let LetterList { ledger, letters } = &answer.value;
+fn table(answer: &Answer<DeadLetterList>) -> String {
+    let DeadLetterList { ledger, letters } = &answer.value;
     if ledger.kept == 0 {
         return format!("no dead letters in {}{}", ledger.dead_channel, ended(answer));
     }
@@ -94,7 +95,7 @@ fn table(answer: &Answer<LetterList>) -> String {
 }
 
 /// What became of those that are not there any more, where there are such.
-fn ended(answer: &Answer<LetterList>) -> String {
+fn ended(answer: &Answer<DeadLetterList>) -> String {
     let ledger = &answer.value.ledger;
     let counts = [
         (ledger.replayed, "replayed"),
@@ -106,22 +107,22 @@ fn ended(answer: &Answer<LetterList>) -> String {
     counts.map(|(count, what)| format!(", {} {what}", output::count(*count))).collect()
 }
 
-fn origin(letter: &LetterReport) -> String {
+fn origin(letter: &DeadLetterReport) -> String {
     letter.channel.as_ref().map_or("(deleted)".into(), Name::to_string)
 }
 
-fn consumer(letter: &LetterReport) -> String {
+fn consumer(letter: &DeadLetterReport) -> String {
     let gone = if letter.proxy_gone { " (deleted)" } else { "" };
     format!("{}{gone}", letter.proxy)
 }
 
-fn age(letter: &LetterReport) -> String {
+fn age(letter: &DeadLetterReport) -> String {
     humantime::format_duration(Duration::from_secs(letter.age_ms / 1000)).to_string()
 }
 
 /// A letter as JSON, like an event that was received, and for people.
-fn show(shown: &LetterShown) -> Result<(Value, String), Failure> {
-    let LetterShown { letter, lane, sequence, event_base64 } = shown;
+fn show(shown: &DeadLetterDetail) -> Result<(Value, String), Failure> {
+    let DeadLetterDetail { letter, lane, sequence, event_base64 } = shown;
     let bytes = BASE64_STANDARD.decode(event_base64).map_err(anyhow::Error::from)?;
     let event = EventBytes::check(bytes.into(), limits::EVENT_BYTES_CEILING);
     let event = event.map_err(anyhow::Error::from)?;
@@ -186,13 +187,13 @@ async fn end_named(
     channel: &Name,
     letters: &[SeqRange],
     end: End,
-) -> Result<LettersDone, Failure> {
+) -> Result<DeadLettersDone, Failure> {
     let named: SeqRanges = letters.iter().copied().collect();
     if named.count() > limits::DEAD_LETTERS_MAX {
         let message = format!("{} letters are more than a channel can have", named.count());
         return Err(Failure::usage(message).hint("--all takes those that are there"));
     }
-    let mut done: Option<LettersDone> = None;
+    let mut done: Option<DeadLettersDone> = None;
     let mut part = SeqRanges::new();
     for seq in named.iter().flat_map(|range| range.first..=range.last) {
         part.insert(seq);
@@ -203,14 +204,18 @@ async fn end_named(
     if !part.is_empty() || done.is_none() {
         add(&mut done, end_some(admin, channel, &part, end).await?);
     }
-    Ok(done.unwrap_or_else(|| LettersDone::new(channel.clone())))
+    Ok(done.unwrap_or_else(|| DeadLettersDone::new(channel.clone())))
 }
 
 /// All that are there now; not those that come meanwhile.
-async fn end_all(admin: &AdminClient, channel: &Name, end: End) -> Result<LettersDone, Failure> {
+async fn end_all(
+    admin: &AdminClient,
+    channel: &Name,
+    end: End,
+) -> Result<DeadLettersDone, Failure> {
     let page = limits::LETTERS_PER_COMMAND_MAX as u32;
     let first = admin.dead_letters(channel, 0, page).await?.value;
-    let mut done = Some(LettersDone::new(first.ledger.dead_channel));
+    let mut done = Some(DeadLettersDone::new(first.ledger.dead_channel));
     let (mut letters, mut left) = (first.letters, first.ledger.kept);
     while left > 0
         && let Some(last) = letters.last().map(|letter| letter.seq)
@@ -229,7 +234,7 @@ async fn end_all(admin: &AdminClient, channel: &Name, end: End) -> Result<Letter
         }
         letters = admin.dead_letters(channel, last.saturating_add(1), page).await?.value.letters;
     }
-    Ok(done.unwrap_or_else(|| LettersDone::new(channel.clone())))
+    Ok(done.unwrap_or_else(|| DeadLettersDone::new(channel.clone())))
 }
 
 async fn end_some(
@@ -237,21 +242,21 @@ async fn end_some(
     channel: &Name,
     letters: &SeqRanges,
     end: End,
-) -> Result<LettersDone, Failure> {
+) -> Result<DeadLettersDone, Failure> {
     Ok(match end {
         End::Replay { to_all } => admin.replay_letters(channel, letters, to_all).await?.value,
         End::Drop => admin.drop_letters(channel, letters).await?.value,
     })
 }
 
-fn add(done: &mut Option<LettersDone>, more: LettersDone) {
+fn add(done: &mut Option<DeadLettersDone>, more: DeadLettersDone) {
     match done {
         None => *done = Some(more),
         Some(done) => more.outcomes.into_iter().for_each(|outcome| done.add(outcome)),
     }
 }
 
-fn said(done: &LettersDone) -> String {
+fn said(done: &DeadLettersDone) -> String {
     let mut text = String::new();
     for outcome in &done.outcomes {
         text.push_str(&format!("{}\n", line(outcome)));
@@ -271,26 +276,26 @@ fn said(done: &LettersDone) -> String {
     }
 }
 
-fn line(outcome: &LetterOutcome) -> String {
+fn line(outcome: &DeadLetterOutcome) -> String {
     let text = |first: Seq, last: Seq| match first == last {
         true => first.to_string(),
         false => format!("{first}..{last}"),
     };
     let letters = text(outcome.letters.first, outcome.letters.last);
     match (outcome.result, &outcome.error) {
-        (LetterResult::Replayed, _) => {
+        (DeadLetterResult::Replayed, _) => {
             let first = outcome.first_seq.unwrap_or_default();
             let seqs = text(first, first.saturating_add(outcome.letters.len().saturating_sub(1)));
             let channel = outcome.channel.as_ref().map_or(String::new(), |c| format!(" of {c}"));
             format!("{letters}: replayed as {seqs}{channel}")
         }
-        (LetterResult::Dropped, _) => format!("{letters}: dropped"),
-        (LetterResult::Unknown, _) => format!("{letters}: not there, or not any more"),
-        (LetterResult::Refused, None) => format!("{letters}: refused"),
-        (LetterResult::Refused, Some(error)) if error.hint.is_empty() => {
+        (DeadLetterResult::Dropped, _) => format!("{letters}: dropped"),
+        (DeadLetterResult::Unknown, _) => format!("{letters}: not there, or not any more"),
+        (DeadLetterResult::Refused, None) => format!("{letters}: refused"),
+        (DeadLetterResult::Refused, Some(error)) if error.hint.is_empty() => {
             format!("{letters}: refused: {error}")
         }
-        (LetterResult::Refused, Some(error)) => {
+        (DeadLetterResult::Refused, Some(error)) => {
             format!("{letters}: refused: {error}; try: {}", error.hint)
         }
     }

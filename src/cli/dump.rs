@@ -8,8 +8,8 @@ use super::args::{Common, Format, LogDump, SnapshotDump};
 use super::exit::{Exit, Failure};
 use super::output;
 use crate::consensus::offline::{
-    ChannelInside, CommandInside, Content, EntryInside, LogFilter, LogItem, Registers,
-    SnapshotInside, StateInside, StoreInside, dump_log, dump_store,
+    Content, DumpedChannel, DumpedCommand, DumpedEntry, DumpedRegisters, DumpedSnapshot,
+    DumpedState, DumpedStore, LogFilter, LogItem, dump_log, dump_store,
 };
 
 /// Runs `log dump`. Exits with 1 if something is damaged.
@@ -40,8 +40,8 @@ pub fn snapshot(common: &Common, flags: &SnapshotDump) -> Result<Exit, Failure> 
     Ok(if inside.findings.is_empty() { Exit::Ok } else { Exit::CheckFailed })
 }
 
-fn registers_text(registers: &Registers) -> String {
-    let Registers { identity, vote, floor, mark } = registers;
+fn registers_text(registers: &DumpedRegisters) -> String {
+    let DumpedRegisters { identity, vote, floor, mark } = registers;
     format!("identity  {identity}\nvote      {vote}\npurged    {floor}\nmark      {mark}")
 }
 
@@ -52,8 +52,8 @@ fn item_text(item: &LogItem) -> String {
     }
 }
 
-fn entry_text(entry: &EntryInside) -> String {
-    let EntryInside { index, term, node, purged, bytes, content } = entry;
+fn entry_text(entry: &DumpedEntry) -> String {
+    let DumpedEntry { index, term, node, purged, bytes, content } = entry;
     let purged = if *purged { " purged" } else { "" };
     let place = format!("{index:<9} term {term} node {node}{purged}");
     match content {
@@ -73,9 +73,9 @@ fn entry_text(entry: &EntryInside) -> String {
     }
 }
 
-fn command_text(command: &CommandInside) -> String {
+fn command_text(command: &DumpedCommand) -> String {
     match command {
-        CommandInside::Publish { publish } => {
+        DumpedCommand::Publish { publish } => {
             let last = publish.first_sequence + u64::from(publish.count).saturating_sub(1);
             let bodies = publish.bodies_base64.iter().map(|body| format!("\n            {body}"));
             format!(
@@ -88,11 +88,11 @@ fn command_text(command: &CommandInside) -> String {
                 bodies.collect::<String>()
             )
         }
-        CommandInside::Other(command) => format!("{command:?}"),
+        DumpedCommand::Other(command) => format!("{command:?}"),
     }
 }
 
-fn store_text(inside: &StoreInside) -> String {
+fn store_text(inside: &DumpedStore) -> String {
     let mut lines = vec![registers_text(&inside.registers)];
     inside.snapshots.iter().for_each(|snapshot| lines.extend(snapshot_text(snapshot)));
     for segment in &inside.segments {
@@ -110,14 +110,14 @@ fn store_text(inside: &StoreInside) -> String {
     lines.join("\n")
 }
 
-fn snapshot_text(snapshot: &SnapshotInside) -> Vec<String> {
-    let SnapshotInside { name, last_index, last_term, machine_bytes, state } = snapshot;
+fn snapshot_text(snapshot: &DumpedSnapshot) -> Vec<String> {
+    let DumpedSnapshot { name, last_index, last_term, machine_bytes, state } = snapshot;
     let mut lines = vec![format!(
         "snapshot  {name}: up to entry {last_index} of term {last_term}, {}",
         output::bytes(*machine_bytes)
     )];
     let Some(state) = state else { return lines };
-    let StateInside { hash, tenure, members, voters, last_node, lanes, live_events, .. } = state;
+    let DumpedState { hash, tenure, members, voters, last_node, lanes, live_events, .. } = state;
     let members: Vec<_> = members.iter().map(ToString::to_string).collect();
     lines.push(format!(
         "  state {hash}, tenure {tenure}, {lanes} lanes, {} live events",
@@ -131,7 +131,7 @@ fn snapshot_text(snapshot: &SnapshotInside) -> Vec<String> {
     lines
 }
 
-fn channel_text(channel: &ChannelInside) -> Vec<String> {
+fn channel_text(channel: &DumpedChannel) -> Vec<String> {
     let mut lines = vec![format!(
         "  channel {} ({}): {} accepted, {} retained from {}, {} pending",
         channel.id,

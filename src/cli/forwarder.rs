@@ -4,14 +4,14 @@ use tokio::io::copy_bidirectional;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinHandle;
 
-use crate::env::{Publisher, Watch, watch};
+use crate::env::{Watch, WatchSender, watch};
 
 /// Passes connections on to one of several addresses. Ends when dropped.
 pub struct Forwarder {
     addr: String,
     targets: Vec<String>,
     /// Where connections go now; nowhere while it is cut.
-    way: Publisher<Vec<String>>,
+    way: WatchSender<Vec<String>>,
     task: JoinHandle<()>,
 }
 

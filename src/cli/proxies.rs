@@ -9,7 +9,7 @@ use super::quality::{brief, values};
 use super::{asked, connect_admin, output};
 use crate::types::{Code, Level, Name, Property, QosChange, Rejection, Side, Subscription};
 use crate::wire::admin::{
-    ChannelReport, LaneReport, PropertyReport, ProxyReport, ProxyWish, Target, qos_wish,
+    ChannelReport, LaneReport, PropertyReport, ProxyReport, ProxySpec, Target, qos_wish,
 };
 
 /// Runs a `proxy` command.
@@ -55,7 +55,7 @@ fn changes(flags: &ProxyCreate) -> Vec<QosChange> {
 async fn create(common: &Common, flags: &ProxyCreate) -> Result<(), Failure> {
     let changes = changes(flags);
     asked::check(Level::Proxy, &changes)?;
-    let wish = ProxyWish {
+    let wish = ProxySpec {
         name: flags.of.name.clone(),
         start: flags.from,
         admin: flags.admin.clone(),

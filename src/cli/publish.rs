@@ -22,7 +22,7 @@ use self::waiting::Waiting;
 use super::args::{Common, Publish};
 use super::connect;
 use super::exit::{Exit, Failure};
-use crate::client::{Fate, LaneChoice, PublishError, PublishOptions, Publisher};
+use crate::client::{LaneChoice, PublishError, PublishOptions, PublishOutcome, Publisher};
 use crate::types::{EventBytes, limits};
 
 /// Events given to the lane in one go.
@@ -119,7 +119,7 @@ async fn pump(
             acks = publisher.acks() => {
                 // Also if nothing was on its way: what follows would be lost.
                 let ranges = acks.ok_or_else(|| publisher.failure())?;
-                if ranges.iter().any(|range| matches!(range.fate, Fate::Accepted { .. })) {
+                if ranges.iter().any(|range| matches!(range.fate, PublishOutcome::Accepted { .. })) {
                     waiting.progressed();
                 }
                 report.outage = waiting.outage().map(str::to_string);

@@ -7,7 +7,7 @@ use super::exit::{Exit, Failure};
 use super::{asked, connect_admin, output};
 use crate::types::{self, Domain, Level, Property, QosChange, Spec};
 use crate::wire::admin::{
-    Answer, PropertyReport, PropertyValue, QosReport, QosSet, QosValidation, QosWish, unit,
+    Answer, PropertyReport, PropertyValue, QosReport, QosSet, QosSpec, QosValidation, unit,
 };
 
 /// Runs a `qos` command.
@@ -25,7 +25,7 @@ pub async fn run(common: &Common, command: &Qos) -> Result<Exit, Failure> {
             output::result(common.output, &answer, |a| changed(a, changes));
         }
         Qos::Validate { target, wish } => {
-            let wish: QosWish = wish.iter().cloned().collect();
+            let wish: QosSpec = wish.iter().cloned().collect();
             let answer = connect_admin(common)?.validate_qos(&target.target(), &wish).await?;
             output::result(common.output, &answer, |a| verdict(&a.value));
             return Ok(if answer.value.ok { Exit::Ok } else { Exit::CheckFailed });

@@ -5,16 +5,18 @@ use serde_json::json;
 use super::args::{Common, Recover};
 use super::exit::{Exit, Failure};
 use super::output;
-use crate::consensus::offline::{ChannelLeft, Lost, OfflineError, Recovery, Target, recover};
+use crate::consensus::offline::{
+    Destination, LostEvents, OfflineError, RecoveredChannel, Recovery, recover,
+};
 use crate::types::ClusterId;
 
 /// Runs `recover`.
 pub fn run(common: &Common, flags: &Recover) -> Result<Exit, Failure> {
     let target = match (&flags.into, flags.dry_run) {
-        (_, true) => Target::Nowhere,
+        (_, true) => Destination::Nowhere,
         _ if !flags.yes_data_may_be_lost => return Err(unconfirmed(flags)),
-        (Some(new), false) => Target::Into(new.clone()),
-        (None, false) => Target::InPlace,
+        (Some(new), false) => Destination::Into(new.clone()),
+        (None, false) => Destination::InPlace,
     };
     // Zero would look like "no cluster" to people.
     let cluster = ClusterId(fastrand::u64(1..));
@@ -74,7 +76,7 @@ fn people(recovery: &Recovery) -> String {
 }
 
 /// A line on a channel of a new incarnation.
-pub fn channel(channel: &ChannelLeft) -> String {
+pub fn channel(channel: &RecoveredChannel) -> String {
     format!(
         "channel   {}: {} events accepted, {} pending for {} durable consumers",
         channel.name,
@@ -84,7 +86,7 @@ pub fn channel(channel: &ChannelLeft) -> String {
     )
 }
 
-fn lost(lost: &Lost) -> String {
+fn lost(lost: &LostEvents) -> String {
     let stretches = lost.sequences.iter().map(|(first, last)| match first == last {
         true => first.to_string(),
         false => format!("{first}-{last}"),

@@ -8,8 +8,8 @@ use super::conversation::{Conversation, Key, Mode, Settlements, Verdict};
 use super::driver::Driver;
 use super::shared::{Shared, State};
 use super::{
-    ConnectionEvent, Options, PublishOptions, Publisher, PullSupplier, Puller, SubscribeOptions,
-    Subscriber, Token,
+    ConnectionEvent, DeliveryToken, Options, PublishOptions, Publisher, PullSupplier, Puller,
+    SubscribeOptions, Subscriber,
 };
 use crate::env::{Runtime, TokioRuntime};
 use crate::transport::{Net, TcpNet};
@@ -20,15 +20,15 @@ use crate::wire::Welcome;
 /// clone, publisher, subscriber and puller is gone.
 #[derive(Clone)]
 pub struct Client {
-    alive: Arc<Alive>,
+    alive: Arc<ClientGuard>,
 }
 
 /// Ends the client when the last handle is dropped.
-pub(super) struct Alive {
+pub(super) struct ClientGuard {
     pub shared: Arc<Shared>,
 }
 
-impl Drop for Alive {
+impl Drop for ClientGuard {
     fn drop(&mut self) {
         self.shared.end();
     }
@@ -66,7 +66,7 @@ impl Client {
         let shared = Arc::new(Shared::new(conversation, Box::new(move || clock.monotonic())));
         let driver = Driver { net, env: env.clone(), options, shared: shared.clone() };
         env.spawn(driver.run());
-        let client = Client { alive: Arc::new(Alive { shared }) };
+        let client = Client { alive: Arc::new(ClientGuard { shared }) };
         client.connected().await?;
         Ok(client)
     }
@@ -144,7 +144,7 @@ impl Client {
     /// whoever has the event.
     pub async fn settle_token(
         &self,
-        token: Token,
+        token: DeliveryToken,
         verdict: Verdict,
     ) -> Result<Settlements, Rejection> {
         let shared = &self.alive.shared;
@@ -153,7 +153,7 @@ impl Client {
             let key = state.conversation.settle_elsewhere(token, verdict);
             (key, state.face(key))
         };
-        let left = Left { shared, key };
+        let left = SettleGuard { shared, key };
         shared.wake.notify_one();
         let outcome = shared.wait(&news, |state| {
             let ended = state.conversation.ended().cloned();
@@ -202,12 +202,12 @@ impl Client {
 }
 
 /// Forgets a settlement by token, also when its future is dropped.
-struct Left<'a> {
+struct SettleGuard<'a> {
     shared: &'a Shared,
     key: Key,
 }
 
-impl Drop for Left<'_> {
+impl Drop for SettleGuard<'_> {
     fn drop(&mut self) {
         let mut state = self.shared.lock();
         state.conversation.leave_settlement(self.key);
@@ -217,7 +217,7 @@ impl Drop for Left<'_> {
 
 /// A consumer's key, from attaching to leaving.
 pub(super) struct Attachment {
-    pub alive: Arc<Alive>,
+    pub alive: Arc<ClientGuard>,
     pub key: Key,
     pub news: Arc<tokio::sync::Notify>,
 }
@@ -225,7 +225,7 @@ pub(super) struct Attachment {
 impl Attachment {
     /// Attaches, and waits until the server knows the consumer.
     pub async fn open(
-        alive: Arc<Alive>,
+        alive: Arc<ClientGuard>,
         channel: Name,
         options: SubscribeOptions,
         mode: Mode,

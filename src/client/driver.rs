@@ -35,7 +35,7 @@ pub struct Driver<N, E> {
 impl<N: Net, E: Runtime> Driver<N, E> {
     /// Runs until the conversation ends.
     pub async fn run(self) {
-        let mut alarm = Alarm::new(self.env.clone());
+        let mut alarm = Timer::new(self.env.clone());
         let mut leaderless = None;
         loop {
             let step = self.shared.lock().conversation.step(self.shared.now());
@@ -57,7 +57,7 @@ impl<N: Net, E: Runtime> Driver<N, E> {
     async fn connect(
         &self,
         dial: Dial,
-        alarm: &mut Alarm<E>,
+        alarm: &mut Timer<E>,
         leaderless: &mut Option<(usize, String)>,
     ) {
         let Some(addr) = self.options.servers.get(dial.server) else {
@@ -113,7 +113,7 @@ impl<N: Net, E: Runtime> Driver<N, E> {
     }
 
     /// Waits for `work` while time passes for the conversation. `None`: the conversation ended.
-    async fn ticking<T>(&self, work: impl Future<Output = T>, alarm: &mut Alarm<E>) -> Option<T> {
+    async fn ticking<T>(&self, work: impl Future<Output = T>, alarm: &mut Timer<E>) -> Option<T> {
         let mut work = std::pin::pin!(work);
         loop {
             let wake_at = {
@@ -139,7 +139,7 @@ impl<N: Net, E: Runtime> Driver<N, E> {
         &self,
         mut reader: Reader<S>,
         mut writer: Writer<S>,
-        alarm: &mut Alarm<E>,
+        alarm: &mut Timer<E>,
     ) -> String {
         let mut held = 0;
         loop {
@@ -222,7 +222,7 @@ impl<N: Net, E: Runtime> Driver<N, E> {
 }
 
 /// A timer that is kept while its time stays the same or moves later: most never ring.
-struct Alarm<E> {
+struct Timer<E> {
     env: E,
     /// When it rings, and the sleep until then.
     set: Option<(Duration, Sleep)>,
@@ -230,9 +230,9 @@ struct Alarm<E> {
 
 type Sleep = Pin<Box<dyn Future<Output = ()> + Send>>;
 
-impl<E: Runtime> Alarm<E> {
-    fn new(env: E) -> Alarm<E> {
-        Alarm { env, set: None }
+impl<E: Runtime> Timer<E> {
+    fn new(env: E) -> Timer<E> {
+        Timer { env, set: None }
     }
 
     /// Rings at `at` or before, never if there is no time. Cancel-safe.

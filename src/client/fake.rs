@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use crate::types::{
     ClusterId, Code, EventBytes, LaneId, Name, NodeId, Opener, Outcome, ProxyId, Rejection, Seq,
-    SeqRange, SeqRanges, Stamp, Start, Tenure,
+    SeqRange, SeqRanges, Start, Tenure, Timestamp,
 };
 use crate::wire::{
     AckRun, Attach, AttachTarget, Attached, ClientMessage, Closed, Credit, Deliver, Delivery, Done,
@@ -410,10 +410,10 @@ impl FakeConsumer {
                 delivery: 1,
                 maybe_redelivered: cluster.tenure > 1,
                 fencing: 0,
-                accepted: Stamp(seq),
+                accepted: Timestamp(seq),
                 dead_letter: None,
                 settled_below: 0,
-                now: Stamp(0),
+                now: Timestamp(0),
                 pending: 0,
                 event,
             });

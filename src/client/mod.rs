@@ -65,12 +65,16 @@ pub use admin::{AdminClient, AdminError, AdminOptions};
 pub use client::Client;
 pub use conversation::{Settlements, Verdict};
 pub use options::{Backoff, LaneChoice, Options, PublishOptions, SubscribeOptions};
-pub use outcome::{Ack, AckRange, ConnectionEvent, Fate, PublishError};
+pub use outcome::{Ack, AckRange, ConnectionEvent, PublishError, PublishOutcome};
 pub use publisher::{Publisher, Receipt};
 pub use pull_supplier::{PullSupplier, Source};
 pub use puller::Puller;
 pub use subscriber::{LeaseGuard, Settler, Subscriber};
-pub use token::{Token, TokenError};
+pub use token::{DeliveryToken, TokenError};
 
 /// One event on its way to a consumer.
 pub use crate::wire::Delivery;
+
+// Former names, for programs that use them.
+#[doc(hidden)]
+pub use self::{DeliveryToken as Token, PublishOutcome as Fate};

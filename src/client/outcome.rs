@@ -12,12 +12,12 @@ pub struct AckRange {
     /// Lane sequence of the first.
     pub first_sequence: u64,
     pub count: u32,
-    pub fate: Fate,
+    pub fate: PublishOutcome,
 }
 
 /// How a publish ends.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Fate {
+pub enum PublishOutcome {
     /// On the disks of a majority, and at consecutive places in the channel.
     Accepted {
         /// Channel sequence of the first; 0: accepted, but its place is not known any more.
@@ -39,10 +39,10 @@ impl AckRange {
 
     /// Joins `next` to this range if it continues it with the same fate.
     pub fn join(&mut self, next: &AckRange) -> bool {
-        let Fate::Accepted { first_seq, duplicate } = &self.fate else { return false };
+        let PublishOutcome::Accepted { first_seq, duplicate } = &self.fate else { return false };
         let count = u64::from(self.count);
         let follows = if *first_seq == 0 { 0 } else { *first_seq + count };
-        let fate = Fate::Accepted { first_seq: follows, duplicate: *duplicate };
+        let fate = PublishOutcome::Accepted { first_seq: follows, duplicate: *duplicate };
         let joins = next.first_sequence == self.end() && next.fate == fate;
         match self.count.checked_add(next.count) {
             Some(sum) if joins => self.count = sum,

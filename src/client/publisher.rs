@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use tokio::sync::{Notify, oneshot};
 
-use super::client::Alive;
+use super::client::ClientGuard;
 use super::conversation::{Key, Lane, LaneIdentity};
 use super::shared::State;
 use super::{Ack, AckRange, PublishError, PublishOptions};
@@ -19,7 +19,7 @@ use crate::types::{Code, Event, EventBytes, LaneId, Name, Rejection, limits};
 /// Dropping it publishes what was given as long as the client lives; [`Publisher::flush`] waits
 /// for that. Only that of a bridge gives up what is not answered.
 pub struct Publisher {
-    alive: Arc<Alive>,
+    alive: Arc<ClientGuard>,
     key: Key,
     news: Arc<Notify>,
     channel: Name,
@@ -58,7 +58,7 @@ impl Future for Receipt {
 
 impl Publisher {
     pub(super) async fn open(
-        alive: Arc<Alive>,
+        alive: Arc<ClientGuard>,
         channel: Name,
         options: PublishOptions,
     ) -> Result<Publisher, Rejection> {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::SubscribeOptions;
-use super::client::{Alive, Attachment};
+use super::client::{Attachment, ClientGuard};
 use super::conversation::Mode;
 use super::subscriber::Settler;
 use crate::types::{Name, Rejection, Seq, limits};
@@ -20,7 +20,7 @@ pub struct Puller {
 
 impl Puller {
     pub(super) async fn open(
-        alive: Arc<Alive>,
+        alive: Arc<ClientGuard>,
         channel: Name,
         options: SubscribeOptions,
     ) -> Result<Puller, Rejection> {

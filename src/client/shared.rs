@@ -7,7 +7,7 @@ use std::time::Duration;
 use tokio::sync::{Notify, mpsc, oneshot};
 
 use super::conversation::{Conversation, Key};
-use super::{Ack, AckRange, ConnectionEvent, Fate, PublishError};
+use super::{Ack, AckRange, ConnectionEvent, PublishError, PublishOutcome};
 use crate::types::{Code, LaneId, Rejection};
 
 /// A clock that handles can read without knowing the runtime.
@@ -29,14 +29,14 @@ pub struct Shared {
 /// What the lock guards.
 pub struct State {
     pub conversation: Conversation,
-    faces: BTreeMap<Key, Face>,
+    faces: BTreeMap<Key, HandleState>,
     observers: Vec<mpsc::Sender<ConnectionEvent>>,
     pub ever_connected: bool,
 }
 
 /// The user's side of a key.
 #[derive(Default)]
-struct Face {
+struct HandleState {
     news: Arc<Notify>,
     /// One for each event without an answer, in lane order.
     waiters: VecDeque<Waiter>,
@@ -160,7 +160,7 @@ impl State {
     }
 }
 
-impl Face {
+impl HandleState {
     /// Hands an answer to those who wait for it.
     fn answer(&mut self, lane: LaneId, range: AckRange) {
         let mut place = 0;
@@ -193,8 +193,11 @@ impl AckRange {
     /// The part of the range that begins at `place` and has `count` events.
     pub(super) fn part(&self, place: u32, count: u32) -> AckRange {
         let fate = match &self.fate {
-            Fate::Accepted { first_seq, duplicate } if *first_seq > 0 => {
-                Fate::Accepted { first_seq: first_seq + u64::from(place), duplicate: *duplicate }
+            PublishOutcome::Accepted { first_seq, duplicate } if *first_seq > 0 => {
+                PublishOutcome::Accepted {
+                    first_seq: first_seq + u64::from(place),
+                    duplicate: *duplicate,
+                }
             }
             other => other.clone(),
         };
@@ -204,11 +207,11 @@ impl AckRange {
     fn one(&self, lane: LaneId, place: u32) -> Result<Ack, PublishError> {
         let AckRange { first_sequence: sequence, fate, .. } = self.part(place, 1);
         match fate {
-            Fate::Accepted { first_seq: seq, duplicate } => {
+            PublishOutcome::Accepted { first_seq: seq, duplicate } => {
                 Ok(Ack { lane, sequence, seq, duplicate })
             }
-            Fate::Refused(rejection) => Err(PublishError::Refused(rejection)),
-            Fate::Unknown(rejection) => Err(PublishError::Unknown(rejection)),
+            PublishOutcome::Refused(rejection) => Err(PublishError::Refused(rejection)),
+            PublishOutcome::Unknown(rejection) => Err(PublishError::Unknown(rejection)),
         }
     }
 }

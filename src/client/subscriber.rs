@@ -4,10 +4,10 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::client::{Alive, Attachment};
+use super::client::{Attachment, ClientGuard};
 use super::conversation::{Mode, Settlements, Verdict};
-use super::{SubscribeOptions, Token};
-use crate::types::{Lease, Name, ProxyId, Rejection, Seq, SeqRange, Stamp};
+use super::{DeliveryToken, SubscribeOptions};
+use crate::types::{Lease, Name, ProxyId, Rejection, Seq, SeqRange, Timestamp};
 use crate::wire::Delivery;
 
 /// A consumer that is sent events. Dropping it ends it; verdicts given are still confirmed as long
@@ -52,7 +52,7 @@ const SETTLE_AT_ONCE: usize = 1024;
 
 impl Subscriber {
     pub(super) async fn open(
-        alive: Arc<Alive>,
+        alive: Arc<ClientGuard>,
         channel: Name,
         options: SubscribeOptions,
     ) -> Result<Subscriber, Rejection> {
@@ -228,18 +228,18 @@ impl Settler {
     }
 
     /// What the clock that events are accepted by says now. 0: the server has not told.
-    pub fn server_time(&self) -> Stamp {
+    pub fn server_time(&self) -> Timestamp {
         let shared = &self.attachment.alive.shared;
         let mut state = shared.lock();
         let consumer = state.conversation.consumer(self.attachment.key);
-        consumer.map_or(Stamp(0), |consumer| consumer.server_time(shared.now()))
+        consumer.map_or(Timestamp(0), |consumer| consumer.server_time(shared.now()))
     }
 
     /// The token of a delivery of this consumer; `None` for an ephemeral one.
-    pub fn token(&self, delivery: &Delivery) -> Option<Token> {
+    pub fn token(&self, delivery: &Delivery) -> Option<DeliveryToken> {
         let Delivery { seq, tenure, delivery, fencing, .. } = *delivery;
         let lease = Some(Lease { tenure, delivery });
-        self.proxy().map(|proxy| Token { proxy, seq, lease, fencing })
+        self.proxy().map(|proxy| DeliveryToken { proxy, seq, lease, fencing })
     }
 
     /// Gives a verdict on deliveries. Returns when it is queued: verdicts travel together, and are

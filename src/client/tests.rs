@@ -166,7 +166,7 @@ async fn failovers_are_pauses() {
         while next <= EVENTS as u64 {
             for range in acking.acks().await.unwrap() {
                 assert_eq!(range.first_sequence, next);
-                assert!(matches!(range.fate, Fate::Accepted { .. }), "{range:?}");
+                assert!(matches!(range.fate, PublishOutcome::Accepted { .. }), "{range:?}");
                 next = range.end();
             }
         }
@@ -212,7 +212,7 @@ impl Source for &mut Numbers {
     }
 
     fn answered(&mut self, answers: &[AckRange]) {
-        assert!(answers.iter().all(|range| matches!(range.fate, Fate::Accepted { .. })));
+        assert!(answers.iter().all(|range| matches!(range.fate, PublishOutcome::Accepted { .. })));
         self.accepted += answers.iter().map(|range| u64::from(range.count)).sum::<u64>();
     }
 }
@@ -346,13 +346,13 @@ async fn pulled_events_are_settled_by_token_from_elsewhere() {
     assert_eq!(batch.iter().map(|d| d.seq).collect::<Vec<_>>(), [1, 2]);
 
     let elsewhere = servers.client().await;
-    let token: Token = puller.token(&batch[0]).unwrap().to_string().parse().unwrap();
+    let token: DeliveryToken = puller.token(&batch[0]).unwrap().to_string().parse().unwrap();
     let settled = elsewhere.settle_token(token, Verdict::Ack).await.unwrap();
     assert_eq!((settled.settled, settled.already), (1, 0));
     let again = elsewhere.settle_token(token, Verdict::Ack).await.unwrap();
     assert_eq!((again.settled, again.already), (0, 1));
     assert_eq!(again.last_already.unwrap().1, Some(Outcome::Acked));
-    let unknown = Token { proxy: crate::types::ProxyId(99), ..token };
+    let unknown = DeliveryToken { proxy: crate::types::ProxyId(99), ..token };
     let refused = elsewhere.settle_token(unknown, Verdict::Ack).await.unwrap_err();
     assert_eq!(refused.code, Code::UnknownProxy);
 

@@ -12,7 +12,7 @@ use crate::types::{Lease, ProxyId, Seq, Tenure};
 ///
 /// Clients of before protocol version 10 made tokens without tenure and delivery: `17-4211`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Token {
+pub struct DeliveryToken {
     pub proxy: ProxyId,
     pub seq: Seq,
     /// The delivery, told from others of the event; `None`: whichever is the latest.
@@ -21,9 +21,9 @@ pub struct Token {
     pub fencing: u64,
 }
 
-impl fmt::Display for Token {
+impl fmt::Display for DeliveryToken {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Token { proxy, seq, lease, fencing } = self;
+        let DeliveryToken { proxy, seq, lease, fencing } = self;
         let mut text = format!("{proxy}-{seq}");
         if let Some(Lease { tenure, delivery }) = lease {
             text.push_str(&format!("-{tenure}-{delivery}"));
@@ -40,15 +40,15 @@ impl fmt::Display for Token {
 #[error("'{0}' is not a token, as 17-4211-93-1 is")]
 pub struct TokenError(String);
 
-impl FromStr for Token {
+impl FromStr for DeliveryToken {
     type Err = TokenError;
 
-    fn from_str(text: &str) -> Result<Token, TokenError> {
+    fn from_str(text: &str) -> Result<DeliveryToken, TokenError> {
         parse(text).ok_or_else(|| TokenError(text.to_string()))
     }
 }
 
-fn parse(text: &str) -> Option<Token> {
+fn parse(text: &str) -> Option<DeliveryToken> {
     let number = |part: &str| {
         let plain = !part.is_empty() && part.bytes().all(|byte| byte.is_ascii_digit());
         part.parse::<u64>().ok().filter(|_| plain)
@@ -67,7 +67,7 @@ fn parse(text: &str) -> Option<Token> {
         }
         None => None,
     };
-    Some(Token { proxy: ProxyId(numbers[0]), seq: numbers[1], lease, fencing })
+    Some(DeliveryToken { proxy: ProxyId(numbers[0]), seq: numbers[1], lease, fencing })
 }
 
 #[cfg(test)]
@@ -83,7 +83,7 @@ mod tests {
             (None, 0, "17-4211"),
             (None, 12, "17-4211-12"),
         ] {
-            let token = Token { proxy: ProxyId(17), seq: 4211, lease, fencing };
+            let token = DeliveryToken { proxy: ProxyId(17), seq: 4211, lease, fencing };
             assert_eq!((token.to_string().as_str(), text.parse()), (text, Ok(token)));
         }
         for bad in [
@@ -99,7 +99,7 @@ mod tests {
             "1-1-1-4294967296",
             "1-99999999999999999999-1-1",
         ] {
-            assert_eq!(bad.parse::<Token>(), Err(TokenError(bad.into())), "{bad}");
+            assert_eq!(bad.parse::<DeliveryToken>(), Err(TokenError(bad.into())), "{bad}");
         }
     }
 }

@@ -12,10 +12,10 @@ use crate::types::NodeId;
 
 /// Peer addresses, shared.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Addresses(Arc<Mutex<BTreeMap<NodeId, Known>>>);
+pub(super) struct Addresses(Arc<Mutex<BTreeMap<NodeId, AddressTable>>>);
 
 #[derive(Debug)]
-struct Known {
+struct AddressTable {
     /// In the effective configuration.
     configured: String,
     /// What the member said since.
@@ -27,9 +27,9 @@ impl Addresses {
     pub fn learn<'a>(&self, members: impl Iterator<Item = &'a Member>) {
         let mut all = self.lock();
         for member in members {
-            let same = |known: &Known| known.configured == member.peer_addr;
+            let same = |known: &AddressTable| known.configured == member.peer_addr;
             if !all.get(&member.id).is_some_and(same) {
-                let known = Known { configured: member.peer_addr.clone(), said: None };
+                let known = AddressTable { configured: member.peer_addr.clone(), said: None };
                 all.insert(member.id, known);
             }
         }
@@ -58,7 +58,7 @@ impl Addresses {
         Member { peer_addr: said.unwrap_or(&member.peer_addr).clone(), ..member.clone() }
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<NodeId, Known>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<NodeId, AddressTable>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -43,12 +43,19 @@ where
     E: RaftRuntime,
     S: Stream<Item = AppendEntriesRequest<Types<E>>> + Send + Unpin + 'static,
 {
-    let session =
-        Session { peer, input, option, matched: None, spare: false, drained: false, ended: false };
+    let session = AppendStream {
+        peer,
+        input,
+        option,
+        matched: None,
+        spare: false,
+        drained: false,
+        ended: false,
+    };
     stream::unfold(session, async |mut session| Some((session.step().await?, session))).boxed()
 }
 
-struct Session<'s, E, S> {
+struct AppendStream<'s, E, S> {
     peer: &'s mut Peer<E>,
     input: S,
     option: RPCOption,
@@ -61,7 +68,7 @@ struct Session<'s, E, S> {
     ended: bool,
 }
 
-impl<E: RaftRuntime, S> Session<'_, E, S>
+impl<E: RaftRuntime, S> AppendStream<'_, E, S>
 where
     S: Stream<Item = AppendEntriesRequest<Types<E>>> + Unpin,
 {

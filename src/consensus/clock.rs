@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use crate::env::Runtime;
-use crate::types::Stamp;
+use crate::types::Timestamp;
 
 /// Slew: at most one part in this many.
 const SLEW_PARTS: u64 = 10;
@@ -17,23 +17,23 @@ const SLEW_PARTS: u64 = 10;
 /// Sans-I/O: both clocks are told to it.
 #[derive(Debug, Clone, Default)]
 pub struct Clock {
-    stamp: Stamp,
+    stamp: Timestamp,
     at: Duration,
 }
 
 impl Clock {
     /// Takes notice of a stamp from the log: time is at least that.
-    pub fn observe(&mut self, stamp: Stamp, monotonic: Duration) {
+    pub fn observe(&mut self, stamp: Timestamp, monotonic: Duration) {
         if stamp > self.stamp {
             *self = Clock { stamp, at: monotonic };
         }
     }
 
     /// The stamp for this moment, and never less than one given or observed before.
-    pub fn now(&mut self, monotonic: Duration, wall: Duration) -> Stamp {
+    pub fn now(&mut self, monotonic: Duration, wall: Duration) -> Timestamp {
         let wall = micros(wall);
-        if self.stamp == Stamp(0) {
-            *self = Clock { stamp: Stamp(wall.max(1)), at: monotonic };
+        if self.stamp == Timestamp(0) {
+            *self = Clock { stamp: Timestamp(wall.max(1)), at: monotonic };
             return self.stamp;
         }
         let elapsed = micros(monotonic.saturating_sub(self.at));
@@ -42,13 +42,13 @@ impl Clock {
         let leaned = wall.clamp(straight - lean, straight.saturating_add(lean));
         // Intervals too short to lean in are left to add up.
         if lean > 0 {
-            *self = Clock { stamp: Stamp(leaned), at: self.at.max(monotonic) };
+            *self = Clock { stamp: Timestamp(leaned), at: self.at.max(monotonic) };
         }
-        Stamp(leaned)
+        Timestamp(leaned)
     }
 
     /// Goes on from this moment, if it is later than soft time.
-    pub fn catch_up(&mut self, time: Stamp, monotonic: Duration, wall: Duration) {
+    pub fn catch_up(&mut self, time: Timestamp, monotonic: Duration, wall: Duration) {
         if time > self.now(monotonic, wall) {
             *self = Clock { stamp: time, at: monotonic };
         }
@@ -72,13 +72,13 @@ impl<E: Runtime> SoftClock<E> {
     }
 
     /// Soft time.
-    pub fn now(&self) -> Stamp {
+    pub fn now(&self) -> Timestamp {
         self.lock().now(self.env.monotonic(), self.env.wall())
     }
 
     /// What the wall clock here says.
-    pub fn wall(&self) -> Stamp {
-        Stamp(micros(self.env.wall()))
+    pub fn wall(&self) -> Timestamp {
+        Timestamp(micros(self.env.wall()))
     }
 
     /// How far soft time is behind the wall clock here.
@@ -87,12 +87,12 @@ impl<E: Runtime> SoftClock<E> {
     }
 
     /// Goes on from this moment, if it is later than soft time.
-    pub fn catch_up(&self, time: Stamp) {
+    pub fn catch_up(&self, time: Timestamp) {
         self.lock().catch_up(time, self.env.monotonic(), self.env.wall());
     }
 
     /// Takes notice of a stamp from the log.
-    pub fn observe(&self, stamp: Stamp) {
+    pub fn observe(&self, stamp: Timestamp) {
         self.lock().observe(stamp, self.env.monotonic());
     }
 }
@@ -113,7 +113,7 @@ mod tests {
 
     #[test]
     fn a_fresh_clock_takes_wall_time() {
-        assert_eq!(Clock::default().now(ms(5), ms(1_000_000)), Stamp(1_000_000_000));
+        assert_eq!(Clock::default().now(ms(5), ms(1_000_000)), Timestamp(1_000_000_000));
     }
 
     #[test]
@@ -122,7 +122,7 @@ mod tests {
             [(10_000, 1_100), (0, 900), (1_050, 1_050), (1_000, 1_000), (1_100, 1_100)]
         {
             let mut clock = Clock::default();
-            clock.observe(Stamp(1), ms(0));
+            clock.observe(Timestamp(1), ms(0));
             let stamp = clock.now(ms(1_000), ms(wall));
             assert!(stamp.0.abs_diff(expected_ms * 1000) <= 1, "wall {wall}: {stamp}");
         }
@@ -131,19 +131,19 @@ mod tests {
     #[test]
     fn an_older_stamp_changes_nothing() {
         let mut clock = Clock::default();
-        clock.observe(Stamp(5_000_000), ms(0));
-        clock.observe(Stamp(4_000_000), ms(900));
-        assert_eq!(clock.now(ms(1_000), ms(6_000)), Stamp(6_000_000));
+        clock.observe(Timestamp(5_000_000), ms(0));
+        clock.observe(Timestamp(4_000_000), ms(900));
+        assert_eq!(clock.now(ms(1_000), ms(6_000)), Timestamp(6_000_000));
     }
 
     #[test]
     fn catches_up_and_never_goes_back() {
         let mut clock = Clock::default();
-        clock.observe(Stamp(5_000_000), ms(0));
-        clock.catch_up(Stamp(4_000_000), ms(0), ms(5_000));
-        assert_eq!(clock.now(ms(0), ms(5_000)), Stamp(5_000_000));
-        clock.catch_up(Stamp(9_000_000), ms(0), ms(5_000));
-        assert_eq!(clock.now(ms(10), ms(9_010)), Stamp(9_010_000));
+        clock.observe(Timestamp(5_000_000), ms(0));
+        clock.catch_up(Timestamp(4_000_000), ms(0), ms(5_000));
+        assert_eq!(clock.now(ms(0), ms(5_000)), Timestamp(5_000_000));
+        clock.catch_up(Timestamp(9_000_000), ms(0), ms(5_000));
+        assert_eq!(clock.now(ms(10), ms(9_010)), Timestamp(9_010_000));
     }
 
     proptest! {
@@ -152,7 +152,7 @@ mod tests {
             steps in prop::collection::vec((0u64..50_000, 0u64..10_000_000), 1..200)
         ) {
             let mut clock = Clock::default();
-            let (mut monotonic, mut last) = (Duration::ZERO, Stamp(0));
+            let (mut monotonic, mut last) = (Duration::ZERO, Timestamp(0));
             for (step, wall) in steps {
                 monotonic += Duration::from_micros(step);
                 let now = clock.now(monotonic, Duration::from_micros(wall));

@@ -18,7 +18,7 @@ use std::time::Duration;
 use openraft::errors::Fatal as RaftFatal;
 
 use super::config::{RaftRuntime, Types};
-use super::facts::Facts;
+use super::facts::SharedState;
 use super::raft::Raft;
 use super::snapshot::oldest_retained;
 
@@ -44,14 +44,14 @@ const QUIET_BYTES_PER_S: u64 = 16 << 10;
 /// Decides when snapshots are built and the log is purged.
 pub(super) struct Compaction<E: RaftRuntime> {
     pub raft: Raft<E>,
-    pub facts: Arc<Facts>,
+    pub facts: Arc<SharedState>,
     /// Waste on the disk beyond this is worth a snapshot.
     pub waste_max: u64,
     pub env: E,
 }
 
 /// What was seen at the last look, and when to look again.
-struct Look {
+struct LastCheck {
     applied_bytes: u64,
     wasted_bytes: u64,
     again_in: Duration,
@@ -61,7 +61,7 @@ impl<E: RaftRuntime> Compaction<E> {
     /// Runs until openraft stops.
     pub async fn run(self) {
         let applied_bytes = self.facts.applied_bytes();
-        let mut look = Look { applied_bytes, wasted_bytes: 0, again_in: TIDY_EVERY };
+        let mut look = LastCheck { applied_bytes, wasted_bytes: 0, again_in: TIDY_EVERY };
         let mut leftovers = self.facts.payloads.store.leftovers();
         loop {
             let due = self.facts.is_due();
@@ -97,7 +97,7 @@ impl<E: RaftRuntime> Compaction<E> {
         Ok(())
     }
 
-    async fn tidy(&self, look: &mut Look) -> Result<(), Fatal<E>> {
+    async fn tidy(&self, look: &mut LastCheck) -> Result<(), Fatal<E>> {
         let (bytes, wasted) = (self.facts.applied_bytes(), self.facts.wasted_bytes());
         let fresh = bytes - std::mem::replace(&mut look.applied_bytes, bytes);
         let quiet = fresh <= QUIET_BYTES_PER_S * look.again_in.as_secs();

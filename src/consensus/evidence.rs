@@ -27,7 +27,7 @@ use openraft::raft::TransferLeaderRequest;
 use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
 
-use crate::env::{Publisher, Watch, watch};
+use crate::env::{Watch, WatchSender, watch};
 use crate::planted::{Bug, planted};
 use crate::transport::Net;
 use crate::types::NodeId;
@@ -57,7 +57,7 @@ const CAMPAIGN_MAX: Duration = Duration::from_millis(600);
 
 /// A leader's connection has ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Lost {
+pub(super) struct LeaderDisconnect {
     /// Under which it led.
     pub vote: RaftVote,
     /// The life of its process. Another one does not lead under this vote.
@@ -66,23 +66,23 @@ pub(super) struct Lost {
 
 /// Against whom this node has evidence. Cheap to clone; clones share it.
 #[derive(Clone)]
-pub(super) struct Evidence {
+pub(super) struct FailureDetector {
     /// The vote of the leader whose process is gone.
-    against: Arc<Publisher<Option<RaftVote>>>,
+    against: Arc<WatchSender<Option<RaftVote>>>,
     seen: Watch<Option<RaftVote>>,
-    alarms: mpsc::Sender<Lost>,
+    alarms: mpsc::Sender<LeaderDisconnect>,
 }
 
-impl Evidence {
-    /// None so far; what the other end receives is for [`Inquest::run`].
-    pub fn new() -> (Evidence, mpsc::Receiver<Lost>) {
+impl FailureDetector {
+    /// None so far; what the other end receives is for [`DetectorTask::run`].
+    pub fn new() -> (FailureDetector, mpsc::Receiver<LeaderDisconnect>) {
         let (against, seen) = watch(None);
         let (alarms, heard) = mpsc::channel(ALARMS_MAX);
-        (Evidence { against: Arc::new(against), seen, alarms }, heard)
+        (FailureDetector { against: Arc::new(against), seen, alarms }, heard)
     }
 
     /// A connection by which a leader spoke has ended, whyever.
-    pub fn lost(&self, leader: Lost) {
+    pub fn lost(&self, leader: LeaderDisconnect) {
         if planted(Bug::DeathUnnoticed) {
             return;
         }
@@ -110,21 +110,21 @@ impl Evidence {
 
 /// How good a leader a node would make.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(super) struct Standing {
+pub(super) struct CandidateRank {
     last: Option<RaftLogId>,
     /// Between equals the greater id goes first: its vote would win over the other's.
     node: u64,
 }
 
-impl Standing {
-    pub fn new(node: NodeId, last: Option<RaftLogId>) -> Standing {
-        Standing { last, node: node.0 }
+impl CandidateRank {
+    pub fn new(node: NodeId, last: Option<RaftLogId>) -> CandidateRank {
+        CandidateRank { last, node: node.0 }
     }
 }
 
 /// What a voter says to a node that would replace the leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) enum Finding {
+pub(super) enum VoterReport {
     /// It has no evidence against that leader.
     Unaware,
     /// It has, and would make no better leader.
@@ -135,20 +135,20 @@ pub(super) enum Finding {
 
 /// What this node says: it follows `following`, and would make a leader of standing `mine`.
 pub(super) fn finding(
-    evidence: &Evidence,
-    (following, mine): (&RaftVote, &Standing),
-    (vote, theirs): (&RaftVote, &Standing),
-) -> Finding {
+    evidence: &FailureDetector,
+    (following, mine): (&RaftVote, &CandidateRank),
+    (vote, theirs): (&RaftVote, &CandidateRank),
+) -> VoterReport {
     match following == vote && evidence.is_against(vote) {
-        false => Finding::Unaware,
-        true if mine > theirs => Finding::Outranks,
-        true => Finding::Agrees,
+        false => VoterReport::Unaware,
+        true if mine > theirs => VoterReport::Outranks,
+        true => VoterReport::Agrees,
     }
 }
 
 /// What asking around has led to.
 #[derive(Debug, PartialEq, Eq)]
-enum Verdict {
+enum ProbeOutcome {
     /// Too few have evidence.
     Short,
     /// Enough have; one of them is to go first.
@@ -158,36 +158,41 @@ enum Verdict {
 
 /// Counts voices: a majority is needed of each set of voters, of which there are two while the
 /// membership changes. Who outranks has evidence, too. Who is no voter cannot be elected.
-fn count(voters: &[BTreeSet<u64>], me: u64, findings: &BTreeMap<u64, Finding>) -> Verdict {
+fn count(voters: &[BTreeSet<u64>], me: u64, findings: &BTreeMap<u64, VoterReport>) -> ProbeOutcome {
     let aware = |id: &u64| match findings.get(id) {
-        Some(finding) => *finding != Finding::Unaware,
+        Some(finding) => *finding != VoterReport::Unaware,
         None => *id == me,
     };
     let majority = |set: &BTreeSet<u64>| set.iter().filter(|id| aware(id)).count() > set.len() / 2;
     let eligible = voters.iter().any(|set| set.contains(&me));
-    match findings.values().any(|finding| *finding == Finding::Outranks) {
-        _ if !eligible || !voters.iter().all(majority) => Verdict::Short,
-        true => Verdict::Outranked,
-        false => Verdict::Elect,
+    match findings.values().any(|finding| *finding == VoterReport::Outranks) {
+        _ if !eligible || !voters.iter().all(majority) => ProbeOutcome::Short,
+        true => ProbeOutcome::Outranked,
+        false => ProbeOutcome::Elect,
     }
 }
 
 /// The task that looks into alarms, one after the other.
-pub(super) struct Inquest<N, E: RaftRuntime> {
+pub(super) struct DetectorTask<N, E: RaftRuntime> {
     me: NodeId,
     raft: Raft<E>,
-    evidence: Evidence,
+    evidence: FailureDetector,
     dialer: Dialer<N>,
     env: E,
 }
 
-impl<N: Net, E: RaftRuntime> Inquest<N, E> {
-    pub fn new(raft: Raft<E>, evidence: Evidence, dialer: Dialer<N>, env: E) -> Inquest<N, E> {
-        Inquest { me: dialer.identity.node, raft, evidence, dialer, env }
+impl<N: Net, E: RaftRuntime> DetectorTask<N, E> {
+    pub fn new(
+        raft: Raft<E>,
+        evidence: FailureDetector,
+        dialer: Dialer<N>,
+        env: E,
+    ) -> DetectorTask<N, E> {
+        DetectorTask { me: dialer.identity.node, raft, evidence, dialer, env }
     }
 
     /// Runs until openraft stops, or nobody can raise an alarm any more.
-    pub async fn run(self, mut alarms: mpsc::Receiver<Lost>) {
+    pub async fn run(self, mut alarms: mpsc::Receiver<LeaderDisconnect>) {
         while let Some(lost) = alarms.recv().await {
             if self.look_into(lost).await.is_none() {
                 return;
@@ -196,7 +201,7 @@ impl<N: Net, E: RaftRuntime> Inquest<N, E> {
     }
 
     /// `None`: openraft has stopped.
-    async fn look_into(&self, lost: Lost) -> Option<()> {
+    async fn look_into(&self, lost: LeaderDisconnect) -> Option<()> {
         let (following, _) = self.stand().await?;
         if following != lost.vote || self.evidence.is_against(&lost.vote) {
             return Some(());
@@ -242,7 +247,7 @@ impl<N: Net, E: RaftRuntime> Inquest<N, E> {
             }
             let verdict = self.ask_around(&mut links, vote, standing).await;
             // It may have been heard meanwhile.
-            if verdict == Verdict::Elect && self.evidence.is_against(&vote) {
+            if verdict == ProbeOutcome::Elect && self.evidence.is_against(&vote) {
                 tracing::info!(%vote, "a majority found the leader gone: calling an election");
                 let request = TransferLeaderRequest::new(vote, self.me.0, None);
                 if let Ok(Err(refused)) = self.raft.handle_transfer_leader(request).await {
@@ -271,8 +276,8 @@ impl<N: Net, E: RaftRuntime> Inquest<N, E> {
         &self,
         links: &mut BTreeMap<u64, Link<E>>,
         vote: RaftVote,
-        standing: Standing,
-    ) -> Verdict {
+        standing: CandidateRank,
+    ) -> ProbeOutcome {
         let request = Request::Inquiry { vote, standing };
         let ask = async |(id, link): (&u64, &Link<E>)| match link
             .call(&request, Vec::new(), ASK_MAX)
@@ -305,7 +310,7 @@ impl<N: Net, E: RaftRuntime> Inquest<N, E> {
         server.membership_config.membership().get_node(&vote.leader_id.node_id).cloned()
     }
 
-    async fn stand(&self) -> Option<(RaftVote, Standing)> {
+    async fn stand(&self) -> Option<(RaftVote, CandidateRank)> {
         stand(&self.raft, self.me).await
     }
 }
@@ -314,10 +319,10 @@ impl<N: Net, E: RaftRuntime> Inquest<N, E> {
 pub(super) async fn stand<E: RaftRuntime>(
     raft: &Raft<E>,
     me: NodeId,
-) -> Option<(RaftVote, Standing)> {
+) -> Option<(RaftVote, CandidateRank)> {
     let state = raft.with_raft_state(|state| (*state.vote_ref(), state.log_ids.last().copied()));
     let (vote, last) = state.await.ok()?;
-    Some((vote, Standing::new(me, last)))
+    Some((vote, CandidateRank::new(me, last)))
 }
 
 #[cfg(test)]
@@ -327,49 +332,49 @@ mod tests {
     use super::super::entry::{log_id, vote};
     use super::*;
 
-    fn standing(node: u64, last: Option<u64>) -> Standing {
+    fn standing(node: u64, last: Option<u64>) -> CandidateRank {
         let id = |index| log_id(EntryId { term: 1, node: NodeId(1), index });
-        Standing::new(NodeId(node), last.map(id))
+        CandidateRank::new(NodeId(node), last.map(id))
     }
 
     #[test]
     fn a_word_is_given_only_on_evidence_of_ones_own_and_to_no_worse_a_leader() {
-        let (evidence, _alarms) = Evidence::new();
+        let (evidence, _alarms) = FailureDetector::new();
         let (first, second) = (vote(1, NodeId(1), true), vote(2, NodeId(1), true));
         let mine = standing(2, Some(5));
         let say =
             |following, asked, theirs| finding(&evidence, (following, &mine), (asked, &theirs));
-        assert_eq!(say(&first, &first, standing(3, Some(9))), Finding::Unaware);
+        assert_eq!(say(&first, &first, standing(3, Some(9))), VoterReport::Unaware);
         evidence.against.set(Some(first));
-        assert_eq!(say(&first, &first, standing(3, Some(9))), Finding::Agrees);
-        assert_eq!(say(&first, &first, standing(3, Some(5))), Finding::Agrees);
-        assert_eq!(say(&first, &first, standing(1, Some(5))), Finding::Outranks);
-        assert_eq!(say(&first, &first, standing(3, None)), Finding::Outranks);
-        assert_eq!(say(&second, &first, standing(3, Some(9))), Finding::Unaware);
-        assert_eq!(say(&second, &second, standing(3, Some(9))), Finding::Unaware);
+        assert_eq!(say(&first, &first, standing(3, Some(9))), VoterReport::Agrees);
+        assert_eq!(say(&first, &first, standing(3, Some(5))), VoterReport::Agrees);
+        assert_eq!(say(&first, &first, standing(1, Some(5))), VoterReport::Outranks);
+        assert_eq!(say(&first, &first, standing(3, None)), VoterReport::Outranks);
+        assert_eq!(say(&second, &first, standing(3, Some(9))), VoterReport::Unaware);
+        assert_eq!(say(&second, &second, standing(3, Some(9))), VoterReport::Unaware);
         evidence.withdraw(&second);
         assert!(evidence.is_against(&first));
         evidence.withdraw(&first);
-        assert_eq!(say(&first, &first, standing(3, Some(9))), Finding::Unaware);
+        assert_eq!(say(&first, &first, standing(3, Some(9))), VoterReport::Unaware);
     }
 
     #[test]
     fn an_election_takes_a_majority_of_every_set_of_voters() {
-        use Finding::{Agrees, Outranks, Unaware};
+        use VoterReport::{Agrees, Outranks, Unaware};
         let set = |ids: &[u64]| ids.iter().copied().collect::<BTreeSet<_>>();
-        let said = |all: &[(u64, Finding)]| all.iter().copied().collect::<BTreeMap<_, _>>();
+        let said = |all: &[(u64, VoterReport)]| all.iter().copied().collect::<BTreeMap<_, _>>();
         let three = [set(&[1, 2, 3])];
-        assert_eq!(count(&three, 2, &said(&[])), Verdict::Short);
-        assert_eq!(count(&three, 2, &said(&[(3, Unaware)])), Verdict::Short);
-        assert_eq!(count(&three, 2, &said(&[(3, Agrees)])), Verdict::Elect);
-        assert_eq!(count(&three, 2, &said(&[(3, Outranks)])), Verdict::Outranked);
+        assert_eq!(count(&three, 2, &said(&[])), ProbeOutcome::Short);
+        assert_eq!(count(&three, 2, &said(&[(3, Unaware)])), ProbeOutcome::Short);
+        assert_eq!(count(&three, 2, &said(&[(3, Agrees)])), ProbeOutcome::Elect);
+        assert_eq!(count(&three, 2, &said(&[(3, Outranks)])), ProbeOutcome::Outranked);
         // Who is no voter has no voice, and is not elected.
-        assert_eq!(count(&three, 2, &said(&[(9, Agrees)])), Verdict::Short);
-        assert_eq!(count(&three, 9, &said(&[(2, Agrees), (3, Agrees)])), Verdict::Short);
+        assert_eq!(count(&three, 2, &said(&[(9, Agrees)])), ProbeOutcome::Short);
+        assert_eq!(count(&three, 9, &said(&[(2, Agrees), (3, Agrees)])), ProbeOutcome::Short);
         let joint = [set(&[1, 2, 3]), set(&[3, 4, 5])];
-        assert_eq!(count(&joint, 2, &said(&[(3, Agrees)])), Verdict::Short);
-        assert_eq!(count(&joint, 2, &said(&[(3, Agrees), (4, Agrees)])), Verdict::Elect);
+        assert_eq!(count(&joint, 2, &said(&[(3, Agrees)])), ProbeOutcome::Short);
+        assert_eq!(count(&joint, 2, &said(&[(3, Agrees), (4, Agrees)])), ProbeOutcome::Elect);
         let two = [set(&[1, 2])];
-        assert_eq!(count(&two, 2, &said(&[])), Verdict::Short);
+        assert_eq!(count(&two, 2, &said(&[])), ProbeOutcome::Short);
     }
 }

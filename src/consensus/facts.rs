@@ -16,14 +16,14 @@ use crate::types::{ChannelId, limits};
 use super::changes::ChangeHub;
 use super::marks::Marks;
 use super::payloads::Payloads;
-use super::snapshot::{Image, oldest_retained};
+use super::snapshot::{SnapshotHeader, oldest_retained};
 use super::transfer::Transfers;
 
 /// Results of checkpoints that are remembered.
 const AUDITS_MAX: usize = 16;
 
 /// Shared by the state machine, the snapshot builder and the replica's handles.
-pub(super) struct Facts {
+pub(super) struct SharedState {
     machine: RwLock<Machine>,
     pub payloads: Payloads,
     pub changes: ChangeHub,
@@ -71,11 +71,11 @@ pub struct Audit {
     pub ledger_ok: bool,
 }
 
-impl Facts {
+impl SharedState {
     /// A fresh machine. `growth_max`: bytes of entries after which a snapshot is due.
-    pub fn new(payloads: Payloads, growth_max: u64) -> Facts {
+    pub fn new(payloads: Payloads, growth_max: u64) -> SharedState {
         let log_kept_max = growth_max.saturating_mul(limits::SENDING_LOGS_MAX);
-        Facts {
+        SharedState {
             machine: RwLock::new(Machine::new()),
             payloads,
             changes: ChangeHub::default(),
@@ -141,7 +141,7 @@ impl Facts {
     }
 
     /// Takes note of who was ever a member.
-    pub fn members_seen(&self, state: &Image) {
+    pub fn members_seen(&self, state: &SnapshotHeader) {
         self.last_node.fetch_max(state.last_node, Ordering::Relaxed);
     }
 
@@ -215,11 +215,11 @@ impl Facts {
 
     /// Holds on to the log after `index` while the value returned lives: a snapshot that ends there
     /// is being sent.
-    pub fn keep_log_after(self: &Arc<Self>, index: u64) -> LogKept {
+    pub fn keep_log_after(self: &Arc<Self>, index: u64) -> LogPin {
         let mut sending = self.sending.lock().unwrap_or_else(PoisonError::into_inner);
         let number = sending.last_key_value().map_or(0, |(last, _)| last + 1);
         sending.insert(number, (index, self.applied_bytes()));
-        LogKept { facts: Arc::downgrade(self), number }
+        LogPin { facts: Arc::downgrade(self), number }
     }
 
     /// What follows this entry in the log is needed by a member that is being sent a snapshot, which
@@ -242,7 +242,7 @@ impl Facts {
             && oldest_retained(&self.payloads.store).is_some_and(|oldest| last < oldest)
     }
 
-    /// There was no room for a snapshot: none is due until [`Facts::snapshot_missing`], which is to
+    /// There was no room for a snapshot: none is due until [`SharedState::snapshot_missing`], which is to
     /// be called after a pause if this says so.
     pub fn put_off_snapshot(&self, error: &io::Error) -> bool {
         if self.roomless.swap(true, Ordering::Relaxed) {
@@ -306,13 +306,13 @@ impl Facts {
 }
 
 /// Keeps the log that follows a snapshot.
-pub(super) struct LogKept {
+pub(super) struct LogPin {
     /// Does not keep the storage of a node that has stopped.
-    facts: Weak<Facts>,
+    facts: Weak<SharedState>,
     number: u64,
 }
 
-impl Drop for LogKept {
+impl Drop for LogPin {
     fn drop(&mut self) {
         let Some(facts) = self.facts.upgrade() else { return };
         let mut sending = facts.sending.lock().unwrap_or_else(PoisonError::into_inner);

@@ -14,7 +14,7 @@ use openraft::async_runtime::WatchReceiver;
 use openraft::{Instant, ServerState};
 use tokio::sync::oneshot;
 
-use crate::env::Publisher;
+use crate::env::WatchSender;
 use crate::machine::{Batch, Command, Reply};
 use crate::planted::{Bug, planted};
 use crate::transport::Net;
@@ -22,18 +22,18 @@ use crate::types::{NodeId, Tenure};
 
 use super::addresses::Addresses;
 use super::config::{RaftRuntime, RaftVote, Timing};
-use super::evidence::Evidence;
+use super::evidence::FailureDetector;
 use super::member::{Leadership, Member};
-use super::proposer::{Outcome, Proposer, Writer};
+use super::proposer::{EntryOutcome, EntryWriter, Proposer};
 use super::raft::{Raft, RaftWriter};
-use super::timekeeper::Timekeeper;
+use super::timekeeper::ClockSync;
 
 /// Pause before a leader tries again to begin its tenure.
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
 
 /// What openraft says of leadership at a moment.
 #[derive(Clone, PartialEq)]
-struct View {
+struct RaftView {
     /// Set while this node leads with a majority behind it.
     leading: Option<RaftVote>,
     leader: Option<Member>,
@@ -60,27 +60,27 @@ impl Handover {
 }
 
 /// The task's state.
-pub(super) struct Office<N, E: RaftRuntime> {
+pub(super) struct LeadershipMonitor<N, E: RaftRuntime> {
     pub me: NodeId,
     pub raft: Raft<E>,
     pub proposer: Proposer,
-    pub timekeeper: Timekeeper<N, E>,
-    pub publisher: Publisher<Leadership>,
+    pub timekeeper: ClockSync<N, E>,
+    pub publisher: WatchSender<Leadership>,
     pub addresses: Addresses,
-    pub evidence: Evidence,
+    pub evidence: FailureDetector,
     pub handover: Handover,
     pub timing: Timing,
     pub env: E,
 }
 
-type Beginning = Pin<Box<dyn Future<Output = Tenure> + Send>>;
+type TenureStart = Pin<Box<dyn Future<Output = Tenure> + Send>>;
 
-impl<N: Net, E: RaftRuntime> Office<N, E> {
+impl<N: Net, E: RaftRuntime> LeadershipMonitor<N, E> {
     /// Runs until openraft stops.
     pub async fn run(self) {
         let mut metrics = self.raft.server_metrics();
         let mut held: Option<RaftVote> = None;
-        let mut beginning: Option<Beginning> = None;
+        let mut beginning: Option<TenureStart> = None;
         let mut member = false;
         let mut evidence = self.evidence.watch();
         let mut joint_until = Duration::ZERO;
@@ -141,7 +141,7 @@ impl<N: Net, E: RaftRuntime> Office<N, E> {
 
     /// What openraft says now; `member` remembers whether this node was ever in a committed
     /// configuration, without which absence means "not yet", not "removed".
-    fn view(&self, member: &mut bool, heard: bool) -> View {
+    fn view(&self, member: &mut bool, heard: bool) -> RaftView {
         let server = self.raft.server_metrics().borrow_watched().clone();
         let leads = server.state == ServerState::Leader
             && server.vote.committed
@@ -156,7 +156,7 @@ impl<N: Net, E: RaftRuntime> Office<N, E> {
         let committed = server.committed_membership_config.membership();
         let here = committed.get_node(&self.me.0).is_some();
         *member |= here;
-        View {
+        RaftView {
             leading,
             leader: known.and_then(|id| nodes.get_node(&id).cloned()),
             term: server.vote.leader_id.term,
@@ -192,7 +192,7 @@ impl<N: Net, E: RaftRuntime> Office<N, E> {
                 .is_none_or(|acked| acked.elapsed() < self.timing.patience())
     }
 
-    fn publish(&self, view: &View, tenure: Option<Tenure>) {
+    fn publish(&self, view: &RaftView, tenure: Option<Tenure>) {
         match (self.publisher.get().tenure, tenure) {
             (None, Some(_)) => tracing::info!(term = view.term, "this node leads"),
             (Some(_), None) => tracing::info!(term = view.term, "this node leads no longer"),
@@ -215,7 +215,7 @@ impl<N: Net, E: RaftRuntime> Office<N, E> {
     }
 
     /// Proposes `BeginTenure` until it is applied. Dropped when office is lost.
-    fn begin(&self) -> Beginning {
+    fn begin(&self) -> TenureStart {
         let (me, env, timekeeper) = (self.me, self.env.clone(), self.timekeeper.clone());
         let writer = RaftWriter(self.raft.clone());
         Box::pin(async move {
@@ -231,7 +231,7 @@ impl<N: Net, E: RaftRuntime> Office<N, E> {
                     let _ = tell.send(outcome);
                 };
                 writer.write(batch.encode(), answer).await;
-                if let Ok(Outcome::Applied(replies)) = told.await
+                if let Ok(EntryOutcome::Applied(replies)) = told.await
                     && let Some(Reply::TenureBegun { tenure }) = replies.first()
                 {
                     return *tenure;
@@ -243,7 +243,7 @@ impl<N: Net, E: RaftRuntime> Office<N, E> {
 
     /// A change of membership that was left half done, by an earlier leader or for want of a lease,
     /// is completed; one under way has until `joint_until`.
-    fn finish_joint_change(&self, view: &View, joint_until: &mut Duration) {
+    fn finish_joint_change(&self, view: &RaftView, joint_until: &mut Duration) {
         let now = self.env.monotonic();
         let serves = self.publisher.get().tenure.is_some();
         if !serves || !view.joint {

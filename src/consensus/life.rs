@@ -2,22 +2,22 @@
 
 use std::sync::Arc;
 
-use crate::env::{Publisher, Watch, watch};
+use crate::env::{Watch, WatchSender, watch};
 
 /// What the connections to one peer know together: as soon as one of them meets another life of
 /// its process, the others speak to nobody, however patiently they wait. A host that lost its power
 /// closes no connection. Cheap to clone; clones share it.
 #[derive(Clone)]
-pub(super) struct Life {
+pub(super) struct PeerRun {
     /// The incarnation met last; 0: none so far.
-    met: Arc<Publisher<u64>>,
+    met: Arc<WatchSender<u64>>,
     seen: Watch<u64>,
 }
 
-impl Life {
-    pub fn new() -> Life {
+impl PeerRun {
+    pub fn new() -> PeerRun {
         let (met, seen) = watch(0);
-        Life { met: Arc::new(met), seen }
+        PeerRun { met: Arc::new(met), seen }
     }
 
     /// A connection was welcomed by this life.

@@ -2,7 +2,7 @@
 //!
 //! A link never retries a request: openraft does that. It notices a dead connection in four ways
 //! (the stream ends, a write fails, requests go unanswered for [`SILENCE_MAX`], or another link met
-//! another [`Life`] of the peer), fails whatever waits on it, and dials again for the next request.
+//! another [`PeerRun`] of the peer), fails whatever waits on it, and dials again for the next request.
 //!
 //! A large request may need longer on a narrow way than anybody would wait for a dead peer. So it gets twice as
 //! long as the large one before it took, answered or not: repeating it gets it through in the end.
@@ -22,7 +22,7 @@ use crate::types::limits::{SLOWEST_SHARE_BYTES_PER_S, SMALL_MESSAGE_BYTES};
 use crate::wire::Welcome;
 
 use super::dial::Dialer;
-use super::life::Life;
+use super::life::PeerRun;
 use super::member::Member;
 use super::rpc::{self, Request, Response};
 
@@ -66,13 +66,13 @@ type Answer = Result<(Response, Bytes), CallError>;
 
 #[derive(Default)]
 struct Shared {
-    inside: Mutex<Inside>,
+    inside: Mutex<Inner>,
     /// Somebody found the connection silent for too long.
     silent: Notify,
 }
 
 #[derive(Default)]
-struct Inside {
+struct Inner {
     next_id: u64,
     waiting: BTreeMap<u64, oneshot::Sender<Answer>>,
     /// When the first request after the last sign of life was made.
@@ -82,7 +82,7 @@ struct Inside {
 }
 
 impl Shared {
-    fn lock(&self) -> MutexGuard<'_, Inside> {
+    fn lock(&self) -> MutexGuard<'_, Inner> {
         self.inside.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -111,9 +111,9 @@ impl Shared {
 }
 
 /// Forgets a request whose caller gave up.
-struct Forget<'a>(&'a Shared, u64);
+struct CallGuard<'a>(&'a Shared, u64);
 
-impl Drop for Forget<'_> {
+impl Drop for CallGuard<'_> {
     fn drop(&mut self) {
         self.0.lock().waiting.remove(&self.1);
     }
@@ -122,11 +122,11 @@ impl Drop for Forget<'_> {
 impl<E: Runtime> Link<E> {
     /// A link to `target`; nothing is dialled before the first request.
     pub fn new<N: Net>(target: Member, dialer: Dialer<N>, env: E) -> Link<E> {
-        Link::sharing(Life::new(), target, dialer, env)
+        Link::sharing(PeerRun::new(), target, dialer, env)
     }
 
     /// A link that learns from the others with this `life` when the peer began another.
-    pub fn sharing<N: Net>(life: Life, target: Member, dialer: Dialer<N>, env: E) -> Link<E> {
+    pub fn sharing<N: Net>(life: PeerRun, target: Member, dialer: Dialer<N>, env: E) -> Link<E> {
         let (calls, queue) = mpsc::channel(QUEUE_MAX);
         let shared = Arc::new(Shared::default());
         let task = Task { target, life, dialer, env: env.clone(), shared: shared.clone(), queue };
@@ -161,7 +161,7 @@ impl<E: Runtime> Link<E> {
             inside.asked_at.get_or_insert(self.env.monotonic());
             id
         };
-        let _forget = Forget(&self.shared, id);
+        let _forget = CallGuard(&self.shared, id);
         let head = rpc::encode(id, request).map_err(|e| CallError::Unreachable(e.to_string()))?;
         let parts = std::iter::once(head).chain(bulk).collect();
         let asked = async {
@@ -194,7 +194,7 @@ impl<E: Clone> Clone for Link<E> {
 
 struct Task<N, E> {
     target: Member,
-    life: Life,
+    life: PeerRun,
     dialer: Dialer<N>,
     env: E,
     shared: Arc<Shared>,

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use crate::storage::Damage;
 use crate::types::{NodeId, Tenure};
 
-use super::room::Room;
+use super::room::DiskSpace;
 
 /// A node of the cluster: who it is, and where it is found. An id is never used again for
 /// another disk; addresses may be moved by removing the node and adding it under a new id.
@@ -106,7 +106,7 @@ pub struct ReplicaStatus {
     /// Damage found in the event store here.
     pub damage: Damage,
     /// Room on the disk here.
-    pub room: Room,
+    pub room: DiskSpace,
     /// Snapshots sent and received.
     pub snapshots: SnapshotCounts,
     /// Why the node stopped taking part, if it did.

@@ -20,7 +20,7 @@ use super::member::{Member, MemberInfo};
 use super::replica::Replica;
 
 /// Held by whoever changes the configuration.
-type Alone = OwnedMutexGuard<()>;
+type ChangeGuard = OwnedMutexGuard<()>;
 
 /// A learner may become a voter when it lacks at most this many entries.
 const CAUGHT_UP_ENTRIES: u64 = 256;
@@ -101,7 +101,7 @@ impl<E: RaftRuntime> Replica<E> {
         }
     }
 
-    async fn add_node(&self, alone: Alone, member: Member) -> Result<(), MembershipError> {
+    async fn add_node(&self, alone: ChangeGuard, member: Member) -> Result<(), MembershipError> {
         let nodes = BTreeMap::from([(member.id.0, member)]);
         self.change(alone, ChangeMembers::AddNodes(nodes)).await.map(drop)
     }
@@ -156,7 +156,7 @@ impl<E: RaftRuntime> Replica<E> {
     }
 
     /// Hands leadership to `to`, or to the follower that has most of the log. Returns who leads
-    /// once it is another node: in a crowded moment it may be neither; ends with `Behind` if that
+    /// once it is another node: in a crowded moment it may be neither; ends with `PassedEvents` if that
     /// takes too long.
     pub async fn transfer(&self, to: Option<NodeId>) -> Result<NodeId, MembershipError> {
         self.lead()?;
@@ -285,9 +285,9 @@ impl<E: RaftRuntime> Replica<E> {
     /// entries of a change of voters, and proposes the second on behalf of who asked for the first.
     async fn change(
         &self,
-        alone: Alone,
+        alone: ChangeGuard,
         change: ChangeMembers<u64, Member>,
-    ) -> Result<Alone, MembershipError> {
+    ) -> Result<ChangeGuard, MembershipError> {
         let (raft, (tell, told)) = (self.raft().clone(), oneshot::channel());
         self.env().spawn(async move {
             let changed = raft.change_membership(change, false).await;

@@ -77,8 +77,12 @@ pub use member::{Leadership, Member, MemberInfo, ReplicaStatus, Role, SnapshotCo
 pub use payloads::PayloadError;
 pub use proposer::Done;
 pub use replica::{Options, Replica, start};
-pub use room::Room;
-pub use route::{LEADER_WAIT, Route, route};
+pub use room::DiskSpace;
+pub use route::{ClientRoute, LEADER_WAIT, route};
 pub use scrub::Pace;
 pub use serve::{PeerError, serve_peer};
 pub use steward::SpaceOptions;
+
+// Former names, for programs that use them.
+#[doc(hidden)]
+pub use self::{ClientRoute as Route, DiskSpace as Room};

@@ -32,13 +32,13 @@ use super::config::{RaftEntry, RaftLogId, RaftRuntime, RaftVote, Types};
 use super::dial::Dialer;
 use super::entry::{is_unread, pack};
 use super::held::Confirmed;
-use super::life::Life;
+use super::life::PeerRun;
 use super::link::{CallError, Link};
 use super::log_store::RaftLog;
 use super::member::Member;
 use super::rpc::{AppendHead, Appended, EntryHead, Request, Response};
 use super::snapshot::{RaftSnapshot, SnapshotData};
-use super::transfer::Sender;
+use super::transfer::SnapshotSender;
 
 /// Bytes of entry bodies in one append; a single entry may exceed it.
 const APPEND_BYTES_MAX: usize = 4 << 20;
@@ -47,7 +47,7 @@ const APPEND_WAIT_MIN: Duration = Duration::from_secs(1);
 
 /// Which of a peer's connections.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Lane {
+enum LinkKind {
     Log,
     Heartbeat,
     Snapshot,
@@ -57,23 +57,23 @@ enum Lane {
 pub(super) struct Peers<N, E> {
     dialer: Dialer<N>,
     env: E,
-    links: BTreeMap<(u64, Lane), (Member, Link<E>)>,
-    lives: BTreeMap<u64, Life>,
+    links: BTreeMap<(u64, LinkKind), (Member, Link<E>)>,
+    lives: BTreeMap<u64, PeerRun>,
     confirmed: Confirmed,
-    sender: Sender,
+    sender: SnapshotSender,
 }
 
 impl<N: Net, E: RaftRuntime> Peers<N, E> {
-    pub fn new(dialer: Dialer<N>, env: E, sender: Sender) -> Peers<N, E> {
+    pub fn new(dialer: Dialer<N>, env: E, sender: SnapshotSender) -> Peers<N, E> {
         let (links, lives, confirmed) = Default::default();
         Peers { dialer, env, links, lives, confirmed, sender }
     }
 
-    fn link(&mut self, target: u64, member: &Member, lane: Lane) -> Link<E> {
+    fn link(&mut self, target: u64, member: &Member, lane: LinkKind) -> Link<E> {
         match self.links.get(&(target, lane)) {
             Some((known, link)) if known == member => link.clone(),
             _ => {
-                let life = self.lives.entry(target).or_insert_with(Life::new).clone();
+                let life = self.lives.entry(target).or_insert_with(PeerRun::new).clone();
                 let (dialer, env) = (self.dialer.clone(), self.env.clone());
                 let link = Link::sharing(life, member.clone(), dialer, env);
                 self.links.insert((target, lane), (member.clone(), link.clone()));
@@ -82,9 +82,9 @@ impl<N: Net, E: RaftRuntime> Peers<N, E> {
         }
     }
 
-    fn peer(&mut self, target: u64, member: &Member, lane: Lane) -> Peer<E> {
+    fn peer(&mut self, target: u64, member: &Member, lane: LinkKind) -> Peer<E> {
         let [link, heartbeats] =
-            [lane, Lane::Heartbeat].map(|lane| self.link(target, member, lane));
+            [lane, LinkKind::Heartbeat].map(|lane| self.link(target, member, lane));
         let (env, confirmed) = (self.env.clone(), self.confirmed.clone());
         Peer { target, link, heartbeats, env, lane, confirmed, sender: self.sender.clone() }
     }
@@ -94,15 +94,15 @@ impl<N: Net, E: RaftRuntime> RaftNetworkFactory<Types<E>> for Peers<N, E> {
     type Network = Peer<E>;
 
     async fn new_client(&mut self, target: u64, member: &Member) -> Peer<E> {
-        self.peer(target, member, Lane::Log)
+        self.peer(target, member, LinkKind::Log)
     }
 
     async fn new_heartbeat_client(&mut self, target: u64, member: &Member) -> Peer<E> {
-        self.peer(target, member, Lane::Heartbeat)
+        self.peer(target, member, LinkKind::Heartbeat)
     }
 
     async fn new_snapshot_client(&mut self, target: u64, member: &Member) -> Peer<E> {
-        self.peer(target, member, Lane::Snapshot)
+        self.peer(target, member, LinkKind::Snapshot)
     }
 }
 
@@ -112,9 +112,9 @@ pub(super) struct Peer<E> {
     link: Link<E>,
     heartbeats: Link<E>,
     pub(super) env: E,
-    lane: Lane,
+    lane: LinkKind,
     confirmed: Confirmed,
-    sender: Sender,
+    sender: SnapshotSender,
 }
 
 impl<E: RaftRuntime> Peer<E> {
@@ -151,7 +151,7 @@ impl<E: RaftRuntime> Peer<E> {
 
     fn append_ttl(&self, option: &RPCOption) -> Duration {
         match self.lane {
-            Lane::Heartbeat => option.soft_ttl(),
+            LinkKind::Heartbeat => option.soft_ttl(),
             _ => option.hard_ttl().max(APPEND_WAIT_MIN),
         }
     }

@@ -10,11 +10,11 @@ use crate::types::{ChannelId, EventBytes, Payload, PayloadKey, limits};
 /// The newest applied entries with events, up to a number of bytes.
 pub(super) struct PayloadCache {
     bytes_max: usize,
-    inside: Mutex<Inside>,
+    inside: Mutex<Inner>,
 }
 
 #[derive(Default)]
-struct Inside {
+struct Inner {
     newest: Entries,
     /// Those before them, until enough have come together to be looked at, and while that happens.
     leaving: Entries,
@@ -43,7 +43,7 @@ impl Entries {
 }
 
 /// Entries that leave memory.
-pub(super) type Leaving = Vec<(u64, Arc<EntryEvents>)>;
+pub(super) type Evicted = Vec<(u64, Arc<EntryEvents>)>;
 
 impl PayloadCache {
     pub fn new(bytes_max: usize) -> PayloadCache {
@@ -51,7 +51,7 @@ impl PayloadCache {
         PayloadCache { bytes_max, inside: Mutex::default() }
     }
 
-    fn lock(&self) -> MutexGuard<'_, Inside> {
+    fn lock(&self) -> MutexGuard<'_, Inner> {
         self.inside.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -67,7 +67,7 @@ impl PayloadCache {
             return entry;
         }
         let mut inside = self.lock();
-        let Inside { newest, leaving, .. } = &mut *inside;
+        let Inner { newest, leaving, .. } = &mut *inside;
         newest.insert(index, entry.clone());
         while newest.bytes > self.bytes_max && newest.list.len() > 1 {
             newest.pop_first().into_iter().for_each(|(index, entry)| leaving.insert(index, entry));
@@ -86,7 +86,7 @@ impl PayloadCache {
 
     /// Entries that leave memory, if they are enough. They are found here until [`PayloadCache::left`]
     /// is told of them, and no others leave meanwhile.
-    pub fn leaving(&self) -> Option<Leaving> {
+    pub fn leaving(&self) -> Option<Evicted> {
         let mut inside = self.lock();
         if inside.looked_at || inside.leaving.bytes < self.portion() {
             return None;
@@ -96,7 +96,7 @@ impl PayloadCache {
     }
 
     /// These have left.
-    pub fn left(&self, gone: &Leaving) {
+    pub fn left(&self, gone: &Evicted) {
         let Some((last, _)) = gone.last() else { return };
         let mut inside = self.lock();
         inside.looked_at = false;
@@ -121,11 +121,11 @@ pub(super) struct EntryEvents {
     pub batch: Batch,
     bytes: usize,
     /// Made when first asked for: followers hardly ever are.
-    places: OnceLock<Vec<Place>>,
+    places: OnceLock<Vec<PublishOffsets>>,
 }
 
 /// Where the events of a publish are.
-struct Place {
+struct PublishOffsets {
     /// Position of the first of them in the entry.
     base: u32,
     /// Place of the publish among the commands.
@@ -140,7 +140,7 @@ impl EntryEvents {
         EntryEvents { batch, bytes, places: OnceLock::new() }
     }
 
-    fn places(&self) -> &[Place] {
+    fn places(&self) -> &[PublishOffsets] {
         self.places.get_or_init(|| places(&self.batch))
     }
 
@@ -156,8 +156,9 @@ impl EntryEvents {
         &'a self,
         channels: &'a BTreeSet<ChannelId>,
     ) -> impl Iterator<Item = (u32, Payload)> + 'a {
-        let publish = |place: &Place| self.batch.commands.get(place.command).and_then(as_publish);
-        let wanted = move |place: &&Place| {
+        let publish =
+            |place: &PublishOffsets| self.batch.commands.get(place.command).and_then(as_publish);
+        let wanted = move |place: &&PublishOffsets| {
             publish(place).is_some_and(|publish| channels.contains(&publish.channel))
         };
         self.places().iter().filter(wanted).flat_map(|place| {
@@ -166,7 +167,7 @@ impl EntryEvents {
         })
     }
 
-    fn payload_at(&self, place: &Place, within: usize) -> Option<Payload> {
+    fn payload_at(&self, place: &PublishOffsets, within: usize) -> Option<Payload> {
         let publish = self.batch.commands.get(place.command).and_then(as_publish)?;
         let start = *place.starts.get(within)? as usize;
         let end = match place.starts.get(within + 1) {
@@ -195,7 +196,7 @@ fn publishes(batch: &Batch) -> impl Iterator<Item = (usize, &Publish)> {
     commands.filter_map(|(place, command)| Some((place, as_publish(command)?)))
 }
 
-fn places(batch: &Batch) -> Vec<Place> {
+fn places(batch: &Batch) -> Vec<PublishOffsets> {
     let mut base = 0u32;
     let mut places = Vec::new();
     for (command, publish) in publishes(batch) {
@@ -204,7 +205,7 @@ fn places(batch: &Batch) -> Vec<Place> {
             *at = start + event.len();
             Some(start as u32)
         });
-        places.push(Place { base, command, starts: starts.collect() });
+        places.push(PublishOffsets { base, command, starts: starts.collect() });
         base = base.saturating_add(publish.count);
     }
     places

@@ -7,10 +7,10 @@ use std::sync::Arc;
 use thiserror::Error;
 
 use crate::machine::Batch;
-use crate::storage::{Anteroom, EventStore, LogStore};
+use crate::storage::{EventStore, LogStore, SpillSegments};
 use crate::types::{ChannelId, Payload, PayloadKey};
 
-use super::payload_cache::{EntryEvents, Leaving, PayloadCache};
+use super::payload_cache::{EntryEvents, Evicted, PayloadCache};
 
 /// Why a payload cannot be had.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
@@ -28,7 +28,7 @@ pub enum PayloadError {
 #[derive(Clone)]
 pub(super) struct Payloads {
     pub cache: Arc<PayloadCache>,
-    pub anteroom: Arc<Anteroom>,
+    pub anteroom: Arc<SpillSegments>,
     pub log: LogStore,
     pub store: EventStore,
 }
@@ -54,7 +54,7 @@ impl Payloads {
     /// Payloads of this log and store, and up to so many bytes of them in memory.
     pub fn new(cached_bytes_max: usize, log: LogStore, store: EventStore) -> Payloads {
         let cache = Arc::new(PayloadCache::new(cached_bytes_max));
-        let anteroom = Arc::new(Anteroom::new(store.clone()));
+        let anteroom = Arc::new(SpillSegments::new(store.clone()));
         Payloads { cache, anteroom, log, store }
     }
 
@@ -99,7 +99,7 @@ impl Payloads {
     }
 
     /// Writes events of these channels that leave memory into the anteroom. Blocks.
-    pub fn set_aside(&self, leaving: Leaving, channels: &BTreeSet<ChannelId>) {
+    pub fn set_aside(&self, leaving: Evicted, channels: &BTreeSet<ChannelId>) {
         let of = |(index, entry): &(u64, Arc<EntryEvents>)| {
             let index = *index;
             let payloads = entry.payloads_of(channels);

@@ -26,15 +26,15 @@ use bytes::Bytes;
 use tokio::sync::{Notify, mpsc};
 
 use crate::env::Runtime;
-use crate::intake::{Intake, LaneTurns, Party};
+use crate::intake::{Intake, LaneTurns, Submitter};
 use crate::machine::{Batch, Command, Reply};
 use crate::schedule::Policy;
-use crate::types::{ChannelId, LaneId, Stamp, Tenure, limits};
+use crate::types::{ChannelId, LaneId, Tenure, Timestamp, limits};
 
 use super::clock::SoftClock;
 use super::error::ProposeError;
 use super::member::Member;
-use super::order::{Rules, Waiting};
+use super::order::{SchedulingRules, WaitingLane};
 
 /// Told the outcome of a command. Must be quick: it runs on the proposer's task.
 pub type Done = Box<dyn FnOnce(Result<Reply, ProposeError>) + Send>;
@@ -52,7 +52,7 @@ const RIDE_PAUSE: Duration = Duration::from_millis(5);
 
 /// What became of an entry.
 #[derive(Debug)]
-pub(super) enum Outcome {
+pub(super) enum EntryOutcome {
     Applied(Vec<Reply>),
     /// It never entered the log; somebody else leads.
     Refused(Option<Member>),
@@ -63,12 +63,12 @@ pub(super) enum Outcome {
 }
 
 /// Where entries go: openraft, or a fake in tests.
-pub(super) trait Writer: Send + Sync + 'static {
+pub(super) trait EntryWriter: Send + Sync + 'static {
     /// Hands an entry over. `answer` is called once, or dropped when nobody knows.
     fn write(
         &self,
         entry: Bytes,
-        answer: impl FnOnce(Outcome) + Send + 'static,
+        answer: impl FnOnce(EntryOutcome) + Send + 'static,
     ) -> impl Future<Output = ()> + Send;
 }
 
@@ -76,37 +76,37 @@ pub(super) trait Writer: Send + Sync + 'static {
 #[derive(Clone)]
 pub(super) struct Proposer {
     shared: Arc<Shared>,
-    events: mpsc::UnboundedSender<Event>,
+    events: mpsc::UnboundedSender<ProposerEvent>,
 }
 
 struct Shared {
-    inside: Mutex<Inside>,
+    inside: Mutex<Inner>,
     wake: Notify,
-    now: Box<dyn Fn() -> Stamp + Send + Sync>,
+    now: Box<dyn Fn() -> Timestamp + Send + Sync>,
 }
 
-struct Inside {
-    gate: Gate,
-    intake: Intake<Asked>,
+struct Inner {
+    gate: WriteState,
+    intake: Intake<Submission>,
     /// How many of those that wait are no settlements.
     urgent: usize,
 }
 
 #[derive(Clone)]
-enum Gate {
+enum WriteState {
     Open(Tenure),
     Closed { leader: Option<Member> },
     Stopped,
 }
 
-struct Asked {
+struct Submission {
     command: Command,
     done: Done,
 }
 
-enum Event {
+enum ProposerEvent {
     /// At most [`limits::ENTRIES_IN_FLIGHT_MAX`] of these are under way.
-    Answered(u64, Outcome),
+    Answered(u64, EntryOutcome),
     /// The tenure ended: whatever is on its way is unknown.
     Lost,
     Stopped,
@@ -115,14 +115,14 @@ enum Event {
 impl Proposer {
     /// Starts the proposer, closed, and its task.
     pub fn start<E: Runtime>(
-        writer: impl Writer,
-        rules: impl Rules,
+        writer: impl EntryWriter,
+        rules: impl SchedulingRules,
         clock: SoftClock<E>,
         env: E,
     ) -> Proposer {
         let (events, inbox) = mpsc::unbounded_channel();
-        let gate = Gate::Closed { leader: None };
-        let inside = Inside { gate, intake: Intake::default(), urgent: 0 };
+        let gate = WriteState::Closed { leader: None };
+        let inside = Inner { gate, intake: Intake::default(), urgent: 0 };
         let time = clock.clone();
         let (inside, wake) = (Mutex::new(inside), Notify::new());
         let shared = Arc::new(Shared { inside, wake, now: Box::new(move || time.now()) });
@@ -152,16 +152,20 @@ impl Proposer {
         let now = (self.shared.now)();
         let mut inside = self.shared.lock();
         let (error, done) = match &inside.gate {
-            Gate::Open(_) => match inside.intake.offer(from, cost, Asked { command, done }, now) {
-                Ok(()) => {
-                    inside.urgent += usize::from(urgent);
-                    drop(inside);
-                    return self.shared.wake.notify_one();
+            WriteState::Open(_) => {
+                match inside.intake.offer(from, cost, Submission { command, done }, now) {
+                    Ok(()) => {
+                        inside.urgent += usize::from(urgent);
+                        drop(inside);
+                        return self.shared.wake.notify_one();
+                    }
+                    Err((full, asked)) => (ProposeError::Overloaded(full.to_string()), asked.done),
                 }
-                Err((full, asked)) => (ProposeError::Overloaded(full.to_string()), asked.done),
-            },
-            Gate::Closed { leader } => (ProposeError::NotLeader { leader: leader.clone() }, done),
-            Gate::Stopped => (ProposeError::ShuttingDown, done),
+            }
+            WriteState::Closed { leader } => {
+                (ProposeError::NotLeader { leader: leader.clone() }, done)
+            }
+            WriteState::Stopped => (ProposeError::ShuttingDown, done),
         };
         drop(inside);
         done(Err(error));
@@ -181,31 +185,31 @@ impl Proposer {
 
     /// Commands are taken from now on, for this tenure.
     pub fn open(&self, tenure: Tenure) {
-        self.shared.lock().gate = Gate::Open(tenure);
+        self.shared.lock().gate = WriteState::Open(tenure);
     }
 
     /// The tenure is over. What has not entered the log is answered `NotLeader`, the rest
     /// `TenureLost`, at once.
     pub fn close(&self, leader: Option<Member>) {
-        let closed = Gate::Closed { leader: leader.clone() };
-        self.shut(closed, Event::Lost, ProposeError::NotLeader { leader });
+        let closed = WriteState::Closed { leader: leader.clone() };
+        self.shut(closed, ProposerEvent::Lost, ProposeError::NotLeader { leader });
     }
 
     /// Answers everybody and ends the task.
     pub fn stop(&self) {
-        self.shut(Gate::Stopped, Event::Stopped, ProposeError::ShuttingDown);
+        self.shut(WriteState::Stopped, ProposerEvent::Stopped, ProposeError::ShuttingDown);
     }
 
-    fn shut(&self, gate: Gate, event: Event, error: ProposeError) {
+    fn shut(&self, gate: WriteState, event: ProposerEvent, error: ProposeError) {
         let mut inside = self.shared.lock();
-        if matches!(inside.gate, Gate::Stopped) {
+        if matches!(inside.gate, WriteState::Stopped) {
             return;
         }
-        let was_open = matches!(inside.gate, Gate::Open(_));
+        let was_open = matches!(inside.gate, WriteState::Open(_));
         inside.gate = gate;
         let waiting = inside.take(usize::MAX, usize::MAX, (self.shared.now)());
         drop(inside);
-        if was_open || matches!(event, Event::Stopped) {
+        if was_open || matches!(event, ProposerEvent::Stopped) {
             let _ = self.events.send(event);
         }
         waiting.into_iter().for_each(|asked| (asked.done)(Err(error.clone())));
@@ -213,18 +217,18 @@ impl Proposer {
 }
 
 impl Shared {
-    fn lock(&self) -> MutexGuard<'_, Inside> {
+    fn lock(&self) -> MutexGuard<'_, Inner> {
         self.inside.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Inside {
-    fn waiting(&self, channel: ChannelId) -> Vec<Waiting> {
+impl Inner {
+    fn waiting(&self, channel: ChannelId) -> Vec<WaitingLane> {
         let waiting = self.intake.waiting(channel).into_iter();
-        waiting.map(|(lane, since, asked)| Waiting::new(lane, since, &asked.command)).collect()
+        waiting.map(|(lane, since, asked)| WaitingLane::new(lane, since, &asked.command)).collect()
     }
 
-    fn take(&mut self, bytes_target: usize, count_max: usize, now: Stamp) -> Vec<Asked> {
+    fn take(&mut self, bytes_target: usize, count_max: usize, now: Timestamp) -> Vec<Submission> {
         let taken = self.intake.take(bytes_target, count_max, now);
         self.urgent -= taken.iter().filter(|asked| !rides(&asked.command)).count();
         taken
@@ -232,7 +236,7 @@ impl Inside {
 }
 
 /// An entry on its way.
-struct Flight {
+struct EntryInFlight {
     entry: Bytes,
     dones: Vec<Done>,
     tries: u32,
@@ -240,7 +244,7 @@ struct Flight {
 
 struct Task<E, W, R> {
     shared: Arc<Shared>,
-    events: mpsc::UnboundedSender<Event>,
+    events: mpsc::UnboundedSender<ProposerEvent>,
     writer: W,
     rules: R,
     clock: SoftClock<E>,
@@ -250,15 +254,15 @@ struct Task<E, W, R> {
     rides_until: Duration,
     /// The latest entry formed of those known to be applied.
     applied: Option<u64>,
-    flights: BTreeMap<u64, Flight>,
+    flights: BTreeMap<u64, EntryInFlight>,
     /// Refused for want of a lease, to be offered again in order, …
-    held: BTreeMap<u64, Flight>,
+    held: BTreeMap<u64, EntryInFlight>,
     /// … from this moment of the monotonic clock on.
     again_at: Duration,
 }
 
-impl<E: Runtime, W: Writer, R: Rules> Task<E, W, R> {
-    async fn run(mut self, mut inbox: mpsc::UnboundedReceiver<Event>) {
+impl<E: Runtime, W: EntryWriter, R: SchedulingRules> Task<E, W, R> {
+    async fn run(mut self, mut inbox: mpsc::UnboundedReceiver<ProposerEvent>) {
         loop {
             // One by one: the lease may come back between two of them.
             if self.flights.is_empty()
@@ -280,9 +284,9 @@ impl<E: Runtime, W: Writer, R: Rules> Task<E, W, R> {
                 () = self.ride_over() => continue,
             };
             match event {
-                Some(Event::Answered(ticket, outcome)) => self.answered(ticket, outcome),
-                Some(Event::Lost) => self.lose(&ProposeError::TenureLost),
-                Some(Event::Stopped) | None => return self.lose(&ProposeError::TenureLost),
+                Some(ProposerEvent::Answered(ticket, outcome)) => self.answered(ticket, outcome),
+                Some(ProposerEvent::Lost) => self.lose(&ProposeError::TenureLost),
+                Some(ProposerEvent::Stopped) | None => return self.lose(&ProposeError::TenureLost),
             }
         }
     }
@@ -319,11 +323,11 @@ impl<E: Runtime, W: Writer, R: Rules> Task<E, W, R> {
     }
 
     /// Makes an entry of what waits, if this node serves and anything does.
-    fn form(&mut self) -> Option<Flight> {
+    fn form(&mut self) -> Option<EntryInFlight> {
         let now = self.env.monotonic();
         self.set_orders();
         let mut inside = self.shared.lock();
-        let Gate::Open(tenure) = inside.gate else { return None };
+        let WriteState::Open(tenure) = inside.gate else { return None };
         if inside.intake.is_empty() || (inside.urgent == 0 && now < self.rides_until) {
             return None;
         }
@@ -335,7 +339,7 @@ impl<E: Runtime, W: Writer, R: Rules> Task<E, W, R> {
         drop(inside);
         let (commands, dones) = asked.into_iter().map(|a| (a.command, a.done)).unzip();
         let entry = Batch { tenure, stamp, commands }.encode();
-        Some(Flight { entry, dones, tries: 0 })
+        Some(EntryInFlight { entry, dones, tries: 0 })
     }
 
     /// Where several lanes of a channel wait, they go by its policy as it is now. Facts are looked at
@@ -359,34 +363,36 @@ impl<E: Runtime, W: Writer, R: Rules> Task<E, W, R> {
         }
     }
 
-    async fn send(&mut self, ticket: u64, flight: Flight) {
+    async fn send(&mut self, ticket: u64, flight: EntryInFlight) {
         let entry = flight.entry.clone();
         self.flights.insert(ticket, flight);
         let events = self.events.clone();
         let answer = move |outcome| {
-            let _ = events.send(Event::Answered(ticket, outcome));
+            let _ = events.send(ProposerEvent::Answered(ticket, outcome));
         };
         self.writer.write(entry, answer).await;
     }
 
-    fn answered(&mut self, ticket: u64, outcome: Outcome) {
+    fn answered(&mut self, ticket: u64, outcome: EntryOutcome) {
         // Not there any more: the tenure ended meanwhile, and its commands were answered.
         let Some(mut flight) = self.flights.remove(&ticket) else { return };
         match outcome {
-            Outcome::Applied(replies) if replies.len() == flight.dones.len() => {
+            EntryOutcome::Applied(replies) if replies.len() == flight.dones.len() => {
                 self.applied = self.applied.max(Some(ticket));
                 self.refuse_overtaken();
                 flight.dones.into_iter().zip(replies).for_each(|(done, reply)| done(Ok(reply)));
             }
-            Outcome::NoLease if flight.tries < LEASE_TRIES => {
+            EntryOutcome::NoLease if flight.tries < LEASE_TRIES => {
                 flight.tries += 1;
                 self.held.insert(ticket, flight);
                 self.again_at = self.env.monotonic() + LEASE_PAUSE;
                 self.refuse_overtaken();
             }
-            Outcome::NoLease => flight.fail(&ProposeError::NotLeader { leader: None }),
-            Outcome::Refused(leader) => flight.fail(&ProposeError::NotLeader { leader }),
-            Outcome::Unknown | Outcome::Applied(_) => flight.fail(&ProposeError::TenureLost),
+            EntryOutcome::NoLease => flight.fail(&ProposeError::NotLeader { leader: None }),
+            EntryOutcome::Refused(leader) => flight.fail(&ProposeError::NotLeader { leader }),
+            EntryOutcome::Unknown | EntryOutcome::Applied(_) => {
+                flight.fail(&ProposeError::TenureLost)
+            }
         }
     }
 
@@ -411,17 +417,17 @@ impl<E: Runtime, W: Writer, R: Rules> Task<E, W, R> {
     }
 }
 
-impl Flight {
+impl EntryInFlight {
     fn fail(self, error: &ProposeError) {
         self.dones.into_iter().for_each(|done| done(Err(error.clone())));
     }
 }
 
 /// Who waits with a command.
-fn party(source: u64, command: &Command) -> Party {
+fn party(source: u64, command: &Command) -> Submitter {
     match command {
-        Command::Publish(publish) => Party::Lane(publish.channel, publish.lane),
-        _ => Party::Source(source),
+        Command::Publish(publish) => Submitter::Lane(publish.channel, publish.lane),
+        _ => Submitter::Source(source),
     }
 }
 

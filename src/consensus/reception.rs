@@ -10,8 +10,8 @@ use crate::storage::{EventStore, FileInfo, Staging, StorageError};
 
 use super::config::{RaftRuntime, RaftVote, SnapshotMeta};
 use super::replica::Replica;
-use super::rpc::{Response, Wanted};
-use super::snapshot::{Arrived, RaftSnapshot, SnapshotData};
+use super::rpc::{FileRequest, Response};
+use super::snapshot::{RaftSnapshot, ReceivedSnapshot, SnapshotData};
 use super::transfer::Transfers;
 
 const NOTHING: &str = "no snapshot is being received on this connection";
@@ -19,11 +19,11 @@ const NOTHING: &str = "no snapshot is being received on this connection";
 /// The snapshot on its way in: one at a time, the one that was offered last.
 #[derive(Default)]
 pub(super) struct Inbox {
-    current: Mutex<Option<Reception>>,
+    current: Mutex<Option<IncomingSnapshot>>,
     offers: AtomicU64,
 }
 
-struct Reception {
+struct IncomingSnapshot {
     /// The number of the offer: what comes on the connection of an earlier one is refused.
     offer: u64,
     vote: RaftVote,
@@ -32,14 +32,14 @@ struct Reception {
 }
 
 /// What a peer's connection does with the inbox.
-pub(super) struct Receiver<'a, E: RaftRuntime> {
+pub(super) struct SnapshotReceiver<'a, E: RaftRuntime> {
     replica: &'a Replica<E>,
     offer: Option<u64>,
 }
 
-impl<'a, E: RaftRuntime> Receiver<'a, E> {
-    pub fn new(replica: &'a Replica<E>) -> Receiver<'a, E> {
-        Receiver { replica, offer: None }
+impl<'a, E: RaftRuntime> SnapshotReceiver<'a, E> {
+    pub fn new(replica: &'a Replica<E>) -> SnapshotReceiver<'a, E> {
+        SnapshotReceiver { replica, offer: None }
     }
 
     /// Starts receiving; says which files are wanted.
@@ -64,7 +64,7 @@ impl<'a, E: RaftRuntime> Receiver<'a, E> {
                 let image = staging.image().name.clone();
                 let wanted = staging.missing().into_iter().filter(|file| file.name == image);
                 let wanted =
-                    wanted.map(|f| Wanted { arrived: staging.arrived(&f.name), name: f.name });
+                    wanted.map(|f| FileRequest { arrived: staging.arrived(&f.name), name: f.name });
                 let wanted: Vec<_> = wanted.collect();
                 Ok((staging, wanted))
             })
@@ -73,7 +73,7 @@ impl<'a, E: RaftRuntime> Receiver<'a, E> {
         let offer = inbox.offers.fetch_add(1, Ordering::Relaxed);
         self.offer = Some(offer);
         self.transfers().progress(&staging);
-        *current = Some(Reception { offer, vote, meta, staging });
+        *current = Some(IncomingSnapshot { offer, vote, meta, staging });
         Ok(Response::Wanted { files })
     }
 
@@ -113,7 +113,7 @@ impl<'a, E: RaftRuntime> Receiver<'a, E> {
     pub async fn install(&self) -> Result<Response, String> {
         // Held to the end: the next offer would take the snapshot's file away.
         let mut current = self.mine().await?;
-        let Reception { vote, meta, staging, .. } = current.take().ok_or(NOTHING)?;
+        let IncomingSnapshot { vote, meta, staging, .. } = current.take().ok_or(NOTHING)?;
         let (store, announced) = (self.store(), meta.last_log_id);
         let arrived = self.blocking(move || {
             let received = staging.complete()?;
@@ -121,7 +121,7 @@ impl<'a, E: RaftRuntime> Receiver<'a, E> {
             let unsound = |e: std::io::Error| {
                 StorageError::corrupt(format!("snapshot {name}"), e.to_string())
             };
-            let arrived = Arrived::decode(received, store).map_err(unsound)?;
+            let arrived = ReceivedSnapshot::decode(received, store).map_err(unsound)?;
             arrived.check(announced).map_err(unsound)?;
             Ok(arrived)
         });
@@ -146,8 +146,8 @@ impl<'a, E: RaftRuntime> Receiver<'a, E> {
     }
 
     /// Makes durable what was gathered.
-    async fn put_aside(&self, reception: Option<Reception>) {
-        let Some(Reception { mut staging, .. }) = reception else { return };
+    async fn put_aside(&self, reception: Option<IncomingSnapshot>) {
+        let Some(IncomingSnapshot { mut staging, .. }) = reception else { return };
         self.transfers().none_receiving();
         if let Err(error) = self.blocking(move || staging.keep()).await {
             tracing::warn!(error, "a part of a snapshot was not kept: it has to come again");
@@ -155,7 +155,7 @@ impl<'a, E: RaftRuntime> Receiver<'a, E> {
     }
 
     /// The inbox, if it holds what was offered on this connection.
-    async fn mine(&self) -> Result<MutexGuard<'_, Option<Reception>>, String> {
+    async fn mine(&self) -> Result<MutexGuard<'_, Option<IncomingSnapshot>>, String> {
         let current = self.replica.inbox().current.lock().await;
         let mine = current.as_ref().is_some_and(|reception| Some(reception.offer) == self.offer);
         if mine { Ok(current) } else { Err(NOTHING.to_string()) }
@@ -167,7 +167,7 @@ impl<'a, E: RaftRuntime> Receiver<'a, E> {
         work: impl FnOnce(&mut Staging) -> Result<T, StorageError> + Send + 'static,
     ) -> Result<T, String> {
         let mut current = self.mine().await?;
-        let Some(Reception { offer, vote, meta, mut staging }) = current.take() else {
+        let Some(IncomingSnapshot { offer, vote, meta, mut staging }) = current.take() else {
             return Err(NOTHING.to_string());
         };
         let done = self.blocking(move || {
@@ -175,7 +175,7 @@ impl<'a, E: RaftRuntime> Receiver<'a, E> {
             Ok((staging, done))
         });
         let (staging, done) = done.await?;
-        let reception = Reception { offer, vote, meta, staging };
+        let reception = IncomingSnapshot { offer, vote, meta, staging };
         match done {
             Ok(done) => {
                 self.transfers().progress(&reception.staging);

@@ -21,13 +21,13 @@ use openraft::async_runtime::WatchReceiver;
 
 use crate::planted::{Bug, planted};
 use crate::storage::events::record;
-use crate::storage::{EventStore, Patient, StorageError, Wounded};
+use crate::storage::{CorruptFile, CorruptSegment, EventStore, StorageError};
 use crate::transport::Net;
 use crate::types::{Payload, PayloadKey, limits};
 
 use super::config::RaftRuntime;
 use super::dial::Dialer;
-use super::facts::Facts;
+use super::facts::SharedState;
 use super::link::Link;
 use super::member::Member;
 use super::raft::Raft;
@@ -42,7 +42,7 @@ const FETCH_MAX: Duration =
 /// The task that repairs.
 pub(super) struct Repairer<N, E: RaftRuntime> {
     pub raft: Raft<E>,
-    pub facts: Arc<Facts>,
+    pub facts: Arc<SharedState>,
     pub dialer: Dialer<N>,
     pub env: E,
 }
@@ -69,17 +69,17 @@ impl<N: Net, E: RaftRuntime> Repairer<N, E> {
         let store = self.store().clone();
         for patient in self.blocking(move || store.examine()).await? {
             match patient {
-                Patient::Snapshot(name) => {
+                CorruptFile::Snapshot(name) => {
                     tracing::warn!(snapshot = name, "a snapshot is damaged: another one is due");
                     self.facts.snapshot_due.notify_one();
                 }
-                Patient::Segment(wounded) => self.treat(wounded).await?,
+                CorruptFile::Segment(wounded) => self.treat(wounded).await?,
             }
         }
         Ok(())
     }
 
-    async fn treat(&self, wounded: Wounded) -> Result<(), StorageError> {
+    async fn treat(&self, wounded: CorruptSegment) -> Result<(), StorageError> {
         let (name, lost) = (wounded.name().to_owned(), wounded.lost.len());
         tracing::warn!(segment = name, lost, "a segment is damaged");
         let found = self.find(&wounded).await;
@@ -96,7 +96,7 @@ impl<N: Net, E: RaftRuntime> Repairer<N, E> {
 
     /// What can be had of the lost events. All members are asked at once: deliveries wait meanwhile, and one
     /// may be silent.
-    async fn find(&self, wounded: &Wounded) -> BTreeMap<PayloadKey, Payload> {
+    async fn find(&self, wounded: &CorruptSegment) -> BTreeMap<PayloadKey, Payload> {
         let lost: BTreeMap<_, _> = wounded.lost.iter().map(|lost| (lost.key, *lost)).collect();
         let fits = |(key, payload): &(PayloadKey, Payload)| {
             lost.get(key).is_some_and(|lost| lost.is(payload)) || planted(Bug::RepairUnchecked)

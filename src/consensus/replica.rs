@@ -10,14 +10,14 @@ use openraft::errors::{Fatal, LinearizableReadError, RaftError};
 use openraft::{LogIdOptionExt, ReadPolicy, ServerState};
 use tokio::sync::{Mutex, OwnedMutexGuard, oneshot};
 
-use crate::env::{Publisher, Watch, watch};
+use crate::env::{Watch, WatchSender, watch};
 use crate::intake::LaneTurns;
 use crate::machine::{Command, Machine, Reply};
 use crate::planted::{Bug, planted};
 use crate::storage::{Identity, LogStore, Storage, StorageError};
 use crate::transport::Net;
 use crate::types::{
-    ChannelId, LaneId, NodeId, Payload, PayloadKey, Stamp, debug_without_token, limits,
+    ChannelId, LaneId, NodeId, Payload, PayloadKey, Timestamp, debug_without_token, limits,
 };
 
 use super::addresses::Addresses;
@@ -27,9 +27,9 @@ use super::compaction::Compaction;
 use super::config::{RaftRuntime, Timing};
 use super::dial::{Dialer, PeerIdentity};
 use super::error::{ProposeError, StartError};
-use super::evidence::{Evidence, Inquest};
-use super::facts::{Audit, Facts};
-use super::leadership::{Handover, Office};
+use super::evidence::{DetectorTask, FailureDetector};
+use super::facts::{Audit, SharedState};
+use super::leadership::{Handover, LeadershipMonitor};
 use super::log_store::RaftLog;
 use super::member::{Leadership, Member, ReplicaStatus, Role};
 use super::network::Peers;
@@ -38,12 +38,12 @@ use super::proposer::{Done, Proposer};
 use super::raft::{Raft, RaftWriter};
 use super::reception::Inbox;
 use super::repair::Repairer;
-use super::room::Room;
+use super::room::DiskSpace;
 use super::scrub::{Pace, Scrubber};
 use super::state_machine::StateMachine;
-use super::steward::{SpaceOptions, Steward};
-use super::timekeeper::Timekeeper;
-use super::transfer::Sender;
+use super::steward::{DiskMonitor, SpaceOptions};
+use super::timekeeper::ClockSync;
+use super::transfer::SnapshotSender;
 use super::versions::Versions;
 
 /// What a replica needs to know.
@@ -103,17 +103,17 @@ pub struct Replica<E: RaftRuntime>(Arc<Inner<E>>);
 struct Inner<E: RaftRuntime> {
     member: Member,
     raft: Raft<E>,
-    facts: Arc<Facts>,
+    facts: Arc<SharedState>,
     addresses: Addresses,
     versions: Versions,
-    evidence: Evidence,
+    evidence: FailureDetector,
     proposer: Proposer,
     clock: SoftClock<E>,
     leadership: Watch<Leadership>,
-    room: Watch<Room>,
+    room: Watch<DiskSpace>,
     /// Why publishes are refused here for want of room, if they are.
     gate: Watch<Option<String>>,
-    stop: Publisher<bool>,
+    stop: WatchSender<bool>,
     stopped: Watch<bool>,
     /// Held during a change of the membership.
     changing: Arc<Mutex<()>>,
@@ -149,19 +149,19 @@ pub async fn start<N: Net, E: RaftRuntime>(
     let config = timing.raft_config().map_err(|e| StartError::Config(e.to_string()))?;
     let bytes_per_s = options.snapshot_bytes_per_s.max(1);
     let payloads = Payloads::new(options.payload_cache_bytes, log.clone(), store);
-    let facts = Arc::new(Facts::new(payloads, options.snapshot_log_bytes));
+    let facts = Arc::new(SharedState::new(payloads, options.snapshot_log_bytes));
     let clock = SoftClock::new(env.clone());
     let identity = PeerIdentity { node, cluster, token, incarnation };
     let (addresses, versions) = (Addresses::default(), Versions::default());
     let dialer = Dialer { identity, addresses: addresses.clone(), versions: versions.clone(), net };
-    let (evidence, alarms) = Evidence::new();
+    let (evidence, alarms) = FailureDetector::new();
     let raft = Raft::new(
         member.id.0,
         config,
         Peers::new(
             dialer.clone(),
             env.clone(),
-            Sender { facts: Arc::downgrade(&facts), bytes_per_s },
+            SnapshotSender { facts: Arc::downgrade(&facts), bytes_per_s },
         ),
         RaftLog::new(log, env.clone()),
         StateMachine::new(facts.clone(), clock.clone(), env.clone()),
@@ -187,7 +187,7 @@ pub async fn start<N: Net, E: RaftRuntime>(
     });
     let handover = Handover::default();
     let (stop, stopped) = watch(false);
-    let ((room, room_seen), (gate, gate_seen)) = (watch(Room::default()), watch(None));
+    let ((room, room_seen), (gate, gate_seen)) = (watch(DiskSpace::default()), watch(None));
     let disk = storage.disk.clone();
     let replica = Replica(Arc::new(Inner {
         member,
@@ -211,7 +211,7 @@ pub async fn start<N: Net, E: RaftRuntime>(
         env: env.clone(),
     }));
     let me = replica.me();
-    let inquest = Inquest::new(raft.clone(), evidence.clone(), dialer.clone(), env.clone());
+    let inquest = DetectorTask::new(raft.clone(), evidence.clone(), dialer.clone(), env.clone());
     let repairer = Repairer {
         raft: raft.clone(),
         facts: facts.clone(),
@@ -219,8 +219,8 @@ pub async fn start<N: Net, E: RaftRuntime>(
         env: env.clone(),
     };
     let timekeeper =
-        Timekeeper { raft: raft.clone(), dialer: dialer.clone(), clock, env: env.clone() };
-    let steward = Steward {
+        ClockSync { raft: raft.clone(), dialer: dialer.clone(), clock, env: env.clone() };
+    let steward = DiskMonitor {
         raft: raft.clone(),
         facts: facts.clone(),
         dialer,
@@ -236,7 +236,7 @@ pub async fn start<N: Net, E: RaftRuntime>(
         waste_max: options.snapshot_log_bytes,
         env: env.clone(),
     };
-    let office = Office {
+    let office = LeadershipMonitor {
         me,
         raft,
         proposer,
@@ -406,12 +406,12 @@ impl<E: RaftRuntime> Replica<E> {
     }
 
     /// What the wall clock here says.
-    pub fn wall(&self) -> Stamp {
+    pub fn wall(&self) -> Timestamp {
         self.0.clock.wall()
     }
 
     /// Soft time: the clock that stamps entries while this node leads.
-    pub fn now(&self) -> Stamp {
+    pub fn now(&self) -> Timestamp {
         self.0.clock.now()
     }
 
@@ -457,7 +457,7 @@ impl<E: RaftRuntime> Replica<E> {
     }
 
     /// Room on this node's disk, as it was seen last.
-    pub fn room(&self) -> Room {
+    pub fn room(&self) -> DiskSpace {
         self.0.room.peek()
     }
 
@@ -519,7 +519,7 @@ impl<E: RaftRuntime> Replica<E> {
         &self.0.handover
     }
 
-    pub(super) fn evidence(&self) -> &Evidence {
+    pub(super) fn evidence(&self) -> &FailureDetector {
         &self.0.evidence
     }
 
@@ -527,7 +527,7 @@ impl<E: RaftRuntime> Replica<E> {
         &self.0.addresses
     }
 
-    pub(super) fn facts(&self) -> &Facts {
+    pub(super) fn facts(&self) -> &SharedState {
         &self.0.facts
     }
 

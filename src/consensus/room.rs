@@ -26,7 +26,7 @@ const LEAVE_PAUSE: Duration = Duration::from_secs(10);
 
 /// What there is to write on, in bytes.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Room {
+pub struct DiskSpace {
     /// Free on the disk.
     pub free: u64,
     /// What should be.
@@ -37,7 +37,7 @@ pub struct Room {
 
 /// What a node must be able to write so that it makes room again, in bytes.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(super) struct Needs {
+pub(super) struct SpaceNeeds {
     /// What is to be free whatever is in the log.
     pub setting: u64,
     /// Events that are in the log only, and needed.
@@ -50,7 +50,7 @@ pub(super) struct Needs {
     pub ballast: u64,
 }
 
-impl Needs {
+impl SpaceNeeds {
     /// How much is to be free. The next snapshot may be larger than the one before.
     pub fn floor(&self) -> u64 {
         let snapshot = self.unrelocated.saturating_add(self.machine.saturating_mul(2));
@@ -64,14 +64,14 @@ pub(super) fn margin(floor: u64) -> u64 {
     (floor / 8).min(MARGIN_MAX)
 }
 
-impl Room {
+impl DiskSpace {
     /// The room after another look at the disk.
-    pub(super) fn seen(self, free: u64, floor: u64) -> Room {
+    pub(super) fn seen(self, free: u64, floor: u64) -> DiskSpace {
         let enough = match self.short {
             true => floor.saturating_add(margin(floor)),
             false => floor,
         };
-        Room { free, floor, short: free < enough }
+        DiskSpace { free, floor, short: free < enough }
     }
 
     /// Whether the ballast can be made of it, with room to spare.
@@ -82,33 +82,33 @@ impl Room {
 
 /// What a leader knows of the disk of a voter.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Known {
+pub(super) enum VoterSpace {
     /// What it said.
-    Said(Room),
+    Said(DiskSpace),
     /// It speaks a version in which it cannot be asked.
     Mute,
     /// It has not answered lately.
     Silent,
 }
 
-impl Known {
+impl VoterSpace {
     fn is_short(&self) -> bool {
-        matches!(self, Known::Said(Room { short: true, .. }))
+        matches!(self, VoterSpace::Said(DiskSpace { short: true, .. }))
     }
 
     /// Whether it can be counted on where somebody is short.
     fn has_room(&self) -> bool {
-        matches!(self, Known::Said(Room { short: false, .. }) | Known::Mute)
+        matches!(self, VoterSpace::Said(DiskSpace { short: false, .. }) | VoterSpace::Mute)
     }
 }
 
 /// What is known of all voters, this node included, by id.
-pub(super) type Census = BTreeMap<u64, Known>;
+pub(super) type ClusterSpace = BTreeMap<u64, VoterSpace>;
 
 /// Why publishes are refused, if they are: it is known that a set of voters has no majority with
 /// room.
-pub(super) fn lack(voters: &[BTreeSet<u64>], census: &Census) -> Option<String> {
-    let known = |id: &u64| census.get(id).copied().unwrap_or(Known::Silent);
+pub(super) fn lack(voters: &[BTreeSet<u64>], census: &ClusterSpace) -> Option<String> {
+    let known = |id: &u64| census.get(id).copied().unwrap_or(VoterSpace::Silent);
     let lacks = |set: &&BTreeSet<u64>| {
         let roomy = set.iter().filter(|id| known(id).has_room()).count();
         set.iter().any(|id| known(id).is_short()) && roomy <= set.len() / 2
@@ -120,9 +120,9 @@ pub(super) fn lack(voters: &[BTreeSet<u64>], census: &Census) -> Option<String> 
 }
 
 /// A node without room, for people.
-fn describe(id: u64, known: Known) -> String {
+fn describe(id: u64, known: VoterSpace) -> String {
     match known {
-        Known::Said(Room { free, floor, .. }) => {
+        VoterSpace::Said(DiskSpace { free, floor, .. }) => {
             let needed = floor.saturating_add(margin(floor));
             format!("node {id} has {} free, and publishes need {}", mib(free), mib(needed))
         }
@@ -137,17 +137,18 @@ fn mib(bytes: u64) -> String {
 
 /// Who of the voters should lead in the place of `me`, whose disk is short: has room, has said so,
 /// and most of the log. `matched`: how many entries each lacks.
-pub(super) fn successor(me: u64, census: &Census, lags: &BTreeMap<u64, u64>) -> Option<u64> {
-    let said = |id: &u64| matches!(census.get(id), Some(Known::Said(Room { short: false, .. })));
+pub(super) fn successor(me: u64, census: &ClusterSpace, lags: &BTreeMap<u64, u64>) -> Option<u64> {
+    let said =
+        |id: &u64| matches!(census.get(id), Some(VoterSpace::Said(DiskSpace { short: false, .. })));
     let others = lags.iter().filter(|(id, _)| **id != me && said(id));
     others.min_by_key(|(_, lag)| **lag).map(|(id, _)| *id)
 }
 
 /// A leader's attempts to leave.
 #[derive(Debug, Clone, Copy, Default)]
-pub(super) struct Leaving(Option<Duration>);
+pub(super) struct HandoverAttempts(Option<Duration>);
 
-impl Leaving {
+impl HandoverAttempts {
     /// Whether somebody may be asked to take over now, and takes note that it is done.
     pub fn begins(&mut self, now: Duration) -> bool {
         let may = self.0.is_none_or(|at| now >= at + LEAVE_PAUSE);
@@ -169,21 +170,21 @@ mod tests {
 
     const MIB: u64 = 1 << 20;
 
-    fn said(short: bool) -> Known {
-        Known::Said(Room { free: 3 * MIB / 2, floor: 2 * MIB, short })
+    fn said(short: bool) -> VoterSpace {
+        VoterSpace::Said(DiskSpace { free: 3 * MIB / 2, floor: 2 * MIB, short })
     }
 
     #[test]
     fn the_floor_is_what_makes_room_again() {
-        let none = Needs::default();
+        let none = SpaceNeeds::default();
         for (needs, floor) in [
             (none, 0),
-            (Needs { setting: 512, ..none }, 512),
-            (Needs { setting: 512, unrelocated: 300, machine: 50, reserve: 100, ..none }, 512),
-            (Needs { setting: 512, unrelocated: 400, machine: 50, reserve: 100, ..none }, 600),
-            (Needs { setting: 512, reserve: 100, ballast: 64, ..none }, 576),
-            (Needs { unrelocated: 400, ballast: 64, ..none }, 464),
-            (Needs { setting: 1, machine: u64::MAX, ballast: 1, ..none }, u64::MAX),
+            (SpaceNeeds { setting: 512, ..none }, 512),
+            (SpaceNeeds { setting: 512, unrelocated: 300, machine: 50, reserve: 100, ..none }, 512),
+            (SpaceNeeds { setting: 512, unrelocated: 400, machine: 50, reserve: 100, ..none }, 600),
+            (SpaceNeeds { setting: 512, reserve: 100, ballast: 64, ..none }, 576),
+            (SpaceNeeds { unrelocated: 400, ballast: 64, ..none }, 464),
+            (SpaceNeeds { setting: 1, machine: u64::MAX, ballast: 1, ..none }, u64::MAX),
         ] {
             assert_eq!(needs.floor(), floor, "{needs:?}");
         }
@@ -191,24 +192,24 @@ mod tests {
 
     #[test]
     fn room_returns_with_a_margin() {
-        let mut room = Room::default();
+        let mut room = DiskSpace::default();
         for (free, short) in
             [(800, false), (799, true), (800, true), (899, true), (900, false), (800, false)]
         {
             room = room.seen(free, 800);
-            assert_eq!(room, Room { free, floor: 800, short }, "{free} free");
+            assert_eq!(room, DiskSpace { free, floor: 800, short }, "{free} free");
         }
         assert!(!room.is_plenty() && room.seen(900, 800).is_plenty());
-        assert!(!Room { short: true, ..room.seen(900, 800) }.is_plenty());
+        assert!(!DiskSpace { short: true, ..room.seen(900, 800) }.is_plenty());
         // A floor that rises makes a disk short, one that falls makes it roomy again.
         assert!(room.seen(800, 801).short && !room.seen(800, 801).seen(800, 700).short);
         assert_eq!(margin(1 << 40), MARGIN_MAX);
-        assert!(Room::default().seen(u64::MAX, u64::MAX).seen(0, u64::MAX).short);
+        assert!(DiskSpace::default().seen(u64::MAX, u64::MAX).seen(0, u64::MAX).short);
     }
 
     #[test]
     fn publishes_need_a_majority_with_room() {
-        use Known::{Mute, Silent};
+        use VoterSpace::{Mute, Silent};
         let (short, roomy) = (said(true), said(false));
         for (known, refused) in [
             ([roomy, roomy, roomy], false),
@@ -223,7 +224,7 @@ mod tests {
             ([roomy, Mute, short], false),
             ([short, Mute, Mute], false),
         ] {
-            let census: Census = (1..).zip(known).collect();
+            let census: ClusterSpace = (1..).zip(known).collect();
             let lack = lack(&[BTreeSet::from([1, 2, 3])], &census);
             assert_eq!(lack.is_some(), refused, "{known:?}: {lack:?}");
         }
@@ -231,7 +232,7 @@ mod tests {
 
     #[test]
     fn a_refusal_names_who_has_no_room() {
-        let census = Census::from([(1, said(true)), (2, said(false)), (9, said(true))]);
+        let census = ClusterSpace::from([(1, said(true)), (2, said(false)), (9, said(true))]);
         assert_eq!(
             lack(&[BTreeSet::from([1, 2, 3])], &census).unwrap(),
             "node 1 has 1.5 MiB free, and publishes need 2.2 MiB; node 3 does not answer"
@@ -244,12 +245,12 @@ mod tests {
 
     #[test]
     fn the_successor_has_room_and_most_of_the_log() {
-        let census = Census::from([
+        let census = ClusterSpace::from([
             (1, said(true)),
             (2, said(false)),
             (3, said(false)),
             (4, said(true)),
-            (5, Known::Mute),
+            (5, VoterSpace::Mute),
         ]);
         let lags = |all: &[(u64, u64)]| all.iter().copied().collect::<BTreeMap<_, _>>();
         let all = lags(&[(1, 0), (2, 7), (3, 5), (4, 0), (5, 0)]);
@@ -261,7 +262,7 @@ mod tests {
     #[test]
     fn leaving_is_tried_once_in_a_while() {
         let s = Duration::from_secs;
-        let mut leaving = Leaving::default();
+        let mut leaving = HandoverAttempts::default();
         assert!(!leaving.goes_on(s(100)));
         assert!(leaving.begins(s(100)) && leaving.goes_on(s(101)));
         assert!(!leaving.goes_on(s(102)) && !leaving.begins(s(109)));

@@ -12,7 +12,7 @@ pub const LEADER_WAIT: Duration = Duration::from_secs(2);
 
 /// Where clients are served.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Route {
+pub enum ClientRoute {
     /// By this node: it leads, in a tenure.
     Here,
     /// By this other member.
@@ -27,7 +27,7 @@ pub async fn route<E: Runtime>(
     env: &E,
     leadership: &Watch<Leadership>,
     patience: Duration,
-) -> Result<Route, Rejection> {
+) -> Result<ClientRoute, Rejection> {
     let mut leadership = leadership.clone();
     let known = leadership.wait_for(|now| serving(now).is_some());
     tokio::select! { biased;
@@ -41,10 +41,10 @@ pub async fn route<E: Runtime>(
     }
 }
 
-fn serving(now: &Leadership) -> Option<Route> {
+fn serving(now: &Leadership) -> Option<ClientRoute> {
     match (&now.tenure, &now.leader) {
-        (Some(_), _) => Some(Route::Here),
-        (None, Some(leader)) if leader.id != now.me => Some(Route::Elsewhere(leader.clone())),
+        (Some(_), _) => Some(ClientRoute::Here),
+        (None, Some(leader)) if leader.id != now.me => Some(ClientRoute::Elsewhere(leader.clone())),
         _ => None,
     }
 }
@@ -108,8 +108,8 @@ mod tests {
     async fn clients_are_sent_to_whoever_serves() {
         let env = Impatient(TokioRuntime::new());
         for (now, wanted) in [
-            (led_by(Some(1), Some(5)), Ok(Route::Here)),
-            (led_by(Some(2), None), Ok(Route::Elsewhere(member(2)))),
+            (led_by(Some(1), Some(5)), Ok(ClientRoute::Here)),
+            (led_by(Some(2), None), Ok(ClientRoute::Elsewhere(member(2)))),
             // Elected, but its tenure has not begun.
             (led_by(Some(1), None), Err(Code::NoLeader)),
             (led_by(None, None), Err(Code::NoLeader)),
@@ -132,6 +132,6 @@ mod tests {
         publisher.set(led_by(Some(1), None));
         tokio::task::yield_now().await;
         publisher.set(led_by(Some(2), None));
-        assert_eq!(waiting.await.unwrap(), Ok(Route::Elsewhere(member(2))));
+        assert_eq!(waiting.await.unwrap(), Ok(ClientRoute::Elsewhere(member(2))));
     }
 }

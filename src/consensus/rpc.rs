@@ -21,11 +21,11 @@ use thiserror::Error;
 use crate::wire::{DATED_SINCE, PROTOCOL_VERSION_MIN};
 
 use crate::storage::{Entry, FileInfo, Keys};
-use crate::types::{EntryId, GroupId, PayloadKey, Stamp};
+use crate::types::{EntryId, GroupId, PayloadKey, Timestamp};
 
 use super::config::{RaftLogId, RaftVote, SnapshotMeta};
-use super::evidence::{Finding, Standing};
-use super::room::Room;
+use super::evidence::{CandidateRank, VoterReport};
+use super::room::DiskSpace;
 
 const FIXED_BYTES: usize = 16;
 /// The only group of a cluster.
@@ -66,7 +66,7 @@ pub(super) enum Request {
     /// it. Answered by [`Response::Found`].
     Inquiry {
         vote: RaftVote,
-        standing: Standing,
+        standing: CandidateRank,
     },
     /// Asks for events that are damaged at the caller, at most [`crate::types::limits::FETCH_KEYS_MAX`].
     /// Answered by [`Response::Fetched`].
@@ -127,7 +127,7 @@ pub(super) enum Response {
     /// Files of the offered snapshot that are wanted: its own, and from a sender of version 2 the
     /// segments that the peer does not hold yet.
     Wanted {
-        files: Vec<Wanted>,
+        files: Vec<FileRequest>,
     },
     Stored,
     /// The snapshot is installed, or the sender's vote is outdated.
@@ -136,7 +136,7 @@ pub(super) enum Response {
     },
     /// The peer could not do it.
     Failed(String),
-    Found(Finding),
+    Found(VoterReport),
     /// The bulk: records of those events that the peer has, in the order of the question, until
     /// they exceed [`crate::types::limits::FETCH_BYTES_MAX`].
     Fetched,
@@ -145,13 +145,13 @@ pub(super) enum Response {
     Missing {
         keys: Keys,
     },
-    Room(Room),
-    Time(Stamp),
+    Room(DiskSpace),
+    Time(Timestamp),
 }
 
 /// A file that a peer wants.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Wanted {
+pub(super) struct FileRequest {
     pub name: String,
     /// Bytes of it that arrived in an earlier attempt; send what follows.
     pub arrived: u64,
@@ -309,13 +309,13 @@ mod tests {
             Request::Offer { vote, meta, files: vec![file.clone(), file] },
             Request::Piece { file: "seg-1-2".into(), offset: 5, crc: 6 },
             Request::Install,
-            Request::Inquiry { vote, standing: Standing::new(NodeId(2), last) },
+            Request::Inquiry { vote, standing: CandidateRank::new(NodeId(2), last) },
             Request::Fetch { keys: vec![PayloadKey { index: 7, position: 1 }] },
             Request::Events,
             Request::Room,
             Request::Time,
         ];
-        let wanted = Wanted { name: "seg-1-2".into(), arrived: 5 };
+        let wanted = FileRequest { name: "seg-1-2".into(), arrived: 5 };
         let responses = [
             Response::Appended(Appended::Success),
             Response::Appended(Appended::Partial(last)),
@@ -327,13 +327,13 @@ mod tests {
             Response::Stored,
             Response::Installed { vote },
             Response::Failed("why".into()),
-            Response::Found(Finding::Agrees),
+            Response::Found(VoterReport::Agrees),
             Response::Fetched,
             Response::Missing {
                 keys: [PayloadKey { index: 7, position: 1 }].into_iter().collect(),
             },
-            Response::Room(Room { free: 300, floor: 5, short: true }),
-            Response::Time(Stamp(300)),
+            Response::Room(DiskSpace { free: 300, floor: 5, short: true }),
+            Response::Time(Timestamp(300)),
         ];
         let requests = requests.iter().map(|request| encode(1, request).unwrap().to_vec());
         let responses = responses.iter().map(|response| encode(1, response).unwrap().to_vec());

@@ -18,7 +18,7 @@ use crate::planted::{Bug, planted};
 use crate::storage::{LogStore, Registers, StorageError};
 
 use super::config::RaftRuntime;
-use super::facts::Facts;
+use super::facts::SharedState;
 
 /// Bytes read at once.
 const PIECE_BYTES: u64 = 64 << 10;
@@ -36,7 +36,7 @@ pub struct Pace {
 
 /// The task that scrubs.
 pub(super) struct Scrubber<E> {
-    pub facts: Arc<Facts>,
+    pub facts: Arc<SharedState>,
     pub registers: Registers,
     pub pace: Pace,
     pub env: E,

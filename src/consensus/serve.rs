@@ -14,9 +14,9 @@ use crate::wire::Hello;
 
 use super::config::{RaftEntry, RaftRuntime, RaftVote};
 use super::entry::unpack;
-use super::evidence::{Lost, finding, stand};
+use super::evidence::{LeaderDisconnect, finding, stand};
 use super::link::{REQUEST, RESPONSE};
-use super::reception::Receiver;
+use super::reception::SnapshotReceiver;
 use super::repair;
 use super::replica::Replica;
 use super::rpc::{self, AppendHead, Appended, Request, Response, RpcError};
@@ -50,11 +50,11 @@ pub async fn serve_peer<E: RaftRuntime, S: ByteStream>(
         replica.versions().note(peer, hello.version_max);
     }
     let mut led = None;
-    let mut receiver = Receiver::new(&replica);
+    let mut receiver = SnapshotReceiver::new(&replica);
     let done = converse(&replica, &mut reader, &mut writer, (&mut led, &mut receiver)).await;
     receiver.over().await;
     if let Some(vote) = led {
-        replica.evidence().lost(Lost { vote, incarnation: hello.incarnation });
+        replica.evidence().lost(LeaderDisconnect { vote, incarnation: hello.incarnation });
     }
     done
 }
@@ -63,7 +63,7 @@ async fn converse<E: RaftRuntime, S: ByteStream>(
     replica: &Replica<E>,
     reader: &mut Reader<S>,
     writer: &mut Writer<S>,
-    (led, receiver): (&mut Option<RaftVote>, &mut Receiver<'_, E>),
+    (led, receiver): (&mut Option<RaftVote>, &mut SnapshotReceiver<'_, E>),
 ) -> Result<(), PeerError> {
     reader.set_frame_bytes_max(limits::PEER_FRAME_BYTES_MAX);
     writer.set_frame_bytes_max(limits::PEER_FRAME_BYTES_MAX);
@@ -95,7 +95,7 @@ async fn answer<E: RaftRuntime>(
     replica: &Replica<E>,
     request: Request,
     bulk: Bytes,
-    receiver: &mut Receiver<'_, E>,
+    receiver: &mut SnapshotReceiver<'_, E>,
 ) -> Result<(Response, Bytes), PeerError> {
     let raft = replica.raft();
     let failed = |error: String| Response::Failed(error);

@@ -22,7 +22,7 @@ use super::config::{
     RaftLeaderId, RaftLogId, RaftMembership, RaftRuntime, SnapshotMeta, StoredMembership, Types,
 };
 use super::entry::entry_id;
-use super::facts::Facts;
+use super::facts::SharedState;
 use super::member::Member;
 use super::payloads::PayloadError;
 
@@ -39,24 +39,24 @@ pub(super) enum SnapshotData {
     /// That of a machine which has applied nothing.
     Empty,
     Held(Arc<Pinned>),
-    Received(Box<Arrived>),
+    Received(Box<ReceivedSnapshot>),
 }
 
 /// A snapshot that was received and found sound.
-pub(super) struct Arrived {
+pub(super) struct ReceivedSnapshot {
     received: Received,
     store: EventStore,
-    image: Image,
+    image: SnapshotHeader,
     machine: Machine,
 }
 
-impl Arrived {
+impl ReceivedSnapshot {
     /// Decodes what was received for `store`. Blocks.
-    pub fn decode(received: Received, store: EventStore) -> io::Result<Arrived> {
+    pub fn decode(received: Received, store: EventStore) -> io::Result<ReceivedSnapshot> {
         let machine = received.read_machine().map_err(io::Error::other)?;
         let machine = Machine::decode(&machine).map_err(io::Error::other)?;
-        let image = Image::decode(&received.info().meta)?;
-        Ok(Arrived { received, store, image, machine })
+        let image = SnapshotHeader::decode(&received.info().meta)?;
+        Ok(ReceivedSnapshot { received, store, image, machine })
     }
 
     /// Whether it ends where it was said to.
@@ -71,8 +71,8 @@ impl Arrived {
     }
 
     /// Makes it current, unless the store has one as new by now: then it is that one. Blocks.
-    fn load(self) -> io::Result<(Image, Machine)> {
-        let Arrived { received, store, image, machine } = self;
+    fn load(self) -> io::Result<(SnapshotHeader, Machine)> {
+        let ReceivedSnapshot { received, store, image, machine } = self;
         let name = received.info().name.clone();
         let info = received.install().map_err(io::Error::other)?;
         if info.name == name { Ok((image, machine)) } else { read(&info, &store) }
@@ -81,7 +81,7 @@ impl Arrived {
 
 /// What is written beside the machine's own bytes.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
-pub(super) struct Image {
+pub(super) struct SnapshotHeader {
     /// Last entry applied.
     pub last: Option<RaftLogId>,
     pub membership: StoredMembership,
@@ -89,7 +89,7 @@ pub(super) struct Image {
     pub last_node: u64,
 }
 
-impl Image {
+impl SnapshotHeader {
     /// A configuration entry was applied.
     pub fn enter(&mut self, log_id: RaftLogId, membership: RaftMembership) {
         let greatest = membership.nodes().map(|(id, _)| *id).max().unwrap_or(0);
@@ -105,7 +105,7 @@ impl Image {
         postcard::to_stdvec(self).map_err(io::Error::other)
     }
 
-    pub fn decode(bytes: &[u8]) -> io::Result<Image> {
+    pub fn decode(bytes: &[u8]) -> io::Result<SnapshotHeader> {
         postcard::from_bytes(bytes)
             .map_err(|e| io::Error::other(format!("the snapshot's head does not parse: {e}")))
     }
@@ -113,9 +113,9 @@ impl Image {
 
 impl SnapshotData {
     /// Makes the snapshot current if it is not yet, and decodes it. Blocks.
-    pub fn load(self, store: &EventStore) -> io::Result<(Image, Machine)> {
+    pub fn load(self, store: &EventStore) -> io::Result<(SnapshotHeader, Machine)> {
         let info = match self {
-            SnapshotData::Empty => return Ok((Image::default(), Machine::new())),
+            SnapshotData::Empty => return Ok((SnapshotHeader::default(), Machine::new())),
             SnapshotData::Held(pinned) => adopt(&pinned, store).map_err(io::Error::other)?,
             SnapshotData::Received(arrived) => return arrived.load(),
         };
@@ -124,10 +124,10 @@ impl SnapshotData {
 }
 
 /// Reads a retained snapshot.
-fn read(info: &SnapshotInfo, store: &EventStore) -> io::Result<(Image, Machine)> {
+fn read(info: &SnapshotInfo, store: &EventStore) -> io::Result<(SnapshotHeader, Machine)> {
     let machine = store.read_machine(info).map_err(io::Error::other)?;
     let machine = Machine::decode(&machine).map_err(io::Error::other)?;
-    Ok((Image::decode(&info.meta)?, machine))
+    Ok((SnapshotHeader::decode(&info.meta)?, machine))
 }
 
 /// Makes a pinned snapshot current in `store`, copying it if it is held by another one.
@@ -152,7 +152,7 @@ fn adopt(pinned: &Pinned, store: &EventStore) -> Result<SnapshotInfo, StorageErr
 /// The newest snapshot on this disk, pinned: its files stay while it is sent.
 pub(super) fn held_snapshot(store: &EventStore) -> io::Result<Option<RaftSnapshot>> {
     let held = |pinned: Pinned| {
-        let meta = Image::decode(&pinned.snapshot.meta)?.meta();
+        let meta = SnapshotHeader::decode(&pinned.snapshot.meta)?.meta();
         Ok(RaftSnapshot { meta, snapshot: SnapshotData::Held(Arc::new(pinned)) })
     };
     store.pin().map(held).transpose()
@@ -166,13 +166,18 @@ pub(super) fn oldest_retained(store: &EventStore) -> Option<u64> {
 /// Builds a snapshot of the machine as it was when the builder was made.
 pub(super) struct Builder<E> {
     machine: Option<Machine>,
-    image: Image,
-    facts: Arc<Facts>,
+    image: SnapshotHeader,
+    facts: Arc<SharedState>,
     env: E,
 }
 
 impl<E: RaftRuntime> Builder<E> {
-    pub fn new(machine: Machine, image: Image, facts: Arc<Facts>, env: E) -> Builder<E> {
+    pub fn new(
+        machine: Machine,
+        image: SnapshotHeader,
+        facts: Arc<SharedState>,
+        env: E,
+    ) -> Builder<E> {
         Builder { machine: Some(machine), image, facts, env }
     }
 }
@@ -231,7 +236,11 @@ fn is_full(error: &io::Error) -> bool {
 
 /// Relocates what is needed, writes the snapshot, and hands it back pinned. If a newer one was
 /// installed meanwhile, that one.
-fn build(machine: &Machine, image: &Image, facts: &Facts) -> io::Result<RaftSnapshot> {
+fn build(
+    machine: &Machine,
+    image: &SnapshotHeader,
+    facts: &SharedState,
+) -> io::Result<RaftSnapshot> {
     let store = &facts.payloads.store;
     let Some(last) = image.last else { return Ok(nothing()) };
     let mut writer = store.writer();
@@ -268,7 +277,11 @@ pub(super) fn live_keys(machine: &Machine) -> Keys {
     Keys::of_runs(machine.live_runs().map(|run| (run.first, run.count)))
 }
 
-fn relocate(writer: &mut SnapshotWriter, facts: &Facts, keys: &[PayloadKey]) -> io::Result<()> {
+fn relocate(
+    writer: &mut SnapshotWriter,
+    facts: &SharedState,
+    keys: &[PayloadKey],
+) -> io::Result<()> {
     for (key, payload) in keys.iter().zip(facts.payloads.read(keys)) {
         writer.relocate(*key, payload.map_err(io::Error::other)?).map_err(io::Error::other)?;
     }

@@ -16,27 +16,27 @@ use openraft::storage::{EntryResponder, RaftStateMachine};
 use crate::machine::{Batch, Machine, Reply};
 use crate::planted::{Bug, planted};
 use crate::storage::StorageError;
-use crate::types::Stamp;
+use crate::types::Timestamp;
 
 use super::clock::SoftClock;
 use super::config::{Proposal, RaftLogId, RaftPayload, RaftRuntime, Replies, SnapshotMeta, Types};
 use super::entry::entry_id;
-use super::facts::Facts;
+use super::facts::SharedState;
 use super::payloads::Payloads;
-use super::snapshot::{Builder, Image, RaftSnapshot, SnapshotData, held_snapshot};
+use super::snapshot::{Builder, RaftSnapshot, SnapshotData, SnapshotHeader, held_snapshot};
 
 /// The machine of this node, for openraft.
 pub(super) struct StateMachine<E> {
-    facts: Arc<Facts>,
+    facts: Arc<SharedState>,
     clock: SoftClock<E>,
     env: E,
-    state: Image,
+    state: SnapshotHeader,
 }
 
 impl<E: RaftRuntime> StateMachine<E> {
     /// A machine that has applied nothing; openraft installs what is on disk.
-    pub fn new(facts: Arc<Facts>, clock: SoftClock<E>, env: E) -> StateMachine<E> {
-        StateMachine { facts, clock, env, state: Image::default() }
+    pub fn new(facts: Arc<SharedState>, clock: SoftClock<E>, env: E) -> StateMachine<E> {
+        StateMachine { facts, clock, env, state: SnapshotHeader::default() }
     }
 
     fn apply_batch(&self, index: u64, entry: Proposal) -> io::Result<Replies> {
@@ -45,7 +45,7 @@ impl<E: RaftRuntime> StateMachine<E> {
             io::Error::other(format!("committed log entry {index} does not decode: {error}"))
         })?;
         if planted(Bug::WallClockInApply) {
-            batch.stamp = Stamp(self.env.wall().as_micros() as u64);
+            batch.stamp = Timestamp(self.env.wall().as_micros() as u64);
         }
         let entry = self.facts.payloads.cache.keep(index, batch);
         let (replies, touched, stamp) = {
@@ -62,7 +62,7 @@ impl<E: RaftRuntime> StateMachine<E> {
     }
 
     /// Makes `machine` the machine.
-    fn replace(&mut self, machine: Machine, state: Image) {
+    fn replace(&mut self, machine: Machine, state: SnapshotHeader) {
         let channels = machine.channels().map(|channel| channel.id()).collect();
         self.observe(machine.stamp());
         if !planted(Bug::InstallKeepsOldFacts) || self.facts.read().applied() == 0 {
@@ -73,7 +73,7 @@ impl<E: RaftRuntime> StateMachine<E> {
         self.facts.changes.mark(&channels);
     }
 
-    fn observe(&self, stamp: Stamp) {
+    fn observe(&self, stamp: Timestamp) {
         self.clock.observe(stamp);
     }
 }

@@ -12,7 +12,7 @@ use futures::future::join_all;
 use openraft::LogIdOptionExt;
 use openraft::async_runtime::WatchReceiver;
 
-use crate::env::Publisher;
+use crate::env::WatchSender;
 use crate::env::disk::Disk;
 use crate::planted::{Bug, planted};
 use crate::storage::{Ballast, StorageError};
@@ -22,11 +22,13 @@ use crate::types::limits;
 
 use super::config::RaftRuntime;
 use super::dial::Dialer;
-use super::facts::Facts;
+use super::facts::SharedState;
 use super::link::{CallError, Link};
 use super::member::Member;
 use super::raft::Raft;
-use super::room::{Census, Known, Leaving, Needs, Room, lack, successor};
+use super::room::{
+    ClusterSpace, DiskSpace, HandoverAttempts, SpaceNeeds, VoterSpace, lack, successor,
+};
 use super::rpc::{Request, Response};
 
 /// How often the disk is looked at, and a leader asks the others.
@@ -50,15 +52,15 @@ pub struct SpaceOptions {
 }
 
 /// The task.
-pub(super) struct Steward<N, E: RaftRuntime> {
+pub(super) struct DiskMonitor<N, E: RaftRuntime> {
     pub raft: Raft<E>,
-    pub facts: Arc<Facts>,
+    pub facts: Arc<SharedState>,
     pub dialer: Dialer<N>,
     pub disk: Arc<dyn Disk>,
     pub options: SpaceOptions,
-    pub room: Publisher<Room>,
+    pub room: WatchSender<DiskSpace>,
     /// Why publishes are refused here, if they are.
-    pub gate: Publisher<Option<String>>,
+    pub gate: WatchSender<Option<String>>,
     pub env: E,
 }
 
@@ -66,27 +68,27 @@ pub(super) struct Steward<N, E: RaftRuntime> {
 const BALLAST_AGAIN: Duration = Duration::from_secs(60);
 
 /// Voters as a leader sees them.
-type Links<E> = BTreeMap<u64, (Member, Link<E>)>;
+type VoterLinks<E> = BTreeMap<u64, (Member, Link<E>)>;
 
 /// What the task remembers.
-struct Memory<E> {
-    links: Links<E>,
+struct MonitorState<E> {
+    links: VoterLinks<E>,
     /// What voters said, and when.
-    news: BTreeMap<u64, (Known, Duration)>,
-    leaving: Leaving,
+    news: BTreeMap<u64, (VoterSpace, Duration)>,
+    leaving: HandoverAttempts,
     /// Said once, until it can be made.
     ballast_failed: bool,
     /// It is not tried before.
     ballast_after: Duration,
 }
 
-impl<N: Net, E: RaftRuntime> Steward<N, E> {
+impl<N: Net, E: RaftRuntime> DiskMonitor<N, E> {
     /// Runs until dropped.
     pub async fn run(self) {
-        let mut memory = Memory {
+        let mut memory = MonitorState {
             links: BTreeMap::new(),
             news: BTreeMap::new(),
-            leaving: Leaving::default(),
+            leaving: HandoverAttempts::default(),
             ballast_failed: false,
             ballast_after: Duration::ZERO,
         };
@@ -114,7 +116,7 @@ impl<N: Net, E: RaftRuntime> Steward<N, E> {
     }
 
     /// Looks at this node's own disk.
-    async fn look(&self, memory: &mut Memory<E>) {
+    async fn look(&self, memory: &mut MonitorState<E>) {
         let (disk, facts, options) = (self.disk.clone(), self.facts.clone(), self.options);
         let ballast = Ballast::new(disk.clone(), options.ballast);
         let looked = self.env.blocking(move || {
@@ -124,7 +126,7 @@ impl<N: Net, E: RaftRuntime> Steward<N, E> {
                 tracing::info!("the ballast is given up, for a snapshot to be written");
             }
             let lacks = ballast.lacks()?;
-            let needs = Needs {
+            let needs = SpaceNeeds {
                 setting: options.floor,
                 unrelocated: facts.unrelocated_bytes(),
                 machine: facts.payloads.store.current().map_or(0, |s| s.machine_bytes),
@@ -139,7 +141,7 @@ impl<N: Net, E: RaftRuntime> Steward<N, E> {
         };
         let before = self.room.get();
         let room = match planted(Bug::FloorIgnored) {
-            true => Room { free, floor, short: false },
+            true => DiskSpace { free, floor, short: false },
             false => before.seen(free, floor),
         };
         self.room.set(room);
@@ -156,7 +158,7 @@ impl<N: Net, E: RaftRuntime> Steward<N, E> {
         }
     }
 
-    async fn make_ballast(&self, memory: &mut Memory<E>) {
+    async fn make_ballast(&self, memory: &mut MonitorState<E>) {
         let ballast = Ballast::new(self.disk.clone(), self.options.ballast);
         let now = self.env.monotonic();
         if now < memory.ballast_after {
@@ -189,12 +191,12 @@ impl<N: Net, E: RaftRuntime> Steward<N, E> {
     }
 
     /// What a leader does.
-    async fn preside(&self, memory: &mut Memory<E>) {
+    async fn preside(&self, memory: &mut MonitorState<E>) {
         self.ask_around(memory).await;
         let (now, mine) = (self.env.monotonic(), self.room.get());
         let fresh = memory.news.iter().filter(|(_, (_, at))| now < *at + NEWS_MAX);
-        let mut census: Census = fresh.map(|(id, (known, _))| (*id, *known)).collect();
-        census.insert(self.me(), Known::Said(mine));
+        let mut census: ClusterSpace = fresh.map(|(id, (known, _))| (*id, *known)).collect();
+        census.insert(self.me(), VoterSpace::Said(mine));
         let server = self.raft.server_metrics().borrow_watched().clone();
         let voters = server.membership_config.membership().get_joint_config().clone();
         let mut lack = lack(&voters, &census);
@@ -229,7 +231,7 @@ impl<N: Net, E: RaftRuntime> Steward<N, E> {
     }
 
     /// Asks the other voters, all at once.
-    async fn ask_around(&self, memory: &mut Memory<E>) {
+    async fn ask_around(&self, memory: &mut MonitorState<E>) {
         let server = self.raft.server_metrics().borrow_watched().clone();
         let membership = server.membership_config.membership();
         let others = membership.voter_ids().filter(|id| *id != self.me());
@@ -245,8 +247,8 @@ impl<N: Net, E: RaftRuntime> Steward<N, E> {
             .call(&Request::Room, Vec::new(), ASK_MAX)
             .await
         {
-            Ok((Response::Room(room), _)) => Some((*id, Known::Said(room))),
-            Err(CallError::Unspoken) => Some((*id, Known::Mute)),
+            Ok((Response::Room(room), _)) => Some((*id, VoterSpace::Said(room))),
+            Err(CallError::Unspoken) => Some((*id, VoterSpace::Mute)),
             _ => None,
         };
         let answers = join_all(memory.links.iter().map(ask)).await;

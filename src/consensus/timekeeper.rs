@@ -10,7 +10,7 @@ use futures::future::join_all;
 use openraft::async_runtime::WatchReceiver;
 
 use crate::transport::Net;
-use crate::types::Stamp;
+use crate::types::Timestamp;
 
 use super::clock::SoftClock;
 use super::config::RaftRuntime;
@@ -27,14 +27,14 @@ const ASK_MAX: Duration = Duration::from_millis(300);
 
 /// Sets the soft clock of a new leader right.
 #[derive(Clone)]
-pub(super) struct Timekeeper<N, E: RaftRuntime> {
+pub(super) struct ClockSync<N, E: RaftRuntime> {
     pub raft: Raft<E>,
     pub dialer: Dialer<N>,
     pub clock: SoftClock<E>,
     pub env: E,
 }
 
-impl<N: Net, E: RaftRuntime> Timekeeper<N, E> {
+impl<N: Net, E: RaftRuntime> ClockSync<N, E> {
     /// Costs nothing as long as the clock here agrees with soft time. If a majority does not answer, soft
     /// time stays as it is.
     pub async fn catch_up(&self) {
@@ -62,7 +62,7 @@ impl<N: Net, E: RaftRuntime> Timekeeper<N, E> {
 }
 
 /// The median of what the clocks say, the lower of two; `None`: too few of so many say anything.
-fn agreed(mut said: Vec<Stamp>, voters: usize) -> Option<Stamp> {
+fn agreed(mut said: Vec<Timestamp>, voters: usize) -> Option<Timestamp> {
     said.sort_unstable();
     said.get(said.len().saturating_sub(1) / 2).copied().filter(|_| said.len() > voters / 2)
 }
@@ -82,8 +82,8 @@ mod tests {
             (&[900, 901], 4, None),
             (&[], 1, None),
         ] {
-            let said = said.iter().copied().map(Stamp).collect();
-            assert_eq!(agreed(said, voters), time.map(Stamp));
+            let said = said.iter().copied().map(Timestamp).collect();
+            assert_eq!(agreed(said, voters), time.map(Timestamp));
         }
     }
 }

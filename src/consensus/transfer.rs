@@ -24,10 +24,10 @@ use crate::storage::{Pinned, Staging, StorageError};
 use crate::types::{NodeId, limits};
 
 use super::config::{RaftRuntime, RaftVote, SnapshotMeta};
-use super::facts::Facts;
+use super::facts::SharedState;
 use super::link::Link;
 use super::member::SnapshotCounts;
-use super::rpc::{Request, Response, Wanted};
+use super::rpc::{FileRequest, Request, Response};
 use super::snapshot::{RaftSnapshot, SnapshotData};
 
 /// What follows a snapshot stays in the log so long after it was sent, or was not: the follower
@@ -36,14 +36,14 @@ const LOG_KEPT_FOR: Duration = Duration::from_secs(10);
 
 /// What sends this node's snapshots. Cheap to clone.
 #[derive(Clone)]
-pub(super) struct Sender {
+pub(super) struct SnapshotSender {
     /// Does not keep the storage of a node that has stopped.
-    pub facts: Weak<Facts>,
+    pub facts: Weak<SharedState>,
     /// At most.
     pub bytes_per_s: u64,
 }
 
-impl Sender {
+impl SnapshotSender {
     /// Whether a follower that has confirmed `last` is to be sent a snapshot and no entries.
     pub fn has_left_behind(&self, last: u64) -> bool {
         self.facts.upgrade().is_some_and(|facts| facts.is_left_behind(last))
@@ -88,7 +88,7 @@ impl Sender {
 }
 
 struct Sending<'a, E> {
-    facts: &'a Facts,
+    facts: &'a SharedState,
     bytes_per_s: u64,
     link: &'a Link<E>,
     env: &'a E,
@@ -105,7 +105,7 @@ impl<E: RaftRuntime> Sending<'_, E> {
             Response::Installed { vote } => return Ok(vote),
             other => return Err(unexpected(&other)),
         };
-        for Wanted { name, arrived } in wanted {
+        for FileRequest { name, arrived } in wanted {
             self.file(name, arrived).await?;
         }
         self.events().await?;

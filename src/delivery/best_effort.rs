@@ -5,10 +5,10 @@ use std::collections::BTreeSet;
 use std::future::Future;
 
 use super::cluster::{Changes, Cluster, Done};
-use super::facts::World;
+use super::facts::MachinePair;
 use super::transient::Transient;
 use crate::machine::{Command, Machine, Reply};
-use crate::types::{ChannelId, LaneId, Payload, PayloadKey, ProxyId, Rejection, Stamp, Tenure};
+use crate::types::{ChannelId, LaneId, Payload, PayloadKey, ProxyId, Rejection, Tenure, Timestamp};
 
 /// What memory asks of the log goes there in this name: that of no session and no proxy.
 const SOURCE: u64 = u64::MAX - 1;
@@ -36,7 +36,7 @@ impl<C: Cluster> BestEffort<C> {
     }
 
     /// The tenure served, if any, and the time.
-    fn moment(&self) -> (Option<Tenure>, Stamp) {
+    fn moment(&self) -> (Option<Tenure>, Timestamp) {
         (self.cluster.tenure(), self.cluster.now())
     }
 
@@ -115,11 +115,11 @@ impl<C: Cluster> Cluster for BestEffort<C> {
         self.cluster.read(look)
     }
 
-    fn see<T>(&self, look: impl FnOnce(World<'_>) -> T) -> T {
+    fn see<T>(&self, look: impl FnOnce(MachinePair<'_>) -> T) -> T {
         self.cluster.read(|facts| self.transient.see(facts, || self.moment(), look))
     }
 
-    fn now(&self) -> Stamp {
+    fn now(&self) -> Timestamp {
         self.cluster.now()
     }
 

@@ -4,9 +4,9 @@
 use std::collections::BTreeSet;
 use std::future::Future;
 
-use super::facts::World;
+use super::facts::MachinePair;
 use crate::machine::{Command, Machine, Reply};
-use crate::types::{ChannelId, Payload, PayloadKey, Rejection, Stamp, Tenure};
+use crate::types::{ChannelId, Payload, PayloadKey, Rejection, Tenure, Timestamp};
 
 /// Told how a command ended: applied, or why it was not or may not have been. Must be quick.
 pub type Done = Box<dyn FnOnce(Result<Reply, Rejection>) + Send>;
@@ -29,12 +29,12 @@ pub trait Cluster: Clone + Send + Sync + 'static {
     fn read<T>(&self, look: impl FnOnce(&Machine) -> T) -> T;
 
     /// Looks at the machine, and at what this leader keeps beside it. As short.
-    fn see<T>(&self, look: impl FnOnce(World<'_>) -> T) -> T {
-        self.read(|facts| look(World::of_facts(facts)))
+    fn see<T>(&self, look: impl FnOnce(MachinePair<'_>) -> T) -> T {
+        self.read(|facts| look(MachinePair::of_facts(facts)))
     }
 
     /// Replicated time, as the leader would stamp it now.
-    fn now(&self) -> Stamp;
+    fn now(&self) -> Timestamp;
 
     /// The tenure this node serves, if it does.
     fn tenure(&self) -> Option<Tenure>;

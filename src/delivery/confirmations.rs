@@ -22,7 +22,7 @@ pub(super) struct Waiter {
 
 /// A proposal of dispatch on its way.
 #[derive(Debug)]
-pub(super) struct Flight {
+pub(super) struct ProposalInFlight {
     pub proxy: ProxyId,
     /// The proxy's number for it.
     pub proposal: u64,
@@ -35,7 +35,7 @@ pub(super) struct Flight {
 #[derive(Debug, Default)]
 pub(super) struct Confirmations {
     waiting: BTreeMap<ProxyId, Vec<Waiter>>,
-    flights: BTreeMap<u64, Flight>,
+    flights: BTreeMap<u64, ProposalInFlight>,
 }
 
 impl Confirmations {
@@ -58,17 +58,17 @@ impl Confirmations {
     }
 
     /// A proposal is on its way, under this token.
-    pub fn fly(&mut self, token: u64, flight: Flight) {
+    pub fn fly(&mut self, token: u64, flight: ProposalInFlight) {
         self.flights.insert(token, flight);
     }
 
     /// The proposal of this token is over.
-    pub fn land(&mut self, token: u64) -> Option<Flight> {
+    pub fn land(&mut self, token: u64) -> Option<ProposalInFlight> {
         self.flights.remove(&token)
     }
 
     /// What it proposed will be proposed again: its waiters wait for that, before later ones.
-    pub fn wait_again(&mut self, mut flight: Flight) {
+    pub fn wait_again(&mut self, mut flight: ProposalInFlight) {
         if flight.waiters.is_empty() {
             return;
         }
@@ -87,7 +87,7 @@ impl Confirmations {
     }
 }
 
-impl Flight {
+impl ProposalInFlight {
     /// The answers to all who waited for it.
     pub fn confirm(
         self,

@@ -2,18 +2,19 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::confirmations::{Confirmations, Flight, Waiter};
+use super::confirmations::{Confirmations, ProposalInFlight, Waiter};
 use super::handle::ProxyStats;
 use super::outbox::Heads;
 use super::request::{ConsumerId, Request, SessionId, has_verdict, is_ack};
 use crate::dispatch::{
-    Action, Attachment, ConsumerKey, Departure, Dispatcher, Facts, Mode, Pull, Settlement,
+    Action, Attachment, ConsumerKey, Departure, Dispatcher, Mode, Pull, Settlement, StateView,
     TurnStats,
 };
 use crate::machine::{Command, Reply, Settle, SettlePart, Settled};
 use crate::planted::{Bug, planted};
 use crate::types::{
-    ChannelId, Code, Lease, Member, ProxyId, Rejection, SeqRanges, Stamp, Tenure, limits,
+    ChannelId, Code, ConsumerIdentity, Lease, ProxyId, Rejection, SeqRanges, Tenure, Timestamp,
+    limits,
 };
 use crate::wire::{self, Backlog, Closed, Failed, Gap, PullDone, ServerMessage, SettleConfirmed};
 
@@ -35,7 +36,7 @@ pub struct Driver {
     tenure: Tenure,
     dispatcher: Dispatcher,
     bound: BTreeMap<ConsumerId, ConsumerKey>,
-    consumers: BTreeMap<ConsumerKey, Bound>,
+    consumers: BTreeMap<ConsumerKey, AttachedConsumer>,
     next_key: u64,
     confirmations: Confirmations,
     /// Holders proposed, by token.
@@ -48,7 +49,7 @@ pub struct Driver {
 
 /// What a settlement comes to.
 #[derive(Debug, Default)]
-struct Concluded {
+struct SettleResult {
     /// How many of its events the proxy was offered.
     offered: u64,
     /// What it settles.
@@ -59,7 +60,7 @@ struct Concluded {
 
 /// An attached consumer.
 #[derive(Debug)]
-struct Bound {
+struct AttachedConsumer {
     id: ConsumerId,
     attachment: Attachment,
     pulls: bool,
@@ -99,7 +100,7 @@ impl Driver {
     }
 
     /// A session asks for something.
-    pub fn request(&mut self, facts: &impl Facts, request: Request, now: Stamp) {
+    pub fn request(&mut self, facts: &impl StateView, request: Request, now: Timestamp) {
         match request {
             Request::Attach { consumer, attachment, mode, member, dead_letters } => {
                 self.attach(facts, (consumer, member), attachment, mode, dead_letters);
@@ -139,8 +140,8 @@ impl Driver {
 
     fn attach(
         &mut self,
-        facts: &impl Facts,
-        (id, member): (ConsumerId, Member),
+        facts: &impl StateView,
+        (id, member): (ConsumerId, ConsumerIdentity),
         attachment: Attachment,
         mode: Mode,
         dead_letters: bool,
@@ -158,7 +159,7 @@ impl Driver {
         }
         self.bound.insert(id, key);
         let pulls = matches!(mode, Mode::Pull);
-        self.consumers.insert(key, Bound { id, attachment, pulls, dead_letters });
+        self.consumers.insert(key, AttachedConsumer { id, attachment, pulls, dead_letters });
     }
 
     fn pull(&mut self, consumer: ConsumerId, request: u32, pull: Pull) {
@@ -175,10 +176,10 @@ impl Driver {
     /// Acks, terminations and delays are confirmed with their commit, a settlement without them at once.
     fn settle(
         &mut self,
-        facts: &impl Facts,
+        facts: &impl StateView,
         session: SessionId,
         (settle, lease): (&wire::Settle, Option<Lease>),
-        now: Stamp,
+        now: Timestamp,
     ) {
         let proxy = settle.proxy;
         let batch = settle.batch;
@@ -205,7 +206,7 @@ impl Driver {
         let ends = !settle.acks.is_empty() || !settle.terms.is_empty();
         let concluded = match ends {
             true => self.conclude(facts, settle, &holders),
-            false => Ok(Concluded::default()),
+            false => Ok(SettleResult::default()),
         };
         // A batch that is refused comes again as a whole: each nack is to count once.
         for from in holders.into_iter().filter(|_| concluded.is_ok()) {
@@ -220,13 +221,13 @@ impl Driver {
         }
         let delays = !settle.nacks.is_empty() && self.dispatcher.has_delays(proxy);
         match concluded {
-            Ok(Concluded { offered: 0, late, .. }) if !delays => {
+            Ok(SettleResult { offered: 0, late, .. }) if !delays => {
                 if answered {
                     let already = late.iter().map(|range| (range, None)).collect();
                     self.send(session, SettleConfirmed { already, ..confirm(None) });
                 }
             }
-            Ok(Concluded { offered, sequences, late }) => {
+            Ok(SettleResult { offered, sequences, late }) => {
                 let waiter = Waiter { session, batch, sequences, offered, late };
                 self.confirmations.wait(proxy, waiter);
             }
@@ -237,7 +238,7 @@ impl Driver {
     /// Whether a delivery that is named is still the one that counts. A session names one event with it.
     fn check_lease(
         &self,
-        facts: &impl Facts,
+        facts: &impl StateView,
         settle: &wire::Settle,
         lease: Option<Lease>,
     ) -> Result<(), Rejection> {
@@ -282,14 +283,14 @@ impl Driver {
     /// from nobody else.
     fn conclude(
         &mut self,
-        facts: &impl Facts,
+        facts: &impl StateView,
         settle: &wire::Settle,
         holders: &[Option<ConsumerKey>],
-    ) -> Result<Concluded, Rejection> {
+    ) -> Result<SettleResult, Rejection> {
         let proxy = settle.proxy;
         let offered = self.dispatcher.ack(facts, proxy, &settle.acks)?;
         let sequences = settle.acks.clone();
-        let mut concluded = Concluded { offered, sequences, late: SeqRanges::new() };
+        let mut concluded = SettleResult { offered, sequences, late: SeqRanges::new() };
         for term in &settle.terms {
             let late = self.dispatcher.out_elsewhere(proxy, &term.sequences, holders);
             let mut which = term.sequences.clone();
@@ -304,13 +305,13 @@ impl Driver {
     fn detach(&mut self, consumer: ConsumerId, departure: Departure) {
         let Some(key) = self.bound.remove(&consumer) else { return };
         let bound = self.consumers.remove(&key);
-        if let Some(Bound { attachment: Attachment::Durable(proxy), .. }) = bound {
+        if let Some(AttachedConsumer { attachment: Attachment::Durable(proxy), .. }) = bound {
             // It was there until now.
             self.visited.insert(proxy);
         }
         // What was pulled may be settled by token, from another process.
         let departure = match bound {
-            Some(Bound { pulls: true, .. }) => Departure::LeavesLeases,
+            Some(AttachedConsumer { pulls: true, .. }) => Departure::LeavesLeases,
             _ => departure,
         };
         self.dispatcher.detach(key, departure);
@@ -331,7 +332,7 @@ impl Driver {
 
     /// A proposal ended. Nobody is told of a refusal that is only for now: dispatch proposes the
     /// same again, and what becomes of that is the answer.
-    pub fn completed(&mut self, token: u64, outcome: Result<Reply, Rejection>, now: Stamp) {
+    pub fn completed(&mut self, token: u64, outcome: Result<Reply, Rejection>, now: Timestamp) {
         if let Some(proxy) = self.holds.remove(&token) {
             return self.dispatcher.held(proxy, matches!(outcome, Ok(Reply::Held { .. })), now);
         }
@@ -358,7 +359,7 @@ impl Driver {
     }
 
     /// Delivers whatever can go now. Returns everything to be done since the last call.
-    pub fn poll(&mut self, facts: &impl Facts, now: Stamp) -> Vec<Output> {
+    pub fn poll(&mut self, facts: &impl StateView, now: Timestamp) -> Vec<Output> {
         for action in self.dispatcher.poll(facts, now) {
             self.act(action);
         }
@@ -366,14 +367,15 @@ impl Driver {
     }
 
     /// When to poll next although nothing happens; long past: at once.
-    pub fn next_wakeup(&self) -> Option<Stamp> {
+    pub fn next_wakeup(&self) -> Option<Timestamp> {
         self.dispatcher.next_wakeup()
     }
 
     fn act(&mut self, action: Action) {
         match action {
             Action::Deliver { consumer, proxy, channel, events, batch_max } => {
-                let Some(Bound { id, dead_letters, .. }) = self.consumers.get(&consumer) else {
+                let Some(AttachedConsumer { id, dead_letters, .. }) = self.consumers.get(&consumer)
+                else {
                     return;
                 };
                 let (tenure, dead_letters) = (self.tenure, *dead_letters);
@@ -385,16 +387,16 @@ impl Driver {
             Action::Settle { proxy, proposal, revision, fencing, parts } => {
                 let waiters = self.confirmations.take(proxy);
                 let command = self.settlement(proxy, (revision, fencing), parts);
-                self.propose(Flight { proxy, proposal, waiters }, command);
+                self.propose(ProposalInFlight { proxy, proposal, waiters }, command);
             }
             Action::CountAttempts { proxy, proposal, sequences } => {
                 let command = Command::CountAttempts { proxy, sequences };
-                self.propose(Flight { proxy, proposal, waiters: Vec::new() }, command);
+                self.propose(ProposalInFlight { proxy, proposal, waiters: Vec::new() }, command);
             }
             Action::Delay { proxy, proposal, events } => {
                 let command = Command::Delay { proxy, events };
                 let waiters = self.confirmations.take_delayers(proxy);
-                self.propose(Flight { proxy, proposal, waiters }, command);
+                self.propose(ProposalInFlight { proxy, proposal, waiters }, command);
             }
             Action::Hold { proxy, holder } => {
                 let token = self.token();
@@ -403,7 +405,7 @@ impl Driver {
                 self.outputs.push(Output::Propose { proxy, command, token });
             }
             Action::Passed { consumer, before: settled_below } => {
-                let (pending, now, ack_wait_ms, spared_bytes) = (0, Stamp(0), 0, 0);
+                let (pending, now, ack_wait_ms, spared_bytes) = (0, Timestamp(0), 0, 0);
                 self.tell(consumer, |consumer| {
                     Backlog { consumer, settled_below, pending, now, ack_wait_ms, spared_bytes }
                         .into()
@@ -438,7 +440,7 @@ impl Driver {
         let parts = parts.into_iter().map(part).collect();
         let mut of = proxy;
         if planted(Bug::SettlesWrongProxy)
-            && let Some(Bound { attachment: Attachment::Durable(first), .. }) =
+            && let Some(AttachedConsumer { attachment: Attachment::Durable(first), .. }) =
                 self.consumers.values().next()
         {
             of = *first;
@@ -451,14 +453,14 @@ impl Driver {
         self.next_token - 1
     }
 
-    fn propose(&mut self, flight: Flight, command: Command) {
+    fn propose(&mut self, flight: ProposalInFlight, command: Command) {
         let (token, proxy) = (self.token(), flight.proxy);
         self.confirmations.fly(token, flight);
         self.outputs.push(Output::Propose { proxy, command, token });
     }
 
     fn tell(&mut self, consumer: ConsumerKey, message: impl FnOnce(u32) -> ServerMessage) {
-        if let Some(Bound { id, .. }) = self.consumers.get(&consumer) {
+        if let Some(AttachedConsumer { id, .. }) = self.consumers.get(&consumer) {
             let ConsumerId { session, handle } = *id;
             self.send(session, message(handle));
         }
@@ -469,7 +471,7 @@ impl Driver {
     }
 
     /// What goes on at these durable proxies.
-    pub fn stats(&self, proxies: &[ProxyId], now: Stamp) -> BTreeMap<ProxyId, ProxyStats> {
+    pub fn stats(&self, proxies: &[ProxyId], now: Timestamp) -> BTreeMap<ProxyId, ProxyStats> {
         let of = |id: &ProxyId| {
             let TurnStats { turns, longest_wait_ms, waiting_since } =
                 self.dispatcher.turn_stats(*id);
@@ -492,7 +494,7 @@ impl Driver {
     }
 
     /// How those without a durable proxy fare, by channel.
-    pub fn subscriber_stats(&self, now: Stamp) -> BTreeMap<ChannelId, ProxyStats> {
+    pub fn subscriber_stats(&self, now: Timestamp) -> BTreeMap<ChannelId, ProxyStats> {
         let mut all = BTreeMap::<ChannelId, ProxyStats>::new();
         for (key, bound) in &self.consumers {
             let Attachment::Volatile { channel, .. } = bound.attachment else { continue };
@@ -509,7 +511,7 @@ impl Driver {
 
     /// The durable proxies that have clients, or had since the last call.
     pub fn take_active(&mut self) -> BTreeSet<ProxyId> {
-        let durable = |bound: &Bound| match bound.attachment {
+        let durable = |bound: &AttachedConsumer| match bound.attachment {
             Attachment::Durable(proxy) => Some(proxy),
             Attachment::Volatile { .. } => None,
         };

@@ -2,26 +2,26 @@
 
 use std::sync::Arc;
 
-use crate::dispatch::{Facts, ProxyFacts, SlotFacts};
+use crate::dispatch::{ProxyView, SlotView, StateView};
 use crate::machine::{Channel, Machine, Proxy, Slot};
 use crate::planted::{Bug, planted};
 use crate::types::{
     ChannelId, Delay, Discard, EventType, Interest, LaneId, ProxyId, Scheduling, Seq, SeqRange,
-    Side, Stamp, TypeId,
+    Side, Timestamp, TypeId,
 };
 
 /// What is replicated, and what this leader alone has, neither of which changes meanwhile.
 #[derive(Debug, Clone, Copy)]
-pub struct World<'a> {
+pub struct MachinePair<'a> {
     pub facts: &'a Machine,
     /// Best-effort channels with their events; the facts have no more than their definitions.
     pub transient: Option<&'a Machine>,
 }
 
-impl<'a> World<'a> {
+impl<'a> MachinePair<'a> {
     /// Nothing but facts.
-    pub fn of_facts(facts: &'a Machine) -> World<'a> {
-        World { facts, transient: None }
+    pub fn of_facts(facts: &'a Machine) -> MachinePair<'a> {
+        MachinePair { facts, transient: None }
     }
 
     /// Which machine has the events of this channel.
@@ -48,8 +48,8 @@ impl<'a> World<'a> {
     }
 }
 
-fn slot_facts(slot: Slot) -> SlotFacts {
-    SlotFacts {
+fn slot_facts(slot: Slot) -> SlotView {
+    SlotView {
         key: slot.key(),
         size: slot.size,
         accepted: slot.accepted,
@@ -63,7 +63,7 @@ fn slot_facts(slot: Slot) -> SlotFacts {
     }
 }
 
-impl Facts for World<'_> {
+impl StateView for MachinePair<'_> {
     fn next_unsettled(&self, proxy: ProxyId, from: Seq) -> Option<Seq> {
         self.of_proxy(proxy).next_unsettled(proxy, from)
     }
@@ -85,20 +85,20 @@ impl Facts for World<'_> {
         machine.proxy(proxy).map_or(0, |proxy| machine.pending(proxy))
     }
 
-    fn slot(&self, channel: ChannelId, seq: Seq) -> Option<SlotFacts> {
+    fn slot(&self, channel: ChannelId, seq: Seq) -> Option<SlotView> {
         let mut slot = self.channel(channel)?.slot(seq).map(slot_facts)?;
         if planted(Bug::StartForgotten) && slot.key.index < self.facts.tenure().0 {
-            slot.start = Stamp(0);
+            slot.start = Timestamp(0);
         }
         Some(slot)
     }
 
-    fn next_retained(&self, channel: ChannelId, from: Seq) -> Option<(Seq, SlotFacts)> {
+    fn next_retained(&self, channel: ChannelId, from: Seq) -> Option<(Seq, SlotView)> {
         let seq = self.channel(channel)?.next_retained(from)?;
         Some((seq, self.slot(channel, seq)?))
     }
 
-    fn marked(&self, channel: ChannelId, from: Seq) -> impl Iterator<Item = (Seq, SlotFacts)> {
+    fn marked(&self, channel: ChannelId, from: Seq) -> impl Iterator<Item = (Seq, SlotView)> {
         let marked = self.channel(channel).map(|channel| channel.marked_from(from));
         marked.into_iter().flatten().map(|(seq, slot)| (seq, slot_facts(slot)))
     }
@@ -171,10 +171,10 @@ impl Facts for World<'_> {
         self.channel(channel).map(|channel| channel.next_seq())
     }
 
-    fn proxy(&self, proxy: ProxyId) -> Option<ProxyFacts> {
+    fn proxy(&self, proxy: ProxyId) -> Option<ProxyView> {
         let proxy = self.of_proxy(proxy).proxy(proxy)?;
         let held = Some(proxy).filter(|proxy| proxy.service().exclusive);
-        Some(ProxyFacts {
+        Some(ProxyView {
             channel: proxy.channel(),
             revision: proxy.revision(),
             service: *proxy.service(),

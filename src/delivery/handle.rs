@@ -9,15 +9,15 @@ use tokio::sync::{mpsc, oneshot};
 use super::outbox::Outbox;
 use super::request::{Request, SessionId};
 use crate::dispatch::Departure;
-use crate::types::{ChannelId, Member, ProxyId};
+use crate::types::{ChannelId, ConsumerIdentity, ProxyId};
 
 /// A handle on the delivery task; cheap to clone.
 #[derive(Clone)]
 pub struct Handle {
     /// Bounded: sessions wait here when delivery cannot keep up.
-    asks: mpsc::Sender<Ask>,
+    asks: mpsc::Sender<QueuedInput>,
     /// What may not wait: bounded by the number of sessions.
-    notices: mpsc::UnboundedSender<Notice>,
+    notices: mpsc::UnboundedSender<UrgentInput>,
     shared: Arc<Shared>,
 }
 
@@ -28,14 +28,14 @@ pub(super) struct Shared {
 }
 
 /// What waits its turn.
-pub(super) enum Ask {
+pub(super) enum QueuedInput {
     Request(Request),
     Leave(SessionId, Departure),
     Stats(Vec<ProxyId>, oneshot::Sender<Stats>),
 }
 
 /// What goes first.
-pub(super) enum Notice {
+pub(super) enum UrgentInput {
     Connect(SessionId, Outbox),
     /// A session ended without saying so: its task was dropped.
     Drop(SessionId),
@@ -55,7 +55,7 @@ pub struct ProxyStats {
     /// The longest that it waited for one.
     pub longest_wait_ms: u64,
     /// Of an exclusive proxy: who waits to hold it, first come first.
-    pub standby: Vec<Member>,
+    pub standby: Vec<ConsumerIdentity>,
 }
 
 /// What delivery tells about now.
@@ -71,8 +71,8 @@ pub struct Stats {
 
 impl Handle {
     pub(super) fn new(
-        asks: mpsc::Sender<Ask>,
-        notices: mpsc::UnboundedSender<Notice>,
+        asks: mpsc::Sender<QueuedInput>,
+        notices: mpsc::UnboundedSender<UrgentInput>,
         shared: Arc<Shared>,
     ) -> Handle {
         Handle { asks, notices, shared }
@@ -82,13 +82,13 @@ impl Handle {
     pub fn connect(&self, outbox: Outbox) -> Connection {
         let session = SessionId(self.shared.next_session.fetch_add(1, Ordering::Relaxed) + 1);
         // A delivery task that is gone answers nobody; the session ends by its tenure.
-        let _ = self.notices.send(Notice::Connect(session, outbox));
+        let _ = self.notices.send(UrgentInput::Connect(session, outbox));
         Connection { session, handle: self.clone(), left: false }
     }
 
     /// Passes a request on. Waits while delivery is behind.
     pub async fn ask(&self, request: Request) {
-        let _ = self.asks.send(Ask::Request(request)).await;
+        let _ = self.asks.send(QueuedInput::Request(request)).await;
     }
 
     /// Whether somebody subscribes to the channel now, without a durable proxy.
@@ -100,7 +100,7 @@ impl Handle {
     /// a node that does not serve.
     pub async fn stats(&self, proxies: Vec<ProxyId>) -> Stats {
         let (answer, stats) = oneshot::channel();
-        let _ = self.asks.send(Ask::Stats(proxies, answer)).await;
+        let _ = self.asks.send(QueuedInput::Stats(proxies, answer)).await;
         stats.await.unwrap_or_default()
     }
 }
@@ -130,7 +130,7 @@ impl Connection {
 
     /// Takes its consumers out, after everything it asked for before.
     pub async fn leave(mut self, departure: Departure) {
-        let _ = self.handle.asks.send(Ask::Leave(self.session, departure)).await;
+        let _ = self.handle.asks.send(QueuedInput::Leave(self.session, departure)).await;
         self.left = true;
     }
 }
@@ -138,7 +138,7 @@ impl Connection {
 impl Drop for Connection {
     fn drop(&mut self) {
         if !self.left {
-            let _ = self.handle.notices.send(Notice::Drop(self.session));
+            let _ = self.handle.notices.send(UrgentInput::Drop(self.session));
         }
     }
 }

@@ -8,7 +8,7 @@
 //! ```
 //!
 //! [`Driver`] is sans-I/O: inputs in, outputs out, with the machine's facts read through
-//! [`World`]. The task around it takes everything that waits, then polls once: while a round
+//! [`MachinePair`]. The task around it takes everything that waits, then polls once: while a round
 //! is under way the next one fills, so settlements of many acks become one command.
 //!
 //! Invariants:
@@ -45,9 +45,13 @@ mod tests;
 pub use best_effort::BestEffort;
 pub use cluster::{Changes, Cluster, Done};
 pub use driver::{Driver, Output};
-pub use facts::World;
+pub use facts::MachinePair;
 pub use handle::{Connection, Handle, ProxyStats, Stats};
 pub use outbox::{Heads, Outbox, Outgoing};
 pub use request::{ConsumerId, Request, SessionId};
 pub use task::start;
 pub use transient::Transient;
+
+// Former names, for programs that use them.
+#[doc(hidden)]
+pub use self::MachinePair as World;

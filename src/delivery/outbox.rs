@@ -202,7 +202,7 @@ impl Outbox {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::types::{Code, PayloadKey, Rejection, SeqRange, Stamp};
+    use crate::types::{Code, PayloadKey, Rejection, SeqRange, Timestamp};
     use crate::wire::{Closed, Gap, Pong, SettleConfirmed};
 
     fn heads(consumer: u32, seqs: &[u64]) -> Heads {
@@ -213,7 +213,7 @@ mod tests {
             delivery: 1,
             maybe_redelivered: false,
             again: false,
-            accepted: Stamp(0),
+            accepted: Timestamp(0),
             fencing: 0,
         };
         Heads {
@@ -293,7 +293,7 @@ mod tests {
             consumer: 1,
             settled_below,
             pending: 0,
-            now: crate::types::Stamp(0),
+            now: crate::types::Timestamp(0),
             ack_wait_ms: 0,
             spared_bytes: 0,
         };

@@ -6,7 +6,7 @@ use std::future::Future;
 use super::cluster::{Changes, Cluster, Done};
 use crate::consensus::{self, ProposeError, RaftRuntime, Replica};
 use crate::machine::{Command, Machine};
-use crate::types::{ChannelId, Payload, PayloadKey, Rejection, Stamp, Tenure, limits};
+use crate::types::{ChannelId, Payload, PayloadKey, Rejection, Tenure, Timestamp, limits};
 
 impl<E: RaftRuntime> Cluster for Replica<E> {
     type Changes = consensus::Changes;
@@ -28,7 +28,7 @@ impl<E: RaftRuntime> Cluster for Replica<E> {
         Replica::read(self, look)
     }
 
-    fn now(&self) -> Stamp {
+    fn now(&self) -> Timestamp {
         Replica::now(self)
     }
 

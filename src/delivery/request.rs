@@ -1,7 +1,7 @@
 //! What sessions ask of delivery.
 
 use crate::dispatch::{Attachment, Mode};
-use crate::types::{Lease, Member, ProxyId, Seq};
+use crate::types::{ConsumerIdentity, Lease, ProxyId, Seq};
 use crate::wire::Settle;
 
 /// A session of this node; never reused while the node runs.
@@ -24,7 +24,7 @@ pub enum Request {
         attachment: Attachment,
         mode: Mode,
         /// As what it is known over all its connections.
-        member: Member,
+        member: ConsumerIdentity,
         /// The channel holds dead letters: their origin is to be told with them.
         dead_letters: bool,
     },

@@ -3,24 +3,24 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::facts::World;
+use super::facts::MachinePair;
 use crate::machine::{Command, Lane, Machine, Proxy};
-use crate::types::{ChannelId, LaneId, ProxyId, Stamp, limits};
+use crate::types::{ChannelId, LaneId, ProxyId, Timestamp, limits};
 
 /// When to look for what.
 #[derive(Debug)]
 pub(super) struct Sweep {
-    lanes_due: Stamp,
-    channels_due: Stamp,
+    lanes_due: Timestamp,
+    channels_due: Timestamp,
     /// When the tenure began: until then anybody may have been there.
-    began: Stamp,
+    began: Timestamp,
     /// Of those that may expire: when somebody was last seen to consume from them.
-    seen: BTreeMap<ProxyId, Stamp>,
+    seen: BTreeMap<ProxyId, Timestamp>,
 }
 
 impl Sweep {
     /// A tenure begins now.
-    pub fn new(now: Stamp) -> Sweep {
+    pub fn new(now: Timestamp) -> Sweep {
         Sweep {
             lanes_due: now.plus_millis(limits::LANE_SWEEP_MS),
             channels_due: now.plus_millis(limits::CHANNEL_SWEEP_MS),
@@ -30,7 +30,7 @@ impl Sweep {
     }
 
     /// When to look next.
-    pub fn due(&self) -> Stamp {
+    pub fn due(&self) -> Timestamp {
         self.lanes_due.min(self.channels_due)
     }
 
@@ -38,9 +38,9 @@ impl Sweep {
     /// last asked. What is refused comes again with the next sweep.
     pub fn commands(
         &mut self,
-        world: &World,
+        world: &MachinePair,
         active: impl FnOnce() -> BTreeSet<ProxyId>,
-        now: Stamp,
+        now: Timestamp,
     ) -> Vec<Command> {
         let mut commands = Vec::new();
         if self.lanes_due <= now {
@@ -67,9 +67,9 @@ impl Sweep {
         &self,
         facts: &Machine,
         active: &BTreeSet<ProxyId>,
-        now: Stamp,
+        now: Timestamp,
     ) -> Option<Command> {
-        let is_old = |(proxy, seen): &(&Proxy, Stamp)| {
+        let is_old = |(proxy, seen): &(&Proxy, Timestamp)| {
             let (recorded, patience) = (proxy.last_active(), proxy.service().inactivity_ms);
             let old = recorded.plus_millis(patience / 4) <= now;
             recorded < *seen && (old || !active.contains(&proxy.id()))
@@ -82,7 +82,7 @@ impl Sweep {
 
     /// Proxies that nobody consumed from for as long as they may be, the whole of it seen by this
     /// leader or on record.
-    fn expire_proxies(&self, facts: &Machine, now: Stamp) -> Option<Command> {
+    fn expire_proxies(&self, facts: &Machine, now: Timestamp) -> Option<Command> {
         let unseen = |proxy: &&Proxy| {
             // Whatever is on record: it may not have been written down.
             let seen = self.seen.get(&proxy.id()).copied().unwrap_or(self.began);
@@ -96,7 +96,7 @@ impl Sweep {
 }
 
 /// Lanes that nobody uses. What is published on those of best-effort channels is no fact.
-fn expire_lanes(world: &World, now: Stamp) -> Option<Command> {
+fn expire_lanes(world: &MachinePair, now: Timestamp) -> Option<Command> {
     let in_memory = |lane: &Lane| world.transient.and_then(|machine| machine.lane(lane.id()));
     let used = |lane: &Lane| in_memory(lane).is_some_and(|lane| !lane.is_idle(now));
     let idle = world.facts.lanes().filter(|lane| lane.is_idle(now) && !used(lane));
@@ -105,7 +105,7 @@ fn expire_lanes(world: &World, now: Stamp) -> Option<Command> {
 }
 
 /// Channels with history that is too old: publishes trim it, and here nobody publishes.
-fn trim_history(machine: &Machine, now: Stamp) -> Option<Command> {
+fn trim_history(machine: &Machine, now: Timestamp) -> Option<Command> {
     let old = machine.channels().filter(|channel| channel.has_old_history(now));
     let channels: Vec<ChannelId> =
         old.take(limits::CHANNEL_SWEEP_MAX).map(|channel| channel.id()).collect();

@@ -8,7 +8,7 @@ use tokio::sync::mpsc;
 
 use super::cluster::{Changes, Cluster};
 use super::driver::{Driver, Output};
-use super::handle::{Ask, Handle, Notice, Shared, Stats};
+use super::handle::{Handle, QueuedInput, Shared, Stats, UrgentInput};
 use super::outbox::Outbox;
 use super::request::{Request, SessionId};
 use super::sweep::Sweep;
@@ -16,7 +16,7 @@ use crate::dispatch::Departure;
 use crate::env::Runtime;
 use crate::machine::{Command, Reply};
 use crate::planted::{Bug, planted};
-use crate::types::{ChannelId, Rejection, Stamp, Tenure, limits};
+use crate::types::{ChannelId, Rejection, Tenure, Timestamp, limits};
 use crate::wire::DELAYS_SINCE;
 
 /// Housekeeping commands go to the log in this name: that of no session and no proxy.
@@ -49,7 +49,7 @@ fn create<C: Cluster, E: Runtime>(cluster: C, env: E) -> (Task<C, E>, Handle) {
         driver: None,
         overtaken: false,
         next_token: 1,
-        sweep: Sweep::new(Stamp(0)),
+        sweep: Sweep::new(Timestamp(0)),
     };
     (task, Handle::new(asks_in, notices_in, shared))
 }
@@ -60,8 +60,8 @@ struct Task<C: Cluster, E> {
     cluster: C,
     env: E,
     changes: C::Changes,
-    asks: mpsc::Receiver<Ask>,
-    notices: mpsc::UnboundedReceiver<Notice>,
+    asks: mpsc::Receiver<QueuedInput>,
+    notices: mpsc::UnboundedReceiver<UrgentInput>,
     ends_in: mpsc::UnboundedSender<End>,
     /// Ends of proposals; a proxy has few under way.
     ends: mpsc::UnboundedReceiver<End>,
@@ -76,11 +76,11 @@ struct Task<C: Cluster, E> {
 }
 
 /// What a round begins with.
-enum Event {
+enum Wakeup {
     Tenure(Option<Tenure>),
-    Notice(Notice),
+    Notice(UrgentInput),
     End(End),
-    Ask(Ask),
+    Ask(QueuedInput),
     Changed(BTreeSet<ChannelId>),
     Time,
     Stop,
@@ -91,34 +91,34 @@ impl<C: Cluster, E: Runtime> Task<C, E> {
         self.set_tenure(self.cluster.tenure());
         loop {
             match self.next_event().await {
-                Event::Tenure(Some(_)) if planted(Bug::LateAcksAwaited) => {
+                Wakeup::Tenure(Some(_)) if planted(Bug::LateAcksAwaited) => {
                     self.env.sleep(Duration::from_secs(1)).await;
                     self.set_tenure(self.cluster.tenure());
                 }
-                Event::Tenure(tenure) => self.set_tenure(tenure),
-                Event::Notice(notice) => self.notice(notice),
-                Event::End((token, outcome)) => self.completed(token, outcome),
-                Event::Ask(ask) => self.ask(ask),
-                Event::Changed(channels) => self.changed(&channels),
-                Event::Time => {}
-                Event::Stop => return,
+                Wakeup::Tenure(tenure) => self.set_tenure(tenure),
+                Wakeup::Notice(notice) => self.notice(notice),
+                Wakeup::End((token, outcome)) => self.completed(token, outcome),
+                Wakeup::Ask(ask) => self.ask(ask),
+                Wakeup::Changed(channels) => self.changed(&channels),
+                Wakeup::Time => {}
+                Wakeup::Stop => return,
             }
             self.take_what_waits();
             self.round();
         }
     }
 
-    async fn next_event(&mut self) -> Event {
+    async fn next_event(&mut self) -> Wakeup {
         let served = self.driver.as_ref().map(Driver::tenure);
         let wait = self.wait();
         tokio::select! { biased;
-            tenure = self.cluster.tenure_after(served) => Event::Tenure(tenure),
-            notice = self.notices.recv() => notice.map_or(Event::Stop, Event::Notice),
-            end = self.ends.recv() => end.map_or(Event::Stop, Event::End),
+            tenure = self.cluster.tenure_after(served) => Wakeup::Tenure(tenure),
+            notice = self.notices.recv() => notice.map_or(Wakeup::Stop, Wakeup::Notice),
+            end = self.ends.recv() => end.map_or(Wakeup::Stop, Wakeup::End),
             // Before requests: it is joined, so it cannot keep them from their turn.
-            changed = self.changes.next() => changed.map_or(Event::Stop, Event::Changed),
-            ask = self.asks.recv() => ask.map_or(Event::Stop, Event::Ask),
-            () = sleep(&self.env, wait) => Event::Time,
+            changed = self.changes.next() => changed.map_or(Wakeup::Stop, Wakeup::Changed),
+            ask = self.asks.recv() => ask.map_or(Wakeup::Stop, Wakeup::Ask),
+            () = sleep(&self.env, wait) => Wakeup::Time,
         }
     }
 
@@ -127,7 +127,7 @@ impl<C: Cluster, E: Runtime> Task<C, E> {
         let driver = self.driver.as_ref().filter(|_| !self.overtaken)?;
         let sweep = self.sweep.due();
         let due = driver.next_wakeup().map_or(sweep, |due| due.min(sweep));
-        if due == Stamp(0) {
+        if due == Timestamp(0) {
             return Some(Duration::ZERO);
         }
         Some(Duration::from_micros(due.0.saturating_sub(self.cluster.now().0)))
@@ -160,12 +160,12 @@ impl<C: Cluster, E: Runtime> Task<C, E> {
         self.shared.set_subscribers(BTreeMap::new());
     }
 
-    fn notice(&mut self, notice: Notice) {
+    fn notice(&mut self, notice: UrgentInput) {
         match notice {
-            Notice::Connect(session, outbox) => {
+            UrgentInput::Connect(session, outbox) => {
                 self.outboxes.insert(session, outbox);
             }
-            Notice::Drop(session) => self.leave(session, Departure::Lost),
+            UrgentInput::Drop(session) => self.leave(session, Departure::Lost),
         }
     }
 
@@ -189,16 +189,16 @@ impl<C: Cluster, E: Runtime> Task<C, E> {
         }
     }
 
-    fn ask(&mut self, ask: Ask) {
+    fn ask(&mut self, ask: QueuedInput) {
         // Whoever asks may know of a change of tenure that this round began without.
         let tenure = self.cluster.tenure();
         if tenure != self.driver.as_ref().map(Driver::tenure) {
             self.set_tenure(tenure);
         }
         match ask {
-            Ask::Request(request) => self.request(request),
-            Ask::Leave(session, departure) => self.leave(session, departure),
-            Ask::Stats(proxies, answer) => {
+            QueuedInput::Request(request) => self.request(request),
+            QueuedInput::Leave(session, departure) => self.leave(session, departure),
+            QueuedInput::Stats(proxies, answer) => {
                 let (driver, now) = (self.driver.as_ref(), self.cluster.now());
                 let proxies = driver.map(|d| d.stats(&proxies, now)).unwrap_or_default();
                 let subscribers = driver.map(|d| d.subscriber_stats(now)).unwrap_or_default();
@@ -309,7 +309,7 @@ mod tests {
         let channel = cluster.read(default_channel);
         let attachment =
             Attachment::Volatile { channel, next_seq: 1, types: Default::default(), resumes: None };
-        let member = crate::types::Member::default();
+        let member = crate::types::ConsumerIdentity::default();
         let (mode, dead_letters) = (Mode::Push { events: 1, bytes: 1 }, false);
         handle.ask(Request::Attach { consumer, attachment, mode, member, dead_letters }).await;
         task.take_what_waits();

@@ -9,10 +9,10 @@ use tokio::sync::Notify;
 
 use super::cluster::{Changes, Cluster, Done};
 use crate::env::testing::TestTime;
-use crate::env::{Publisher, Runtime, Watch, watch};
+use crate::env::{Runtime, Watch, WatchSender, watch};
 use crate::machine::{Batch, Command, Machine, Reply};
 use crate::types::{
-    ChannelId, Code, Event, EventBytes, NodeId, Payload, PayloadKey, Rejection, Stamp, Tenure,
+    ChannelId, Code, Event, EventBytes, NodeId, Payload, PayloadKey, Rejection, Tenure, Timestamp,
 };
 
 /// Applies every command at once, as an entry of its own.
@@ -21,7 +21,7 @@ pub struct FakeCluster(Arc<Inner>);
 
 struct Inner {
     world: Mutex<World>,
-    tenure: Publisher<Option<Tenure>>,
+    tenure: WatchSender<Option<Tenure>>,
     tenures: Watch<Option<Tenure>>,
     changed: Notify,
     pub time: TestTime,
@@ -140,7 +140,7 @@ pub fn default_channel(machine: &Machine) -> ChannelId {
 }
 
 impl World {
-    fn keep_payloads(&mut self, command: &Command, accepted: Stamp) {
+    fn keep_payloads(&mut self, command: &Command, accepted: Timestamp) {
         let Command::Publish(publish) = command else { return };
         for (position, bytes) in crate::machine::events(publish).enumerate() {
             let key = PayloadKey { index: self.index, position: position as u32 };
@@ -179,8 +179,8 @@ impl Cluster for FakeCluster {
         look(&self.0.world.lock().unwrap().machine)
     }
 
-    fn now(&self) -> Stamp {
-        Stamp(self.0.time.monotonic().as_micros() as u64)
+    fn now(&self) -> Timestamp {
+        Timestamp(self.0.time.monotonic().as_micros() as u64)
     }
 
     fn tenure(&self) -> Option<Tenure> {

@@ -4,12 +4,12 @@ use std::collections::BTreeSet;
 
 use super::sweep::Sweep;
 use super::testing::{FakeCluster, block, default_channel};
-use super::{Cluster, ConsumerId, Driver, Output, Request, SessionId, World};
+use super::{Cluster, ConsumerId, Driver, MachinePair, Output, Request, SessionId};
 use crate::dispatch::{Attachment, Departure, Mode};
 use crate::machine::{Command, LaneTarget, Publish, Reply, Target};
 use crate::types::{
-    Code, Member, Name, Opener, Outcome, Property, ProxyId, Qos, Rejection, Seq, SeqRange,
-    SeqRanges, Start, limits,
+    Code, ConsumerIdentity, Name, Opener, Outcome, Property, ProxyId, Qos, Rejection, Seq,
+    SeqRange, SeqRanges, Start, limits,
 };
 use crate::wire::{Nack, ServerMessage, Settle, SettleConfirmed, Terminate};
 
@@ -71,18 +71,18 @@ impl Rig {
 
     fn ask(&mut self, request: Request) {
         let (driver, now) = (&mut self.driver, self.cluster.now());
-        self.cluster.read(|machine| driver.request(&World::of_facts(machine), request, now));
+        self.cluster.read(|machine| driver.request(&MachinePair::of_facts(machine), request, now));
     }
 
     fn attach(&mut self, session: u64, attachment: Attachment, mode: Mode) {
         let consumer = ConsumerId { session: SessionId(session), handle: 7 };
-        let member = Member { client: session, consumer: 7 };
+        let member = ConsumerIdentity { client: session, consumer: 7 };
         self.ask(Request::Attach { consumer, attachment, mode, member, dead_letters: false });
     }
 
     fn poll(&mut self) -> Vec<Output> {
         let (driver, now) = (&mut self.driver, self.cluster.now());
-        self.cluster.read(|machine| driver.poll(&World::of_facts(machine), now))
+        self.cluster.read(|machine| driver.poll(&MachinePair::of_facts(machine), now))
     }
 
     /// Polls and carries out until nothing comes any more: (session, seq, delivery) of deliveries,
@@ -451,7 +451,8 @@ fn what_time_ends_is_swept() {
     let mut sweep = Sweep::new(start);
     let mut at = |ms| {
         let now = start.plus_millis(ms);
-        rig.cluster.read(|machine| sweep.commands(&World::of_facts(machine), BTreeSet::new, now))
+        rig.cluster
+            .read(|machine| sweep.commands(&MachinePair::of_facts(machine), BTreeSet::new, now))
     };
     assert_eq!(at(limits::LANE_SWEEP_MS), []);
     let lanes = vec![rig.lane.unwrap().0];
@@ -473,7 +474,7 @@ fn a_proxy_expires_only_after_the_leader_itself_saw_nobody_for_so_long() {
     let start = rig.cluster.now();
     let sweep = |sweep: &mut Sweep, ms, active: &[ProxyId]| {
         let (now, active) = (start.plus_millis(ms), active.iter().copied().collect());
-        let world = |machine: &_| sweep.commands(&World::of_facts(machine), || active, now);
+        let world = |machine: &_| sweep.commands(&MachinePair::of_facts(machine), || active, now);
         rig.cluster.read(world)
     };
     // The record is old when this leader begins, but somebody may have been there until then.

@@ -7,10 +7,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use bytes::Bytes;
 use tokio::sync::Notify;
 
-use super::facts::World;
+use super::facts::MachinePair;
 use crate::machine::{Batch, Command, Machine, Publish, Reply, SEQUENCE_BLOCK, events};
 use crate::types::{
-    ChannelId, Code, EventBytes, Payload, PayloadKey, Rejection, Seq, Stamp, Tenure, limits,
+    ChannelId, Code, EventBytes, Payload, PayloadKey, Rejection, Seq, Tenure, Timestamp, limits,
 };
 
 /// Payload keys from this index on are of best-effort events. No log gets there.
@@ -58,17 +58,19 @@ impl Transient {
     pub fn see<T>(
         &self,
         facts: &Machine,
-        tenure: impl FnOnce() -> (Option<Tenure>, Stamp),
-        look: impl FnOnce(World<'_>) -> T,
+        tenure: impl FnOnce() -> (Option<Tenure>, Timestamp),
+        look: impl FnOnce(MachinePair<'_>) -> T,
     ) -> T {
-        self.mirror(facts, tenure, |machine| look(World { facts, transient: machine.map(|m| &*m) }))
+        self.mirror(facts, tenure, |machine| {
+            look(MachinePair { facts, transient: machine.map(|m| &*m) })
+        })
     }
 
     /// Looks at the machine of this tenure, brought up to how `facts` define its channels.
     pub(super) fn mirror<T>(
         &self,
         facts: &Machine,
-        tenure: impl FnOnce() -> (Option<Tenure>, Stamp),
+        tenure: impl FnOnce() -> (Option<Tenure>, Timestamp),
         look: impl FnOnce(Option<&mut Machine>) -> T,
     ) -> T {
         let mut memory = self.lock();
@@ -99,7 +101,7 @@ impl Transient {
     pub(super) fn apply(
         &self,
         command: Command,
-        tenure: impl FnOnce() -> (Option<Tenure>, Stamp),
+        tenure: impl FnOnce() -> (Option<Tenure>, Timestamp),
     ) -> Result<(Reply, bool), Command> {
         let mut locked = self.lock();
         let Some(memory) = locked.as_mut().filter(|memory| memory.concerns(&command)) else {
@@ -152,7 +154,7 @@ impl Transient {
 }
 
 impl Memory {
-    fn new(tenure: Tenure, now: Stamp) -> Memory {
+    fn new(tenure: Tenure, now: Timestamp) -> Memory {
         Memory {
             machine: Machine::transient(tenure, now),
             payloads: BTreeMap::new(),
@@ -189,7 +191,7 @@ impl Memory {
         short && !std::mem::replace(&mut self.asked, true)
     }
 
-    fn apply(&mut self, command: Command, stamp: Stamp) -> Reply {
+    fn apply(&mut self, command: Command, stamp: Timestamp) -> Reply {
         if let Command::Publish(publish) = &command {
             // Also if it is refused now: what follows it is not to be taken for the lane's beginning.
             self.machine.begin_lane(publish);
@@ -231,7 +233,7 @@ impl Memory {
     }
 
     /// Each event by itself: what it came in is not held up by the last of them that is waited for.
-    fn keep(&mut self, publish: &Publish, accepted: Stamp) {
+    fn keep(&mut self, publish: &Publish, accepted: Timestamp) {
         for (position, bytes) in events(publish).enumerate() {
             let bytes = Bytes::copy_from_slice(&bytes);
             let Ok(event) = EventBytes::check(bytes, limits::EVENT_BYTES_CEILING) else { continue };

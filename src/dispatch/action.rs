@@ -1,8 +1,8 @@
 //! The words between dispatch and its driver.
 
 use crate::types::{
-    ChannelId, Delay, Member, Outcome, PayloadKey, ProxyId, Rejection, Seq, SeqRange, SeqRanges,
-    Stamp, Subscription,
+    ChannelId, ConsumerIdentity, Delay, Outcome, PayloadKey, ProxyId, Rejection, Seq, SeqRange,
+    SeqRanges, Subscription, Timestamp,
 };
 
 /// One attached consumer, numbered by the driver; a number is not reused within a tenure.
@@ -46,7 +46,7 @@ pub struct Pull {
     /// The last event may exceed it.
     pub bytes_max: u64,
     /// When it ends although nothing came.
-    pub deadline: Stamp,
+    pub deadline: Timestamp,
 }
 
 /// How a consumer went.
@@ -76,7 +76,7 @@ pub struct Delivery {
     /// It was a dead letter, and is replayed.
     pub again: bool,
     /// When the channel accepted it; what is replayed, and each dead letter, was first accepted earlier.
-    pub accepted: Stamp,
+    pub accepted: Timestamp,
     /// The token of the holder of an exclusive proxy; 0: it is not exclusive.
     pub fencing: u64,
 }
@@ -110,7 +110,7 @@ pub enum Action {
     /// The same for delays, which the next leader is to keep to.
     Delay { proxy: ProxyId, proposal: u64, events: Vec<(Seq, Delay)> },
     /// Propose that an exclusive proxy is held by this member, or by nobody; then report it as `held`.
-    Hold { proxy: ProxyId, holder: Option<Member> },
+    Hold { proxy: ProxyId, holder: Option<ConsumerIdentity> },
     /// Tell a volatile consumer what it missed because it is no longer retained.
     Gap { consumer: ConsumerKey, missed: SeqRange },
     /// Tell a volatile consumer that it wants nothing of what comes before this event.

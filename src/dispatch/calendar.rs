@@ -3,24 +3,24 @@
 
 use std::collections::BTreeSet;
 
-use super::Facts;
-use super::catalog::Catalog;
+use super::StateView;
+use super::catalog::EventIndex;
 use super::dispatcher::{Dispatcher, Owner};
-use super::judging::OfChannel;
+use super::judging::ChannelBacklog;
 use super::victims;
-use crate::types::{ChannelId, Outcome, ProxyId, Seq, SeqRange, SeqRanges, Stamp, limits};
+use crate::types::{ChannelId, Outcome, ProxyId, Seq, SeqRange, SeqRanges, Timestamp, limits};
 
 /// The next time of each channel that has one.
 #[derive(Debug, Default)]
-pub(super) struct Calendar(BTreeSet<(Stamp, ChannelId)>);
+pub(super) struct ChannelTimers(BTreeSet<(Timestamp, ChannelId)>);
 
-impl Calendar {
+impl ChannelTimers {
     /// When the first is due.
-    pub fn next(&self) -> Option<Stamp> {
+    pub fn next(&self) -> Option<Timestamp> {
         self.0.first().map(|(due, _)| *due)
     }
 
-    fn set(&mut self, channel: ChannelId, old: Option<Stamp>, new: Option<Stamp>) {
+    fn set(&mut self, channel: ChannelId, old: Option<Timestamp>, new: Option<Timestamp>) {
         if old == new {
             return;
         }
@@ -32,7 +32,7 @@ impl Calendar {
         }
     }
 
-    fn pop(&mut self, now: Stamp) -> Option<ChannelId> {
+    fn pop(&mut self, now: Timestamp) -> Option<ChannelId> {
         let due = *self.0.first().filter(|(due, _)| *due <= now)?;
         self.0.remove(&due);
         Some(due.1)
@@ -41,7 +41,7 @@ impl Calendar {
 
 impl Dispatcher {
     /// Takes in what changed in the facts, and lets start and stop times come.
-    pub(super) fn survey(&mut self, facts: &impl Facts, now: Stamp) {
+    pub(super) fn survey(&mut self, facts: &impl StateView, now: Timestamp) {
         if !std::mem::replace(&mut self.surveyed, true) {
             self.stale.extend(facts.channels());
         }
@@ -54,7 +54,7 @@ impl Dispatcher {
     }
 
     /// Takes in what nobody has told of yet. Whoever is served goes by what the facts are now.
-    pub(super) fn keep_up(&mut self, facts: &impl Facts, channel: ChannelId, now: Stamp) {
+    pub(super) fn keep_up(&mut self, facts: &impl StateView, channel: ChannelId, now: Timestamp) {
         let known = self.catalogs.get(&channel);
         if known.is_none_or(|catalog| !catalog.is_current(facts, channel)) {
             self.stale.insert(channel);
@@ -62,7 +62,7 @@ impl Dispatcher {
         }
     }
 
-    fn look_at(&mut self, facts: &impl Facts, channel: ChannelId, now: Stamp) {
+    fn look_at(&mut self, facts: &impl StateView, channel: ChannelId, now: Timestamp) {
         let Some(next) = facts.next_seq(channel) else {
             self.wake_all(channel);
             if let Some(catalog) = self.catalogs.remove(&channel) {
@@ -87,7 +87,7 @@ impl Dispatcher {
             self.wake_all(channel);
         }
         self.tell(facts, channel, next, now);
-        let due_now = self.catalogs.get(&channel).and_then(Catalog::next_due);
+        let due_now = self.catalogs.get(&channel).and_then(EventIndex::next_due);
         self.calendar.set(channel, due, due_now);
         self.relieve(facts, channel);
     }
@@ -105,7 +105,7 @@ impl Dispatcher {
 
     /// Tells proxies that pick of what they want among the new events, and sees to it that the rest
     /// is settled.
-    fn tell(&mut self, facts: &impl Facts, channel: ChannelId, next: Seq, now: Stamp) {
+    fn tell(&mut self, facts: &impl StateView, channel: ChannelId, next: Seq, now: Timestamp) {
         let Some(catalog) = self.catalogs.get_mut(&channel) else { return };
         let Some(untold) = catalog.untold(next) else { return };
         for (stretch, kind) in catalog.interests.learn(facts, channel, untold) {
@@ -140,7 +140,7 @@ impl Dispatcher {
 
     /// Proxies for which something is to be done although no consumer is there get their soft
     /// state.
-    fn look_for_those_that_act_alone(&mut self, facts: &impl Facts, channel: ChannelId) {
+    fn look_for_those_that_act_alone(&mut self, facts: &impl StateView, channel: ChannelId) {
         for id in facts.proxies(channel) {
             let acts = facts.proxy(id).is_some_and(|proxy| proxy.acts_alone());
             if acts && self.queue(facts, id).is_ok() {
@@ -149,7 +149,7 @@ impl Dispatcher {
         }
     }
 
-    fn times_came(&mut self, facts: &impl Facts, channel: ChannelId, now: Stamp) {
+    fn times_came(&mut self, facts: &impl StateView, channel: ChannelId, now: Timestamp) {
         let Some(catalog) = self.catalogs.get_mut(&channel) else { return };
         let (started, stopped) = (catalog.started(now), catalog.stopped(now));
         let sift_due = catalog.is_sift_due(now);
@@ -182,7 +182,7 @@ impl Dispatcher {
     }
 
     /// What is not wanted neither expires nor is discarded: it is filtered.
-    fn sift_all(&mut self, facts: &impl Facts, channel: ChannelId) {
+    fn sift_all(&mut self, facts: &impl StateView, channel: ChannelId) {
         let Some(catalog) = self.catalogs.get(&channel) else { return };
         for id in catalog.interests.proxies() {
             if let Some(queue) = self.queues.get_mut(&id) {
@@ -191,7 +191,7 @@ impl Dispatcher {
         }
     }
 
-    fn waits_for_any(&self, facts: &impl Facts, id: ProxyId, events: &SeqRanges) -> bool {
+    fn waits_for_any(&self, facts: &impl StateView, id: ProxyId, events: &SeqRanges) -> bool {
         let any = |range: SeqRange| {
             facts.next_unsettled(id, range.first).is_some_and(|seq| seq <= range.last)
         };
@@ -200,7 +200,7 @@ impl Dispatcher {
 
     /// Gives events up when proxies of the channel wait for too many, and it does not refuse new
     /// ones instead.
-    fn relieve(&mut self, facts: &impl Facts, channel: ChannelId) {
+    fn relieve(&mut self, facts: &impl StateView, channel: ChannelId) {
         let Some(catalog) = self.catalogs.get_mut(&channel) else { return };
         let Some((excess, policy)) = facts.overflow(channel).filter(|(excess, _)| *excess > 0)
         else {
@@ -218,7 +218,7 @@ impl Dispatcher {
         }
         let count = excess.saturating_sub(given_up.max(self.going(facts, &proxies)));
         let catalog = &self.catalogs[&channel];
-        let shelf = OfChannel {
+        let shelf = ChannelBacklog {
             facts,
             proxies: proxies.iter().map(|id| (*id, self.queues.get(id))).collect(),
             channel,
@@ -236,7 +236,7 @@ impl Dispatcher {
     }
 
     /// How many events proxies wait for only until what is settled is in the log.
-    fn going(&self, facts: &impl Facts, proxies: &[ProxyId]) -> u64 {
+    fn going(&self, facts: &impl StateView, proxies: &[ProxyId]) -> u64 {
         let mut settling = SeqRanges::new();
         let queues = proxies.iter().filter_map(|id| self.queues.get(id));
         queues.for_each(|queue| settling.insert_all(&queue.settling));

@@ -6,8 +6,8 @@
 use std::collections::BTreeMap;
 
 use super::interests::Interests;
-use super::{Facts, SlotFacts};
-use crate::types::{ChannelId, Order, Seq, SeqRange, SeqRanges, Service, Stamp, limits};
+use super::{SlotView, StateView};
+use crate::types::{ChannelId, Order, ProxyQos, Seq, SeqRange, SeqRanges, Timestamp, limits};
 
 /// Events entered beyond twice what was there at the last clearing before the next.
 const SLACK: usize = 65_536;
@@ -16,10 +16,10 @@ const SLACK: usize = 65_536;
 pub(super) type Rank = i64;
 
 /// Later stop times count as this one, whose rank is still below that of events that never end.
-const LAST_STOP: Stamp = Stamp(Rank::MAX as u64 - 1);
+const LAST_STOP: Timestamp = Timestamp(Rank::MAX as u64 - 1);
 
 /// The rank of an event for a proxy with this service.
-pub(super) fn rank(service: &Service, slot: &SlotFacts) -> Rank {
+pub(super) fn rank(service: &ProxyQos, slot: &SlotView) -> Rank {
     let by_class = class_rank(service, slot);
     match (service.order, service.timeout_ms) {
         // The proxy ends it then, if it has not ended before.
@@ -31,11 +31,11 @@ pub(super) fn rank(service: &Service, slot: &SlotFacts) -> Rank {
 }
 
 /// The same by what the event itself asks for: the rank of its class.
-pub(super) fn class_rank(service: &Service, slot: &SlotFacts) -> Rank {
+pub(super) fn class_rank(service: &ProxyQos, slot: &SlotView) -> Rank {
     match service.order {
         Order::Fifo => 0,
         Order::Priority => -Rank::from(slot.priority),
-        Order::Deadline if service.stop_time_supported && slot.stop > Stamp(0) => {
+        Order::Deadline if service.stop_time_supported && slot.stop > Timestamp(0) => {
             end_rank(slot.stop)
         }
         Order::Deadline => Rank::MAX,
@@ -43,7 +43,7 @@ pub(super) fn class_rank(service: &Service, slot: &SlotFacts) -> Rank {
 }
 
 /// The rank of what ends then.
-fn end_rank(end: Stamp) -> Rank {
+fn end_rank(end: Timestamp) -> Rank {
     end.min(LAST_STOP).0 as Rank
 }
 
@@ -57,7 +57,7 @@ pub(super) fn ordinary(order: Order) -> Rank {
 
 /// The marked events of a channel. Those that nobody waits for any more may be among them.
 #[derive(Debug, Default)]
-pub(super) struct Catalog {
+pub(super) struct EventIndex {
     /// Events before this one are in.
     known: Seq,
     /// The number of definitions that proxies were looked through at.
@@ -67,15 +67,15 @@ pub(super) struct Catalog {
     /// Those who pick were told of events before this one.
     told: Seq,
     /// When what proxies do not want is settled.
-    sift_due: Option<Stamp>,
+    sift_due: Option<Timestamp>,
     /// By rank in the order of priority, but for the ordinary.
     priorities: BTreeMap<Rank, SeqRanges>,
     /// By stop time, until it has passed.
-    stops: BTreeMap<Stamp, SeqRanges>,
+    stops: BTreeMap<Timestamp, SeqRanges>,
     /// By start time, until it has passed.
-    starts: BTreeMap<Stamp, SeqRanges>,
+    starts: BTreeMap<Timestamp, SeqRanges>,
     /// Those that started lately, likewise.
-    started_lately: BTreeMap<Stamp, SeqRanges>,
+    started_lately: BTreeMap<Timestamp, SeqRanges>,
     /// It was cleared: what is gone since then is not in it any more, and starts without a word.
     forgot: bool,
     /// All of them together.
@@ -91,9 +91,9 @@ pub(super) struct Catalog {
     kept: usize,
 }
 
-impl Catalog {
+impl EventIndex {
     /// Enters what was accepted since the last time.
-    pub fn extend(&mut self, facts: &impl Facts, channel: ChannelId) {
+    pub fn extend(&mut self, facts: &impl StateView, channel: ChannelId) {
         let Some(next) = facts.next_seq(channel) else { return };
         if self.entered > 2 * self.kept + SLACK {
             self.clear();
@@ -127,17 +127,17 @@ impl Catalog {
     }
 
     /// What proxies do not want is settled then, at the latest.
-    pub fn sift_at(&mut self, due: Stamp) {
+    pub fn sift_at(&mut self, due: Timestamp) {
         self.sift_due = Some(self.sift_due.map_or(due, |set| set.min(due)));
     }
 
     /// Whether the time has come to settle what proxies do not want.
-    pub fn is_sift_due(&mut self, now: Stamp) -> bool {
+    pub fn is_sift_due(&mut self, now: Timestamp) -> bool {
         self.sift_due.take_if(|due| *due <= now).is_some()
     }
 
     /// Whether it knows all there is.
-    pub fn is_current(&self, facts: &impl Facts, channel: ChannelId) -> bool {
+    pub fn is_current(&self, facts: &impl StateView, channel: ChannelId) -> bool {
         facts.next_seq(channel) == Some(self.told)
             && self.definitions == Some(facts.definitions(channel))
     }
@@ -153,25 +153,25 @@ impl Catalog {
         (self.with_start, self.ended) = (SeqRanges::new(), SeqRanges::new());
     }
 
-    fn enter(&mut self, seq: Seq, slot: &SlotFacts) {
+    fn enter(&mut self, seq: Seq, slot: &SlotView) {
         self.entered += 1;
         if slot.priority != 0 {
             self.priorities.entry(-Rank::from(slot.priority)).or_default().insert(seq);
             self.with_priority.insert(seq);
         }
-        if slot.stop > Stamp(0) {
+        if slot.stop > Timestamp(0) {
             self.stops.entry(slot.stop.min(LAST_STOP)).or_default().insert(seq);
             self.with_stop.insert(seq);
         }
-        if slot.start > Stamp(0) {
+        if slot.start > Timestamp(0) {
             self.starts.entry(slot.start).or_default().insert(seq);
             self.with_start.insert(seq);
         }
     }
 
     /// Takes the events whose start time has come.
-    pub fn started(&mut self, now: Stamp) -> SeqRanges {
-        let lately = |time: Stamp| time.plus_millis(limits::RESUME_STARTS_MS) > now;
+    pub fn started(&mut self, now: Timestamp) -> SeqRanges {
+        let lately = |time: Timestamp| time.plus_millis(limits::RESUME_STARTS_MS) > now;
         for (time, events) in self.starts.range(..=now).filter(|(time, _)| lately(**time)) {
             self.started_lately.entry(*time).or_default().insert_all(events);
         }
@@ -204,15 +204,15 @@ impl Catalog {
     }
 
     /// Takes the events whose stop time has come.
-    pub fn stopped(&mut self, now: Stamp) -> SeqRanges {
+    pub fn stopped(&mut self, now: Timestamp) -> SeqRanges {
         let stopped = take_due(&mut self.stops, now);
         stopped.iter().for_each(|range| self.ended.insert_range(range));
         stopped
     }
 
     /// When time alone next changes something.
-    pub fn next_due(&self) -> Option<Stamp> {
-        let first = |times: &BTreeMap<Stamp, SeqRanges>| times.keys().next().copied();
+    pub fn next_due(&self) -> Option<Timestamp> {
+        let first = |times: &BTreeMap<Timestamp, SeqRanges>| times.keys().next().copied();
         [first(&self.starts), first(&self.stops), self.sift_due].into_iter().flatten().min()
     }
 
@@ -222,7 +222,7 @@ impl Catalog {
     }
 
     /// The first rank from `from` on that events of the channel have, the ordinary one included, and
-    /// its events as [`Catalog::class`] says.
+    /// its events as [`EventIndex::class`] says.
     pub fn next_class(&self, order: Order, from: Rank) -> Option<(Rank, Option<&SeqRanges>)> {
         if let Some(class) = self.class(order, from) {
             // As a rule it is the same as the last time.
@@ -235,7 +235,7 @@ impl Catalog {
                 self.priorities.range(from..).next().map(|(rank, class)| (*rank, Some(class)))
             }
             Order::Deadline => {
-                let from = Stamp(from.max(0).unsigned_abs());
+                let from = Timestamp(from.max(0).unsigned_abs());
                 self.stops.range(from..).next().map(|(stop, class)| (stop.0 as Rank, Some(class)))
             }
         };
@@ -272,12 +272,12 @@ impl Catalog {
         match order {
             Order::Fifo => None,
             Order::Priority => self.priorities.get(&rank),
-            Order::Deadline => self.stops.get(&Stamp(rank.max(0).unsigned_abs())),
+            Order::Deadline => self.stops.get(&Timestamp(rank.max(0).unsigned_abs())),
         }
     }
 }
 
-fn take_due(times: &mut BTreeMap<Stamp, SeqRanges>, now: Stamp) -> SeqRanges {
+fn take_due(times: &mut BTreeMap<Timestamp, SeqRanges>, now: Timestamp) -> SeqRanges {
     let mut due = SeqRanges::new();
     while let Some(entry) = times.first_entry().filter(|entry| *entry.key() <= now) {
         entry.remove().iter().for_each(|range: SeqRange| due.insert_range(range));

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::demand::{Demand, OpenPull, RequestError};
 use super::dispatcher::Owner;
 use super::{Action, ConsumerKey, Delivery, Mode, Pull};
-use crate::types::{ChannelId, Code, ProxyId, Rejection, Stamp, limits};
+use crate::types::{ChannelId, Code, ProxyId, Rejection, Timestamp, limits};
 
 /// Whose events a consumer gets.
 #[derive(Debug, Clone, Copy)]
@@ -32,7 +32,7 @@ struct Consumer {
 pub(super) struct Consumers {
     all: BTreeMap<ConsumerKey, Consumer>,
     /// One entry per waiting pull: when, whose, which request.
-    deadlines: BTreeSet<(Stamp, ConsumerKey, u64)>,
+    deadlines: BTreeSet<(Timestamp, ConsumerKey, u64)>,
 }
 
 impl Consumers {
@@ -149,12 +149,12 @@ impl Consumers {
     /// come: `waits`.
     pub fn expire(
         &mut self,
-        now: Stamp,
+        now: Timestamp,
         waits: impl Fn(ChannelId, Owner) -> bool,
         out: &mut Vec<Action>,
     ) {
         let due = self.deadlines.iter().take_while(|(deadline, ..)| *deadline <= now);
-        let is_over = |(_, key, request): &&(Stamp, ConsumerKey, u64)| {
+        let is_over = |(_, key, request): &&(Timestamp, ConsumerKey, u64)| {
             self.all.get(key).is_none_or(|Consumer { origin, demand, .. }| {
                 let owner = origin.proxy.map_or(Owner::Volatile(*key), Owner::Proxy);
                 let mut pulls = demand.pulls();
@@ -174,7 +174,7 @@ impl Consumers {
     }
 
     /// The earliest deadline.
-    pub fn next_deadline(&self) -> Option<Stamp> {
+    pub fn next_deadline(&self) -> Option<Timestamp> {
         self.deadlines.first().map(|(deadline, ..)| *deadline)
     }
 

@@ -3,20 +3,21 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::calendar::Calendar;
-use super::catalog::Catalog;
+use super::calendar::ChannelTimers;
+use super::catalog::EventIndex;
 use super::consumers::{Consumers, Origin};
 use super::fanout::Cursor;
-use super::proposals::Again;
+use super::proposals::Retry;
 use super::queue::Queue;
-use super::serve::Sight;
-use super::timers::Timers;
-use super::turns::{TurnStats, Turns};
-use super::{Action, Attachment, ConsumerKey, Departure, Facts, Mode, Pull};
+use super::serve::DispatchContext;
+use super::timers::ProxyTimers;
+use super::turns::{RunQueue, TurnStats};
+use super::{Action, Attachment, ConsumerKey, Departure, Mode, Pull, StateView};
 use crate::planted::{Bug, planted};
 use crate::schedule::Claim;
 use crate::types::{
-    ChannelId, Code, Member, ProxyId, Rejection, SeqRange, SeqRanges, Stamp, Tenure, limits,
+    ChannelId, Code, ConsumerIdentity, ProxyId, Rejection, SeqRange, SeqRanges, Tenure, Timestamp,
+    limits,
 };
 
 /// Something that delivers: a durable proxy or a volatile consumer.
@@ -43,14 +44,14 @@ pub struct Dispatcher {
     cursors: BTreeMap<ConsumerKey, Cursor>,
     by_channel: BTreeMap<ChannelId, BTreeSet<Owner>>,
     /// Something happened to these since they were last served.
-    pub(super) turns: Turns,
+    pub(super) turns: RunQueue,
     /// There is more to judge for these than one poll allows.
     unfinished: Vec<ProxyId>,
     /// How often somebody was looked at again in this poll, for that reason.
     looks: usize,
-    timers: Timers,
-    pub(super) catalogs: BTreeMap<ChannelId, Catalog>,
-    pub(super) calendar: Calendar,
+    timers: ProxyTimers,
+    pub(super) catalogs: BTreeMap<ChannelId, EventIndex>,
+    pub(super) calendar: ChannelTimers,
     /// Their facts changed since they were last looked at.
     pub(super) stale: BTreeSet<ChannelId>,
     /// Whether all channels were looked at once.
@@ -67,12 +68,12 @@ impl Dispatcher {
             queues: BTreeMap::new(),
             cursors: BTreeMap::new(),
             by_channel: BTreeMap::new(),
-            turns: Turns::default(),
+            turns: RunQueue::default(),
             unfinished: Vec::new(),
             looks: 0,
-            timers: Timers::default(),
+            timers: ProxyTimers::default(),
             catalogs: BTreeMap::new(),
-            calendar: Calendar::default(),
+            calendar: ChannelTimers::default(),
             stale: BTreeSet::new(),
             surveyed: false,
         }
@@ -86,8 +87,8 @@ impl Dispatcher {
     /// Attaches a consumer, which `member` tells from others over all its connections. Refused if what it asks for does not exist, or its key is in use.
     pub fn attach(
         &mut self,
-        facts: &impl Facts,
-        (consumer, member): (ConsumerKey, Member),
+        facts: &impl StateView,
+        (consumer, member): (ConsumerKey, ConsumerIdentity),
         to: Attachment,
         mode: Mode,
     ) -> Result<(), Rejection> {
@@ -124,7 +125,7 @@ impl Dispatcher {
     /// The soft state of a proxy, made if there is none yet.
     pub(super) fn queue(
         &mut self,
-        facts: &impl Facts,
+        facts: &impl StateView,
         proxy: ProxyId,
     ) -> Result<&mut Queue, Rejection> {
         let known = facts.proxy(proxy).ok_or_else(|| unknown_proxy(proxy))?;
@@ -199,7 +200,7 @@ impl Dispatcher {
     /// of an exclusive proxy.
     pub fn check_fencing(
         &self,
-        facts: &impl Facts,
+        facts: &impl StateView,
         proxy: ProxyId,
         fencing: u64,
     ) -> Result<(), Rejection> {
@@ -214,12 +215,12 @@ impl Dispatcher {
     }
 
     /// A proposal of who holds a proxy came to its end.
-    pub fn held(&mut self, proxy: ProxyId, applied: bool, now: Stamp) {
+    pub fn held(&mut self, proxy: ProxyId, applied: bool, now: Timestamp) {
         self.report(proxy, |queue| queue.held(applied, now));
     }
 
     /// Those who wait for their turn to hold an exclusive proxy, first come first.
-    pub fn standby(&self, proxy: ProxyId) -> Vec<Member> {
+    pub fn standby(&self, proxy: ProxyId) -> Vec<ConsumerIdentity> {
         self.queues.get(&proxy).map(|queue| queue.standby().collect()).unwrap_or_default()
     }
 
@@ -231,7 +232,7 @@ impl Dispatcher {
     /// there is no such proxy, or if too much waits for the pause to end.
     pub fn ack(
         &mut self,
-        facts: &impl Facts,
+        facts: &impl StateView,
         proxy: ProxyId,
         ranges: &SeqRanges,
     ) -> Result<u64, Rejection> {
@@ -242,7 +243,7 @@ impl Dispatcher {
     /// [`Dispatcher::ack`].
     pub fn term(
         &mut self,
-        facts: &impl Facts,
+        facts: &impl StateView,
         proxy: ProxyId,
         ranges: &SeqRanges,
         why: &str,
@@ -258,7 +259,7 @@ impl Dispatcher {
 
     fn conclude(
         &mut self,
-        facts: &impl Facts,
+        facts: &impl StateView,
         proxy: ProxyId,
         ranges: &SeqRanges,
         end: impl Fn(&mut Queue, &SeqRanges),
@@ -287,7 +288,7 @@ impl Dispatcher {
         from: Option<ConsumerKey>,
         ranges: &SeqRanges,
         delay_ms: u64,
-        now: Stamp,
+        now: Timestamp,
     ) {
         let delay_ms = delay_ms.min(limits::NACK_DELAY_MS_MAX);
         let until = (delay_ms > 0).then(|| now.plus_millis(delay_ms));
@@ -318,7 +319,7 @@ impl Dispatcher {
         proxy: ProxyId,
         from: ConsumerKey,
         ranges: &SeqRanges,
-        until: Stamp,
+        until: Timestamp,
     ) {
         self.change(proxy, ranges, |queue, range| queue.postpone(range, from, until));
     }
@@ -330,14 +331,14 @@ impl Dispatcher {
         proxy: ProxyId,
         from: Option<ConsumerKey>,
         ranges: &SeqRanges,
-        now: Stamp,
+        now: Timestamp,
     ) {
         self.change(proxy, ranges, |queue, range| queue.touch(range, from, now));
     }
 
     /// The proposal was applied: what it settles is settled, by it or before it; but for judgements
     /// made under an earlier definition, if there were such (`stale`).
-    pub fn applied(&mut self, proxy: ProxyId, proposal: u64, stale: bool, now: Stamp) {
+    pub fn applied(&mut self, proxy: ProxyId, proposal: u64, stale: bool, now: Timestamp) {
         self.report(proxy, |queue| queue.applied(proposal, stale, now));
         if stale {
             self.choose_anew(proxy);
@@ -347,18 +348,18 @@ impl Dispatcher {
     /// The proposal was refused for now, and is in no log. What it settles does not go again; a
     /// poll after a pause proposes it anew, together with what came meanwhile. False if nothing
     /// will come because the proxy is gone.
-    pub fn refused(&mut self, proxy: ProxyId, proposal: u64, now: Stamp) -> bool {
+    pub fn refused(&mut self, proxy: ProxyId, proposal: u64, now: Timestamp) -> bool {
         let again = self.report(proxy, |queue| queue.refused(proposal, now));
-        let again = again.unwrap_or(Again::Nothing);
-        if again != Again::All {
+        let again = again.unwrap_or(Retry::Nothing);
+        if again != Retry::All {
             self.choose_anew(proxy);
         }
-        again != Again::Nothing
+        again != Retry::Nothing
     }
 
     /// The proposal was refused for good, or its outcome is unknown: what it settles and the facts
     /// still call pending goes again, unless another verdict settles it, or it was exhausted.
-    pub fn failed(&mut self, proxy: ProxyId, proposal: u64, now: Stamp) {
+    pub fn failed(&mut self, proxy: ProxyId, proposal: u64, now: Timestamp) {
         self.report(proxy, |queue| queue.failed(proposal, now));
         self.choose_anew(proxy);
     }
@@ -412,7 +413,7 @@ impl Dispatcher {
 
     /// Lets time pass and serves whatever something happened to. Returns what is to be done, in
     /// order. If the work did not fit into one round, [`Dispatcher::next_wakeup`] is due at once.
-    pub fn poll(&mut self, facts: &impl Facts, now: Stamp) -> Vec<Action> {
+    pub fn poll(&mut self, facts: &impl StateView, now: Timestamp) -> Vec<Action> {
         let mut out = Vec::new();
         self.survey(facts, now);
         while let Some(proxy) = self.timers.pop(now) {
@@ -445,14 +446,14 @@ impl Dispatcher {
     }
 
     /// Those that something happened to wait for their turn from now on.
-    fn let_contend(&mut self, facts: &impl Facts, now: Stamp) {
+    fn let_contend(&mut self, facts: &impl StateView, now: Timestamp) {
         for owner in self.turns.woken() {
             let (channel, claim) = match owner {
                 Owner::Proxy(proxy) => match self.queues.get_mut(&proxy) {
                     Some(queue) => {
                         let channel = queue.facts.channel;
                         if let Some(catalog) = self.catalogs.get(&channel) {
-                            queue.count_arrivals(&Sight { facts, catalog, now });
+                            queue.count_arrivals(&DispatchContext { facts, catalog, now });
                         }
                         (channel, queue.claim())
                     }
@@ -480,9 +481,9 @@ impl Dispatcher {
     }
 
     /// When to poll next although no input comes; a time long past means at once.
-    pub fn next_wakeup(&self) -> Option<Stamp> {
+    pub fn next_wakeup(&self) -> Option<Timestamp> {
         if !self.turns.is_empty() || !self.stale.is_empty() || !self.surveyed {
-            return Some(Stamp(0));
+            return Some(Timestamp(0));
         }
         let times = [self.timers.next(), self.consumers.next_deadline(), self.calendar.next()];
         times.into_iter().flatten().min()
@@ -502,8 +503,8 @@ impl Dispatcher {
 
     fn serve_proxy(
         &mut self,
-        facts: &impl Facts,
-        now: Stamp,
+        facts: &impl StateView,
+        now: Timestamp,
         proxy: ProxyId,
         turn: usize,
         out: &mut Vec<Action>,
@@ -518,7 +519,7 @@ impl Dispatcher {
         queue.pass_time(now);
         let catalog = self.catalogs.entry(queue.facts.channel).or_default();
         let more = queue.judge_all(facts, catalog, now);
-        let sight = Sight { facts, catalog, now };
+        let sight = DispatchContext { facts, catalog, now };
         let given = queue.serve(&sight, turn, &mut self.consumers, out);
         queue.flush(now, out);
         queue.let_gather(catalog);
@@ -538,8 +539,8 @@ impl Dispatcher {
 
     fn serve_volatile(
         &mut self,
-        facts: &impl Facts,
-        now: Stamp,
+        facts: &impl StateView,
+        now: Timestamp,
         consumer: ConsumerKey,
         turn: usize,
         out: &mut Vec<Action>,
@@ -548,14 +549,19 @@ impl Dispatcher {
         let channel = cursor.channel;
         if facts.next_seq(channel).is_some() {
             let catalog = &*self.catalogs.entry(channel).or_default();
-            return cursor.serve(&Sight { facts, catalog, now }, turn, &mut self.consumers, out);
+            return cursor.serve(
+                &DispatchContext { facts, catalog, now },
+                turn,
+                &mut self.consumers,
+                out,
+            );
         }
         self.detach(consumer, Departure::Returned);
         out.push(Action::Close { consumer, rejection: unknown_channel() });
         0
     }
 
-    fn close_proxy(&mut self, facts: &impl Facts, proxy: ProxyId, out: &mut Vec<Action>) {
+    fn close_proxy(&mut self, facts: &impl StateView, proxy: ProxyId, out: &mut Vec<Action>) {
         let Some(mut queue) = self.forget_queue(proxy) else { return };
         let channel = queue.facts.channel;
         let rejection = match facts.next_seq(channel) {

@@ -3,15 +3,15 @@
 use std::sync::Arc;
 
 use crate::types::{
-    ChannelId, Delay, Discard, EventType, Interest, Member, OrderKey, PayloadKey, ProxyId,
-    Scheduling, Seq, SeqRange, SeqRanges, Service, Stamp, TypeId,
+    ChannelId, ConsumerIdentity, Delay, Discard, EventType, Interest, OrderKey, PayloadKey,
+    ProxyId, ProxyQos, Scheduling, Seq, SeqRange, SeqRanges, Timestamp, TypeId,
 };
 
 /// A view of the replicated facts, the same for the whole of one call.
 ///
 /// Answers are exact as of some applied index; a later call may see a later index, never an
 /// earlier one. Unknown ids answer `None` (removed, or never there).
-pub trait Facts {
+pub trait StateView {
     /// The first event at or after `from` that the proxy has not settled.
     fn next_unsettled(&self, proxy: ProxyId, from: Seq) -> Option<Seq>;
 
@@ -44,13 +44,13 @@ pub trait Facts {
     fn pending(&self, proxy: ProxyId) -> u64;
 
     /// An event that is pending somewhere or retained as history.
-    fn slot(&self, channel: ChannelId, seq: Seq) -> Option<SlotFacts>;
+    fn slot(&self, channel: ChannelId, seq: Seq) -> Option<SlotView>;
 
     /// The first retained event at or after `from`.
-    fn next_retained(&self, channel: ChannelId, from: Seq) -> Option<(Seq, SlotFacts)>;
+    fn next_retained(&self, channel: ChannelId, from: Seq) -> Option<(Seq, SlotView)>;
 
     /// The retained events at or after `from` that ask for something of their delivery, ascending.
-    fn marked(&self, channel: ChannelId, from: Seq) -> impl Iterator<Item = (Seq, SlotFacts)>;
+    fn marked(&self, channel: ChannelId, from: Seq) -> impl Iterator<Item = (Seq, SlotView)>;
 
     /// The types that retained events of a channel have, but for none, with their numbers.
     fn types(&self, channel: ChannelId) -> impl Iterator<Item = (TypeId, &Arc<EventType>)>;
@@ -98,7 +98,7 @@ pub trait Facts {
     fn overflow(&self, channel: ChannelId) -> Option<(u64, Discard)>;
 
     /// A durable proxy; `None` if there is no such proxy.
-    fn proxy(&self, proxy: ProxyId) -> Option<ProxyFacts>;
+    fn proxy(&self, proxy: ProxyId) -> Option<ProxyView>;
 
     /// Failed attempts on record. Asked only for proxies with a limit of deliveries.
     fn attempts(&self, proxy: ProxyId, seq: Seq) -> u32;
@@ -109,17 +109,17 @@ pub trait Facts {
 
 /// One retained event.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct SlotFacts {
+pub struct SlotView {
     pub key: PayloadKey,
     /// Bytes of the encoded event.
     pub size: u32,
-    pub accepted: Stamp,
+    pub accepted: Timestamp,
     /// Greater is more urgent.
     pub priority: i16,
     /// Not to be delivered before; 0: at once.
-    pub start: Stamp,
+    pub start: Timestamp,
     /// It expires then; 0: never.
-    pub stop: Stamp,
+    pub stop: Timestamp,
     /// Its type.
     pub kind: TypeId,
     /// What it is ordered by.
@@ -132,25 +132,25 @@ pub struct SlotFacts {
 
 /// A durable proxy's definition.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ProxyFacts {
+pub struct ProxyView {
     pub channel: ChannelId,
     /// Rises with every change of the definition.
     pub revision: u64,
     /// What holds for it.
-    pub service: Service,
+    pub service: ProxyQos,
     /// It is suspended: nothing is delivered.
     pub rests: bool,
-    /// It does not want every event: see [`Facts::interest`].
+    /// It does not want every event: see [`StateView::interest`].
     pub picks: bool,
     /// Of an exclusive proxy: whose turn it is, if anybody's.
-    pub holder: Option<Member>,
+    pub holder: Option<ConsumerIdentity>,
     /// And the token of the latest holder; 0: there was none, or the proxy is not exclusive.
     pub fencing: u64,
     /// The first event it is owed.
     pub start_seq: Seq,
 }
 
-impl ProxyFacts {
+impl ProxyView {
     /// Whether something is to be done for it although no consumer is there.
     pub fn acts_alone(&self) -> bool {
         self.picks || self.service.acts_alone()

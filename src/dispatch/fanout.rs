@@ -1,12 +1,12 @@
 //! A volatile consumer: a cursor over what the channel retains, but for events whose start time is yet to
 //! come, to which it goes back, and those that have ended.
 
-use super::catalog::Catalog;
+use super::catalog::EventIndex;
 use super::consumers::Consumers;
 use super::dispatcher::Owner;
-use super::serve::Sight;
-use super::{Action, ConsumerKey, Delivery, Facts, SlotFacts};
-use crate::types::{ChannelId, Seq, SeqRange, SeqRanges, Stamp, Tenure, TypeId, limits};
+use super::serve::DispatchContext;
+use super::{Action, ConsumerKey, Delivery, SlotView, StateView};
+use crate::types::{ChannelId, Seq, SeqRange, SeqRanges, Tenure, Timestamp, TypeId, limits};
 
 /// The position of one volatile consumer. It holds nothing back: what leaves the channel before
 /// the consumer asks for it is reported as a gap.
@@ -67,7 +67,7 @@ impl Cursor {
     /// now.
     pub fn serve(
         &mut self,
-        sight: &Sight<impl Facts>,
+        sight: &DispatchContext<impl StateView>,
         events_max: usize,
         consumers: &mut Consumers,
         out: &mut Vec<Action>,
@@ -90,7 +90,10 @@ impl Cursor {
     }
 
     /// Before the first event, and when sequences are others than they were.
-    fn find_place(&mut self, Sight { facts, catalog, now }: &Sight<impl Facts>) {
+    fn find_place(
+        &mut self,
+        DispatchContext { facts, catalog, now }: &DispatchContext<impl StateView>,
+    ) {
         // The channel's reliability was changed while it was new.
         let range = facts.first_seq(self.channel).zip(facts.next_seq(self.channel));
         if let Some((first, end)) =
@@ -104,7 +107,13 @@ impl Cursor {
     }
 
     /// Which events that had to wait for their start time it had on an earlier connection nobody knows here.
-    fn look_back(&mut self, facts: &impl Facts, catalog: &Catalog, from: Seq, now: Stamp) {
+    fn look_back(
+        &mut self,
+        facts: &impl StateView,
+        catalog: &EventIndex,
+        from: Seq,
+        now: Timestamp,
+    ) {
         let passed = SeqRange { first: from, last: self.next - 1 };
         let picks = catalog.interests.picks(Owner::Volatile(self.consumer));
         let (mut timed, lately) =
@@ -129,7 +138,7 @@ impl Cursor {
     }
 
     /// Goes back to an event that it passed, if it has or had to wait for its start time.
-    fn remember(&mut self, seq: Seq, slot: &SlotFacts, catalog: &Catalog, now: Stamp) {
+    fn remember(&mut self, seq: Seq, slot: &SlotView, catalog: &EventIndex, now: Timestamp) {
         let waited = slot.start > slot.accepted && !has_ended(slot, slot.start);
         if waited && catalog.interests.wants(Owner::Volatile(self.consumer), slot.kind) {
             match slot.start > now {
@@ -142,7 +151,7 @@ impl Cursor {
     /// Delivers an event that was passed before its start time; whether there was one that can go.
     fn go_back(
         &mut self,
-        Sight { facts, now, .. }: &Sight<impl Facts>,
+        DispatchContext { facts, now, .. }: &DispatchContext<impl StateView>,
         consumers: &mut Consumers,
         out: &mut Vec<Action>,
     ) -> bool {
@@ -175,7 +184,7 @@ impl Cursor {
     /// Delivers or passes what comes next; whether there was anything that can go.
     fn go_on(
         &mut self,
-        sight: &Sight<impl Facts>,
+        sight: &DispatchContext<impl StateView>,
         consumers: &mut Consumers,
         out: &mut Vec<Action>,
     ) -> bool {
@@ -209,9 +218,9 @@ impl Cursor {
     /// Where it goes on if this event is not for it, at least not now.
     fn after_passing(
         &mut self,
-        Sight { facts, catalog, now }: &Sight<impl Facts>,
+        DispatchContext { facts, catalog, now }: &DispatchContext<impl StateView>,
         seq: Seq,
-        slot: &SlotFacts,
+        slot: &SlotView,
     ) -> Option<Seq> {
         if !catalog.interests.wants(Owner::Volatile(self.consumer), slot.kind) {
             return Some(self.after_stretch(*facts, seq, slot.kind));
@@ -223,13 +232,7 @@ impl Cursor {
         (starts_later || has_ended(slot, *now)).then_some(seq + 1)
     }
 
-    fn deliver(
-        &self,
-        seq: Seq,
-        slot: &SlotFacts,
-        consumers: &mut Consumers,
-        out: &mut Vec<Action>,
-    ) {
+    fn deliver(&self, seq: Seq, slot: &SlotView, consumers: &mut Consumers, out: &mut Vec<Action>) {
         let delivery = Delivery {
             seq,
             key: slot.key,
@@ -246,7 +249,7 @@ impl Cursor {
     }
 
     /// Where events of this type that follow each other end. What is not retained has no type.
-    fn after_stretch(&self, facts: &impl Facts, seq: Seq, kind: TypeId) -> Seq {
+    fn after_stretch(&self, facts: &impl StateView, seq: Seq, kind: TypeId) -> Seq {
         let rest = SeqRange { first: seq, last: facts.next_seq(self.channel).unwrap_or(seq) };
         let stretch = facts.types_in(self.channel, rest).next();
         let stretch = stretch.filter(|(_, found)| *found == kind && kind != TypeId::default());
@@ -274,6 +277,6 @@ impl Cursor {
 }
 
 /// Whether its stop time has come.
-fn has_ended(slot: &SlotFacts, now: Stamp) -> bool {
-    slot.stop > Stamp(0) && slot.stop <= now
+fn has_ended(slot: &SlotView, now: Timestamp) -> bool {
+    slot.stop > Timestamp(0) && slot.stop <= now
 }

@@ -8,41 +8,41 @@ use std::ops::Bound;
 
 use super::queue::Queue;
 use super::window::State;
-use super::{Action, ConsumerKey, ProxyFacts};
+use super::{Action, ConsumerKey, ProxyView};
 use crate::planted::{Bug, planted};
-use crate::types::{Member, Seq, Stamp, limits};
+use crate::types::{ConsumerIdentity, Seq, Timestamp, limits};
 
 /// What is known of the holder beside the facts.
 #[derive(Debug, Default)]
-pub(super) struct Holding {
+pub(super) struct HolderState {
     /// Which consumer the holder is. `None` also where all consumers get events.
     active: Option<ConsumerKey>,
     /// The holder was here in this tenure: when it goes it is replaced at once.
     seen: bool,
     /// After a change of leader it has until then to come back, since somebody first waited for that.
-    patience: Option<Stamp>,
+    patience: Option<Timestamp>,
     /// It gave a verdict since it was last looked at the time…
     spoke: bool,
     /// …and that was then.
-    heard: Option<Stamp>,
+    heard: Option<Timestamp>,
     /// A lease of it ended without a word from it; it has said nothing since.
     silent: bool,
     /// A change is on its way to the log.
     proposed: bool,
     /// Not to be proposed again before.
-    pause: Option<Stamp>,
+    pause: Option<Timestamp>,
     /// To be done first of all.
     parting: Vec<Action>,
 }
 
-impl Holding {
+impl HolderState {
     /// Whether more is known here than the facts say.
     pub fn is_idle(&self) -> bool {
         !self.proposed && !self.seen && self.parting.is_empty() && self.patience.is_none()
     }
 
     /// When to look again, if anybody `waits`.
-    pub fn next_due(&self, waits: bool) -> Option<Stamp> {
+    pub fn next_due(&self, waits: bool) -> Option<Timestamp> {
         self.pause.max(self.patience.filter(|_| waits))
     }
 
@@ -52,7 +52,7 @@ impl Holding {
     }
 
     /// What was said was said by now.
-    pub fn pass_time(&mut self, now: Stamp) {
+    pub fn pass_time(&mut self, now: Timestamp) {
         if std::mem::take(&mut self.spoke) {
             self.heard = Some(now);
         }
@@ -68,7 +68,7 @@ impl Queue {
     /// Takes in the definition as it is now. Where an exclusive proxy has another token, the former
     /// holder's time is over: what it had goes again, and what it said is proposed under its token,
     /// for the machine to refuse what comes too late.
-    pub fn learn(&mut self, known: ProxyFacts) {
+    pub fn learn(&mut self, known: ProxyView) {
         let before = std::mem::replace(&mut self.facts, known);
         if self.facts.fencing != before.fencing && self.facts.fencing > 0 {
             let said = (before.revision, before.fencing);
@@ -76,7 +76,8 @@ impl Queue {
             self.take_back(|_| true);
         }
         if self.facts.service.exclusive != before.service.exclusive {
-            self.holding = Holding { parting: self.holding.take_parting(), ..Holding::default() };
+            self.holding =
+                HolderState { parting: self.holding.take_parting(), ..HolderState::default() };
             self.members.keys().for_each(|consumer| self.turns.insert(*consumer));
         }
         self.find_active();
@@ -94,7 +95,7 @@ impl Queue {
     /// Finds the consumer that the holder is: of several connections of one the latest.
     pub fn find_active(&mut self) {
         let holder = self.facts.holder;
-        let is_holder = |member: &Member| Some(*member) == holder;
+        let is_holder = |member: &ConsumerIdentity| Some(*member) == holder;
         let found = self.members.iter().rev().find(|(_, member)| is_holder(member));
         let active = found.map(|(consumer, _)| *consumer);
         let before = std::mem::replace(&mut self.holding.active, active);
@@ -121,7 +122,7 @@ impl Queue {
     }
 
     /// Those who wait for their turn to hold the proxy, in the order in which they came.
-    pub fn standby(&self) -> impl Iterator<Item = Member> + '_ {
+    pub fn standby(&self) -> impl Iterator<Item = ConsumerIdentity> + '_ {
         let waits = |consumer: &ConsumerKey| !self.is_active(*consumer);
         self.members.iter().filter(move |(consumer, _)| waits(consumer)).map(|(_, m)| *m)
     }
@@ -135,7 +136,7 @@ impl Queue {
 
     /// A lease ended then. True: its consumer holds the proxy, said nothing as long as it lasted, and
     /// somebody else stands by. So it is not the event that failed.
-    pub fn falls_silent(&mut self, consumer: ConsumerKey, due: Stamp) -> bool {
+    pub fn falls_silent(&mut self, consumer: ConsumerKey, due: Timestamp) -> bool {
         let ack_wait_ms = self.facts.service.ack_wait_ms;
         let spoke = self.holding.heard.is_some_and(|heard| heard.plus_millis(ack_wait_ms) > due);
         if self.holding.active != Some(consumer) || spoke {
@@ -147,7 +148,7 @@ impl Queue {
 
     /// Who takes over from a holder that fell silent: who came next after it. Until then nothing
     /// more goes to it.
-    pub fn relief(&self) -> Option<Member> {
+    pub fn relief(&self) -> Option<ConsumerIdentity> {
         let silent = self.holding.active.filter(|_| self.holding.silent)?;
         let later = self.members.range((Bound::Excluded(silent), Bound::Unbounded));
         let in_turn = later.map(|(_, member)| member).chain(self.members.values());
@@ -157,7 +158,7 @@ impl Queue {
     /// Proposes who is to hold the proxy next, if that is to change: whoever came first. A holder
     /// that went is replaced at once, one that fell silent by who came after it; one that a new
     /// leader has not seen yet has time to come back, which runs on while those who wait come and go.
-    pub fn succeed(&mut self, now: Stamp) -> Option<Action> {
+    pub fn succeed(&mut self, now: Timestamp) -> Option<Action> {
         self.holding.pause = self.holding.pause.filter(|pause| *pause > now);
         if !self.facts.service.exclusive || self.holding.proposed || self.holding.pause.is_some() {
             return None;
@@ -186,13 +187,13 @@ impl Queue {
         Some(self.hold(next))
     }
 
-    fn hold(&mut self, holder: Option<Member>) -> Action {
+    fn hold(&mut self, holder: Option<ConsumerIdentity>) -> Action {
         self.holding.proposed = true;
         Action::Hold { proxy: self.id, holder }
     }
 
     /// The proposal of a holder came to its end.
-    pub fn held(&mut self, applied: bool, now: Stamp) {
+    pub fn held(&mut self, applied: bool, now: Timestamp) {
         self.holding.proposed = false;
         if !applied {
             self.holding.pause = Some(now.plus_millis(limits::VERDICT_PAUSE_MS_MAX));

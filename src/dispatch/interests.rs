@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::dispatcher::Owner;
-use super::{ConsumerKey, Facts};
+use super::{ConsumerKey, StateView};
 use crate::types::{
     ChannelId, EventType, Interest, ProxyId, SeqRange, Subscription, TypeId, TypePattern,
 };
@@ -22,11 +22,11 @@ pub(super) struct Interests {
     exact: BTreeMap<EventType, BTreeSet<Owner>>,
     wild: BTreeMap<TypePattern, BTreeSet<Owner>>,
     /// The types that retained events have, or had.
-    types: BTreeMap<TypeId, Known>,
+    types: BTreeMap<TypeId, TypeMatches>,
 }
 
 #[derive(Debug)]
-struct Known {
+struct TypeMatches {
     name: Arc<EventType>,
     /// Those of `owners` that want it.
     wanted_by: BTreeSet<Owner>,
@@ -45,7 +45,7 @@ impl Interests {
 
     /// Whether an owner wants events of a type. Types must be known.
     pub fn wants(&self, owner: Owner, kind: TypeId) -> bool {
-        let wanted = |known: &Known| known.wanted_by.contains(&owner);
+        let wanted = |known: &TypeMatches| known.wanted_by.contains(&owner);
         !self.picks(owner) || self.types.get(&kind).is_some_and(wanted)
     }
 
@@ -63,7 +63,7 @@ impl Interests {
     }
 
     /// Takes in what the proxies of a channel are defined to want; those whose wishes changed.
-    pub fn define(&mut self, facts: &impl Facts, channel: ChannelId) -> Vec<ProxyId> {
+    pub fn define(&mut self, facts: &impl StateView, channel: ChannelId) -> Vec<ProxyId> {
         let mut gone: BTreeSet<ProxyId> = self.proxies().collect();
         let mut changed = Vec::new();
         for id in facts.proxies(channel) {
@@ -84,7 +84,7 @@ impl Interests {
     /// A plain subscriber wants these.
     pub fn join(
         &mut self,
-        facts: &impl Facts,
+        facts: &impl StateView,
         channel: ChannelId,
         consumer: ConsumerKey,
         own: Subscription,
@@ -140,7 +140,7 @@ impl Interests {
     }
 
     /// Takes in the types of everything that is retained.
-    fn know_all(&mut self, facts: &impl Facts, channel: ChannelId) {
+    fn know_all(&mut self, facts: &impl StateView, channel: ChannelId) {
         if self.is_empty() {
             self.types.clear();
             return;
@@ -154,7 +154,7 @@ impl Interests {
     /// The types of these events, in stretches, each of which is known from then on.
     pub fn learn(
         &mut self,
-        facts: &impl Facts,
+        facts: &impl StateView,
         channel: ChannelId,
         range: SeqRange,
     ) -> Vec<(SeqRange, TypeId)> {
@@ -169,7 +169,7 @@ impl Interests {
 
     /// The number is that of this type, now.
     fn know(&mut self, id: TypeId, name: &Arc<EventType>) {
-        let same = |known: &Known| Arc::ptr_eq(&known.name, name) || known.name == *name;
+        let same = |known: &TypeMatches| Arc::ptr_eq(&known.name, name) || known.name == *name;
         if self.types.get(&id).is_some_and(same) {
             return;
         }
@@ -180,7 +180,7 @@ impl Interests {
         let candidates = exact.chain(wild.flat_map(|(_, owners)| owners));
         let wants = |owner: &&Owner| self.owners.get(owner).is_some_and(|i| i.wants(name.borrow()));
         let wanted_by = candidates.filter(wants).copied().collect();
-        self.types.insert(id, Known { name: name.clone(), wanted_by });
+        self.types.insert(id, TypeMatches { name: name.clone(), wanted_by });
     }
 }
 

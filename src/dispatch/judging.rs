@@ -1,19 +1,24 @@
 //! Which events of a proxy come to an end without a consumer: because it does not want them (`sieve`),
 //! by their stop time, by a timeout, or because there are too many.
 
-use super::catalog::{Catalog, rank};
+use super::catalog::{EventIndex, rank};
 use super::dispatcher::Owner;
 use super::progress::Progress;
 use super::queue::Queue;
-use super::victims::{self, Shelf};
+use super::victims::{self, DiscardCandidates};
 use super::window::State;
-use super::{Facts, SlotFacts};
+use super::{SlotView, StateView};
 use crate::planted::{Bug, planted};
-use crate::types::{Outcome, ProxyId, Seq, SeqRange, SeqRanges, Stamp, limits};
+use crate::types::{Outcome, ProxyId, Seq, SeqRange, SeqRanges, Timestamp, limits};
 
 impl Queue {
     /// Judges what can be judged without a consumer. True: there is more to do at once.
-    pub fn judge_all(&mut self, facts: &impl Facts, catalog: &Catalog, now: Stamp) -> bool {
+    pub fn judge_all(
+        &mut self,
+        facts: &impl StateView,
+        catalog: &EventIndex,
+        now: Timestamp,
+    ) -> bool {
         if !self.progress.fits(&self.facts.service) {
             self.reorder(facts);
         }
@@ -26,7 +31,7 @@ impl Queue {
 
     /// Takes up the order that the definition asks for now. What was delivered stays where it is;
     /// all else is considered again.
-    fn reorder(&mut self, facts: &impl Facts) {
+    fn reorder(&mut self, facts: &impl StateView) {
         let service = self.facts.service;
         self.progress = Progress::new(&service, self.facts.start_seq);
         self.behind.forget_ranks();
@@ -44,16 +49,16 @@ impl Queue {
     }
 
     /// Whether an event has ended for this proxy by its stop time or a timeout.
-    pub fn has_ended(&self, slot: &SlotFacts, now: Stamp) -> bool {
+    pub fn has_ended(&self, slot: &SlotView, now: Timestamp) -> bool {
         let service = &self.facts.service;
-        let stopped = service.stop_time_supported && slot.stop > Stamp(0) && slot.stop <= now;
+        let stopped = service.stop_time_supported && slot.stop > Timestamp(0) && slot.stop <= now;
         let old = service.timeout_ms > 0 && slot.accepted.plus_millis(service.timeout_ms) <= now;
         (stopped || old) && !planted(Bug::ExpiredDelivered)
     }
 
     /// These have ended without a consumer. What follows them by their keys waits until that is a fact:
     /// another leader may still find time or room for them. What is not wanted holds up nobody.
-    pub fn end(&mut self, facts: &impl Facts, range: SeqRange, outcome: Outcome) {
+    pub fn end(&mut self, facts: &impl StateView, range: SeqRange, outcome: Outcome) {
         if outcome != Outcome::Filtered {
             self.conclude_turns(facts, range, false);
         }
@@ -61,7 +66,7 @@ impl Queue {
     }
 
     /// The stop time of these events has come: those not at a consumer end.
-    pub fn stopped(&mut self, facts: &impl Facts, events: &SeqRanges) {
+    pub fn stopped(&mut self, facts: &impl StateView, events: &SeqRanges) {
         if self.facts.service.stop_time_supported {
             events.iter().for_each(|range| self.end_pending(facts, range, Outcome::Expired));
         }
@@ -81,13 +86,13 @@ impl Queue {
     }
 
     /// Whether the proxy wants the event, by its type.
-    pub fn wants(&self, catalog: &Catalog, slot: &SlotFacts) -> bool {
+    pub fn wants(&self, catalog: &EventIndex, slot: &SlotView) -> bool {
         !self.facts.picks || catalog.interests.wants(Owner::Proxy(self.id), slot.kind)
     }
 
     /// What ended while it was at a consumer or on its way to another end, or is wanted no more, ends
     /// when it is given back.
-    fn end_given_back(&mut self, facts: &impl Facts, catalog: &Catalog, now: Stamp) {
+    fn end_given_back(&mut self, facts: &impl StateView, catalog: &EventIndex, now: Timestamp) {
         for range in std::mem::take(&mut self.given_back).iter() {
             let (mut ended, mut from) = (SeqRanges::new(), Some(range.first));
             while let Some(seq) = from.and_then(|from| facts.next_unsettled(self.id, from))
@@ -113,7 +118,7 @@ impl Queue {
     }
 
     /// Ends those of a range that the proxy waits for and no consumer has.
-    pub fn end_pending(&mut self, facts: &impl Facts, range: SeqRange, outcome: Outcome) {
+    pub fn end_pending(&mut self, facts: &impl StateView, range: SeqRange, outcome: Outcome) {
         let mut from = Some(range.first);
         while let Some(run) = from.and_then(|from| facts.unsettled_from(self.id, from))
             && run.first <= range.last
@@ -130,7 +135,7 @@ impl Queue {
 
     /// Ends what waits longer than the timeout of the proxy. Events are accepted in the order of
     /// their sequences, so the first that may wait on ends the search.
-    fn expire_old(&mut self, facts: &impl Facts, now: Stamp) -> bool {
+    fn expire_old(&mut self, facts: &impl StateView, now: Timestamp) -> bool {
         let timeout_ms = self.facts.service.timeout_ms;
         self.timeout_due = None;
         if timeout_ms == 0 {
@@ -152,7 +157,7 @@ impl Queue {
     }
 
     /// Ends what exceeds the number of events that the proxy may have.
-    fn discard_excess(&mut self, facts: &impl Facts, catalog: &Catalog) -> bool {
+    fn discard_excess(&mut self, facts: &impl StateView, catalog: &EventIndex) -> bool {
         let service = self.facts.service;
         if service.max_events == 0 {
             return false;
@@ -164,7 +169,7 @@ impl Queue {
         if excess == 0 || room == 0 {
             return false;
         }
-        let shelf = OfProxy { facts, queue: self };
+        let shelf = ProxyBacklog { facts, queue: self };
         let chosen = victims::choose(&shelf, catalog, service.discard, excess);
         chosen.iter().take(room).for_each(|range| self.end(facts, range, Outcome::Discarded));
         !chosen.is_empty() && chosen.count() < excess && chosen.range_count() <= room
@@ -172,12 +177,12 @@ impl Queue {
 }
 
 /// What one proxy waits for.
-struct OfProxy<'a, F> {
+struct ProxyBacklog<'a, F> {
     facts: &'a F,
     queue: &'a Queue,
 }
 
-impl<F: Facts> Shelf for OfProxy<'_, F> {
+impl<F: StateView> DiscardCandidates for ProxyBacklog<'_, F> {
     fn first_from(&self, seq: Seq) -> Option<Seq> {
         self.facts.next_unsettled(self.queue.id, seq)
     }
@@ -186,7 +191,7 @@ impl<F: Facts> Shelf for OfProxy<'_, F> {
         self.facts.last_unsettled(self.queue.id, seq)
     }
 
-    fn slot(&self, seq: Seq) -> Option<SlotFacts> {
+    fn slot(&self, seq: Seq) -> Option<SlotView> {
         self.facts.slot(self.queue.facts.channel, seq)
     }
 
@@ -204,7 +209,7 @@ impl<F: Facts> Shelf for OfProxy<'_, F> {
 }
 
 /// What any proxy of a channel waits for.
-pub(super) struct OfChannel<'a, F> {
+pub(super) struct ChannelBacklog<'a, F> {
     pub facts: &'a F,
     /// With their soft state, if there is any.
     pub proxies: Vec<(ProxyId, Option<&'a Queue>)>,
@@ -212,7 +217,7 @@ pub(super) struct OfChannel<'a, F> {
     pub given_up: &'a SeqRanges,
 }
 
-impl<F: Facts> Shelf for OfChannel<'_, F> {
+impl<F: StateView> DiscardCandidates for ChannelBacklog<'_, F> {
     fn first_from(&self, seq: Seq) -> Option<Seq> {
         self.proxies.iter().filter_map(|(id, _)| self.facts.next_unsettled(*id, seq)).min()
     }
@@ -221,7 +226,7 @@ impl<F: Facts> Shelf for OfChannel<'_, F> {
         self.proxies.iter().filter_map(|(id, _)| self.facts.last_unsettled(*id, seq)).max()
     }
 
-    fn slot(&self, seq: Seq) -> Option<SlotFacts> {
+    fn slot(&self, seq: Seq) -> Option<SlotView> {
         self.facts.slot(self.channel, seq)
     }
 

@@ -4,7 +4,7 @@
 
 use super::dispatcher::unknown_proxy;
 use super::window::State;
-use super::{ConsumerKey, Dispatcher, Facts};
+use super::{ConsumerKey, Dispatcher, StateView};
 use crate::types::{Code, Lease, ProxyId, Rejection, Seq, SeqRanges};
 
 impl Dispatcher {
@@ -43,7 +43,7 @@ impl Dispatcher {
     /// to begin again.
     pub fn check_out(
         &self,
-        facts: &impl Facts,
+        facts: &impl StateView,
         proxy: ProxyId,
         seq: Seq,
         lease: Lease,

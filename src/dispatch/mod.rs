@@ -75,5 +75,9 @@ mod tests;
 
 pub use action::{Action, Attachment, ConsumerKey, Delivery, Departure, Mode, Pull, Settlement};
 pub use dispatcher::Dispatcher;
-pub use facts::{Facts, ProxyFacts, SlotFacts};
+pub use facts::{ProxyView, SlotView, StateView};
 pub use turns::TurnStats;
+
+// Former names, for programs that use them.
+#[doc(hidden)]
+pub use self::{ProxyView as ProxyFacts, SlotView as SlotFacts, StateView as Facts};

@@ -1,13 +1,13 @@
 //! Pacing: events are collected into batches (OMG MaximumBatchSize and PacingInterval).
 
-use crate::types::{Service, Stamp};
+use crate::types::{ProxyQos, Timestamp};
 
 /// When the batch that is being collected goes.
 #[derive(Debug, Default)]
 pub(super) struct Pacing {
     /// Since when there is something to collect.
-    since: Option<Stamp>,
-    due: Option<Stamp>,
+    since: Option<Timestamp>,
+    due: Option<Timestamp>,
     /// What has not gone yet of the batch whose time has come.
     left: u64,
 }
@@ -15,7 +15,7 @@ pub(super) struct Pacing {
 impl Pacing {
     /// How many of `waiting` events go now. A batch goes when it is full, or when its interval is
     /// over.
-    pub fn allows(&mut self, service: &Service, waiting: u64, now: Stamp) -> u64 {
+    pub fn allows(&mut self, service: &ProxyQos, waiting: u64, now: Timestamp) -> u64 {
         (self.due, self.since) = (None, self.since.filter(|_| waiting > 0));
         if service.pacing_ms == 0 {
             self.since = None;
@@ -42,7 +42,7 @@ impl Pacing {
     }
 
     /// When a batch goes although it is not full.
-    pub fn next_due(&self) -> Option<Stamp> {
+    pub fn next_due(&self) -> Option<Timestamp> {
         self.due
     }
 }
@@ -53,9 +53,9 @@ mod tests {
 
     #[test]
     fn a_batch_goes_when_it_is_full_or_its_time_is_over() {
-        let service = Service { batch_max: 3, pacing_ms: 10, ..Service::default() };
+        let service = ProxyQos { batch_max: 3, pacing_ms: 10, ..ProxyQos::default() };
         let mut pacing = Pacing::default();
-        let at = |ms| Stamp(0).plus_millis(ms);
+        let at = |ms| Timestamp(0).plus_millis(ms);
         assert_eq!(pacing.allows(&service, 0, at(0)), 0);
         assert_eq!(pacing.allows(&service, 1, at(5)), 0);
         assert_eq!(pacing.next_due(), Some(at(15)));
@@ -72,6 +72,6 @@ mod tests {
         assert_eq!(pacing.allows(&service, 1, at(18)), 0);
         assert_eq!(pacing.allows(&service, 0, at(20)), 0);
         assert_eq!((pacing.allows(&service, 1, at(40)), pacing.next_due()), (0, Some(at(50))));
-        assert_eq!(pacing.allows(&Service::default(), 1, at(41)), u64::MAX);
+        assert_eq!(pacing.allows(&ProxyQos::default(), 1, at(41)), u64::MAX);
     }
 }

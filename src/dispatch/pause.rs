@@ -1,6 +1,6 @@
 //! When a proxy may propose again after the log had no room for it.
 
-use crate::types::{Stamp, limits};
+use crate::types::{Timestamp, limits};
 
 /// More than enough to reach the longest pause.
 const DOUBLINGS_MAX: u32 = 16;
@@ -8,13 +8,13 @@ const DOUBLINGS_MAX: u32 = 16;
 /// The pause after refusals; it doubles until something is applied.
 #[derive(Debug, Default)]
 pub(super) struct Pause {
-    until: Option<Stamp>,
+    until: Option<Timestamp>,
     refusals: u32,
 }
 
 impl Pause {
     /// A proposal was refused. Further ones refused meanwhile count as the same time.
-    pub fn start(&mut self, now: Stamp) {
+    pub fn start(&mut self, now: Timestamp) {
         if self.until.is_none_or(|until| until <= now) {
             self.refusals = self.refusals.saturating_add(1);
         }
@@ -31,13 +31,13 @@ impl Pause {
     }
 
     /// Whether the pause lasts; ends it if its time has come.
-    pub fn lasts(&mut self, now: Stamp) -> bool {
+    pub fn lasts(&mut self, now: Timestamp) -> bool {
         self.until = self.until.filter(|until| *until > now);
         self.until.is_some()
     }
 
     /// When it ends, if it was not found to be over.
-    pub fn until(&self) -> Option<Stamp> {
+    pub fn until(&self) -> Option<Timestamp> {
         self.until
     }
 }
@@ -48,13 +48,13 @@ mod tests {
 
     #[test]
     fn pauses_double_up_to_a_limit_and_start_over_after_a_success() {
-        let (mut pause, mut now, mut lengths) = (Pause::default(), Stamp(5), Vec::new());
+        let (mut pause, mut now, mut lengths) = (Pause::default(), Timestamp(5), Vec::new());
         for _ in 0..70 {
             pause.start(now);
             pause.start(now);
             let until = pause.until().unwrap();
             lengths.push(until.millis_since(now));
-            assert!(pause.lasts(Stamp(until.0 - 1)) && !pause.lasts(until));
+            assert!(pause.lasts(Timestamp(until.0 - 1)) && !pause.lasts(until));
             now = until;
         }
         assert_eq!(lengths[..4], [10, 20, 40, 80]);

@@ -7,10 +7,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::Facts;
-use super::catalog::{Catalog, Rank, class_rank, ordinary, rank};
+use super::StateView;
+use super::catalog::{EventIndex, Rank, class_rank, ordinary, rank};
 use crate::planted::{Bug, planted};
-use crate::types::{ChannelId, Order, ProxyId, Seq, SeqRange, SeqRanges, Service, Stamp};
+use crate::types::{ChannelId, Order, ProxyId, ProxyQos, Seq, SeqRange, SeqRanges, Timestamp};
 
 /// Cursors of ranks that are gone are kept up to this many.
 const CURSORS_MAX: usize = 4096;
@@ -53,13 +53,13 @@ pub(super) struct Progress {
 pub(super) struct Scope<'a> {
     pub proxy: ProxyId,
     pub channel: ChannelId,
-    pub service: &'a Service,
-    pub catalog: &'a Catalog,
-    pub now: Stamp,
+    pub service: &'a ProxyQos,
+    pub catalog: &'a EventIndex,
+    pub now: Timestamp,
 }
 
 impl Progress {
-    pub fn new(service: &Service, start: Seq) -> Progress {
+    pub fn new(service: &ProxyQos, start: Seq) -> Progress {
         Progress {
             order: service.order,
             by_key: service.by_key,
@@ -79,7 +79,7 @@ impl Progress {
     }
 
     /// Whether it follows what the service asks for.
-    pub fn fits(&self, service: &Service) -> bool {
+    pub fn fits(&self, service: &ProxyQos) -> bool {
         let heeds = (service.start_time_supported, service.stop_time_supported);
         let order = (service.order, service.by_key);
         (self.order, self.by_key) == order
@@ -98,9 +98,9 @@ impl Progress {
     }
 
     /// When the next event ends, in the order of ends.
-    pub fn next_end(&self) -> Option<Stamp> {
+    pub fn next_end(&self) -> Option<Timestamp> {
         let by_end = self.order == Order::Deadline && self.found.1 < Rank::MAX;
-        by_end.then_some(Stamp(self.found.1.unsigned_abs()))
+        by_end.then_some(Timestamp(self.found.1.unsigned_abs()))
     }
 
     /// Whether nothing that is new can go before this one: it is behind in the order of sequences.
@@ -126,7 +126,7 @@ impl Progress {
     /// The event stays the next until it is passed.
     pub fn next(
         &mut self,
-        facts: &impl Facts,
+        facts: &impl StateView,
         scope: Scope,
         skip: impl Fn(Seq) -> Option<Seq>,
     ) -> Option<(Rank, Seq)> {
@@ -150,7 +150,7 @@ impl Progress {
 
     fn next_by_class(
         &mut self,
-        facts: &impl Facts,
+        facts: &impl StateView,
         scope: Scope,
         skip: &impl Fn(Seq) -> Option<Seq>,
     ) -> Option<(Rank, Seq)> {
@@ -182,7 +182,7 @@ impl Progress {
     }
 
     /// Goes back to the lowest rank that something arrived of, before it is asked what is next.
-    pub fn count_arrivals(&mut self, facts: &impl Facts, scope: Scope) {
+    pub fn count_arrivals(&mut self, facts: &impl StateView, scope: Scope) {
         if self.order == Order::Fifo {
             return;
         }
@@ -222,7 +222,7 @@ impl Progress {
     /// The first event of a rank that is to be taken. The cursor moves over what is not.
     fn next_of_rank(
         &mut self,
-        facts: &impl Facts,
+        facts: &impl StateView,
         scope: Scope,
         (wanted, class): (Rank, Option<&SeqRanges>),
         skip: &impl Fn(Seq) -> Option<Seq>,
@@ -262,7 +262,7 @@ impl Progress {
                 let early = scope.service.start_time_supported && slot.start > scope.now;
                 // Its own rank went when its end came, if the proxy did not wait for it then: it ends here.
                 let over = (self.order, wanted) == (Order::Deadline, ordinary(self.order))
-                    && slot.stop > Stamp(0)
+                    && slot.stop > Timestamp(0)
                     && slot.stop <= scope.now;
                 let fits = wanted == BY_AGE || over || class_rank(scope.service, &slot) == wanted;
                 if early || !fits {
@@ -278,13 +278,13 @@ impl Progress {
 }
 
 /// After how many milliseconds an event ends for a proxy that goes by that; 0: it does not.
-fn timeout_of(service: &Service) -> u64 {
+fn timeout_of(service: &ProxyQos) -> u64 {
     if service.order == Order::Deadline { service.timeout_ms } else { 0 }
 }
 
 /// Events that the cursors have passed and that are nowhere else: they go (again).
 #[derive(Debug, Default)]
-pub(super) struct Behind {
+pub(super) struct PassedEvents {
     /// Their settlement failed.
     returned: SeqRanges,
     /// Their start time came.
@@ -297,7 +297,7 @@ pub(super) struct Behind {
     settled: SeqRanges,
 }
 
-impl Behind {
+impl PassedEvents {
     pub fn is_empty(&self) -> bool {
         self.returned.is_empty() && self.released.is_empty()
     }
@@ -348,16 +348,16 @@ impl Behind {
     }
 
     /// The first of them that is not settled. Those that are settled all the same are dropped.
-    pub fn first(&mut self, facts: &impl Facts, scope: Scope) -> Option<(Rank, Seq)> {
+    pub fn first(&mut self, facts: &impl StateView, scope: Scope) -> Option<(Rank, Seq)> {
         match scope.service.order {
             Order::Fifo => self.first_in_sequence(facts, scope.proxy).map(|seq| (0, seq)),
             _ => self.first_in_rank(facts, scope),
         }
     }
 
-    fn first_in_sequence(&mut self, facts: &impl Facts, proxy: ProxyId) -> Option<Seq> {
+    fn first_in_sequence(&mut self, facts: &impl StateView, proxy: ProxyId) -> Option<Seq> {
         let lowest =
-            |set: &Behind| set.returned.first().into_iter().chain(set.released.first()).min();
+            |set: &PassedEvents| set.returned.first().into_iter().chain(set.released.first()).min();
         while let Some(first) = lowest(self) {
             let seq = facts.next_unsettled(proxy, first).unwrap_or(Seq::MAX);
             if seq == first {
@@ -368,7 +368,7 @@ impl Behind {
         None
     }
 
-    fn first_in_rank(&mut self, facts: &impl Facts, scope: Scope) -> Option<(Rank, Seq)> {
+    fn first_in_rank(&mut self, facts: &impl StateView, scope: Scope) -> Option<(Rank, Seq)> {
         if std::mem::take(&mut self.unranked) {
             // Runs of those that are settled all the same would be long to go through.
             self.first_in_sequence(facts, scope.proxy);

@@ -8,9 +8,9 @@ use std::collections::BTreeMap;
 
 use super::pause::Pause;
 use super::queue::Queue;
-use super::verdicts::Verdicts;
+use super::verdicts::PendingSettlements;
 use super::{Action, Settlement};
-use crate::types::{Delay, Outcome, ProxyId, Seq, SeqRange, SeqRanges, Stamp, limits};
+use crate::types::{Delay, Outcome, ProxyId, Seq, SeqRange, SeqRanges, Timestamp, limits};
 
 /// What was proposed.
 #[derive(Debug)]
@@ -42,7 +42,7 @@ impl Proposal {
 
 /// What of a refused proposal is said again.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Again {
+pub(super) enum Retry {
     All,
     /// All but what was judged under an earlier definition.
     Part,
@@ -72,7 +72,7 @@ impl Proposals {
     /// under an earlier one: then the machine counts no judgement, and they are judged anew.
     pub fn make(
         &mut self,
-        verdicts: &mut Verdicts,
+        verdicts: &mut PendingSettlements,
         proxy: ProxyId,
         (revision, fencing): (u64, u64),
         out: &mut Vec<Action>,
@@ -90,7 +90,7 @@ impl Proposals {
     /// The same for attempts and delays alone.
     pub fn make_attempts(
         &mut self,
-        verdicts: &mut Verdicts,
+        verdicts: &mut PendingSettlements,
         proxy: ProxyId,
         out: &mut Vec<Action>,
     ) {
@@ -124,7 +124,7 @@ fn is_judgement(outcome: Outcome) -> bool {
 impl Queue {
     /// The facts say what it said, or what had been said before. `stale`: but for judgements made
     /// under an earlier definition, which did not count.
-    pub fn applied(&mut self, proposal: u64, stale: bool, now: Stamp) {
+    pub fn applied(&mut self, proposal: u64, stale: bool, now: Timestamp) {
         let Some(applied) = self.proposals.land(proposal) else { return };
         self.proposals.pause.shorten();
         let Proposal::Settle { parts, .. } = applied else { return };
@@ -137,19 +137,19 @@ impl Queue {
     /// It is in no log: what it said is said again after a pause, but for judgements made under an
     /// earlier definition. Nothing is if it is unknown, or was said under a token that is not the
     /// current one any more.
-    pub fn refused(&mut self, proposal: u64, now: Stamp) -> Again {
-        let Some(refused) = self.proposals.land(proposal) else { return Again::Nothing };
-        let mut again = Again::All;
+    pub fn refused(&mut self, proposal: u64, now: Timestamp) -> Retry {
+        let Some(refused) = self.proposals.land(proposal) else { return Retry::Nothing };
+        let mut again = Retry::All;
         match refused {
             Proposal::Settle { fencing, parts, .. } if fencing != self.facts.fencing => {
                 self.lose(parts, now);
-                return Again::Nothing;
+                return Retry::Nothing;
             }
             Proposal::Settle { revision, parts, .. } => {
                 let old = revision != self.facts.revision;
                 let unfit = |part: &Settlement| old && is_judgement(part.outcome);
                 let (lost, kept): (Vec<_>, Vec<_>) = parts.into_iter().partition(unfit);
-                again = if lost.is_empty() { Again::All } else { Again::Part };
+                again = if lost.is_empty() { Retry::All } else { Retry::Part };
                 self.verdicts.settle_again(&kept, revision);
                 self.lose(lost, now);
                 self.sieve.press();
@@ -166,7 +166,7 @@ impl Queue {
     /// It did not make it, or nobody knows: what of it is still pending goes again, but for what
     /// another verdict of the proxy settles. What was judged is judged again, after a pause. An
     /// exhausted event must not go again: it is buried again.
-    pub fn failed(&mut self, proposal: u64, now: Stamp) {
+    pub fn failed(&mut self, proposal: u64, now: Timestamp) {
         let Some(failed) = self.proposals.land(proposal) else { return };
         if failed.judges() {
             // It is judged again at once, and would fail again at once.
@@ -178,7 +178,7 @@ impl Queue {
     }
 
     /// Nothing has come of these settlements. Whether an event is wanted is asked again.
-    fn lose(&mut self, parts: Vec<Settlement>, now: Stamp) {
+    fn lose(&mut self, parts: Vec<Settlement>, now: Timestamp) {
         let filters = |part: &Settlement| part.outcome == Outcome::Filtered;
         let (filtered, others): (Vec<_>, Vec<_>) = parts.into_iter().partition(filters);
         let ranges = |parts: &[Settlement]| -> SeqRanges {
@@ -189,7 +189,7 @@ impl Queue {
     }
 
     /// No settlement of these has come of a proposal.
-    fn give_back(&mut self, mut lost: SeqRanges, now: Stamp) {
+    fn give_back(&mut self, mut lost: SeqRanges, now: Timestamp) {
         self.verdicts.ranges().for_each(|range| lost.remove_range(range));
         self.proposals.ranges().for_each(|range| lost.remove_range(range));
         let spent: Vec<SeqRange> =

@@ -3,20 +3,20 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::catalog::Rank;
-use super::hold::Holding;
+use super::hold::HolderState;
 use super::pacing::Pacing;
-use super::progress::{Behind, Progress};
+use super::progress::{PassedEvents, Progress};
 use super::proposals::Proposals;
 use super::rate::Rate;
-use super::sieve::Sieve;
-use super::succession::Succession;
-use super::verdicts::Verdicts;
-use super::window::{Slot, State, Window};
-use super::{Action, ConsumerKey, Departure, Facts, ProxyFacts};
+use super::sieve::TypeFilter;
+use super::succession::KeyOrder;
+use super::verdicts::PendingSettlements;
+use super::window::{State, Window, WindowEntry};
+use super::{Action, ConsumerKey, Departure, ProxyView, StateView};
 use crate::planted::{Bug, planted};
 use crate::schedule::{Claim, RoundRobin};
 use crate::types::{
-    Delay, Member, Outcome, ProxyId, Seq, SeqRange, SeqRanges, Stamp, Tenure, limits,
+    ConsumerIdentity, Delay, Outcome, ProxyId, Seq, SeqRange, SeqRanges, Tenure, Timestamp, limits,
 };
 
 /// Leases are looked through at most this often, as a part of the lease…
@@ -37,17 +37,17 @@ const LEASE_GRAIN_MS: (u64, u64) = (1, 1000);
 #[derive(Debug)]
 pub(super) struct Queue {
     pub(super) id: ProxyId,
-    pub(super) facts: ProxyFacts,
+    pub(super) facts: ProxyView,
     pub(super) tenure: Tenure,
     pub(super) progress: Progress,
     pub(super) window: Window,
     /// The slots of the window in state `Ready`, in order.
     pub(super) ready: BTreeSet<(Rank, Seq)>,
     /// The slots of the window in state `Delayed`.
-    delayed: BTreeSet<(Stamp, Seq)>,
-    pub(super) behind: Behind,
-    pub(super) succession: Succession,
-    pub(super) sieve: Sieve,
+    delayed: BTreeSet<(Timestamp, Seq)>,
+    pub(super) behind: PassedEvents,
+    pub(super) succession: KeyOrder,
+    pub(super) sieve: TypeFilter,
     pub(super) settling: SeqRanges,
     /// Where in it the last event was looked for.
     pub(super) near_settling: usize,
@@ -55,25 +55,25 @@ pub(super) struct Queue {
     had: SeqRanges,
     /// Those of `settling` that had all their deliveries: they do not go again in this tenure.
     pub(super) exhausted: SeqRanges,
-    pub(super) verdicts: Verdicts,
+    pub(super) verdicts: PendingSettlements,
     pub(super) proposals: Proposals,
     pub(super) pacing: Pacing,
     pub(super) rate: Rate,
     /// Events before this one have passed the timeout of the proxy, or are gone.
     pub(super) timed_out: Seq,
     /// When the next passes it.
-    pub(super) timeout_due: Option<Stamp>,
+    pub(super) timeout_due: Option<Timestamp>,
     /// Given back by consumers since it was last looked whether these have ended meanwhile.
     pub(super) given_back: SeqRanges,
     /// No lease ends before this.
-    lease_check: Option<Stamp>,
+    lease_check: Option<Timestamp>,
     /// Events of earlier tenures whose first delivery in this one is still to be put on record as
     /// an attempt.
     pub(super) heads_to_count: u32,
-    pub(super) members: BTreeMap<ConsumerKey, Member>,
+    pub(super) members: BTreeMap<ConsumerKey, ConsumerIdentity>,
     /// Those that have left, and what they had is still out.
-    left: BTreeMap<ConsumerKey, Member>,
-    pub(super) holding: Holding,
+    left: BTreeMap<ConsumerKey, ConsumerIdentity>,
+    pub(super) holding: HolderState,
     /// The members that may want an event.
     pub(super) turns: RoundRobin<ConsumerKey>,
     /// The members that got something in a round not yet ended.
@@ -82,8 +82,8 @@ pub(super) struct Queue {
 
 impl Queue {
     /// `handed_over`: the leader before ended in order.
-    pub fn new(id: ProxyId, facts: ProxyFacts, tenure: Tenure, handed_over: bool) -> Queue {
-        let sieve = Sieve::new(facts.start_seq, facts.start_seq);
+    pub fn new(id: ProxyId, facts: ProxyView, tenure: Tenure, handed_over: bool) -> Queue {
+        let sieve = TypeFilter::new(facts.start_seq, facts.start_seq);
         Queue {
             id,
             tenure,
@@ -97,20 +97,20 @@ impl Queue {
             window: Window::default(),
             ready: BTreeSet::new(),
             delayed: BTreeSet::new(),
-            behind: Behind::default(),
-            succession: Succession::default(),
+            behind: PassedEvents::default(),
+            succession: KeyOrder::default(),
             sieve,
             settling: SeqRanges::new(),
             near_settling: 0,
             had: SeqRanges::new(),
             exhausted: SeqRanges::new(),
-            verdicts: Verdicts::default(),
+            verdicts: PendingSettlements::default(),
             proposals: Proposals::default(),
             given_back: SeqRanges::new(),
             lease_check: None,
             members: BTreeMap::new(),
             left: BTreeMap::new(),
-            holding: Holding::default(),
+            holding: HolderState::default(),
             turns: RoundRobin::default(),
             round: Vec::new(),
         }
@@ -123,7 +123,7 @@ impl Queue {
         Claim { weight: service.weight, priority: service.urgency, deadline }
     }
 
-    pub fn join(&mut self, consumer: ConsumerKey, member: Member) {
+    pub fn join(&mut self, consumer: ConsumerKey, member: ConsumerIdentity) {
         self.members.insert(consumer, member);
         self.turns.insert(consumer);
         self.find_active();
@@ -188,8 +188,8 @@ impl Queue {
     }
 
     /// A consumer gave these up. Its attempts go on record first, so that the letters tell of them.
-    pub fn give_up(&mut self, facts: &impl Facts, range: SeqRange, reason: &str) {
-        let unrecorded = |slot: &Slot| {
+    pub fn give_up(&mut self, facts: &impl StateView, range: SeqRange, reason: &str) {
+        let unrecorded = |slot: &WindowEntry| {
             let is_attempt = matches!(slot.state, State::InFlight { .. }) || slot.failed == 0;
             (slot.seq, u32::from(slot.unrecorded) + u32::from(is_attempt && !slot.counted))
         };
@@ -321,8 +321,8 @@ impl Queue {
         &mut self,
         range: SeqRange,
         from: Option<ConsumerKey>,
-        until: Option<Stamp>,
-        now: Stamp,
+        until: Option<Timestamp>,
+        now: Timestamp,
     ) {
         self.hear_from(from);
         let slots: Vec<(Seq, State)> =
@@ -345,14 +345,14 @@ impl Queue {
     }
 
     /// Those of these that are at this consumer go again, not before `until`; no attempt failed.
-    pub fn postpone(&mut self, range: SeqRange, from: ConsumerKey, until: Stamp) {
+    pub fn postpone(&mut self, range: SeqRange, from: ConsumerKey, until: Timestamp) {
         let slots = self.window.range(range).filter(|slot| slot.state.is_at(from));
         let seqs: Vec<Seq> = slots.map(|slot| slot.seq).collect();
         seqs.into_iter().for_each(|seq| self.requeue(seq, Some(until)));
     }
 
     /// Starts the lease of these anew.
-    pub fn touch(&mut self, range: SeqRange, from: Option<ConsumerKey>, now: Stamp) {
+    pub fn touch(&mut self, range: SeqRange, from: Option<ConsumerKey>, now: Timestamp) {
         self.hear_from(from);
         let due_now = self.lease_from(now);
         let theirs: Vec<Seq> = self.window.range(range).map(|slot| slot.seq).collect();
@@ -367,21 +367,21 @@ impl Queue {
     }
 
     /// When a lease given now ends; remembers to look then.
-    pub fn lease_from(&mut self, now: Stamp) -> Stamp {
+    pub fn lease_from(&mut self, now: Timestamp) -> Timestamp {
         let due = now.plus_millis(self.facts.service.ack_wait_ms);
         self.lease_check = Some(self.lease_check.map_or(due, |check| check.min(due)));
         due
     }
 
     /// Until when an event waits that fails now.
-    fn pause_after(&self, seq: Seq, now: Stamp) -> Option<Stamp> {
+    fn pause_after(&self, seq: Seq, now: Timestamp) -> Option<Timestamp> {
         let failures = self.window.get(seq)?.failed.saturating_add(1);
         let pause = self.facts.service.backoff.after(failures);
         (pause > 0).then(|| now.plus_millis(pause))
     }
 
     /// An attempt failed: the event goes again, or to the dead letters if this was the last.
-    fn fail(&mut self, seq: Seq, until: Option<Stamp>) {
+    fn fail(&mut self, seq: Seq, until: Option<Timestamp>) {
         let max = self.facts.service.max_deliveries;
         let Some(slot) = self.window.get_mut(seq) else { return };
         slot.failed = slot.failed.saturating_add(1);
@@ -402,7 +402,7 @@ impl Queue {
     }
 
     /// An event that failed goes again; that it waits before goes on record.
-    fn retry(&mut self, seq: Seq, until: Option<Stamp>) {
+    fn retry(&mut self, seq: Seq, until: Option<Timestamp>) {
         if let (Some(until), Some(slot)) = (until, self.window.get(seq)) {
             self.verdicts.delay(seq, Delay { until, failed: slot.failed });
         }
@@ -416,7 +416,7 @@ impl Queue {
         self.bury(range, &format!("max deliveries ({max}) reached"));
     }
 
-    pub(super) fn requeue(&mut self, seq: Seq, until: Option<Stamp>) {
+    pub(super) fn requeue(&mut self, seq: Seq, until: Option<Timestamp>) {
         let Some(slot) = self.window.get_mut(seq) else { return };
         if let State::Delayed { until } = slot.state {
             self.delayed.remove(&(until, seq));
@@ -455,7 +455,7 @@ impl Queue {
         // Older clients do not say who they are.
         let client = member.map(|member| member.client).filter(|client| *client > 0);
         let is_named = client.is_some();
-        let same = move |other: &Member| Some(*other) == member;
+        let same = move |other: &ConsumerIdentity| Some(*other) == member;
         let left = self.left.iter();
         let left = left.filter(move |(_, other)| same(other) || Some(other.client) == client);
         let here = self.members.iter().filter(move |(_, other)| is_named && same(other));
@@ -468,7 +468,7 @@ impl Queue {
     }
 
     /// When time alone next changes something.
-    pub fn next_due(&self) -> Option<Stamp> {
+    pub fn next_due(&self) -> Option<Timestamp> {
         let delay = self.delayed.first().map(|(until, _)| *until);
         let pause = self.proposals.pause.until().filter(|_| !self.verdicts.is_empty());
         let holding = self.holding.next_due(!self.members.is_empty());
@@ -480,7 +480,7 @@ impl Queue {
     }
 
     /// Lets delays and leases end.
-    pub fn pass_time(&mut self, now: Stamp) {
+    pub fn pass_time(&mut self, now: Timestamp) {
         self.holding.pass_time(now);
         while let Some(&(until, seq)) = self.delayed.first() {
             if until > now {
@@ -495,9 +495,9 @@ impl Queue {
 
     /// Looks through all leases: rare enough (see `LEASE_GRAINS`) to be cheaper than an order kept
     /// at every delivery and touch.
-    fn expire_leases(&mut self, now: Stamp) {
+    fn expire_leases(&mut self, now: Timestamp) {
         let mut expired = Vec::new();
-        let mut earliest: Option<Stamp> = None;
+        let mut earliest: Option<Timestamp> = None;
         for slot in self.window.iter() {
             match slot.state {
                 State::InFlight { consumer, due, .. } if due <= now => {
@@ -524,7 +524,7 @@ impl Queue {
     }
 
     /// Hands the settlements and attempts collected so far to the driver, unless they are to wait.
-    pub fn flush(&mut self, now: Stamp, out: &mut Vec<Action>) {
+    pub fn flush(&mut self, now: Timestamp, out: &mut Vec<Action>) {
         out.extend(self.holding.take_parting());
         if self.proposals.pause.lasts(now) {
             return;

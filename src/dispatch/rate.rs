@@ -1,6 +1,6 @@
 //! A limit on deliveries in a second: a bucket that fills evenly and holds a tenth of a second.
 
-use crate::types::Stamp;
+use crate::types::Timestamp;
 
 /// Parts of an event that the bucket counts in: what a rate of 1 adds in a microsecond.
 const PARTS: u64 = 1_000_000;
@@ -9,14 +9,14 @@ const PARTS: u64 = 1_000_000;
 #[derive(Debug, Default)]
 pub(super) struct Rate {
     parts: u64,
-    filled: Option<Stamp>,
+    filled: Option<Timestamp>,
     rate: u64,
-    due: Option<Stamp>,
+    due: Option<Timestamp>,
 }
 
 impl Rate {
     /// How many events may go now at `rate` events a second; 0: no limit.
-    pub fn allows(&mut self, rate: u64, now: Stamp) -> u64 {
+    pub fn allows(&mut self, rate: u64, now: Timestamp) -> u64 {
         self.rate = rate;
         if rate == 0 {
             (self.filled, self.due) = (None, None);
@@ -41,12 +41,12 @@ impl Rate {
         let filled = self.filled.filter(|_| self.parts < PARTS && self.rate > 0);
         self.due = filled.map(|filled| {
             let wait = (PARTS - self.parts).div_ceil(self.rate).max(1);
-            Stamp(filled.0.saturating_add(wait))
+            Timestamp(filled.0.saturating_add(wait))
         });
     }
 
     /// When the next may go, if none may now.
-    pub fn next_due(&self) -> Option<Stamp> {
+    pub fn next_due(&self) -> Option<Timestamp> {
         self.due
     }
 }
@@ -63,9 +63,9 @@ mod tests {
             rate in 1u64..5000,
             steps in prop::collection::vec((0u64..300_000, 0u64..600), 1..60),
         ) {
-            let (mut bucket, mut now, mut went) = (Rate::default(), Stamp(7), 0);
+            let (mut bucket, mut now, mut went) = (Rate::default(), Timestamp(7), 0);
             for (wait, wanted) in steps {
-                now = Stamp(now.0 + wait);
+                now = Timestamp(now.0 + wait);
                 let goes = bucket.allows(rate, now).min(wanted);
                 bucket.spend(goes);
                 went += goes;

@@ -5,15 +5,15 @@
 
 use std::cell::Cell;
 
-use super::catalog::{Catalog, Rank};
+use super::catalog::{EventIndex, Rank};
 use super::consumers::Consumers;
 use super::pacing::Pacing;
 use super::progress::Scope;
 use super::queue::Queue;
-use super::window::{Slot, State};
-use super::{Action, ConsumerKey, Delivery, Facts, SlotFacts};
+use super::window::{State, WindowEntry};
+use super::{Action, ConsumerKey, Delivery, SlotView, StateView};
 use crate::planted::{Bug, planted};
-use crate::types::{Outcome, Seq, SeqRange, Service, Stamp, limits};
+use crate::types::{Outcome, ProxyQos, Seq, SeqRange, Timestamp, limits};
 
 /// An event whose turn it is, before it is judged.
 struct Next {
@@ -23,31 +23,31 @@ struct Next {
     delivered: u32,
     /// Attempts that failed in this tenure.
     failed: u32,
-    /// See [`Slot::counted`].
+    /// See [`WindowEntry::counted`].
     counted: bool,
-    /// See [`Slot::unrecorded`].
+    /// See [`WindowEntry::unrecorded`].
     unrecorded: u8,
 }
 
 /// An event that may go.
 struct Candidate {
     next: Next,
-    facts: SlotFacts,
+    facts: SlotView,
 }
 
 /// What serving looks at: the facts, the channel's catalog, and the time.
 #[derive(Debug)]
-pub(super) struct Sight<'a, F> {
+pub(super) struct DispatchContext<'a, F> {
     pub facts: &'a F,
-    pub catalog: &'a Catalog,
-    pub now: Stamp,
+    pub catalog: &'a EventIndex,
+    pub now: Timestamp,
 }
 
 impl Queue {
     /// Delivers up to `events_max` events; how many went. Fewer mean that nothing more can go now.
-    pub fn serve<F: Facts>(
+    pub fn serve<F: StateView>(
         &mut self,
-        sight: &Sight<F>,
+        sight: &DispatchContext<F>,
         events_max: usize,
         consumers: &mut Consumers,
         out: &mut Vec<Action>,
@@ -80,7 +80,7 @@ impl Queue {
     }
 
     /// Learns of what has arrived, if anybody wants it: its order may begin with that.
-    pub fn count_arrivals<F: Facts>(&mut self, sight: &Sight<F>) {
+    pub fn count_arrivals<F: StateView>(&mut self, sight: &DispatchContext<F>) {
         let rests = self.rests() && !planted(Bug::SuspensionIgnored);
         if !rests && self.turns.front().is_some() {
             let service = self.facts.service;
@@ -88,8 +88,8 @@ impl Queue {
         }
     }
 
-    fn scope<'a, F>(&self, sight: &Sight<'a, F>, service: &'a Service) -> Scope<'a> {
-        let Sight { catalog, now, .. } = *sight;
+    fn scope<'a, F>(&self, sight: &DispatchContext<'a, F>, service: &'a ProxyQos) -> Scope<'a> {
+        let DispatchContext { catalog, now, .. } = *sight;
         Scope { proxy: self.id, channel: self.facts.channel, service, catalog, now }
     }
 
@@ -99,7 +99,7 @@ impl Queue {
 
     /// How many events are settled already and still count as being settled here; of use where batches are
     /// collected.
-    fn settled_unheard<F: Facts>(&self, sight: &Sight<F>) -> u64 {
+    fn settled_unheard<F: StateView>(&self, sight: &DispatchContext<F>) -> u64 {
         match self.facts.service.pacing_ms {
             0 => 0,
             _ => {
@@ -111,9 +111,9 @@ impl Queue {
 
     /// How many events may go now. Who pulls decides about that alone. `settled`: see
     /// [`Queue::settled_unheard`].
-    fn allowance<F: Facts>(
+    fn allowance<F: StateView>(
         &mut self,
-        sight: &Sight<F>,
+        sight: &DispatchContext<F>,
         consumers: &Consumers,
         settled: u64,
     ) -> u64 {
@@ -132,9 +132,9 @@ impl Queue {
         self.pacing.allows(&service, waiting, sight.now)
     }
 
-    fn deliver<F: Facts>(
+    fn deliver<F: StateView>(
         &mut self,
-        sight: &Sight<F>,
+        sight: &DispatchContext<F>,
         events_max: usize,
         consumers: &mut Consumers,
         out: &mut Vec<Action>,
@@ -160,7 +160,7 @@ impl Queue {
 
     /// The first event in order that may go. What turns out to be settled, ended or exhausted on
     /// the way is dealt with.
-    fn candidate<F: Facts>(&mut self, sight: &Sight<F>) -> Option<Candidate> {
+    fn candidate<F: StateView>(&mut self, sight: &DispatchContext<F>) -> Option<Candidate> {
         loop {
             let next = self.next(sight)?;
             if let Some(candidate) = self.judge(sight, next) {
@@ -170,7 +170,7 @@ impl Queue {
     }
 
     /// Takes the next event in order: of those that go again and those that are new the first.
-    fn next<F: Facts>(&mut self, sight: &Sight<F>) -> Option<Next> {
+    fn next<F: StateView>(&mut self, sight: &DispatchContext<F>) -> Option<Next> {
         let grows = self.may_grow();
         let service = self.facts.service;
         let (facts, scope) = (sight.facts, self.scope(sight, &service));
@@ -185,7 +185,7 @@ impl Queue {
         if ready == Some((rank, seq)) {
             self.ready.remove(&(rank, seq));
             let slot = self.window.get_mut(seq)?;
-            let Slot { delivery, failed, counted, unrecorded, .. } = *slot;
+            let WindowEntry { delivery, failed, counted, unrecorded, .. } = *slot;
             return Some(Next { seq, rank, delivered: delivery, failed, counted, unrecorded });
         }
         let delivered = u32::from(self.was_delivered(seq));
@@ -197,7 +197,7 @@ impl Queue {
     }
 
     /// The first of those behind. What turns out to be settled lets others follow.
-    fn next_behind(&mut self, facts: &impl Facts, scope: Scope) -> Option<(Rank, Seq)> {
+    fn next_behind(&mut self, facts: &impl StateView, scope: Scope) -> Option<(Rank, Seq)> {
         loop {
             let first = self.behind.first(facts, scope);
             let settled = self.behind.take_settled();
@@ -210,7 +210,7 @@ impl Queue {
 
     /// The next event not delivered in this tenure. Its settlement may be on the way already, when
     /// a consumer repeats acks after a failover.
-    fn next_new(&mut self, facts: &impl Facts, scope: Scope) -> Option<(Rank, Seq)> {
+    fn next_new(&mut self, facts: &impl StateView, scope: Scope) -> Option<(Rank, Seq)> {
         if self.succession.is_full() {
             return None;
         }
@@ -247,7 +247,11 @@ impl Queue {
     }
 
     /// Completes what is known of an event, unless it may not be delivered (any more).
-    fn judge<F: Facts>(&mut self, sight: &Sight<F>, mut next: Next) -> Option<Candidate> {
+    fn judge<F: StateView>(
+        &mut self,
+        sight: &DispatchContext<F>,
+        mut next: Next,
+    ) -> Option<Candidate> {
         let (seq, facts) = (next.seq, sight.facts);
         let gone = next.delivered > 0 && !facts.is_pending(self.id, seq);
         let slot = facts.slot(self.facts.channel, seq).filter(|_| !gone);
@@ -301,19 +305,19 @@ impl Queue {
     }
 
     /// An earlier leader has delayed this event: it waits as if this one had.
-    fn keep_delay(&mut self, next: &Next, event: &SlotFacts, until: Stamp) {
+    fn keep_delay(&mut self, next: &Next, event: &SlotView, until: Timestamp) {
         let Next { seq, rank, failed, counted, unrecorded, .. } = *next;
         if self.facts.service.by_key {
             self.succession.let_out(seq, event.order_key);
         }
         let delivery = failed.max(1);
         let state = State::Ready;
-        self.window.put(Slot { seq, delivery, failed, counted, unrecorded, rank, state });
+        self.window.put(WindowEntry { seq, delivery, failed, counted, unrecorded, rank, state });
         self.requeue(seq, Some(until));
     }
 
     /// Puts the event in flight.
-    fn lease(&mut self, candidate: Candidate, consumer: ConsumerKey, now: Stamp) -> Delivery {
+    fn lease(&mut self, candidate: Candidate, consumer: ConsumerKey, now: Timestamp) -> Delivery {
         let Candidate { next, facts } = candidate;
         let Next { seq, rank, delivered, failed, counted, unrecorded } = next;
         let earlier_tenure = facts.key.index < self.tenure.0;
@@ -324,14 +328,14 @@ impl Queue {
         }
         let due = self.lease_from(now);
         let state = State::InFlight { consumer, due };
-        let slot = Slot { seq, delivery, failed, counted, unrecorded, rank, state };
+        let slot = WindowEntry { seq, delivery, failed, counted, unrecorded, rank, state };
         match delivered {
             0 => self.window.add(slot),
             _ => self.window.put(slot),
         }
         let earlier_tenure = earlier_tenure && !planted(Bug::RedeliveryUnmarked);
         let maybe_redelivered = earlier_tenure || facts.again || delivery > 1;
-        let SlotFacts { key, size, again, accepted, .. } = facts;
+        let SlotView { key, size, again, accepted, .. } = facts;
         let fencing = self.facts.fencing;
         Delivery { seq, key, size, delivery, maybe_redelivered, again, accepted, fencing }
     }

@@ -7,16 +7,16 @@
 //! `filtered` verdicts wait for each other ([`limits::FILTER_PAUSE_MS`]), unless the proxy has
 //! something else to settle, or the channel has little room.
 
-use super::Facts;
-use super::catalog::Catalog;
+use super::StateView;
+use super::catalog::EventIndex;
 use super::dispatcher::Owner;
 use super::queue::Queue;
-use super::verdicts::Verdicts;
+use super::verdicts::PendingSettlements;
 use crate::types::{Outcome, Seq, SeqRange, SeqRanges, limits};
 
 /// How far a proxy has been through the events with its subscription.
 #[derive(Debug)]
-pub(super) struct Sieve {
+pub(super) struct TypeFilter {
     /// Events before this one have been looked at.
     judged: Seq,
     /// From this one on `wanted` has all that the proxy wants.
@@ -26,14 +26,14 @@ pub(super) struct Sieve {
     pressed: bool,
 }
 
-impl Sieve {
+impl TypeFilter {
     /// Nothing was looked at; what is wanted is told from `told_from` on.
-    pub fn new(start: Seq, told_from: Seq) -> Sieve {
-        Sieve { judged: start, told_from, wanted: SeqRanges::new(), pressed: true }
+    pub fn new(start: Seq, told_from: Seq) -> TypeFilter {
+        TypeFilter { judged: start, told_from, wanted: SeqRanges::new(), pressed: true }
     }
 
     /// Whether what waits is to be proposed without anything else.
-    pub fn is_due(&self, verdicts: &Verdicts) -> bool {
+    pub fn is_due(&self, verdicts: &PendingSettlements) -> bool {
         self.pressed || verdicts.filtered_ranges() >= limits::FILTER_RANGES_MAX
     }
 
@@ -66,7 +66,7 @@ impl Queue {
     pub fn sift_anew(&mut self, told_from: Seq) {
         let filtered = self.verdicts.take_filtered();
         self.reconsider(filtered);
-        self.sieve = Sieve::new(self.facts.start_seq, told_from);
+        self.sieve = TypeFilter::new(self.facts.start_seq, told_from);
     }
 
     /// No verdict says of these any more that the proxy does not want them: they are looked at again.
@@ -85,7 +85,7 @@ impl Queue {
     }
 
     /// Ends what the proxy does not want among the events up to now. True: there is more to look at.
-    pub fn sift(&mut self, facts: &impl Facts, catalog: &Catalog) -> bool {
+    pub fn sift(&mut self, facts: &impl StateView, catalog: &EventIndex) -> bool {
         let end = catalog.told();
         if !catalog.interests.picks(Owner::Proxy(self.id)) || self.sieve.judged >= end {
             return false;
@@ -106,7 +106,7 @@ impl Queue {
     }
 
     /// Looks at what is unsettled before `end`. True: there is more, and it can be gone on at once.
-    fn look_through(&mut self, facts: &impl Facts, catalog: &Catalog, end: Seq) -> bool {
+    fn look_through(&mut self, facts: &impl StateView, catalog: &EventIndex, end: Seq) -> bool {
         let (owner, channel) = (Owner::Proxy(self.id), self.facts.channel);
         let mut looks = limits::DISPATCH_EVENTS_MAX;
         while self.sieve.judged < end {
@@ -143,7 +143,7 @@ impl Queue {
     }
 
     /// Once all was looked at and proposed, what comes then waits for more.
-    pub fn let_gather(&mut self, catalog: &Catalog) {
+    pub fn let_gather(&mut self, catalog: &EventIndex) {
         if self.sieve.judged >= catalog.told() && self.verdicts.filtered_ranges() == 0 {
             self.sieve.pressed = false;
         }

@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::Facts;
+use super::StateView;
 use super::catalog::Rank;
 use super::queue::Queue;
 use crate::planted::{Bug, planted};
@@ -13,9 +13,9 @@ use crate::types::{OrderKey, Seq, SeqRange, limits};
 
 /// The events of a proxy whose turn it is by their keys, and those that wait for them.
 #[derive(Debug, Default)]
-pub(super) struct Succession {
+pub(super) struct KeyOrder {
     turns: BTreeMap<Seq, Turn>,
-    lines: BTreeMap<OrderKey, Line>,
+    lines: BTreeMap<OrderKey, KeyQueue>,
     waiting: BTreeMap<Seq, Waiter>,
 }
 
@@ -30,7 +30,7 @@ struct Turn {
 
 /// What is known of a key.
 #[derive(Debug, Default)]
-struct Line {
+struct KeyQueue {
     /// More than one only if they were out before keys counted.
     out: u32,
     waiting: BTreeSet<(Rank, Seq)>,
@@ -44,11 +44,11 @@ struct Waiter {
     again: bool,
 }
 
-impl Succession {
+impl KeyOrder {
     /// Whether it is the turn of this event: none of its key is out, or waits before it.
     fn admits(&self, place: (Rank, Seq), key: OrderKey) -> bool {
         let is_free =
-            |line: &Line| line.out == 0 && line.waiting.first().is_none_or(|w| place < *w);
+            |line: &KeyQueue| line.out == 0 && line.waiting.first().is_none_or(|w| place < *w);
         self.turns.get(&place.1).is_some_and(|turn| turn.out)
             || self.lines.get(&key).is_none_or(is_free)
     }
@@ -154,7 +154,7 @@ impl Queue {
 
     /// These are concluded; `seen`: by a consumer. Perhaps they were never delivered in this tenure: what
     /// follows them waits for the settlement all the same. More than can have been out are not looked for.
-    pub fn conclude_turns(&mut self, facts: &impl Facts, range: SeqRange, seen: bool) {
+    pub fn conclude_turns(&mut self, facts: &impl StateView, range: SeqRange, seen: bool) {
         let (mut from, mut left) = (Some(range.first), limits::CREDIT_EVENTS_MAX);
         while self.facts.service.by_key
             && left > 0
@@ -166,14 +166,14 @@ impl Queue {
         }
     }
 
-    fn hold_turn(&mut self, facts: &impl Facts, seq: Seq, seen: bool) {
+    fn hold_turn(&mut self, facts: &impl StateView, seq: Seq, seen: bool) {
         if let Some(slot) = facts.slot(self.facts.channel, seq) {
             self.succession.hold(seq, slot.order_key, seen);
         }
     }
 
     /// The order of the proxy changed: what waited is found again.
-    pub fn succeed_anew(&mut self, facts: &impl Facts) {
+    pub fn succeed_anew(&mut self, facts: &impl StateView) {
         let before = std::mem::take(&mut self.succession);
         if self.facts.service.by_key {
             let out = before.turns.into_iter().filter(|(_, turn)| turn.out);

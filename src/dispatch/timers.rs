@@ -2,18 +2,18 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::types::{ProxyId, Stamp};
+use crate::types::{ProxyId, Timestamp};
 
 /// One time for each proxy, at most.
 #[derive(Debug, Default)]
-pub(super) struct Timers {
-    by_time: BTreeSet<(Stamp, ProxyId)>,
-    by_proxy: BTreeMap<ProxyId, Stamp>,
+pub(super) struct ProxyTimers {
+    by_time: BTreeSet<(Timestamp, ProxyId)>,
+    by_proxy: BTreeMap<ProxyId, Timestamp>,
 }
 
-impl Timers {
+impl ProxyTimers {
     /// The proxy is due then, or no more.
-    pub fn set(&mut self, proxy: ProxyId, due: Option<Stamp>) {
+    pub fn set(&mut self, proxy: ProxyId, due: Option<Timestamp>) {
         let old = match due {
             Some(due) => self.by_proxy.insert(proxy, due),
             None => self.by_proxy.remove(&proxy),
@@ -30,14 +30,14 @@ impl Timers {
     }
 
     /// Takes a proxy that is due.
-    pub fn pop(&mut self, now: Stamp) -> Option<ProxyId> {
+    pub fn pop(&mut self, now: Timestamp) -> Option<ProxyId> {
         let (_, proxy) = *self.by_time.first().filter(|(due, _)| *due <= now)?;
         self.set(proxy, None);
         Some(proxy)
     }
 
     /// When the next is due.
-    pub fn next(&self) -> Option<Stamp> {
+    pub fn next(&self) -> Option<Timestamp> {
         self.by_time.first().map(|(due, _)| *due)
     }
 }

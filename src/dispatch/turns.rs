@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::dispatcher::Owner;
 use crate::schedule::{Claim, Policy, RoundRobin, Scheduler};
-use crate::types::{ChannelId, Scheduling, Stamp};
+use crate::types::{ChannelId, Scheduling, Timestamp};
 
 /// How a proxy fared with the scheduler.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -14,12 +14,12 @@ pub struct TurnStats {
     /// The longest it waited for one, in milliseconds.
     pub longest_wait_ms: u64,
     /// Since when it waits for one, if it does.
-    pub waiting_since: Option<Stamp>,
+    pub waiting_since: Option<Timestamp>,
 }
 
 /// Those that something is to be done for.
 #[derive(Debug, Default)]
-pub(super) struct Turns {
+pub(super) struct RunQueue {
     /// Something happened to these; they contend from the next round on.
     woken: BTreeSet<Owner>,
     channels: RoundRobin<ChannelId>,
@@ -28,7 +28,7 @@ pub(super) struct Turns {
     fared: BTreeMap<Owner, TurnStats>,
 }
 
-impl Turns {
+impl RunQueue {
     /// Something happened to this one.
     pub fn wake(&mut self, owner: Owner) {
         self.woken.insert(owner);
@@ -40,7 +40,7 @@ impl Turns {
     }
 
     /// It contends from now on.
-    pub fn contend(&mut self, channel: ChannelId, owner: Owner, claim: Claim, now: Stamp) {
+    pub fn contend(&mut self, channel: ChannelId, owner: Owner, claim: Claim, now: Timestamp) {
         self.contenders.entry(channel).or_default().insert(owner, claim, now);
         self.channels.insert(channel);
     }
@@ -72,7 +72,7 @@ impl Turns {
         owner: Owner,
         given: usize,
         still: bool,
-        now: Stamp,
+        now: Timestamp,
     ) {
         let Some(scheduler) = self.contenders.get_mut(&channel) else { return };
         self.channels.rotate();
@@ -125,11 +125,11 @@ mod tests {
     #[test]
     fn a_busy_channel_keeps_nobody_waiting_in_another() {
         const PROXIES: [usize; 3] = [1, 5, 40];
-        let mut turns = Turns::default();
+        let mut turns = RunQueue::default();
         for (channel, proxies) in (0..).zip(PROXIES) {
             for proxy in 0..proxies as u64 {
                 let owner = Owner::Proxy(ProxyId(100 * channel + proxy));
-                turns.contend(ChannelId(channel), owner, Claim::default(), Stamp(0));
+                turns.contend(ChannelId(channel), owner, Claim::default(), Timestamp(0));
             }
         }
         let mut served = BTreeMap::new();
@@ -137,7 +137,7 @@ mod tests {
             let (channel, owner, _) = turns.front().expect("all are busy");
             let waited = turn - served.insert(owner, turn).unwrap_or(0);
             assert!(waited <= PROXIES.len() * PROXIES[channel.0 as usize], "{owner:?}: {waited}");
-            turns.ended(channel, owner, 1, true, Stamp(turn as u64));
+            turns.ended(channel, owner, 1, true, Timestamp(turn as u64));
         }
         assert_eq!(served.len(), PROXIES.iter().sum::<usize>(), "everybody had a turn");
         assert!(served.values().all(|last| 1000 - last <= 3 * 40), "and goes on having them");

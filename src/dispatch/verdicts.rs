@@ -10,7 +10,7 @@ const REASONS_MAX: usize = 1024;
 
 /// Settlements, attempts and delays that wait to be proposed.
 #[derive(Debug, Default)]
-pub(super) struct Verdicts {
+pub(super) struct PendingSettlements {
     acked: SeqRanges,
     /// By the definition of the proxy: filtered, expired or discarded.
     judged: BTreeMap<Outcome, SeqRanges>,
@@ -24,7 +24,7 @@ pub(super) struct Verdicts {
     delays: BTreeMap<Seq, Delay>,
 }
 
-impl Verdicts {
+impl PendingSettlements {
     pub fn ack(&mut self, events: &SeqRanges) {
         self.acked.insert_all(events);
     }

@@ -1,21 +1,21 @@
 //! Which events go when there are too many (OMG DiscardPolicy).
 
-use super::SlotFacts;
-use super::catalog::{Catalog, Rank};
-use crate::types::{Discard, Order, Seq, SeqRanges, Stamp};
+use super::SlotView;
+use super::catalog::{EventIndex, Rank};
+use crate::types::{Discard, Order, Seq, SeqRanges, Timestamp};
 
 /// Events of the wanted rank that are looked at for one choice; the rest is chosen the next time.
 const LOOKS_MAX: usize = 65_536;
 
 /// The events among which some are to go: those that one proxy, or any, waits for.
-pub(super) trait Shelf {
+pub(super) trait DiscardCandidates {
     /// The first of them at or after `seq`.
     fn first_from(&self, seq: Seq) -> Option<Seq>;
 
     /// The last of them at or before `seq`.
     fn last_upto(&self, seq: Seq) -> Option<Seq>;
 
-    fn slot(&self, seq: Seq) -> Option<SlotFacts>;
+    fn slot(&self, seq: Seq) -> Option<SlotView>;
 
     /// After how many milliseconds any of them ends; 0: never.
     fn timeout_ms(&self) -> u64;
@@ -27,15 +27,15 @@ pub(super) trait Shelf {
 
 /// Chooses `count` events by the policy, or fewer if no more may go.
 pub(super) fn choose(
-    shelf: &impl Shelf,
-    catalog: &Catalog,
+    shelf: &impl DiscardCandidates,
+    catalog: &EventIndex,
     policy: Discard,
     count: u64,
 ) -> SeqRanges {
     let mut choice = Choice { shelf, chosen: SeqRanges::new(), left: count, looks: LOOKS_MAX };
     match policy {
-        Discard::Fifo => drop(choice.oldest(Some(0), |_| Fit::Yes)),
-        Discard::Lifo => choice.newest(|_| Fit::Yes),
+        Discard::Fifo => drop(choice.oldest(Some(0), |_| Eligibility::Yes)),
+        Discard::Lifo => choice.newest(|_| Eligibility::Yes),
         Discard::Priority => choice.lowest_priorities(catalog),
         Discard::Deadline => choice.earliest_ends(catalog),
     }
@@ -43,7 +43,7 @@ pub(super) fn choose(
 }
 
 /// Whether an event is one of those that are looked for.
-enum Fit {
+enum Eligibility {
     Yes,
     /// The next that may be one; `None`: there is none.
     No(Option<Seq>),
@@ -58,7 +58,7 @@ struct Choice<'a, S> {
     looks: usize,
 }
 
-impl<S: Shelf> Choice<'_, S> {
+impl<S: DiscardCandidates> Choice<'_, S> {
     fn is_done(&self) -> bool {
         self.left == 0 || self.looks == 0
     }
@@ -75,38 +75,38 @@ impl<S: Shelf> Choice<'_, S> {
     }
 
     /// Looks at those that fit from `from` on, the oldest first. Where it stopped.
-    fn oldest(&mut self, mut from: Option<Seq>, fits: impl Fn(Seq) -> Fit) -> Option<Seq> {
+    fn oldest(&mut self, mut from: Option<Seq>, fits: impl Fn(Seq) -> Eligibility) -> Option<Seq> {
         while !self.is_done() {
             let seq = self.shelf.first_from(from?)?;
             from = match fits(seq) {
-                Fit::Yes => Some(self.look(seq)),
-                Fit::No(next) => next,
-                Fit::NotYet => return Some(seq),
+                Eligibility::Yes => Some(self.look(seq)),
+                Eligibility::No(next) => next,
+                Eligibility::NotYet => return Some(seq),
             };
         }
         from
     }
 
     /// Looks at those that fit, the newest first.
-    fn newest(&mut self, fits: impl Fn(Seq) -> Fit) {
+    fn newest(&mut self, fits: impl Fn(Seq) -> Eligibility) {
         let mut upto = Some(Seq::MAX);
         while !self.is_done()
             && let Some(seq) = upto.and_then(|upto| self.shelf.last_upto(upto))
         {
             upto = match fits(seq) {
-                Fit::Yes => {
+                Eligibility::Yes => {
                     self.look(seq);
                     seq.checked_sub(1)
                 }
-                Fit::No(next) => next,
-                Fit::NotYet => return,
+                Eligibility::No(next) => next,
+                Eligibility::NotYet => return,
             };
         }
     }
 
     /// Of each rank, from the lowest priority up, the newest first: so a newcomer that is not
     /// higher goes itself.
-    fn lowest_priorities(&mut self, catalog: &Catalog) {
+    fn lowest_priorities(&mut self, catalog: &EventIndex) {
         let order = Order::Priority;
         let mut upto = Rank::MAX;
         while let Some(rank) = catalog.last_rank(order, upto)
@@ -115,8 +115,8 @@ impl<S: Shelf> Choice<'_, S> {
             let fits = |seq| match catalog.class(order, rank) {
                 Some(class) => member(seq, class.last_upto(seq)),
                 None => match catalog.marked(order).around(seq) {
-                    Some(run) => Fit::No(run.first.checked_sub(1)),
-                    None => Fit::Yes,
+                    Some(run) => Eligibility::No(run.first.checked_sub(1)),
+                    None => Eligibility::Yes,
                 },
             };
             self.newest(fits);
@@ -125,7 +125,7 @@ impl<S: Shelf> Choice<'_, S> {
     }
 
     /// Of each end, from the earliest on, the oldest first. What ends by its age alone goes in between.
-    fn earliest_ends(&mut self, catalog: &Catalog) {
+    fn earliest_ends(&mut self, catalog: &EventIndex) {
         let order = Order::Deadline;
         let (shelf, timeout_ms) = (self.shelf, self.shelf.timeout_ms());
         let (mut from, mut aged) = (Rank::MIN, Some(0).filter(|_| timeout_ms > 0));
@@ -134,9 +134,9 @@ impl<S: Shelf> Choice<'_, S> {
         {
             let ends_before = |seq| {
                 let end = shelf.slot(seq).map(|slot| slot.accepted.plus_millis(timeout_ms));
-                match end.is_some_and(|end| end <= Stamp(rank.unsigned_abs())) {
-                    true => Fit::Yes,
-                    false => Fit::NotYet,
+                match end.is_some_and(|end| end <= Timestamp(rank.unsigned_abs())) {
+                    true => Eligibility::Yes,
+                    false => Eligibility::NotYet,
                 }
             };
             let fits = |seq| match class {
@@ -152,6 +152,6 @@ impl<S: Shelf> Choice<'_, S> {
 }
 
 /// Whether an event is the nearest member of a set.
-fn member(seq: Seq, nearest: Option<Seq>) -> Fit {
-    if nearest == Some(seq) { Fit::Yes } else { Fit::No(nearest) }
+fn member(seq: Seq, nearest: Option<Seq>) -> Eligibility {
+    if nearest == Some(seq) { Eligibility::Yes } else { Eligibility::No(nearest) }
 }

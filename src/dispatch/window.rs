@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 use super::ConsumerKey;
 use super::catalog::Rank;
 use super::ring::Ring;
-use crate::types::{Seq, SeqRange, Stamp};
+use crate::types::{Seq, SeqRange, Timestamp};
 
 /// One delivered, unsettled event.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Slot {
+pub(super) struct WindowEntry {
     pub seq: Seq,
     /// Number of its latest delivery.
     pub delivery: u32,
@@ -29,11 +29,11 @@ pub(super) struct Slot {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum State {
     /// At a consumer, until `due`.
-    InFlight { consumer: ConsumerKey, due: Stamp },
+    InFlight { consumer: ConsumerKey, due: Timestamp },
     /// Waiting for a consumer, at its own place in the order.
     Ready,
     /// Not to be delivered before `until`.
-    Delayed { until: Stamp },
+    Delayed { until: Timestamp },
     /// Nowhere: settled, its slot not yet packed away.
     Vacant,
 }
@@ -57,7 +57,7 @@ const RINGS: usize = 12;
 #[derive(Debug, Default)]
 pub(super) struct Window {
     rings: [Ring; RINGS],
-    tree: BTreeMap<Seq, Slot>,
+    tree: BTreeMap<Seq, WindowEntry>,
 }
 
 impl Window {
@@ -71,12 +71,12 @@ impl Window {
     }
 
     /// The occupied slots, in no particular order.
-    pub fn iter(&self) -> impl Iterator<Item = &Slot> {
+    pub fn iter(&self) -> impl Iterator<Item = &WindowEntry> {
         self.rings.iter().flat_map(Ring::iter).chain(self.tree.values())
     }
 
     /// The same, to be changed but for their sequences and whether they are vacant.
-    pub fn iter_mut(&mut self) -> impl Iterator<Item = &mut Slot> {
+    pub fn iter_mut(&mut self) -> impl Iterator<Item = &mut WindowEntry> {
         self.rings.iter_mut().flat_map(Ring::iter_mut).chain(self.tree.values_mut())
     }
 
@@ -87,33 +87,33 @@ impl Window {
 
     /// The first event from this one on that is at no consumer, as far as a look at its neighbours tells.
     pub fn next_not_out(&self, seq: Seq) -> Seq {
-        let is_out = |slot: &Slot| matches!(slot.state, State::InFlight { .. });
+        let is_out = |slot: &WindowEntry| matches!(slot.state, State::InFlight { .. });
         let rings = self.rings.iter().filter(|ring| ring.spans(seq));
         let end = rings.map(|ring| ring.run_end(seq, is_out)).max().unwrap_or(seq);
         end.max(seq + Seq::from(self.tree.get(&seq).is_some_and(is_out)))
     }
 
     /// The slot of this event.
-    pub fn get(&self, seq: Seq) -> Option<&Slot> {
+    pub fn get(&self, seq: Seq) -> Option<&WindowEntry> {
         let mut rings = self.rings.iter().filter(|ring| ring.spans(seq));
         rings.find_map(|ring| ring.get(seq)).or_else(|| self.tree.get(&seq))
     }
 
     /// The slot of this event, to be changed.
-    pub fn get_mut(&mut self, seq: Seq) -> Option<&mut Slot> {
+    pub fn get_mut(&mut self, seq: Seq) -> Option<&mut WindowEntry> {
         let mut rings = self.rings.iter_mut().filter(|ring| ring.spans(seq));
         rings.find_map(|ring| ring.get_mut(seq)).or_else(|| self.tree.get_mut(&seq))
     }
 
     /// The occupied slots of a range, in no particular order.
-    pub fn range(&self, range: SeqRange) -> impl Iterator<Item = &Slot> {
+    pub fn range(&self, range: SeqRange) -> impl Iterator<Item = &WindowEntry> {
         let tree = (!range.is_empty()).then(|| self.tree.range(range.first..=range.last));
         let tree = tree.into_iter().flatten().map(|(_, slot)| slot);
         self.rings.iter().flat_map(move |ring| ring.range(range)).chain(tree)
     }
 
     /// Adds an event or replaces its slot.
-    pub fn put(&mut self, slot: Slot) {
+    pub fn put(&mut self, slot: WindowEntry) {
         match self.get_mut(slot.seq) {
             Some(old) => *old = slot,
             None => self.add(slot),
@@ -121,7 +121,7 @@ impl Window {
     }
 
     /// Adds an event that is not in the window. Constant time above all others of a ring.
-    pub fn add(&mut self, slot: Slot) {
+    pub fn add(&mut self, slot: WindowEntry) {
         debug_assert!(!self.holds(slot.seq), "{} is in the window already", slot.seq);
         // The one that ends nearest before it leaves the others to lower ones, as in patience sorting.
         let below = self.rings.iter_mut().filter(|ring| ring.is_below(slot.seq));
@@ -135,7 +135,7 @@ impl Window {
     pub fn vacate(
         &mut self,
         ranges: impl Iterator<Item = SeqRange> + Clone,
-        mut see: impl FnMut(Slot),
+        mut see: impl FnMut(WindowEntry),
     ) {
         let Some(first) = ranges.clone().next().map(|range| range.first) else { return };
         let rings = self.rings.iter_mut().filter(|ring| !ring.is_below(first));
@@ -160,8 +160,8 @@ mod tests {
     use super::super::ring::SLACK;
     use super::*;
 
-    fn slot(seq: Seq) -> Slot {
-        Slot {
+    fn slot(seq: Seq) -> WindowEntry {
+        WindowEntry {
             seq,
             delivery: 1,
             failed: 0,
@@ -172,7 +172,7 @@ mod tests {
         }
     }
 
-    fn sorted<'a>(slots: impl Iterator<Item = &'a Slot>) -> Vec<Seq> {
+    fn sorted<'a>(slots: impl Iterator<Item = &'a WindowEntry>) -> Vec<Seq> {
         let mut seqs: Vec<Seq> = slots.map(|slot| slot.seq).collect();
         seqs.sort_unstable();
         seqs

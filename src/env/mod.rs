@@ -12,4 +12,8 @@ mod watch;
 pub use busy_poll::BusyPoll;
 pub use runtime::{Runtime, TokioRuntime};
 pub use steal::Ticks;
-pub use watch::{Publisher, Watch, watch};
+pub use watch::{Watch, WatchSender, watch};
+
+// Former names, for programs that use them.
+#[doc(hidden)]
+pub use self::WatchSender as Publisher;

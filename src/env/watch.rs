@@ -17,7 +17,7 @@ struct State<T> {
 }
 
 /// The writing end. Dropping it ends every [`Watch::changed`].
-pub struct Publisher<T>(Arc<Shared<T>>);
+pub struct WatchSender<T>(Arc<Shared<T>>);
 
 /// The reading end; clones see changes independently.
 pub struct Watch<T> {
@@ -26,10 +26,10 @@ pub struct Watch<T> {
 }
 
 /// A watched value and its writer. The initial value counts as seen.
-pub fn watch<T: Clone>(value: T) -> (Publisher<T>, Watch<T>) {
+pub fn watch<T: Clone>(value: T) -> (WatchSender<T>, Watch<T>) {
     let state = Mutex::new(State { version: 0, closed: false, value });
     let shared = Arc::new(Shared { state, changed: Notify::new() });
-    (Publisher(shared.clone()), Watch { shared, seen: 0 })
+    (WatchSender(shared.clone()), Watch { shared, seen: 0 })
 }
 
 impl<T> Shared<T> {
@@ -39,7 +39,7 @@ impl<T> Shared<T> {
     }
 }
 
-impl<T: Clone + PartialEq> Publisher<T> {
+impl<T: Clone + PartialEq> WatchSender<T> {
     /// Replaces the value and wakes the watchers; nothing happens if it is equal.
     pub fn set(&self, value: T) {
         self.modify(|now| *now = value);
@@ -64,7 +64,7 @@ impl<T: Clone + PartialEq> Publisher<T> {
     }
 }
 
-impl<T> Drop for Publisher<T> {
+impl<T> Drop for WatchSender<T> {
     fn drop(&mut self) {
         self.0.lock().closed = true;
         self.0.changed.notify_waiters();

@@ -28,7 +28,11 @@ use std::collections::{BTreeMap, VecDeque};
 use thiserror::Error;
 
 use crate::schedule::{Claim, Policy, RoundRobin, Scheduler};
-use crate::types::{ChannelId, LaneId, Stamp, limits};
+use crate::types::{ChannelId, LaneId, Timestamp, limits};
+
+// Former names, for programs that use them.
+#[doc(hidden)]
+pub use self::Submitter as Party;
 
 #[cfg(test)]
 mod tests;
@@ -52,19 +56,19 @@ pub struct Full {
 
 /// Who waits for a turn.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Party {
+pub enum Submitter {
     /// A lane, against the others of its channel.
     Lane(ChannelId, LaneId),
     /// Whoever has something else to say, against all that have.
     Source(u64),
 }
 
-impl Party {
+impl Submitter {
     /// The channel whose policy it is under; `None`: of those that are under none.
     fn group(self) -> Option<ChannelId> {
         match self {
-            Party::Lane(channel, _) => Some(channel),
-            Party::Source(_) => None,
+            Submitter::Lane(channel, _) => Some(channel),
+            Submitter::Source(_) => None,
         }
     }
 }
@@ -88,9 +92,9 @@ pub struct Intake<T> {
     /// Bytes of each source that has items.
     held: BTreeMap<u64, usize>,
     /// Parties with items, and no others.
-    queues: BTreeMap<Party, Queue<T>>,
+    queues: BTreeMap<Submitter, Queue<T>>,
     /// Groups with such parties, and no others.
-    lines: BTreeMap<Option<ChannelId>, Line>,
+    lines: BTreeMap<Option<ChannelId>, PolicyQueue>,
     turns: RoundRobin<Option<ChannelId>>,
     /// Of the latest lanes.
     fared: BTreeMap<LaneId, LaneTurns>,
@@ -98,10 +102,10 @@ pub struct Intake<T> {
 
 /// Those who wait under one policy.
 #[derive(Debug)]
-struct Line {
-    order: Scheduler<Party>,
+struct PolicyQueue {
+    order: Scheduler<Submitter>,
     /// Whose turn was cut short by the end of a batch.
-    current: Option<Party>,
+    current: Option<Submitter>,
 }
 
 #[derive(Debug)]
@@ -139,10 +143,10 @@ impl<T> Intake<T> {
     /// [`limits::INTAKE_ITEM_BYTES`] on top, so that empty items are bounded too.
     pub fn offer(
         &mut self,
-        (source, party): (u64, Party),
+        (source, party): (u64, Submitter),
         cost_bytes: usize,
         item: T,
-        now: Stamp,
+        now: Timestamp,
     ) -> Result<(), (Full, T)> {
         let charge = cost_bytes.saturating_add(limits::INTAKE_ITEM_BYTES);
         let queued = self.held.get(&source).copied().unwrap_or(0);
@@ -160,7 +164,7 @@ impl<T> Intake<T> {
         *self.held.entry(source).or_default() += charge;
         self.bytes += charge;
         self.items += 1;
-        let line = || Line {
+        let line = || PolicyQueue {
             order: Scheduler::with_turn(Policy::default(), limits::INTAKE_QUANTUM_BYTES),
             current: None,
         };
@@ -185,14 +189,14 @@ impl<T> Intake<T> {
     }
 
     /// The lanes of a channel that wait, since when, and what they wait with.
-    pub fn waiting(&self, channel: ChannelId) -> Vec<(LaneId, Stamp, &T)> {
+    pub fn waiting(&self, channel: ChannelId) -> Vec<(LaneId, Timestamp, &T)> {
         let line = self.lines.get(&Some(channel)).into_iter();
         let parties = line.flat_map(|line| line.order.waiting());
         let head = |(party, since)| match party {
-            Party::Lane(_, lane) => {
+            Submitter::Lane(_, lane) => {
                 self.queues.get(&party)?.items.front().map(|(.., item)| (lane, since, item))
             }
-            Party::Source(_) => None,
+            Submitter::Source(_) => None,
         };
         parties.filter_map(head).collect()
     }
@@ -203,12 +207,12 @@ impl<T> Intake<T> {
         channel: ChannelId,
         policy: Policy,
         claims: impl IntoIterator<Item = (LaneId, Claim)>,
-        now: Stamp,
+        now: Timestamp,
     ) {
         let Some(line) = self.lines.get_mut(&Some(channel)) else { return };
         line.order.set_policy(policy);
         for (lane, claim) in claims {
-            let party = Party::Lane(channel, lane);
+            let party = Submitter::Lane(channel, lane);
             if line.order.contains(party) {
                 line.order.insert(party, claim, now);
             }
@@ -217,7 +221,7 @@ impl<T> Intake<T> {
 
     /// Takes the next items: at most `count_max`, and as many as fit into `bytes_target` charged
     /// bytes. An item larger than the target goes alone.
-    pub fn take(&mut self, bytes_target: usize, count_max: usize, now: Stamp) -> Vec<T> {
+    pub fn take(&mut self, bytes_target: usize, count_max: usize, now: Timestamp) -> Vec<T> {
         let mut taken = Vec::new();
         let mut room = bytes_target;
         while let (true, Some(group)) = (taken.len() < count_max, self.turns.front()) {
@@ -252,7 +256,7 @@ impl<T> Intake<T> {
     }
 
     /// Who has the turn of a group; it begins, unless it was only cut short.
-    fn whose_turn(&mut self, group: Option<ChannelId>, now: Stamp) -> Option<Party> {
+    fn whose_turn(&mut self, group: Option<ChannelId>, now: Timestamp) -> Option<Submitter> {
         let line = self.lines.get_mut(&group)?;
         if let Some(party) = line.current {
             return Some(party);
@@ -260,7 +264,7 @@ impl<T> Intake<T> {
         let party = line.order.front()?;
         line.current = Some(party);
         let since = line.order.since(party).unwrap_or(now);
-        if let Party::Lane(_, lane) = party {
+        if let Submitter::Lane(_, lane) = party {
             let fared = self.fared.entry(lane).or_default();
             fared.turns += 1;
             fared.longest_wait_ms = fared.longest_wait_ms.max(millis(since, now));
@@ -278,7 +282,7 @@ impl<T> Intake<T> {
         self.lines.get(&group).is_some_and(|line| line.order.policy() == Policy::RoundRobin)
     }
 
-    fn end_turn(&mut self, group: Option<ChannelId>, party: Party, now: Stamp) {
+    fn end_turn(&mut self, group: Option<ChannelId>, party: Submitter, now: Timestamp) {
         let saves_up = self.saves_up(group);
         let Some(queue) = self.queues.get_mut(&party) else { return };
         let (still, used) = (!queue.items.is_empty(), queue.used as u64);
@@ -300,7 +304,7 @@ impl<T> Intake<T> {
         self.turns.rotate();
     }
 
-    fn pop(&mut self, party: Party) -> Option<T> {
+    fn pop(&mut self, party: Submitter) -> Option<T> {
         let queue = self.queues.get_mut(&party)?;
         let (source, charge, item) = queue.items.pop_front()?;
         queue.deficit = queue.deficit.saturating_sub(charge);
@@ -317,9 +321,9 @@ impl<T> Intake<T> {
     }
 
     /// How a lane of a channel fared.
-    pub fn fared(&self, channel: ChannelId, lane: LaneId, now: Stamp) -> LaneTurns {
+    pub fn fared(&self, channel: ChannelId, lane: LaneId, now: Timestamp) -> LaneTurns {
         let line = self.lines.get(&Some(channel));
-        let since = line.and_then(|line| line.order.since(Party::Lane(channel, lane)));
+        let since = line.and_then(|line| line.order.since(Submitter::Lane(channel, lane)));
         let fared = self.fared.get(&lane).copied().unwrap_or_default();
         LaneTurns { waiting_ms: since.map_or(0, |since| millis(since, now)), ..fared }
     }
@@ -339,6 +343,6 @@ impl<T> Intake<T> {
     }
 }
 
-fn millis(since: Stamp, now: Stamp) -> u64 {
+fn millis(since: Timestamp, now: Timestamp) -> u64 {
     now.0.saturating_sub(since.0) / 1000
 }

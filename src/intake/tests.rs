@@ -7,8 +7,8 @@ use crate::types::limits::{INTAKE_ITEM_BYTES, INTAKE_QUANTUM_BYTES};
 type Item = (u64, u64, usize);
 
 fn offer(intake: &mut Intake<Item>, source: u64, number: u64, cost: usize) -> Result<(), Full> {
-    let party = (source, Party::Source(source));
-    intake.offer(party, cost, (source, number, cost + INTAKE_ITEM_BYTES), Stamp(0)).map_err(
+    let party = (source, Submitter::Source(source));
+    intake.offer(party, cost, (source, number, cost + INTAKE_ITEM_BYTES), Timestamp(0)).map_err(
         |(full, item)| {
             assert_eq!(item, (source, number, cost + INTAKE_ITEM_BYTES), "gives the item back");
             full
@@ -23,7 +23,7 @@ fn an_item_larger_than_the_target_goes_alone() {
     offer(&mut intake, 1, 1, 5_000_000).unwrap();
     offer(&mut intake, 1, 2, 10).unwrap();
     let sizes: Vec<usize> =
-        std::iter::from_fn(|| Some(intake.take(1000, 100, Stamp(0)).len()).filter(|n| *n > 0))
+        std::iter::from_fn(|| Some(intake.take(1000, 100, Timestamp(0)).len()).filter(|n| *n > 0))
             .collect();
     assert_eq!(sizes, [1, 1, 1]);
     assert_eq!((intake.len(), intake.bytes()), (0, 0));
@@ -37,7 +37,7 @@ fn one_source_stops_at_half_and_leaves_room_for_others() {
     let held: Vec<usize> = (1..=3).map(&mut fill).collect();
     assert_eq!(held, [500, 250, 125], "each may hold what is still free");
     // Once the first drains it may not refill before the others had their share.
-    intake.take(60_000, usize::MAX, Stamp(0));
+    intake.take(60_000, usize::MAX, Timestamp(0));
     let full = (0..).find_map(|n| offer(&mut intake, 4, n, 36).err()).unwrap();
     assert!(full.source_bytes >= intake.bytes_max / 5, "a newcomer gets a fair share: {full}");
 }
@@ -47,7 +47,7 @@ fn an_item_larger_than_the_bound_is_taken_by_an_empty_queue_only() {
     let mut intake = Intake::new(1000);
     offer(&mut intake, 1, 0, 5000).unwrap();
     offer(&mut intake, 2, 0, 10).unwrap_err();
-    assert_eq!(intake.take(10, 10, Stamp(0)).len(), 1);
+    assert_eq!(intake.take(10, 10, Timestamp(0)).len(), 1);
     offer(&mut intake, 2, 0, 10).unwrap();
     offer(&mut intake, 1, 1, 5000).unwrap_err();
 }
@@ -86,7 +86,7 @@ proptest! {
                 }
                 Op::Take { bytes, count } => {
                     let was_empty = intake.is_empty();
-                    let taken = intake.take(bytes, count, Stamp(0));
+                    let taken = intake.take(bytes, count, Timestamp(0));
                     prop_assert!(taken.len() <= count);
                     prop_assert_eq!(taken.is_empty(), was_empty);
                     let charged: usize = taken.iter().map(|(_, _, charge)| charge).sum();
@@ -121,13 +121,13 @@ proptest! {
                 largest = largest.max(cost + INTAKE_ITEM_BYTES);
             }
         }
-        intake.take(head_start, usize::MAX, Stamp(0));
+        intake.take(head_start, usize::MAX, Timestamp(0));
         offer(&mut intake, 99, 0, cost).unwrap();
         let turns = (cost + INTAKE_ITEM_BYTES).div_ceil(INTAKE_QUANTUM_BYTES);
         let each = turns * INTAKE_QUANTUM_BYTES + largest;
         let mut before: BTreeMap<u64, usize> = BTreeMap::new();
         'taking: loop {
-            for (source, _, charge) in intake.take(target, usize::MAX, Stamp(0)) {
+            for (source, _, charge) in intake.take(target, usize::MAX, Timestamp(0)) {
                 if source == 99 {
                     break 'taking;
                 }
@@ -148,7 +148,7 @@ fn lane(position: u32) -> LaneId {
 struct Floods {
     intake: Intake<(LaneId, usize)>,
     claims: BTreeMap<LaneId, Claim>,
-    now: Stamp,
+    now: Timestamp,
 }
 
 const CHANNEL: ChannelId = ChannelId(7);
@@ -156,7 +156,7 @@ const CHANNEL: ChannelId = ChannelId(7);
 impl Floods {
     fn new(policy: Policy, claims: impl IntoIterator<Item = Claim>) -> Floods {
         let claims: BTreeMap<_, _> = (1..).map(lane).zip(claims).collect();
-        let mut floods = Floods { intake: Intake::default(), claims, now: Stamp(1) };
+        let mut floods = Floods { intake: Intake::default(), claims, now: Timestamp(1) };
         floods.fill();
         let claims = floods.claims.clone();
         floods.intake.set_order(CHANNEL, policy, claims, floods.now);
@@ -165,7 +165,7 @@ impl Floods {
 
     fn fill(&mut self) {
         for lane in self.claims.keys() {
-            let party = Party::Lane(CHANNEL, *lane);
+            let party = Submitter::Lane(CHANNEL, *lane);
             let (source, cost) = (u64::from(lane.position), INTAKE_QUANTUM_BYTES / 2);
             while self.intake.queues.get(&party).is_none_or(|queue| queue.items.len() < 4) {
                 self.intake.offer((source, party), cost, (*lane, cost), self.now).unwrap();
@@ -175,7 +175,7 @@ impl Floods {
 
     /// A millisecond goes by, in which one publish is taken.
     fn step(&mut self) -> LaneId {
-        self.now = Stamp(self.now.0 + MS);
+        self.now = Timestamp(self.now.0 + MS);
         let (lane, _) = self.intake.take(1, 1, self.now)[0];
         self.fill();
         lane
@@ -224,9 +224,9 @@ fn no_lane_starves_under_any_policy() {
     assert!(floods.intake.fared(CHANNEL, lane(1), floods.now).longest_wait_ms >= 490);
 
     // Due in 50 ms against those who are due at once again and again.
-    let hurry = Claim { deadline: Some(Stamp(1)), ..Claim::default() };
+    let hurry = Claim { deadline: Some(Timestamp(1)), ..Claim::default() };
     let mut claims: Vec<Claim> = std::iter::repeat_n(hurry, others + 1).collect();
-    claims[0].deadline = Some(Stamp(50 * MS));
+    claims[0].deadline = Some(Timestamp(50 * MS));
     let mut floods = Floods::new(Policy::EarliestDeadline, claims);
     let bound = 50 + crate::schedule::DEADLINE_OVERDUE_MS_MAX as usize + (others + 1) * TURN;
     assert!(longest_gap(&mut floods, lane(1), 3 * bound) <= bound);
@@ -246,7 +246,7 @@ fn weights_are_shares_within_a_channel_only() {
         if n == 400 {
             assert!((95..=105).contains(&light), "{light}");
             for _ in 0..1000 {
-                let party = Party::Lane(ChannelId(8), self::lane(99));
+                let party = Submitter::Lane(ChannelId(8), self::lane(99));
                 let cost = INTAKE_QUANTUM_BYTES / 2;
                 let item = (self::lane(99), cost);
                 floods.intake.offer((99, party), cost, item, floods.now).unwrap();

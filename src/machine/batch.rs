@@ -22,7 +22,7 @@ use thiserror::Error;
 
 use super::block::block_holds;
 use super::{Batch, Command, Publish};
-use crate::types::{ChannelId, LaneId, Stamp, Tenure};
+use crate::types::{ChannelId, LaneId, Tenure, Timestamp};
 
 const MAGIC: u8 = 0xAB;
 const VERSION: u8 = 4;
@@ -87,7 +87,7 @@ impl Batch {
             (magic, _) => return Err(BatchError::Magic(magic)),
         }
         let tenure = Tenure(header.get_u64_le());
-        let stamp = Stamp(header.get_u64_le());
+        let stamp = Timestamp(header.get_u64_le());
         let count = header.get_u32_le() as usize;
         // A count that the bytes cannot hold must not reserve memory.
         let mut commands = Vec::with_capacity(count.min(rest.len() / COMMAND_HEADER_BYTES));

@@ -4,7 +4,7 @@
 use bytes::Bytes;
 
 use super::{Batch, Command, Publish};
-use crate::types::{EventBytes, EventError, LaneId, Payload, Stamp, limits};
+use crate::types::{EventBytes, EventError, LaneId, Payload, Timestamp, limits};
 
 /// Bytes of the length in front of each event.
 pub const EVENT_PREFIX_BYTES: usize = 4;
@@ -72,7 +72,7 @@ pub struct PayloadLocation {
 
 impl PayloadLocation {
     /// The payload as storage and consumers know it; an error if the bytes are not an event.
-    pub fn payload(self, accepted: Stamp) -> Result<Payload, EventError> {
+    pub fn payload(self, accepted: Timestamp) -> Result<Payload, EventError> {
         let event = EventBytes::check(self.bytes, limits::EVENT_BYTES_CEILING)?;
         Ok(Payload { lane: self.lane, sequence: self.sequence, accepted, event })
     }

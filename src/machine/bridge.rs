@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::Mooring;
-use super::fact::{self, Kind};
-use crate::types::{Bond, BridgeId, BridgeWish, Leg, Name, Way};
+use super::ImportBinding;
+use super::fact::{self, HashKind};
+use crate::types::{BridgeId, BridgeSpec, Direction, Leg, Name, PinnedClusters};
 
 /// What the name of a bridge's proxies begins with.
 const PROXY_PREFIX: &str = "bridge.";
@@ -16,18 +16,18 @@ const PROXY_PREFIX: &str = "bridge.";
 pub struct Bridge {
     pub(super) id: BridgeId,
     pub(super) name: Name,
-    pub(super) wish: BridgeWish,
+    pub(super) wish: BridgeSpec,
     pub(super) paused: bool,
     /// Known from the first contact on.
-    pub(super) bond: Option<Bond>,
+    pub(super) bond: Option<PinnedClusters>,
     /// Of its imports, by their channels at the peer. Written apart: builds of before protocol version
     /// 12 know of none.
     #[serde(skip)]
-    pub(super) moorings: BTreeMap<Name, Mooring>,
+    pub(super) moorings: BTreeMap<Name, ImportBinding>,
 }
 
 impl Bridge {
-    pub(super) fn new(id: BridgeId, name: Name, wish: BridgeWish) -> Bridge {
+    pub(super) fn new(id: BridgeId, name: Name, wish: BridgeSpec) -> Bridge {
         Bridge { id, name, wish, paused: false, bond: None, moorings: BTreeMap::new() }
     }
 
@@ -40,7 +40,7 @@ impl Bridge {
     }
 
     /// What was asked for.
-    pub fn wish(&self) -> &BridgeWish {
+    pub fn wish(&self) -> &BridgeSpec {
         &self.wish
     }
 
@@ -49,13 +49,13 @@ impl Bridge {
     }
 
     /// The clusters that it is between; `None` before the first contact, and when it is to begin anew.
-    pub fn bond(&self) -> Option<Bond> {
+    pub fn bond(&self) -> Option<PinnedClusters> {
         self.bond
     }
 
     /// Where an import is tied to the peer; `None` before it has been there, and of exports.
-    pub fn mooring(&self, leg: &Leg) -> Option<&Mooring> {
-        self.moorings.get(&leg.remote).filter(|_| leg.way == Way::Import)
+    pub fn mooring(&self, leg: &Leg) -> Option<&ImportBinding> {
+        self.moorings.get(&leg.remote).filter(|_| leg.way == Direction::Import)
     }
 
     /// Whether it stands by for the bridge of this name.
@@ -67,8 +67,8 @@ impl Bridge {
     /// in, where the tag tells whose it is.
     pub fn proxy_name(&self, leg: &Leg) -> Name {
         match leg.way {
-            Way::Export => self.export_proxy(),
-            Way::Import => {
+            Direction::Export => self.export_proxy(),
+            Direction::Import => {
                 Name::made(format!("{PROXY_PREFIX}{:016x}.{}", self.wish.tag, self.name))
             }
         }
@@ -88,13 +88,14 @@ impl Bridge {
 
     /// Whether it has a proxy in the channel of this name.
     pub(super) fn exports(&self, channel: &Name) -> bool {
-        self.wish.legs.iter().any(|leg| leg.way == Way::Export && leg.local == *channel)
+        self.wish.legs.iter().any(|leg| leg.way == Direction::Export && leg.local == *channel)
     }
 
     /// Hash of all its facts.
     pub(super) fn hash(&self) -> u64 {
-        let moorings = self.moorings.iter().map(|of| fact::of_value(Kind::Mooring, &(self.id, of)));
-        moorings.fold(fact::of_value(Kind::Bridge, self), u64::wrapping_add)
+        let moorings =
+            self.moorings.iter().map(|of| fact::of_value(HashKind::Mooring, &(self.id, of)));
+        moorings.fold(fact::of_value(HashKind::Bridge, self), u64::wrapping_add)
     }
 }
 

@@ -6,16 +6,16 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::admin::Admins;
-use super::crossings::Crossings;
-use super::dead_letters::{DeadLetter, DeadLetters, LetterCounts};
+use super::crossings::HopDedup;
+use super::dead_letters::{DeadLetter, DeadLetterCounts, DeadLetters};
 use super::dedup::Dedup;
-use super::fact::{self, Kind};
-use super::slot::{Arrival, Lack, Mark, Room, Slot, Tally};
+use super::fact::{self, HashKind};
+use super::slot::{Arrival, DeliveryAttributes, ExceededLimit, QueueLimit, Slot, Tally};
 use super::slots::Slots;
 use crate::types::{
-    Admission, ChannelId, DedupKey, EventQos, EventType, LaneId, Name, OrderKey, PayloadKey,
-    Property, ProxyId, Qos, Route, Seq, SeqRange, SeqRanges, Stamp, Supply, TypeId, TypeRef,
-    limits,
+    ChannelId, ChannelQos, DedupKey, EventQos, EventType, LaneId, LaneQos, Name, OrderKey,
+    PayloadKey, Property, ProxyId, Qos, Route, Seq, SeqRange, SeqRanges, Timestamp, TypeId,
+    TypeRef, limits,
 };
 
 /// An event channel.
@@ -29,7 +29,7 @@ pub struct Channel {
     pub(super) definitions: u64,
     /// What its settings come to.
     #[serde(skip)]
-    pub(super) admission: Admission,
+    pub(super) admission: ChannelQos,
     pub(super) accepted: u64,
     pub(super) no_interest: u64,
     /// Proxies deleted because nobody consumed from them.
@@ -42,7 +42,7 @@ pub struct Channel {
     pub(super) dedup: Dedup,
     /// Written apart: only channels that a bridge leads into have any.
     #[serde(skip)]
-    pub(super) crossings: Crossings,
+    pub(super) crossings: HopDedup,
     /// Its proxies; follows from the proxies themselves.
     #[serde(skip)]
     pub(super) proxies: BTreeMap<Name, ProxyId>,
@@ -59,7 +59,7 @@ impl Channel {
         Channel {
             id,
             name,
-            admission: Admission::new(&qos),
+            admission: ChannelQos::new(&qos),
             qos,
             admins: Admins::default(),
             definitions: 0,
@@ -70,7 +70,7 @@ impl Channel {
             slots: Slots::new(id),
             letters: DeadLetters::new(id),
             dedup: Dedup::default(),
-            crossings: Crossings::default(),
+            crossings: HopDedup::default(),
             proxies: BTreeMap::new(),
             lanes: BTreeSet::new(),
             lane_names: BTreeMap::new(),
@@ -91,7 +91,7 @@ impl Channel {
     }
 
     /// What that comes to for its events.
-    pub fn admission(&self) -> &Admission {
+    pub fn admission(&self) -> &ChannelQos {
         &self.admission
     }
 
@@ -183,7 +183,7 @@ impl Channel {
     }
 
     /// What became of the dead letters that are not kept any more.
-    pub fn letter_counts(&self) -> &LetterCounts {
+    pub fn letter_counts(&self) -> &DeadLetterCounts {
         &self.letters.counts
     }
 
@@ -198,7 +198,7 @@ impl Channel {
     }
 
     /// The first event retained that was accepted then or later.
-    pub fn retained_since(&self, accepted: Stamp) -> Option<Seq> {
+    pub fn retained_since(&self, accepted: Timestamp) -> Option<Seq> {
         self.slots.first_since(accepted)
     }
 
@@ -254,14 +254,14 @@ impl Channel {
     /// ask for themselves the supply says. They passed so many clusters on their way here.
     pub(super) fn append<'a>(
         &mut self,
-        (key, now): (PayloadKey, Stamp),
-        (supply, passed): (&Supply, usize),
+        (key, now): (PayloadKey, Timestamp),
+        (supply, passed): (&LaneQos, usize),
         events: impl Iterator<Item = (u32, &'a [u8])>,
-    ) -> (u64, Option<Lack>) {
+    ) -> (u64, Option<ExceededLimit>) {
         let waiting = self.proxies.len() as u32;
         let arrivals = events.map(|(size, bytes)| Arrival {
             size,
-            mark: Mark::new(EventQos::read(bytes), supply, now),
+            mark: DeliveryAttributes::new(EventQos::read(bytes), supply, now),
             kind: TypeRef::read(bytes),
             order_key: OrderKey::read(bytes),
         });
@@ -277,12 +277,12 @@ impl Channel {
     }
 
     /// The event of this key, if it was accepted within the window.
-    pub(super) fn seen(&self, key: DedupKey, now: Stamp) -> Option<Seq> {
+    pub(super) fn seen(&self, key: DedupKey, now: Timestamp) -> Option<Seq> {
         self.dedup.find(key, self.admission.dedup_ms, now)
     }
 
     /// An event with this key was accepted.
-    pub(super) fn remember(&mut self, key: DedupKey, seq: Seq, now: Stamp) {
+    pub(super) fn remember(&mut self, key: DedupKey, seq: Seq, now: Timestamp) {
         self.dedup.remember(self.id, key, seq, (self.admission.dedup_ms, now));
     }
 
@@ -292,7 +292,7 @@ impl Channel {
     }
 
     /// The event that came on this route was accepted, now or before.
-    pub(super) fn cross(&mut self, route: &Route, now: Stamp) {
+    pub(super) fn cross(&mut self, route: &Route, now: Timestamp) {
         self.crossings.take(route, now);
     }
 
@@ -303,11 +303,11 @@ impl Channel {
 
     /// What there is room for. The further events have come the more: clusters that are full of events
     /// for each other would wait for each other for ever, if those at their last stop found no room.
-    fn room(&self, passed: usize) -> Room {
+    fn room(&self, passed: usize) -> QueueLimit {
         let events = self.admission.events_max();
         let times = 1 + passed as u64;
         let bytes = self.admission.max_queue_bytes.saturating_mul(times);
-        Room { bytes, events: events.saturating_mul(times), types: false }
+        QueueLimit { bytes, events: events.saturating_mul(times), types: false }
     }
 
     /// Accepts a dead letter, whatever the caps; the caller trims. It keeps its priority
@@ -316,14 +316,15 @@ impl Channel {
         &mut self,
         (slot, kind): (&Slot, TypeRef),
         letter: DeadLetter,
-        now: Stamp,
+        now: Timestamp,
     ) {
         let waiting = self.proxies.len() as u32;
         let seq = self.next_seq();
         self.letters.insert(seq, letter);
-        let mark = Mark { priority: slot.mark.priority, ..Mark::default() };
+        let mark =
+            DeliveryAttributes { priority: slot.mark.priority, ..DeliveryAttributes::default() };
         let arrival = std::iter::once(slot.arrival(mark, kind));
-        let room = Room { bytes: u64::MAX, events: 0, types: true };
+        let room = QueueLimit { bytes: u64::MAX, events: 0, types: true };
         self.slots.append((slot.key(), now), waiting, room, arrival);
         self.slots.keep(seq);
         self.accepted += 1;
@@ -338,12 +339,17 @@ impl Channel {
     pub(super) fn append_replayed(
         &mut self,
         (slot, kind): (&Slot, TypeRef),
-        now: Stamp,
-    ) -> Result<Seq, Lack> {
+        now: Timestamp,
+    ) -> Result<Seq, ExceededLimit> {
         let (waiting, seq) = (self.proxies.len() as u32, self.next_seq());
         let timeout = Qos::resolve(&[&self.qos], Property::Timeout).unsigned_abs();
-        let stop = if timeout > 0 { now.plus_millis(timeout) } else { Stamp(0) };
-        let mark = Mark { priority: slot.mark.priority, again: true, stop, ..Mark::default() };
+        let stop = if timeout > 0 { now.plus_millis(timeout) } else { Timestamp(0) };
+        let mark = DeliveryAttributes {
+            priority: slot.mark.priority,
+            again: true,
+            stop,
+            ..DeliveryAttributes::default()
+        };
         let arrival = std::iter::once(slot.arrival(mark, kind));
         let (count, lack) = self.slots.append((slot.key(), now), waiting, self.room(0), arrival);
         self.accepted += count;
@@ -371,12 +377,12 @@ impl Channel {
     }
 
     /// Forgets history beyond its limits, after something changed.
-    pub(super) fn trim(&mut self, now: Stamp) {
+    pub(super) fn trim(&mut self, now: Timestamp) {
         self.slots.trim(&self.admission.history, now);
     }
 
     /// Whether some of its history is too old.
-    pub fn has_old_history(&self, now: Stamp) -> bool {
+    pub fn has_old_history(&self, now: Timestamp) -> bool {
         self.slots.has_old(&self.admission.history, now)
     }
 
@@ -407,11 +413,11 @@ impl Channel {
         ];
         let qos = (self.id, &self.qos, self.definitions);
         let admins = self.admins.all_written().map(|(s, name, admin)| (self.id, s, name, admin));
-        let admins = admins.map(|admin| fact::of_value(Kind::Admin, &admin));
-        fact::of_value(Kind::ChannelDefinition, &definition)
-            .wrapping_add(fact::of_value(Kind::ChannelQos, &qos))
+        let admins = admins.map(|admin| fact::of_value(HashKind::Admin, &admin));
+        fact::of_value(HashKind::ChannelDefinition, &definition)
+            .wrapping_add(fact::of_value(HashKind::ChannelQos, &qos))
             .wrapping_add(admins.fold(0, u64::wrapping_add))
-            .wrapping_add(fact::of_words(Kind::ChannelCounters, counters))
+            .wrapping_add(fact::of_words(HashKind::ChannelCounters, counters))
             .wrapping_add(self.slots.hash())
             .wrapping_add(self.letters.hash())
             .wrapping_add(self.dedup.hash())

@@ -6,10 +6,10 @@ use std::ops::Range;
 
 use serde::{Deserialize, Serialize};
 
-use super::fact::Sum;
+use super::fact::HashSum;
 use super::live::LiveRun;
-use super::slot::{Mark, Slot};
-use crate::types::{OrderKey, PayloadKey, Stamp, TypeId};
+use super::slot::{DeliveryAttributes, Slot};
+use crate::types::{OrderKey, PayloadKey, Timestamp, TypeId};
 
 /// Slots in consecutive order. How many it may hold is the business of [`super::slots`].
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -17,7 +17,7 @@ pub(super) struct Chunk {
     len: u32,
     runs: Vec<Run>,
     sizes: Column<u32>,
-    marks: Column<Mark>,
+    marks: Column<DeliveryAttributes>,
     /// Of those that are retained.
     kinds: Column<TypeId>,
     order_keys: Column<OrderKey>,
@@ -29,7 +29,7 @@ pub(super) struct Chunk {
     awaited: u32,
     /// Sum of the facts of all slots.
     #[serde(skip)]
-    pub sum: Sum,
+    pub sum: HashSum,
 }
 
 /// Slots from place `first` on, as far as the next run, whose events follow each other in one
@@ -39,7 +39,7 @@ struct Run {
     first: u32,
     index: u64,
     position: u32,
-    accepted: Stamp,
+    accepted: Timestamp,
 }
 
 impl Chunk {
@@ -118,13 +118,13 @@ impl Chunk {
     }
 
     /// When the last of them was accepted, if there is one.
-    pub fn last_accepted(&self) -> Option<Stamp> {
+    pub fn last_accepted(&self) -> Option<Timestamp> {
         self.runs.last().map(|run| run.accepted)
     }
 
     /// Whether some slot asks for something.
     pub fn has_marks(&self) -> bool {
-        !self.marks.each.is_empty() || self.marks.same != Mark::default()
+        !self.marks.each.is_empty() || self.marks.same != DeliveryAttributes::default()
     }
 
     /// The types of these slots, in stretches of one type.
@@ -300,8 +300,8 @@ mod tests {
             for (index, skip, size, waiting, other) in pushes {
                 let next = model.last().filter(|slot| slot.index == index);
                 let position = next.map_or(0, |slot| slot.position + 1) + skip / 2;
-                let accepted = Stamp(u64::from(skip > 1));
-                let mark = Mark { priority: other / 2, ..Mark::default() };
+                let accepted = Timestamp(u64::from(skip > 1));
+                let mark = DeliveryAttributes { priority: other / 2, ..DeliveryAttributes::default() };
                 let kind = TypeId(other as u32 % 2);
                 let order_key = OrderKey(other as u32 / 3);
                 let slot =
@@ -351,7 +351,7 @@ mod tests {
     fn a_thousand_alike_cost_as_much_as_one() {
         let mut chunk = Chunk::default();
         for position in 0..1024 {
-            let (accepted, mark, kind) = (Stamp(5), Mark::default(), TypeId(3));
+            let (accepted, mark, kind) = (Timestamp(5), DeliveryAttributes::default(), TypeId(3));
             let (size, order_key, waiting) = (270, OrderKey(9), 2);
             chunk.push(Slot { index: 7, position, size, accepted, mark, kind, order_key, waiting });
         }

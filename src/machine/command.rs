@@ -3,11 +3,11 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use super::Speaker;
+use super::ReporterId;
 use crate::types::{
-    Bond, BridgeId, BridgeWish, ChannelId, ChannelSet, ClusterId, Delay, LaneId, Member,
-    MemberCluster, Name, NodeId, Opener, Outcome, ProxyId, Qos, QosChange, Rejection, Seq,
-    SeqRange, SeqRanges, Side, Stamp, Start, Subscription, Tenure, TypePattern,
+    BridgeId, BridgeSpec, ChannelId, ChannelSet, ClusterId, ConsumerIdentity, Delay, LaneId,
+    MemberCluster, Name, NodeId, Opener, Outcome, PinnedClusters, ProxyId, Qos, QosChange,
+    Rejection, Seq, SeqRange, SeqRanges, Side, Start, Subscription, Tenure, Timestamp, TypePattern,
 };
 
 /// The content of one log entry: commands of many sources under one stamp and tenure.
@@ -17,7 +17,7 @@ pub struct Batch {
     /// (`tenure_lost`), except one that begins a tenure.
     pub tenure: Tenure,
     /// Replicated time of the batch; the machine's time never runs backwards.
-    pub stamp: Stamp,
+    pub stamp: Timestamp,
     pub commands: Vec<Command>,
 }
 
@@ -134,7 +134,7 @@ pub enum Command {
     /// until there is another.
     Hold {
         proxy: ProxyId,
-        holder: Option<Member>,
+        holder: Option<ConsumerIdentity>,
     },
     /// Changes which types of events an admin or a proxy wants (OMG `subscription_change`); what is
     /// added and removed counts as added. It is about all events that are not settled.
@@ -167,7 +167,7 @@ pub enum Command {
     /// Defines a bridge to another cluster, with the proxies of what it exports.
     DefineBridge {
         name: Name,
-        wish: Box<BridgeWish>,
+        wish: Box<BridgeSpec>,
     },
     /// Deletes a bridge with these proxies.
     DeleteBridge {
@@ -182,12 +182,12 @@ pub enum Command {
     /// known. `None`: it is to begin anew.
     BindBridge {
         bridge: BridgeId,
-        bond: Option<Bond>,
+        bond: Option<PinnedClusters>,
     },
     /// A cluster has described itself, in at most
     /// [`limits::CLUSTER_REPORT_BYTES_MAX`](crate::types::limits::CLUSTER_REPORT_BYTES_MAX) bytes.
     SeeCluster {
-        speaker: Speaker,
+        speaker: ReporterId,
         report: Bytes,
     },
     /// A member cluster may use these channels from now on; `None`: as before.
@@ -331,7 +331,7 @@ pub enum Reply {
     /// Done, and there is nothing more to say.
     Done,
     /// What became of each dead letter that was named, in the order of the command.
-    Letters(Vec<LetterRun>),
+    Letters(Vec<DeadLetterRun>),
     /// The current token of an exclusive proxy.
     Held {
         fencing: u64,
@@ -345,15 +345,15 @@ pub enum Reply {
 
 /// Consecutive dead letters to which the same happened.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct LetterRun {
+pub struct DeadLetterRun {
     /// Their sequences in the dead-letter channel.
     pub letters: SeqRange,
-    pub fate: LetterFate,
+    pub fate: DeadLetterEffect,
 }
 
 /// What became of dead letters.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub enum LetterFate {
+pub enum DeadLetterEffect {
     /// They are events of `channel` again, from sequence `first` on.
     Replayed {
         channel: ChannelId,

@@ -8,23 +8,23 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::fact::{self, Kind};
-use super::history::History;
-use super::origins::Origins;
+use super::fact::{self, HashKind};
+use super::history::SenderHistory;
+use super::origins::OriginDedup;
 use super::settled::Settled;
 #[cfg(not(test))]
 use crate::types::limits::CROSSINGS_MAX;
-use crate::types::{ChannelId, ClusterId, Outcome, ProxyId, Route, Seq, SeqRange, Stamp};
+use crate::types::{ChannelId, ClusterId, Outcome, ProxyId, Route, Seq, SeqRange, Timestamp};
 
 /// Few, so that tests get there.
 #[cfg(test)]
 const CROSSINGS_MAX: usize = 3;
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
-struct Crossing {
+struct HopRecord {
     /// By sequences of the sender's proxy: `acked` was taken here, `skipped` never came.
     taken: Settled,
-    used: Stamp,
+    used: Timestamp,
 }
 
 /// Who sends: a cluster, and its proxy.
@@ -33,8 +33,8 @@ type Sender = (ClusterId, ProxyId);
 /// What is known only of senders that say when they accepted their events.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(super) struct Dated {
-    histories: BTreeMap<Sender, History<Settled>>,
-    origins: Origins,
+    histories: BTreeMap<Sender, SenderHistory<Settled>>,
+    origins: OriginDedup,
 }
 
 impl Dated {
@@ -45,14 +45,14 @@ impl Dated {
 
 /// The crossings into one channel.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
-pub struct Crossings {
-    present: BTreeMap<Sender, Crossing>,
+pub struct HopDedup {
+    present: BTreeMap<Sender, HopRecord>,
     /// Written apart: builds of before protocol version 11 know of none.
     #[serde(skip)]
     pub(super) dated: Dated,
 }
 
-impl Crossings {
+impl HopDedup {
     pub fn is_empty(&self) -> bool {
         self.present.is_empty()
     }
@@ -62,7 +62,7 @@ impl Crossings {
         let Route { proxy, seq, accepted, floor, .. } = *route;
         let sender = (route.sender(), proxy);
         let taken = self.present.get(&sender).map(|crossing| &crossing.taken);
-        let taken = match self.dated.histories.get(&sender).filter(|_| accepted > Stamp(0)) {
+        let taken = match self.dated.histories.get(&sender).filter(|_| accepted > Timestamp(0)) {
             Some(history) => taken.and_then(|taken| history.of(taken, seq, accepted)),
             None => taken,
         };
@@ -74,7 +74,7 @@ impl Crossings {
 
     /// Whether a proxy that is gone was done with this event. One that was accepted after all that it
     /// brought is unknown to it, whatever its sequence: the channel may have been made anew.
-    pub fn passed(&self, sender: Sender, seq: Seq, accepted: Stamp) -> bool {
+    pub fn passed(&self, sender: Sender, seq: Seq, accepted: Timestamp) -> bool {
         let history = self.dated.histories.get(&sender).filter(|known| known.reaches(accepted));
         let known = history.zip(self.present.get(&sender));
         let taken =
@@ -86,7 +86,7 @@ impl Crossings {
     /// crossing used longest ago is forgotten.
     ///
     /// [`limits::CROSSINGS_MAX`]: crate::types::limits::CROSSINGS_MAX
-    pub fn take(&mut self, route: &Route, now: Stamp) {
+    pub fn take(&mut self, route: &Route, now: Timestamp) {
         let sender = (route.sender(), route.proxy);
         if !self.present.contains_key(&sender) && self.present.len() >= CROSSINGS_MAX {
             let oldest = self.present.iter().min_by_key(|(key, crossing)| (crossing.used, **key));
@@ -96,14 +96,14 @@ impl Crossings {
             }
         }
         let none = || Settled::new(route.proxy, 1);
-        let begun = || Crossing { taken: none(), used: now };
-        let Crossing { taken, used } = self.present.entry(sender).or_insert_with(begun);
+        let begun = || HopRecord { taken: none(), used: now };
+        let HopRecord { taken, used } = self.present.entry(sender).or_insert_with(begun);
         *used = now;
-        if route.accepted == Stamp(0) {
+        if route.accepted == Timestamp(0) {
             return note(taken, route);
         }
         let event = (route.seq, route.accepted);
-        let begun = || History::new(route.seq, route.accepted);
+        let begun = || SenderHistory::new(route.seq, route.accepted);
         let history = self.dated.histories.entry(sender).or_insert_with(begun);
         note(history.enter(taken, event, none()), route);
         if let Some((cluster, place)) = route.first_place() {
@@ -113,8 +113,8 @@ impl Crossings {
 
     /// Whether decoded crossings are ones that this code can have written.
     pub fn is_sound(&self) -> bool {
-        let sound = |(key, crossing): (&Sender, &Crossing)| crossing.taken.is_sound(key.1);
-        let sound_former = |(key, history): (&Sender, &History<Settled>)| {
+        let sound = |(key, crossing): (&Sender, &HopRecord)| crossing.taken.is_sound(key.1);
+        let sound_former = |(key, history): (&Sender, &SenderHistory<Settled>)| {
             self.present.contains_key(key)
                 && history.former().is_none_or(|former| former.is_sound(key.1))
         };
@@ -126,15 +126,15 @@ impl Crossings {
 
     /// Hash of all facts.
     pub fn hash(&self, channel: ChannelId) -> u64 {
-        let fact = |((sender, proxy), crossing): (&Sender, &Crossing)| {
+        let fact = |((sender, proxy), crossing): (&Sender, &HopRecord)| {
             let words = [channel.0, sender.0, proxy.0, crossing.used.0, crossing.taken.hash()];
-            fact::of_words(Kind::Crossing, words)
+            fact::of_words(HashKind::Crossing, words)
         };
-        let history = |((sender, proxy), history): (&Sender, &History<Settled>)| {
+        let history = |((sender, proxy), history): (&Sender, &SenderHistory<Settled>)| {
             let [seq, accepted, end] = history.marks();
             let former = history.former().map_or(0, Settled::hash);
             let words = [channel.0, sender.0, proxy.0, seq, accepted, end, former];
-            fact::of_words(Kind::History, words)
+            fact::of_words(HashKind::History, words)
         };
         let present = self.present.iter().map(fact).fold(0, u64::wrapping_add);
         let histories = self.dated.histories.iter().map(history).fold(present, u64::wrapping_add);
@@ -155,21 +155,21 @@ fn note(taken: &mut Settled, route: &Route) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::types::Place;
+    use crate::types::HopPosition;
 
     /// As where a second global channel carried what the first had, and that is back, however late.
     #[test]
     fn what_comes_two_ways_is_taken_once() {
-        let place = Place { proxy: ProxyId(1), seq: 5, accepted: Stamp(7) };
+        let place = HopPosition { proxy: ProxyId(1), seq: 5, accepted: Timestamp(7) };
         let over = |global: u64, seq| Route {
-            accepted: Stamp(9),
+            accepted: Timestamp(9),
             first: Some(place),
             ..Route::plain(&[1, global], 3, seq)
         };
-        let mut crossings = Crossings::default();
-        crossings.take(&over(2, 40), Stamp(1));
+        let mut crossings = HopDedup::default();
+        crossings.take(&over(2, 40), Timestamp(1));
         assert!(crossings.has(&over(4, 8)));
-        assert!(crossings.has(&Route { accepted: Stamp(7), ..Route::plain(&[1], 1, 5) }));
+        assert!(crossings.has(&Route { accepted: Timestamp(7), ..Route::plain(&[1], 1, 5) }));
         assert!(!crossings.has(&Route { first: None, ..over(4, 8) }), "nobody knows which it is");
     }
 }

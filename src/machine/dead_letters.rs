@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::fact::{self, Kind, Sum};
+use super::fact::{self, HashKind, HashSum};
 use super::shared;
 use super::slot::Tally;
 #[cfg(not(test))]
@@ -48,7 +48,7 @@ impl DeadLetter {
 
 /// What became of letters that are not in their channel any more.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct LetterCounts {
+pub struct DeadLetterCounts {
     /// Went back to the channel they came from.
     pub replayed: u64,
     /// Somebody gave them up.
@@ -59,10 +59,10 @@ pub struct LetterCounts {
     pub lost: u64,
 }
 
-impl LetterCounts {
+impl DeadLetterCounts {
     /// All of them.
     pub fn total(&self) -> u64 {
-        let LetterCounts { replayed, dropped, pushed_out, lost } = *self;
+        let DeadLetterCounts { replayed, dropped, pushed_out, lost } = *self;
         replayed.saturating_add(dropped).saturating_add(pushed_out).saturating_add(lost)
     }
 }
@@ -73,15 +73,15 @@ pub(super) struct DeadLetters {
     channel: ChannelId,
     #[serde(with = "shared")]
     letters: BTreeMap<Seq, Arc<DeadLetter>>,
-    pub counts: LetterCounts,
+    pub counts: DeadLetterCounts,
     #[serde(skip)]
-    sum: Sum,
+    sum: HashSum,
 }
 
 impl DeadLetters {
     pub fn new(channel: ChannelId) -> DeadLetters {
-        let (letters, counts) = (BTreeMap::new(), LetterCounts::default());
-        DeadLetters { channel, letters, counts, sum: Sum::default() }
+        let (letters, counts) = (BTreeMap::new(), DeadLetterCounts::default());
+        DeadLetters { channel, letters, counts, sum: HashSum::default() }
     }
 
     pub fn len(&self) -> u64 {
@@ -120,14 +120,14 @@ impl DeadLetters {
     }
 
     fn fact(&self, seq: Seq, letter: &DeadLetter) -> u64 {
-        fact::of_value(Kind::DeadLetter, &(self.channel, seq, letter))
+        fact::of_value(HashKind::DeadLetter, &(self.channel, seq, letter))
     }
 
     /// Hash of all facts, from the kept sum.
     pub fn hash(&self) -> u64 {
-        let LetterCounts { replayed, dropped, pushed_out, lost } = self.counts;
+        let DeadLetterCounts { replayed, dropped, pushed_out, lost } = self.counts;
         let counts = [self.channel.0, replayed, dropped, pushed_out, lost];
-        self.sum.value().wrapping_add(fact::of_words(Kind::LetterCounts, counts))
+        self.sum.value().wrapping_add(fact::of_words(HashKind::LetterCounts, counts))
     }
 
     /// Whether decoded letters can be those of a channel whose next event has this sequence.

@@ -4,15 +4,15 @@ use std::collections::{BTreeMap, VecDeque};
 
 use serde::{Deserialize, Serialize};
 
-use super::fact::{self, Kind, Sum};
-use crate::types::{ChannelId, DedupKey, Seq, Stamp, limits};
+use super::fact::{self, HashKind, HashSum};
+use crate::types::{ChannelId, DedupKey, Seq, Timestamp, limits};
 
 /// An event with a key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 struct Seen {
     key: DedupKey,
     seq: Seq,
-    accepted: Stamp,
+    accepted: Timestamp,
 }
 
 /// What a channel has seen, oldest first: at most [`limits::DEDUP_KEYS_MAX`], beyond which the oldest
@@ -21,14 +21,14 @@ struct Seen {
 pub struct Dedup {
     seen: VecDeque<Seen>,
     #[serde(skip)]
-    places: BTreeMap<DedupKey, (Seq, Stamp)>,
+    places: BTreeMap<DedupKey, (Seq, Timestamp)>,
     #[serde(skip)]
-    sum: Sum,
+    sum: HashSum,
 }
 
 impl Dedup {
     /// The event that had this key within the window.
-    pub fn find(&self, key: DedupKey, window_ms: u64, now: Stamp) -> Option<Seq> {
+    pub fn find(&self, key: DedupKey, window_ms: u64, now: Timestamp) -> Option<Seq> {
         let (seq, accepted) = *self.places.get(&key)?;
         (accepted.plus_millis(window_ms) > now).then_some(seq)
     }
@@ -39,7 +39,7 @@ impl Dedup {
         channel: ChannelId,
         key: DedupKey,
         seq: Seq,
-        (window_ms, now): (u64, Stamp),
+        (window_ms, now): (u64, Timestamp),
     ) {
         let old = |seen: &Seen| seen.accepted.plus_millis(window_ms) <= now;
         while self.seen.len() >= limits::DEDUP_KEYS_MAX || self.seen.front().is_some_and(old) {
@@ -80,5 +80,5 @@ impl Dedup {
 
 fn seen_fact(channel: ChannelId, seen: &Seen) -> u64 {
     let (high, low) = ((seen.key.0 >> 64) as u64, seen.key.0 as u64);
-    fact::of_words(Kind::Seen, [channel.0, high, low, seen.seq, seen.accepted.0])
+    fact::of_words(HashKind::Seen, [channel.0, high, low, seen.seq, seen.accepted.0])
 }

@@ -7,7 +7,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 /// What a fact is about. The numbers are part of the state hash: never change or reuse one.
 #[derive(Debug, Clone, Copy)]
 #[repr(u64)]
-pub(super) enum Kind {
+pub(super) enum HashKind {
     Machine = 1,
     ChannelDefinition = 2,
     ChannelCounters = 3,
@@ -47,7 +47,7 @@ const WORDS_MAX: usize = 12;
 
 /// Hash of a fact that consists of numbers.
 #[inline]
-pub(super) fn of_words<const N: usize>(kind: Kind, words: [u64; N]) -> u64 {
+pub(super) fn of_words<const N: usize>(kind: HashKind, words: [u64; N]) -> u64 {
     const { assert!(N <= WORDS_MAX) };
     let mut bytes = [0u8; WORDS_MAX * 8];
     for (to, word) in bytes.chunks_exact_mut(8).zip(words) {
@@ -57,7 +57,7 @@ pub(super) fn of_words<const N: usize>(kind: Kind, words: [u64; N]) -> u64 {
 }
 
 /// Hash of a fact that has text or nested values in it.
-pub(super) fn of_value<T: Serialize>(kind: Kind, value: &T) -> u64 {
+pub(super) fn of_value<T: Serialize>(kind: HashKind, value: &T) -> u64 {
     // Values of ours always serialize; a failure would be the same on every replica.
     let bytes = postcard::to_stdvec(value).unwrap_or_default();
     xxh3_64_with_seed(&bytes, kind as u64)
@@ -65,9 +65,9 @@ pub(super) fn of_value<T: Serialize>(kind: Kind, value: &T) -> u64 {
 
 /// A sum of facts, kept while facts come and go.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(super) struct Sum(u64);
+pub(super) struct HashSum(u64);
 
-impl Sum {
+impl HashSum {
     pub fn add(&mut self, fact: u64) {
         self.0 = self.0.wrapping_add(fact);
     }
@@ -81,9 +81,9 @@ impl Sum {
     }
 }
 
-impl FromIterator<u64> for Sum {
-    fn from_iter<I: IntoIterator<Item = u64>>(facts: I) -> Sum {
-        let mut sum = Sum::default();
+impl FromIterator<u64> for HashSum {
+    fn from_iter<I: IntoIterator<Item = u64>>(facts: I) -> HashSum {
+        let mut sum = HashSum::default();
         facts.into_iter().for_each(|fact| sum.add(fact));
         sum
     }

@@ -7,20 +7,20 @@
 use serde::{Deserialize, Serialize};
 
 use crate::planted::{Bug, planted};
-use crate::types::{Seq, Stamp};
+use crate::types::{Seq, Timestamp};
 
 /// Where the present history is, and what is known of the one before.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub(super) struct History<T> {
+pub(super) struct SenderHistory<T> {
     /// The latest event that was taken, and when it was accepted there.
-    latest: (Seq, Stamp),
+    latest: (Seq, Timestamp),
     /// When the latest one of the history before was accepted, and what is known of that.
-    former: Option<(Stamp, T)>,
+    former: Option<(Timestamp, T)>,
 }
 
-impl<T> History<T> {
-    pub fn new(seq: Seq, accepted: Stamp) -> History<T> {
-        History { latest: (seq, accepted), former: None }
+impl<T> SenderHistory<T> {
+    pub fn new(seq: Seq, accepted: Timestamp) -> SenderHistory<T> {
+        SenderHistory { latest: (seq, accepted), former: None }
     }
 
     /// The latest event of this history, and the end of the former one.
@@ -34,22 +34,22 @@ impl<T> History<T> {
     }
 
     /// Whether an event was accepted no later than the latest one that was taken.
-    pub fn reaches(&self, accepted: Stamp) -> bool {
+    pub fn reaches(&self, accepted: Timestamp) -> bool {
         accepted <= self.latest.1
     }
 
     /// Whether an event is of the history before.
-    fn is_past(&self, accepted: Stamp) -> bool {
+    fn is_past(&self, accepted: Timestamp) -> bool {
         self.former.as_ref().is_some_and(|(end, _)| accepted <= *end)
     }
 
     /// Whether an event, which is not of the one before, shows that this one has ended, too.
-    fn ends_with(&self, seq: Seq, accepted: Stamp) -> bool {
+    fn ends_with(&self, seq: Seq, accepted: Timestamp) -> bool {
         seq <= self.latest.0 && accepted > self.latest.1 && !planted(Bug::OneHistory)
     }
 
     /// What is known of the history that an event is of; `None` if it is the first one of its own.
-    pub fn of<'a>(&'a self, present: &'a T, seq: Seq, accepted: Stamp) -> Option<&'a T> {
+    pub fn of<'a>(&'a self, present: &'a T, seq: Seq, accepted: Timestamp) -> Option<&'a T> {
         if self.is_past(accepted) {
             return self.former();
         }
@@ -61,7 +61,7 @@ impl<T> History<T> {
     pub fn enter<'a>(
         &'a mut self,
         present: &'a mut T,
-        (seq, accepted): (Seq, Stamp),
+        (seq, accepted): (Seq, Timestamp),
         nothing: T,
     ) -> &'a mut T {
         if self.ends_with(seq, accepted) && !self.is_past(accepted) {

@@ -18,10 +18,12 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use thiserror::Error;
 
-use super::crossings::{Crossings, Dated};
-use super::{Bridge, Channel, Lane, Machine, Mooring, Proxy, Sighting, Speaker};
+use super::crossings::{Dated, HopDedup};
+use super::{
+    Bridge, Channel, ClusterReportRecord, ImportBinding, Lane, Machine, Proxy, ReporterId,
+};
 use crate::planted::{Bug, planted};
-use crate::types::{ChannelId, Delay, MemberCluster, Name, ProxyId, Seq, Stamp, Tenure};
+use crate::types::{ChannelId, Delay, MemberCluster, Name, ProxyId, Seq, Tenure, Timestamp};
 
 const MAGIC: &[u8; 4] = b"AQMS";
 /// What builds before bridges read, too.
@@ -34,7 +36,7 @@ const RETRIED: u8 = 9;
 
 /// Why bytes are not an image of a machine.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
-pub enum ImageError {
+pub enum SnapshotError {
     #[error("the image is cut short or does not begin with its magic bytes")]
     Magic,
     #[error(
@@ -53,23 +55,23 @@ pub enum ImageError {
 #[derive(Serialize, Deserialize)]
 struct Globals {
     applied: u64,
-    stamp: Stamp,
+    stamp: Timestamp,
     tenure: Tenure,
     last_id: u64,
 }
 
 /// What only clusters have that have bridges, or that bridges lead to.
 #[derive(Default, Serialize, Deserialize)]
-struct Bridged {
-    crossings: BTreeMap<ChannelId, Crossings>,
+struct BridgeSection {
+    crossings: BTreeMap<ChannelId, HopDedup>,
     members: Vec<MemberCluster>,
     bridges: Vec<Bridge>,
-    sightings: BTreeMap<Speaker, Sighting>,
+    sightings: BTreeMap<ReporterId, ClusterReportRecord>,
     spared: BTreeMap<ProxyId, u64>,
 }
 
-impl Bridged {
-    fn of(machine: &Machine) -> Option<Bridged> {
+impl BridgeSection {
+    fn of(machine: &Machine) -> Option<BridgeSection> {
         let crossed = machine.channels().filter(|channel| !channel.crossings.is_empty());
         let crossings: BTreeMap<_, _> =
             crossed.map(|channel| (channel.id(), channel.crossings.clone())).collect();
@@ -78,16 +80,16 @@ impl Bridged {
         let (sightings, spared) = (machine.sightings.clone(), machine.spared.clone());
         let undefined = members.is_empty() && bridges.is_empty() && sightings.is_empty();
         let none = undefined && crossings.is_empty() && spared.is_empty();
-        (!none).then_some(Bridged { crossings, members, bridges, sightings, spared })
+        (!none).then_some(BridgeSection { crossings, members, bridges, sightings, spared })
     }
 
-    fn restore(self, machine: &mut Machine) -> Result<(), ImageError> {
+    fn restore(self, machine: &mut Machine) -> Result<(), SnapshotError> {
         let members = self.members.into_iter().map(|m| (m.name.clone(), Arc::new(m)));
         machine.member_clusters = members.collect();
         for (id, crossings) in self.crossings {
             let channel = machine.channels.get_mut(&id).filter(|_| crossings.is_sound());
             let misshapen =
-                || ImageError::Parse(format!("crossings of channel {id} are misshapen"));
+                || SnapshotError::Parse(format!("crossings of channel {id} are misshapen"));
             Arc::make_mut(channel.ok_or_else(misshapen)?).crossings = crossings;
         }
         let bridges = self.bridges.into_iter();
@@ -99,16 +101,16 @@ impl Bridged {
 
 /// How it goes on after failures: delays by proxy, moorings by bridge.
 #[derive(Serialize, Deserialize)]
-struct Retried {
+struct RetrySection {
     delays: BTreeMap<ProxyId, BTreeMap<Seq, Delay>>,
-    moorings: BTreeMap<Name, BTreeMap<Name, Mooring>>,
+    moorings: BTreeMap<Name, BTreeMap<Name, ImportBinding>>,
 }
 
-impl Retried {
-    fn of(machine: &Machine) -> Option<Retried> {
+impl RetrySection {
+    fn of(machine: &Machine) -> Option<RetrySection> {
         let delayed = machine.all_proxies().filter(|proxy| !proxy.delays.is_empty());
         let moored = machine.bridges().filter(|bridge| !bridge.moorings.is_empty());
-        let retried = Retried {
+        let retried = RetrySection {
             delays: delayed.map(|proxy| (proxy.id(), proxy.delays.clone())).collect(),
             moorings: moored.map(|bridge| (bridge.name.clone(), bridge.moorings.clone())).collect(),
         };
@@ -133,10 +135,10 @@ impl Machine {
             return Machine { lanes: BTreeMap::new(), ..self.clone() }.encode();
         }
         let mut out = MAGIC.to_vec();
-        let bridged = Bridged::of(self);
+        let bridged = BridgeSection::of(self);
         let dated = self.channels().map(|channel| (channel.id(), &channel.crossings.dated));
         let dated: BTreeMap<ChannelId, &Dated> = dated.filter(|(_, of)| !of.is_empty()).collect();
-        let retried = Retried::of(self);
+        let retried = RetrySection::of(self);
         let version = match bridged {
             _ if retried.is_some() => RETRIED,
             None => PLAIN,
@@ -164,16 +166,16 @@ impl Machine {
     }
 
     /// Decodes an image; refuses one whose facts do not add up to its hash.
-    pub fn decode(image: &[u8]) -> Result<Machine, ImageError> {
-        let rest = image.strip_prefix(MAGIC).ok_or(ImageError::Magic)?;
-        let (version, rest) = rest.split_first().ok_or(ImageError::Magic)?;
+    pub fn decode(image: &[u8]) -> Result<Machine, SnapshotError> {
+        let rest = image.strip_prefix(MAGIC).ok_or(SnapshotError::Magic)?;
+        let (version, rest) = rest.split_first().ok_or(SnapshotError::Magic)?;
         if ![PLAIN, BRIDGED, DATED, RETRIED].contains(version) {
-            return Err(ImageError::Version(*version));
+            return Err(SnapshotError::Version(*version));
         }
-        let (stored, mut rest) = rest.split_first_chunk().ok_or(ImageError::Magic)?;
+        let (stored, mut rest) = rest.split_first_chunk().ok_or(SnapshotError::Magic)?;
         let mut machine = Machine::from_facts(&mut rest)?;
         if *version >= BRIDGED {
-            let mut bridged: Bridged = take(&mut rest)?;
+            let mut bridged: BridgeSection = take(&mut rest)?;
             if *version >= DATED {
                 for (id, dated) in take::<BTreeMap<ChannelId, Dated>>(&mut rest)? {
                     bridged.crossings.entry(id).or_default().dated = dated;
@@ -182,22 +184,22 @@ impl Machine {
             bridged.restore(&mut machine)?;
         }
         if *version >= RETRIED {
-            take::<Retried>(&mut rest)?.restore(&mut machine);
+            take::<RetrySection>(&mut rest)?.restore(&mut machine);
         }
         if !rest.is_empty() {
-            return Err(ImageError::Parse(format!("{} bytes follow its end", rest.len())));
+            return Err(SnapshotError::Parse(format!("{} bytes follow its end", rest.len())));
         }
         machine.resum();
         let (stored, found) = (u64::from_le_bytes(*stored), machine.hash());
         if stored != found && !planted(Bug::SnapshotCrcIgnored) {
-            return Err(ImageError::Hash { stored, found });
+            return Err(SnapshotError::Hash { stored, found });
         }
         machine.derive();
-        machine.check_ledger().map_err(ImageError::Ledger)?;
+        machine.check_ledger().map_err(SnapshotError::Ledger)?;
         Ok(machine)
     }
 
-    fn from_facts(rest: &mut &[u8]) -> Result<Machine, ImageError> {
+    fn from_facts(rest: &mut &[u8]) -> Result<Machine, SnapshotError> {
         let globals: Globals = take(rest)?;
         let mut machine = Machine::new();
         machine.channels.clear();
@@ -210,14 +212,14 @@ impl Machine {
         for _ in 0..take::<usize>(rest)? {
             let channel: Channel = take(rest)?;
             if !channel.is_sound() {
-                return Err(ImageError::Parse(format!("channel {} is misshapen", channel.id())));
+                return Err(SnapshotError::Parse(format!("channel {} is misshapen", channel.id())));
             }
             machine.channels.insert(channel.id(), Arc::new(channel));
         }
         for _ in 0..take::<usize>(rest)? {
             let proxy: Proxy = take(rest)?;
             if !proxy.is_sound() {
-                return Err(ImageError::Parse(format!("proxy {} is misshapen", proxy.id())));
+                return Err(SnapshotError::Parse(format!("proxy {} is misshapen", proxy.id())));
             }
             machine.proxies.insert(proxy.id(), Arc::new(proxy));
         }
@@ -263,9 +265,9 @@ fn put<T: Serialize>(out: &mut Vec<u8>, value: &T) {
     }
 }
 
-fn take<T: DeserializeOwned>(rest: &mut &[u8]) -> Result<T, ImageError> {
+fn take<T: DeserializeOwned>(rest: &mut &[u8]) -> Result<T, SnapshotError> {
     let (value, after) =
-        postcard::take_from_bytes(rest).map_err(|error| ImageError::Parse(error.to_string()))?;
+        postcard::take_from_bytes(rest).map_err(|error| SnapshotError::Parse(error.to_string()))?;
     *rest = after;
     Ok(value)
 }

@@ -4,9 +4,9 @@ use std::collections::VecDeque;
 
 use serde::{Deserialize, Serialize};
 
-use super::fact::{self, Kind, Sum};
+use super::fact::{self, HashKind, HashSum};
 use super::{PublishRun, Published};
-use crate::types::{ChannelId, LaneId, Name, Opener, Qos, Rejection, Seq, Stamp, limits};
+use crate::types::{ChannelId, LaneId, Name, Opener, Qos, Rejection, Seq, Timestamp, limits};
 
 /// Consecutive lane sequences with a common fate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -58,7 +58,7 @@ pub struct Lane {
     opener: Opener,
     /// The epoch since which only that client has opened it.
     held_since: u32,
-    pub(super) last_used: Stamp,
+    pub(super) last_used: Timestamp,
     pub(super) next_sequence: u64,
     pub(super) runs: VecDeque<Run>,
     #[serde(skip)]
@@ -67,7 +67,7 @@ pub struct Lane {
     #[serde(skip)]
     pub(super) places: usize,
     #[serde(skip)]
-    pub(super) sum: Sum,
+    pub(super) sum: HashSum,
 }
 
 impl Lane {
@@ -77,7 +77,7 @@ impl Lane {
         (channel, admin): (ChannelId, Name),
         name: Option<Name>,
         opener: Opener,
-        now: Stamp,
+        now: Timestamp,
     ) -> Lane {
         Lane {
             id,
@@ -94,7 +94,7 @@ impl Lane {
             runs: VecDeque::new(),
             remembered: 0,
             places: 0,
-            sum: Sum::default(),
+            sum: HashSum::default(),
         }
     }
 
@@ -146,26 +146,26 @@ impl Lane {
     }
 
     /// When it was opened or published on last.
-    pub fn last_used(&self) -> Stamp {
+    pub fn last_used(&self) -> Timestamp {
         self.last_used
     }
 
     /// Whether it has been idle for [`limits::LANE_IDLE_MS`] at `now`, and goes. One that something is set
     /// for stays: it would come back without.
-    pub fn is_idle(&self, now: Stamp) -> bool {
+    pub fn is_idle(&self, now: Timestamp) -> bool {
         let unset = self.qos.is_empty() && !self.suspended;
         unset && self.last_used.plus_millis(limits::LANE_IDLE_MS) <= now
     }
 
     /// Whether it may go earlier where lanes are short: nobody can open it again by name, and whoever is
     /// connected would have used it by `now`.
-    pub(super) fn is_spare(&self, now: Stamp) -> bool {
+    pub(super) fn is_spare(&self, now: Timestamp) -> bool {
         let unset = self.qos.is_empty() && !self.suspended;
         unset && self.name.is_none() && self.last_used.plus_millis(limits::LANE_SPARE_MS) <= now
     }
 
     /// `opener` opens it again under `epoch`, a later one: everybody else is fenced.
-    pub(super) fn reopen(&mut self, epoch: u32, opener: Opener, now: Stamp) {
+    pub(super) fn reopen(&mut self, epoch: u32, opener: Opener, now: Timestamp) {
         if opener.client != self.opener.client {
             self.held_since = epoch;
         }
@@ -292,8 +292,8 @@ impl Lane {
         ];
         self.sum
             .value()
-            .wrapping_add(fact::of_value(Kind::LaneDefinition, &definition))
-            .wrapping_add(fact::of_words(Kind::LaneProgress, progress))
+            .wrapping_add(fact::of_value(HashKind::LaneDefinition, &definition))
+            .wrapping_add(fact::of_words(HashKind::LaneProgress, progress))
     }
 
     /// Computes what is kept beside the runs anew, as after decoding.
@@ -317,5 +317,5 @@ fn run_fact(lane: LaneId, run: &Run) -> u64 {
     // Channel sequences begin at 1 and never get to the end: both are free, for skipped and unknown.
     let seq = run.first_seq.map_or(0, |seq| if seq == 0 { Seq::MAX } else { seq });
     let position = u64::from(lane.position);
-    fact::of_words(Kind::LaneRun, [lane.index, position, run.first_sequence, run.count, seq])
+    fact::of_words(HashKind::LaneRun, [lane.index, position, run.first_sequence, run.count, seq])
 }

@@ -85,17 +85,25 @@ pub use bridge::Bridge;
 pub(crate) use bridge::is_of_bridge;
 pub use channel::Channel;
 pub use command::{
-    Batch, Command, LaneTarget, LetterFate, LetterRun, Publish, PublishRun, Published, ReplayTo,
-    Reply, Settle, SettlePart, Settled, Target,
+    Batch, Command, DeadLetterEffect, DeadLetterRun, LaneTarget, Publish, PublishRun, Published,
+    ReplayTo, Reply, Settle, SettlePart, Settled, Target,
 };
-pub use dead_letters::{DeadLetter, LetterCounts};
-pub use image::ImageError;
+pub use dead_letters::{DeadLetter, DeadLetterCounts};
+pub use image::SnapshotError;
 pub use lane::Lane;
 pub use live::LiveRun;
 pub use loss::Loss;
-pub use mooring::Mooring;
+pub use mooring::ImportBinding;
 pub use proxy::Proxy;
-pub use sighting::{Sighting, Speaker};
-pub use slot::{Mark, Slot, Tally};
+pub use sighting::{ClusterReportRecord, ReporterId};
+pub use slot::{DeliveryAttributes, Slot, Tally};
 pub use state::Machine;
 pub use transient::SEQUENCE_BLOCK;
+
+// Former names, for programs that use them.
+#[doc(hidden)]
+pub use self::{
+    ClusterReportRecord as Sighting, DeadLetterCounts as LetterCounts,
+    DeadLetterEffect as LetterFate, DeadLetterRun as LetterRun, DeliveryAttributes as Mark,
+    ImportBinding as Mooring, ReporterId as Speaker, SnapshotError as ImageError,
+};

@@ -10,11 +10,11 @@ use serde::{Deserialize, Serialize};
 
 use super::Channel;
 use crate::planted::{Bug, planted};
-use crate::types::{ClusterId, ProxyId, Seq, Stamp, Start, limits};
+use crate::types::{ClusterId, ProxyId, Seq, Start, Timestamp, limits};
 
 /// The proxies that one import has consumed from.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Mooring {
+pub struct ImportBinding {
     /// The cluster that has them.
     pub peer: ClusterId,
     /// The present one, unless it is known to be gone.
@@ -22,16 +22,16 @@ pub struct Mooring {
     /// How often one was gone, and with it what the peer kept for it alone.
     pub lost: u64,
     /// When the present one was found, by the time here.
-    pub found: Stamp,
+    pub found: Timestamp,
     /// When the first one was.
-    began: Stamp,
+    began: Timestamp,
     /// The last [`limits::FORMER_PROXIES_MAX`] that are gone.
     former: VecDeque<ProxyId>,
 }
 
-impl Mooring {
-    pub(super) fn new((peer, proxy): (ClusterId, ProxyId), now: Stamp) -> Mooring {
-        Mooring {
+impl ImportBinding {
+    pub(super) fn new((peer, proxy): (ClusterId, ProxyId), now: Timestamp) -> ImportBinding {
+        ImportBinding {
             peer,
             proxy: Some(proxy),
             lost: 0,
@@ -42,7 +42,7 @@ impl Mooring {
     }
 
     /// The import consumes from this proxy now. `peer` may be a cluster restored from the one before.
-    pub(super) fn move_to(&mut self, (peer, proxy): (ClusterId, ProxyId), now: Stamp) {
+    pub(super) fn move_to(&mut self, (peer, proxy): (ClusterId, ProxyId), now: Timestamp) {
         let before = self.proxy.replace(proxy);
         if before != self.proxy {
             self.former.extend(before.filter(|_| !planted(Bug::FormerForgotten)));
@@ -71,12 +71,12 @@ impl Mooring {
         if planted(Bug::ImportBeginsAnew) {
             return Start::New;
         }
-        Start::Time(self.began.millis_since(Stamp(0)).saturating_sub(limits::PEER_SKEW_MS))
+        Start::Time(self.began.millis_since(Timestamp(0)).saturating_sub(limits::PEER_SKEW_MS))
     }
 
     /// Whether a former proxy was done with the event that the peer accepted as `seq` at that time.
     /// `into`: the channel here.
-    pub fn had(&self, into: &Channel, seq: Seq, accepted: Stamp) -> bool {
+    pub fn had(&self, into: &Channel, seq: Seq, accepted: Timestamp) -> bool {
         self.former.iter().any(|proxy| into.crossings.passed((self.peer, *proxy), seq, accepted))
     }
 }
@@ -88,15 +88,15 @@ mod tests {
     #[test]
     fn proxies_of_a_history_that_was_undone_vouch_for_nothing() {
         let at = |peer, proxy| (ClusterId(peer), ProxyId(proxy));
-        let mut mooring = Mooring::new(at(1, 3), Stamp(1));
+        let mut mooring = ImportBinding::new(at(1, 3), Timestamp(1));
         for proxy in [4, 5, 6, 5] {
-            mooring.move_to(at(1, proxy), Stamp(2));
+            mooring.move_to(at(1, proxy), Timestamp(2));
         }
         assert_eq!(mooring.former, [3, 4].map(ProxyId), "5 is back, so 6 never was");
         [at(1, 4), at(1, 5), at(2, 3)].into_iter().for_each(|taken| mooring.give_up(taken));
-        mooring.move_to(at(1, 7), Stamp(3));
+        mooring.move_to(at(1, 7), Timestamp(3));
         assert_eq!(mooring.former, [ProxyId(3)], "4 and 5 bring the events of others now");
-        mooring.move_to(at(2, 7), Stamp(4));
+        mooring.move_to(at(2, 7), Timestamp(4));
         assert_eq!((mooring.former.len(), mooring.lost), (0, 5), "restored, with the proxy");
     }
 }

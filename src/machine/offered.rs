@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
-use super::fact::{self, Kind};
+use super::fact::{self, HashKind};
 #[cfg(not(test))]
 use crate::types::limits::TYPES_PER_CHANNEL_MAX;
 use crate::types::{EventType, TypeId, TypeRef};
@@ -41,7 +41,7 @@ struct Offer {
 
 impl Offer {
     fn new(name: EventType) -> Offer {
-        let hash = fact::of_value(Kind::EventType, &name);
+        let hash = fact::of_value(HashKind::EventType, &name);
         Offer { name: Arc::new(name), hash, retained: 0 }
     }
 }

@@ -8,35 +8,35 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::fact::{self, Kind};
-use super::history::History;
+use super::fact::{self, HashKind};
+use super::history::SenderHistory;
 #[cfg(not(test))]
 use crate::types::limits::CROSSINGS_MAX;
 use crate::types::limits::ORIGIN_RUNS_MAX;
-use crate::types::{ChannelId, ClusterId, Place, ProxyId, SeqRange, SeqRanges, Stamp};
+use crate::types::{ChannelId, ClusterId, HopPosition, ProxyId, SeqRange, SeqRanges, Timestamp};
 
 /// Few, so that tests get there.
 #[cfg(test)]
 const CROSSINGS_MAX: usize = 3;
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
-struct Origin {
+struct OriginRecord {
     taken: SeqRanges,
-    history: History<SeqRanges>,
-    used: Stamp,
+    history: SenderHistory<SeqRanges>,
+    used: Timestamp,
 }
 
 /// What a channel took, by the proxies that it left its first clusters from.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
-pub(super) struct Origins(BTreeMap<(ClusterId, ProxyId), Origin>);
+pub(super) struct OriginDedup(BTreeMap<(ClusterId, ProxyId), OriginRecord>);
 
-impl Origins {
+impl OriginDedup {
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
     /// Whether the event that had this place in its first cluster was taken.
-    pub fn has(&self, cluster: ClusterId, place: Place) -> bool {
+    pub fn has(&self, cluster: ClusterId, place: HopPosition) -> bool {
         let Some(origin) = self.0.get(&(cluster, place.proxy)) else { return false };
         let taken = origin.history.of(&origin.taken, place.seq, place.accepted);
         taken.is_some_and(|taken| taken.contains(place.seq))
@@ -44,15 +44,18 @@ impl Origins {
 
     /// It was taken. Beyond the limits what was used longest ago is forgotten, and the older half of an
     /// origin's runs.
-    pub fn take(&mut self, cluster: ClusterId, place: Place, now: Stamp) {
-        let Place { proxy, seq, accepted } = place;
+    pub fn take(&mut self, cluster: ClusterId, place: HopPosition, now: Timestamp) {
+        let HopPosition { proxy, seq, accepted } = place;
         if !self.0.contains_key(&(cluster, proxy)) && self.0.len() >= CROSSINGS_MAX {
             let oldest = self.0.iter().min_by_key(|(key, origin)| (origin.used, **key));
             let oldest = oldest.map(|(key, _)| *key);
             oldest.and_then(|oldest| self.0.remove(&oldest));
         }
-        let begun =
-            || Origin { taken: SeqRanges::new(), history: History::new(seq, accepted), used: now };
+        let begun = || OriginRecord {
+            taken: SeqRanges::new(),
+            history: SenderHistory::new(seq, accepted),
+            used: now,
+        };
         let origin = self.0.entry((cluster, proxy)).or_insert_with(begun);
         origin.used = now;
         let taken = origin.history.enter(&mut origin.taken, (seq, accepted), SeqRanges::new());
@@ -70,7 +73,8 @@ impl Origins {
 
     /// Hash of all facts.
     pub fn hash(&self, channel: ChannelId) -> u64 {
-        let facts = self.0.iter().map(|origin| fact::of_value(Kind::Origin, &(channel, origin)));
+        let facts =
+            self.0.iter().map(|origin| fact::of_value(HashKind::Origin, &(channel, origin)));
         facts.fold(0, u64::wrapping_add)
     }
 }
@@ -81,11 +85,11 @@ mod tests {
 
     #[test]
     fn runs_without_end_are_forgotten_from_the_oldest_on() {
-        let mut origins = Origins::default();
+        let mut origins = OriginDedup::default();
         let cluster = ClusterId(1);
-        let place = |seq| Place { proxy: ProxyId(3), seq, accepted: Stamp(seq) };
+        let place = |seq| HopPosition { proxy: ProxyId(3), seq, accepted: Timestamp(seq) };
         let last = 2 * ORIGIN_RUNS_MAX as u64 + 3;
-        (1..=last).step_by(2).for_each(|seq| origins.take(cluster, place(seq), Stamp(1)));
+        (1..=last).step_by(2).for_each(|seq| origins.take(cluster, place(seq), Timestamp(1)));
         assert!(!origins.has(cluster, place(1)) && !origins.has(cluster, place(last - 1)));
         assert!(origins.has(cluster, place(last)));
         assert!(origins.has(cluster, place(last - ORIGIN_RUNS_MAX as u64)));

@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::fact::{self, Kind, Sum};
+use super::fact::{self, HashKind, HashSum};
 use super::settled::Settled;
 use crate::types::{
-    ChannelId, Counts, Delay, Member, Name, ProxyId, Qos, Seq, SeqRange, Service, Stamp,
-    Subscription,
+    ChannelId, ConsumerIdentity, Counts, Delay, Name, ProxyId, ProxyQos, Qos, Seq, SeqRange,
+    Subscription, Timestamp,
 };
 
 /// A durable proxy of a channel.
@@ -26,7 +26,7 @@ pub struct Proxy {
     pub(super) types: Subscription,
     /// What its own settings, its admin's and its channel's come to.
     #[serde(skip)]
-    pub(super) service: Service,
+    pub(super) service: ProxyQos,
     /// Whether it delivers nothing, by its own definition or its admin's.
     #[serde(skip)]
     pub(super) rests: bool,
@@ -34,11 +34,11 @@ pub struct Proxy {
     #[serde(skip)]
     pub(super) picks: bool,
     /// Of an exclusive proxy: whose turn it is, if anybody's.
-    pub(super) holder: Option<Member>,
+    pub(super) holder: Option<ConsumerIdentity>,
     /// The token of the latest holder; 0: there was none.
     fencing: u64,
     /// When somebody last consumed, as far as is on record.
-    pub(super) last_active: Stamp,
+    pub(super) last_active: Timestamp,
     /// Raised whenever the definition changes; settlements name the one they were judged under.
     pub(super) revision: u64,
     pub(super) start_seq: Seq,
@@ -46,7 +46,7 @@ pub struct Proxy {
     /// Counted deliveries of unsettled events, so that a poison event stays bounded.
     pub(super) attempts: BTreeMap<Seq, u32>,
     #[serde(skip)]
-    pub(super) attempts_sum: Sum,
+    pub(super) attempts_sum: HashSum,
     /// Of unsettled events. Written apart: builds of before protocol version 12 know of none.
     #[serde(skip)]
     pub(super) delays: BTreeMap<Seq, Delay>,
@@ -67,17 +67,17 @@ impl Proxy {
             qos: Qos::default(),
             suspended: false,
             types: Subscription::default(),
-            service: Service::default(),
+            service: ProxyQos::default(),
             rests: false,
             picks: false,
             holder: None,
             fencing: 0,
-            last_active: Stamp::default(),
+            last_active: Timestamp::default(),
             revision: 1,
             start_seq,
             settled: Settled::new(id, start_seq),
             attempts: BTreeMap::new(),
-            attempts_sum: Sum::default(),
+            attempts_sum: HashSum::default(),
             delays: BTreeMap::new(),
         }
     }
@@ -105,7 +105,7 @@ impl Proxy {
     }
 
     /// What holds for it, inherited or its own.
-    pub fn service(&self) -> &Service {
+    pub fn service(&self) -> &ProxyQos {
         &self.service
     }
 
@@ -130,7 +130,7 @@ impl Proxy {
     }
 
     /// Of an exclusive proxy: whose turn it is, if anybody's.
-    pub fn holder(&self) -> Option<Member> {
+    pub fn holder(&self) -> Option<ConsumerIdentity> {
         self.holder
     }
 
@@ -145,12 +145,12 @@ impl Proxy {
     }
 
     /// When somebody last consumed from it, as far as is on record; at first, when it was created.
-    pub fn last_active(&self) -> Stamp {
+    pub fn last_active(&self) -> Timestamp {
         self.last_active
     }
 
     /// Whether it had no consumer for as long as it may be without, as far as is on record.
-    pub fn is_inactive(&self, now: Stamp) -> bool {
+    pub fn is_inactive(&self, now: Timestamp) -> bool {
         let patience = self.service.inactivity_ms;
         patience > 0 && self.last_active.plus_millis(patience) <= now
     }
@@ -220,19 +220,19 @@ impl Proxy {
     pub(super) fn hash(&self) -> u64 {
         let definition = (self.id, self.channel, &self.name, self.revision, self.start_seq);
         let qos = (self.id, &self.admin, &self.qos, self.suspended, &self.types);
-        let activity = fact::of_words(Kind::Activity, [self.id.0, self.last_active.0]);
+        let activity = fact::of_words(HashKind::Activity, [self.id.0, self.last_active.0]);
         let hold = (self.id, self.holder, self.fencing);
-        let hold = if self.fencing > 0 { fact::of_value(Kind::Hold, &hold) } else { 0 };
+        let hold = if self.fencing > 0 { fact::of_value(HashKind::Hold, &hold) } else { 0 };
         let delay = |(seq, delay): (&Seq, &Delay)| {
-            fact::of_words(Kind::Delay, [self.id.0, *seq, delay.until.0, delay.failed.into()])
+            fact::of_words(HashKind::Delay, [self.id.0, *seq, delay.until.0, delay.failed.into()])
         };
-        fact::of_value(Kind::ProxyDefinition, &definition)
+        fact::of_value(HashKind::ProxyDefinition, &definition)
             .wrapping_add(hold)
             .wrapping_add(activity)
-            .wrapping_add(fact::of_value(Kind::ProxyQos, &qos))
+            .wrapping_add(fact::of_value(HashKind::ProxyQos, &qos))
             .wrapping_add(self.settled.hash())
             .wrapping_add(self.attempts_sum.value())
-            .wrapping_add(self.delays.iter().map(delay).collect::<Sum>().value())
+            .wrapping_add(self.delays.iter().map(delay).collect::<HashSum>().value())
     }
 
     /// Gives it another id.
@@ -249,5 +249,5 @@ impl Proxy {
 }
 
 fn attempts_fact(proxy: ProxyId, seq: Seq, count: u32) -> u64 {
-    fact::of_words(Kind::Attempts, [proxy.0, seq, u64::from(count)])
+    fact::of_words(HashKind::Attempts, [proxy.0, seq, u64::from(count)])
 }

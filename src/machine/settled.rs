@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::fact::{self, Kind, Sum};
+use super::fact::{self, HashKind, HashSum};
 use super::sequences::SeqSet;
 use crate::planted::{Bug, planted};
 use crate::types::{Counts, Outcome, ProxyId, Seq, SeqRange, SeqRanges};
@@ -187,13 +187,13 @@ impl Settled {
     }
 
     fn border(&self, seq: Seq, outcome: Outcome, border: Border) -> u64 {
-        fact::of_words(Kind::Settled, [self.proxy.0, seq, outcome as u64, border as u64])
+        fact::of_words(HashKind::Settled, [self.proxy.0, seq, outcome as u64, border as u64])
     }
 
     /// Hash of the floor and the counters.
     fn progress_fact(&self) -> u64 {
         let [a, b, c, d, e, f] = Outcome::ALL.map(|outcome| self.counts.get(outcome));
-        fact::of_words(Kind::ProxyProgress, [self.proxy.0, self.floor, a, b, c, d, e, f])
+        fact::of_words(HashKind::ProxyProgress, [self.proxy.0, self.floor, a, b, c, d, e, f])
     }
 
     /// Hash of all facts. Costs some nanoseconds for each run above the floor.
@@ -201,8 +201,8 @@ impl Settled {
         self.progress_fact().wrapping_add(self.borders().value())
     }
 
-    fn borders(&self) -> Sum {
-        let mut sum = Sum::default();
+    fn borders(&self) -> HashSum {
+        let mut sum = HashSum::default();
         let mut from = Some(0);
         while let Some(run) = from.and_then(|from| self.above.run_from(from)) {
             from = Some(run.first);

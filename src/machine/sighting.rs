@@ -3,15 +3,15 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use crate::types::{Name, Stamp, TokenDigest};
+use crate::types::{Name, Timestamp, TokenDigest};
 
 /// Who speaks: a member cluster, by its token, or another by the name that it gives itself.
-pub type Speaker = (Option<TokenDigest>, Name);
+pub type ReporterId = (Option<TokenDigest>, Name);
 
 /// A report that is remembered.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Sighting {
-    pub at: Stamp,
+pub struct ClusterReportRecord {
+    pub at: Timestamp,
     /// Opaque here.
     pub report: Bytes,
 }

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::types::{EventQos, OrderKey, PayloadKey, Stamp, Supply, TypeId, TypeRef};
+use crate::types::{EventQos, LaneQos, OrderKey, PayloadKey, Timestamp, TypeId, TypeRef};
 
 /// What the machine knows of one retained event.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -12,8 +12,8 @@ pub struct Slot {
     /// Size of the event in bytes, header and body.
     pub size: u32,
     /// When it was accepted.
-    pub accepted: Stamp,
-    pub mark: Mark,
+    pub accepted: Timestamp,
+    pub mark: DeliveryAttributes,
     /// The number of its type in its channel.
     pub kind: TypeId,
     /// What it is ordered by.
@@ -25,28 +25,28 @@ pub struct Slot {
 /// What an event asks of its delivery, once what its supplier's side says is counted in. Fixed when it is
 /// accepted; all 0 for nearly all events.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Mark {
+pub struct DeliveryAttributes {
     /// Greater is more urgent.
     pub priority: i16,
     /// Not to be delivered before; 0: at once.
-    pub start: Stamp,
+    pub start: Timestamp,
     /// It expires then, of stop time and timeout the earlier; 0: never.
-    pub stop: Stamp,
+    pub stop: Timestamp,
     /// A dead letter that was replayed: somebody may have had it before, and its payload is older
     /// than what lies before it in the channel.
     pub again: bool,
 }
 
-impl Mark {
+impl DeliveryAttributes {
     /// What an event asks for, accepted `now`; what it does not say its supply does.
-    pub(super) fn new(asks: EventQos, supply: &Supply, now: Stamp) -> Mark {
+    pub(super) fn new(asks: EventQos, supply: &LaneQos, now: Timestamp) -> DeliveryAttributes {
         let timeout_ms = match asks.timeout_ms {
             0 => supply.timeout_ms,
             own => own.into(),
         };
         let timeout = (timeout_ms > 0).then(|| now.plus_millis(timeout_ms));
-        let moment = |ms: u64| (ms > 0).then(|| Stamp(0).plus_millis(ms));
-        Mark {
+        let moment = |ms: u64| (ms > 0).then(|| Timestamp(0).plus_millis(ms));
+        DeliveryAttributes {
             priority: if asks.priority == 0 { supply.priority } else { asks.priority },
             start: moment(asks.start_ms).unwrap_or_default(),
             stop: moment(asks.stop_ms).into_iter().chain(timeout).min().unwrap_or_default(),
@@ -60,14 +60,14 @@ impl Mark {
 pub(super) struct Arrival<'a> {
     /// Bytes, header and body.
     pub size: u32,
-    pub mark: Mark,
+    pub mark: DeliveryAttributes,
     pub kind: TypeRef<'a>,
     pub order_key: OrderKey,
 }
 
 /// What must not be exceeded while somebody waits; 0 events: no limit.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Room {
+pub(super) struct QueueLimit {
     pub bytes: u64,
     pub events: u64,
     /// Whether there may be more types than a channel may have.
@@ -76,13 +76,13 @@ pub(super) struct Room {
 
 /// What an event did not find in its channel.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Lack {
+pub(super) enum ExceededLimit {
     Room,
     /// A number for its type.
     Types,
 }
 
-impl Room {
+impl QueueLimit {
     pub(super) fn is_full(self, pending: Tally, size: u32) -> bool {
         pending.bytes.saturating_add(u64::from(size)) > self.bytes
             || (self.events > 0 && pending.events >= self.events)
@@ -91,7 +91,7 @@ impl Room {
 
 impl Slot {
     /// The same event on its way into another place, where it asks for this.
-    pub(super) fn arrival<'a>(&self, mark: Mark, kind: TypeRef<'a>) -> Arrival<'a> {
+    pub(super) fn arrival<'a>(&self, mark: DeliveryAttributes, kind: TypeRef<'a>) -> Arrival<'a> {
         Arrival { size: self.size, mark, kind, order_key: self.order_key }
     }
 

@@ -13,13 +13,13 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::chunk::Chunk;
-use super::fact::{self, Kind, Sum};
+use super::fact::{self, HashKind, HashSum};
 use super::live::LiveRun;
 use super::offered::Offered;
 use super::sequences::SeqSet;
 use super::shared;
-use super::slot::{Arrival, Lack, Mark, Room, Slot, Tally};
-use crate::types::{ChannelId, History, PayloadKey, Seq, SeqRange, Stamp, TypeId};
+use super::slot::{Arrival, DeliveryAttributes, ExceededLimit, QueueLimit, Slot, Tally};
+use crate::types::{ChannelId, History, PayloadKey, Seq, SeqRange, Timestamp, TypeId};
 
 /// Slots per chunk. What a chunk holds is part of the state hash, so this is part of the format.
 #[cfg(not(test))]
@@ -52,7 +52,7 @@ pub(super) struct Slots {
     #[serde(skip)]
     retained: Tally,
     #[serde(skip)]
-    sum: Sum,
+    sum: HashSum,
 }
 
 fn place(seq: Seq) -> (u64, usize) {
@@ -70,23 +70,23 @@ fn last_of(chunk: u64) -> Seq {
 
 /// What an event's type adds to its fact while it is retained.
 fn type_fact(channel: ChannelId, seq: Seq, hash: Option<u64>) -> u64 {
-    hash.map_or(0, |hash| fact::of_words(Kind::SlotType, [channel.0, seq, hash]))
+    hash.map_or(0, |hash| fact::of_words(HashKind::SlotType, [channel.0, seq, hash]))
 }
 
 fn slot_fact(channel: ChannelId, seq: Seq, slot: &Slot) -> u64 {
     let place = u64::from(slot.position) << 32 | u64::from(slot.size);
     let mut slot_fact =
-        fact::of_words(Kind::Slot, [channel.0, seq, slot.index, place, slot.accepted.0]);
+        fact::of_words(HashKind::Slot, [channel.0, seq, slot.index, place, slot.accepted.0]);
     if !slot.order_key.is_none() {
         let words = [channel.0, seq, slot.order_key.0.into()];
-        slot_fact = slot_fact.wrapping_add(fact::of_words(Kind::OrderKey, words));
+        slot_fact = slot_fact.wrapping_add(fact::of_words(HashKind::OrderKey, words));
     }
-    if slot.mark == Mark::default() {
+    if slot.mark == DeliveryAttributes::default() {
         return slot_fact;
     }
-    let Mark { priority, start, stop, again } = slot.mark;
+    let DeliveryAttributes { priority, start, stop, again } = slot.mark;
     let words = [channel.0, seq, priority as u64, start.0, stop.0, u64::from(again)];
-    slot_fact.wrapping_add(fact::of_words(Kind::Mark, words))
+    slot_fact.wrapping_add(fact::of_words(HashKind::Mark, words))
 }
 
 impl Slots {
@@ -102,7 +102,7 @@ impl Slots {
             history_bytes: 0,
             pending: Tally::default(),
             retained: Tally::default(),
-            sum: Sum::default(),
+            sum: HashSum::default(),
         }
     }
 
@@ -186,7 +186,7 @@ impl Slots {
     }
 
     /// The first retained event accepted then or later. Events are accepted in the order of time.
-    pub fn first_since(&self, accepted: Stamp) -> Option<Seq> {
+    pub fn first_since(&self, accepted: Timestamp) -> Option<Seq> {
         let late = |chunk: &Chunk| chunk.last_accepted().is_some_and(|last| last >= accepted);
         let (number, _) = self.chunks.iter().find(|(_, chunk)| late(chunk))?;
         let mut slots = self.iter_from(first_of(*number));
@@ -203,7 +203,7 @@ impl Slots {
             chunk
                 .iter(if *number == start { offset } else { 0 })
                 .map(move |(place, slot)| (first + place as u64, slot))
-                .filter(|(_, slot)| slot.mark != Mark::default())
+                .filter(|(_, slot)| slot.mark != DeliveryAttributes::default())
                 .filter(|(seq, slot)| slot.waiting > 0 || self.stays(*seq))
         })
     }
@@ -233,11 +233,11 @@ impl Slots {
     /// were appended, and what the next lacked. History gives way to a new type; else the caller trims.
     pub fn append<'a>(
         &mut self,
-        (mut key, now): (PayloadKey, Stamp),
+        (mut key, now): (PayloadKey, Timestamp),
         waiting: u32,
-        room: Room,
+        room: QueueLimit,
         arrivals: impl Iterator<Item = Arrival<'a>>,
-    ) -> (u64, Option<Lack>) {
+    ) -> (u64, Option<ExceededLimit>) {
         let start = self.next_seq;
         let mut arrivals = arrivals.peekable();
         let mut lack = None;
@@ -247,11 +247,11 @@ impl Slots {
                 && let Some(&Arrival { size, mark, kind, order_key }) = arrivals.peek()
             {
                 if waiting > 0 && room.is_full(self.pending, size) {
-                    lack = Some(Lack::Room);
+                    lack = Some(ExceededLimit::Room);
                     break;
                 }
                 let Some(kind) = self.offered.number(kind, room.types) else {
-                    lack = Some(Lack::Types);
+                    lack = Some(ExceededLimit::Types);
                     break;
                 };
                 let PayloadKey { index, position } = key;
@@ -271,7 +271,7 @@ impl Slots {
                 key.position = key.position.saturating_add(1);
                 arrivals.next();
             }
-            if lack == Some(Lack::Types) && self.free_a_type() {
+            if lack == Some(ExceededLimit::Types) && self.free_a_type() {
                 lack = None;
             }
         }
@@ -279,7 +279,7 @@ impl Slots {
     }
 
     /// Moves the start of the history forward until it is within the channel's limits.
-    pub fn trim(&mut self, history: &History, now: Stamp) {
+    pub fn trim(&mut self, history: &History, now: Timestamp) {
         let (next, young) = (self.next_seq, self.first_young(history, now));
         self.trim_while(|start, bytes| {
             next - start > history.events || bytes > history.bytes || start < young
@@ -287,16 +287,16 @@ impl Slots {
     }
 
     /// Whether a part of the history is too old.
-    pub fn has_old(&self, history: &History, now: Stamp) -> bool {
+    pub fn has_old(&self, history: &History, now: Timestamp) -> bool {
         history.age_ms > 0 && self.first_young(history, now) > self.history_start
     }
 
     /// The first event of the history that is not too old. Events are accepted in the order of time.
-    fn first_young(&self, history: &History, now: Stamp) -> Seq {
+    fn first_young(&self, history: &History, now: Timestamp) -> Seq {
         if history.age_ms == 0 {
             return self.history_start;
         }
-        let young = |accepted: Stamp| accepted.plus_millis(history.age_ms) > now;
+        let young = |accepted: Timestamp| accepted.plus_millis(history.age_ms) > now;
         let (number, offset) = place(self.history_start);
         let late = |chunk: &Chunk| chunk.last_accepted().is_some_and(young);
         let mut chunks = self.chunks.range(number..);
@@ -541,14 +541,14 @@ impl Slots {
     pub fn resum(&mut self, letters: impl Iterator<Item = Seq>) {
         self.kept = SeqSet::default();
         letters.for_each(|seq| self.kept.insert(SeqRange::one(seq)));
-        (self.sum, self.history_bytes) = (Sum::default(), 0);
+        (self.sum, self.history_bytes) = (HashSum::default(), 0);
         (self.pending, self.retained) = (Tally::default(), Tally::default());
         self.offered.forget_counts();
         let (channel, history_start) = (self.channel, self.history_start);
         for (number, chunk) in &mut self.chunks {
             let chunk = Arc::make_mut(chunk);
             chunk.forget_waiting();
-            let mut sum = Sum::default();
+            let mut sum = HashSum::default();
             for (seq, (_, slot)) in (first_of(*number)..).zip(chunk.iter(0)) {
                 sum.add(slot_fact(channel, seq, &slot));
                 sum.add(type_fact(channel, seq, self.offered.hash(slot.kind)));

@@ -3,18 +3,18 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::fact::{self, Kind};
-use super::{Bridge, Channel, Lane, Proxy, Sighting, Speaker, apply};
+use super::fact::{self, HashKind};
+use super::{Bridge, Channel, ClusterReportRecord, Lane, Proxy, ReporterId, apply};
 use crate::types::{
-    ChannelId, Interest, LaneId, MemberCluster, Name, ProxyId, Qos, Rejection, Seq, SeqRange, Side,
-    Stamp, Supply, Tenure, TokenDigest,
+    ChannelId, Interest, LaneId, LaneQos, MemberCluster, Name, ProxyId, Qos, Rejection, Seq,
+    SeqRange, Side, Tenure, Timestamp, TokenDigest,
 };
 
 /// The replicated machine. Cheap to clone: see the module.
 #[derive(Debug, Clone)]
 pub struct Machine {
     pub(super) applied: u64,
-    pub(super) stamp: Stamp,
+    pub(super) stamp: Timestamp,
     pub(super) tenure: Tenure,
     /// The last id given to a channel or proxy.
     pub(super) last_id: u64,
@@ -24,7 +24,7 @@ pub struct Machine {
     /// Clusters that may connect with a token of their own.
     pub(super) member_clusters: BTreeMap<Name, Arc<MemberCluster>>,
     /// What was heard of clusters, members or not.
-    pub(super) sightings: BTreeMap<Speaker, Sighting>,
+    pub(super) sightings: BTreeMap<ReporterId, ClusterReportRecord>,
     pub(super) bridges: BTreeMap<Name, Arc<Bridge>>,
     /// Bytes of events that the proxies of bridges, ours and others', did not want.
     pub(super) spared: BTreeMap<ProxyId, u64>,
@@ -35,7 +35,7 @@ pub struct Machine {
     /// No fact: whether this is the machine of those, beside the replicated one.
     pub(super) is_transient: bool,
     /// No fact: before this time no lane can be spare, as far as was looked.
-    pub(super) no_spare_before: Stamp,
+    pub(super) no_spare_before: Timestamp,
     /// No fact: what the last apply changed.
     pub(super) touched: BTreeSet<ChannelId>,
 }
@@ -51,7 +51,7 @@ impl Machine {
     pub fn new() -> Machine {
         let mut machine = Machine {
             applied: 0,
-            stamp: Stamp::default(),
+            stamp: Timestamp::default(),
             tenure: Tenure::default(),
             last_id: 0,
             channels: BTreeMap::new(),
@@ -64,7 +64,7 @@ impl Machine {
             names: BTreeMap::new(),
             best_effort: BTreeSet::new(),
             is_transient: false,
-            no_spare_before: Stamp(0),
+            no_spare_before: Timestamp(0),
             touched: BTreeSet::new(),
         };
         machine.add_channel(Name::default_channel(), Qos::default());
@@ -83,7 +83,7 @@ impl Machine {
     }
 
     /// Replicated time.
-    pub fn stamp(&self) -> Stamp {
+    pub fn stamp(&self) -> Timestamp {
         self.stamp
     }
 
@@ -143,7 +143,7 @@ impl Machine {
 
     /// What holds for a lane, its own or inherited. Refused while it takes no events: it or its
     /// supplier admin is suspended, or its channel is full; and if there is no such lane.
-    pub fn supply(&self, id: LaneId) -> Result<Supply, Rejection> {
+    pub fn supply(&self, id: LaneId) -> Result<LaneQos, Rejection> {
         let lane = self.lane(id).ok_or_else(apply::unknown_lane)?;
         let channel = self.channel(lane.channel()).ok_or_else(apply::unknown_lane)?;
         let supply = self.supply_of(channel, lane)?;
@@ -164,12 +164,12 @@ impl Machine {
     }
 
     /// What clusters last said of themselves, as far as it was written down.
-    pub fn sightings(&self) -> impl Iterator<Item = (&Speaker, &Sighting)> {
+    pub fn sightings(&self) -> impl Iterator<Item = (&ReporterId, &ClusterReportRecord)> {
         self.sightings.iter()
     }
 
     /// The same of one of them.
-    pub fn sighting(&self, speaker: &Speaker) -> Option<&Sighting> {
+    pub fn sighting(&self, speaker: &ReporterId) -> Option<&ClusterReportRecord> {
         self.sightings.get(speaker)
     }
 
@@ -250,10 +250,10 @@ impl Machine {
         let proxies = self.proxies.values().map(|proxy| proxy.hash());
         let lanes = self.lanes().map(Lane::hash);
         let clusters =
-            self.member_clusters().map(|member| fact::of_value(Kind::MemberCluster, &**member));
-        let sightings = self.sightings().map(|seen| fact::of_value(Kind::Sighting, &seen));
+            self.member_clusters().map(|member| fact::of_value(HashKind::MemberCluster, &**member));
+        let sightings = self.sightings().map(|seen| fact::of_value(HashKind::Sighting, &seen));
         let bridges = self.bridges().map(Bridge::hash);
-        let spared = self.spared.iter().map(|(id, n)| fact::of_words(Kind::Spared, [id.0, *n]));
+        let spared = self.spared.iter().map(|(id, n)| fact::of_words(HashKind::Spared, [id.0, *n]));
         channels
             .chain(proxies)
             .chain(lanes)
@@ -261,7 +261,7 @@ impl Machine {
             .chain(sightings)
             .chain(bridges)
             .chain(spared)
-            .fold(fact::of_words(Kind::Machine, globals), u64::wrapping_add)
+            .fold(fact::of_words(HashKind::Machine, globals), u64::wrapping_add)
     }
 
     /// The hash computed from every single fact instead of from kept sums.

@@ -15,11 +15,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::fact::Sum;
+use super::fact::HashSum;
 use super::settled::Settled;
 use super::slots::Slots;
 use super::{Channel, Lane, Machine, Proxy, Publish};
-use crate::types::{Bond, BridgeId, ChannelId, LaneId, ProxyId, Seq, Stamp, Tenure};
+use crate::types::{BridgeId, ChannelId, LaneId, PinnedClusters, ProxyId, Seq, Tenure, Timestamp};
 
 /// Sequences that belong to one entry of the log.
 #[cfg(not(test))]
@@ -35,7 +35,7 @@ impl Machine {
     }
 
     /// A machine for the best-effort channels of a tenure that began at `now`; it knows none yet.
-    pub fn transient(tenure: Tenure, now: Stamp) -> Machine {
+    pub fn transient(tenure: Tenure, now: Timestamp) -> Machine {
         let mut machine = Machine::new();
         machine.channels.clear();
         machine.names.clear();
@@ -67,7 +67,7 @@ impl Machine {
     }
 
     /// Where each bridge leads: what came from there is not for its exports.
-    fn bonds(&self) -> impl Iterator<Item = (BridgeId, Option<Bond>)> {
+    fn bonds(&self) -> impl Iterator<Item = (BridgeId, Option<PinnedClusters>)> {
         self.bridges().map(|bridge| (bridge.id(), bridge.bond()))
     }
 
@@ -175,7 +175,7 @@ impl Proxy {
         let mut proxy = self.clone();
         proxy.start_seq = seq;
         proxy.settled = Settled::new(self.id(), seq);
-        (proxy.attempts, proxy.attempts_sum) = (BTreeMap::new(), Sum::default());
+        (proxy.attempts, proxy.attempts_sum) = (BTreeMap::new(), HashSum::default());
         proxy
     }
 

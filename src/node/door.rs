@@ -11,7 +11,7 @@ use std::time::Duration;
 use tokio::sync::Semaphore;
 use tracing::{debug, warn};
 
-use super::token::Token;
+use super::token::Secret;
 use crate::env::Watch;
 use crate::transport::{ByteStream, FrameError, Listener, Reader, Writer, split};
 use crate::types::{ClusterId, Code, Rejection, TokenDigest, limits};
@@ -33,11 +33,11 @@ pub const PEER: &str = "peer";
 
 /// What a listener asks of its callers.
 #[derive(Debug)]
-pub struct Rules {
+pub struct ListenerConfig {
     /// Its name in logs and refusals: [`CLIENT`], [`ADMIN`] or [`PEER`].
     pub door: &'static str,
     pub services: &'static [Service],
-    pub token: Token,
+    pub token: Secret,
     /// Which setting holds the token, for the refusal.
     pub token_setting: &'static str,
     /// Connections at a time.
@@ -45,7 +45,7 @@ pub struct Rules {
 }
 
 /// A caller that was let in. Its hello is not answered yet.
-pub struct Visitor<S> {
+pub struct Connection<S> {
     pub hello: Hello,
     pub reader: Reader<S>,
     pub writer: Writer<S>,
@@ -55,7 +55,7 @@ pub struct Visitor<S> {
     pub door: &'static str,
 }
 
-impl<S: ByteStream> Visitor<S> {
+impl<S: ByteStream> Connection<S> {
     /// Answers the hello with a refusal and closes.
     pub async fn refuse(mut self, rejection: Rejection) {
         refuse(&mut self.writer, rejection).await;
@@ -63,20 +63,20 @@ impl<S: ByteStream> Visitor<S> {
 }
 
 /// What becomes of visitors.
-pub trait Reception<S>: Clone + Send + Sync + 'static {
+pub trait ConnectionHandler<S>: Clone + Send + Sync + 'static {
     /// The cluster callers must belong to, if this node belongs to one.
     fn cluster(&self) -> Option<ClusterId>;
 
     /// Serves one visitor to the end.
-    fn receive(&self, visitor: Visitor<S>) -> impl Future<Output = ()> + Send;
+    fn receive(&self, visitor: Connection<S>) -> impl Future<Output = ()> + Send;
 }
 
 /// Lets callers in until `closing` turns true; then lets nobody in and ends when the last caller
 /// has left. Dropping it ends their service at once.
 pub async fn open<L: Listener>(
     mut listener: L,
-    rules: Rules,
-    reception: impl Reception<L::Stream>,
+    rules: ListenerConfig,
+    reception: impl ConnectionHandler<L::Stream>,
     mut closing: Watch<bool>,
 ) {
     let rules = Arc::new(rules);
@@ -117,8 +117,8 @@ pub async fn open<L: Listener>(
 async fn answer<S: ByteStream>(
     stream: S,
     from: String,
-    rules: &Rules,
-    reception: impl Reception<S>,
+    rules: &ListenerConfig,
+    reception: impl ConnectionHandler<S>,
 ) {
     let (mut reader, mut writer) = split(stream, limits::HANDSHAKE_BYTES_MAX);
     let said = tokio::time::timeout(HELLO_MAX, reader.read()).await;
@@ -134,7 +134,7 @@ async fn answer<S: ByteStream>(
     };
     match hello.and_then(|hello| admit(hello, rules, reception.cluster())) {
         Ok(hello) => {
-            reception.receive(Visitor { hello, reader, writer, from, door: rules.door }).await
+            reception.receive(Connection { hello, reader, writer, from, door: rules.door }).await
         }
         Err(rejection) => {
             debug!(door = rules.door, from, %rejection, "a caller was refused");
@@ -147,7 +147,11 @@ async fn answer<S: ByteStream>(
 ///
 /// A member cluster is known by its token alone, and only the leader knows for sure whether it still is
 /// one: see [`super::reception`].
-fn admit(mut hello: Hello, rules: &Rules, cluster: Option<ClusterId>) -> Result<Hello, Rejection> {
+fn admit(
+    mut hello: Hello,
+    rules: &ListenerConfig,
+    cluster: Option<ClusterId>,
+) -> Result<Hello, Rejection> {
     if !rules.services.contains(&hello.service) {
         let message = match hello.service {
             Service::Data => {
@@ -190,7 +194,7 @@ fn nonsense(error: &FrameError) -> Rejection {
         .hint("speak the Aqueduct protocol; health checks belong to the http port")
 }
 
-async fn turn_away<S: ByteStream>(stream: S, rules: &Rules) {
+async fn turn_away<S: ByteStream>(stream: S, rules: &ListenerConfig) {
     let (_reader, mut writer) = split(stream, limits::HANDSHAKE_BYTES_MAX);
     let message = format!("the {} port has {} connections", rules.door, rules.connections_max);
     refuse(&mut writer, Rejection::new(Code::Overloaded, message).hint("use another node")).await;
@@ -224,12 +228,12 @@ mod tests {
     #[derive(Clone)]
     struct Host;
 
-    impl<S: ByteStream> Reception<S> for Host {
+    impl<S: ByteStream> ConnectionHandler<S> for Host {
         fn cluster(&self) -> Option<ClusterId> {
             Some(OURS)
         }
 
-        async fn receive(&self, mut visitor: Visitor<S>) {
+        async fn receive(&self, mut visitor: Connection<S>) {
             let welcome = Welcome {
                 version: visitor.hello.version(),
                 cluster: OURS,
@@ -250,10 +254,10 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("token");
         std::fs::write(&file, "the secret of this cluster").unwrap();
-        let rules = Rules {
+        let rules = ListenerConfig {
             door: PEER,
             services: &[Service::Peer, Service::Admin],
-            token: Token::of(Some(&file)).unwrap(),
+            token: Secret::of(Some(&file)).unwrap(),
             token_setting: "cluster_token_file",
             connections_max,
         };

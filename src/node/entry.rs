@@ -17,8 +17,8 @@ use tracing::{debug, info, warn};
 
 use super::config::Config;
 use super::error::NodeError;
-use super::token::Token;
-use crate::admin::Office;
+use super::token::Secret;
+use crate::admin::AdminContext;
 use crate::client::{AdminClient, AdminError, AdminOptions};
 use crate::consensus::Member;
 use crate::env::{Runtime, TokioRuntime};
@@ -44,7 +44,7 @@ const SAME_CLUSTER_MAX: Duration = Duration::from_millis(500);
 const PAUSE: Duration = Duration::from_millis(500);
 
 /// Whose an empty directory becomes.
-pub struct Entered {
+pub struct NodeIdentity {
     pub owner: Owner,
     /// Peer addresses of the members it joined.
     pub helpers: Vec<String>,
@@ -53,15 +53,15 @@ pub struct Entered {
 /// Founds a cluster or asks to be admitted to one, as the settings say.
 pub async fn enter(
     config: &Config,
-    token: &Token,
+    token: &Secret,
     member: &Member,
     env: &TokioRuntime,
-) -> Result<Entered, NodeError> {
+) -> Result<NodeIdentity, NodeError> {
     if config.bootstrap {
         // Zero would look like "no cluster" to people.
         let cluster = ClusterId(env.random().max(1));
         info!(%cluster, "founding a new cluster");
-        return Ok(Entered { owner: Owner { cluster, node: FOUNDER }, helpers: Vec::new() });
+        return Ok(NodeIdentity { owner: Owner { cluster, node: FOUNDER }, helpers: Vec::new() });
     }
     if config.join.is_empty() {
         return Err(NodeError::Nowhere { dir: config.data_dir.display().to_string() });
@@ -69,14 +69,14 @@ pub async fn enter(
     let Joined { cluster_id, node_id, members } = join(config, token, member, env).await?;
     info!(cluster = %cluster_id, node = %node_id, "admitted as a learner");
     let helpers = members.into_iter().map(|member| member.peer_addr).collect();
-    Ok(Entered { owner: Owner { cluster: cluster_id, node: node_id }, helpers })
+    Ok(NodeIdentity { owner: Owner { cluster: cluster_id, node: node_id }, helpers })
 }
 
 /// Checks that a directory and the `join` setting speak of the same cluster. Members that do not
 /// answer are not waited for: a node that comes back needs nobody's leave.
 pub async fn same_cluster(
     config: &Config,
-    token: &Token,
+    token: &Secret,
     mine: ClusterId,
 ) -> Result<(), NodeError> {
     if config.join.is_empty() {
@@ -97,7 +97,7 @@ pub async fn same_cluster(
 /// Asks until somebody answers.
 async fn join(
     config: &Config,
-    token: &Token,
+    token: &Secret,
     member: &Member,
     env: &TokioRuntime,
 ) -> Result<Joined, NodeError> {
@@ -127,10 +127,10 @@ fn is_final(error: &AdminError) -> bool {
 /// # Errors
 /// [`NodeError::Removed`] if the cluster says that this node is no member.
 pub async fn attend<N: Net>(
-    office: &Office<N>,
+    office: &AdminContext<N>,
     member: &Member,
     helpers: &[String],
-    token: &Token,
+    token: &Secret,
 ) -> Result<(), NodeError> {
     let mut helpers: BTreeSet<String> = helpers.iter().cloned().collect();
     loop {
@@ -148,10 +148,10 @@ pub async fn attend<N: Net>(
 
 /// One attempt. It ends early when it finds members at other addresses, which it adds to `helpers`.
 async fn attempt<N: Net>(
-    office: &Office<N>,
+    office: &AdminContext<N>,
     member: &Member,
     helpers: &mut BTreeSet<String>,
-    token: &Token,
+    token: &Secret,
 ) -> Result<(), AdminError> {
     if office.leadership().tenure.is_some() {
         office.join(on_wire(member)).await.map_err(AdminError::Refused)?;
@@ -194,10 +194,10 @@ fn again(why: &str) -> AdminError {
 
 /// Waits until this node or one of `servers` knows of members at other addresses; returns those.
 async fn search<N: Net>(
-    office: &Office<N>,
+    office: &AdminContext<N>,
     member: &Member,
     servers: &[String],
-    token: &Token,
+    token: &Secret,
 ) -> Vec<String> {
     let askers: Vec<_> = servers
         .iter()
@@ -237,7 +237,7 @@ async fn first_taken(
 }
 
 /// Asks members at their peer addresses in a node's name.
-pub fn asker(servers: Vec<String>, token: &Token, name: &str, patience: Duration) -> AdminClient {
+pub fn asker(servers: Vec<String>, token: &Secret, name: &str, patience: Duration) -> AdminClient {
     let options = AdminOptions {
         token: token.text().to_string(),
         name: name.to_string(),
@@ -249,9 +249,9 @@ pub fn asker(servers: Vec<String>, token: &Token, name: &str, patience: Duration
 
 /// Asks only nodes of this node's cluster: the old address of a member may be another cluster's by now.
 fn member_asker<N: Net>(
-    office: &Office<N>,
+    office: &AdminContext<N>,
     servers: Vec<String>,
-    token: &Token,
+    token: &Secret,
     patience: Duration,
 ) -> AdminClient {
     AdminClient::new(AdminOptions {

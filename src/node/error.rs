@@ -3,7 +3,7 @@
 use thiserror::Error;
 
 use super::config::Finding;
-use super::token::TokenError;
+use super::token::SecretError;
 use crate::client::AdminError;
 use crate::consensus::StartError;
 use crate::storage::StorageError;
@@ -15,7 +15,7 @@ pub enum NodeError {
     #[error("the configuration is not usable:{}", lines(.0))]
     Config(Vec<Finding>),
     #[error(transparent)]
-    Token(#[from] TokenError),
+    Token(#[from] SecretError),
     #[error(transparent)]
     Storage(#[from] StorageError),
     #[error("{0}; choose another address with the setting '{1}'")]

@@ -11,7 +11,7 @@ use super::error::NodeError;
 use super::listeners::Listeners;
 use super::ready::Announcement;
 use super::reception::closed_desk;
-use super::run::{Ended, Entrances, Frame};
+use super::run::{BoundListeners, RunOutcome, Supervisor};
 use super::vitals::{DISK_FULL, Health};
 use super::{door, http};
 use crate::env::Runtime;
@@ -22,13 +22,13 @@ use crate::types::{Code, Rejection, limits};
 /// How often is looked whether there is room.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
 
-impl Frame {
+impl Supervisor {
     /// Waits for room to open the data directory in.
     pub async fn wait_for_room(
         &mut self,
         full: &StorageError,
         announce: &impl Fn(Announcement),
-    ) -> Result<Ended, NodeError> {
+    ) -> Result<RunOutcome, NodeError> {
         let state = format!("{DISK_FULL}: {full}");
         warn!("{state}; this node takes no part until there is room");
         let Listeners { client, peer, admin, http } = self.bind().await?;
@@ -44,13 +44,13 @@ impl Frame {
         let reason = Rejection::new(Code::StorageFailed, &state)
             .hint("use another node; this one goes on by itself when there is room on its disk");
         let desk = closed_desk(state, reason, identity, Listener::local_addr(&client));
-        let doors = self.open_closed(Entrances { client, peer, admin }, &desk);
+        let doors = self.open_closed(BoundListeners { client, peer, admin }, &desk);
         let mut stopping = self.stopping.clone();
         let ended = tokio::select! { biased;
-            _ = stopping.wait_for(|stop| *stop) => Ended::Stopped,
-            () = self.room() => Ended::Again,
-            () = http::serve(http, std::sync::Arc::new(health)) => Ended::Stopped,
-            () = doors => Ended::Stopped,
+            _ = stopping.wait_for(|stop| *stop) => RunOutcome::Stopped,
+            () = self.room() => RunOutcome::Again,
+            () = http::serve(http, std::sync::Arc::new(health)) => RunOutcome::Stopped,
+            () = doors => RunOutcome::Stopped,
         };
         Ok(ended)
     }
@@ -81,10 +81,10 @@ impl Frame {
     /// Serves all doors of a node that takes no part.
     pub fn open_closed(
         &self,
-        entrances: Entrances,
-        desk: &super::reception::ClosedDesk,
+        entrances: BoundListeners,
+        desk: &super::reception::UnavailableRouter,
     ) -> impl Future<Output = ()> + use<> {
-        let Entrances { client, peer, admin } = entrances;
+        let BoundListeners { client, peer, admin } = entrances;
         let open =
             |listener, rules| door::open(listener, rules, desk.clone(), self.stopping.clone());
         let client = open(client, self.public(door::CLIENT));

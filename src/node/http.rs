@@ -23,7 +23,7 @@ const HEAD_TIMEOUT: Duration = Duration::from_secs(5);
 const METRICS_TYPE: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 
 /// What the listener tells.
-pub trait Vitals: Send + Sync + 'static {
+pub trait HealthSource: Send + Sync + 'static {
     /// Whether clients should be sent here now; if not, why.
     fn ready(&self) -> Result<(), String>;
     /// All metrics in OpenMetrics text.
@@ -31,7 +31,7 @@ pub trait Vitals: Send + Sync + 'static {
 }
 
 /// Serves until dropped. At most [`limits::HTTP_CONNECTIONS_MAX`] connections; more wait.
-pub async fn serve(listener: TcpListener, vitals: Arc<dyn Vitals>) {
+pub async fn serve(listener: TcpListener, vitals: Arc<dyn HealthSource>) {
     let slots = Arc::new(Semaphore::new(limits::HTTP_CONNECTIONS_MAX));
     let mut connections = tokio::task::JoinSet::new();
     loop {
@@ -63,7 +63,7 @@ pub async fn serve(listener: TcpListener, vitals: Arc<dyn Vitals>) {
     }
 }
 
-async fn answer<B>(request: &Request<B>, vitals: &dyn Vitals) -> Response<Full<Bytes>> {
+async fn answer<B>(request: &Request<B>, vitals: &dyn HealthSource) -> Response<Full<Bytes>> {
     if !matches!(*request.method(), Method::GET | Method::HEAD) {
         let mut refused = plain(StatusCode::METHOD_NOT_ALLOWED, "only GET and HEAD\n".into());
         refused.headers_mut().insert(ALLOW, HeaderValue::from_static("GET, HEAD"));
@@ -100,7 +100,7 @@ mod tests {
 
     struct Fake(Result<(), String>);
 
-    impl Vitals for Fake {
+    impl HealthSource for Fake {
         fn ready(&self) -> Result<(), String> {
             self.0.clone()
         }

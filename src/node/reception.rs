@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use tracing::{debug, warn};
 
-use super::door::{Reception, Visitor};
-use crate::admin::{self, Caller, Closed, Desk, Office};
-use crate::consensus::{Replica, Route, route, serve_peer};
+use super::door::{Connection, ConnectionHandler};
+use crate::admin::{self, AdminContext, AdminHandler, Caller, UnavailableHandler};
+use crate::consensus::{ClientRoute, Replica, route, serve_peer};
 use crate::delivery::BestEffort;
 use crate::env::{Runtime, TokioRuntime};
 use crate::relay::{RELAYED_WAIT, Relay};
@@ -28,16 +28,16 @@ pub struct Services<N> {
     pub replica: Replica<TokioRuntime>,
     pub sessions: session::Options<BestEffort<Replica<TokioRuntime>>, TokioRuntime>,
     pub relay: Relay<N>,
-    pub office: Office<N>,
+    pub office: AdminContext<N>,
     pub env: TokioRuntime,
-    pub visits: Visits,
+    pub visits: ConnectionCounts,
     /// With so many sessions no client is taken from another node: members need the same door.
     pub sessions_max: usize,
 }
 
 /// Who is here now.
 #[derive(Debug, Default)]
-pub struct Visits {
+pub struct ConnectionCounts {
     pub sessions: AtomicU64,
     pub relayed: AtomicU64,
     pub admins: AtomicU64,
@@ -45,36 +45,36 @@ pub struct Visits {
 }
 
 /// Counts one visitor until dropped.
-struct Visit<'a>(&'a AtomicU64);
+struct ConnectionGuard<'a>(&'a AtomicU64);
 
-impl<'a> Visit<'a> {
-    fn of(counter: &'a AtomicU64) -> Visit<'a> {
+impl<'a> ConnectionGuard<'a> {
+    fn of(counter: &'a AtomicU64) -> ConnectionGuard<'a> {
         counter.fetch_add(1, Ordering::Relaxed);
-        Visit(counter)
+        ConnectionGuard(counter)
     }
 }
 
-impl Drop for Visit<'_> {
+impl Drop for ConnectionGuard<'_> {
     fn drop(&mut self) {
         self.0.fetch_sub(1, Ordering::Relaxed);
     }
 }
 
 /// The reception of a node that takes part. Cheap to clone.
-pub struct FrontDesk<N>(pub Arc<Services<N>>);
+pub struct Router<N>(pub Arc<Services<N>>);
 
-impl<N> Clone for FrontDesk<N> {
+impl<N> Clone for Router<N> {
     fn clone(&self) -> Self {
-        FrontDesk(self.0.clone())
+        Router(self.0.clone())
     }
 }
 
-impl<S: ByteStream + Sync, N: Net> Reception<S> for FrontDesk<N> {
+impl<S: ByteStream + Sync, N: Net> ConnectionHandler<S> for Router<N> {
     fn cluster(&self) -> Option<ClusterId> {
         Some(self.0.identity.cluster)
     }
 
-    async fn receive(&self, visitor: Visitor<S>) {
+    async fn receive(&self, visitor: Connection<S>) {
         let services = &*self.0;
         match visitor.hello.service {
             Service::Data => services.client(visitor).await,
@@ -98,11 +98,11 @@ impl<S: ByteStream + Sync, N: Net> Reception<S> for FrontDesk<N> {
 }
 
 impl<N: Net> Services<N> {
-    async fn client<S: ByteStream + Sync>(&self, visitor: Visitor<S>) {
+    async fn client<S: ByteStream + Sync>(&self, visitor: Connection<S>) {
         let leadership = self.replica.leadership();
         match self.office.route().await {
-            Ok(Route::Here) => self.session(visitor).await,
-            Ok(Route::Elsewhere(leader)) => {
+            Ok(ClientRoute::Here) => self.session(visitor).await,
+            Ok(ClientRoute::Elsewhere(leader)) => {
                 // Such a client is not relayed but told who leads, so the leader would not see its token.
                 if visitor.hello.leader_only
                     && let Some(token) = visitor.hello.member
@@ -110,7 +110,7 @@ impl<N: Net> Services<N> {
                 {
                     return visitor.refuse(rejection).await;
                 }
-                let _visit = Visit::of(&self.visits.relayed);
+                let _visit = ConnectionGuard::of(&self.visits.relayed);
                 let client = (visitor.hello, visitor.reader, visitor.writer);
                 let mut leaving = self.sessions.shutdown.clone();
                 tokio::select! { biased;
@@ -124,17 +124,17 @@ impl<N: Net> Services<N> {
 
     /// A client that came through another node: it is served here or nowhere. The other node may
     /// know of this one's election before its tenure has begun.
-    async fn relayed<S: ByteStream + Sync>(&self, visitor: Visitor<S>) {
+    async fn relayed<S: ByteStream + Sync>(&self, visitor: Connection<S>) {
         if let Some(rejection) = self.is_full() {
             return visitor.refuse(rejection).await;
         }
         match route(&self.env, &self.replica.leadership(), RELAYED_WAIT).await {
-            Ok(Route::Here) => match self.is_full() {
+            Ok(ClientRoute::Here) => match self.is_full() {
                 // Many may have waited for the tenure to begin.
                 Some(rejection) => visitor.refuse(rejection).await,
                 None => self.session(visitor).await,
             },
-            Ok(Route::Elsewhere(leader)) => {
+            Ok(ClientRoute::Elsewhere(leader)) => {
                 let message = format!("node {} does not lead, but {leader}", self.identity.node);
                 visitor.refuse(Rejection::new(Code::NoLeader, message).hint("try again")).await;
             }
@@ -146,8 +146,8 @@ impl<N: Net> Services<N> {
     /// or removed.
     async fn verify_member(&self, hello: &Hello, token: &TokenDigest) -> Result<(), Rejection> {
         match self.office.route().await? {
-            Route::Here => self.look_up_member(token),
-            Route::Elsewhere(leader) => self.relay.verify(&self.env, &leader, hello).await,
+            ClientRoute::Here => self.look_up_member(token),
+            ClientRoute::Elsewhere(leader) => self.relay.verify(&self.env, &leader, hello).await,
         }
     }
 
@@ -177,30 +177,30 @@ impl<N: Net> Services<N> {
         }
     }
 
-    async fn session<S: ByteStream + Sync>(&self, visitor: Visitor<S>) {
-        let _visit = Visit::of(&self.visits.sessions);
+    async fn session<S: ByteStream + Sync>(&self, visitor: Connection<S>) {
+        let _visit = ConnectionGuard::of(&self.visits.sessions);
         if let Some(token) = visitor.hello.member
             && let Err(rejection) = self.look_up_member(&token)
         {
             return visitor.refuse(rejection).await;
         }
         let Some(visitor) = self.welcome(visitor).await else { return };
-        let Visitor { hello, mut reader, mut writer, from, .. } = visitor;
+        let Connection { hello, mut reader, mut writer, from, .. } = visitor;
         reader.set_frame_bytes_max(limits::FRAME_BYTES_MAX);
         writer.set_frame_bytes_max(limits::FRAME_BYTES_MAX);
         let end = session::serve(reader, writer, &hello, self.sessions.clone()).await;
         debug!(from, client = hello.name, ?end, "a session ended");
     }
 
-    async fn administrator<S: ByteStream>(&self, visitor: Visitor<S>, caller: Caller) {
-        let _visit = Visit::of(&self.visits.admins);
+    async fn administrator<S: ByteStream>(&self, visitor: Connection<S>, caller: Caller) {
+        let _visit = ConnectionGuard::of(&self.visits.admins);
         let Some(visitor) = self.welcome(visitor).await else { return };
-        administrate(visitor, Desk::new(self.office.clone(), caller)).await;
+        administrate(visitor, AdminHandler::new(self.office.clone(), caller)).await;
     }
 
     /// A member cluster may say how it is, and nothing else.
-    async fn reporter<S: ByteStream>(&self, visitor: Visitor<S>, token: TokenDigest) {
-        let _visit = Visit::of(&self.visits.admins);
+    async fn reporter<S: ByteStream>(&self, visitor: Connection<S>, token: TokenDigest) {
+        let _visit = ConnectionGuard::of(&self.visits.admins);
         if let Err(rejection) = self.verify_member(&visitor.hello, &token).await {
             return visitor.refuse(rejection).await;
         }
@@ -211,7 +211,7 @@ impl<N: Net> Services<N> {
         }
     }
 
-    async fn peer<S: ByteStream>(&self, visitor: Visitor<S>) {
+    async fn peer<S: ByteStream>(&self, visitor: Connection<S>) {
         let caller = visitor.hello.node;
         if caller.is_none() || caller == Some(self.identity.node) {
             let message = match caller {
@@ -221,9 +221,9 @@ impl<N: Net> Services<N> {
             warn!(from = visitor.from, "{message}");
             return visitor.refuse(Rejection::new(Code::BadRequest, message)).await;
         }
-        let _visit = Visit::of(&self.visits.peers);
+        let _visit = ConnectionGuard::of(&self.visits.peers);
         let Some(visitor) = self.welcome(visitor).await else { return };
-        let Visitor { hello, reader, writer, .. } = visitor;
+        let Connection { hello, reader, writer, .. } = visitor;
         let served = serve_peer(self.replica.clone(), &hello, reader, writer).await;
         if let Err(error) = served {
             debug!(peer = hello.name, %error, "a peer connection ended badly");
@@ -231,7 +231,7 @@ impl<N: Net> Services<N> {
     }
 
     /// Answers the hello; `None` if the visitor has gone.
-    async fn welcome<S: ByteStream>(&self, mut visitor: Visitor<S>) -> Option<Visitor<S>> {
+    async fn welcome<S: ByteStream>(&self, mut visitor: Connection<S>) -> Option<Connection<S>> {
         let leader = self.replica.leadership().peek().tenure.is_some();
         let event_bytes_max = self.sessions.event_bytes_max as u32;
         let welcome = welcome(&visitor.hello, &self.identity, leader, event_bytes_max);
@@ -254,7 +254,7 @@ fn welcome(hello: &Hello, identity: &Identity, leader: bool, event_bytes_max: u3
     }
 }
 
-async fn administrate<S: ByteStream>(visitor: Visitor<S>, desk: impl AdminService + Clone) {
+async fn administrate<S: ByteStream>(visitor: Connection<S>, desk: impl AdminService + Clone) {
     match reunite(visitor.reader, visitor.writer) {
         Ok(stream) => admin::serve(stream, desk).await,
         Err(error) => debug!(from = visitor.from, %error, "an administrator was lost"),
@@ -263,18 +263,18 @@ async fn administrate<S: ByteStream>(visitor: Visitor<S>, desk: impl AdminServic
 
 /// The reception of a node that takes no part: administrators may ask how it is.
 #[derive(Clone)]
-pub struct ClosedDesk {
+pub struct UnavailableRouter {
     /// If it can still be read.
     pub identity: Option<Identity>,
-    pub desk: Closed,
+    pub desk: UnavailableHandler,
 }
 
-impl<S: ByteStream> Reception<S> for ClosedDesk {
+impl<S: ByteStream> ConnectionHandler<S> for UnavailableRouter {
     fn cluster(&self) -> Option<ClusterId> {
         self.identity.map(|identity| identity.cluster)
     }
 
-    async fn receive(&self, mut visitor: Visitor<S>) {
+    async fn receive(&self, mut visitor: Connection<S>) {
         // Without the replicated state the token cannot be verified, so the caller learns nothing.
         if visitor.hello.member.is_some() {
             let message = "this node cannot verify a member cluster's token now";
@@ -300,7 +300,7 @@ pub fn closed_desk(
     reason: Rejection,
     identity: Option<Identity>,
     addr: String,
-) -> ClosedDesk {
+) -> UnavailableRouter {
     let report = NodeReport {
         id: identity.map_or(NodeId(0), |identity| identity.node),
         addr,
@@ -320,5 +320,5 @@ pub fn closed_desk(
         protocol: newest_version(),
         snapshots: SnapshotReport::default(),
     };
-    ClosedDesk { identity, desk: Closed { report, reason } }
+    UnavailableRouter { identity, desk: UnavailableHandler { report, reason } }
 }

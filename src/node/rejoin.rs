@@ -16,7 +16,7 @@ use std::time::Duration;
 use tracing::{info, warn};
 
 use super::entry::asker;
-use super::token::Token;
+use super::token::Secret;
 use crate::client::{AdminClient, AdminError};
 use crate::env::{Runtime, TokioRuntime};
 use crate::planted::{Bug, planted};
@@ -34,7 +34,7 @@ const PAUSE: Duration = Duration::from_secs(1);
 pub async fn depart(
     servers: &[String],
     identity: Identity,
-    token: &Token,
+    token: &Secret,
     env: &TokioRuntime,
 ) -> Vec<String> {
     loop {
@@ -54,7 +54,7 @@ pub async fn depart(
 }
 
 /// What is asked of a cluster through one of its members.
-trait Asks {
+trait RejoinRequests {
     async fn info(&self) -> Result<ClusterInfo, AdminError>;
     async fn look(&self) -> Result<Answer<Members>, AdminError>;
     async fn remove(&self, node: NodeId) -> Result<(), AdminError>;
@@ -62,7 +62,7 @@ trait Asks {
     async fn commit(&self) -> Result<(), AdminError>;
 }
 
-impl Asks for AdminClient {
+impl RejoinRequests for AdminClient {
     async fn info(&self) -> Result<ClusterInfo, AdminError> {
         self.cluster_info().await
     }
@@ -81,7 +81,7 @@ impl Asks for AdminClient {
 }
 
 async fn attempt(
-    cluster: &impl Asks,
+    cluster: &impl RejoinRequests,
     identity: Identity,
 ) -> Result<Option<Vec<String>>, AdminError> {
     // Somebody else's cluster would gladly say that it does not know this node.
@@ -145,7 +145,7 @@ mod tests {
         }
     }
 
-    impl Asks for Scripted {
+    impl RejoinRequests for Scripted {
         async fn info(&self) -> Result<ClusterInfo, AdminError> {
             let member = |id: u64| Member {
                 id: NodeId(id),

@@ -12,8 +12,8 @@ use tokio::task::JoinSet;
 use tracing::{error, info, warn};
 
 use super::config::{Config, Level, Polling, Rejoin, check};
-use super::door::{self, Rules};
-use super::entry::{Entered, enter, same_cluster};
+use super::door::{self, ListenerConfig};
+use super::entry::{NodeIdentity, enter, same_cluster};
 use super::error::NodeError;
 use super::http;
 use super::listeners::Listeners;
@@ -21,8 +21,8 @@ use super::ready::Announcement;
 use super::reception::closed_desk;
 use super::rejoin::depart;
 use super::roster;
-use super::serving::Serving;
-use super::token::Token;
+use super::serving::RunningNode;
+use super::token::Secret;
 use super::vitals::Health;
 use crate::consensus::Member;
 use crate::env::{BusyPoll, Runtime, TokioRuntime, Watch, watch};
@@ -61,9 +61,9 @@ pub async fn run_until(
 ) -> Result<(), NodeError> {
     judge(&config)?;
     speak_at_most(config.protocol_version_max);
-    let frame = Frame {
-        cluster_token: Token::of(config.cluster_token_file.as_deref())?,
-        client_token: Token::of(config.client_token_file.as_deref())?,
+    let frame = Supervisor {
+        cluster_token: Secret::of(config.cluster_token_file.as_deref())?,
+        client_token: Secret::of(config.client_token_file.as_deref())?,
         env: TokioRuntime::new(),
         busy_poll: busy_poll(config.busy_poll).map(Arc::new),
         connections_max: connections_max(),
@@ -109,7 +109,7 @@ fn connections_max() -> usize {
 }
 
 /// How a node's life ended.
-pub enum Ended {
+pub enum RunOutcome {
     Stopped,
     /// Another one begins: of another node if this one was damaged and its directory was cleared.
     Again,
@@ -126,10 +126,10 @@ fn judge(config: &Config) -> Result<(), NodeError> {
 }
 
 /// What is there before and whatever becomes of the node.
-pub struct Frame {
+pub struct Supervisor {
     pub config: Config,
-    pub cluster_token: Token,
-    pub client_token: Token,
+    pub cluster_token: Secret,
+    pub client_token: Secret,
     pub env: TokioRuntime,
     busy_poll: Option<Arc<BusyPoll>>,
     /// Connections at a time, at each of the doors.
@@ -140,20 +140,20 @@ pub struct Frame {
 }
 
 /// The bound listeners of the framed protocol.
-pub struct Entrances {
+pub struct BoundListeners {
     pub client: tokio::net::TcpListener,
     pub peer: tokio::net::TcpListener,
     pub admin: tokio::net::TcpListener,
 }
 
-impl Frame {
+impl Supervisor {
     async fn run(mut self, announce: impl Fn(Announcement)) -> Result<(), NodeError> {
         loop {
             let ended = match self.live(&announce).await {
                 Err(NodeError::Damaged(error)) => {
                     error!(%error, "this node cannot go on with what it has: opening it again");
                     self.env.sleep(DAMAGED_PAUSE).await;
-                    Ended::Again
+                    RunOutcome::Again
                 }
                 Err(error) => {
                     let Some(full) = error.full() else { return Err(error) };
@@ -163,19 +163,19 @@ impl Frame {
                 Ok(ended) => ended,
             };
             match ended {
-                Ended::Stopped => return Ok(()),
-                Ended::Again => self.reborn = true,
+                RunOutcome::Stopped => return Ok(()),
+                RunOutcome::Again => self.reborn = true,
             }
         }
     }
 
-    async fn live(&mut self, announce: &impl Fn(Announcement)) -> Result<Ended, NodeError> {
+    async fn live(&mut self, announce: &impl Fn(Announcement)) -> Result<RunOutcome, NodeError> {
         let found = self.reopen().await?;
         let listeners = self.bind().await?;
         let nobody = listeners.member(&self.config, NodeId(0));
         let http_addr = Listener::local_addr(&listeners.http);
         let Listeners { client, peer, admin, http } = listeners;
-        let entrances = Entrances { client, peer, admin };
+        let entrances = BoundListeners { client, peer, admin };
         let health = Health::starting();
         // Ends with this call, whichever way.
         let mut background = JoinSet::new();
@@ -187,7 +187,7 @@ impl Frame {
                 health.closed("joining");
                 match self.settle(&nobody).await? {
                     Some(settled) => settled,
-                    None => return Ok(Ended::Stopped),
+                    None => return Ok(RunOutcome::Stopped),
                 }
             }
         };
@@ -200,9 +200,9 @@ impl Frame {
                 let ended = match (let_go, identity) {
                     (Some(members), Some(identity)) => {
                         self.clear(identity.node, members, announce).await?;
-                        Ended::Again
+                        RunOutcome::Again
                     }
-                    _ => Ended::Stopped,
+                    _ => RunOutcome::Stopped,
                 };
                 background.shutdown().await;
                 drop(lock);
@@ -211,7 +211,7 @@ impl Frame {
         };
         let member = Member { id: storage.identity.node, ..nobody };
         let (disk, released) = (storage.disk.clone(), storage.released.clone());
-        let ended = match Serving::start(self, storage, member, helpers, health).await {
+        let ended = match RunningNode::start(self, storage, member, helpers, health).await {
             Ok(serving) => {
                 background.spawn(roster::keep(serving.replica(), disk, self.env.clone()));
                 let door = Listener::local_addr(&entrances.client);
@@ -232,7 +232,7 @@ impl Frame {
         } else if tokio::time::timeout(RELEASE_MAX, released.wait()).await.is_err() {
             warn!("what is left of this node still holds its data directory");
         }
-        ended.map(|()| Ended::Stopped)
+        ended.map(|()| RunOutcome::Stopped)
     }
 
     /// Binds the listeners; in later lives where they were before.
@@ -294,7 +294,7 @@ impl Frame {
             _ = self.stopping.wait_for(|stop| *stop) => return Ok(None),
             entered = entering => entered?,
         };
-        let Entered { owner, helpers } = entered;
+        let NodeIdentity { owner, helpers } = entered;
         Ok(Some((self.open(Some(owner)).await?, helpers)))
     }
 
@@ -313,8 +313,8 @@ impl Frame {
     }
 
     /// What the client and admin ports ask for.
-    pub fn public(&self, door: &'static str) -> Rules {
-        Rules {
+    pub fn public(&self, door: &'static str) -> ListenerConfig {
+        ListenerConfig {
             door,
             services: &[Service::Data, Service::Admin],
             token: self.client_token.clone(),
@@ -324,8 +324,8 @@ impl Frame {
     }
 
     /// What the peer port asks for.
-    pub fn private(&self) -> Rules {
-        Rules {
+    pub fn private(&self) -> ListenerConfig {
+        ListenerConfig {
             door: door::PEER,
             services: &[Service::Peer, Service::Admin, Service::RelayData, Service::RelayAdmin],
             token: self.cluster_token.clone(),
@@ -374,7 +374,7 @@ impl Frame {
         &mut self,
         reason: &str,
         identity: Option<Identity>,
-        entrances: Entrances,
+        entrances: BoundListeners,
         http_addr: &str,
         announce: &impl Fn(Announcement),
     ) -> Result<Option<Vec<String>>, NodeError> {

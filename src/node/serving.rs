@@ -16,13 +16,13 @@ use super::door;
 use super::entry::{FOUNDER, attend};
 use super::error::NodeError;
 use super::ready::Announcement;
-use super::reception::{ADMIN_GRACE, FrontDesk, Services, Visits};
-use super::run::{Entrances, Frame, NET};
+use super::reception::{ADMIN_GRACE, ConnectionCounts, Router, Services};
+use super::run::{BoundListeners, NET, Supervisor};
 use super::vitals::Health;
-use crate::admin::{self, Office};
+use crate::admin::{self, AdminContext};
 use crate::consensus::{self, Member, Replica, SpaceOptions};
 use crate::delivery::{self, BestEffort};
-use crate::env::{Publisher, Runtime, TokioRuntime, watch};
+use crate::env::{Runtime, TokioRuntime, WatchSender, watch};
 use crate::relay::Relay;
 use crate::session;
 use crate::storage::Storage;
@@ -36,7 +36,7 @@ const TRANSFER_MAX: Duration = Duration::from_secs(2);
 const ORPHAN_AFTER: Duration = Duration::from_secs(3);
 
 /// The parts of a node, running.
-pub struct Serving {
+pub struct RunningNode {
     services: Arc<Services<TcpNet>>,
     replica: Replica<TokioRuntime>,
     member: Member,
@@ -44,14 +44,14 @@ pub struct Serving {
     helpers: Vec<String>,
     health: Health<TcpNet>,
     /// Sends sessions and relays home.
-    goodbye: Publisher<bool>,
+    goodbye: WatchSender<bool>,
     /// Whether the directory is new: then the node is not ready before it has a vote.
     fresh: bool,
     bridges: bridge::Handle,
 }
 
 /// Why a node stops.
-enum Reason {
+enum StopReason {
     Told,
     /// It was taken out of the cluster, as it asked.
     Left,
@@ -61,30 +61,30 @@ enum Reason {
 }
 
 /// The listeners, open; closed when dropped.
-struct Doors {
+struct ListenerTasks {
     client: JoinHandle<()>,
     admin: JoinHandle<()>,
     /// Open to the end: consensus needs it.
     peer: JoinHandle<()>,
-    closing: Publisher<bool>,
-    _peer_closing: Publisher<bool>,
+    closing: WatchSender<bool>,
+    _peer_closing: WatchSender<bool>,
 }
 
-impl Drop for Doors {
+impl Drop for ListenerTasks {
     fn drop(&mut self) {
         [&self.client, &self.admin, &self.peer].into_iter().for_each(JoinHandle::abort);
     }
 }
 
-impl Serving {
+impl RunningNode {
     /// Starts consensus, delivery and administration over an open directory.
     pub async fn start(
-        frame: &Frame,
+        frame: &Supervisor,
         storage: Storage,
         member: Member,
         mut helpers: Vec<String>,
         health: Health<TcpNet>,
-    ) -> Result<Serving, NodeError> {
+    ) -> Result<RunningNode, NodeError> {
         let (config, env) = (&frame.config, &frame.env);
         let (identity, token) = (storage.identity, frame.cluster_token.text().to_string());
         let options = consensus::Options {
@@ -121,7 +121,7 @@ impl Serving {
         let suppliers = session::Suppliers::default();
         let refusals = session::Refusals::default();
         let bridges = bridge::Handle::default();
-        let office = Office::new(admin::Options {
+        let office = AdminContext::new(admin::Options {
             replica: replica.clone(),
             delivery: delivery.clone(),
             transient: cluster.transient(),
@@ -139,7 +139,7 @@ impl Serving {
             cluster,
             delivery,
             suppliers,
-            audience: session::Audience::default(),
+            audience: session::SubscriberCount::default(),
             refusals,
             env: env.clone(),
             home: identity.cluster,
@@ -153,11 +153,11 @@ impl Serving {
             relay,
             office,
             env: env.clone(),
-            visits: Visits::default(),
+            visits: ConnectionCounts::default(),
             sessions_max: frame.connections_max,
         });
         helpers.extend_from_slice(&config.join);
-        Ok(Serving { services, replica, member, helpers, health, goodbye, fresh, bridges })
+        Ok(RunningNode { services, replica, member, helpers, health, goodbye, fresh, bridges })
     }
 
     /// The node's part in the cluster.
@@ -166,12 +166,12 @@ impl Serving {
     }
 
     /// Runs the cluster's bridges while this node leads, as a client at its own door. Never completes.
-    pub fn bridges(&self, frame: &Frame, door: String) -> impl Future<Output = ()> + use<> {
+    pub fn bridges(&self, frame: &Supervisor, door: String) -> impl Future<Output = ()> + use<> {
         let identity = self.services.identity;
         let mut local = client::Options::new([door]).token(frame.client_token.text());
         (local.name, local.cluster) = ("bridge".into(), Some(identity.cluster));
         let office = self.services.office.clone();
-        bridge::keep(bridge::Home {
+        bridge::keep(bridge::HomeCluster {
             net: NET,
             env: frame.env.clone(),
             facts: self.services.sessions.cluster.clone(),
@@ -189,8 +189,8 @@ impl Serving {
     /// Lives until told to stop, removed, or failed; then stops in order.
     pub async fn run(
         self,
-        frame: &Frame,
-        entrances: Entrances,
+        frame: &Supervisor,
+        entrances: BoundListeners,
         http_addr: String,
         announce: impl Fn(Announcement),
     ) -> Result<(), NodeError> {
@@ -200,17 +200,17 @@ impl Serving {
         let (why, failure) = (self.replica.status().failure, self.replica.failure());
         self.stop(frame, doors).await;
         match reason {
-            Reason::Told => Ok(()),
-            Reason::Left => {
+            StopReason::Told => Ok(()),
+            StopReason::Left => {
                 info!("this node has left its cluster");
                 announce(Announcement::Removed { node_id: self.member.id });
                 Ok(())
             }
-            Reason::Removed => {
+            StopReason::Removed => {
                 announce(Announcement::Removed { node_id: self.member.id });
                 Err(NodeError::Removed(self.member.id))
             }
-            Reason::Failed => Err(match failure {
+            StopReason::Failed => Err(match failure {
                 Some(full) if full.is_full() => NodeError::Full(full),
                 Some(damage) if damage.is_corruption() => NodeError::Damaged(damage),
                 _ => NodeError::Failed(why.unwrap_or_else(|| "its consensus has stopped".into())),
@@ -218,10 +218,10 @@ impl Serving {
         }
     }
 
-    fn open_doors(&self, frame: &Frame, entrances: Entrances) -> Doors {
+    fn open_doors(&self, frame: &Supervisor, entrances: BoundListeners) -> ListenerTasks {
         let (closing, closed) = watch(false);
-        let desk = FrontDesk(self.services.clone());
-        let Entrances { client, peer, admin } = entrances;
+        let desk = Router(self.services.clone());
+        let BoundListeners { client, peer, admin } = entrances;
         let public = |listener, door| {
             tokio::spawn(door::open(listener, frame.public(door), desk.clone(), closed.clone()))
         };
@@ -229,16 +229,16 @@ impl Serving {
         // Open until it is dropped, so its switch is never thrown.
         let (peer_closing, peer_closed) = watch(false);
         let peer = tokio::spawn(door::open(peer, frame.private(), desk.clone(), peer_closed));
-        Doors { client, admin, peer, closing, _peer_closing: peer_closing }
+        ListenerTasks { client, admin, peer, closing, _peer_closing: peer_closing }
     }
 
     /// Announces itself and waits for a reason to stop.
     async fn live(
         &self,
-        frame: &Frame,
+        frame: &Supervisor,
         http_addr: String,
         announce: &impl Fn(Announcement),
-    ) -> Reason {
+    ) -> StopReason {
         let (noticed, mut known) = watch(false);
         let mut attending = std::pin::pin!(self.attendance(frame, noticed));
         let mut announced = !self.fresh;
@@ -250,13 +250,13 @@ impl Serving {
         let mut left = self.health.left();
         loop {
             tokio::select! { biased;
-                _ = stopping.wait_for(|stop| *stop) => return Reason::Told,
-                _ = left.wait_for(|left| *left) => return Reason::Left,
+                _ = stopping.wait_for(|stop| *stop) => return StopReason::Told,
+                _ = left.wait_for(|left| *left) => return StopReason::Left,
                 now = leadership.wait_for(|now| now.removed) => return match now {
-                    Some(_) => Reason::Removed,
-                    None => Reason::Failed,
+                    Some(_) => StopReason::Removed,
+                    None => StopReason::Failed,
                 },
-                () = self.replica.stopped() => return Reason::Failed,
+                () = self.replica.stopped() => return StopReason::Failed,
                 _ = known.wait_for(|known| *known), if !announced => {
                     announced = true;
                     self.announce_ready(&http_addr, announce);
@@ -267,18 +267,18 @@ impl Serving {
     }
 
     /// Sees to it that the cluster knows this node. Ends only if it does not want to.
-    async fn attendance(&self, frame: &Frame, noticed: Publisher<bool>) -> Reason {
+    async fn attendance(&self, frame: &Supervisor, noticed: WatchSender<bool>) -> StopReason {
         let office = &self.services.office;
         let token = &frame.cluster_token;
         if attend(office, &self.member, &self.helpers, token).await.is_err() {
-            return Reason::Removed;
+            return StopReason::Removed;
         }
         noticed.set(true);
         loop {
             // A node that was removed hears of no leader any more, and nobody tells it why.
             self.orphaned(&frame.env).await;
             if attend(office, &self.member, &self.helpers, token).await.is_err() {
-                return Reason::Removed;
+                return StopReason::Removed;
             }
         }
     }
@@ -313,7 +313,7 @@ impl Serving {
     }
 
     /// Each step is bounded: whoever told the node to stop waits for it.
-    async fn stop(&self, frame: &Frame, mut doors: Doors) {
+    async fn stop(&self, frame: &Supervisor, mut doors: ListenerTasks) {
         self.health.stopping();
         doors.closing.set(true);
         self.hand_over(&frame.env).await;

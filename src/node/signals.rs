@@ -4,13 +4,13 @@
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tracing::{error, info, warn};
 
-use crate::env::Publisher;
+use crate::env::WatchSender;
 
 /// Exit code of a node that was told twice.
 const TOLD_TWICE: i32 = 130;
 
 /// Sets `stop` at the first signal and exits the process at the second. Ends never otherwise.
-pub async fn relay(stop: Publisher<bool>) {
+pub async fn relay(stop: WatchSender<bool>) {
     tokio::join!(relay_stop(stop), log_hangups());
 }
 
@@ -24,7 +24,7 @@ async fn log_hangups() {
     }
 }
 
-async fn relay_stop(stop: Publisher<bool>) {
+async fn relay_stop(stop: WatchSender<bool>) {
     let signals = [SignalKind::terminate(), SignalKind::interrupt()].map(signal);
     let [Ok(mut terminate), Ok(mut interrupt)] = signals else {
         error!("signals cannot be caught here: stop the node with SIGKILL");

@@ -11,7 +11,7 @@ use super::*;
 use crate::client::{
     AdminClient, AdminError, AdminOptions, Client, LaneChoice, Options, SubscribeOptions,
 };
-use crate::env::{Publisher, watch};
+use crate::env::{WatchSender, watch};
 use crate::types::{ClusterId, Code, Event, Name, NodeId};
 use crate::wire::admin::Role;
 
@@ -22,7 +22,7 @@ const PATIENCE: Duration = Duration::from_secs(30);
 
 /// A node that runs, and what it announced.
 struct Running {
-    stop: Publisher<bool>,
+    stop: WatchSender<bool>,
     ended: JoinHandle<Result<(), NodeError>>,
     announced: Arc<Mutex<Vec<Announcement>>>,
 }

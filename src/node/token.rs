@@ -9,7 +9,7 @@ use crate::types::limits::TOKEN_BYTES_MAX;
 
 /// Why a token file cannot be used.
 #[derive(Debug, Error)]
-pub enum TokenError {
+pub enum SecretError {
     #[error("cannot read the token file {path}: {source}")]
     Unreadable { path: PathBuf, source: std::io::Error },
     #[error("the token file {path} is empty: write one line of random text into it")]
@@ -20,12 +20,12 @@ pub enum TokenError {
 
 /// A secret that a listener asks for; the default lets everybody in.
 #[derive(Clone, Default)]
-pub struct Token(Option<String>);
+pub struct Secret(Option<String>);
 
-impl Token {
+impl Secret {
     /// The token in `file`; without a file, one that lets everybody in.
-    pub fn of(file: Option<&Path>) -> Result<Token, TokenError> {
-        Ok(Token(file.map(read).transpose()?))
+    pub fn of(file: Option<&Path>) -> Result<Secret, SecretError> {
+        Ok(Secret(file.map(read).transpose()?))
     }
 
     /// What to present to a listener that asks for this token.
@@ -42,22 +42,22 @@ impl Token {
     }
 }
 
-impl fmt::Debug for Token {
+impl fmt::Debug for Secret {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(if self.0.is_some() { "Token(secret)" } else { "Token(open)" })
     }
 }
 
 /// The text of a token file without surrounding white space.
-pub fn read(path: &Path) -> Result<String, TokenError> {
+pub fn read(path: &Path) -> Result<String, SecretError> {
     let text = std::fs::read_to_string(path)
-        .map_err(|source| TokenError::Unreadable { path: path.into(), source })?;
+        .map_err(|source| SecretError::Unreadable { path: path.into(), source })?;
     let text = text.trim();
     if text.is_empty() {
-        return Err(TokenError::Empty { path: path.into() });
+        return Err(SecretError::Empty { path: path.into() });
     }
     if text.len() > TOKEN_BYTES_MAX {
-        return Err(TokenError::TooLong { path: path.into() });
+        return Err(SecretError::TooLong { path: path.into() });
     }
     Ok(text.to_string())
 }
@@ -68,7 +68,7 @@ mod tests {
 
     #[test]
     fn only_the_same_text_is_admitted() {
-        let token = Token(Some("correct horse".into()));
+        let token = Secret(Some("correct horse".into()));
         for (presented, admitted) in [
             ("correct horse", true),
             ("correct horsf", false),
@@ -78,7 +78,7 @@ mod tests {
         ] {
             assert_eq!(token.admits(presented), admitted, "{presented:?}");
         }
-        assert!(Token::default().admits("") && Token::default().admits("anything"));
+        assert!(Secret::default().admits("") && Secret::default().admits("anything"));
         assert_eq!(format!("{token:?}"), "Token(secret)");
     }
 
@@ -88,12 +88,12 @@ mod tests {
         let path = dir.path().join("token");
         let of = |text: &str| {
             std::fs::write(&path, text).unwrap();
-            Token::of(Some(&path))
+            Secret::of(Some(&path))
         };
         assert_eq!(of(" secret\n").unwrap().text(), "secret");
-        assert!(matches!(of("\n"), Err(TokenError::Empty { .. })));
-        assert!(matches!(of(&"x".repeat(2000)), Err(TokenError::TooLong { .. })));
-        assert!(matches!(Token::of(Some(dir.path())), Err(TokenError::Unreadable { .. })));
-        assert_eq!(Token::of(None).unwrap().text(), "");
+        assert!(matches!(of("\n"), Err(SecretError::Empty { .. })));
+        assert!(matches!(of(&"x".repeat(2000)), Err(SecretError::TooLong { .. })));
+        assert!(matches!(Secret::of(Some(dir.path())), Err(SecretError::Unreadable { .. })));
+        assert_eq!(Secret::of(None).unwrap().text(), "");
     }
 }

@@ -5,14 +5,14 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use futures::future::BoxFuture;
 
-use super::http::Vitals;
+use super::http::HealthSource;
 use super::metrics::Sample;
 use super::process;
 use super::reception::Services;
-use crate::admin::Local;
+use crate::admin::LocalNode;
 use crate::consensus::ReplicaStatus;
-use crate::delivery::World;
-use crate::env::{Publisher, Watch, watch};
+use crate::delivery::MachinePair;
+use crate::env::{Watch, WatchSender, watch};
 use crate::machine::Channel;
 use crate::transport::Net;
 use crate::types::Outcome;
@@ -32,7 +32,7 @@ pub struct Health<N>(Arc<Inner<N>>);
 struct Inner<N> {
     phase: Mutex<Phase<N>>,
     stopping: AtomicBool,
-    left: Publisher<bool>,
+    left: WatchSender<bool>,
     left_seen: Watch<bool>,
 }
 
@@ -88,7 +88,7 @@ impl<N> Health<N> {
     }
 }
 
-impl<N: Net> Local for Health<N> {
+impl<N: Net> LocalNode for Health<N> {
     fn state(&self) -> String {
         if self.0.stopping.load(Ordering::Relaxed) {
             return "stopping".into();
@@ -108,7 +108,7 @@ impl<N: Net> Local for Health<N> {
     }
 }
 
-impl<N: Net> Vitals for Health<N> {
+impl<N: Net> HealthSource for Health<N> {
     fn ready(&self) -> Result<(), String> {
         if self.0.stopping.load(Ordering::Relaxed) {
             return Err("stopping".into());
@@ -228,7 +228,7 @@ impl<N: Net> Services<N> {
     }
 }
 
-fn channel_metrics(world: &World, sample: &mut Sample) {
+fn channel_metrics(world: &MachinePair, sample: &mut Sample) {
     let lanes = world.facts.lanes().count() as f64;
     sample.gauge("lanes", "Lanes remembered.", lanes);
     // Of what is in the leader's memory the others know nothing.
@@ -314,7 +314,7 @@ fn channel_counters(channel: &Channel, sample: &mut Sample) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::consensus::{Role, Room, SnapshotCounts};
+    use crate::consensus::{DiskSpace, Role, SnapshotCounts};
     use crate::machine::Machine;
     use crate::storage::Damage;
 
@@ -335,7 +335,7 @@ mod tests {
             store_bytes: 0,
             scrubbed_bytes: 0,
             damage: Damage::default(),
-            room: Room::default(),
+            room: DiskSpace::default(),
             snapshots: SnapshotCounts::default(),
             failure: failure.map(str::to_string),
         };
@@ -358,7 +358,7 @@ mod tests {
     #[test]
     fn channels_and_their_ledgers_are_counted() {
         let mut sample = Sample::default();
-        channel_metrics(&World::of_facts(&Machine::new()), &mut sample);
+        channel_metrics(&MachinePair::of_facts(&Machine::new()), &mut sample);
         let text = sample.into_text();
         for line in ["aqueduct_accepted_total{channel=\"default\"} 0.0", "aqueduct_lanes 0.0"] {
             assert!(text.contains(line), "{line} is missing in:\n{text}");

@@ -1,7 +1,7 @@
 use bytes::Bytes;
 
 use super::*;
-use crate::env::{Publisher, TokioRuntime, watch};
+use crate::env::{TokioRuntime, WatchSender, watch};
 use crate::transport::{FrameOut, Listener, MemNet, MemStream, split};
 use crate::wire::Welcome;
 
@@ -29,7 +29,7 @@ fn led_by(leader: Option<u64>, tenure: Option<u64>) -> Leadership {
 /// A relay on node 1, before it a client, behind it node 2, which answers as `leader` says.
 struct Scene {
     net: MemNet,
-    leadership: Publisher<Leadership>,
+    leadership: WatchSender<Leadership>,
     client: (Reader<tokio::io::DuplexStream>, Writer<tokio::io::DuplexStream>),
     ended: tokio::task::JoinHandle<()>,
 }

@@ -6,7 +6,7 @@ use std::str::FromStr;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
-use crate::types::{Scheduling, Stamp};
+use crate::types::{Scheduling, Timestamp};
 
 /// Largest weight that counts; a larger one counts as this.
 pub const WEIGHT_MAX: u32 = 1_000;
@@ -121,7 +121,7 @@ pub struct Claim {
     /// Higher goes first.
     pub priority: i16,
     /// When its first event should have gone.
-    pub deadline: Option<Stamp>,
+    pub deadline: Option<Timestamp>,
 }
 
 impl Default for Claim {

@@ -3,7 +3,7 @@
 //! A rank is a point in time (in microseconds) that stays the same while a contender waits, so time
 //! alone never changes the order and nothing has to be sorted again. The lower rank goes first.
 
-use crate::types::Stamp;
+use crate::types::Timestamp;
 
 use super::policy::{DEADLINE_IMPLIED_MS, DEADLINE_OVERDUE_MS_MAX};
 
@@ -15,7 +15,7 @@ const MICROS_PER_MS: i128 = 1_000;
 ///
 /// Who began to wait more than `(highest - priority) * aging` after `since` ranks behind: the
 /// bound.
-pub(super) fn of_priority(priority: i16, aging_ms: u64, since: Stamp) -> i128 {
+pub(super) fn of_priority(priority: i16, aging_ms: u64, since: Timestamp) -> i128 {
     let priority = i128::from(priority);
     match i128::from(aging_ms) * MICROS_PER_MS {
         0 => -priority,
@@ -25,7 +25,7 @@ pub(super) fn of_priority(priority: i16, aging_ms: u64, since: Stamp) -> i128 {
 
 /// When it is due. Never more than [`DEADLINE_OVERDUE_MS_MAX`] before `since`, so who begins to
 /// wait later than that after a contender is due ranks behind it: the bound.
-pub(super) fn of_deadline(deadline: Option<Stamp>, since: Stamp) -> i128 {
+pub(super) fn of_deadline(deadline: Option<Timestamp>, since: Timestamp) -> i128 {
     let since = i128::from(since.0);
     let implied = since + i128::from(DEADLINE_IMPLIED_MS) * MICROS_PER_MS;
     let earliest = since - i128::from(DEADLINE_OVERDUE_MS_MAX) * MICROS_PER_MS;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::types::{Stamp, limits};
+use crate::types::{Timestamp, limits};
 
 use super::policy::{Claim, Policy};
 use super::rank;
@@ -23,7 +23,7 @@ pub struct Scheduler<K> {
     turn_max: usize,
     shares: Shares,
     waiters: BTreeMap<K, Waiter>,
-    order: BTreeMap<Place, K>,
+    order: BTreeMap<QueuePosition, K>,
     /// Waits begun so far.
     waits: u64,
 }
@@ -31,13 +31,13 @@ pub struct Scheduler<K> {
 #[derive(Debug, Clone, Copy)]
 struct Waiter {
     claim: Claim,
-    since: Stamp,
-    place: Place,
+    since: Timestamp,
+    place: QueuePosition,
 }
 
 /// The lowest is the front.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-struct Place {
+struct QueuePosition {
     /// What the policy makes of claim and waiting time.
     rank: i128,
     /// Which wait this is: among equals the longest goes first.
@@ -93,7 +93,7 @@ impl<K: Copy + Ord> Scheduler<K> {
 
     /// Joins, and waits from `now` on. One that is present goes on waiting as before, with this
     /// claim from now on.
-    pub fn insert(&mut self, key: K, claim: Claim, now: Stamp) {
+    pub fn insert(&mut self, key: K, claim: Claim, now: Timestamp) {
         let waiter = match self.take(key) {
             None => self.begin(claim, now, self.first_rank(claim, now)),
             Some(old) => {
@@ -104,7 +104,7 @@ impl<K: Copy + Ord> Scheduler<K> {
                     }
                     _ => self.first_rank(claim, old.since),
                 };
-                Waiter { claim, place: Place { rank, ..old.place }, ..old }
+                Waiter { claim, place: QueuePosition { rank, ..old.place }, ..old }
             }
         };
         self.put(key, waiter);
@@ -123,7 +123,7 @@ impl<K: Copy + Ord> Scheduler<K> {
 
     /// A turn of the front ended, in which it took `cost`. If it is `still` there it waits again
     /// from `now` on, else it leaves. Ignored if the contender left during its turn.
-    pub fn served(&mut self, key: K, cost: u64, still: bool, now: Stamp) {
+    pub fn served(&mut self, key: K, cost: u64, still: bool, now: Timestamp) {
         if let (Policy::Weighted, Some((lowest, _))) = (self.policy, self.order.first_key_value()) {
             self.shares.advance(lowest.rank);
         }
@@ -142,13 +142,13 @@ impl<K: Copy + Ord> Scheduler<K> {
     }
 
     /// Contenders that wait, and since when, in the order in which they would go now.
-    pub fn waiting(&self) -> impl Iterator<Item = (K, Stamp)> + '_ {
+    pub fn waiting(&self) -> impl Iterator<Item = (K, Timestamp)> + '_ {
         let since = |key| self.waiters.get(key).map(|waiter| (*key, waiter.since));
         self.order.values().filter_map(since)
     }
 
     /// Since when it waits, if it does.
-    pub fn since(&self, key: K) -> Option<Stamp> {
+    pub fn since(&self, key: K) -> Option<Timestamp> {
         self.waiters.get(&key).map(|waiter| waiter.since)
     }
 
@@ -167,7 +167,7 @@ impl<K: Copy + Ord> Scheduler<K> {
     }
 
     /// The rank of one that has no history with this policy.
-    fn first_rank(&self, claim: Claim, since: Stamp) -> i128 {
+    fn first_rank(&self, claim: Claim, since: Timestamp) -> i128 {
         match self.policy {
             Policy::RoundRobin => 0,
             Policy::Weighted => self.shares.newcomer(claim.weight),
@@ -176,9 +176,9 @@ impl<K: Copy + Ord> Scheduler<K> {
         }
     }
 
-    fn begin(&mut self, claim: Claim, since: Stamp, rank: i128) -> Waiter {
+    fn begin(&mut self, claim: Claim, since: Timestamp, rank: i128) -> Waiter {
         self.waits += 1;
-        Waiter { claim, since, place: Place { rank, wait: self.waits } }
+        Waiter { claim, since, place: QueuePosition { rank, wait: self.waits } }
     }
 
     fn put(&mut self, key: K, waiter: Waiter) {

@@ -6,26 +6,26 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 
-use super::view::PlacesView;
+use super::view::ConsumerLimitView;
 use crate::types::{ChannelId, Code, Rejection};
 
 /// The plain subscribers of each channel; cheap to clone, and shared by all sessions of a node.
 #[derive(Debug, Clone, Default)]
-pub struct Audience(Arc<Mutex<BTreeMap<ChannelId, Weak<()>>>>);
+pub struct SubscriberCount(Arc<Mutex<BTreeMap<ChannelId, Weak<()>>>>);
 
 /// A subscriber counts until this is dropped.
 #[derive(Debug)]
-pub(super) struct Place {
+pub(super) struct SubscriberPermit {
     _counted: Arc<()>,
 }
 
-impl Audience {
+impl SubscriberCount {
     /// Takes a place if one is free; `None`: there are any number.
     pub(super) fn join(
         &self,
         channel: ChannelId,
-        places: Option<PlacesView>,
-    ) -> Result<Place, Rejection> {
+        places: Option<ConsumerLimitView>,
+    ) -> Result<SubscriberPermit, Rejection> {
         let mut channels = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let counted = channels.get(&channel).and_then(Weak::upgrade).unwrap_or_else(|| {
             channels.retain(|_, counted| counted.strong_count() > 0);
@@ -34,7 +34,7 @@ impl Audience {
             first
         });
         let others = Arc::strong_count(&counted) as u64 - 1;
-        if let Some(PlacesView { max, proxies }) = places
+        if let Some(ConsumerLimitView { max, proxies }) = places
             && proxies + others >= max
         {
             let message = format!(
@@ -43,6 +43,6 @@ impl Audience {
             let hint = "wait until one has left, delete a proxy, or raise max_consumers";
             return Err(Rejection::new(Code::TooManyProxies, message).hint(hint));
         }
-        Ok(Place { _counted: counted })
+        Ok(SubscriberPermit { _counted: counted })
     }
 }

@@ -1,13 +1,13 @@
 //! Consumers: attaching, credit, pulls and settlements.
 
-use super::audience::Place;
+use super::audience::SubscriberPermit;
 use super::conversation::{Effect, Pending, Session, unexpected, unknown_channel};
 use super::view::{ChannelView, View};
 use crate::delivery::{ConsumerId, Request};
 use crate::dispatch::{Attachment, Mode};
 use crate::machine::{Command, Reply, is_of_bridge};
 use crate::types::{
-    ChannelId, Code, Lease, Member, MemberCluster, ProxyId, Rejection, Start, limits,
+    ChannelId, Code, ConsumerIdentity, Lease, MemberCluster, ProxyId, Rejection, Start, limits,
 };
 use crate::wire::{
     Attach, AttachTarget, Attached, Closed, Credit, FlowMode, Nack, Pull, Settle, SettleConfirmed,
@@ -20,7 +20,7 @@ pub(super) struct Consumer {
     request: u32,
     attached: bool,
     pulls: bool,
-    _place: Option<Place>,
+    _place: Option<SubscriberPermit>,
 }
 
 impl Session {
@@ -121,7 +121,7 @@ impl Session {
         target: &AttachTarget,
         channel: ChannelId,
         view: &impl View,
-    ) -> Result<Option<Place>, Rejection> {
+    ) -> Result<Option<SubscriberPermit>, Rejection> {
         let places = view.places(channel);
         match target {
             AttachTarget::Volatile { resume_after, .. } => {
@@ -209,7 +209,7 @@ impl Session {
         };
         let consumer = self.consumer_id(consumer);
         let dead_letters = channel.is_dead_letters;
-        let member = Member { client: attach.client, consumer: attach.consumer };
+        let member = ConsumerIdentity { client: attach.client, consumer: attach.consumer };
         let ask = Request::Attach { consumer, attachment, mode, member, dead_letters };
         self.effect(Effect::Ask(ask));
     }

@@ -3,11 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::audience::Audience;
+use super::audience::SubscriberCount;
 use super::consumers::Consumer;
 use super::guests::{Refusals, begin_again, unknown_guest};
 use super::lane::Lane;
-use super::seats::Seat;
+use super::seats::SupplierKey;
 use super::sources::Source;
 use super::suppliers::Suppliers;
 use super::view::View;
@@ -20,7 +20,7 @@ use crate::wire::{Attach, ClientMessage, Failed, Goodbye, Pong, ServerMessage};
 
 /// What holds for a session from its handshake on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Terms {
+pub struct SessionParams {
     /// The protocol version spoken.
     pub version: u16,
     /// The cluster of this node.
@@ -36,14 +36,14 @@ pub struct Terms {
 pub struct Session {
     pub(super) id: SessionId,
     pub(super) tenure: Tenure,
-    pub(super) terms: Terms,
+    pub(super) terms: SessionParams,
     pub(super) lanes: BTreeMap<LaneId, Lane>,
     /// Lanes that may have answers to hand out.
     pub(super) answered: BTreeSet<LaneId>,
     /// Lanes that are polled.
     pub(super) sources: BTreeMap<LaneId, Source>,
     pub(super) suppliers: Suppliers,
-    pub(super) audience: Audience,
+    pub(super) audience: SubscriberCount,
     pub(super) refusals: Refusals,
     /// The member cluster that the client is, as it was when it said something first.
     pub(super) guest: Option<Arc<MemberCluster>>,
@@ -74,7 +74,7 @@ pub enum Effect {
 pub enum Pending {
     OpenLane {
         request: u32,
-        seat: Seat,
+        seat: SupplierKey,
         best_effort: bool,
     },
     Publish {
@@ -100,8 +100,8 @@ impl Session {
     pub fn new(
         id: SessionId,
         tenure: Tenure,
-        terms: Terms,
-        (suppliers, audience, refusals): (Suppliers, Audience, Refusals),
+        terms: SessionParams,
+        (suppliers, audience, refusals): (Suppliers, SubscriberCount, Refusals),
     ) -> Session {
         Session {
             id,

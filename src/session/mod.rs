@@ -40,10 +40,17 @@ mod writer;
 #[cfg(test)]
 mod tests;
 
-pub use audience::Audience;
-pub use conversation::{Effect, Pending, Session, Terms};
+pub use audience::SubscriberCount;
+pub use conversation::{Effect, Pending, Session, SessionParams};
 pub use guests::{Refusals, Refused, unknown_guest};
-pub use seats::Seat;
+pub use seats::SupplierKey;
 pub use serve::{End, Options, serve};
 pub use suppliers::{Connected, Suppliers};
-pub use view::{ChannelView, PlacesView, ProxyView, SeatingView, View};
+pub use view::{ChannelView, ConsumerLimitView, ProxyView, SupplierLimitView, View};
+
+// Former names, for programs that use them.
+#[doc(hidden)]
+pub use self::{
+    ConsumerLimitView as PlacesView, SessionParams as Terms, SubscriberCount as Audience,
+    SupplierKey as Seat, SupplierLimitView as SeatingView,
+};

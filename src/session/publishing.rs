@@ -1,9 +1,9 @@
 //! Lanes and publishes.
 
-use super::conversation::{Effect, Pending, Session, Terms, unexpected, unknown_channel};
+use super::conversation::{Effect, Pending, Session, SessionParams, unexpected, unknown_channel};
 use super::lane::Lane;
-use super::seats::Seat;
-use super::view::{ChannelView, SeatingView, View};
+use super::seats::SupplierKey;
+use super::view::{ChannelView, SupplierLimitView, View};
 use crate::machine::{Command, LaneTarget, Publish, PublishRun, Published, Reply};
 use crate::planted::{Bug, planted};
 use crate::types::{ClusterId, Code, LaneId, MemberCluster, Name, Rejection, limits};
@@ -34,7 +34,7 @@ impl Session {
         };
         let ChannelView { id: channel, best_effort, .. } = channel;
         let (opener, admin) = (open.opener, open.admin);
-        let seat = Seat { channel, admin: seating.admin.clone(), client: opener.client };
+        let seat = SupplierKey { channel, admin: seating.admin.clone(), client: opener.client };
         if let Err(rejection) = self.take_seat(&seat, &seating, &target) {
             return self.fail(open.request, rejection);
         }
@@ -48,8 +48,8 @@ impl Session {
 
     fn take_seat(
         &self,
-        seat: &Seat,
-        seating: &SeatingView,
+        seat: &SupplierKey,
+        seating: &SupplierLimitView,
         target: &LaneTarget,
     ) -> Result<(), Rejection> {
         let mut seats = self.suppliers.seats();
@@ -64,7 +64,7 @@ impl Session {
     pub(super) fn lane_opened(
         &mut self,
         request: u32,
-        (seat, best_effort): (Seat, bool),
+        (seat, best_effort): (SupplierKey, bool),
         reply: Result<Reply, Rejection>,
         view: &impl View,
     ) {
@@ -206,7 +206,7 @@ enum Fault {
 fn check(
     publish: &wire::Publish,
     lane: &Lane,
-    (terms, member): (Terms, Option<&MemberCluster>),
+    (terms, member): (SessionParams, Option<&MemberCluster>),
 ) -> Result<(Publish, bool), Fault> {
     let wire::Publish { epoch, first_sequence, count, .. } = *publish;
     let block = EventsBlock::check(publish.events.clone(), count, terms.event_bytes_max);
@@ -273,7 +273,7 @@ fn check_sender(block: &EventsBlock, member: &MemberCluster) -> Result<(), Fault
 }
 
 /// Refuses what came over a bridge and must not come in. The lane goes on behind it.
-fn check_routes(block: &EventsBlock, terms: Terms) -> Result<(), Rejection> {
+fn check_routes(block: &EventsBlock, terms: SessionParams) -> Result<(), Rejection> {
     if terms.version < ROUTES_SINCE {
         let message = format!("an event with a route, in protocol version {}", terms.version);
         let hint = format!(

@@ -5,13 +5,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::view::SeatingView;
+use super::view::SupplierLimitView;
 use crate::delivery::SessionId;
 use crate::types::{ChannelId, Code, LaneId, Name, Rejection};
 
 /// A client in a supplier admin.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Seat {
+pub struct SupplierKey {
     pub(super) channel: ChannelId,
     pub(super) admin: Name,
     /// The same over all its connections, one of which may be dead and not missed yet.
@@ -20,14 +20,14 @@ pub struct Seat {
 
 /// Who has a lane open, or is about to.
 #[derive(Debug, Default)]
-pub(super) struct Seats {
-    asked: BTreeMap<SessionId, Vec<Seat>>,
-    open: BTreeMap<LaneId, Seat>,
+pub(super) struct ConnectedSuppliers {
+    asked: BTreeMap<SessionId, Vec<SupplierKey>>,
+    open: BTreeMap<LaneId, SupplierKey>,
 }
 
-impl Seats {
+impl ConnectedSuppliers {
     /// Refuses a client for whom there is no room. Who takes a lane over takes its seat.
-    pub fn check(&self, seat: &Seat, seating: &SeatingView) -> Result<(), Rejection> {
+    pub fn check(&self, seat: &SupplierKey, seating: &SupplierLimitView) -> Result<(), Rejection> {
         if seating.lane.is_some_and(|lane| self.open.contains_key(&lane)) {
             return Ok(());
         }
@@ -54,12 +54,12 @@ impl Seats {
     }
 
     /// A lane is asked for.
-    pub fn take(&mut self, session: SessionId, seat: Seat) {
+    pub fn take(&mut self, session: SessionId, seat: SupplierKey) {
         self.asked.entry(session).or_default().push(seat);
     }
 
     /// It has this lane now, or was refused.
-    pub fn answered(&mut self, session: SessionId, seat: Seat, lane: Option<LaneId>) {
+    pub fn answered(&mut self, session: SessionId, seat: SupplierKey, lane: Option<LaneId>) {
         if let Some(asked) = self.asked.get_mut(&session)
             && let Some(at) = asked.iter().position(|other| *other == seat)
         {

@@ -8,11 +8,11 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::mpsc;
 
-use super::audience::Audience;
-use super::conversation::{Effect, Pending, Session, Terms, goodbye};
+use super::audience::SubscriberCount;
+use super::conversation::{Effect, Pending, Session, SessionParams, goodbye};
 use super::guests::Refusals;
 use super::suppliers::Suppliers;
-use super::view::{ChannelView, PlacesView, ProxyView, SeatingView, View};
+use super::view::{ChannelView, ConsumerLimitView, ProxyView, SupplierLimitView, View};
 use super::writer::Writer;
 use crate::delivery::{Cluster, Handle, Outbox};
 use crate::dispatch::Departure;
@@ -20,8 +20,8 @@ use crate::env::{Runtime, Watch};
 use crate::machine::Reply;
 use crate::transport::{Frame, FrameError, FrameReader, FrameWriter};
 use crate::types::{
-    ChannelId, ClusterId, Code, LaneId, MemberCluster, Name, ProxyId, Rejection, Seq, Stamp,
-    Supply, Tenure, TokenDigest, limits,
+    ChannelId, ClusterId, Code, LaneId, LaneQos, MemberCluster, Name, ProxyId, Rejection, Seq,
+    Tenure, Timestamp, TokenDigest, limits,
 };
 use crate::wire::{ClientMessage, Hello, OpenLane};
 
@@ -38,7 +38,7 @@ pub struct Options<C, E> {
     /// Told which lanes are open.
     pub suppliers: Suppliers,
     /// Counts plain subscribers.
-    pub audience: Audience,
+    pub audience: SubscriberCount,
     /// Told what was refused to member clusters.
     pub refusals: Refusals,
     pub env: E,
@@ -88,7 +88,7 @@ where
         shutdown,
     } = options;
     let (version, member) = (hello.version(), hello.member);
-    let terms = Terms { version, home, event_bytes_max, member };
+    let terms = SessionParams { version, home, event_bytes_max, member };
     let outbox = Outbox::default();
     let connection = delivery.connect(outbox.clone());
     let mut writer = Writer {
@@ -107,7 +107,7 @@ where
             let session =
                 Session::new(connection.id(), tenure, terms, (suppliers, audience, refusals));
             let (replies_in, replies) = mpsc::unbounded_channel();
-            let talk = Talk {
+            let talk = ReadLoop {
                 session,
                 reader,
                 outbox: outbox.clone(),
@@ -140,7 +140,7 @@ where
 }
 
 /// The listening half.
-struct Talk<R, C, E> {
+struct ReadLoop<R, C, E> {
     session: Session,
     reader: FrameReader<R>,
     outbox: Outbox,
@@ -154,7 +154,7 @@ struct Talk<R, C, E> {
 
 type Answer = (Pending, Result<Reply, Rejection>);
 
-impl<R: AsyncRead + Unpin, C: Cluster, E: Runtime> Talk<R, C, E> {
+impl<R: AsyncRead + Unpin, C: Cluster, E: Runtime> ReadLoop<R, C, E> {
     async fn run(mut self, tenure: Tenure, mut shutdown: Watch<bool>) -> End {
         let cluster = self.cluster.clone();
         let mut stopping = pin!(shutdown.wait_for(|stop| *stop));
@@ -200,7 +200,7 @@ impl<R: AsyncRead + Unpin, C: Cluster, E: Runtime> Talk<R, C, E> {
         self.session.next_poll()?;
         let now = self.env.monotonic();
         if self.may_read() {
-            let view = Look { cluster: &self.cluster, delivery: &self.delivery };
+            let view = LazyView { cluster: &self.cluster, delivery: &self.delivery };
             self.session.poll_sources(now, &view);
         }
         let retry = Duration::from_millis(limits::POLL_RETRY_MS);
@@ -216,7 +216,7 @@ impl<R: AsyncRead + Unpin, C: Cluster, E: Runtime> Talk<R, C, E> {
     }
 
     fn hear_replies(&mut self, first: Option<Answer>) {
-        let view = Look { cluster: &self.cluster, delivery: &self.delivery };
+        let view = LazyView { cluster: &self.cluster, delivery: &self.delivery };
         let mut next = first;
         while let Some((pending, outcome)) = next {
             self.session.on_reply(pending, outcome, &view);
@@ -243,7 +243,7 @@ impl<R: AsyncRead + Unpin, C: Cluster, E: Runtime> Talk<R, C, E> {
     }
 
     fn hear(&mut self, frame: Frame) {
-        let view = Look { cluster: &self.cluster, delivery: &self.delivery };
+        let view = LazyView { cluster: &self.cluster, delivery: &self.delivery };
         match ClientMessage::decode(frame.kind, frame.body) {
             Ok(message) => self.session.on_message(message, &view),
             Err(error) => self.session.close(error.into()),
@@ -285,12 +285,12 @@ fn bad_frame(error: &FrameError) -> Rejection {
 }
 
 /// Looks only when asked: most messages need nothing of the machine.
-struct Look<'a, C> {
+struct LazyView<'a, C> {
     cluster: &'a C,
     delivery: &'a Handle,
 }
 
-impl<C: Cluster> View for Look<'_, C> {
+impl<C: Cluster> View for LazyView<'_, C> {
     fn channel(&self, name: &Name) -> Option<ChannelView> {
         self.cluster.read(|machine| View::channel(machine, name))
     }
@@ -303,7 +303,7 @@ impl<C: Cluster> View for Look<'_, C> {
         self.cluster.see(|world| View::next_seq(world.of(channel), channel))
     }
 
-    fn now(&self) -> Stamp {
+    fn now(&self) -> Timestamp {
         self.cluster.now()
     }
 
@@ -327,15 +327,15 @@ impl<C: Cluster> View for Look<'_, C> {
         self.cluster.read(|machine| View::member_cluster(machine, token))
     }
 
-    fn places(&self, channel: ChannelId) -> Option<PlacesView> {
+    fn places(&self, channel: ChannelId) -> Option<ConsumerLimitView> {
         self.cluster.read(|machine| View::places(machine, channel))
     }
 
-    fn seating(&self, open: &OpenLane) -> Option<SeatingView> {
+    fn seating(&self, open: &OpenLane) -> Option<SupplierLimitView> {
         self.cluster.read(|machine| View::seating(machine, open))
     }
 
-    fn supply(&self, lane: LaneId) -> Result<Supply, Rejection> {
+    fn supply(&self, lane: LaneId) -> Result<LaneQos, Rejection> {
         let supply = self.cluster.see(|world| View::supply(world.of_lane(lane), lane))?;
         match self.cluster.is_congested() {
             true => Err(Rejection::new(Code::Overloaded, "the queue to the log is long")),

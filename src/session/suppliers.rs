@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use super::seats::{Seat, Seats};
+use super::seats::{ConnectedSuppliers, SupplierKey};
 use crate::delivery::SessionId;
 use crate::types::LaneId;
 
@@ -15,7 +15,7 @@ pub struct Suppliers(Arc<Shared>);
 #[derive(Debug, Default)]
 struct Shared {
     lanes: Mutex<BTreeMap<LaneId, Connected>>,
-    seats: Mutex<Seats>,
+    seats: Mutex<ConnectedSuppliers>,
     published: AtomicU64,
 }
 
@@ -47,7 +47,7 @@ impl Suppliers {
     }
 
     /// A session has opened the lane.
-    pub(super) fn connected(&self, lane: LaneId, session: SessionId, seat: Seat) {
+    pub(super) fn connected(&self, lane: LaneId, session: SessionId, seat: SupplierKey) {
         let mut known = self.lock();
         known.insert(lane, Connected { session, pulled: false, polls: 0 });
         // Under that lock, so that the seat is of the session that will give it up.
@@ -80,7 +80,7 @@ impl Suppliers {
     }
 
     /// Who counts for `max_suppliers`.
-    pub(super) fn seats(&self) -> MutexGuard<'_, Seats> {
+    pub(super) fn seats(&self) -> MutexGuard<'_, ConnectedSuppliers> {
         self.0.seats.lock().unwrap_or_else(PoisonError::into_inner)
     }
 

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use crate::machine::{Lane, Machine};
 use crate::types::{
-    ChannelId, LaneId, MemberCluster, Name, Property, ProxyId, Qos, Rejection, Seq, Side, Stamp,
-    Supply, TokenDigest,
+    ChannelId, LaneId, LaneQos, MemberCluster, Name, Property, ProxyId, Qos, Rejection, Seq, Side,
+    Timestamp, TokenDigest,
 };
 use crate::wire::{LaneTarget, OpenLane, newest_version};
 
@@ -22,7 +22,7 @@ pub trait View {
     fn next_seq(&self, channel: ChannelId) -> Seq;
 
     /// Replicated time.
-    fn now(&self) -> Stamp;
+    fn now(&self) -> Timestamp;
 
     /// The first retained event at or after `from`, or the next one.
     fn retained_from(&self, channel: ChannelId, from: Seq) -> Seq;
@@ -41,13 +41,13 @@ pub trait View {
     fn member_cluster(&self, token: &TokenDigest) -> Option<Arc<MemberCluster>>;
 
     /// `None` if the channel takes any number of consumers.
-    fn places(&self, channel: ChannelId) -> Option<PlacesView>;
+    fn places(&self, channel: ChannelId) -> Option<ConsumerLimitView>;
 
     /// Where a supplier would be that opens this lane; `None` if there is no such channel.
-    fn seating(&self, open: &OpenLane) -> Option<SeatingView>;
+    fn seating(&self, open: &OpenLane) -> Option<SupplierLimitView>;
 
     /// How a lane is polled; refused while it should not be, and if there is no such lane.
-    fn supply(&self, lane: LaneId) -> Result<Supply, Rejection>;
+    fn supply(&self, lane: LaneId) -> Result<LaneQos, Rejection>;
 
     /// The newest protocol version that all members speak.
     fn common_version(&self) -> u16;
@@ -77,7 +77,7 @@ pub struct ProxyView {
 
 /// How many consumers a channel may have.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct PlacesView {
+pub struct ConsumerLimitView {
     /// `max_consumers`.
     pub max: u64,
     /// How many of the places its durable proxies take.
@@ -86,7 +86,7 @@ pub struct PlacesView {
 
 /// Where a supplier would be, and how many may be there.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct SeatingView {
+pub struct SupplierLimitView {
     /// Its lane, if that exists.
     pub lane: Option<LaneId>,
     pub admin: Name,
@@ -114,7 +114,7 @@ impl View for Machine {
         Machine::channel(self, channel).map_or(0, |channel| channel.next_seq())
     }
 
-    fn now(&self) -> Stamp {
+    fn now(&self) -> Timestamp {
         self.stamp()
     }
 
@@ -125,7 +125,7 @@ impl View for Machine {
 
     fn retained_since(&self, channel: ChannelId, ms: u64) -> Seq {
         let Some(channel) = Machine::channel(self, channel) else { return 1 };
-        channel.retained_since(Stamp(0).plus_millis(ms)).unwrap_or(channel.next_seq())
+        channel.retained_since(Timestamp(0).plus_millis(ms)).unwrap_or(channel.next_seq())
     }
 
     fn proxy(&self, channel: ChannelId, name: &Name) -> Option<ProxyView> {
@@ -144,13 +144,13 @@ impl View for Machine {
         Machine::member_cluster(self, token).cloned()
     }
 
-    fn places(&self, channel: ChannelId) -> Option<PlacesView> {
+    fn places(&self, channel: ChannelId) -> Option<ConsumerLimitView> {
         let channel = Machine::channel(self, channel)?;
         let max = channel.admission().max_consumers;
-        (max > 0).then(|| PlacesView { max, proxies: channel.proxies().count() as u64 })
+        (max > 0).then(|| ConsumerLimitView { max, proxies: channel.proxies().count() as u64 })
     }
 
-    fn seating(&self, open: &OpenLane) -> Option<SeatingView> {
+    fn seating(&self, open: &OpenLane) -> Option<SupplierLimitView> {
         let channel = self.channel_by_name(&open.channel)?;
         let lane = match &open.target {
             LaneTarget::Fresh => None,
@@ -162,10 +162,10 @@ impl View for Machine {
         let set = channel.admins().get(Side::Supplier, &admin);
         let max = set.and_then(|set| set.qos.get(Property::MaxSuppliers)).unwrap_or_default();
         let channel_max = channel.admission().max_suppliers;
-        Some(SeatingView { lane, admin, channel_max, admin_max: max.unsigned_abs() })
+        Some(SupplierLimitView { lane, admin, channel_max, admin_max: max.unsigned_abs() })
     }
 
-    fn supply(&self, lane: LaneId) -> Result<Supply, Rejection> {
+    fn supply(&self, lane: LaneId) -> Result<LaneQos, Rejection> {
         Machine::supply(self, lane)
     }
 

@@ -14,7 +14,7 @@ use crate::env::Runtime;
 use crate::machine::Machine;
 use crate::planted::{Bug, planted};
 use crate::transport::{FrameError, FrameWriter};
-use crate::types::{ChannelId, Payload, PayloadKey, Seq, SeqRange, Stamp, limits};
+use crate::types::{ChannelId, Payload, PayloadKey, Seq, SeqRange, Timestamp, limits};
 use crate::wire::{
     Backlog, DATED_SINCE, DeadLetter, Deliver, Delivery, Gap, Pong, ROUTES_SINCE, ServerMessage,
 };
@@ -262,7 +262,7 @@ fn assemble(
                 // Told by a message of its own.
                 settled_below: 0,
                 pending: 0,
-                now: Stamp(0),
+                now: Timestamp(0),
                 event: match (head.again, heads.dead_letters) {
                     // Times that a replayed event asked for are over, whatever its bytes say.
                     (true, _) => event.untimed().undated(),
@@ -308,7 +308,7 @@ mod tests {
     /// The next cluster takes an event by its first place once: copies of it are to have none.
     #[test]
     fn letters_and_replays_are_events_of_their_own() {
-        let route = Route { accepted: Stamp(5), ..Route::plain(&[8], 3, 1) };
+        let route = Route { accepted: Timestamp(5), ..Route::plain(&[8], 3, 1) };
         let event = Event { route: Some(route), ..Event::of_body("x") }.encode().unwrap();
         for (dead_letters, again, is_known) in
             [(false, false, true), (true, false, false), (false, true, false)]
@@ -321,7 +321,7 @@ mod tests {
                 delivery: 1,
                 maybe_redelivered: false,
                 again,
-                accepted: Stamp(9),
+                accepted: Timestamp(9),
                 fencing: 0,
             };
             let heads = Heads {
@@ -336,12 +336,12 @@ mod tests {
             let payload = Payload {
                 lane: LaneId::default(),
                 sequence: 1,
-                accepted: Stamp(2),
+                accepted: Timestamp(2),
                 event: event.clone(),
             };
             let (sent, _) = assemble(&heads, &heads.events, vec![Ok(payload)], BTreeMap::new());
             let place = sent.events[0].event.route().and_then(|route| route.first_place());
-            assert_eq!((sent.events[0].accepted, place.is_some()), (Stamp(9), is_known));
+            assert_eq!((sent.events[0].accepted, place.is_some()), (Timestamp(9), is_known));
         }
     }
 }

@@ -8,7 +8,7 @@ use crate::planted::{Bug, planted};
 /// A reason not to read bytes. A version counts as newer only if the checksum over it fits: what a
 /// flipped bit made of it is damage.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Fault {
+pub enum FormatError {
     /// Whole, and of a format that this build does not know.
     Newer {
         found: u32,
@@ -17,46 +17,46 @@ pub enum Fault {
     Damaged(String),
 }
 
-impl Fault {
+impl FormatError {
     /// The error for whoever wanted to read `what`.
     pub fn of(self, what: impl Into<String>) -> StorageError {
         match self {
-            Fault::Newer { found, known } => StorageError::newer(what, found, known),
-            Fault::Damaged(detail) => StorageError::corrupt(what, detail),
+            FormatError::Newer { found, known } => StorageError::newer(what, found, known),
+            FormatError::Damaged(detail) => StorageError::corrupt(what, detail),
         }
     }
 
     /// Judges a version whose checksum fits.
-    pub fn check_version(found: impl Into<u32>, known: impl Into<u32>) -> Result<(), Fault> {
+    pub fn check_version(found: impl Into<u32>, known: impl Into<u32>) -> Result<(), FormatError> {
         let (found, known) = (found.into(), known.into());
         match found {
             _ if planted(Bug::VersionIgnored) => Ok(()),
-            _ if found > known => Err(Fault::Newer { found, known }),
+            _ if found > known => Err(FormatError::Newer { found, known }),
             _ if found == known => Ok(()),
-            _ => Err(Fault::Damaged(format!("version {found} was never written"))),
+            _ => Err(FormatError::Damaged(format!("version {found} was never written"))),
         }
     }
 }
 
-impl From<String> for Fault {
-    fn from(detail: String) -> Fault {
-        Fault::Damaged(detail)
+impl From<String> for FormatError {
+    fn from(detail: String) -> FormatError {
+        FormatError::Damaged(detail)
     }
 }
 
-impl From<&str> for Fault {
-    fn from(detail: &str) -> Fault {
-        Fault::Damaged(detail.to_owned())
+impl From<&str> for FormatError {
+    fn from(detail: &str) -> FormatError {
+        FormatError::Damaged(detail.to_owned())
     }
 }
 
-impl fmt::Display for Fault {
+impl fmt::Display for FormatError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Fault::Newer { found, known } => {
+            FormatError::Newer { found, known } => {
                 write!(f, "it has format {found}, this build reads up to {known}")
             }
-            Fault::Damaged(detail) => f.write_str(detail),
+            FormatError::Damaged(detail) => f.write_str(detail),
         }
     }
 }

@@ -14,19 +14,19 @@ use crate::env::disk::Disk;
 use crate::types::NodeId;
 
 /// A directory in the making.
-pub struct Fresh {
+pub struct NewDataDir {
     disk: Arc<dyn Disk>,
     /// Where the snapshot goes, with the payloads it needs.
     pub events: EventStore,
 }
 
-impl Fresh {
+impl NewDataDir {
     /// Begins on an empty disk.
-    pub fn begin(disk: Arc<dyn Disk>) -> Result<Fresh, StorageError> {
+    pub fn begin(disk: Arc<dyn Disk>) -> Result<NewDataDir, StorageError> {
         EventStore::create(&*disk)?;
         // No node has this id, so the names of its files are no member's.
         let events = EventStore::open(disk.clone(), NodeId(0), None)?;
-        Ok(Fresh { disk, events })
+        Ok(NewDataDir { disk, events })
     }
 
     /// Makes it a directory that a node can be started on: its log is empty and continues after the

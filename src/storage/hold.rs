@@ -6,46 +6,46 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use super::error::StorageError;
-use crate::env::{Publisher, Watch, watch};
+use crate::env::{Watch, WatchSender, watch};
 
 /// The file that is locked.
 pub(super) const LOCK: &str = "LOCK";
 
 /// Keeps others out of a directory until it is dropped.
-pub struct Hold {
+pub struct DirLock {
     // In this order: whoever hears of the end must find the directory free.
     lock: Option<File>,
-    _released: Publisher<()>,
+    _released: WatchSender<()>,
 }
 
 /// Tells when nobody holds a directory any more.
 #[derive(Clone)]
 pub struct Released(Watch<()>);
 
-impl Hold {
+impl DirLock {
     /// A hold by the lock file, if there is one: simulated directories have none.
-    pub fn by(lock: Option<File>) -> (Hold, Released) {
+    pub fn by(lock: Option<File>) -> (DirLock, Released) {
         let (publisher, watch) = watch(());
-        (Hold { lock, _released: publisher }, Released(watch))
+        (DirLock { lock, _released: publisher }, Released(watch))
     }
 
     /// Where the lock file is to stay; `None` if there is none.
-    pub fn place(&self, dir: &Path) -> Option<Place> {
+    pub fn place(&self, dir: &Path) -> Option<DirIdentity> {
         let held = self.lock.as_ref()?.metadata().ok()?;
-        Some(Place { dir: dir.to_owned(), file: (held.dev(), held.ino()) })
+        Some(DirIdentity { dir: dir.to_owned(), file: (held.dev(), held.ino()) })
     }
 }
 
 /// The place of a directory that is held: files that are open go on being written when their directory
 /// is deleted or another is put in its place, and nobody will find them again.
 #[derive(Debug)]
-pub struct Place {
+pub struct DirIdentity {
     dir: PathBuf,
     /// Device and inode of the lock file.
     file: (u64, u64),
 }
 
-impl Place {
+impl DirIdentity {
     /// Fails if the directory is not there any more, or is another one. One look at the lock file: a
     /// microsecond beside a sync of milliseconds.
     pub fn check(&self) -> Result<(), StorageError> {

@@ -14,7 +14,7 @@ use bytes::Bytes;
 use super::error::StorageError;
 use super::events::{self, Salvaged};
 use super::identity::{Identity, IdentityRegister};
-use super::log::{LogLook, Mark, Piece, read_floor, read_mark};
+use super::log::{HighWaterMark, LogInspector, LogPiece, read_floor, read_mark};
 use super::register;
 use crate::env::disk::{Disk, RealDisk};
 use crate::types::EntryId;
@@ -47,52 +47,55 @@ impl<T> Register<T> {
 }
 
 /// A data directory, open to be looked at.
-pub struct Look {
+pub struct Inspector {
     disk: Arc<dyn Disk>,
-    log: LogLook,
+    log: LogInspector,
     pub identity: Register<Identity>,
     /// The saved vote, opaque bytes.
     pub vote: Register<Bytes>,
     /// The last entry purged from the log; `None` inside if nothing was.
     pub floor: Register<Option<EntryId>>,
-    pub mark: Register<Mark>,
+    pub mark: Register<HighWaterMark>,
     _lock: Option<File>,
 }
 
-impl Look {
+impl Inspector {
     /// Opens the directory of a stopped node, and keeps others out of it.
-    pub fn open(dir: &Path) -> Result<Look, StorageError> {
+    pub fn open(dir: &Path) -> Result<Inspector, StorageError> {
         let name = dir.display().to_string();
         if !dir.is_dir() {
             return Err(StorageError::Empty { dir: name });
         }
         let lock = lock(dir, &name)?;
         let disk = RealDisk::open(dir).map_err(StorageError::io(format!("opening {name}")))?;
-        Look::at(Arc::new(disk), LogLook::Databases(dir.join("log")), &name, lock)
+        Inspector::at(Arc::new(disk), LogInspector::Databases(dir.join("log")), &name, lock)
     }
 
     /// The same of any disk, its log in plain files: for simulations and tests.
-    pub fn open_on(disk: Arc<dyn Disk>) -> Result<Look, StorageError> {
-        Look::at(disk.clone(), LogLook::Files(disk), "the simulated disk", None)
+    pub fn open_on(disk: Arc<dyn Disk>) -> Result<Inspector, StorageError> {
+        Inspector::at(disk.clone(), LogInspector::Files(disk), "the simulated disk", None)
     }
 
     fn at(
         disk: Arc<dyn Disk>,
-        log: LogLook,
+        log: LogInspector,
         name: &str,
         lock: Option<File>,
-    ) -> Result<Look, StorageError> {
+    ) -> Result<Inspector, StorageError> {
         let peek = |path| register::Register::peek(&*disk, path);
         let identity = Register::of(IdentityRegister::peek(&*disk, name))?;
         let vote = Register::of(peek("vote").map(|value| value.filter(|v| !v.is_empty())))?;
         let floor = peek("floor").and_then(|v| v.map(|v| read_floor(Some(&v))).transpose());
         let mark = peek("mark").and_then(|v| v.map(|v| read_mark(Some(&v))).transpose());
         let (floor, mark) = (Register::of(floor)?, Register::of(mark)?);
-        Ok(Look { disk, log, identity, vote, floor, mark, _lock: lock })
+        Ok(Inspector { disk, log, identity, vote, floor, mark, _lock: lock })
     }
 
     /// Shows the log, entry by entry, until the visitor breaks off.
-    pub fn log(&self, visit: &mut dyn FnMut(Piece) -> ControlFlow<()>) -> Result<(), StorageError> {
+    pub fn log(
+        &self,
+        visit: &mut dyn FnMut(LogPiece) -> ControlFlow<()>,
+    ) -> Result<(), StorageError> {
         self.log.pieces(visit)
     }
 

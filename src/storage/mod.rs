@@ -46,14 +46,22 @@ pub use ballast::{BALLAST, Ballast};
 pub use clearing::{clear, finish_clearing};
 pub use error::StorageError;
 pub use events::{
-    Anteroom, Damage, EventStore, FileInfo, Keys, Patient, Pinned, Received, Salvaged,
-    SegmentInside, SnapshotInfo, SnapshotWriter, Staging, Wounded,
+    CorruptFile, CorruptSegment, Damage, EventStore, FileInfo, Keys, Pinned, Received, Salvaged,
+    SegmentSummary, SnapshotInfo, SnapshotWriter, SpillSegments, Staging,
 };
-pub use fresh::Fresh;
+pub use fresh::NewDataDir;
 pub use hold::Released;
 pub use identity::Identity;
-pub use log::{Done, Drive, Entry, LogState, LogStore, Mark, Piece};
-pub use look::{Look, Register as RegisterLook};
+pub use log::{Done, Entry, HighWaterMark, LogPiece, LogState, LogStore, WriterMode};
+pub use look::{Inspector, Register as RegisterLook};
 pub use open::{Opened, Options, Owner, Storage, is_in_use, open, open_on, peek};
 pub use registers::Registers;
-pub use site::Site;
+pub use site::StagingDir;
+
+// Former names, for programs that use them.
+#[doc(hidden)]
+pub use self::{
+    CorruptFile as Patient, CorruptSegment as Wounded, HighWaterMark as Mark, Inspector as Look,
+    LogPiece as Piece, NewDataDir as Fresh, SegmentSummary as SegmentInside,
+    SpillSegments as Anteroom, StagingDir as Site, WriterMode as Drive,
+};

@@ -6,10 +6,11 @@ use std::sync::Arc;
 
 use super::error::StorageError;
 use super::events::EventStore;
-use super::hold::{Hold, LOCK, Released};
+use super::hold::{DirLock, LOCK, Released};
 use super::identity::{Identity, IdentityRegister};
 use super::log::{
-    Drive, FileMedium, LogStore, Medium, Recovered, Registers, SledMedium, SledOptions, recover,
+    Backend, FileBackend, LogStore, Recovered, Registers, SledBackend, SledOptions, WriterMode,
+    recover,
 };
 use super::register::Register;
 use super::registers::Registers as NodeRegisters;
@@ -108,9 +109,9 @@ pub fn open(dir: &Path, owner: Option<Owner>, options: Options) -> Result<Opened
     make_private(dir);
     let disk: Arc<dyn Disk> = Arc::new(disk);
     let sled = SledOptions { dir: dir.join("log"), database_bytes: options.database_bytes };
-    let is_empty = || SledMedium::is_empty(&dir.join("log"));
-    let medium = || SledMedium::open(sled);
-    Opening { disk, name, lock, options, drive: Drive::Thread }.run(owner, is_empty, medium)
+    let is_empty = || SledBackend::is_empty(&dir.join("log"));
+    let medium = || SledBackend::open(sled);
+    Opening { disk, name, lock, options, drive: WriterMode::Thread }.run(owner, is_empty, medium)
 }
 
 /// Opens a node on any disk, its log in plain files: for simulations and tests.
@@ -118,11 +119,11 @@ pub fn open_on(
     disk: Arc<dyn Disk>,
     owner: Option<Owner>,
     options: Options,
-    drive: Drive,
+    drive: WriterMode,
 ) -> Result<Opened, StorageError> {
     let files = disk.clone();
-    let medium = || FileMedium::open(files.clone(), options.database_bytes);
-    let is_empty = || FileMedium::is_empty(&*files);
+    let medium = || FileBackend::open(files.clone(), options.database_bytes);
+    let is_empty = || FileBackend::is_empty(&*files);
     let name = "the simulated disk".to_owned();
     Opening { disk, name, lock: None, options, drive }.run(owner, is_empty, medium)
 }
@@ -150,11 +151,11 @@ struct Opening {
     name: String,
     lock: Option<File>,
     options: Options,
-    drive: Drive,
+    drive: WriterMode,
 }
 
 impl Opening {
-    fn run<M: Medium + 'static>(
+    fn run<M: Backend + 'static>(
         self,
         owner: Option<Owner>,
         is_empty: impl FnOnce() -> Result<bool, StorageError>,
@@ -185,7 +186,7 @@ impl Opening {
                 let identity = Identity { incarnation: identity.incarnation + 1, ..identity };
                 register.write(identity)?;
                 events.settle()?;
-                let (hold, released) = Hold::by(self.lock);
+                let (hold, released) = DirLock::by(self.lock);
                 let hold = Arc::new(hold);
                 events.hold_directory(hold.clone());
                 log.hold(hold, Path::new(&self.name));
@@ -213,7 +214,7 @@ impl Opening {
         Ok(Registers { vote: open("vote")?, floor: open("floor")?, mark: open("mark")? })
     }
 
-    fn open_healthy<M: Medium + 'static>(
+    fn open_healthy<M: Backend + 'static>(
         &self,
         identity: Identity,
         medium: impl FnOnce() -> Result<M, StorageError>,

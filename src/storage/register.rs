@@ -20,7 +20,7 @@ use std::sync::Arc;
 use bytes::{Buf, Bytes};
 
 use super::error::{StorageError, is_unread};
-use super::fault::Fault;
+use super::fault::FormatError;
 use crate::env::disk::Disk;
 use crate::types::limits::REGISTER_BYTES_MAX;
 
@@ -42,7 +42,7 @@ pub struct Register {
 enum Slot {
     Absent,
     Bad(String),
-    Newer(Fault),
+    Newer(FormatError),
     Good { generation: u64, payload: Bytes },
 }
 
@@ -196,10 +196,10 @@ fn decode(bytes: Bytes) -> Slot {
     let end = FIXED_BYTES.saturating_add(len as usize);
     match bytes.get(FIXED_BYTES..end) {
         Some(payload) if checksum(&fixed[..20], payload) == crc => {
-            match Fault::check_version(version, VERSION) {
+            match FormatError::check_version(version, VERSION) {
                 Ok(()) => Slot::Good { generation, payload: bytes.slice(FIXED_BYTES..end) },
-                Err(newer @ Fault::Newer { .. }) => Slot::Newer(newer),
-                Err(Fault::Damaged(detail)) => Slot::Bad(detail),
+                Err(newer @ FormatError::Newer { .. }) => Slot::Newer(newer),
+                Err(FormatError::Damaged(detail)) => Slot::Bad(detail),
             }
         }
         _ => Slot::Bad("wrong checksum".into()),

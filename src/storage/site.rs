@@ -23,14 +23,14 @@ use crate::env::private;
 const UNFINISHED: &str = "UNFINISHED";
 
 /// A directory in the making. Dropped before it is put in its place it is removed.
-pub struct Site {
+pub struct StagingDir {
     target: PathBuf,
     work: PathBuf,
 }
 
-impl Site {
+impl StagingDir {
     /// Begins to prepare what is to be at `target`.
-    pub fn beside(target: &Path) -> Result<Site, StorageError> {
+    pub fn beside(target: &Path) -> Result<StagingDir, StorageError> {
         let target = absolute(target)?;
         let work = suffixed(&target, "preparing");
         if work.join(UNFINISHED).exists() {
@@ -46,7 +46,7 @@ impl Site {
         File::create(work.join(UNFINISHED)).map_err(failed())?;
         sync(&work)?;
         sync(parent(&work))?;
-        Ok(Site { target, work })
+        Ok(StagingDir { target, work })
     }
 
     /// Where to write.
@@ -71,7 +71,7 @@ impl Site {
 
     /// Puts it where nothing is, or an empty directory.
     pub fn place(self) -> Result<(), StorageError> {
-        Site::check_free(&self.target)?;
+        StagingDir::check_free(&self.target)?;
         self.complete()?;
         rename(&self.work, &self.target).inspect_err(|_| self.clear())
     }
@@ -119,7 +119,7 @@ impl Site {
     }
 }
 
-impl Drop for Site {
+impl Drop for StagingDir {
     fn drop(&mut self) {
         if self.work.join(UNFINISHED).exists() {
             self.clear();

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use tokio::time::timeout;
 
 use super::*;
-use crate::types::{ClusterId, EntryId, Event, LaneId, NodeId, Payload, PayloadKey, Stamp};
+use crate::types::{ClusterId, EntryId, Event, LaneId, NodeId, Payload, PayloadKey, Timestamp};
 
 mod crashes;
 mod damage;
@@ -73,7 +73,7 @@ fn event_key(position: u32) -> PayloadKey {
 fn payload(position: u32) -> Payload {
     let event = Event::of_body(vec![position as u8; 500]).encode().unwrap();
     let lane = LaneId { index: 1, position };
-    Payload { lane, sequence: 8, accepted: Stamp(u64::from(position)), event }
+    Payload { lane, sequence: 8, accepted: Timestamp(u64::from(position)), event }
 }
 
 fn content(storage: &Storage) -> Content {

@@ -12,7 +12,7 @@ const BITS: u32 = 9;
 /// one of 487 *steps*: 0 to 99 ms, and from there on what has two digits and zeros behind them. The
 /// first step is in the lowest bits; a step is counted from 1, and 0 ends the list.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Backoff(i64);
+pub struct RedeliveryDelays(i64);
 
 fn step(millis: u64) -> Option<i64> {
     let (mut digits, mut zeros) = (millis, 0);
@@ -36,17 +36,17 @@ fn millis(step: i64) -> u64 {
     }
 }
 
-impl Backoff {
+impl RedeliveryDelays {
     /// What people may write.
     pub const ALLOWED: &str =
         "up to 7 pauses such as 10/250/45000, each 0 to 3600000 ms with 2 digits before its zeros";
 
     /// No pause.
-    pub const NONE: Backoff = Backoff(1);
+    pub const NONE: RedeliveryDelays = RedeliveryDelays(1);
 
     /// The list that this number is, if it is one.
-    pub fn of_number(number: i64) -> Option<Backoff> {
-        let backoff = Backoff(number);
+    pub fn of_number(number: i64) -> Option<RedeliveryDelays> {
+        let backoff = RedeliveryDelays(number);
         let ends = backoff.steps().count() as u32 * BITS;
         let valid = |step: i64| self::step(millis(step)) == Some(step);
         let whole = number > 0 && number.checked_shr(ends).unwrap_or(0) == 0;
@@ -71,10 +71,10 @@ impl Backoff {
 }
 
 /// With `/` between them.
-impl FromStr for Backoff {
+impl FromStr for RedeliveryDelays {
     type Err = ();
 
-    fn from_str(text: &str) -> Result<Backoff, ()> {
+    fn from_str(text: &str) -> Result<RedeliveryDelays, ()> {
         let mut number = 0;
         for (place, pause) in text.split('/').enumerate() {
             let step = super::parse::millis(pause).ok().and_then(step).ok_or(())?;
@@ -83,11 +83,11 @@ impl FromStr for Backoff {
             }
             number |= step << (place as u32 * BITS);
         }
-        Ok(Backoff(number))
+        Ok(RedeliveryDelays(number))
     }
 }
 
-impl fmt::Display for Backoff {
+impl fmt::Display for RedeliveryDelays {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let pauses: Vec<String> = self.steps().map(|step| millis(step).to_string()).collect();
         f.write_str(&pauses.join("/"))
@@ -110,19 +110,19 @@ mod tests {
     #[test]
     fn lists_are_read_and_shown() {
         for text in ["0", "100", "0/0/1000", "5/10/100/990/45000/900000/3600000"] {
-            let backoff: Backoff = text.parse().unwrap();
+            let backoff: RedeliveryDelays = text.parse().unwrap();
             assert_eq!(backoff.to_string(), text);
-            assert_eq!(Backoff::of_number(backoff.number()), Some(backoff));
+            assert_eq!(RedeliveryDelays::of_number(backoff.number()), Some(backoff));
         }
-        assert_eq!("0".parse(), Ok(Backoff::NONE));
+        assert_eq!("0".parse(), Ok(RedeliveryDelays::NONE));
         for wrong in ["", "/", "1/", "-1", "1234", "3700000", "1/2/3/4/5/6/7/8", "soon"] {
-            assert_eq!(wrong.parse::<Backoff>(), Err(()), "{wrong}");
+            assert_eq!(wrong.parse::<RedeliveryDelays>(), Err(()), "{wrong}");
         }
-        let two: Backoff = "100/2000".parse().unwrap();
+        let two: RedeliveryDelays = "100/2000".parse().unwrap();
         assert_eq!([0, 1, 2, 3, u32::MAX].map(|n| two.after(n)), [100, 100, 2000, 2000, 2000]);
         // No list, a step that is none, something after the end.
         for number in [0, -1, 500, 1 | 1 << (2 * BITS), i64::MAX] {
-            assert_eq!(Backoff::of_number(number), None, "{number}");
+            assert_eq!(RedeliveryDelays::of_number(number), None, "{number}");
         }
     }
 }

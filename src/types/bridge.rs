@@ -10,18 +10,18 @@ use super::{ClusterId, Name, Property, Qos, Subscription, debug_without_token};
 /// Which way a leg goes, seen from the cluster that has the bridge.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Way {
+pub enum Direction {
     /// From a channel here to one at the peer.
     Export,
     /// From a channel at the peer to one here.
     Import,
 }
 
-impl fmt::Display for Way {
+impl fmt::Display for Direction {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.pad(match self {
-            Way::Export => "export",
-            Way::Import => "import",
+            Direction::Export => "export",
+            Direction::Import => "import",
         })
     }
 }
@@ -29,7 +29,7 @@ impl fmt::Display for Way {
 /// Events of one channel on their way to another.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Leg {
-    pub way: Way,
+    pub way: Direction,
     /// The channel here.
     pub local: Name,
     /// The channel at the peer.
@@ -42,23 +42,23 @@ impl Leg {
     /// The channel that the events come from.
     pub fn source(&self) -> &Name {
         match self.way {
-            Way::Export => &self.local,
-            Way::Import => &self.remote,
+            Direction::Export => &self.local,
+            Direction::Import => &self.remote,
         }
     }
 
     /// The channel that they go to.
     pub fn destination(&self) -> &Name {
         match self.way {
-            Way::Export => &self.remote,
-            Way::Import => &self.local,
+            Direction::Export => &self.remote,
+            Direction::Import => &self.local,
         }
     }
 }
 
 /// A bridge as it is asked for.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct BridgeWish {
+pub struct BridgeSpec {
     /// Names the proxies that it has at the peer: drawn by who defines it, so that no other bridge, past
     /// or present, has the same, and a cluster restored from a backup finds them again.
     #[serde(default)]
@@ -72,7 +72,7 @@ pub struct BridgeWish {
     pub priorities: BTreeMap<i16, i16>,
     /// What is set for the proxies that the events wait at.
     pub qos: Qos,
-    /// The name of this cluster in the [address](super::Address) of events; `None`: it takes only those
+    /// The name of this cluster in the [address](super::Recipients) of events; `None`: it takes only those
     /// without an address.
     #[serde(default)]
     pub known_as: Option<Name>,
@@ -81,9 +81,9 @@ pub struct BridgeWish {
     pub standby_for: Option<Name>,
 }
 
-debug_without_token!(BridgeWish { tag, servers, legs, priorities, qos, known_as, standby_for });
+debug_without_token!(BridgeSpec { tag, servers, legs, priorities, qos, known_as, standby_for });
 
-impl BridgeWish {
+impl BridgeSpec {
     /// What the proxies of its legs have. They wait for as long as it takes: only a bridge that is
     /// gone gives events back, and none is given up because many bridges have failed.
     pub fn proxy_qos(&self) -> Qos {
@@ -101,7 +101,7 @@ impl BridgeWish {
 /// The two clusters that a bridge was first between. Another one at either end is a stranger, even if
 /// it was made from a backup of the first: what was carried over since then it does not know.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Bond {
+pub struct PinnedClusters {
     /// The cluster that has the bridge.
     pub home: ClusterId,
     pub peer: ClusterId,

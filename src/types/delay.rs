@@ -2,14 +2,14 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::Stamp;
+use super::Timestamp;
 
 /// How long an event waits at one proxy, after a nack or by `redelivery_delay`. Of two for one event
 /// the greater is the later word.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Delay {
     /// It is not delivered before.
-    pub until: Stamp,
+    pub until: Timestamp,
     /// Its deliveries that failed: how far it is in a list of pauses.
     pub failed: u32,
 }

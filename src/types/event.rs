@@ -31,7 +31,7 @@ use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
 use super::event_type::TypeRef;
-use super::{DedupKey, LaneId, OrderKey, Route, Stamp, limits};
+use super::{DedupKey, LaneId, OrderKey, Route, Timestamp, limits};
 
 const PLAIN: u8 = 1;
 const TIMED: u8 = 2;
@@ -214,7 +214,7 @@ pub struct Payload {
     /// Its sequence on that lane.
     pub sequence: u64,
     /// When it was accepted.
-    pub accepted: Stamp,
+    pub accepted: Timestamp,
     pub event: EventBytes,
 }
 
@@ -380,8 +380,8 @@ impl EventBytes {
     /// The same event with a route of before protocol version 11, which does not say when it was accepted.
     pub fn undated(self) -> EventBytes {
         match self.route() {
-            Some(route) if route.accepted > Stamp(0) => {
-                self.routed(&Route { accepted: Stamp(0), first: None, ..route })
+            Some(route) if route.accepted > Timestamp(0) => {
+                self.routed(&Route { accepted: Timestamp(0), first: None, ..route })
             }
             _ => self,
         }
@@ -585,7 +585,7 @@ mod tests {
             proxy: ProxyId(4),
             seq,
             floor: seq - 1,
-            accepted: Stamp(seq % 2),
+            accepted: Timestamp(seq % 2),
             first: None,
         };
         let keyed = Event { dedup: Some(DedupKey(9)), stop_ms: 5, ..sample() };
@@ -602,7 +602,7 @@ mod tests {
             assert_eq!(second.unrouted(), plain);
             let undated = first.undated();
             let said = undated.route().map(|route| (route.seq, route.accepted));
-            assert_eq!((said, undated.unrouted()), (Some((7, Stamp(0))), plain));
+            assert_eq!((said, undated.unrouted()), (Some((7, Timestamp(0))), plain));
         }
         // Cut off, with too many hops, with none.
         let mut bytes = Event::of_body("").encode().unwrap().routed(&route(&[1], 7)).0.to_vec();

@@ -49,17 +49,17 @@ id!(
 id!(
     /// Replicated time in microseconds since the Unix epoch, carried by log entries. Never runs
     /// backwards along the log; only loosely tied to wall time.
-    Stamp
+    Timestamp
 );
 
-impl Stamp {
+impl Timestamp {
     /// This stamp moved forward by `millis` milliseconds.
-    pub fn plus_millis(self, millis: u64) -> Stamp {
-        Stamp(self.0.saturating_add(millis.saturating_mul(1000)))
+    pub fn plus_millis(self, millis: u64) -> Timestamp {
+        Timestamp(self.0.saturating_add(millis.saturating_mul(1000)))
     }
 
     /// Milliseconds from `earlier` to this stamp; 0 if `earlier` lies ahead.
-    pub fn millis_since(self, earlier: Stamp) -> u64 {
+    pub fn millis_since(self, earlier: Timestamp) -> u64 {
         self.0.saturating_sub(earlier.0) / 1000
     }
 }
@@ -154,14 +154,14 @@ impl Opener {
 #[derive(
     Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
-pub struct Member {
+pub struct ConsumerIdentity {
     /// Drawn at random by each client when it starts.
     pub client: u64,
     /// The client's handle of the consumer.
     pub consumer: u32,
 }
 
-impl fmt::Display for Member {
+impl fmt::Display for ConsumerIdentity {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.pad(&format!("{:016x}.{}", self.client, self.consumer))
     }

@@ -29,9 +29,9 @@ mod service;
 mod side;
 mod start;
 
-pub use address::Address;
-pub use backoff::Backoff;
-pub use bridge::{Bond, BridgeWish, Leg, Way};
+pub use address::Recipients;
+pub use backoff::RedeliveryDelays;
+pub use bridge::{BridgeSpec, Direction, Leg, PinnedClusters};
 pub use cloud_event::{CloudDefaults, CloudEventError};
 pub use dedup_key::DedupKey;
 pub use delay::Delay;
@@ -40,8 +40,8 @@ pub use event_type::{
     EventType, Interest, PatternError, Subscription, TypeId, TypePattern, TypeRef,
 };
 pub use id::{
-    BridgeId, ChannelId, ClusterId, EntryId, GroupId, LaneId, Member, NodeId, Opener, PayloadKey,
-    ProxyId, Seq, Stamp, Tenure,
+    BridgeId, ChannelId, ClusterId, ConsumerIdentity, EntryId, GroupId, LaneId, NodeId, Opener,
+    PayloadKey, ProxyId, Seq, Tenure, Timestamp,
 };
 pub use lease::Lease;
 pub use member_cluster::{
@@ -54,7 +54,15 @@ pub use qos::{Domain, Level, Property, Qos, QosChange, QosError, Spec};
 pub use ranges::{SeqRange, SeqRanges};
 pub(crate) use redacted::debug_without_token;
 pub use rejection::{Code, Rejection};
-pub use route::{Place, Route};
-pub use service::{Admission, Discard, History, Order, Scheduling, Service, Supply};
+pub use route::{HopPosition, Route};
+pub use service::{ChannelQos, Discard, History, LaneQos, Order, ProxyQos, Scheduling};
 pub use side::Side;
 pub use start::Start;
+
+// Former names, for programs that use them.
+#[doc(hidden)]
+pub use self::{
+    BridgeSpec as BridgeWish, ChannelQos as Admission, ConsumerIdentity as Member,
+    Direction as Way, HopPosition as Place, LaneQos as Supply, PinnedClusters as Bond,
+    ProxyQos as Service, Recipients as Address, RedeliveryDelays as Backoff, Timestamp as Stamp,
+};

@@ -12,7 +12,7 @@ use std::str::FromStr;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 use thiserror::Error;
 
-use super::{Backoff, limits, parse};
+use super::{RedeliveryDelays, limits, parse};
 
 /// Where a property can be set.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -87,7 +87,7 @@ pub enum Domain {
     Flag,
     /// One of these words; the value is its place.
     Word(&'static [&'static str]),
-    /// A list of pauses; the value is [`Backoff::number`].
+    /// A list of pauses; the value is [`RedeliveryDelays::number`].
     Backoff,
 }
 
@@ -194,7 +194,7 @@ table! {
         "under priority: the priority of a proxy or lane against others";
     RateLimit "rate_limit" "RateLimit", number(0, 1_000_000_000, "events per second"), default 0, ABOVE_EVENT,
         "most events delivered in a second, redeliveries included; 0: no limit";
-    RedeliveryDelay "redelivery_delay" "RedeliveryDelay", Domain::Backoff, default Backoff::NONE.number(), ABOVE_EVENT,
+    RedeliveryDelay "redelivery_delay" "RedeliveryDelay", Domain::Backoff, default RedeliveryDelays::NONE.number(), ABOVE_EVENT,
         "pauses before an event goes again, after its first failure, the second and so on; the last holds for all after it";
     OrderByKey "order_by_key" "OrderByKey", Domain::Flag, default 0, ABOVE_EVENT,
         "whether an event waits until the one before it with the same key is settled, whoever of the proxy's clients has that";
@@ -280,7 +280,7 @@ impl fmt::Display for Domain {
             }
             Domain::Flag => f.write_str("true, false"),
             Domain::Word(words) => f.write_str(&words.join(", ")),
-            Domain::Backoff => f.write_str(Backoff::ALLOWED),
+            Domain::Backoff => f.write_str(RedeliveryDelays::ALLOWED),
         }
     }
 }
@@ -292,7 +292,7 @@ impl Domain {
             Domain::Number { min, max, .. } => (min..=max).contains(&value),
             Domain::Flag => value == 0 || value == 1,
             Domain::Word(words) => usize::try_from(value).is_ok_and(|place| place < words.len()),
-            Domain::Backoff => Backoff::of_number(value).is_some(),
+            Domain::Backoff => RedeliveryDelays::of_number(value).is_some(),
         }
     }
 
@@ -305,7 +305,9 @@ impl Domain {
                 let word = usize::try_from(value).ok().and_then(|place| words.get(place));
                 word.map_or_else(|| value.to_string(), |word| (*word).to_string())
             }
-            Domain::Backoff => Backoff::of_number(value).unwrap_or(Backoff::NONE).to_string(),
+            Domain::Backoff => {
+                RedeliveryDelays::of_number(value).unwrap_or(RedeliveryDelays::NONE).to_string()
+            }
         }
     }
 
@@ -322,7 +324,7 @@ impl Domain {
                 };
                 words.iter().position(is_spelled).map(|place| place as i64)
             }
-            Domain::Backoff => text.parse().ok().map(Backoff::number),
+            Domain::Backoff => text.parse().ok().map(RedeliveryDelays::number),
         }
     }
 }
@@ -489,7 +491,7 @@ impl<'de> Deserialize<'de> for Qos {
 
 #[cfg(test)]
 mod tests {
-    use super::super::service::{Order, Service};
+    use super::super::service::{Order, ProxyQos};
     use super::*;
 
     #[test]
@@ -505,7 +507,7 @@ mod tests {
     #[test]
     fn the_narrowest_level_that_says_something_counts() {
         let mut levels = [Qos::default(), Qos::default(), Qos::default()];
-        let order = |[proxy, admin, channel]: &[Qos; 3]| Service::new(proxy, admin, channel).order;
+        let order = |[proxy, admin, channel]: &[Qos; 3]| ProxyQos::new(proxy, admin, channel).order;
         assert_eq!(order(&levels), Order::Fifo);
         levels[2].set(Property::OrderPolicy, Some(2));
         assert_eq!(order(&levels), Order::Priority);

@@ -15,7 +15,7 @@
 
 use bytes::BufMut;
 
-use super::{ClusterId, ProxyId, Seq, Stamp, limits};
+use super::{ClusterId, ProxyId, Seq, Timestamp, limits};
 use crate::planted::{Bug, planted};
 
 /// Where an event that came over a bridge has been.
@@ -33,21 +33,21 @@ pub struct Route {
     /// Below it that proxy has settled everything: whatever comes from there is a repeat.
     pub floor: Seq,
     /// When the sender accepted it, by its own clock. 0 if it does not say, as before protocol version 11.
-    pub accepted: Stamp,
+    pub accepted: Timestamp,
     /// Of an event that has passed more than one cluster: its place in the first, if that is known. By it
     /// one that comes over two ways is taken once.
-    pub first: Option<Place>,
+    pub first: Option<HopPosition>,
 }
 
 /// Where an event was in a cluster that it has passed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Place {
+pub struct HopPosition {
     /// The proxy that a bridge consumed it from.
     pub proxy: ProxyId,
     /// Its sequence in that proxy's channel.
     pub seq: Seq,
     /// When it was accepted there.
-    pub accepted: Stamp,
+    pub accepted: Timestamp,
 }
 
 /// In the first byte: it is said when the event was accepted.
@@ -69,10 +69,10 @@ impl Route {
     }
 
     /// Where it was published first, and its place there, as far as it is known.
-    pub fn first_place(&self) -> Option<(ClusterId, Place)> {
+    pub fn first_place(&self) -> Option<(ClusterId, HopPosition)> {
         let Route { proxy, seq, accepted, .. } = *self;
         let place = match self.path.len() {
-            1 => Some(Place { proxy, seq, accepted }).filter(|_| accepted > Stamp(0)),
+            1 => Some(HopPosition { proxy, seq, accepted }).filter(|_| accepted > Timestamp(0)),
             _ => self.first,
         };
         place.map(|place| (self.origin(), place))
@@ -107,19 +107,19 @@ impl Route {
         let path: Vec<_> = path.iter().map(|word| ClusterId(u64::from_le_bytes(*word))).collect();
         let mut rest = rest.iter().map(|word| u64::from_le_bytes(*word));
         let (proxy, seq, floor) = (ProxyId(rest.next()?), rest.next()?, rest.next()?);
-        let accepted = Stamp(rest.next().unwrap_or(0));
+        let accepted = Timestamp(rest.next().unwrap_or(0));
         let place = |rest: &mut dyn Iterator<Item = u64>| {
-            let place = Place {
+            let place = HopPosition {
                 proxy: ProxyId(rest.next()?),
                 seq: rest.next()?,
-                accepted: Stamp(rest.next()?),
+                accepted: Timestamp(rest.next()?),
             };
-            Some(place).filter(|place| SEQS.contains(&place.seq) && place.accepted > Stamp(0))
+            Some(place).filter(|place| SEQS.contains(&place.seq) && place.accepted > Timestamp(0))
         };
         let first_place = if first & PLACED == 0 { None } else { Some(place(&mut rest)?) };
         let sound = SEQS.contains(&seq)
             && floor < Seq::MAX
-            && (accepted > Stamp(0)) == (first & DATED != 0)
+            && (accepted > Timestamp(0)) == (first & DATED != 0)
             && (first_place.is_none() || path.len() > 1);
         sound.then_some(Route { path, proxy, seq, floor, accepted, first: first_place })
     }
@@ -143,7 +143,7 @@ impl Route {
     /// One that says no more than any had to before protocol version 11.
     pub fn plain(path: &[u64], proxy: u64, seq: Seq) -> Route {
         let path = path.iter().copied().map(ClusterId).collect();
-        let (proxy, accepted) = (ProxyId(proxy), Stamp(0));
+        let (proxy, accepted) = (ProxyId(proxy), Timestamp(0));
         Route { path, proxy, seq, floor: 1, accepted, first: None }
     }
 }

@@ -1,7 +1,7 @@
 //! What the properties set on a channel, and on the admins and proxies of its sides, come to.
 
 use super::qos::{Property, Qos};
-use super::{Backoff, limits};
+use super::{RedeliveryDelays, limits};
 
 /// Which event of a proxy goes first.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -45,7 +45,7 @@ pub enum Scheduling {
 
 /// What holds for a consumer proxy.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Service {
+pub struct ProxyQos {
     pub order: Order,
     /// Events of one ordering key go one at a time.
     pub by_key: bool,
@@ -66,7 +66,7 @@ pub struct Service {
     /// Events in a second; 0: no limit.
     pub rate: u64,
     /// Pauses before an event goes again that failed.
-    pub backoff: Backoff,
+    pub backoff: RedeliveryDelays,
     /// Lease of a delivery.
     pub ack_wait_ms: u64,
     /// Failed deliveries after which an event is a dead letter; 0: no limit.
@@ -79,15 +79,15 @@ pub struct Service {
     pub inactivity_ms: u64,
 }
 
-impl Default for Service {
-    fn default() -> Service {
-        Service::new(&Qos::default(), &Qos::default(), &Qos::default())
+impl Default for ProxyQos {
+    fn default() -> ProxyQos {
+        ProxyQos::new(&Qos::default(), &Qos::default(), &Qos::default())
     }
 }
 
-impl Service {
+impl ProxyQos {
     /// What the settings of a proxy, its admin and its channel come to.
-    pub fn new(proxy: &Qos, admin: &Qos, channel: &Qos) -> Service {
+    pub fn new(proxy: &Qos, admin: &Qos, channel: &Qos) -> ProxyQos {
         let value = |property| Qos::resolve(&[proxy, admin, channel], property);
         let order = match value(Property::OrderPolicy) {
             2 => Order::Priority,
@@ -95,7 +95,7 @@ impl Service {
             _ => Order::Fifo,
         };
         let timeout = Qos::resolve(&[proxy, admin], Property::Timeout);
-        Service {
+        ProxyQos {
             order,
             by_key: value(Property::OrderByKey) != 0,
             discard: discard(value(Property::DiscardPolicy)),
@@ -108,7 +108,8 @@ impl Service {
             weight: value(Property::SchedulingWeight).unsigned_abs() as u32,
             urgency: value(Property::SchedulingPriority) as i16,
             rate: value(Property::RateLimit).unsigned_abs(),
-            backoff: Backoff::of_number(value(Property::RedeliveryDelay)).unwrap_or(Backoff::NONE),
+            backoff: RedeliveryDelays::of_number(value(Property::RedeliveryDelay))
+                .unwrap_or(RedeliveryDelays::NONE),
             ack_wait_ms: value(Property::AckWait).unsigned_abs(),
             max_deliveries: value(Property::MaxDeliveries).unsigned_abs() as u32,
             max_in_flight: value(Property::MaxInFlight).unsigned_abs() as u32,
@@ -134,7 +135,7 @@ pub struct History {
 
 /// What holds for a lane and, when they are accepted, for events of it that ask for nothing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Supply {
+pub struct LaneQos {
     pub priority: i16,
     /// 0: never.
     pub timeout_ms: u64,
@@ -148,11 +149,11 @@ pub struct Supply {
     pub urgency: i16,
 }
 
-impl Supply {
+impl LaneQos {
     /// What the settings of a lane, its supplier admin and its channel come to.
-    pub fn new(lane: &Qos, admin: &Qos, channel: &Qos) -> Supply {
+    pub fn new(lane: &Qos, admin: &Qos, channel: &Qos) -> LaneQos {
         let value = |property| Qos::resolve(&[lane, admin, channel], property);
-        Supply {
+        LaneQos {
             priority: value(Property::Priority) as i16,
             timeout_ms: value(Property::Timeout).unsigned_abs(),
             poll_ms: value(Property::PollInterval).unsigned_abs(),
@@ -165,7 +166,7 @@ impl Supply {
 
 /// What holds for a channel as a whole.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Admission {
+pub struct ChannelQos {
     /// Events stay in the leader's memory: no log, no disk, and lost with it.
     pub best_effort: bool,
     /// 0: no limit.
@@ -186,13 +187,13 @@ pub struct Admission {
     pub history: History,
 }
 
-impl Default for Admission {
-    fn default() -> Admission {
-        Admission::new(&Qos::default())
+impl Default for ChannelQos {
+    fn default() -> ChannelQos {
+        ChannelQos::new(&Qos::default())
     }
 }
 
-impl Admission {
+impl ChannelQos {
     /// So many events that somebody waits for are refused others; 0: only bytes count. Where the discard
     /// policy acts the leader makes room.
     pub fn events_max(&self) -> u64 {
@@ -205,11 +206,11 @@ impl Admission {
     }
 
     /// What the settings of a channel come to.
-    pub fn new(channel: &Qos) -> Admission {
+    pub fn new(channel: &Qos) -> ChannelQos {
         let value = |property| Qos::resolve(&[channel], property);
         let best_effort = value(Property::EventReliability) == 1;
         let bytes_max = if best_effort { limits::BEST_EFFORT_BYTES_MAX } else { u64::MAX };
-        Admission {
+        ChannelQos {
             best_effort,
             max_queue_length: value(Property::MaxQueueLength).unsigned_abs(),
             max_queue_bytes: value(Property::MaxQueueBytes).unsigned_abs().min(bytes_max),

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Code, Name, Rejection, Seq, Stamp, limits};
+use super::{Code, Name, Rejection, Seq, Timestamp, limits};
 
 /// Where a new consumer begins. A sequence after the next one is refused, and so is a time more than
 /// [`limits::START_AHEAD_MS_MAX`] ahead; a nearer time is waited for.
@@ -25,7 +25,12 @@ impl Start {
     /// Refuses a start beyond the end of a channel: the consumer would get events from before it. For
     /// a time that is about to come the refusal is retryable, so a client whose clock is a little ahead
     /// waits.
-    pub(crate) fn check(self, channel: &Name, next_seq: Seq, now: Stamp) -> Result<(), Rejection> {
+    pub(crate) fn check(
+        self,
+        channel: &Name,
+        next_seq: Seq,
+        now: Timestamp,
+    ) -> Result<(), Rejection> {
         match self {
             Start::Seq(seq) if seq > next_seq => {
                 let message = format!(
@@ -35,8 +40,8 @@ impl Start {
                 Err(Rejection::new(Code::BadRequest, message)
                     .hint(format!("start at seq:{next_seq} or earlier, or at `new`")))
             }
-            Start::Time(ms) if Stamp(0).plus_millis(ms) > now => {
-                let ahead_ms = Stamp(0).plus_millis(ms).millis_since(now);
+            Start::Time(ms) if Timestamp(0).plus_millis(ms) > now => {
+                let ahead_ms = Timestamp(0).plus_millis(ms).millis_since(now);
                 let is_near = ahead_ms <= limits::START_AHEAD_MS_MAX;
                 let code = if is_near { Code::Overloaded } else { Code::BadRequest };
                 let message = format!(
@@ -57,7 +62,7 @@ mod tests {
 
     #[test]
     fn a_start_beyond_the_end_waits_or_is_refused() {
-        let now = Stamp(0).plus_millis(1_000_000);
+        let now = Timestamp(0).plus_millis(1_000_000);
         for (start, refused) in [
             (Start::New, None),
             (Start::All, None),

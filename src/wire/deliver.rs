@@ -4,7 +4,7 @@ use bytes::{Bytes, BytesMut};
 use serde::{Deserialize, Serialize};
 
 use super::codec::{Payload, WireError, put_head, take_head};
-use crate::types::{EventBytes, LaneId, Name, Seq, Stamp, Tenure, limits};
+use crate::types::{EventBytes, LaneId, Name, Seq, Tenure, Timestamp, limits};
 
 /// Events up to this size are copied together; larger ones are shared.
 const COPY_BYTES_MAX: usize = 1 << 10;
@@ -36,7 +36,7 @@ pub struct Delivery {
     /// the next; to be named when it is settled. 0: the proxy is not exclusive.
     pub fencing: u64,
     /// When it was accepted.
-    pub accepted: Stamp,
+    pub accepted: Timestamp,
     /// In a dead-letter channel: where it comes from.
     pub dead_letter: Option<Box<DeadLetter>>,
     /// Below it the durable proxy has settled everything: a committed fact, told by [`Backlog`]. 0: not
@@ -47,7 +47,7 @@ pub struct Delivery {
     /// Events that the proxy had not settled then, this one included; 0 likewise.
     pub pending: u64,
     /// When it was sent, by the clock that `accepted` is of; 0 likewise.
-    pub now: Stamp,
+    pub now: Timestamp,
     pub event: EventBytes,
 }
 
@@ -81,7 +81,7 @@ struct DeliveryHead<D> {
     delivery: u32,
     maybe_redelivered: bool,
     fencing: u64,
-    accepted: Stamp,
+    accepted: Timestamp,
     dead_letter: Option<D>,
     event_bytes: u32,
 }
@@ -115,7 +115,7 @@ impl DeliveryHead<Box<DeadLetter>> {
             accepted: self.accepted,
             dead_letter: self.dead_letter,
             settled_below: 0,
-            now: Stamp(0),
+            now: Timestamp(0),
             pending: 0,
             event,
         }

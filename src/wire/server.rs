@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use super::codec::{Payload, WireError, messages};
 use super::deliver::Deliver;
-use crate::types::{LaneId, Outcome, ProxyId, Rejection, Seq, SeqRange, Stamp, Tenure};
+use crate::types::{LaneId, Outcome, ProxyId, Rejection, Seq, SeqRange, Tenure, Timestamp};
 
 messages! {
     /// A message from server to client.
@@ -122,7 +122,7 @@ pub struct Backlog {
     /// Events that it has not settled.
     pub pending: u64,
     /// The cluster's time now.
-    pub now: Stamp,
+    pub now: Timestamp,
     /// How long the deliveries may be left without a word, in milliseconds.
     pub ack_wait_ms: u64,
     /// Of a bridge: bytes of events that it did not want, which did not travel.

@@ -3,7 +3,7 @@
 
 use std::process::Stdio;
 
-use aqueduct::client::{Client, Options, SubscribeOptions, Token, Verdict};
+use aqueduct::client::{Client, DeliveryToken, Options, SubscribeOptions, Verdict};
 use aqueduct::types::{Code, Name, Start};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
@@ -218,7 +218,8 @@ async fn tokens_and_sources_are_not_reused_by_a_restore_or_a_new_channel() {
     let backup = cluster.local.dir.join("backup").display().to_string();
     text(&cluster, "backup", &backup).await;
 
-    let (mut tokens, mut sources) = (Vec::<Token>::new(), std::collections::BTreeSet::new());
+    let (mut tokens, mut sources) =
+        (Vec::<DeliveryToken>::new(), std::collections::BTreeSet::new());
     for round in 0..3 {
         if round > 0 {
             let dir = cluster.local.dir.join(format!("restored{round}"));
@@ -233,7 +234,7 @@ async fn tokens_and_sources_are_not_reused_by_a_restore_or_a_new_channel() {
         for token in &tokens {
             let output = cluster.run(&["ack", "default", "w", &token.to_string()]).await;
             assert_eq!(output.status.code(), Some(3), "{}", both(&output));
-            for token in [*token, Token { lease: None, ..*token }] {
+            for token in [*token, DeliveryToken { lease: None, ..*token }] {
                 let refused = client.settle_token(token, Verdict::Ack).await.expect_err("stale");
                 assert_eq!(refused.code, Code::UnknownProxy);
             }

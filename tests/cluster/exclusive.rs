@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use aqueduct::client::{Client, Options, SubscribeOptions, Subscriber, Token, Verdict};
+use aqueduct::client::{Client, DeliveryToken, Options, SubscribeOptions, Subscriber, Verdict};
 use aqueduct::types::{Code, Lease, Name, Property, Qos, Start, Tenure};
 use serde_json::{Value, json};
 
@@ -69,7 +69,7 @@ async fn one_holds_it_through_a_change_of_leader_and_a_stale_token_settles_nothi
     // It goes, and the other has all that it left, under a higher token.
     let proxy = first.proxy().expect("a durable one");
     let lease = Some(Lease { tenure: Tenure(1), delivery: 1 });
-    let stale = Token { proxy, seq: 5, lease, fencing: token };
+    let stale = DeliveryToken { proxy, seq: 5, lease, fencing: token };
     drop(first);
     let rest = take(&mut second, 8).await;
     let next = rest[&3];
@@ -88,7 +88,7 @@ async fn one_holds_it_through_a_change_of_leader_and_a_stale_token_settles_nothi
     assert_eq!(show["fencing_token"], next);
 
     // A token of the present holder counts, whoever names it.
-    let good = Token { fencing: next, ..stale };
+    let good = DeliveryToken { fencing: next, ..stale };
     let settled = third.settle_token(good, Verdict::Ack).await.expect("it is the current one");
     assert_eq!(settled.settled, 1);
     let seqs: Vec<u64> = rest.keys().copied().collect();

@@ -1,7 +1,7 @@
 //! Clusters with tokens of their own: what they may through any node, and what is known of them.
 
 use aqueduct::client::{AdminClient, AdminError, AdminOptions, Client, Options, PublishOptions};
-use aqueduct::types::{ClusterId, Code, Event, Name, NodeId, ProxyId, Route, Stamp};
+use aqueduct::types::{ClusterId, Code, Event, Name, NodeId, ProxyId, Route, Timestamp};
 use aqueduct::wire::admin::{BridgeLag, ClusterNode, ClusterReport};
 use serde_json::{Value, json};
 
@@ -79,7 +79,7 @@ fn routed(sender: u64, seq: u64) -> Event {
         proxy: ProxyId(4),
         seq,
         floor: 1,
-        accepted: Stamp(0),
+        accepted: Timestamp(0),
         first: None,
     };
     Event { route: Some(route), ..Event::of_body("over the bridge") }

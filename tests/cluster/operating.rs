@@ -9,7 +9,7 @@ use aqueduct::cli::local::{LocalCluster, LocalNode};
 use aqueduct::client::admin::{DialError, dial_admin};
 use aqueduct::client::{AdminClient, AdminOptions, Client, Options, PublishOptions};
 use aqueduct::transport::TcpNet;
-use aqueduct::types::{BridgeWish, Code, Event, Name, NodeId, Rejection};
+use aqueduct::types::{BridgeSpec, Code, Event, Name, NodeId, Rejection};
 use aqueduct::wire::{Hello, Service};
 use rustix::process::Signal;
 use serde_json::Value;
@@ -183,7 +183,7 @@ fn debug_output_has_no_token() {
         format!("{admin:#?}"),
         format!("{:?}", AdminClient::new(admin)),
         format!("{:?}", Hello { token: token(), ..Hello::new(Service::Data, "server:1") }),
-        format!("{:?}", BridgeWish { token: token(), servers, ..BridgeWish::default() }),
+        format!("{:?}", BridgeSpec { token: token(), servers, ..BridgeSpec::default() }),
     ] {
         assert!(!printed.contains("s3cret") && printed.contains("server:1"), "{printed}");
     }

@@ -9,15 +9,15 @@ use std::time::Duration;
 use aqueduct::bridge;
 use aqueduct::client;
 use aqueduct::consensus::{
-    self, LEADER_WAIT, Pace, RaftRuntime, Replica, Route, SpaceOptions, StartError, route,
+    self, ClientRoute, LEADER_WAIT, Pace, RaftRuntime, Replica, SpaceOptions, StartError, route,
     serve_peer,
 };
 use aqueduct::delivery::{self, BestEffort};
 use aqueduct::env::disk::MemDisk;
-use aqueduct::env::{Publisher, Runtime, watch};
+use aqueduct::env::{Runtime, WatchSender, watch};
 use aqueduct::relay::{RELAYED_WAIT, Relay};
 use aqueduct::session;
-use aqueduct::storage::{self, Drive, Identity, LogStore, Opened, Owner};
+use aqueduct::storage::{self, Identity, LogStore, Opened, Owner, WriterMode};
 use aqueduct::transport::{Listener, Net, Reader, Writer, split};
 use aqueduct::types::{Code, NodeId, Rejection, limits};
 use aqueduct::wire::{Greeting, Hello, Service, Welcome};
@@ -44,9 +44,9 @@ pub struct Process {
     pub log: LogStore,
     pub delivery: delivery::Handle,
     /// How its bridges fare.
-    pub bridges: bridge::Board,
+    pub bridges: bridge::StatusTable,
     /// Sends sessions home.
-    pub goodbye: Publisher<bool>,
+    pub goodbye: WatchSender<bool>,
 }
 
 /// How a start went.
@@ -82,7 +82,7 @@ pub async fn start(
     let owner = founding.then_some(Owner { cluster: site.cluster, node: NodeId(id) });
     let options =
         storage::Options { tail_bytes: sizes.tail_bytes, database_bytes: sizes.database_bytes };
-    let opened = storage::open_on(Arc::new(disk.clone()), owner, options, Drive::Pump);
+    let opened = storage::open_on(Arc::new(disk.clone()), owner, options, WriterMode::Pump);
     let storage = match opened {
         Ok(Opened::Healthy(storage)) => storage,
         Ok(Opened::Quarantined { reason, .. }) => return Started::Quarantined(reason),
@@ -109,7 +109,7 @@ pub async fn start(
     (door.name, door.cluster) = ("bridge".into(), Some(identity.cluster));
     let handle = bridge::Handle::default();
     let suppliers = session::Suppliers::default();
-    let bridges = bridge::keep(bridge::Home {
+    let bridges = bridge::keep(bridge::HomeCluster {
         net: net.clone(),
         env: env.clone(),
         facts: cluster.clone(),
@@ -135,7 +135,7 @@ pub async fn start(
             cluster,
             delivery: delivery.clone(),
             suppliers,
-            audience: session::Audience::default(),
+            audience: session::SubscriberCount::default(),
             refusals: session::Refusals::default(),
             env: env.clone(),
             home: identity.cluster,
@@ -220,8 +220,8 @@ impl Desk {
             Service::RelayData => match route(&env, &self.0.replica.leadership(), RELAYED_WAIT)
                 .await
             {
-                Ok(Route::Here) => self.session(visitor).await,
-                Ok(Route::Elsewhere(_)) => {
+                Ok(ClientRoute::Here) => self.session(visitor).await,
+                Ok(ClientRoute::Elsewhere(_)) => {
                     visitor.refuse(Rejection::new(Code::NoLeader, "this node does not lead")).await;
                 }
                 Err(rejection) => visitor.refuse(rejection).await,
@@ -236,8 +236,8 @@ impl Desk {
     async fn client(&self, visitor: Visitor, env: &SimEnv) {
         let leadership = self.0.replica.leadership();
         match route(env, &leadership, LEADER_WAIT).await {
-            Ok(Route::Here) => self.session(visitor).await,
-            Ok(Route::Elsewhere(leader)) => {
+            Ok(ClientRoute::Here) => self.session(visitor).await,
+            Ok(ClientRoute::Elsewhere(leader)) => {
                 let client = (visitor.hello, visitor.reader, visitor.writer);
                 let mut leaving = self.0.sessions.shutdown.clone();
                 tokio::select! { biased;

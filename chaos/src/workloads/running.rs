@@ -6,7 +6,7 @@ use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use anyhow::{Context, bail};
-use aqueduct::env::{Publisher, Runtime, Watch, watch};
+use aqueduct::env::{Runtime, Watch, WatchSender, watch};
 use aqueduct::transport::Net;
 use tokio::sync::mpsc;
 
@@ -34,7 +34,7 @@ pub struct Running<N, E> {
     load: Load,
     seed: u64,
     /// Not tokio's, which wakes in an order of chance.
-    course: Publisher<Course>,
+    course: WatchSender<Course>,
     news: Watch<Course>,
     /// Everybody holds a sender for as long as it lives.
     suppliers: Crowd,

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use aqueduct::client::{AdminClient, AdminOptions};
-use aqueduct::env::{Publisher, TokioRuntime, watch};
+use aqueduct::env::{TokioRuntime, WatchSender, watch};
 use aqueduct::node::{ByteSize, Config, NodeError, run_until};
 use aqueduct::transport::TcpNet;
 use tokio::task::JoinHandle;
@@ -73,7 +73,7 @@ impl Eyes for OneNode {
 }
 
 struct Node {
-    stop: Publisher<bool>,
+    stop: WatchSender<bool>,
     ended: JoinHandle<Result<(), NodeError>>,
 }
 

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::machine::{Batch, LaneTarget};
-use crate::types::{NodeId, Opener, Stamp, Start};
+use crate::types::{NodeId, Opener, Start, Timestamp};
 
 /// A machine with the admin `fast` and its proxy `p` in the default channel.
 struct Rig {
@@ -54,12 +54,12 @@ impl Rig {
     fn apply(&mut self, command: Command) -> Reply {
         self.index += 1;
         let tenure = self.machine.tenure();
-        let batch = Batch { tenure, stamp: Stamp(self.index), commands: vec![command] };
+        let batch = Batch { tenure, stamp: Timestamp(self.index), commands: vec![command] };
         self.machine.apply(self.index, &batch).remove(0)
     }
 
     fn set(&mut self, level: Level, property: Property, value: Option<i64>) {
-        let target = Found::new(&self.machine, &target(level)).unwrap().target();
+        let target = ResolvedTarget::new(&self.machine, &target(level)).unwrap().target();
         let changes = vec![(property, value)];
         cut(self.apply(Command::SetQos { target, changes })).unwrap();
     }
@@ -78,21 +78,24 @@ fn each_level_says_what_it_has_and_what_it_inherits() {
     let word = |text: &str| PropertyValue::Word(text.into());
     let bare = rig.report(Level::Proxy, order);
     assert_eq!((bare.own, bare.effective), (None, word("any")));
-    assert_eq!((bare.effective_from, bare.inherited_from), (Origin::Default, Origin::Default));
+    assert_eq!(
+        (bare.effective_from, bare.inherited_from),
+        (QosSource::Default, QosSource::Default)
+    );
 
     rig.set(Level::Channel, order, Some(2));
     rig.set(Level::Proxy, order, Some(3));
     let proxy = rig.report(Level::Proxy, order);
     assert_eq!((proxy.own, proxy.effective), (Some(word("deadline")), word("deadline")));
-    assert_eq!((proxy.inherited, proxy.inherited_from), (word("priority"), Origin::Channel));
+    assert_eq!((proxy.inherited, proxy.inherited_from), (word("priority"), QosSource::Channel));
     let admin = rig.report(Level::Admin, order);
-    assert_eq!((admin.own, admin.effective_from), (None, Origin::Channel));
+    assert_eq!((admin.own, admin.effective_from), (None, QosSource::Channel));
 
     rig.set(Level::Admin, order, Some(1));
     rig.set(Level::Proxy, order, None);
     let proxy = rig.report(Level::Proxy, order);
     assert_eq!((proxy.own, proxy.effective), (None, word("fifo")));
-    assert_eq!(proxy.effective_from, Origin::Admin);
+    assert_eq!(proxy.effective_from, QosSource::Admin);
     let report = qos_report(&rig.machine, &target(Level::Proxy)).unwrap();
     assert_eq!((report.admin, report.proxy), (Some(name("fast")), Some(name("p"))));
 }

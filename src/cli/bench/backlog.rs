@@ -15,7 +15,7 @@ use super::super::output;
 use super::consume::fill;
 use super::failover::whole;
 use super::figures::Figures;
-use super::{Bed, event, progress};
+use super::{BenchCluster, event, progress};
 use crate::client::{SubscribeOptions, Subscriber};
 use crate::storage::BALLAST;
 use crate::types::{Name, Property, Qos, Start, limits};
@@ -62,7 +62,7 @@ pub async fn run(common: &Common, flags: &BenchBacklog) -> Result<Figures, Failu
     let nodes = flags.target.spawn.unwrap_or(NODES);
     let target = BenchTarget { spawn: Some(nodes), ..flags.target.clone() };
     let options = consumer(flags)?;
-    let mut bed = Bed::new(common, &target).await?;
+    let mut bed = BenchCluster::new(common, &target).await?;
     let client = bed.client().await?;
     drop(client.puller(target.channel.clone(), options.clone()).await?);
 
@@ -117,7 +117,11 @@ fn consumer(flags: &BenchBacklog) -> Result<SubscribeOptions, Failure> {
 }
 
 /// SIGKILL and start; how long until it served, and until the cluster was whole.
-async fn restart_leader(bed: &mut Bed, nodes: usize, backlog: &mut Backlog) -> Result<(), Failure> {
+async fn restart_leader(
+    bed: &mut BenchCluster,
+    nodes: usize,
+    backlog: &mut Backlog,
+) -> Result<(), Failure> {
     let leader = whole(bed, nodes).await?;
     let Some(node) = bed.cluster.as_mut().and_then(|cluster| cluster.node(leader)) else {
         return Err(anyhow::anyhow!("node {leader} leads, but is not of this cluster").into());
@@ -168,7 +172,7 @@ async fn drain(
 }
 
 /// Waits until the disks are free again.
-async fn reclaim(bed: &Bed, backlog: &mut Backlog) -> Result<(), Failure> {
+async fn reclaim(bed: &BenchCluster, backlog: &mut Backlog) -> Result<(), Failure> {
     let started = Instant::now();
     loop {
         backlog.disk_left_bytes = disk_used(bed)?;
@@ -183,7 +187,7 @@ async fn reclaim(bed: &Bed, backlog: &mut Backlog) -> Result<(), Failure> {
     }
 }
 
-fn disk_used(bed: &Bed) -> Result<BTreeMap<u64, u64>, Failure> {
+fn disk_used(bed: &BenchCluster) -> Result<BTreeMap<u64, u64>, Failure> {
     let nodes = bed.cluster.iter().flat_map(|cluster| &cluster.nodes);
     let used = |dir: &Path| used_below(dir).map_err(anyhow::Error::from);
     nodes.map(|node| Ok((node.ready.node_id, used(&node.data_dir)?))).collect()

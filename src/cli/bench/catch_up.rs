@@ -16,8 +16,8 @@ use super::consume::fill;
 use super::failover::whole;
 use super::figures::{Figures, histogram, note};
 use super::publish::open;
-use super::{Bed, event, progress};
-use crate::client::{AdminClient, Fate, Publisher, SubscribeOptions};
+use super::{BenchCluster, event, progress};
+use crate::client::{AdminClient, PublishOutcome, Publisher, SubscribeOptions};
 use crate::types::{EventBytes, Name, Start, limits};
 use crate::wire::admin::{ClusterStatus, NodeReport};
 
@@ -66,7 +66,7 @@ pub async fn run(common: &Common, flags: &BenchCatchUp) -> Result<Figures, Failu
         return Err(Failure::usage("catch-up needs --spawn 3 or more: it goes on without one"));
     }
     let target = BenchTarget { spawn: Some(nodes), ..flags.target.clone() };
-    let mut bed = Bed::new(common, &target).await?;
+    let mut bed = BenchCluster::new(common, &target).await?;
     let client = bed.client().await?;
     let idle = Name::new("idle").map_err(|e| Failure::usage(e.to_string()))?;
     let options = SubscribeOptions { from: Start::New, ..SubscribeOptions::durable(idle) };
@@ -105,7 +105,7 @@ pub async fn run(common: &Common, flags: &BenchCatchUp) -> Result<Figures, Failu
 }
 
 /// Waits until no more snapshots come of what was published.
-async fn settled(bed: &Bed, leader: u64) -> Result<(), Failure> {
+async fn settled(bed: &BenchCluster, leader: u64) -> Result<(), Failure> {
     let admin = connect::admin(&bed.common)?;
     let (began, mut last, mut since) = (Instant::now(), None, Instant::now());
     while since.elapsed() < SETTLED_FOR && began.elapsed() < SETTLED_WITHIN {
@@ -119,7 +119,7 @@ async fn settled(bed: &Bed, leader: u64) -> Result<(), Failure> {
 }
 
 /// SIGKILL for a node that does not lead; which.
-async fn take_away(bed: &mut Bed, leader: u64) -> Result<u64, Failure> {
+async fn take_away(bed: &mut BenchCluster, leader: u64) -> Result<u64, Failure> {
     let nodes = bed.cluster.iter_mut().flat_map(|cluster| &mut cluster.nodes);
     let follower = nodes.into_iter().find(|node| node.ready.node_id != leader);
     let Some(node) = follower else { return Err(anyhow::anyhow!("there is no follower").into()) };
@@ -127,14 +127,14 @@ async fn take_away(bed: &mut Bed, leader: u64) -> Result<u64, Failure> {
     Ok(node.ready.node_id)
 }
 
-async fn bring_back(bed: &mut Bed, away: u64) -> Result<(), Failure> {
+async fn bring_back(bed: &mut BenchCluster, away: u64) -> Result<(), Failure> {
     let node = bed.cluster.as_mut().and_then(|cluster| cluster.node(away));
     Ok(node.ok_or_else(|| anyhow::anyhow!("node {away} is not of this cluster"))?.restart().await?)
 }
 
 /// Looks at the cluster until the node has received a snapshot and what came since.
 async fn until_caught_up(
-    bed: &Bed,
+    bed: &BenchCluster,
     away: u64,
     began: Instant,
     catch_up: &mut CatchUp,
@@ -236,7 +236,7 @@ async fn answers(lane: &Publisher, seen: &Mutex<Seen>) {
     while let Some(ranges) = lane.acks().await {
         let mut seen = lock(seen);
         for range in ranges {
-            let accepted = matches!(range.fate, Fate::Accepted { .. });
+            let accepted = matches!(range.fate, PublishOutcome::Accepted { .. });
             for _ in 0..range.count {
                 let Some(due) = seen.sent.pop_front() else { return };
                 match accepted {

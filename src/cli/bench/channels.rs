@@ -10,7 +10,7 @@ use super::super::connect;
 use super::super::exit::Failure;
 use super::super::output;
 use super::figures::{Figures, histogram, note};
-use super::{Bed, progress};
+use super::{BenchCluster, progress};
 use crate::client::AdminClient;
 use crate::types::Name;
 
@@ -29,7 +29,7 @@ pub struct Idle {
 
 /// Creates channels, as many requests at once as asked for, and looks at the nodes afterwards.
 pub async fn run(common: &Common, flags: &BenchChannels) -> Result<Figures, Failure> {
-    let bed = Bed::new(common, &flags.target).await?;
+    let bed = BenchCluster::new(common, &flags.target).await?;
     let askers: Result<Vec<AdminClient>, Failure> =
         (0..flags.inflight).map(|_| connect::admin(&bed.common)).collect();
     let askers = askers?;
@@ -88,7 +88,7 @@ fn name(run: u32, number: u64) -> Result<Name, Failure> {
 }
 
 /// Percent of one processor that the busiest node used while nothing happened.
-async fn idle_cpu(bed: &Bed) -> f64 {
+async fn idle_cpu(bed: &BenchCluster) -> f64 {
     let Some(meter) = bed.meter() else { return 0.0 };
     let started = Instant::now();
     tokio::time::sleep(IDLE).await;

@@ -10,7 +10,7 @@ use super::super::exit::Failure;
 use super::super::{asked, connect};
 use super::figures::Figures;
 use super::publish::open;
-use super::{Bed, consumer, mixed, progress};
+use super::{BenchCluster, consumer, mixed, progress};
 use crate::client::{Client, Settler, SubscribeOptions, Subscriber};
 use crate::types::{Level, Name, Property, Rejection, Start, limits};
 
@@ -19,7 +19,7 @@ const PULL_WAIT: Duration = Duration::from_millis(500);
 
 /// Measures consuming.
 pub async fn run(common: &Common, flags: &BenchConsume) -> Result<Figures, Failure> {
-    let bed = Bed::new(common, &flags.target).await?;
+    let bed = BenchCluster::new(common, &flags.target).await?;
     let in_flight = flags.inflight.map(|most| u64::from(most.clamp(1, limits::CREDIT_EVENTS_MAX)));
     let wishes = asked::with_flags(&flags.order.qos, [(Property::MaxInFlight, in_flight)]);
     let patience = match flags.seconds {

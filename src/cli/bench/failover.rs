@@ -12,7 +12,7 @@ use super::super::local::LocalNode;
 use super::figures::{Figures, histogram, note};
 use super::publish::Load;
 use super::waiting::Waiting;
-use super::{Bed, event, progress};
+use super::{BenchCluster, event, progress};
 use crate::client::{LaneChoice, Publisher};
 use crate::types::EventBytes;
 use crate::wire::admin::Role;
@@ -34,7 +34,7 @@ pub async fn run(common: &Common, flags: &BenchFailover) -> Result<Figures, Fail
         return Err(Failure::usage("failover needs --spawn 3 or more: fewer nodes have none"));
     }
     let target = BenchTarget { spawn: Some(nodes), ..flags.target.clone() };
-    let mut bed = Bed::new(common, &target).await?;
+    let mut bed = BenchCluster::new(common, &target).await?;
     let client = bed.client().await?;
     let mut waiting = Waiting::start(&bed, &target, flags).await?;
     let lane = client.publisher(target.channel.clone(), LaneChoice::Fresh).await?;
@@ -84,7 +84,7 @@ pub async fn run(common: &Common, flags: &BenchFailover) -> Result<Figures, Fail
 }
 
 /// Takes a node's life, or its attention. Returns since when.
-async fn lose(bed: &mut Bed, leader: u64, by: LossBy) -> Result<Instant, Failure> {
+async fn lose(bed: &mut BenchCluster, leader: u64, by: LossBy) -> Result<Instant, Failure> {
     let node = node(bed, leader)?;
     if by == LossBy::Pause {
         node.signal(Signal::STOP)?;
@@ -96,7 +96,7 @@ async fn lose(bed: &mut Bed, leader: u64, by: LossBy) -> Result<Instant, Failure
 /// Has the leader hand over while events go on being published. Returns when that was asked, and
 /// the longest wait for an answer to one of them.
 async fn hand_over(
-    bed: &Bed,
+    bed: &BenchCluster,
     lane: &Publisher,
     event: &EventBytes,
 ) -> Result<(Instant, Duration), Failure> {
@@ -129,7 +129,7 @@ async fn publish(lane: &Publisher, event: &EventBytes) -> Result<(), Failure> {
 }
 
 /// Has the node take part again.
-async fn bring_back(bed: &mut Bed, node: u64, by: LossBy) -> Result<(), Failure> {
+async fn bring_back(bed: &mut BenchCluster, node: u64, by: LossBy) -> Result<(), Failure> {
     match by {
         LossBy::Kill => self::node(bed, node)?.restart().await?,
         LossBy::Pause => self::node(bed, node)?.signal(Signal::CONT)?,
@@ -138,13 +138,13 @@ async fn bring_back(bed: &mut Bed, node: u64, by: LossBy) -> Result<(), Failure>
     Ok(())
 }
 
-fn node(bed: &mut Bed, id: u64) -> Result<&mut LocalNode, Failure> {
+fn node(bed: &mut BenchCluster, id: u64) -> Result<&mut LocalNode, Failure> {
     let node = bed.cluster.as_mut().and_then(|cluster| cluster.node(id));
     Ok(node.ok_or_else(|| anyhow::anyhow!("node {id} leads, but is not of this cluster"))?)
 }
 
 /// Waits until all nodes vote and one leads; returns which.
-pub async fn whole(bed: &Bed, nodes: usize) -> Result<u64, Failure> {
+pub async fn whole(bed: &BenchCluster, nodes: usize) -> Result<u64, Failure> {
     let deadline = Instant::now() + WHOLE_WITHIN;
     while Instant::now() < deadline {
         if let Ok(admin) = connect::admin(&bed.common)

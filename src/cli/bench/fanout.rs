@@ -6,12 +6,12 @@ use super::super::args::{BenchFanout, Common};
 use super::super::exit::Failure;
 use super::consume::{fill, push, until_confirmed};
 use super::figures::Figures;
-use super::{Bed, consumer, progress};
+use super::{BenchCluster, consumer, progress};
 use crate::types::Qos;
 
 /// Measures deliveries: they count when their acks are confirmed.
 pub async fn run(common: &Common, flags: &BenchFanout) -> Result<Figures, Failure> {
-    let bed = Bed::new(common, &flags.target).await?;
+    let bed = BenchCluster::new(common, &flags.target).await?;
     let channel = &flags.target.channel;
     let mut clients = Vec::new();
     for _ in 0..flags.connections {

@@ -10,7 +10,7 @@ use super::super::connect;
 use super::super::exit::Failure;
 use super::figures::{Figures, histogram, note};
 use super::publish::open;
-use super::{Bed, consumer, progress};
+use super::{BenchCluster, consumer, progress};
 use crate::client::{Publisher, Subscriber};
 use crate::types::{Event, Qos, limits};
 
@@ -24,7 +24,7 @@ const STAMP_BYTES: usize = 8;
 
 /// Measures latency.
 pub async fn run(common: &Common, flags: &BenchLatency) -> Result<Figures, Failure> {
-    let bed = Bed::new(common, &flags.target).await?;
+    let bed = BenchCluster::new(common, &flags.target).await?;
     let sender = bed.client().await?;
     let receiver = match &flags.across[..] {
         [] => bed.client().await?,

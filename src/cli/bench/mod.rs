@@ -46,14 +46,14 @@ pub async fn run(common: &Common, command: &Bench) -> Result<Exit, Failure> {
 }
 
 /// The cluster under measurement.
-struct Bed {
+struct BenchCluster {
     common: Common,
     cluster: Option<LocalCluster>,
 }
 
-impl Bed {
+impl BenchCluster {
     /// Starts or finds the cluster, and makes sure that the channel exists.
-    async fn new(common: &Common, target: &BenchTarget) -> Result<Bed, Failure> {
+    async fn new(common: &Common, target: &BenchTarget) -> Result<BenchCluster, Failure> {
         let mut common = common.clone();
         let cluster = match target.spawn {
             Some(nodes) => Some(LocalCluster::of_this_binary(nodes as usize, Outlives::No).await?),
@@ -68,7 +68,7 @@ impl Bed {
             Err(error) => return Err(error.into()),
             Ok(_) => {}
         }
-        Ok(Bed { common, cluster })
+        Ok(BenchCluster { common, cluster })
     }
 
     /// A connection of its own.

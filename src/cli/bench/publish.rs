@@ -12,10 +12,12 @@ use super::super::args::{BenchPublish, BenchTarget, Common};
 use super::super::connect;
 use super::super::exit::Failure;
 use super::figures::{Figures, histogram, note};
-use super::{Bed, LEFT_FOR_MS, event, progress};
-use crate::client::{AckRange, AdminClient, Client, Fate, LaneChoice, PublishOptions, Publisher};
+use super::{BenchCluster, LEFT_FOR_MS, event, progress};
+use crate::client::{
+    AckRange, AdminClient, Client, LaneChoice, PublishOptions, PublishOutcome, Publisher,
+};
 use crate::types::{Event, EventBytes, Header, Name, Property, Start, TypePattern, limits};
-use crate::wire::admin::{ProxyWish, qos_wish};
+use crate::wire::admin::{ProxySpec, qos_wish};
 
 /// Of the events that have a type.
 const DOMAIN: &str = "bench";
@@ -47,7 +49,7 @@ const RUN_SECONDS_MAX: f64 = 86_400.0;
 
 /// Measures publishing.
 pub async fn run(common: &Common, flags: &BenchPublish) -> Result<Figures, Failure> {
-    let bed = Bed::new(common, &flags.target).await?;
+    let bed = BenchCluster::new(common, &flags.target).await?;
     let connections = flags.connections.max(1);
     let window = (flags.inflight / connections).clamp(1, limits::LANE_IN_FLIGHT_MAX);
     let mut lanes = Vec::new();
@@ -114,7 +116,7 @@ async fn create_proxies(admin: &AdminClient, flags: &BenchPublish) -> Result<Vec
         let pattern = format!("{DOMAIN}::type-{}", number % flags.types.max(1));
         let wanted: Option<TypePattern> =
             flags.pick.then(|| pattern.parse()).transpose().map_err(anyhow::Error::from)?;
-        let wish = ProxyWish {
+        let wish = ProxySpec {
             name: name.clone(),
             start: Start::New,
             admin: None,
@@ -146,7 +148,7 @@ pub struct Load {
 impl Load {
     /// Keeps `in_flight` events on their way over so many connections; none if it is 0.
     pub async fn start(
-        bed: &Bed,
+        bed: &BenchCluster,
         target: &BenchTarget,
         (in_flight, connections): (usize, usize),
     ) -> Result<Load, Failure> {
@@ -219,7 +221,7 @@ async fn closed_loop(
 
 /// Notes how long the events of a range took.
 fn answered(range: &AckRange, sent: &mut VecDeque<(u64, Instant)>, outcome: &mut Outcome) {
-    let accepted = matches!(range.fate, Fate::Accepted { .. });
+    let accepted = matches!(range.fate, PublishOutcome::Accepted { .. });
     let mut left = u64::from(range.count);
     while left > 0 {
         let Some((count, at)) = sent.front_mut() else { return };

@@ -8,7 +8,7 @@ use futures::future::try_join_all;
 use super::super::args::{BenchFailover, BenchOrder, BenchTarget};
 use super::super::asked;
 use super::super::exit::Failure;
-use super::Bed;
+use super::BenchCluster;
 use super::consume::fill_with;
 use crate::client::{Client, SubscribeOptions, Subscriber};
 use crate::types::{Level, Name, Property, Qos, Rejection, Start};
@@ -28,7 +28,7 @@ pub struct Waiting {
 impl Waiting {
     /// Makes the consumers, then the backlog, and attaches them. `None`: no backlog is asked for.
     pub async fn start(
-        bed: &Bed,
+        bed: &BenchCluster,
         target: &BenchTarget,
         flags: &BenchFailover,
     ) -> Result<Option<Waiting>, Failure> {

@@ -17,7 +17,7 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 use super::tally::{Received, Tally};
-use super::traffic::{self, Board, Outage, Plan};
+use super::traffic::{self, Outage, Plan, SharedTally};
 use super::{AWAY, seconds};
 use crate::cli::args::{Common, Demo, Format};
 use crate::cli::exit::{Exit, Failure};
@@ -25,7 +25,7 @@ use crate::cli::forwarder::Forwarder;
 use crate::cli::local::{LocalCluster, Outlives};
 use crate::cli::{connect, output};
 use crate::client::{Client, LaneChoice, Options, SubscribeOptions, Subscriber};
-use crate::types::{BridgeWish, Leg, Name, Seq, Start, Way};
+use crate::types::{BridgeSpec, Direction, Leg, Name, Seq, Start};
 use crate::wire::admin::BridgeReport;
 
 /// The clusters that exchange events, and the one between them.
@@ -72,22 +72,22 @@ impl Report {
 }
 
 /// A cluster with its supplier and consumer.
-struct Side {
+struct DemoCluster {
     cluster: LocalCluster,
     client: Client,
     outage: Outage,
     /// Where each event lies in the channel here.
-    places: Places,
+    places: EventPositions,
 }
 
 /// Which event lies where, and how many lie at more places than one.
-type Places = Arc<Mutex<(BTreeMap<u64, Seq>, u64)>>;
+type EventPositions = Arc<Mutex<(BTreeMap<u64, Seq>, u64)>>;
 
 /// Runs the demo.
 pub async fn run(common: &Common, flags: &Demo) -> Result<Exit, Failure> {
     eprintln!("starting three clusters of {} nodes on this machine ...", flags.nodes);
     let mut middle = LocalCluster::of_this_binary(flags.nodes as usize, Outlives::No).await?;
-    let board = Board::default();
+    let board = SharedTally::default();
     let (mut sides, mut ways, mut tasks) = (Vec::new(), Vec::new(), Vec::new());
     for name in SIDES {
         let way = Forwarder::start(middle.servers()).await?;
@@ -134,8 +134,8 @@ async fn begin(
     name: &str,
     flags: &Demo,
     way: &str,
-    board: &Board,
-) -> Result<(Side, JoinHandle<()>), Failure> {
+    board: &SharedTally,
+) -> Result<(DemoCluster, JoinHandle<()>), Failure> {
     let cluster = LocalCluster::of_this_binary(flags.nodes as usize, Outlives::No).await?;
     let client = Client::connect(Options::new(cluster.servers()).name("demo")).await?;
     let channel = Name::default_channel();
@@ -145,8 +145,8 @@ async fn begin(
         remote: channel.clone(),
         types: Default::default(),
     };
-    let legs = vec![leg(Way::Export), leg(Way::Import)];
-    let wish = BridgeWish { servers: vec![way.into()], legs, ..BridgeWish::default() };
+    let legs = vec![leg(Direction::Export), leg(Direction::Import)];
+    let wish = BridgeSpec { servers: vec![way.into()], legs, ..BridgeSpec::default() };
     let bridge = Name::new(MIDDLE).map_err(|error| Failure::usage(error.to_string()))?;
     let mut options = crate::client::AdminOptions::new(cluster.servers());
     options.name = "demo".into();
@@ -164,13 +164,18 @@ async fn begin(
     let options = SubscribeOptions::durable(consumer).from(Start::All);
     let subscriber = client.subscribe(channel, options).await?;
     board.lock().received.insert(name.into(), Received::default());
-    let places = Places::default();
+    let places = EventPositions::default();
     let task = tokio::spawn(consume(subscriber, name.to_string(), board.clone(), places.clone()));
-    Ok((Side { cluster, client, outage: Outage::default(), places }, task))
+    Ok((DemoCluster { cluster, client, outage: Outage::default(), places }, task))
 }
 
 /// Receives events for ever, and notes which orders they are.
-async fn consume(mut subscriber: Subscriber, name: String, board: Board, places: Places) {
+async fn consume(
+    mut subscriber: Subscriber,
+    name: String,
+    board: SharedTally,
+    places: EventPositions,
+) {
     while let Ok(batch) = subscriber.next_batch().await {
         for delivery in &batch {
             let order = serde_json::from_slice::<serde_json::Value>(&delivery.event.body());
@@ -196,10 +201,10 @@ async fn consume(mut subscriber: Subscriber, name: String, board: Board, places:
 /// Kills the leaders of all clusters in turn, and cuts a link, at even intervals. How often it cut.
 async fn act(
     flags: &Demo,
-    sides: &mut [Side],
+    sides: &mut [DemoCluster],
     middle: &mut LocalCluster,
     ways: &[Forwarder],
-    board: &Board,
+    board: &SharedTally,
 ) -> Result<u64, Failure> {
     let started = Instant::now();
     let acts = 3 * flags.kills + 1;
@@ -245,7 +250,7 @@ async fn kill_leader(cluster: &mut LocalCluster, outage: Option<Outage>) -> Resu
 }
 
 /// Says every second or so how things are.
-async fn watch_until(started: Instant, until: Instant, board: &Board) {
+async fn watch_until(started: Instant, until: Instant, board: &SharedTally) {
     while Instant::now() < until {
         let pause = (until - Instant::now()).min(super::PICTURE_EVERY);
         tokio::time::sleep(pause).await;
@@ -262,7 +267,12 @@ async fn watch_until(started: Instant, until: Instant, board: &Board) {
 
 /// Waits until everything acknowledged has arrived and the nodes of each cluster agree; whether
 /// they do.
-async fn settle(common: &Common, sides: &[Side], middle: &LocalCluster, board: &Board) -> bool {
+async fn settle(
+    common: &Common,
+    sides: &[DemoCluster],
+    middle: &LocalCluster,
+    board: &SharedTally,
+) -> bool {
     let deadline = Instant::now() + DRAIN_WITHIN;
     while board.lock().missing() > 0 && Instant::now() < deadline {
         tokio::time::sleep(Duration::from_millis(20)).await;
@@ -285,13 +295,13 @@ async fn settle(common: &Common, sides: &[Side], middle: &LocalCluster, board: &
 
 fn report(
     tally: &Tally,
-    sides: &[Side],
+    sides: &[DemoCluster],
     cuts: u64,
     audit_equal: bool,
     bridges: BTreeMap<String, BridgeReport>,
 ) -> Report {
     let received = || tally.received.values();
-    let doubled = |side: &Side| side.places.lock().unwrap_or_else(PoisonError::into_inner).1;
+    let doubled = |side: &DemoCluster| side.places.lock().unwrap_or_else(PoisonError::into_inner).1;
     Report {
         acked: tally.acked(),
         unknown: tally.unknown,

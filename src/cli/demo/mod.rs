@@ -18,8 +18,8 @@ use tokio::sync::watch;
 
 use self::alerts::AlertReport;
 use self::tally::Report;
-use self::traffic::{Board, Outage, PULL, PUSH, Plan};
-use self::view::{Scene, View};
+use self::traffic::{Outage, PULL, PUSH, Plan, SharedTally};
+use self::view::{View, ViewState};
 use super::args::{Common, Demo};
 use super::connect;
 use super::exit::{Exit, Failure};
@@ -67,7 +67,7 @@ async fn play(
     cluster: &mut LocalCluster,
     view: &mut View,
 ) -> Result<Report, Failure> {
-    let (board, outage) = (Board::new(), Outage::default());
+    let (board, outage) = (SharedTally::new(), Outage::default());
     let client = Client::connect(Options::new(common.servers.clone()).name("demo")).await?;
     let channel = Name::default_channel();
     let consumer = |name: &str| -> Result<SubscribeOptions, Failure> {
@@ -86,8 +86,14 @@ async fn play(
     let supply = traffic::supply(lane, plan, board.clone(), outage.clone(), stopped);
     let supply = tokio::spawn(supply);
 
-    let mut stage =
-        Stage { common, board: &board, outage: &outage, view, scene: Scene::default(), acked: 0 };
+    let mut stage = DemoContext {
+        common,
+        board: &board,
+        outage: &outage,
+        view,
+        scene: ViewState::default(),
+        acked: 0,
+    };
     stage.show_and_kill(flags, cluster, &client).await?;
     stage.view.say("\nstopping the supplier; consumers receive the rest ...");
     stop.send_replace(true);
@@ -101,17 +107,17 @@ async fn play(
 }
 
 /// What the choreography needs at hand.
-struct Stage<'a> {
+struct DemoContext<'a> {
     common: &'a Common,
-    board: &'a Board,
+    board: &'a SharedTally,
     outage: &'a Outage,
     view: &'a mut View,
-    scene: Scene,
+    scene: ViewState,
     /// Acknowledged at the last picture.
     acked: u64,
 }
 
-impl Stage<'_> {
+impl DemoContext<'_> {
     /// Shows a picture a second, kills the leader at even intervals, restarts it later.
     async fn show_and_kill(
         &mut self,

@@ -20,12 +20,12 @@ const FETCH_WAIT: Duration = Duration::from_secs(1);
 
 /// The tally, shared by all who count.
 #[derive(Clone, Default)]
-pub struct Board(Arc<Mutex<Tally>>);
+pub struct SharedTally(Arc<Mutex<Tally>>);
 
-impl Board {
+impl SharedTally {
     /// With a place for each consumer.
-    pub fn new() -> Board {
-        let board = Board::default();
+    pub fn new() -> SharedTally {
+        let board = SharedTally::default();
         for name in [PUSH, PULL] {
             board.lock().received.insert(name.into(), Received::default());
         }
@@ -62,7 +62,7 @@ impl Plan {
 pub async fn supply(
     lane: Publisher,
     plan: Plan,
-    board: Board,
+    board: SharedTally,
     outage: Outage,
     stop: watch::Receiver<bool>,
 ) {
@@ -90,7 +90,13 @@ pub async fn supply(
     while answers.join_next().await.is_some() {}
 }
 
-async fn answer(receipt: Receipt, order: Option<u64>, sent: Instant, board: Board, outage: Outage) {
+async fn answer(
+    receipt: Receipt,
+    order: Option<u64>,
+    sent: Instant,
+    board: SharedTally,
+    outage: Outage,
+) {
     match receipt.await {
         Ok(ack) => {
             board.lock().ack(order.unwrap_or(ack.seq));
@@ -101,7 +107,7 @@ async fn answer(receipt: Receipt, order: Option<u64>, sent: Instant, board: Boar
 }
 
 /// An event sent after the SIGKILL was acknowledged: the outage is over.
-fn recovered(sent: Instant, board: &Board, outage: &Outage) {
+fn recovered(sent: Instant, board: &SharedTally, outage: &Outage) {
     let mut outage = outage.lock().unwrap_or_else(PoisonError::into_inner);
     if let Some(killed) = outage.filter(|killed| sent >= *killed) {
         board.lock().failover_ms.push(killed.elapsed().as_millis() as u64);
@@ -109,14 +115,14 @@ fn recovered(sent: Instant, board: &Board, outage: &Outage) {
     }
 }
 
-fn count_error(board: &Board, error: &PublishError) {
+fn count_error(board: &SharedTally, error: &PublishError) {
     match error {
         PublishError::Refused(_) => board.lock().refused += 1,
         PublishError::Unknown(_) => board.lock().unknown += 1,
     }
 }
 
-fn note(board: &Board, name: &str, batch: &[Delivery]) {
+fn note(board: &SharedTally, name: &str, batch: &[Delivery]) {
     if let Some(received) = board.lock().received.get_mut(name) {
         for delivery in batch {
             received.note(delivery.seq, delivery.delivery > 1 || delivery.maybe_redelivered);
@@ -125,7 +131,7 @@ fn note(board: &Board, name: &str, batch: &[Delivery]) {
 }
 
 /// Receives pushed events for ever.
-pub async fn consume_pushed(mut subscriber: Subscriber, board: Board) {
+pub async fn consume_pushed(mut subscriber: Subscriber, board: SharedTally) {
     while let Ok(batch) = subscriber.next_batch().await {
         note(&board, PUSH, &batch);
         let seqs: Vec<_> = batch.iter().map(|d| d.seq).collect();
@@ -136,7 +142,7 @@ pub async fn consume_pushed(mut subscriber: Subscriber, board: Board) {
 }
 
 /// Fetches events for ever. A fetch that finds no leader is made again.
-pub async fn consume_pulled(mut puller: Puller, board: Board) {
+pub async fn consume_pulled(mut puller: Puller, board: SharedTally) {
     loop {
         let Ok(batch) = puller.fetch(FETCH, FETCH_WAIT).await else {
             tokio::time::sleep(Duration::from_millis(50)).await;

@@ -7,7 +7,7 @@ use super::tally::Tally;
 
 /// What the view knows besides the tally.
 #[derive(Debug, Default, Clone)]
-pub struct Scene {
+pub struct ViewState {
     pub elapsed_s: f64,
     pub leader: Option<u64>,
     pub term: u64,
@@ -29,7 +29,7 @@ impl View {
     }
 
     /// Shows the state now.
-    pub fn show(&mut self, scene: &Scene, tally: &Tally) {
+    pub fn show(&mut self, scene: &ViewState, tally: &Tally) {
         let lines = if self.terminal { block(scene, tally) } else { vec![line(scene, tally)] };
         let mut err = std::io::stderr().lock();
         if self.terminal && self.drawn > 0 {
@@ -50,11 +50,11 @@ impl View {
     }
 }
 
-fn leader(scene: &Scene) -> String {
+fn leader(scene: &ViewState) -> String {
     scene.leader.map_or("electing".into(), |id| format!("node {id}"))
 }
 
-fn line(scene: &Scene, tally: &Tally) -> String {
+fn line(scene: &ViewState, tally: &Tally) -> String {
     let delivered: Vec<_> = tally
         .received
         .iter()
@@ -72,7 +72,7 @@ fn line(scene: &Scene, tally: &Tally) -> String {
     )
 }
 
-fn block(scene: &Scene, tally: &Tally) -> Vec<String> {
+fn block(scene: &ViewState, tally: &Tally) -> Vec<String> {
     let mut lines = vec![
         String::new(),
         format!("  time       {:.1} s", scene.elapsed_s),

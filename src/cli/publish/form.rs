@@ -5,7 +5,7 @@ use super::times;
 use crate::cli::args::Publish;
 use crate::cli::exit::Failure;
 use crate::cli::output;
-use crate::types::{Address, DedupKey, Event, EventBytes, Header, Name, OrderKey, Value};
+use crate::types::{DedupKey, Event, EventBytes, Header, Name, OrderKey, Recipients, Value};
 
 /// An event, and where it was in the input.
 pub struct Item {
@@ -47,7 +47,7 @@ impl Form {
         }
         let to: Vec<&str> = flags.to.iter().map(Name::as_str).collect();
         let to = (!to.is_empty()).then(|| to.join(","));
-        let named = [("id", &flags.id), (OrderKey::HEADER, &flags.key), (Address::HEADER, &to)];
+        let named = [("id", &flags.id), (OrderKey::HEADER, &flags.key), (Recipients::HEADER, &to)];
         let named = named.into_iter().filter_map(|(name, text)| {
             text.clone().map(|text| (name.to_string(), Value::Text(text)))
         });

@@ -12,7 +12,7 @@ use super::times;
 use crate::cli::args::Format;
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::output;
-use crate::client::{Ack, AckRange, Fate, Publisher};
+use crate::client::{Ack, AckRange, PublishOutcome, Publisher};
 use crate::types::{Code, EventBytes, EventQos, LaneId, Rejection};
 
 /// Prints answers and counts them.
@@ -103,7 +103,7 @@ impl Report {
             let (count, place) = (u64::from(range.count), self.awaited());
             self.places.drain(..self.places.len().min(range.count as usize));
             match &range.fate {
-                Fate::Accepted { first_seq, duplicate } => {
+                PublishOutcome::Accepted { first_seq, duplicate } => {
                     self.acked += count;
                     for i in (0..count).filter(|_| !self.quiet) {
                         // A place that is forgotten is 0 for all of them.
@@ -112,11 +112,11 @@ impl Report {
                         self.print(&mut out, Ack { lane, sequence, seq, duplicate: *duplicate });
                     }
                 }
-                Fate::Refused(rejection) => {
+                PublishOutcome::Refused(rejection) => {
                     self.refused += count;
                     self.note_failure(place, "was not published", rejection);
                 }
-                Fate::Unknown(rejection) => {
+                PublishOutcome::Unknown(rejection) => {
                     self.unknown += count;
                     self.note_failure(place, "may or may not have been published", rejection);
                 }

@@ -44,7 +44,11 @@ pub async fn touch(common: &Common, flags: &Token) -> Result<Exit, Failure> {
 }
 
 /// Checks that the token is one of the consumer named.
-async fn belongs(common: &Common, flags: &Token, token: client::Token) -> Result<(), Failure> {
+async fn belongs(
+    common: &Common,
+    flags: &Token,
+    token: client::DeliveryToken,
+) -> Result<(), Failure> {
     let answer = connect::admin(common)?.channel(&flags.channel).await?;
     let proxies = &answer.value.proxies;
     if proxies.iter().any(|p| p.name == flags.name && p.id == token.proxy) {
@@ -66,7 +70,7 @@ async fn settle(
     verdict: Verdict,
     done: &str,
 ) -> Result<Exit, Failure> {
-    let token: client::Token = flags.token.parse().map_err(|e: client::TokenError| {
+    let token: client::DeliveryToken = flags.token.parse().map_err(|e: client::TokenError| {
         Failure::usage(output::escape(&e.to_string()))
             .hint("copy it from what `aqueduct pull CHANNEL --name NAME --ack manual` prints")
     })?;

@@ -2,7 +2,7 @@
 
 use super::{AdminClient, AdminError, Kind};
 use crate::transport::Net;
-use crate::types::{BridgeWish, Name};
+use crate::types::{BridgeSpec, Name};
 use crate::wire::admin::{
     AdminServiceClient, Answer, BridgeChange, BridgeList, BridgeRemoved, BridgeReport,
 };
@@ -12,7 +12,7 @@ impl<N: Net> AdminClient<N> {
     pub async fn define_bridge(
         &self,
         name: &Name,
-        wish: &BridgeWish,
+        wish: &BridgeSpec,
     ) -> Result<Answer<BridgeReport>, AdminError> {
         let ask = |s: AdminServiceClient, c| {
             let (name, wish) = (name.clone(), wish.clone());

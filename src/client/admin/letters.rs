@@ -3,7 +3,9 @@
 use super::{AdminClient, AdminError, Kind};
 use crate::transport::Net;
 use crate::types::{Name, Seq, SeqRanges};
-use crate::wire::admin::{AdminServiceClient, Answer, LetterList, LetterShown, LettersDone};
+use crate::wire::admin::{
+    AdminServiceClient, Answer, DeadLetterDetail, DeadLetterList, DeadLettersDone,
+};
 
 impl<N: Net> AdminClient<N> {
     /// Dead letters of a channel (or of a dead-letter channel), oldest first: at most `limit` of them,
@@ -14,7 +16,7 @@ impl<N: Net> AdminClient<N> {
         channel: &Name,
         from: Seq,
         limit: u32,
-    ) -> Result<Answer<LetterList>, AdminError> {
+    ) -> Result<Answer<DeadLetterList>, AdminError> {
         let ask = |s: AdminServiceClient, c| {
             let channel = channel.clone();
             async move { s.dead_letters(c, channel, from, limit).await }
@@ -27,7 +29,7 @@ impl<N: Net> AdminClient<N> {
         &self,
         channel: &Name,
         seq: Seq,
-    ) -> Result<Answer<LetterShown>, AdminError> {
+    ) -> Result<Answer<DeadLetterDetail>, AdminError> {
         let ask = |s: AdminServiceClient, c| {
             let channel = channel.clone();
             async move { s.dead_letter(c, channel, seq).await }
@@ -41,7 +43,7 @@ impl<N: Net> AdminClient<N> {
         channel: &Name,
         sequences: &SeqRanges,
         to_all: bool,
-    ) -> Result<Answer<LettersDone>, AdminError> {
+    ) -> Result<Answer<DeadLettersDone>, AdminError> {
         let ask = |s: AdminServiceClient, c| {
             let (channel, sequences) = (channel.clone(), sequences.clone());
             async move { s.replay_letters(c, channel, sequences, to_all).await }
@@ -54,7 +56,7 @@ impl<N: Net> AdminClient<N> {
         &self,
         channel: &Name,
         sequences: &SeqRanges,
-    ) -> Result<Answer<LettersDone>, AdminError> {
+    ) -> Result<Answer<DeadLettersDone>, AdminError> {
         let ask = |s: AdminServiceClient, c| {
             let (channel, sequences) = (channel.clone(), sequences.clone());
             async move { s.drop_letters(c, channel, sequences).await }
@@ -66,8 +68,8 @@ impl<N: Net> AdminClient<N> {
 /// A letter that was replayed or dropped is a letter no more, so a repeat is harmless. But it cannot
 /// tell whether the letters that it misses were taken by the attempt whose answer was lost.
 fn known(
-    (answer, lost): (Answer<LettersDone>, Option<String>),
-) -> Result<Answer<LettersDone>, AdminError> {
+    (answer, lost): (Answer<DeadLettersDone>, Option<String>),
+) -> Result<Answer<DeadLettersDone>, AdminError> {
     match (lost, answer.value.unknown) {
         (Some(lost), missing @ 1..) => Err(AdminError::Unknown {
             reason: format!("{lost}; {missing} of the letters were gone when it was repeated"),

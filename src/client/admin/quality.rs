@@ -5,7 +5,7 @@ use crate::transport::Net;
 use crate::types::{Name, QosChange, Side, Subscription, TypePattern};
 use crate::wire::admin::{
     AdminChanged, AdminList, AdminServiceClient, Answer, ChannelReport, OfferedTypes, ProxyCreated,
-    ProxyWish, QosReport, QosSet, QosValidation, QosWish, Subscribed, Suspension, Target, qos_wish,
+    ProxySpec, QosReport, QosSet, QosSpec, QosValidation, Subscribed, Suspension, Target, qos_wish,
 };
 
 impl<N: Net> AdminClient<N> {
@@ -48,7 +48,7 @@ impl<N: Net> AdminClient<N> {
     pub async fn validate_qos(
         &self,
         target: &Target,
-        wish: &QosWish,
+        wish: &QosSpec,
     ) -> Result<Answer<QosValidation>, AdminError> {
         let ask = |s: AdminServiceClient, c| {
             let (target, wish) = (target.clone(), wish.clone());
@@ -101,7 +101,7 @@ impl<N: Net> AdminClient<N> {
     pub async fn create_proxy(
         &self,
         channel: &Name,
-        wish: &ProxyWish,
+        wish: &ProxySpec,
     ) -> Result<Answer<ProxyCreated>, AdminError> {
         let ask = |s: AdminServiceClient, c| {
             let (channel, wish) = (channel.clone(), wish.clone());

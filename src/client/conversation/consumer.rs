@@ -4,12 +4,12 @@ use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
 use super::fetch::Fetch;
-use super::place::Place;
+use super::place::ResumePosition;
 use super::renewal::Renewals;
 use super::settling::{Settling, Verdict};
 use crate::client::SubscribeOptions;
 use crate::types::{
-    Code, Name, ProxyId, Qos, Rejection, Seq, SeqRange, SeqRanges, Stamp, Start, Subscription,
+    Code, Name, ProxyId, Qos, Rejection, Seq, SeqRange, SeqRanges, Start, Subscription, Timestamp,
     limits,
 };
 use crate::wire::{AttachTarget, Attached, Backlog, Credit, Delivery, FlowMode, Pull};
@@ -25,7 +25,7 @@ pub enum Mode {
 
 /// The consumer's standing on the present connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Standing {
+enum AttachState {
     /// Not asked for; not before this time.
     Absent(Duration),
     Asked,
@@ -40,7 +40,7 @@ pub struct Consumer {
     channel: Name,
     options: SubscribeOptions,
     mode: Mode,
-    standing: Standing,
+    standing: AttachState,
     attempts: u32,
     /// Why the server refused it the last time.
     refusal: Option<Rejection>,
@@ -50,12 +50,12 @@ pub struct Consumer {
     /// Whether its events come from the leader's memory alone.
     best_effort: bool,
     /// Ephemeral: where it is in its channel.
-    place: Place,
+    place: ResumePosition,
     received: VecDeque<Delivery>,
     /// Where the proxy was when it was told last.
     backlog: Option<Backlog>,
     /// What its clock said then, and when that was here; also of an earlier connection.
-    clock: (Stamp, Duration),
+    clock: (Timestamp, Duration),
     /// The user took or settled something since the leases of what he has not taken were renewed …
     active: bool,
     /// … and did not before that.
@@ -91,16 +91,16 @@ impl Consumer {
             channel,
             options,
             mode,
-            standing: Standing::Absent(Duration::ZERO),
+            standing: AttachState::Absent(Duration::ZERO),
             attempts: 0,
             refusal: None,
             as_is: false,
             ever_attached: false,
             best_effort: false,
-            place: Place::default(),
+            place: ResumePosition::default(),
             received: VecDeque::new(),
             backlog: None,
-            clock: (Stamp(0), Duration::ZERO),
+            clock: (Timestamp(0), Duration::ZERO),
             active: false,
             roused: false,
             renewals: Renewals::default(),
@@ -152,10 +152,10 @@ impl Consumer {
     /// If it should attach now: to what, and how. Counts as asked.
     pub fn attach(&mut self, now: Duration) -> Option<(Name, AttachTarget, FlowMode)> {
         match self.standing {
-            Standing::Absent(not_before) if not_before <= now && self.failed.is_none() => {}
+            AttachState::Absent(not_before) if not_before <= now && self.failed.is_none() => {}
             _ => return None,
         }
-        self.standing = Standing::Asked;
+        self.standing = AttachState::Asked;
         let options = &self.options;
         let target = match &options.name {
             Some(name) => AttachTarget::Durable {
@@ -187,7 +187,7 @@ impl Consumer {
     /// The server attached it. `false`: to another proxy than before. It has ended then, as nothing
     /// that came from the old one means anything to the new one; the server is to be told.
     pub fn attached(&mut self, answer: &Attached) -> bool {
-        if self.standing == Standing::Leaving {
+        if self.standing == AttachState::Leaving {
             return true;
         }
         if self.proxy().is_some_and(|before| answer.proxy != Some(before)) {
@@ -200,7 +200,7 @@ impl Consumer {
             self.fail(rejection.hint("subscribe again to go on with that one"));
             return false;
         }
-        self.standing = Standing::Attached;
+        self.standing = AttachState::Attached;
         self.ever_attached = true;
         self.attempts = 0;
         self.best_effort = answer.best_effort;
@@ -234,7 +234,7 @@ impl Consumer {
         now: Duration,
         pause: impl FnOnce(u32) -> Duration,
     ) {
-        if self.standing == Standing::Leaving {
+        if self.standing == AttachState::Leaving {
             return;
         }
         // One that it had may have been changed since.
@@ -244,10 +244,10 @@ impl Consumer {
             rejection.code == Code::TooManyProxies && self.ever_attached && self.proxy().is_none();
         if rejection.code == Code::ProxyExists && takes_as_is && !self.as_is {
             self.as_is = true;
-            self.standing = Standing::Absent(now);
+            self.standing = AttachState::Absent(now);
         } else if rejection.code.retryable() || had_place {
             self.refusal = Some(rejection);
-            self.standing = Standing::Absent(now + pause(self.attempts));
+            self.standing = AttachState::Absent(now + pause(self.attempts));
             self.attempts = self.attempts.saturating_add(1);
             self.fetch.iter_mut().for_each(Fetch::disconnected);
         } else {
@@ -262,8 +262,8 @@ impl Consumer {
 
     /// Nothing more will come.
     pub fn fail(&mut self, rejection: Rejection) {
-        if self.standing != Standing::Leaving {
-            self.standing = Standing::Absent(Duration::MAX);
+        if self.standing != AttachState::Leaving {
+            self.standing = AttachState::Absent(Duration::MAX);
         }
         self.failed = Some(rejection);
     }
@@ -272,8 +272,8 @@ impl Consumer {
     pub fn disconnected(&mut self) {
         // Should it have been removed meanwhile, the new one is to be what was asked for.
         self.as_is = false;
-        if self.standing != Standing::Leaving {
-            self.standing = Standing::Absent(Duration::ZERO);
+        if self.standing != AttachState::Leaving {
+            self.standing = AttachState::Absent(Duration::ZERO);
         }
         if self.options.name.is_some() {
             self.stale = self.received.iter().map(|delivery| delivery.seq).collect();
@@ -296,9 +296,9 @@ impl Consumer {
     }
 
     /// What the clock that events are accepted by says now. 0: nobody has told.
-    pub fn server_time(&self, now: Duration) -> Stamp {
+    pub fn server_time(&self, now: Duration) -> Timestamp {
         match self.clock {
-            (Stamp(0), _) => Stamp(0),
+            (Timestamp(0), _) => Timestamp(0),
             (told, at) => told.plus_millis(now.saturating_sub(at).as_millis() as u64),
         }
     }
@@ -341,7 +341,7 @@ impl Consumer {
     fn renewal(&self) -> Option<Duration> {
         let waits = self.received.front().is_some_and(|first| first.fencing == 0 || self.active);
         let holds = waits || self.renewals.guarded().next().is_some();
-        self.renewals.due().filter(|_| holds && self.standing == Standing::Attached)
+        self.renewals.due().filter(|_| holds && self.standing == AttachState::Attached)
     }
 
     /// Renews the leases of these deliveries until [`Consumer::unguard`] gets the number returned.
@@ -362,7 +362,7 @@ impl Consumer {
 
     /// Events arrived. `Err`: far more than there was credit for; the connection should go.
     pub fn deliver(&mut self, mut events: Vec<Delivery>) -> Result<(), &'static str> {
-        let is_leaving = self.standing == Standing::Leaving;
+        let is_leaving = self.standing == AttachState::Leaving;
         if (is_leaving && self.mode == Mode::Push) || self.failed.is_some() {
             return Ok(());
         }
@@ -477,7 +477,7 @@ impl Consumer {
     pub fn credit(&mut self, consumer: u32, event_bytes_max: u64) -> Option<Credit> {
         self.event_bytes_max = event_bytes_max;
         let nothing = self.taken_events == 0 && self.taken_bytes == 0;
-        let pushed = self.standing == Standing::Attached && self.mode == Mode::Push;
+        let pushed = self.standing == AttachState::Attached && self.mode == Mode::Push;
         if nothing || !pushed || !self.is_credit_due() {
             return None;
         }
@@ -526,7 +526,7 @@ impl Consumer {
 
     /// The pull to send now.
     pub fn pull(&mut self, request: u32, consumer: u32, now: Duration) -> Option<Pull> {
-        let fetch = self.fetch.as_mut().filter(|_| self.standing == Standing::Attached)?;
+        let fetch = self.fetch.as_mut().filter(|_| self.standing == AttachState::Attached)?;
         fetch.ask(request, consumer, now)
     }
 
@@ -556,8 +556,8 @@ impl Consumer {
 
     /// The user is done with it. Returns whether the server must be told.
     pub fn leave(&mut self) -> bool {
-        let known = matches!(self.standing, Standing::Attached | Standing::Asked);
-        self.standing = Standing::Leaving;
+        let known = matches!(self.standing, AttachState::Attached | AttachState::Asked);
+        self.standing = AttachState::Leaving;
         if self.mode == Mode::Pull {
             self.untaken.extend(self.received.iter().map(|delivery| delivery.seq));
         }
@@ -568,21 +568,21 @@ impl Consumer {
     /// Whether nothing is left to do for a consumer that the user is done with.
     pub fn is_over(&self) -> bool {
         let settled = self.settling.is_idle() || self.failed.is_some();
-        self.standing == Standing::Leaving && settled && !self.is_held
+        self.standing == AttachState::Leaving && settled && !self.is_held
     }
 
     /// Whether the server owes an answer.
     pub fn awaits(&self) -> bool {
-        self.standing == Standing::Asked || self.settling.awaits()
+        self.standing == AttachState::Asked || self.settling.awaits()
     }
 
     /// When there may be something to say again.
     pub fn wake_at(&self) -> Option<Duration> {
         let attach = match self.standing {
-            Standing::Absent(at) if self.failed.is_none() => Some(at),
+            AttachState::Absent(at) if self.failed.is_none() => Some(at),
             _ => None,
         };
-        let attached = self.standing == Standing::Attached;
+        let attached = self.standing == AttachState::Attached;
         let pull = self.fetch.as_ref().filter(|_| attached).and_then(Fetch::ask_at);
         attach.into_iter().chain(pull).chain(self.renewal()).chain(self.settling.wake_at()).min()
     }

@@ -26,7 +26,7 @@ pub use polls::PollToAnswer;
 use polls::Polls;
 
 use super::lane_flow::{Flow, Sent};
-use crate::client::{AckRange, Fate, PublishOptions};
+use crate::client::{AckRange, PublishOptions, PublishOutcome};
 use crate::types::{Code, EventBytes, LaneId, Name, Rejection, limits};
 use crate::wire::{AckRun, EventsBlock, EventsBlockBuilder};
 
@@ -52,7 +52,7 @@ pub struct LaneIdentity {
 
 /// What a lane wants to say next.
 #[derive(Debug, PartialEq, Eq)]
-pub enum Say {
+pub enum LaneOutput {
     Publish { identity: LaneIdentity, first_sequence: u64, events: EventsBlock },
     Skip { identity: LaneIdentity, through: u64 },
     Polled { identity: LaneIdentity, poll: u32, count: u32 },
@@ -201,7 +201,7 @@ impl Lane {
     }
 
     /// What to say next on the present connection.
-    pub fn say(&mut self, now: Duration) -> Option<Say> {
+    pub fn say(&mut self, now: Duration) -> Option<LaneOutput> {
         let identity = self.identity?;
         if let Some(said) = self.say_polled() {
             return Some(said);
@@ -214,7 +214,7 @@ impl Lane {
         }
         if let Some(through) = self.flow.skip_before(self.base) {
             self.maybe_through = self.maybe_through.max(through);
-            return Some(Say::Skip { identity, through });
+            return Some(LaneOutput::Skip { identity, through });
         }
         let first_sequence = self.flow.cursor(self.base);
         let events = self.take_frame(first_sequence, now);
@@ -224,11 +224,11 @@ impl Lane {
         self.spoke = Some(now);
         self.flow.sent(first_sequence, events.count());
         self.maybe_through = self.maybe_through.max(first_sequence + u64::from(events.count()) - 1);
-        Some(Say::Publish { identity, first_sequence, events })
+        Some(LaneOutput::Publish { identity, first_sequence, events })
     }
 
     /// A lane that nobody uses expires. This uses it, and changes nothing.
-    fn stay(&mut self, identity: LaneIdentity, now: Duration) -> Option<Say> {
+    fn stay(&mut self, identity: LaneIdentity, now: Duration) -> Option<LaneOutput> {
         let spoke = self.spoke.get_or_insert(now);
         if now < *spoke + QUIET_MAX {
             return None;
@@ -236,7 +236,7 @@ impl Lane {
         *spoke = now;
         let through = self.base - 1;
         self.maybe_through = self.maybe_through.max(through);
-        Some(Say::Skip { identity, through })
+        Some(LaneOutput::Skip { identity, through })
     }
 
     /// As many events as a frame holds, from `first` on. What a bridge carries waits at the expense of its
@@ -292,12 +292,12 @@ impl Lane {
         let first = self.base.max(run.first_sequence);
         let offset = first - run.first_sequence;
         let first_seq = if run.first_seq == 0 { 0 } else { run.first_seq + offset };
-        let fate = Fate::Accepted { first_seq, duplicate: run.duplicate };
+        let fate = PublishOutcome::Accepted { first_seq, duplicate: run.duplicate };
         self.finish((end - first) as usize, fate);
     }
 
     /// Takes `count` events off the front with their fate.
-    fn finish(&mut self, count: usize, fate: Fate) {
+    fn finish(&mut self, count: usize, fate: PublishOutcome) {
         let count = count.min(self.queue.len());
         if count == 0 {
             return;
@@ -359,7 +359,7 @@ impl Lane {
         if let Some((sequence, rejection)) = drained.refused_event
             && sequence == self.base
         {
-            self.finish(1, Fate::Refused(rejection.clone()));
+            self.finish(1, PublishOutcome::Refused(rejection.clone()));
             // A gap that an earlier run left cannot be filled: ending here would not help.
             if self.ends_at_refusal && rejection.code != Code::OutOfSequence {
                 self.fail(rejection);
@@ -395,15 +395,15 @@ impl Lane {
     /// `reason`.
     pub fn give_up(&mut self, count: usize, reason: &Rejection) {
         let last = self.base + count as u64 - 1;
-        let unknown = || Fate::Unknown(reason.clone());
-        let accepted = Fate::Accepted { first_seq: 0, duplicate: true };
+        let unknown = || PublishOutcome::Unknown(reason.clone());
+        let accepted = PublishOutcome::Accepted { first_seq: 0, duplicate: true };
         self.finish_through(self.earlier_through.min(last), unknown());
         self.finish_through(self.accepted_through.min(last), accepted);
         self.finish_through(self.maybe_through.min(last), unknown());
-        self.finish_through(last, Fate::Refused(reason.clone()));
+        self.finish_through(last, PublishOutcome::Refused(reason.clone()));
     }
 
-    fn finish_through(&mut self, last: u64, fate: Fate) {
+    fn finish_through(&mut self, last: u64, fate: PublishOutcome) {
         self.finish((last + 1).saturating_sub(self.base) as usize, fate);
     }
 

@@ -46,7 +46,7 @@ pub use lane::{Lane, LaneIdentity, PollToAnswer};
 pub use link::{Dial, Step};
 pub use settling::{Settlements, Settling, Verdict};
 
-use super::{ConnectionEvent, Options, PublishOptions, SubscribeOptions, Token};
+use super::{ConnectionEvent, DeliveryToken, Options, PublishOptions, SubscribeOptions};
 use crate::types::{ClusterId, Code, Name, Opener, Rejection, Seq};
 use crate::wire::{ClientMessage, Nack, Welcome};
 use link::Link;
@@ -58,7 +58,7 @@ pub struct Key(pub u32);
 
 /// What a request was for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Asked {
+enum RequestPurpose {
     Lane(Key),
     Skip(Key),
     /// Answered only when the lane ends.
@@ -87,7 +87,7 @@ pub struct Conversation {
     /// Which cluster it was that they consume from.
     cluster: Option<ClusterId>,
     tokens: BTreeMap<Key, Settling>,
-    asked: BTreeMap<u32, Asked>,
+    asked: BTreeMap<u32, RequestPurpose>,
     /// Messages ready to leave.
     ready: VecDeque<ClientMessage>,
     /// Lanes opened over the present connection.
@@ -262,7 +262,7 @@ impl Conversation {
     }
 
     /// Settles deliveries of a durable proxy that this client need not be attached to.
-    pub fn settle_elsewhere(&mut self, token: Token, verdict: Verdict) -> Key {
+    pub fn settle_elsewhere(&mut self, token: DeliveryToken, verdict: Verdict) -> Key {
         let key = self.key();
         let mut settling = Settling::default();
         settling.attach(Some(token.proxy));
@@ -473,7 +473,10 @@ impl Conversation {
 
     /// Whether the server owes any answer.
     fn owing(&self) -> bool {
-        !self.asked.values().all(|asked| matches!(asked, Asked::Pull(_) | Asked::Serve(_)))
+        !self
+            .asked
+            .values()
+            .all(|asked| matches!(asked, RequestPurpose::Pull(_) | RequestPurpose::Serve(_)))
             || self.lanes.values().any(Lane::awaits)
             || self.consumers.values().any(Consumer::awaits)
             || self.tokens.values().any(Settling::awaits)

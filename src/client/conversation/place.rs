@@ -10,7 +10,7 @@ const KNOWN_MAX: usize = limits::HISTORY_EVENTS as usize;
 
 /// See the module.
 #[derive(Debug, Default)]
-pub struct Place {
+pub struct ResumePosition {
     /// The number of the channel, as far as it is known.
     channel: u64,
     /// The last sequence seen, or the one before the first to be seen.
@@ -23,7 +23,7 @@ pub struct Place {
     missed: Vec<SeqRange>,
 }
 
-impl Place {
+impl ResumePosition {
     /// After which event it goes on.
     pub fn seen(&self) -> Option<Seq> {
         self.seen

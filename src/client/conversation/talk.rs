@@ -4,8 +4,8 @@ mod subject;
 
 use std::time::Duration;
 
-use super::lane::{Lane, Say};
-use super::{Asked, Conversation, Key, LaneIdentity};
+use super::lane::{Lane, LaneOutput};
+use super::{Conversation, Key, LaneIdentity, RequestPurpose};
 use crate::client::ConnectionEvent;
 use crate::types::{Code, Rejection, limits};
 use crate::wire::{
@@ -15,7 +15,7 @@ use crate::wire::{
 };
 
 /// Why a message makes no sense.
-type Nonsense = &'static str;
+type ProtocolViolation = &'static str;
 
 impl Conversation {
     /// The next message to send on the present connection. Call until `None`, or until enough is
@@ -29,7 +29,7 @@ impl Conversation {
             .or_else(|| self.say_publish(now))
     }
 
-    fn request(&mut self, asked: Asked) -> u32 {
+    fn request(&mut self, asked: RequestPurpose) -> u32 {
         self.last_request = self.last_request.wrapping_add(1);
         self.asked.insert(self.last_request, asked);
         self.last_request
@@ -76,7 +76,7 @@ impl Conversation {
             let (channel, admin) = (lane.channel().clone(), lane.admin());
             self.opener.attempt += 1;
             let opener = self.opener;
-            let request = self.request(Asked::Lane(key));
+            let request = self.request(RequestPurpose::Lane(key));
             return Some(OpenLane { request, channel, target, opener, admin }.into());
         }
     }
@@ -85,12 +85,12 @@ impl Conversation {
         let request = self.last_request.wrapping_add(1);
         for (&key, consumer) in &mut self.consumers {
             if let Some((channel, target, mode)) = consumer.attach(now) {
-                self.request(Asked::Attach(key));
+                self.request(RequestPurpose::Attach(key));
                 let (consumer, client) = (key.0, self.opener.client);
                 return Some(Attach { request, consumer, channel, target, mode, client }.into());
             }
             if let Some(pull) = consumer.pull(request, key.0, now) {
-                self.request(Asked::Pull(key));
+                self.request(RequestPurpose::Pull(key));
                 return Some(pull.into());
             }
             if let Some(credit) = consumer.credit(key.0, event_bytes_max) {
@@ -108,7 +108,7 @@ impl Conversation {
         for key in turns {
             let source = self.lanes.get_mut(&key).and_then(Lane::tell_of_source);
             if let Some(LaneIdentity { lane, epoch }) = source {
-                let request = self.request(Asked::Serve(key));
+                let request = self.request(RequestPurpose::Serve(key));
                 return Some(Serve { request, lane, epoch }.into());
             }
             let Some(said) = self.lanes.get_mut(&key).and_then(|lane| lane.say(now)) else {
@@ -116,7 +116,7 @@ impl Conversation {
             };
             let version = self.link.welcome().map_or(0, |welcome| welcome.version);
             if version < ROUTES_SINCE
-                && matches!(&said, Say::Publish { events, .. } if events.is_routed())
+                && matches!(&said, LaneOutput::Publish { events, .. } if events.is_routed())
             {
                 let what = "it takes events from other clusters";
                 self.fail_lane(key, too_old(version, what, ROUTES_SINCE));
@@ -124,14 +124,16 @@ impl Conversation {
             }
             self.last_lane = key;
             return Some(match said {
-                Say::Publish { identity: LaneIdentity { lane, epoch }, first_sequence, events } => {
-                    Publish::new(lane, epoch, first_sequence, events).into()
-                }
-                Say::Skip { identity: LaneIdentity { lane, epoch }, through } => {
-                    let request = self.request(Asked::Skip(key));
+                LaneOutput::Publish {
+                    identity: LaneIdentity { lane, epoch },
+                    first_sequence,
+                    events,
+                } => Publish::new(lane, epoch, first_sequence, events).into(),
+                LaneOutput::Skip { identity: LaneIdentity { lane, epoch }, through } => {
+                    let request = self.request(RequestPurpose::Skip(key));
                     Skip { request, lane, epoch, through }.into()
                 }
-                Say::Polled { identity: LaneIdentity { lane, epoch }, poll, count } => {
+                LaneOutput::Polled { identity: LaneIdentity { lane, epoch }, poll, count } => {
                     Polled { lane, epoch, poll, count }.into()
                 }
             });
@@ -180,9 +182,9 @@ impl Conversation {
         self.sweep();
     }
 
-    fn lane_opened(&mut self, answer: LaneOpened) -> Result<(), Nonsense> {
+    fn lane_opened(&mut self, answer: LaneOpened) -> Result<(), ProtocolViolation> {
         let asked = self.asked.remove(&answer.request);
-        let Some(Asked::Lane(key)) = asked else { return Err("a lane opened unasked") };
+        let Some(RequestPurpose::Lane(key)) = asked else { return Err("a lane opened unasked") };
         self.lane_refusals.remove(&key);
         self.lanes_opened += 1;
         for (&other, lane) in &mut self.lanes {
@@ -197,7 +199,7 @@ impl Conversation {
         Ok(())
     }
 
-    fn publish_ack(&mut self, answer: PublishAck, now: Duration) -> Result<(), Nonsense> {
+    fn publish_ack(&mut self, answer: PublishAck, now: Duration) -> Result<(), ProtocolViolation> {
         let PublishAck { lane, epoch, .. } = answer;
         let user = Some(LaneIdentity { lane, epoch });
         let mut users = self.lanes.iter_mut().filter(|(_, lane)| lane.failed().is_none());
@@ -231,18 +233,18 @@ impl Conversation {
         }
     }
 
-    fn failed(&mut self, answer: Failed, now: Duration) -> Result<(), Nonsense> {
+    fn failed(&mut self, answer: Failed, now: Duration) -> Result<(), ProtocolViolation> {
         let Failed { request, rejection } = answer;
         let asked = self.asked.remove(&request).ok_or("a request failed that was never made")?;
         let code = rejection.code;
         let link = &mut self.link;
         match asked {
-            Asked::Lane(key) => self.lane_refused(key, rejection, now),
+            RequestPurpose::Lane(key) => self.lane_refused(key, rejection, now),
             // The publishes after a skip are refused too, and say what is expected.
-            Asked::Skip(_) => {}
+            RequestPurpose::Skip(_) => {}
             // The lane is gone, or was lost to somebody else.
-            Asked::Serve(key) => self.fail_lane(key, rejection),
-            Asked::Attach(key) => {
+            RequestPurpose::Serve(key) => self.fail_lane(key, rejection),
+            RequestPurpose::Attach(key) => {
                 self.leaving.remove(&key);
                 if let Some(consumer) = self.consumers.get_mut(&key) {
                     let rejection = subject::of_consumer(consumer, rejection);
@@ -250,7 +252,7 @@ impl Conversation {
                     self.news.insert(key);
                 }
             }
-            Asked::Pull(key) => {
+            RequestPurpose::Pull(key) => {
                 if let Some(consumer) = self.consumers.get_mut(&key) {
                     let rejection = subject::of_consumer(consumer, rejection);
                     consumer.pull_refused(rejection, now, |attempt| link.pause(attempt));
@@ -289,9 +291,11 @@ impl Conversation {
         }
     }
 
-    fn attached(&mut self, answer: Attached) -> Result<(), Nonsense> {
+    fn attached(&mut self, answer: Attached) -> Result<(), ProtocolViolation> {
         let asked = self.asked.remove(&answer.request);
-        let Some(Asked::Attach(key)) = asked else { return Err("a consumer attached unasked") };
+        let Some(RequestPurpose::Attach(key)) = asked else {
+            return Err("a consumer attached unasked");
+        };
         let consumer = self.consumers.get_mut(&key).filter(|consumer| consumer.failed().is_none());
         // One that was given up meanwhile would be sent events, and hold them.
         if !consumer.is_some_and(|consumer| consumer.attached(&answer)) {
@@ -301,7 +305,7 @@ impl Conversation {
         Ok(())
     }
 
-    fn deliver(&mut self, delivered: Deliver) -> Result<(), Nonsense> {
+    fn deliver(&mut self, delivered: Deliver) -> Result<(), ProtocolViolation> {
         let key = Key(delivered.consumer);
         // One that was just left may still get some.
         let Some(consumer) = self.consumers.get_mut(&key) else { return Ok(()) };
@@ -310,7 +314,7 @@ impl Conversation {
         Ok(())
     }
 
-    fn gap(&mut self, gap: Gap) -> Result<(), Nonsense> {
+    fn gap(&mut self, gap: Gap) -> Result<(), ProtocolViolation> {
         let key = Key(gap.consumer);
         let Some(consumer) = self.consumers.get_mut(&key) else { return Ok(()) };
         let lost = consumer.gap(gap.missed);
@@ -322,9 +326,11 @@ impl Conversation {
         Ok(())
     }
 
-    fn pull_done(&mut self, answer: PullDone, now: Duration) -> Result<(), Nonsense> {
+    fn pull_done(&mut self, answer: PullDone, now: Duration) -> Result<(), ProtocolViolation> {
         let asked = self.asked.remove(&answer.request);
-        let Some(Asked::Pull(key)) = asked else { return Err("a pull ended that was not asked") };
+        let Some(RequestPurpose::Pull(key)) = asked else {
+            return Err("a pull ended that was not asked");
+        };
         if let Some(consumer) = self.consumers.get_mut(&key) {
             consumer.pull_done(now);
             self.news.insert(key);
@@ -336,7 +342,7 @@ impl Conversation {
         &mut self,
         mut answer: SettleConfirmed,
         now: Duration,
-    ) -> Result<(), Nonsense> {
+    ) -> Result<(), ProtocolViolation> {
         let code = answer.refused.as_ref().map(|rejection| rejection.code);
         let batch = answer.batch;
         answer.refused = answer.refused.map(|rejection| {
@@ -359,13 +365,13 @@ impl Conversation {
         Ok(())
     }
 
-    fn closed(&mut self, closed: Closed, now: Duration) -> Result<(), Nonsense> {
+    fn closed(&mut self, closed: Closed, now: Duration) -> Result<(), ProtocolViolation> {
         let key = Key(closed.consumer);
         if self.leaving.remove(&key) {
             self.news.insert(key);
         }
         // One that has left before it was attached gets no other answer.
-        self.asked.retain(|_, asked| *asked != Asked::Attach(key));
+        self.asked.retain(|_, asked| *asked != RequestPurpose::Attach(key));
         let (Some(consumer), Some(reason)) = (self.consumers.get_mut(&key), closed.reason) else {
             return Ok(());
         };

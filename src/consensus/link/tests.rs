@@ -31,7 +31,7 @@ async fn peer() -> Peer {
         versions: Default::default(),
         net: net.clone(),
     };
-    let life = Life::new();
+    let life = PeerRun::new();
     let link = || Link::sharing(life.clone(), target.clone(), dialer.clone(), TokioRuntime::new());
     Peer { net, listener, link: link(), other: link() }
 }

@@ -10,7 +10,8 @@ use serde::Serialize;
 
 use crate::machine::{Batch, Command, events};
 use crate::storage::{
-    Entry, Identity, Look, Mark, Piece, RegisterLook, Salvaged, SegmentInside, SnapshotInfo,
+    Entry, HighWaterMark, Identity, Inspector, LogPiece, RegisterLook, Salvaged, SegmentSummary,
+    SnapshotInfo,
 };
 use crate::types::{Counts, EntryId, EventBytes, NodeId, Outcome, PayloadKey, limits};
 
@@ -23,7 +24,7 @@ use super::survey::decode;
 
 /// What the registers of a directory say.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct Registers {
+pub struct DumpedRegisters {
     pub identity: String,
     pub vote: String,
     /// The last entry purged from the log.
@@ -36,14 +37,14 @@ pub struct Registers {
 #[derive(Debug, Clone, PartialEq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum LogItem {
-    Entry(EntryInside),
+    Entry(DumpedEntry),
     /// Between the entry before and the entry after something cannot be read.
     Damage(String),
 }
 
 /// One entry of the log.
 #[derive(Debug, Clone, PartialEq, Serialize)]
-pub struct EntryInside {
+pub struct DumpedEntry {
     pub index: u64,
     pub term: u64,
     /// The leader that proposed it.
@@ -69,7 +70,7 @@ pub enum Content {
         tenure: u64,
         /// Replicated time in microseconds since the Unix epoch.
         stamp: u64,
-        commands: Vec<CommandInside>,
+        commands: Vec<DumpedCommand>,
     },
     /// Its checksum fits, and it makes no sense to this build.
     Unreadable {
@@ -80,14 +81,14 @@ pub enum Content {
 /// One command.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 #[serde(untagged)]
-pub enum CommandInside {
-    Publish { publish: PublishInside },
+pub enum DumpedCommand {
+    Publish { publish: DumpedPublish },
     Other(Command),
 }
 
 /// A publish without its bytes, unless they were asked for.
 #[derive(Debug, Clone, PartialEq, Serialize)]
-pub struct PublishInside {
+pub struct DumpedPublish {
     pub channel: u64,
     pub lane: String,
     pub epoch: u32,
@@ -112,16 +113,16 @@ pub struct LogFilter {
 pub fn dump_log(
     dir: &Path,
     filter: &LogFilter,
-    registers: &mut dyn FnMut(Registers),
+    registers: &mut dyn FnMut(DumpedRegisters),
     visit: &mut dyn FnMut(LogItem) -> ControlFlow<()>,
 ) -> Result<(), OfflineError> {
-    let look = Look::open(dir)?;
-    registers(Registers::of(&look));
+    let look = Inspector::open(dir)?;
+    registers(DumpedRegisters::of(&look));
     Ok(show_log(&look, filter, visit)?)
 }
 
 pub(super) fn show_log(
-    look: &Look,
+    look: &Inspector,
     filter: &LogFilter,
     visit: &mut dyn FnMut(LogItem) -> ControlFlow<()>,
 ) -> Result<(), crate::storage::StorageError> {
@@ -130,13 +131,15 @@ pub(super) fn show_log(
     let mut ended = false;
     look.log(&mut |piece| {
         let flow = match piece {
-            Piece::Damage(what) => visit(LogItem::Damage(what)),
-            Piece::Entry(entry) if entry.id.index > *filter.indexes.end() => ControlFlow::Break(()),
-            Piece::Entry(entry) => {
+            LogPiece::Damage(what) => visit(LogItem::Damage(what)),
+            LogPiece::Entry(entry) if entry.id.index > *filter.indexes.end() => {
+                ControlFlow::Break(())
+            }
+            LogPiece::Entry(entry) => {
                 end = end.max(entry.id.index + 1);
                 let is_purged = purged.is_some_and(|purged| entry.id.index <= purged);
                 match filter.indexes.contains(&entry.id.index) {
-                    true => visit(LogItem::Entry(EntryInside::of(entry, is_purged, filter.bodies))),
+                    true => visit(LogItem::Entry(DumpedEntry::of(entry, is_purged, filter.bodies))),
                     false => ControlFlow::Continue(()),
                 }
             }
@@ -154,8 +157,8 @@ pub(super) fn show_log(
     Ok(())
 }
 
-impl Registers {
-    fn of(look: &Look) -> Registers {
+impl DumpedRegisters {
+    fn of(look: &Inspector) -> DumpedRegisters {
         let identity = |identity: &Identity| {
             let Identity { cluster, node, incarnation } = identity;
             format!("node {node} of cluster {cluster}, start {incarnation}")
@@ -173,8 +176,8 @@ impl Registers {
             Some(id) => id.to_string(),
             None => "nothing is purged".into(),
         };
-        let mark = |mark: &Mark| format!("entries before {} were durable", mark.end);
-        Registers {
+        let mark = |mark: &HighWaterMark| format!("entries before {} were durable", mark.end);
+        DumpedRegisters {
             identity: told(&look.identity, identity),
             vote: told(&look.vote, vote),
             floor: told(&look.floor, floor),
@@ -191,14 +194,14 @@ fn told<T>(register: &RegisterLook<T>, tell: impl Fn(&T) -> String) -> String {
     }
 }
 
-impl EntryInside {
-    fn of(entry: Entry, purged: bool, bodies: bool) -> EntryInside {
+impl DumpedEntry {
+    fn of(entry: Entry, purged: bool, bodies: bool) -> DumpedEntry {
         let (id, bytes) = (entry.id, entry.body.len());
         let content = match unpack(entry) {
             Ok(entry) => Content::of(entry.payload, bodies),
             Err(error) => Content::Unreadable { reason: error.to_string() },
         };
-        EntryInside { index: id.index, term: id.term, node: id.node, purged, bytes, content }
+        DumpedEntry { index: id.index, term: id.term, node: id.node, purged, bytes, content }
     }
 }
 
@@ -226,15 +229,15 @@ impl Content {
     }
 }
 
-fn inside(command: Command, bodies: bool) -> CommandInside {
-    let Command::Publish(publish) = command else { return CommandInside::Other(command) };
+fn inside(command: Command, bodies: bool) -> DumpedCommand {
+    let Command::Publish(publish) = command else { return DumpedCommand::Other(command) };
     let body = |event: bytes::Bytes| {
         let event = EventBytes::check(event, limits::EVENT_BYTES_CEILING);
         event.map_or_else(|error| error.to_string(), |e| BASE64_STANDARD.encode(e.body()))
     };
     let bodies_base64 = if bodies { events(&publish).map(body).collect() } else { Vec::new() };
-    CommandInside::Publish {
-        publish: PublishInside {
+    DumpedCommand::Publish {
+        publish: DumpedPublish {
             channel: publish.channel.0,
             lane: publish.lane.to_string(),
             epoch: publish.epoch,
@@ -248,29 +251,29 @@ fn inside(command: Command, bodies: bool) -> CommandInside {
 
 /// What is in the event store of a directory.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct StoreInside {
-    pub registers: Registers,
+pub struct DumpedStore {
+    pub registers: DumpedRegisters,
     /// The newest first.
-    pub snapshots: Vec<SnapshotInside>,
-    pub segments: Vec<SegmentShown>,
+    pub snapshots: Vec<DumpedSnapshot>,
+    pub segments: Vec<DumpedSegment>,
     /// What is damaged.
     pub findings: Vec<String>,
 }
 
 /// One snapshot.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct SnapshotInside {
+pub struct DumpedSnapshot {
     pub name: String,
     pub last_index: u64,
     pub last_term: u64,
     pub machine_bytes: u64,
     /// Its state, unless that is damaged.
-    pub state: Option<StateInside>,
+    pub state: Option<DumpedState>,
 }
 
 /// The replicated state in a snapshot.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct StateInside {
+pub struct DumpedState {
     /// As `aqueduct audit` shows it.
     pub hash: String,
     pub tenure: u64,
@@ -282,24 +285,24 @@ pub struct StateInside {
     pub lanes: usize,
     /// Events whose bytes are needed.
     pub live_events: u64,
-    pub channels: Vec<ChannelInside>,
+    pub channels: Vec<DumpedChannel>,
 }
 
 /// A channel in a snapshot.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct ChannelInside {
+pub struct DumpedChannel {
     pub id: u64,
     pub name: String,
     pub accepted: u64,
     pub retained: u64,
     pub first_retained: u64,
     pub pending: u64,
-    pub consumers: Vec<ConsumerInside>,
+    pub consumers: Vec<DumpedConsumer>,
 }
 
 /// A durable consumer in a snapshot, with its ledger.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct ConsumerInside {
+pub struct DumpedConsumer {
     pub id: u64,
     pub name: String,
     pub start_seq: u64,
@@ -311,7 +314,7 @@ pub struct ConsumerInside {
 
 /// A segment file.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct SegmentShown {
+pub struct DumpedSegment {
     pub name: String,
     pub bytes: u64,
     pub events: usize,
@@ -321,11 +324,11 @@ pub struct SegmentShown {
 }
 
 /// Looks into the event store of a stopped node.
-pub fn dump_store(dir: &Path) -> Result<StoreInside, OfflineError> {
-    show_store(&Look::open(dir)?)
+pub fn dump_store(dir: &Path) -> Result<DumpedStore, OfflineError> {
+    show_store(&Inspector::open(dir)?)
 }
 
-pub(super) fn show_store(look: &Look) -> Result<StoreInside, OfflineError> {
+pub(super) fn show_store(look: &Inspector) -> Result<DumpedStore, OfflineError> {
     let salvaged = look.events()?;
     let mut findings = salvaged.findings.clone();
     let mut snapshots = Vec::new();
@@ -339,7 +342,7 @@ pub(super) fn show_store(look: &Look) -> Result<StoreInside, OfflineError> {
         };
         snapshots.push(snapshot(info, state));
     }
-    let segment = |inside: SegmentInside| SegmentShown {
+    let segment = |inside: SegmentSummary| DumpedSegment {
         name: inside.file.name,
         bytes: inside.file.len,
         events: inside.keys.len(),
@@ -349,11 +352,11 @@ pub(super) fn show_store(look: &Look) -> Result<StoreInside, OfflineError> {
     let segments = salvaged.segments();
     findings.extend(segments.iter().filter_map(|inside| damage(&salvaged, inside)));
     let segments = segments.into_iter().map(segment).collect();
-    Ok(StoreInside { registers: Registers::of(look), snapshots, segments, findings })
+    Ok(DumpedStore { registers: DumpedRegisters::of(look), snapshots, segments, findings })
 }
 
 /// What is wrong with the events of a segment, all of which are read.
-fn damage(salvaged: &Salvaged, inside: &SegmentInside) -> Option<String> {
+fn damage(salvaged: &Salvaged, inside: &SegmentSummary) -> Option<String> {
     let bad = |key: &&PayloadKey| !matches!(salvaged.read(**key), Ok(Some(_)));
     let mut damaged = inside.keys.iter().filter(bad);
     let first = damaged.next()?;
@@ -361,8 +364,8 @@ fn damage(salvaged: &Salvaged, inside: &SegmentInside) -> Option<String> {
     Some(format!("segment {name}: {count} of {of} events are damaged, {first} is the first"))
 }
 
-fn snapshot(info: &SnapshotInfo, state: Option<StateInside>) -> SnapshotInside {
-    SnapshotInside {
+fn snapshot(info: &SnapshotInfo, state: Option<DumpedState>) -> DumpedSnapshot {
+    DumpedSnapshot {
         name: info.name.clone(),
         last_index: info.last.index,
         last_term: info.last.term,
@@ -371,9 +374,12 @@ fn snapshot(info: &SnapshotInfo, state: Option<StateInside>) -> SnapshotInside {
     }
 }
 
-fn state(machine: &crate::machine::Machine, image: &super::super::snapshot::Image) -> StateInside {
+fn state(
+    machine: &crate::machine::Machine,
+    image: &super::super::snapshot::SnapshotHeader,
+) -> DumpedState {
     let membership = image.membership.membership();
-    let consumer = |proxy: &crate::machine::Proxy| ConsumerInside {
+    let consumer = |proxy: &crate::machine::Proxy| DumpedConsumer {
         id: proxy.id().0,
         name: proxy.name().to_string(),
         start_seq: proxy.start_seq(),
@@ -381,7 +387,7 @@ fn state(machine: &crate::machine::Machine, image: &super::super::snapshot::Imag
         pending: machine.pending(proxy),
         outcomes: outcomes(proxy.counts()),
     };
-    let channel = |channel: &crate::machine::Channel| ChannelInside {
+    let channel = |channel: &crate::machine::Channel| DumpedChannel {
         id: channel.id().0,
         name: channel.name().to_string(),
         accepted: channel.accepted(),
@@ -390,7 +396,7 @@ fn state(machine: &crate::machine::Machine, image: &super::super::snapshot::Imag
         pending: channel.pending().events,
         consumers: machine.proxies(channel.id()).map(consumer).collect(),
     };
-    StateInside {
+    DumpedState {
         hash: format!("{:016x}", machine.hash()),
         tenure: machine.tenure().0,
         stamp: machine.stamp().0,

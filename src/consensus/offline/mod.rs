@@ -27,14 +27,26 @@ use thiserror::Error;
 
 pub use backup::{BackupHead, BackupReader, BackupWriter};
 pub use dump::{
-    ChannelInside, CommandInside, ConsumerInside, Content, EntryInside, LogFilter, LogItem,
-    PublishInside, Registers, SegmentShown, SnapshotInside, StateInside, StoreInside, dump_log,
-    dump_store,
+    Content, DumpedChannel, DumpedCommand, DumpedConsumer, DumpedEntry, DumpedPublish,
+    DumpedRegisters, DumpedSegment, DumpedSnapshot, DumpedState, DumpedStore, LogFilter, LogItem,
+    dump_log, dump_store,
 };
-pub use recover::{ChannelLeft, Known, Lost, Origin, Recovery, Target, recover};
+pub use recover::{
+    Destination, LogExtent, LostEvents, RecoveredChannel, Recovery, SourceNode, recover,
+};
 pub use restore::{Restored, restore};
 
 use crate::storage::StorageError;
+
+// Former names, for programs that use them.
+#[doc(hidden)]
+pub use self::{
+    Destination as Target, DumpedChannel as ChannelInside, DumpedCommand as CommandInside,
+    DumpedConsumer as ConsumerInside, DumpedEntry as EntryInside, DumpedPublish as PublishInside,
+    DumpedRegisters as Registers, DumpedSegment as SegmentShown, DumpedSnapshot as SnapshotInside,
+    DumpedState as StateInside, DumpedStore as StoreInside, LogExtent as Known, LostEvents as Lost,
+    RecoveredChannel as ChannelLeft, SourceNode as Origin,
+};
 
 /// Why nothing was made of it.
 #[derive(Debug, Error)]

@@ -7,19 +7,19 @@ use serde::Serialize;
 
 use crate::env::disk::{Disk, RealDisk};
 use crate::machine::{Loss, Machine};
-use crate::storage::{Fresh, Identity, Look, RegisterLook, Site, StorageError};
+use crate::storage::{Identity, Inspector, NewDataDir, RegisterLook, StagingDir, StorageError};
 use crate::types::{ClusterId, NodeId, SeqRanges};
 
 use super::super::config::RaftVote;
 use super::super::entry::entry_id;
 use super::super::member::Member;
 use super::OfflineError;
-use super::refound::Founder;
-use super::survey::{Survey, survey};
+use super::refound::FirstMember;
+use super::survey::{ReplayedState, survey};
 
 /// Where the new directory goes.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Target {
+pub enum Destination {
     /// Nowhere: only say what would be.
     Nowhere,
     /// In the place of the old one, which is kept beside.
@@ -31,8 +31,8 @@ pub enum Target {
 /// What a recovery found, kept and lost.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Recovery {
-    pub from: Origin,
-    pub known: Known,
+    pub from: SourceNode,
+    pub known: LogExtent,
     /// The new incarnation.
     pub cluster_id: ClusterId,
     pub node_id: NodeId,
@@ -40,9 +40,9 @@ pub struct Recovery {
     pub data_dir: Option<PathBuf>,
     /// Where the old one is now, if it had to make room.
     pub kept: Option<PathBuf>,
-    pub channels: Vec<ChannelLeft>,
+    pub channels: Vec<RecoveredChannel>,
     /// Events that the state knows and whose bytes are gone.
-    pub lost: Vec<Lost>,
+    pub lost: Vec<LostEvents>,
     /// What is damaged, and reasons to be quarantined that are overridden.
     pub findings: Vec<String>,
     /// What nobody can know here.
@@ -51,7 +51,7 @@ pub struct Recovery {
 
 /// Whose data it is; what cannot be read any more is missing.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct Origin {
+pub struct SourceNode {
     pub cluster_id: Option<ClusterId>,
     pub node_id: Option<NodeId>,
     /// The other members, as far as this node knew.
@@ -60,7 +60,7 @@ pub struct Origin {
 
 /// How far the node knew what happened.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct Known {
+pub struct LogExtent {
     /// Everything up to here was committed: the last entry of its snapshot.
     pub snapshot_index: Option<u64>,
     /// Last entry that is kept. Those after the snapshot may not have been committed.
@@ -77,7 +77,7 @@ pub struct Known {
 
 /// A channel of the new incarnation.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct ChannelLeft {
+pub struct RecoveredChannel {
     pub name: String,
     pub accepted: u64,
     /// Events that some durable consumer waits for.
@@ -87,7 +87,7 @@ pub struct ChannelLeft {
 
 /// Events of a channel whose bytes are gone.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct Lost {
+pub struct LostEvents {
     pub channel: String,
     pub events: u64,
     /// First and last sequence of each stretch.
@@ -99,22 +99,26 @@ pub struct Lost {
 /// Makes the node whose data are in `dir`, which must not run, the only member of a new incarnation
 /// of its cluster, with everything that can be read of its snapshot and log. The old directory is
 /// changed in no case, and moved aside if the new one takes its place.
-pub fn recover(dir: &Path, target: &Target, cluster: ClusterId) -> Result<Recovery, OfflineError> {
-    let look = Look::open(dir)?;
+pub fn recover(
+    dir: &Path,
+    target: &Destination,
+    cluster: ClusterId,
+) -> Result<Recovery, OfflineError> {
+    let look = Inspector::open(dir)?;
     let name = dir.display().to_string();
     let site = match target {
-        Target::Nowhere => return recover_on(&look, None, cluster, &name),
-        Target::InPlace => Site::beside(dir)?,
-        Target::Into(new) => {
-            Site::check_free(new)?;
-            Site::beside(new)?
+        Destination::Nowhere => return recover_on(&look, None, cluster, &name),
+        Destination::InPlace => StagingDir::beside(dir)?,
+        Destination::Into(new) => {
+            StagingDir::check_free(new)?;
+            StagingDir::beside(new)?
         }
     };
     let opening = StorageError::io(format!("opening {}", site.dir().display()));
     let disk = RealDisk::open(site.dir()).map_err(opening)?;
     let mut recovery = recover_on(&look, Some(Arc::new(disk)), cluster, &name)?;
     match target {
-        Target::Into(new) => {
+        Destination::Into(new) => {
             site.place()?;
             recovery.data_dir = Some(new.clone());
         }
@@ -129,7 +133,7 @@ pub fn recover(dir: &Path, target: &Target, cluster: ClusterId) -> Result<Recove
 
 /// The same, from an open look to an empty disk, or to none.
 pub(super) fn recover_on(
-    look: &Look,
+    look: &Inspector,
     disk: Option<Arc<dyn Disk>>,
     cluster: ClusterId,
     dir: &str,
@@ -139,8 +143,8 @@ pub(super) fn recover_on(
     let vote = vote(look, &mut survey.findings);
     let identity = look.identity.value().copied();
     let term = vote.map_or(0, |vote| vote.leader_id.term);
-    let founder = Founder::after(&survey.image, term, cluster, old_self(&survey, identity));
-    let fresh = disk.map(Fresh::begin).transpose()?;
+    let founder = FirstMember::after(&survey.image, term, cluster, old_self(&survey, identity));
+    let fresh = disk.map(NewDataDir::begin).transpose()?;
     let mut writer = fresh.as_ref().map(|fresh| fresh.events.writer());
     let lost = survey.payloads(look, &salvaged, &mut |key, payload| match &mut writer {
         Some(writer) => writer.relocate(key, payload.clone()),
@@ -155,30 +159,30 @@ pub(super) fn recover_on(
     Ok(recovery)
 }
 
-fn vote(look: &Look, findings: &mut Vec<String>) -> Option<RaftVote> {
+fn vote(look: &Inspector, findings: &mut Vec<String>) -> Option<RaftVote> {
     let vote = postcard::from_bytes::<RaftVote>(look.vote.value()?);
     vote.map_err(|error| findings.push(format!("the saved vote does not parse: {error}"))).ok()
 }
 
 /// The node as its own configuration knew it.
-fn old_self(survey: &Survey, identity: Option<Identity>) -> Member {
+fn old_self(survey: &ReplayedState, identity: Option<Identity>) -> Member {
     let membership = survey.image.membership.membership();
     let known = identity.and_then(|identity| membership.get_node(&identity.node.0));
     known.cloned().unwrap_or_default()
 }
 
 fn report(
-    look: &Look,
-    survey: &Survey,
+    look: &Inspector,
+    survey: &ReplayedState,
     vote: Option<RaftVote>,
-    founder: &Founder,
+    founder: &FirstMember,
     losses: &[Loss],
 ) -> Recovery {
     let identity = look.identity.value();
     let node = identity.map(|identity| identity.node);
     let members = survey.image.membership.membership().nodes().map(|(id, _)| NodeId(*id));
     let last = survey.image.last.as_ref().map(entry_id).unwrap_or_default();
-    let known = Known {
+    let known = LogExtent {
         snapshot_index: survey.snapshot.map(|id| id.index),
         last_index: last.index,
         last_term: last.term,
@@ -188,7 +192,7 @@ fn report(
         durable_end: look.mark.value().map(|mark| mark.end),
     };
     Recovery {
-        from: Origin {
+        from: SourceNode {
             cluster_id: identity.map(|identity| identity.cluster),
             node_id: node,
             other_members: members.filter(|id| Some(*id) != node).collect(),
@@ -205,8 +209,8 @@ fn report(
     }
 }
 
-pub(super) fn channels(machine: &Machine) -> Vec<ChannelLeft> {
-    let channel = |channel: &crate::machine::Channel| ChannelLeft {
+pub(super) fn channels(machine: &Machine) -> Vec<RecoveredChannel> {
+    let channel = |channel: &crate::machine::Channel| RecoveredChannel {
         name: channel.name().to_string(),
         accepted: channel.accepted(),
         pending: channel.pending().events,
@@ -215,9 +219,9 @@ pub(super) fn channels(machine: &Machine) -> Vec<ChannelLeft> {
     machine.channels().map(channel).collect()
 }
 
-fn lost(loss: &Loss) -> Lost {
+fn lost(loss: &Loss) -> LostEvents {
     let ranges = |set: &SeqRanges| set.iter().map(|range| (range.first, range.last)).collect();
-    Lost {
+    LostEvents {
         channel: loss.name.to_string(),
         events: loss.sequences.count(),
         sequences: ranges(&loss.sequences),
@@ -225,7 +229,7 @@ fn lost(loss: &Loss) -> Lost {
     }
 }
 
-fn findings(look: &Look, survey: &Survey, known: &Known) -> Vec<String> {
+fn findings(look: &Inspector, survey: &ReplayedState, known: &LogExtent) -> Vec<String> {
     let mut findings = survey.findings.clone();
     for (name, wrong) in [
         ("identity", wrong(&look.identity)),
@@ -268,7 +272,7 @@ fn wrong<T>(register: &RegisterLook<T>) -> Option<String> {
     }
 }
 
-fn doubts(survey: &Survey, known: &Known) -> Vec<String> {
+fn doubts(survey: &ReplayedState, known: &LogExtent) -> Vec<String> {
     let mut doubts = vec![format!(
         "how much the lost members acknowledged after entry {}; all of it is lost",
         known.last_index

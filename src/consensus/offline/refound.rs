@@ -3,18 +3,18 @@
 use std::collections::BTreeMap;
 
 use crate::machine::Machine;
-use crate::storage::{Fresh, Identity, Owner, SnapshotWriter};
+use crate::storage::{Identity, NewDataDir, Owner, SnapshotWriter};
 use crate::types::{ClusterId, EntryId, NodeId};
 
 use super::super::config::{RaftLeaderId, RaftMembership, RaftVote};
 use super::super::entry::log_id;
 use super::super::member::Member;
-use super::super::snapshot::{Image, live_keys};
+use super::super::snapshot::{SnapshotHeader, live_keys};
 use super::OfflineError;
 
 /// The only member of a cluster to be.
 #[derive(Debug, Clone)]
-pub(super) struct Founder {
+pub(super) struct FirstMember {
     pub cluster: ClusterId,
     /// The successor of every id that was ever given out, as far as is known.
     pub node: NodeId,
@@ -24,22 +24,27 @@ pub(super) struct Founder {
     addresses: Member,
 }
 
-impl Founder {
+impl FirstMember {
     /// The founder that follows on a state, and on the greatest term known beside it.
-    pub fn after(image: &Image, term: u64, cluster: ClusterId, addresses: Member) -> Founder {
+    pub fn after(
+        image: &SnapshotHeader,
+        term: u64,
+        cluster: ClusterId,
+        addresses: Member,
+    ) -> FirstMember {
         let last = image.last.map_or(0, |id| id.leader_id.term);
         let node = NodeId(image.last_node.saturating_add(1));
-        Founder { cluster, node, term: term.max(last).saturating_add(1), addresses }
+        FirstMember { cluster, node, term: term.max(last).saturating_add(1), addresses }
     }
 
     /// Enters its configuration after everything else, and writes all of it: the directory is that
     /// of a node on return. Every payload that the machine needs is in `fresh` or in `writer`.
     pub fn found(
         &self,
-        fresh: Fresh,
+        fresh: NewDataDir,
         writer: SnapshotWriter,
         mut machine: Machine,
-        mut image: Image,
+        mut image: SnapshotHeader,
     ) -> Result<Identity, OfflineError> {
         let last = self.enter(&mut machine, &mut image);
         let live = live_keys(&machine);
@@ -55,7 +60,7 @@ impl Founder {
         Ok(fresh.finish(Owner { cluster: self.cluster, node: self.node }, &vote)?)
     }
 
-    fn enter(&self, machine: &mut Machine, image: &mut Image) -> EntryId {
+    fn enter(&self, machine: &mut Machine, image: &mut SnapshotHeader) -> EntryId {
         let index = image.last.map_or(0, |id| id.index.saturating_add(1));
         let id = EntryId { term: self.term, node: self.node, index };
         let member = Member { id: self.node, ..self.addresses.clone() };

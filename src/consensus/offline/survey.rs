@@ -7,24 +7,24 @@
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 
-use crate::machine::{Batch, BatchError, ImageError, Machine};
+use crate::machine::{Batch, BatchError, Machine, SnapshotError};
 use crate::planted::{Bug, planted};
-use crate::storage::{Entry, Look, Piece, Salvaged, SnapshotInfo, StorageError};
+use crate::storage::{Entry, Inspector, LogPiece, Salvaged, SnapshotInfo, StorageError};
 use crate::types::{EntryId, Payload, PayloadKey};
 
 use super::super::config::{Proposal, RaftPayload};
 use super::super::entry::{EntryError, entry_id, log_id, unpack};
 use super::super::payload_cache::EntryEvents;
-use super::super::snapshot::{Image, live_keys};
+use super::super::snapshot::{SnapshotHeader, live_keys};
 use super::OfflineError;
 
 /// Findings that are told one by one; of the others only the number.
 const FINDINGS_MAX: usize = 50;
 
 /// What was put together.
-pub(super) struct Survey {
+pub(super) struct ReplayedState {
     pub machine: Machine,
-    pub image: Image,
+    pub image: SnapshotHeader,
     /// The last entry of the snapshot it begins with.
     pub snapshot: Option<EntryId>,
     /// One more than the last index of the log, as far as it is whole.
@@ -37,14 +37,18 @@ pub(super) struct Survey {
 }
 
 /// Takes the whole of a directory in; payloads are looked for later.
-pub(super) fn survey(look: &Look, salvaged: &Salvaged, dir: &str) -> Result<Survey, OfflineError> {
+pub(super) fn survey(
+    look: &Inspector,
+    salvaged: &Salvaged,
+    dir: &str,
+) -> Result<ReplayedState, OfflineError> {
     let mut findings = salvaged.findings.clone();
     let (machine, image) = newest(salvaged, &mut findings)?.unwrap_or_default();
     let snapshot = image.last.as_ref().map(entry_id);
     let floor = look.floor.value().copied().flatten();
     let mut replay = Replay {
         floor_fits: floor.is_some() && floor == snapshot,
-        survey: Survey {
+        survey: ReplayedState {
             log_end: floor.map_or(0, |floor| floor.index + 1),
             beyond: None,
             linked: false,
@@ -82,7 +86,7 @@ pub(super) fn survey(look: &Look, salvaged: &Salvaged, dir: &str) -> Result<Surv
 fn newest(
     salvaged: &Salvaged,
     findings: &mut Vec<String>,
-) -> Result<Option<(Machine, Image)>, OfflineError> {
+) -> Result<Option<(Machine, SnapshotHeader)>, OfflineError> {
     for snapshot in &salvaged.snapshots {
         match decode(salvaged, snapshot) {
             Ok(found) => return Ok(Some(found)),
@@ -97,22 +101,22 @@ fn newest(
 pub(super) fn decode(
     salvaged: &Salvaged,
     snapshot: &SnapshotInfo,
-) -> Result<(Machine, Image), OfflineError> {
+) -> Result<(Machine, SnapshotHeader), OfflineError> {
     let machine = Machine::decode(&salvaged.machine(snapshot)?).map_err(unsound)?;
-    Ok((machine, Image::decode(&snapshot.meta)?))
+    Ok((machine, SnapshotHeader::decode(&snapshot.meta)?))
 }
 
 /// An image that does not decode.
-pub(super) fn unsound(error: ImageError) -> OfflineError {
+pub(super) fn unsound(error: SnapshotError) -> OfflineError {
     match error {
-        ImageError::Version(_) => OfflineError::Newer { what: error.to_string() },
+        SnapshotError::Version(_) => OfflineError::Newer { what: error.to_string() },
         error => OfflineError::Unsound(error.to_string()),
     }
 }
 
 /// Applies a log, entry by entry.
 struct Replay {
-    survey: Survey,
+    survey: ReplayedState,
     /// The log was purged up to the end of the snapshot: what follows the floor follows it.
     floor_fits: bool,
     /// Nothing more can be applied.
@@ -121,14 +125,14 @@ struct Replay {
 }
 
 impl Replay {
-    fn take(&mut self, piece: Piece) -> ControlFlow<()> {
+    fn take(&mut self, piece: LogPiece) -> ControlFlow<()> {
         match piece {
-            Piece::Damage(what) => {
+            LogPiece::Damage(what) => {
                 self.survey.findings.push(format!("log: {what}"));
                 // Before that, it concerns what the snapshot covers.
                 self.broken |= self.survey.linked;
             }
-            Piece::Entry(entry) => self.enter(entry),
+            LogPiece::Entry(entry) => self.enter(entry),
         }
         if self.newer.is_some() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
     }
@@ -168,7 +172,7 @@ impl Replay {
     }
 
     fn apply(&mut self, entry: Entry) {
-        let Survey { machine, image, .. } = &mut self.survey;
+        let ReplayedState { machine, image, .. } = &mut self.survey;
         if planted(Bug::LogNotRecovered) && image.last.is_some() {
             return;
         }
@@ -206,12 +210,12 @@ impl Replay {
     }
 }
 
-impl Survey {
+impl ReplayedState {
     /// Finds every payload that the machine needs and hands it to `keep`; those that are nowhere
     /// are returned.
     pub fn payloads(
         &self,
-        look: &Look,
+        look: &Inspector,
         salvaged: &Salvaged,
         keep: &mut dyn FnMut(PayloadKey, &Payload) -> Result<(), StorageError>,
     ) -> Result<BTreeSet<PayloadKey>, OfflineError> {
@@ -235,7 +239,7 @@ impl Survey {
         let end = self.image.last.map_or(0, |last| last.index + 1);
         let mut failed = None;
         look.log(&mut |piece| {
-            if let Piece::Entry(entry) = piece
+            if let LogPiece::Entry(entry) = piece
                 && (first..end).contains(&entry.id.index)
                 && let Err(error) = take_from(entry, &mut homeless, keep)
             {

@@ -6,11 +6,11 @@ use super::backup::{BackupHead, BackupReader, BackupWriter};
 use super::dump::{show_log, show_store};
 use super::recover::{Recovery, recover_on};
 use super::restore::restore_on;
-use super::{CommandInside, Content, EntryInside, LogFilter, LogItem};
+use super::{Content, DumpedCommand, DumpedEntry, LogFilter, LogItem};
 use crate::consensus::tests::rig::{CLUSTER, Node, Rig, Supplier, check_payloads, until};
 use crate::env::disk::{Keep, MemDisk};
 use crate::machine::{Command, Reply};
-use crate::storage::{self, Drive, Look, Opened, StorageError};
+use crate::storage::{self, Inspector, Opened, StorageError, WriterMode};
 use crate::types::{ClusterId, Name, NodeId, Outcome, ProxyId, Qos, Start};
 
 const NEW: ClusterId = ClusterId(0xc2);
@@ -48,8 +48,8 @@ async fn dead_cluster(size: u64, rounds: u32) -> (Rig, Supplier) {
     (rig, supplier)
 }
 
-fn look(disk: &MemDisk) -> Look {
-    Look::open_on(Arc::new(disk.clone())).unwrap()
+fn look(disk: &MemDisk) -> Inspector {
+    Inspector::open_on(Arc::new(disk.clone())).unwrap()
 }
 
 fn recover(from: &MemDisk, to: &MemDisk) -> Result<Recovery, super::OfflineError> {
@@ -57,7 +57,7 @@ fn recover(from: &MemDisk, to: &MemDisk) -> Result<Recovery, super::OfflineError
 }
 
 fn reopen(disk: &MemDisk) -> Result<Opened, StorageError> {
-    storage::open_on(Arc::new(disk.clone()), None, storage::Options::default(), Drive::Inline)
+    storage::open_on(Arc::new(disk.clone()), None, storage::Options::default(), WriterMode::Inline)
 }
 
 fn content(disk: &MemDisk) -> Vec<(String, Vec<u8>)> {
@@ -388,15 +388,15 @@ async fn a_dump_shows_every_entry_and_damage_in_its_place() {
     let published: u64 = whole
         .iter()
         .filter_map(|item| match item {
-            LogItem::Entry(EntryInside { content: Content::Batch { commands, .. }, .. }) => {
+            LogItem::Entry(DumpedEntry { content: Content::Batch { commands, .. }, .. }) => {
                 Some(commands)
             }
             _ => None,
         })
         .flatten()
         .map(|command| match command {
-            CommandInside::Publish { publish } => publish.bodies_base64.len() as u64,
-            CommandInside::Other(_) => 0,
+            DumpedCommand::Publish { publish } => publish.bodies_base64.len() as u64,
+            DumpedCommand::Other(_) => 0,
         })
         .sum();
     assert_eq!(published, supplier.acked);

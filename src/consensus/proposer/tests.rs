@@ -12,14 +12,14 @@ use super::*;
 /// An entry handed over, and how to answer it.
 struct Written {
     batch: Batch,
-    answer: Box<dyn FnOnce(Outcome) + Send>,
+    answer: Box<dyn FnOnce(EntryOutcome) + Send>,
 }
 
 /// Keeps what is written until the test answers it.
 struct Fake(mpsc::UnboundedSender<Written>);
 
-impl Writer for Fake {
-    async fn write(&self, entry: Bytes, answer: impl FnOnce(Outcome) + Send + 'static) {
+impl EntryWriter for Fake {
+    async fn write(&self, entry: Bytes, answer: impl FnOnce(EntryOutcome) + Send + 'static) {
         let batch = Batch::decode(entry).unwrap();
         let _ = self.0.send(Written { batch, answer: Box::new(answer) });
     }
@@ -28,7 +28,7 @@ impl Writer for Fake {
 /// Lanes of even channels take turns by weight, those of odd ones one after the other.
 struct Definitions;
 
-impl Rules for Definitions {
+impl SchedulingRules for Definitions {
     fn policies(&self, channels: &[ChannelId]) -> Vec<Policy> {
         let policy = |id: &ChannelId| match id.0 % 2 {
             0 => Policy::Weighted,
@@ -37,7 +37,7 @@ impl Rules for Definitions {
         channels.iter().map(policy).collect()
     }
 
-    fn claims(&self, waiting: &[Waiting]) -> Vec<(LaneId, Claim)> {
+    fn claims(&self, waiting: &[WaitingLane]) -> Vec<(LaneId, Claim)> {
         let weight = |lane: LaneId| Claim { weight: lane.position, ..Claim::default() };
         waiting.iter().map(|one| (one.lane, weight(one.lane))).collect()
     }
@@ -83,8 +83,8 @@ async fn soon<T>(coming: impl Future<Output = T>) -> T {
     tokio::time::timeout(Duration::from_secs(20), coming).await.expect("it comes in time")
 }
 
-fn done(count: usize) -> Outcome {
-    Outcome::Applied(vec![Reply::Done; count])
+fn done(count: usize) -> EntryOutcome {
+    EntryOutcome::Applied(vec![Reply::Done; count])
 }
 
 #[tokio::test]
@@ -181,8 +181,8 @@ async fn each_outcome_has_its_error() {
     bench.proposer.open(Tenure(1));
     let leader = Some(Member { id: NodeId(2), ..Member::default() });
     for (outcome, expected) in [
-        (Outcome::Refused(leader.clone()), ProposeError::NotLeader { leader }),
-        (Outcome::Unknown, ProposeError::TenureLost),
+        (EntryOutcome::Refused(leader.clone()), ProposeError::NotLeader { leader }),
+        (EntryOutcome::Unknown, ProposeError::TenureLost),
         (done(2), ProposeError::TenureLost),
     ] {
         bench.submit(Command::Checkpoint);
@@ -200,8 +200,8 @@ async fn entries_refused_for_want_of_a_lease_are_offered_again_in_order() {
     bench.submit(Command::DeleteChannel { channel: crate::types::ChannelId(2) });
     let second = bench.next().await;
     let expected = [first.batch.clone(), second.batch.clone()];
-    (first.answer)(Outcome::NoLease);
-    (second.answer)(Outcome::NoLease);
+    (first.answer)(EntryOutcome::NoLease);
+    (second.answer)(EntryOutcome::NoLease);
     for batch in expected {
         let again = bench.next().await;
         assert_eq!(again.batch, batch);
@@ -210,7 +210,7 @@ async fn entries_refused_for_want_of_a_lease_are_offered_again_in_order() {
     }
     bench.submit(Command::Checkpoint);
     for _ in 0..=LEASE_TRIES {
-        (bench.next().await.answer)(Outcome::NoLease);
+        (bench.next().await.answer)(EntryOutcome::NoLease);
     }
     assert_eq!(bench.result().await, Err(ProposeError::NotLeader { leader: None }));
 }
@@ -227,9 +227,9 @@ async fn an_entry_that_was_overtaken_is_refused_and_not_offered_again() {
         if lease_comes_back_first {
             (second.answer)(done(1));
             assert_eq!(bench.result().await, Ok(Reply::Done));
-            (first.answer)(Outcome::NoLease);
+            (first.answer)(EntryOutcome::NoLease);
         } else {
-            (first.answer)(Outcome::NoLease);
+            (first.answer)(EntryOutcome::NoLease);
             (second.answer)(done(1));
         }
         let mut results = vec![bench.result().await];
@@ -291,7 +291,7 @@ async fn lanes_of_a_channel_go_by_its_policy() {
             }
         }
         let lanes = [1, 3].map(|p| (ChannelId(channel), LaneId { index: 9, position: p }));
-        bench.proposer.events.send(Event::Answered(0, Outcome::Unknown)).unwrap();
+        bench.proposer.events.send(ProposerEvent::Answered(0, EntryOutcome::Unknown)).unwrap();
         let entry = bench.next().await.batch;
         let of = |weight: u32| {
             let mine = |command: &&Command| matches!(command, Command::Publish(publish) if publish.lane.position == weight);
@@ -317,7 +317,7 @@ async fn a_refused_entry_is_offered_again_however_much_comes_meanwhile() {
     let mut bench = bench_in(time.clone());
     bench.proposer.open(Tenure(1));
     bench.submit(Command::Checkpoint);
-    (bench.next().await.answer)(Outcome::NoLease);
+    (bench.next().await.answer)(EntryOutcome::NoLease);
     for _ in 0..5 {
         for _ in 0..10 {
             tokio::task::yield_now().await;

@@ -9,7 +9,7 @@ use tokio::sync::oneshot;
 use super::super::log_store::RaftLog;
 use crate::env::TokioRuntime;
 use crate::env::disk::MemDisk;
-use crate::storage::{self, Done, Drive, Entry, Owner};
+use crate::storage::{self, Done, Entry, Owner, WriterMode};
 use crate::types::{ClusterId, EntryId, NodeId};
 
 fn id(index: u64) -> EntryId {
@@ -29,7 +29,7 @@ async fn truncated_and_purged_entries_are_no_error_for_replication() {
     for tail_bytes in [1 << 20, 0] {
         let owner = Some(Owner { cluster: ClusterId(1), node: NodeId(1) });
         let options = storage::Options { tail_bytes, ..storage::Options::default() };
-        let opened = storage::open_on(Arc::new(MemDisk::new()), owner, options, Drive::Thread);
+        let opened = storage::open_on(Arc::new(MemDisk::new()), owner, options, WriterMode::Thread);
         let log = opened.unwrap().healthy().unwrap().log;
         let entries = (0..10).map(|index| Entry { id: id(index), kind: 0, body: Bytes::new() });
         written(|done| log.append(entries.collect(), done)).await;

@@ -11,7 +11,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use crate::env::TokioRuntime;
 use crate::env::disk::{Keep, MemDisk};
 use crate::machine::{Command, LaneTarget, Publish, Published, Reply};
-use crate::storage::{self, Drive, Identity, Opened, Owner, Storage};
+use crate::storage::{self, Identity, Opened, Owner, Storage, WriterMode};
 use crate::transport::{ByteStream, Listener, MemNet, Net, split};
 use crate::types::{
     ChannelId, ClusterId, Event, LaneId, Name, NodeId, Opener, Payload, PayloadKey, Qos, Start,
@@ -151,7 +151,7 @@ impl Rig {
         let disk = self.disks.entry(id).or_default().clone();
         let owner = Owner { cluster: self.cluster, node: NodeId(id) };
         let sizes = storage::Options { tail_bytes: self.tail_bytes, ..Default::default() };
-        storage::open_on(Arc::new(disk), Some(owner), sizes, Drive::Thread).unwrap()
+        storage::open_on(Arc::new(disk), Some(owner), sizes, WriterMode::Thread).unwrap()
     }
 
     /// Cuts a stopped node's log off after entry `index`, as if nothing more had ever been there.

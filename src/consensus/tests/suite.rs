@@ -6,12 +6,12 @@ use openraft::testing::log::{StoreBuilder, Suite};
 
 use crate::env::TokioRuntime;
 use crate::env::disk::MemDisk;
-use crate::storage::{self, Drive, Opened, Owner, Storage};
+use crate::storage::{self, Opened, Owner, Storage, WriterMode};
 use crate::types::{ClusterId, NodeId};
 
 use super::super::clock::SoftClock;
 use super::super::config::Types;
-use super::super::facts::Facts;
+use super::super::facts::SharedState;
 use super::super::log_store::RaftLog;
 use super::super::payloads::Payloads;
 use super::super::state_machine::StateMachine;
@@ -29,7 +29,7 @@ fn parts(opened: Opened) -> (Storage, RaftLog<TokioRuntime>, StateMachine<TokioR
     let env = TokioRuntime::new();
     let (log, store) = (storage.log.clone(), storage.events.clone());
     let payloads = Payloads::new(1 << 20, log.clone(), store);
-    let facts = Arc::new(Facts::new(payloads, 1 << 20));
+    let facts = Arc::new(SharedState::new(payloads, 1 << 20));
     let machine = StateMachine::new(facts, SoftClock::new(env.clone()), env.clone());
     (storage, RaftLog::new(log, env), machine)
 }
@@ -53,7 +53,7 @@ impl StoreBuilder<C, RaftLog<TokioRuntime>, StateMachine<TokioRuntime>, Guard> f
     ) -> Result<(Guard, RaftLog<TokioRuntime>, StateMachine<TokioRuntime>), StorageError> {
         let disk = Arc::new(MemDisk::new());
         let options = storage::Options::default();
-        let opened = storage::open_on(disk, Some(OWNER), options, Drive::Thread).unwrap();
+        let opened = storage::open_on(disk, Some(OWNER), options, WriterMode::Thread).unwrap();
         let (storage, log, machine) = parts(opened);
         Ok(((storage, None), log, machine))
     }

@@ -3,13 +3,13 @@
 use super::super::sweep::Sweep;
 use super::super::testing::{FakeCluster, block};
 use super::super::{BestEffort, Changes, Cluster};
-use crate::dispatch::Facts;
+use crate::dispatch::StateView;
 use crate::machine::{
     Command, LaneTarget, Publish, Reply, SEQUENCE_BLOCK, Settle, SettlePart, Target,
 };
 use crate::types::{
-    ChannelId, Code, LaneId, Member, Name, Opener, Outcome, Property, ProxyId, Qos, Rejection,
-    SeqRange, SeqRanges, Start, limits,
+    ChannelId, Code, ConsumerIdentity, LaneId, Name, Opener, Outcome, Property, ProxyId, Qos,
+    Rejection, SeqRange, SeqRanges, Start, limits,
 };
 
 struct Rig {
@@ -98,7 +98,7 @@ fn events_stay_out_of_the_log_and_keep_the_ledger() {
     let settled = rig.submit(Command::Settle(settle));
     assert!(matches!(settled, Ok(Reply::Settled(s)) if s.settled == 2));
     assert_eq!(rig.pending(proxy), 1);
-    let sound = |world: crate::delivery::World| world.transient.unwrap().check_ledger();
+    let sound = |world: crate::delivery::MachinePair| world.transient.unwrap().check_ledger();
     assert_eq!(rig.cluster.see(sound), Ok(()));
     assert_eq!(rig.facts.read(|facts| facts.applied()), applied);
     assert_eq!(rig.facts.read(|facts| facts.channel(rig.channel).unwrap().accepted()), 0);
@@ -114,7 +114,7 @@ fn what_gives_up_an_event_for_good_discards_it() {
     let part = SettlePart { outcome: Outcome::DeadLettered, sequences, reason: "no".into() };
     let settle = Settle { proxy, revision: 1, fencing: 0, parts: vec![part] };
     assert!(rig.submit(Command::Settle(settle)).is_ok());
-    let discarded = |world: crate::delivery::World| {
+    let discarded = |world: crate::delivery::MachinePair| {
         let machine = world.transient.unwrap();
         (machine.proxy(proxy).unwrap().counts().get(Outcome::Discarded), machine.channels().count())
     };
@@ -172,7 +172,7 @@ fn whoever_holds_a_proxy_is_known_at_once() {
     let changes = vec![(Property::ExclusiveConsumer, Some(1))];
     rig.facts.apply(Command::SetQos { target: Target::Proxy(proxy), changes });
     assert_eq!(rig.cluster.see(|world| world.proxy(proxy)).unwrap().holder, None);
-    let holder = Some(Member { client: 5, consumer: 6 });
+    let holder = Some(ConsumerIdentity { client: 5, consumer: 6 });
     let held = rig.submit(Command::Hold { proxy, holder });
     let Ok(Reply::Held { fencing }) = held else { panic!("{held:?}") };
     let known = rig.cluster.see(|world| world.proxy(proxy)).unwrap();
@@ -266,7 +266,7 @@ fn a_lane_in_use_does_not_expire() {
     let rig = Rig::new();
     let (lane, epoch, _) = rig.open(LaneTarget::Fresh);
     let expired = || {
-        let mut sweep = Sweep::new(crate::types::Stamp(0));
+        let mut sweep = Sweep::new(crate::types::Timestamp(0));
         rig.cluster.see(|world| sweep.commands(&world, Default::default, rig.cluster.now()))
     };
     rig.facts.time().advance(limits::LANE_IDLE_MS);

@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use crate::dispatch::{Action, Facts, ProxyFacts, Settlement, SlotFacts};
+use crate::dispatch::{Action, ProxyView, Settlement, SlotView, StateView};
 use crate::types::{
-    ChannelId, Delay, Discard, EventType, Interest, Member, OrderKey, Outcome, PayloadKey, ProxyId,
-    Scheduling, Seq, SeqRange, SeqRanges, Service, Stamp, TypeId,
+    ChannelId, ConsumerIdentity, Delay, Discard, EventType, Interest, OrderKey, Outcome,
+    PayloadKey, ProxyId, ProxyQos, Scheduling, Seq, SeqRange, SeqRanges, Timestamp, TypeId,
 };
 
 /// Whether the definition of the proxy says so, and not its consumer.
@@ -22,7 +22,7 @@ pub const CHANNEL: ChannelId = ChannelId(1);
 pub struct FakeFacts {
     pub exists: bool,
     /// Event 1 is the first. What the slots do not know is found when they are asked for.
-    pub events: Vec<SlotFacts>,
+    pub events: Vec<SlotView>,
     pub definitions: u64,
     pub scheduling: Scheduling,
     /// Events that proxies may wait for, and which are to go beyond; 0: all they want.
@@ -36,7 +36,7 @@ pub struct FakeFacts {
 
 #[derive(Debug)]
 pub struct FakeProxy {
-    pub facts: ProxyFacts,
+    pub facts: ProxyView,
     pub interest: Interest,
     pub settled: BTreeMap<Seq, Outcome>,
     pub attempts: BTreeMap<Seq, u32>,
@@ -63,12 +63,12 @@ impl Default for FakeFacts {
 
 impl FakeFacts {
     /// Accepts an event of this size, of the entry at `index`, which asks for nothing.
-    pub fn plain(index: u64, size: u32) -> SlotFacts {
+    pub fn plain(index: u64, size: u32) -> SlotView {
         let key = PayloadKey { index, position: 0 };
-        let (accepted, start, stop) = (Stamp(0), Stamp(0), Stamp(0));
+        let (accepted, start, stop) = (Timestamp(0), Timestamp(0), Timestamp(0));
         let (kind, order_key) = (TypeId::default(), OrderKey::default());
         let (priority, waiting, again) = (0, 0, false);
-        SlotFacts { key, size, accepted, priority, start, stop, kind, order_key, waiting, again }
+        SlotView { key, size, accepted, priority, start, stop, kind, order_key, waiting, again }
     }
 
     /// The number of a type `domain::type`.
@@ -105,8 +105,8 @@ impl FakeFacts {
         self.events.len() as Seq + 1
     }
 
-    pub fn add_proxy(&mut self, id: ProxyId, service: Service) {
-        let facts = ProxyFacts {
+    pub fn add_proxy(&mut self, id: ProxyId, service: ProxyQos) {
+        let facts = ProxyView {
             channel: CHANNEL,
             revision: 1,
             service,
@@ -172,7 +172,7 @@ impl FakeFacts {
     }
 
     /// Applies a change of the holder.
-    pub fn hold(&mut self, id: ProxyId, holder: Option<Member>) {
+    pub fn hold(&mut self, id: ProxyId, holder: Option<ConsumerIdentity>) {
         let Some(proxy) = self.proxies.get_mut(&id) else { return };
         proxy.facts.holder = holder;
         proxy.facts.fencing += u64::from(holder.is_some());
@@ -192,7 +192,7 @@ impl FakeFacts {
     }
 }
 
-impl Facts for FakeFacts {
+impl StateView for FakeFacts {
     fn next_unsettled(&self, proxy: ProxyId, from: Seq) -> Option<Seq> {
         let settled = &self.proxies.get(&proxy)?.settled;
         (from.max(1)..self.end()).find(|seq| !settled.contains_key(seq))
@@ -214,10 +214,10 @@ impl Facts for FakeFacts {
         FakeFacts::pending(self, proxy).len() as u64
     }
 
-    fn marked(&self, channel: ChannelId, from: Seq) -> impl Iterator<Item = (Seq, SlotFacts)> {
+    fn marked(&self, channel: ChannelId, from: Seq) -> impl Iterator<Item = (Seq, SlotView)> {
         let slots =
             (from.max(1)..self.end()).filter_map(move |s| Some((s, self.slot(channel, s)?)));
-        let none = Stamp(0);
+        let none = Timestamp(0);
         slots.filter(move |(_, s)| (s.priority, s.start, s.stop) != (0, none, none))
     }
 
@@ -252,16 +252,16 @@ impl Facts for FakeFacts {
         self.proxies.get(&proxy).is_some_and(|p| !p.settled.contains_key(&seq)) && seq < self.end()
     }
 
-    fn slot(&self, channel: ChannelId, seq: Seq) -> Option<SlotFacts> {
+    fn slot(&self, channel: ChannelId, seq: Seq) -> Option<SlotView> {
         assert_eq!(channel, CHANNEL);
         let event = *self.events.get(seq.checked_sub(1)? as usize)?;
         let key = PayloadKey { position: seq as u32, ..event.key };
         let waits = |proxy: &&FakeProxy| !proxy.settled.contains_key(&seq);
         let waiting = self.proxies.values().filter(waits).count() as u32;
-        Some(SlotFacts { key, waiting, ..event })
+        Some(SlotView { key, waiting, ..event })
     }
 
-    fn next_retained(&self, channel: ChannelId, from: Seq) -> Option<(Seq, SlotFacts)> {
+    fn next_retained(&self, channel: ChannelId, from: Seq) -> Option<(Seq, SlotView)> {
         let seq = from.max(self.first_retained);
         Some((seq, self.slot(channel, seq)?))
     }
@@ -296,7 +296,7 @@ impl Facts for FakeFacts {
         (self.exists && channel == CHANNEL).then(|| self.end())
     }
 
-    fn proxy(&self, proxy: ProxyId) -> Option<ProxyFacts> {
+    fn proxy(&self, proxy: ProxyId) -> Option<ProxyView> {
         let mut known = self.proxies.get(&proxy)?.facts.clone();
         if !known.service.exclusive {
             (known.holder, known.fencing) = (None, 0);

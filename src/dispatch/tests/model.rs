@@ -6,7 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::fake::{CHANNEL, FakeFacts};
 use crate::dispatch::*;
 use crate::types::{
-    Delay, Member, Order, Outcome, ProxyId, Seq, SeqRanges, Service, Stamp, Subscription, limits,
+    ConsumerIdentity, Delay, Order, Outcome, ProxyId, ProxyQos, Seq, SeqRanges, Subscription,
+    Timestamp, limits,
 };
 
 /// The place of an event in the order of a proxy.
@@ -28,7 +29,7 @@ fn key(facts: &FakeFacts, id: ProxyId, seq: Seq) -> (i128, Seq) {
 }
 
 /// Whether an event has come to its end for a proxy.
-fn has_ended(facts: &FakeFacts, id: ProxyId, seq: Seq, now: Stamp) -> bool {
+fn has_ended(facts: &FakeFacts, id: ProxyId, seq: Seq, now: Timestamp) -> bool {
     let service = facts.proxies[&id].facts.service;
     let event = facts.slot(CHANNEL, seq).unwrap();
     let age = now.millis_since(event.accepted);
@@ -38,7 +39,7 @@ fn has_ended(facts: &FakeFacts, id: ProxyId, seq: Seq, now: Stamp) -> bool {
 
 /// Whether nothing but a consumer is wanting: the proxy wants it, it has not ended, and had not all its
 /// deliveries.
-fn may_go(facts: &FakeFacts, id: ProxyId, seq: Seq, now: Stamp) -> bool {
+fn may_go(facts: &FakeFacts, id: ProxyId, seq: Seq, now: Timestamp) -> bool {
     let proxy = &facts.proxies[&id];
     let max = proxy.facts.service.max_deliveries;
     let recorded = proxy.attempts.get(&seq).copied().unwrap_or(0);
@@ -53,7 +54,7 @@ fn failures(facts: &FakeFacts, id: ProxyId, seq: Seq) -> u32 {
     counted.max(facts.delay(id, seq).unwrap_or_default().failed)
 }
 
-fn has_started(facts: &FakeFacts, id: ProxyId, seq: Seq, now: Stamp) -> bool {
+fn has_started(facts: &FakeFacts, id: ProxyId, seq: Seq, now: Timestamp) -> bool {
     let heeded = facts.proxies[&id].facts.service.start_time_supported;
     !heeded || facts.slot(CHANNEL, seq).unwrap().start <= now
 }
@@ -61,8 +62,8 @@ fn has_started(facts: &FakeFacts, id: ProxyId, seq: Seq, now: Stamp) -> bool {
 /// Where an unsettled event of a proxy is.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub enum Place {
-    InFlight { consumer: ConsumerKey, due: Stamp },
-    Waiting { not_before: Stamp },
+    InFlight { consumer: ConsumerKey, due: Timestamp },
+    Waiting { not_before: Timestamp },
     Settling,
     Returned,
 }
@@ -125,13 +126,13 @@ pub struct ProxyModel {
     /// Not wanted when they were settled, and ended otherwise, too: nobody knows which was said.
     either: BTreeSet<Seq>,
     /// Something was refused: nothing is proposed before this.
-    quiet_until: Stamp,
+    quiet_until: Timestamp,
     /// Whether its events go one at a time, by their keys.
     by_key: bool,
     /// Since the last poll: what ends before the next one is over was not out.
     turned: bool,
     /// Since when it wants what it wants.
-    pub subscribed: Stamp,
+    pub subscribed: Timestamp,
     /// The fencing token, as of the last poll.
     pub token: u64,
     /// It is another than before: what was said under that one does not wait.
@@ -147,7 +148,7 @@ pub struct ProxyModel {
     others: bool,
     /// Of that consumer: it spoke since the last poll; when it did last; a lease ended without.
     spoke: bool,
-    heard: Option<Stamp>,
+    heard: Option<Timestamp>,
     silent: bool,
 }
 
@@ -155,7 +156,7 @@ pub struct ProxyModel {
 pub struct ConsumerModel {
     /// `None`: volatile, with the next sequence it is owed.
     pub proxy: Option<ProxyId>,
-    pub member: Member,
+    pub member: ConsumerIdentity,
     pub next: Seq,
     /// What a volatile one wants.
     pub types: Subscription,
@@ -170,7 +171,12 @@ pub struct ConsumerModel {
 }
 
 impl ConsumerModel {
-    pub fn new(proxy: Option<ProxyId>, member: Member, next: Seq, mode: Mode) -> ConsumerModel {
+    pub fn new(
+        proxy: Option<ProxyId>,
+        member: ConsumerIdentity,
+        next: Seq,
+        mode: Mode,
+    ) -> ConsumerModel {
         let (events, bytes, pulls) = match mode {
             Mode::Push { events, bytes } => (i64::from(events), bytes as i64, None),
             Mode::Pull => (0, 0, Some(Vec::new())),
@@ -180,7 +186,7 @@ impl ConsumerModel {
     }
 
     /// Whether a volatile one is to get this event, be it later, that it has not come to yet.
-    fn is_for(&self, facts: &FakeFacts, seq: Seq, now: Stamp) -> bool {
+    fn is_for(&self, facts: &FakeFacts, seq: Seq, now: Timestamp) -> bool {
         let event = facts.slot(CHANNEL, seq).unwrap();
         let ended = event.stop.0 > 0 && event.stop <= now;
         !ended && self.types.wants(facts.name(event.kind).borrow())
@@ -188,7 +194,7 @@ impl ConsumerModel {
 
     /// A volatile one passes events up to `seq` that it does not want, that ended, and that are still to
     /// start.
-    fn pass(&mut self, facts: &FakeFacts, seq: Seq, now: Stamp) {
+    fn pass(&mut self, facts: &FakeFacts, seq: Seq, now: Timestamp) {
         for passed in self.next..seq {
             if self.is_for(facts, passed, now) {
                 let starts = facts.slot(CHANNEL, passed).unwrap().start;
@@ -200,7 +206,7 @@ impl ConsumerModel {
     }
 
     /// A volatile one gets an event.
-    fn subscriber_gets(&mut self, facts: &FakeFacts, seq: Seq, now: Stamp) {
+    fn subscriber_gets(&mut self, facts: &FakeFacts, seq: Seq, now: Timestamp) {
         assert!(facts.slot(CHANNEL, seq).unwrap().start <= now, "{seq} is too early");
         assert!(self.is_for(facts, seq, now), "{seq} ended or is not wanted");
         if !self.early.remove(&seq) {
@@ -227,7 +233,7 @@ impl ConsumerModel {
         }
     }
 
-    fn pull_done(&mut self, request: u64, delivered: u32, now: Stamp) {
+    fn pull_done(&mut self, request: u64, delivered: u32, now: Timestamp) {
         let pulls = self.pulls.as_mut().expect("only pull consumers have pulls");
         let at = pulls.iter().position(|p| p.request == request).expect("ends once");
         let pull = pulls.remove(at);
@@ -288,7 +294,7 @@ impl ProxyModel {
     /// With nothing that waits for the end of a pause it may be forgotten.
     pub fn forget_pause(&mut self) {
         if !self.waits() {
-            self.quiet_until = Stamp(0);
+            self.quiet_until = Timestamp(0);
         }
     }
 
@@ -307,7 +313,7 @@ impl ProxyModel {
     }
 
     /// A settlement failed; `others` are settled by further ones on the way.
-    pub fn settle_failed(&mut self, ranges: &SeqRanges, others: &SeqRanges, now: Stamp) {
+    pub fn settle_failed(&mut self, ranges: &SeqRanges, others: &SeqRanges, now: Timestamp) {
         let mut buried_again = Vec::new();
         for (seq, event) in &mut self.events {
             let waits = self.judged.contains(seq) || self.filtered.contains(seq);
@@ -331,7 +337,7 @@ impl ProxyModel {
     }
 
     /// These are proposed again, but not at once.
-    pub fn wait_again(&mut self, seqs: impl Iterator<Item = Seq>, now: Stamp) {
+    pub fn wait_again(&mut self, seqs: impl Iterator<Item = Seq>, now: Timestamp) {
         self.judged.extend(seqs);
         let pause = now.plus_millis(limits::VERDICT_PAUSE_MS);
         self.quiet_until = self.quiet_until.max(pause);
@@ -347,7 +353,7 @@ impl ProxyModel {
         facts: &FakeFacts,
         (id, revision): (ProxyId, u64),
         parts: &[Settlement],
-        now: Stamp,
+        now: Timestamp,
     ) {
         let quiet = self.quiet_until > now && !self.handed_over;
         assert!(!quiet, "a proposal before the pause is over");
@@ -373,7 +379,7 @@ impl ProxyModel {
         facts: &FakeFacts,
         id: ProxyId,
         settling: &SeqRanges,
-        now: Stamp,
+        now: Timestamp,
     ) {
         let proxy = &facts.proxies[&id];
         let max = proxy.facts.service.max_deliveries;
@@ -430,7 +436,7 @@ impl ProxyModel {
         }
         for event in self.events.values_mut() {
             if matches!(event.place, Place::InFlight { .. }) {
-                event.place = Place::Waiting { not_before: Stamp(0) };
+                event.place = Place::Waiting { not_before: Timestamp(0) };
             }
         }
     }
@@ -439,7 +445,7 @@ impl ProxyModel {
     pub fn take_back(&mut self, from: ConsumerKey) {
         for event in self.events.values_mut() {
             if matches!(event.place, Place::InFlight { consumer, .. } if consumer == from) {
-                event.place = Place::Waiting { not_before: Stamp(0) };
+                event.place = Place::Waiting { not_before: Timestamp(0) };
             }
         }
     }
@@ -475,7 +481,7 @@ impl ProxyModel {
     }
 
     /// An attempt failed.
-    pub fn fail(&mut self, seq: Seq, not_before: Stamp, max: u32) {
+    pub fn fail(&mut self, seq: Seq, not_before: Timestamp, max: u32) {
         let event = self.events.get_mut(&seq).unwrap();
         event.failed += 1;
         if !std::mem::take(&mut event.ahead) && max > 0 {
@@ -493,7 +499,7 @@ impl ProxyModel {
     }
 
     /// Leases end: a failure, unless the holder said nothing all the time and can be relieved.
-    pub fn expire(&mut self, now: Stamp, service: &Service) {
+    pub fn expire(&mut self, now: Timestamp, service: &ProxyQos) {
         if std::mem::take(&mut self.spoke) {
             self.heard = Some(now);
         }
@@ -501,7 +507,7 @@ impl ProxyModel {
             Place::InFlight { consumer, due } if due <= now => Some((consumer, due)),
             _ => None,
         };
-        let expired: Vec<(Seq, (ConsumerKey, Stamp))> =
+        let expired: Vec<(Seq, (ConsumerKey, Timestamp))> =
             self.events.iter().filter_map(|(seq, e)| Some((*seq, over(e)?))).collect();
         for (seq, (consumer, due)) in expired {
             let word = self.heard.map(|heard| heard.plus_millis(service.ack_wait_ms));
@@ -509,10 +515,10 @@ impl ProxyModel {
             self.silent |= silent;
             match silent && self.others {
                 true => {
-                    let place = Place::Waiting { not_before: Stamp(0) };
+                    let place = Place::Waiting { not_before: Timestamp(0) };
                     self.events.get_mut(&seq).unwrap().place = place;
                 }
-                false => self.fail(seq, Stamp(0), service.max_deliveries),
+                false => self.fail(seq, Timestamp(0), service.max_deliveries),
             }
         }
     }
@@ -530,7 +536,7 @@ impl ProxyModel {
         id: ProxyId,
         to: ConsumerKey,
         d: &Delivery,
-        now: Stamp,
+        now: Timestamp,
     ) {
         let proxy = &facts.proxies[&id];
         let settings = &proxy.facts.service;
@@ -577,7 +583,7 @@ impl ProxyModel {
         facts: &FakeFacts,
         (id, seq): (ProxyId, Seq),
         again: bool,
-        now: Stamp,
+        now: Timestamp,
     ) {
         let max = facts.proxies[&id].facts.service.max_deliveries;
         let could_go = |left: &Seq| match self.events.get(left).map(|e| e.place) {
@@ -597,7 +603,7 @@ impl ProxyModel {
     }
 
     /// What is not wanted is on its way out of here, soon after it came.
-    fn filters_in_time(&self, facts: &FakeFacts, id: ProxyId, now: Stamp) {
+    fn filters_in_time(&self, facts: &FakeFacts, id: ProxyId, now: Timestamp) {
         for seq in facts.pending(id).into_iter().filter(|seq| !facts.wants(id, *seq)) {
             let place = self.events.get(&seq).map(|event| event.place);
             let since = facts.slot(CHANNEL, seq).unwrap().accepted.max(self.subscribed);
@@ -616,7 +622,7 @@ impl ProxyModel {
     }
 
     /// An event that could go now, were there a consumer for it.
-    fn deliverable(&self, facts: &FakeFacts, id: ProxyId, now: Stamp) -> Option<Seq> {
+    fn deliverable(&self, facts: &FakeFacts, id: ProxyId, now: Timestamp) -> Option<Seq> {
         let service = facts.proxies[&id].facts.service;
         let room = self.window() < service.max_in_flight as usize;
         let waits = |seq: &Seq| self.relatives(facts, *seq).next().is_some();
@@ -645,7 +651,7 @@ impl Model {
         facts: &FakeFacts,
         actions: &[Action],
         settling: impl Fn(ProxyId) -> SeqRanges,
-        now: Stamp,
+        now: Timestamp,
     ) {
         self.look_who_holds(facts);
         for (id, proxy) in &mut self.proxies {
@@ -682,7 +688,7 @@ impl Model {
         }
     }
 
-    fn judge_deliveries(&mut self, facts: &FakeFacts, actions: &[Action], now: Stamp) {
+    fn judge_deliveries(&mut self, facts: &FakeFacts, actions: &[Action], now: Timestamp) {
         let mut durable = Vec::new();
         for action in actions {
             match action {
@@ -766,7 +772,7 @@ impl Model {
     }
 
     /// The consumer that a holder is: the latest of its connections.
-    fn active(&self, id: ProxyId, holder: Option<Member>) -> Option<ConsumerKey> {
+    fn active(&self, id: ProxyId, holder: Option<ConsumerIdentity>) -> Option<ConsumerKey> {
         let is_holder = |(_, consumer): &(&ConsumerKey, &ConsumerModel)| {
             consumer.proxy == Some(id) && Some(consumer.member) == holder
         };
@@ -774,7 +780,7 @@ impl Model {
     }
 
     /// Whatever can go has gone.
-    pub fn nothing_is_stuck(&self, facts: &FakeFacts, now: Stamp) {
+    pub fn nothing_is_stuck(&self, facts: &FakeFacts, now: Timestamp) {
         for (key, consumer) in &self.consumers {
             assert_eq!(consumer.unaccounted, 0, "{key:?} waits for the end of a pull");
             let mut open = consumer.pulls.iter().flatten();

@@ -8,8 +8,8 @@ use super::scripts::is_proposal;
 use crate::dispatch::window::{State, Window};
 use crate::dispatch::*;
 use crate::types::{
-    Discard, Interest, Member, Order, OrderKey, Outcome, ProxyId, Seq, SeqRange, SeqRanges,
-    Service, Stamp, Subscription, Tenure, TypeId, limits,
+    ConsumerIdentity, Discard, Interest, Order, OrderKey, Outcome, ProxyId, ProxyQos, Seq,
+    SeqRange, SeqRanges, Subscription, Tenure, Timestamp, TypeId, limits,
 };
 
 const PROXIES: [ProxyId; 2] = [ProxyId(1), ProxyId(2)];
@@ -19,7 +19,7 @@ struct World {
     tenure: Tenure,
     dispatcher: Dispatcher,
     model: Model,
-    now: Stamp,
+    now: Timestamp,
     proposed: Vec<Action>,
     next_consumer: u64,
     next_request: u64,
@@ -57,9 +57,9 @@ impl World {
     fn new(max_deliveries: u32) -> World {
         let mut facts = FakeFacts::default();
         let settings =
-            Service { ack_wait_ms: 50, max_deliveries, max_in_flight: 7, ..Service::default() };
+            ProxyQos { ack_wait_ms: 50, max_deliveries, max_in_flight: 7, ..ProxyQos::default() };
         facts.add_proxy(PROXIES[0], settings);
-        let many = Service { ack_wait_ms: 30, max_in_flight: 1000, ..Service::default() };
+        let many = ProxyQos { ack_wait_ms: 30, max_in_flight: 1000, ..ProxyQos::default() };
         facts.add_proxy(PROXIES[1], many);
         let tenure = Tenure(1);
         let mut world = World {
@@ -67,7 +67,7 @@ impl World {
             tenure,
             dispatcher: Dispatcher::new(tenure),
             model: Model::default(),
-            now: Stamp(0),
+            now: Timestamp(0),
             proposed: Vec::new(),
             next_consumer: 0,
             next_request: 0,
@@ -170,13 +170,13 @@ impl World {
     fn publish(&mut self, a: u64, b: u64) {
         let moment = |n: u64| match n % 4 {
             0 => self.now.plus_millis(n % 60),
-            _ => Stamp(0),
+            _ => Timestamp(0),
         };
         let kind = match b % 7 {
             0 => TypeId::default(),
             n => self.facts.number(&format!("k{}", n / 2)),
         };
-        let event = SlotFacts {
+        let event = SlotView {
             accepted: self.now,
             kind,
             order_key: OrderKey((b / 13 % 4) as u32),
@@ -261,8 +261,10 @@ impl World {
             _ => (Attachment::Durable(op.proxy), Some(op.proxy)),
         };
         // One in four is known already, from another connection.
-        let member =
-            Member { client: self.next_consumer - u64::from(op.b.is_multiple_of(4)), consumer: 1 };
+        let member = ConsumerIdentity {
+            client: self.next_consumer - u64::from(op.b.is_multiple_of(4)),
+            consumer: 1,
+        };
         self.dispatcher.attach(&self.facts, (key, member), to, mode).unwrap();
         let next = next_seq.clamp(1, self.facts.end());
         let types = if proxy.is_none() { subscription(op.b / 3) } else { Subscription::default() };
@@ -288,7 +290,7 @@ impl World {
             Departure::Lost => {
                 held(proxy, |c| c == key)
                     .into_iter()
-                    .for_each(|seq| proxy.fail(seq, Stamp(0), max));
+                    .for_each(|seq| proxy.fail(seq, Timestamp(0), max));
             }
             // Not drawn here; a test of the driver has it.
             Departure::LeavesLeases => {}
@@ -350,7 +352,7 @@ impl World {
         let from = if n.is_multiple_of(3) { None } else { self.some_consumer(n) };
         let ranges = SeqRanges::from_iter([range]);
         self.dispatcher.nack(id, from, &ranges, delay_ms, self.now);
-        let until = if delay_ms > 0 { self.now.plus_millis(delay_ms) } else { Stamp(0) };
+        let until = if delay_ms > 0 { self.now.plus_millis(delay_ms) } else { Timestamp(0) };
         let max = self.max(id);
         let proxy = self.model.proxies.get_mut(&id).unwrap();
         proxy.hear(from);

@@ -14,8 +14,8 @@ use goldenscript::{ArgumentConsumer, Command, Context, Runner};
 use super::fake::{CHANNEL, FakeFacts};
 use crate::dispatch::*;
 use crate::types::{
-    Discard, Interest, Member, Order, OrderKey, ProxyId, Rejection, SeqRange, SeqRanges, Service,
-    Stamp, Subscription, Tenure,
+    ConsumerIdentity, Discard, Interest, Order, OrderKey, ProxyId, ProxyQos, Rejection, SeqRange,
+    SeqRanges, Subscription, Tenure, Timestamp,
 };
 
 type Result<T> = std::result::Result<T, Box<dyn Error>>;
@@ -27,7 +27,7 @@ struct Script {
     facts: FakeFacts,
     tenure: Tenure,
     dispatcher: Dispatcher,
-    now: Stamp,
+    now: Timestamp,
     /// Proposed and not yet applied.
     proposed: Vec<Action>,
 }
@@ -138,10 +138,10 @@ fn from(args: &mut ArgumentConsumer) -> Result<Option<ConsumerKey>> {
 impl Script {
     fn new() -> Script {
         let mut facts = FakeFacts::default();
-        facts.add_proxy(PROXY, Service { ack_wait_ms: 1000, ..Service::default() });
+        facts.add_proxy(PROXY, ProxyQos { ack_wait_ms: 1000, ..ProxyQos::default() });
         let tenure = Tenure(1);
         let dispatcher = Dispatcher::new(tenure);
-        Script { facts, tenure, dispatcher, now: Stamp(0), proposed: Vec::new() }
+        Script { facts, tenure, dispatcher, now: Timestamp(0), proposed: Vec::new() }
     }
 
     /// What holds for the proxy from now on.
@@ -201,10 +201,11 @@ impl Script {
         let count: usize = args.next_pos().unwrap_or("1").parse()?;
         let size = number(args, "size", 100)? as u32;
         let index = number(args, "index", self.tenure.0 + 1)?;
-        let moment = |millis: u64| if millis > 0 { Stamp(0).plus_millis(millis) } else { Stamp(0) };
+        let moment =
+            |millis: u64| if millis > 0 { Timestamp(0).plus_millis(millis) } else { Timestamp(0) };
         let kind = args.take_key("type").map(str::to_owned);
         let kind = kind.map(|name| self.facts.number(&name)).unwrap_or_default();
-        let event = SlotFacts {
+        let event = SlotView {
             accepted: self.now,
             kind,
             order_key: args.take_key("key").map(OrderKey::of).unwrap_or_default(),
@@ -220,7 +221,7 @@ impl Script {
 
     fn attach(&mut self, args: &mut ArgumentConsumer) -> Result<()> {
         let consumer = key(args)?;
-        let member = Member { client: number(args, "member", consumer.0)?, consumer: 1 };
+        let member = ConsumerIdentity { client: number(args, "member", consumer.0)?, consumer: 1 };
         let to = match args.take_key("volatile") {
             Some(next) => {
                 let (next_seq, types) = (next.parse()?, patterns(args.take_key("types"))?);
@@ -334,7 +335,7 @@ impl Script {
                 self.dispatcher.detach(key(args)?, how);
             }
             "ack" | "nack" | "term" | "touch" => self.feedback(verb, args)?,
-            "at" => self.now = Stamp(0).plus_millis(args.next_pos().ok_or("when?")?.parse()?),
+            "at" => self.now = Timestamp(0).plus_millis(args.next_pos().ok_or("when?")?.parse()?),
             "commit" | "refuse" | "fail" => self.decide(verb, args)?,
             "begin" => {
                 self.tenure = Tenure(args.next_pos().ok_or("which tenure?")?.parse()?);

@@ -4,21 +4,21 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::Answer;
-use super::define::{Wish, check_number, unknown_proxy};
+use super::define::{ProxyRequest, check_number, unknown_proxy};
 use super::quality::check_qos;
 use super::settle::offered;
 use super::subscribe::check_types;
 use crate::machine::bridge::{bridge_of, export_proxy, is_of_bridge};
-use crate::machine::{Bridge, Machine, Mooring, Proxy, Reply, Settle};
+use crate::machine::{Bridge, ImportBinding, Machine, Proxy, Reply, Settle};
 use crate::types::{
-    Bond, BridgeId, BridgeWish, ChannelId, ClusterId, Code, Leg, Level, Name, Outcome, ProxyId,
-    Rejection, SeqRange, Side, Start, Way, limits,
+    BridgeId, BridgeSpec, ChannelId, ClusterId, Code, Direction, Leg, Level, Name, Outcome,
+    PinnedClusters, ProxyId, Rejection, SeqRange, Side, Start, limits,
 };
 
 impl Machine {
     /// Defines a bridge, and creates the proxies of its exports in the same step: what is published
     /// from here on waits for it.
-    pub(super) fn define_bridge(&mut self, name: &Name, wish: &BridgeWish) -> Answer {
+    pub(super) fn define_bridge(&mut self, name: &Name, wish: &BridgeSpec) -> Answer {
         if self.bridges.contains_key(name) {
             let message = format!("bridge '{name}' exists already");
             return Err(Rejection::new(Code::BridgeExists, message)
@@ -35,13 +35,18 @@ impl Machine {
         };
         check_wish(name, wish)?;
         // The proxies of what it stands by for are there.
-        let own = |leg: &&Leg| leg.way == Way::Import || wish.standby_for.is_none();
+        let own = |leg: &&Leg| leg.way == Direction::Import || wish.standby_for.is_none();
         let legs: Result<Vec<(ChannelId, &Leg)>, Rejection> =
             wish.legs.iter().filter(own).map(|leg| Ok((self.check_leg(name, leg)?, leg))).collect();
         let (proxy, qos) = (export_proxy(name), wish.proxy_qos());
-        for (channel, leg) in legs?.into_iter().filter(|(_, leg)| leg.way == Way::Export) {
-            let asked =
-                Wish { name: &proxy, start: Start::New, admin: None, qos: &qos, types: &leg.types };
+        for (channel, leg) in legs?.into_iter().filter(|(_, leg)| leg.way == Direction::Export) {
+            let asked = ProxyRequest {
+                name: &proxy,
+                start: Start::New,
+                admin: None,
+                qos: &qos,
+                types: &leg.types,
+            };
             self.create_proxy(channel, &asked)?;
         }
         let id = BridgeId(self.next_id());
@@ -50,12 +55,12 @@ impl Machine {
     }
 
     /// The wish of a bridge that stands by for another, with the exports of that.
-    fn stand_by(&self, wish: &BridgeWish, first: &Name) -> Result<BridgeWish, Rejection> {
+    fn stand_by(&self, wish: &BridgeSpec, first: &Name) -> Result<BridgeSpec, Rejection> {
         let bridge = self.bridge(first).ok_or_else(|| {
             let message = format!("there is no bridge '{first}' to stand by for");
             Rejection::new(Code::UnknownBridge, message).hint("define it first")
         })?;
-        let exports = |leg: &&Leg| leg.way == Way::Export;
+        let exports = |leg: &&Leg| leg.way == Direction::Export;
         let why = if wish.legs.iter().any(|leg| exports(&leg)) {
             "whoever does carries its exports, and none of its own".into()
         } else if let Some(other) = &bridge.wish.standby_for {
@@ -86,7 +91,7 @@ impl Machine {
                 .hint(format!("create it here first: `aqueduct channel create {name}`"))
         })?;
         let proxy = export_proxy(name);
-        if leg.way == Way::Import {
+        if leg.way == Direction::Import {
             return Ok(channel.id());
         }
         if channel.proxy(&proxy).is_some() {
@@ -123,12 +128,12 @@ impl Machine {
     }
 
     /// Writes down the clusters that a bridge is between, once; or forgets them.
-    pub(super) fn bind_bridge(&mut self, id: BridgeId, bond: Option<Bond>) -> Answer {
+    pub(super) fn bind_bridge(&mut self, id: BridgeId, bond: Option<PinnedClusters>) -> Answer {
         let bridge = self.bridge_mut(id)?;
         if let (Some(known), Some(found)) = (bridge.bond, bond)
             && known != found
         {
-            let Bond { home, peer } = known;
+            let PinnedClusters { home, peer } = known;
             let message = format!("bridge '{}' is between clusters {home} and {peer}", bridge.name);
             return Err(Rejection::new(Code::NotAllowed, message)
                 .hint("`aqueduct bridge reseed` lets it begin anew with others"));
@@ -149,7 +154,7 @@ impl Machine {
         let others =
             self.bridges.values_mut().flat_map(|of| Arc::make_mut(of).moorings.values_mut());
         others.for_each(|other| other.give_up(at));
-        let mut own = own.unwrap_or_else(|| Mooring::new(at, now));
+        let mut own = own.unwrap_or_else(|| ImportBinding::new(at, now));
         own.move_to(at, now);
         self.bridge_mut(id)?.moorings.insert(remote.clone(), own);
         Ok(Reply::Done)
@@ -157,7 +162,7 @@ impl Machine {
 
     /// This is a cluster made of another: whatever a bridge has not met, that one may have since.
     pub fn part_bridges(&mut self) {
-        let nobody = Bond { home: ClusterId(0), peer: ClusterId(0) };
+        let nobody = PinnedClusters { home: ClusterId(0), peer: ClusterId(0) };
         for bridge in self.bridges.values_mut().filter(|bridge| bridge.bond.is_none()) {
             Arc::make_mut(bridge).bond = Some(nobody);
         }
@@ -214,7 +219,7 @@ impl Machine {
     }
 }
 
-fn check_wish(name: &Name, wish: &BridgeWish) -> Result<(), Rejection> {
+fn check_wish(name: &Name, wish: &BridgeSpec) -> Result<(), Rejection> {
     let malformed = |message: String| Err(Rejection::new(Code::BadRequest, message));
     if name.as_str().len() > limits::BRIDGE_NAME_BYTES_MAX {
         let max = limits::BRIDGE_NAME_BYTES_MAX;
@@ -229,7 +234,7 @@ fn check_wish(name: &Name, wish: &BridgeWish) -> Result<(), Rejection> {
             "a bridge has at most {legs} legs, and a token of {token} bytes"
         ));
     }
-    let sources: BTreeSet<(Way, &Name)> =
+    let sources: BTreeSet<(Direction, &Name)> =
         wish.legs.iter().map(|leg| (leg.way, leg.source())).collect();
     if sources.len() < wish.legs.len() {
         return malformed(format!("bridge '{name}' has two legs from one channel"));

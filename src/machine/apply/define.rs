@@ -7,12 +7,12 @@ use super::quality::{check_qos, unknown_admin};
 use super::subscribe::check_types;
 use crate::machine::{Channel, Machine, Proxy, Reply};
 use crate::types::{
-    ChannelId, Code, Leg, Level, Name, Outcome, ProxyId, Qos, Rejection, Side, Stamp, Start,
-    Subscription, Way, limits,
+    ChannelId, Code, Direction, Leg, Level, Name, Outcome, ProxyId, Qos, Rejection, Side, Start,
+    Subscription, Timestamp, limits,
 };
 
 /// What is asked of a proxy.
-pub(super) struct Wish<'a> {
+pub(super) struct ProxyRequest<'a> {
     pub name: &'a Name,
     pub start: Start,
     pub admin: Option<&'a Name>,
@@ -50,7 +50,7 @@ impl Machine {
             let message = "the default channel cannot be deleted";
             return Err(Rejection::new(Code::NotAllowed, message));
         }
-        let exports = |leg: &Leg| leg.way == Way::Export && leg.local == *channel.name();
+        let exports = |leg: &Leg| leg.way == Direction::Export && leg.local == *channel.name();
         if let Some(bridge) = self.bridges().find(|bridge| bridge.wish().legs.iter().any(exports)) {
             let message =
                 format!("bridge '{}' exports from channel '{}'", bridge.name(), channel.name());
@@ -73,7 +73,7 @@ impl Machine {
         self.touched.insert(id);
     }
 
-    pub(super) fn create_proxy(&mut self, channel: ChannelId, wish: &Wish) -> Answer {
+    pub(super) fn create_proxy(&mut self, channel: ChannelId, wish: &ProxyRequest) -> Answer {
         check_qos(wish.qos, Level::Proxy, &format!("proxy '{}'", wish.name))?;
         check_types(wish.types, Side::Consumer)?;
         let found = self.channel(channel).ok_or_else(unknown_channel)?;
@@ -93,14 +93,14 @@ impl Machine {
 
     /// Adds a proxy that waits for every retained event from its start on. Events after its start
     /// that are gone already end as `skipped`.
-    fn add_proxy(&mut self, id: ProxyId, channel: ChannelId, wish: &Wish) -> Option<Reply> {
+    fn add_proxy(&mut self, id: ProxyId, channel: ChannelId, wish: &ProxyRequest) -> Option<Reply> {
         let host = Arc::make_mut(self.channels.get_mut(&channel)?);
         let next = host.next_seq();
         let start_seq = match wish.start {
             Start::New => next,
             Start::All => host.first_retained(),
             Start::Seq(seq) => host.next_retained(seq).unwrap_or(next),
-            Start::Time(ms) => host.retained_since(Stamp(0).plus_millis(ms)).unwrap_or(next),
+            Start::Time(ms) => host.retained_since(Timestamp(0).plus_millis(ms)).unwrap_or(next),
         };
         let admin = wish.admin.cloned().unwrap_or_else(Name::default_admin);
         let mut proxy = Proxy::new(id, (channel, admin), wish.name.clone(), start_seq);
@@ -146,7 +146,7 @@ impl Machine {
 
 impl Machine {
     /// A proxy that is there will do if it is what is asked for, by itself or by inheritance.
-    fn existing(&self, proxy: &Proxy, wish: &Wish) -> Answer {
+    fn existing(&self, proxy: &Proxy, wish: &ProxyRequest) -> Answer {
         let name = proxy.name();
         let other = |what: String| {
             Err(Rejection::new(

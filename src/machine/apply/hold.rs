@@ -5,12 +5,12 @@ use std::sync::Arc;
 use super::Answer;
 use super::define::unknown_proxy;
 use crate::machine::{Machine, Reply};
-use crate::types::{Code, Member, ProxyId, Rejection};
+use crate::types::{Code, ConsumerIdentity, ProxyId, Rejection};
 
 impl Machine {
     /// A new holder has a token above all before; without one the token stays as it is, for what is
     /// still out.
-    pub(super) fn hold(&mut self, id: ProxyId, holder: Option<Member>) -> Answer {
+    pub(super) fn hold(&mut self, id: ProxyId, holder: Option<ConsumerIdentity>) -> Answer {
         let applied = self.applied;
         let proxy = self.proxies.get_mut(&id).ok_or_else(unknown_proxy)?;
         if !proxy.service().exclusive {

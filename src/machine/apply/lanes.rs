@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use super::define::unknown_channel;
 use super::quality::unknown_admin;
-use super::{Answer, Place};
+use super::{Answer, LogPosition};
 use crate::machine::{Admin, Channel, Lane, LaneTarget, Machine, Reply};
 use crate::planted::{Bug, planted};
 use crate::types::{
-    ChannelId, Code, LaneId, Name, Opener, Property, Rejection, Side, Supply, limits,
+    ChannelId, Code, LaneId, LaneQos, Name, Opener, Property, Rejection, Side, limits,
 };
 
 /// What is asked of a lane.
@@ -23,7 +23,7 @@ pub(super) struct Opening<'a> {
 impl Machine {
     pub(super) fn open_lane(
         &mut self,
-        place: Place,
+        place: LogPosition,
         channel: ChannelId,
         asked: &Opening,
     ) -> Answer {
@@ -48,7 +48,7 @@ impl Machine {
 
     fn new_lane(
         &mut self,
-        place: Place,
+        place: LogPosition,
         channel: ChannelId,
         name: Option<&Name>,
         asked: &Opening,
@@ -125,7 +125,7 @@ impl Machine {
         &self,
         channel: &Channel,
         lane: &Lane,
-    ) -> Result<Supply, Rejection> {
+    ) -> Result<LaneQos, Rejection> {
         let (unset, name) = (Admin::default(), lane.admin());
         let admin = channel.admins.written(Side::Supplier, name).unwrap_or(&unset);
         let suspended = |what: String| {
@@ -135,7 +135,7 @@ impl Machine {
         match (lane.is_suspended(), admin.suspended) {
             (true, _) => Err(suspended(label(lane))),
             (_, true) => Err(suspended(format!("supplier admin '{name}'"))),
-            _ => Ok(Supply::new(lane.qos(), &admin.qos, channel.qos())),
+            _ => Ok(LaneQos::new(lane.qos(), &admin.qos, channel.qos())),
         }
     }
 

@@ -7,7 +7,9 @@ use super::Answer;
 use super::define::unknown_channel;
 use super::publish::lacks;
 use super::settle::offered;
-use crate::machine::{Channel, DeadLetter, LetterFate, LetterRun, Machine, ReplayTo, Reply, Slot};
+use crate::machine::{
+    Channel, DeadLetter, DeadLetterEffect, DeadLetterRun, Machine, ReplayTo, Reply, Slot,
+};
 use crate::types::{
     ChannelId, Code, EventType, Outcome, ProxyId, Rejection, Seq, SeqRange, SeqRanges, limits,
 };
@@ -18,7 +20,7 @@ type Letter = (Slot, Arc<EventType>, Arc<DeadLetter>);
 /// What a command has done so far.
 #[derive(Default)]
 struct Work {
-    runs: Vec<LetterRun>,
+    runs: Vec<DeadLetterRun>,
     /// Letters that are letters no more.
     taken: SeqRanges,
     /// New events by channel, and by the only proxy that gets them, if there is one.
@@ -38,12 +40,12 @@ impl Machine {
         let mut work = Work::default();
         for seq in sequences.iter().flat_map(|range| range.first..=range.last) {
             let fate = match self.letter(id, seq).filter(|_| !work.taken.contains(seq)) {
-                None => LetterFate::Unknown,
+                None => DeadLetterEffect::Unknown,
                 Some(letter) => {
-                    self.replay(letter, to, &mut work).unwrap_or_else(LetterFate::Refused)
+                    self.replay(letter, to, &mut work).unwrap_or_else(DeadLetterEffect::Refused)
                 }
             };
-            if matches!(fate, LetterFate::Replayed { .. }) {
+            if matches!(fate, DeadLetterEffect::Replayed { .. }) {
                 work.taken.insert(seq);
             }
             push_run(&mut work.runs, seq, fate);
@@ -65,7 +67,7 @@ impl Machine {
             if known {
                 work.taken.insert(seq);
             }
-            let fate = if known { LetterFate::Dropped } else { LetterFate::Unknown };
+            let fate = if known { DeadLetterEffect::Dropped } else { DeadLetterEffect::Unknown };
             push_run(&mut work.runs, seq, fate);
         }
         self.end_letters(id, &work.taken, |channel, count| channel.letters.counts.dropped += count);
@@ -102,7 +104,7 @@ impl Machine {
         (slot, kind, letter): Letter,
         to: ReplayTo,
         work: &mut Work,
-    ) -> Result<LetterFate, Rejection> {
+    ) -> Result<DeadLetterEffect, Rejection> {
         if let Some(full) = &work.full {
             return Err(full.clone());
         }
@@ -123,7 +125,7 @@ impl Machine {
             refusal
         })?;
         work.replayed.entry((letter.channel, only)).or_default().insert(first);
-        Ok(LetterFate::Replayed { channel: letter.channel, first })
+        Ok(DeadLetterEffect::Replayed { channel: letter.channel, first })
     }
 
     /// Events that were just replayed are for `only` this proxy: for the others they end here.
@@ -190,7 +192,7 @@ impl Machine {
 }
 
 /// Adds what became of one more letter.
-fn push_run(runs: &mut Vec<LetterRun>, seq: Seq, fate: LetterFate) {
+fn push_run(runs: &mut Vec<DeadLetterRun>, seq: Seq, fate: DeadLetterEffect) {
     if let Some(last) = runs.last_mut()
         && last.letters.last.checked_add(1) == Some(seq)
         && goes_on(last, &fate)
@@ -198,14 +200,14 @@ fn push_run(runs: &mut Vec<LetterRun>, seq: Seq, fate: LetterFate) {
         last.letters.last = seq;
         return;
     }
-    runs.push(LetterRun { letters: SeqRange::one(seq), fate });
+    runs.push(DeadLetterRun { letters: SeqRange::one(seq), fate });
 }
 
-fn goes_on(run: &LetterRun, next: &LetterFate) -> bool {
+fn goes_on(run: &DeadLetterRun, next: &DeadLetterEffect) -> bool {
     match (&run.fate, next) {
         (
-            LetterFate::Replayed { channel, first },
-            LetterFate::Replayed { channel: next, first: seq },
+            DeadLetterEffect::Replayed { channel, first },
+            DeadLetterEffect::Replayed { channel: next, first: seq },
         ) => channel == next && first.checked_add(run.letters.len()) == Some(*seq),
         (fate, next) => fate == next,
     }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::Answer;
-use crate::machine::{Machine, Reply, Sighting, Speaker};
+use crate::machine::{ClusterReportRecord, Machine, Reply, ReporterId};
 use crate::types::{ChannelSet, ClusterId, Code, MemberCluster, Name, Rejection, limits};
 
 impl Machine {
@@ -66,7 +66,7 @@ impl Machine {
 
     /// Remembers what a cluster says of itself. Of too many the one that was silent for longest is
     /// forgotten, members last.
-    pub(super) fn see_cluster(&mut self, speaker: &Speaker, report: &Bytes) -> Answer {
+    pub(super) fn see_cluster(&mut self, speaker: &ReporterId, report: &Bytes) -> Answer {
         if report.len() > limits::CLUSTER_REPORT_BYTES_MAX {
             let message = format!("a report of {} bytes about a cluster", report.len());
             return Err(Rejection::new(Code::BadRequest, message));
@@ -76,7 +76,7 @@ impl Machine {
         }
         // A copy: what arrived is a piece of a whole log entry.
         let report = Bytes::copy_from_slice(report);
-        self.sightings.insert(speaker.clone(), Sighting { at: self.stamp, report });
+        self.sightings.insert(speaker.clone(), ClusterReportRecord { at: self.stamp, report });
         while self.sightings.len() > limits::MEMBER_CLUSTERS_MAX {
             let oldest =
                 self.sightings.iter().min_by_key(|((of, _), seen)| (of.is_some(), seen.at));

@@ -15,14 +15,14 @@ mod subscribe;
 
 use super::{Batch, Command, Machine, Reply};
 use crate::types::{Code, PayloadKey, Rejection, Tenure};
-use define::Wish;
+use define::ProxyRequest;
 use lanes::Opening;
 pub(super) use lanes::unknown_lane;
 pub(super) use publish::full;
 
 /// Where in the log a command stands.
 #[derive(Debug, Clone, Copy)]
-struct Place {
+struct LogPosition {
     /// Index of the entry.
     index: u64,
     /// Place among its commands.
@@ -31,7 +31,7 @@ struct Place {
     event: u32,
 }
 
-impl Place {
+impl LogPosition {
     fn payload_key(self) -> PayloadKey {
         PayloadKey { index: self.index, position: self.event }
     }
@@ -55,7 +55,7 @@ impl Machine {
             return batch.commands.iter().map(|_| Reply::Rejected(refusal.clone())).collect();
         }
         self.stamp = self.stamp.max(batch.stamp);
-        let mut place = Place { index, command: 0, event: 0 };
+        let mut place = LogPosition { index, command: 0, event: 0 };
         let mut replies = Vec::with_capacity(batch.commands.len());
         for command in &batch.commands {
             replies.push(self.step(place, command).unwrap_or_else(Reply::Rejected));
@@ -67,7 +67,7 @@ impl Machine {
         replies
     }
 
-    fn step(&mut self, place: Place, command: &Command) -> Answer {
+    fn step(&mut self, place: LogPosition, command: &Command) -> Answer {
         match command {
             Command::BeginTenure { .. } if place.command == 0 => {
                 Ok(Reply::TenureBegun { tenure: self.tenure })
@@ -79,7 +79,7 @@ impl Machine {
             Command::CreateChannel { name, qos } => self.create_channel(name, qos),
             Command::DeleteChannel { channel } => self.delete_channel(*channel),
             Command::CreateProxy { channel, name, start, admin, qos, types } => {
-                let wish = Wish { name, start: *start, admin: admin.as_ref(), qos, types };
+                let wish = ProxyRequest { name, start: *start, admin: admin.as_ref(), qos, types };
                 self.create_proxy(*channel, &wish)
             }
             Command::DeleteProxy { proxy } => {

@@ -6,10 +6,12 @@ use super::Answer;
 use super::lanes::{fenced, unknown_lane};
 use crate::machine::block::Lengths;
 use crate::machine::lane::seq_after;
-use crate::machine::slot::Lack;
+use crate::machine::slot::ExceededLimit;
 use crate::machine::{Channel, Lane, Machine, Publish, PublishRun, Published, Reply};
 use crate::planted::{Bug, planted};
-use crate::types::{Code, DedupKey, EventBytes, PayloadKey, Rejection, Route, Seq, Stamp, Supply};
+use crate::types::{
+    Code, DedupKey, EventBytes, LaneQos, PayloadKey, Rejection, Route, Seq, Timestamp,
+};
 
 impl Machine {
     /// Answers `Published` once the lane is known and not fenced, even if nothing was accepted.
@@ -69,7 +71,7 @@ fn tells_repeats(publish: &Publish) -> bool {
 fn accept_once<'a>(
     lane: &mut Lane,
     channel: &mut Channel,
-    ((key, now), supply): ((PayloadKey, Stamp), &Supply),
+    ((key, now), supply): ((PayloadKey, Timestamp), &LaneQos),
     events: impl Iterator<Item = (u32, &'a [u8])>,
     answer: &mut Published,
 ) {
@@ -136,7 +138,7 @@ fn accept(
     channel: &mut Channel,
     publish: &Publish,
     repeated: u32,
-    (place, supply): ((PayloadKey, Stamp), Result<Supply, Rejection>),
+    (place, supply): ((PayloadKey, Timestamp), Result<LaneQos, Rejection>),
     answer: &mut Published,
 ) {
     let first = publish.first_sequence + u64::from(repeated);
@@ -174,16 +176,16 @@ fn accept(
 }
 
 /// The channel cannot take one more event.
-pub(super) fn lacks(channel: &Channel, lack: Lack) -> Rejection {
+pub(super) fn lacks(channel: &Channel, lack: ExceededLimit) -> Rejection {
     match lack {
-        Lack::Room if channel.pending().events == 0 => {
+        ExceededLimit::Room if channel.pending().events == 0 => {
             let (name, max) = (channel.name(), channel.admission().max_queue_bytes);
             let message = format!("channel '{name}' takes {max} bytes at most (max_queue_bytes)");
             Rejection::new(Code::EventTooLarge, message)
                 .hint("it would not fit if all consumers had caught up")
         }
-        Lack::Room => full(channel),
-        Lack::Types => {
+        ExceededLimit::Room => full(channel),
+        ExceededLimit::Types => {
             let (name, types) = (channel.name(), channel.offered_types().count());
             let message =
                 format!("the events of channel '{name}' have {types} types, as many as they may");

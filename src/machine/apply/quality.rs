@@ -9,8 +9,8 @@ use super::lanes::unknown_lane;
 use super::subscribe::check_types;
 use crate::machine::{Admin, Channel, Lane, Machine, Proxy, Reply, Target};
 use crate::types::{
-    Admission, ChannelId, Code, LaneId, Level, MemberCluster, Name, Property, ProxyId, Qos,
-    QosChange, Rejection, Service, Side, Subscription, limits,
+    ChannelId, ChannelQos, Code, LaneId, Level, MemberCluster, Name, Property, ProxyId, ProxyQos,
+    Qos, QosChange, Rejection, Side, Subscription, limits,
 };
 
 /// What is about events that are published, and their history: dead letters are neither.
@@ -169,29 +169,34 @@ impl Machine {
         Ok(self.changed(found.channel, found.side))
     }
 
-    pub(super) fn find(&self, target: &Target) -> Result<Found, Rejection> {
+    pub(super) fn find(&self, target: &Target) -> Result<ResolvedTarget, Rejection> {
         let known = |id: &ChannelId| self.channel(*id).ok_or_else(unknown_channel);
         Ok(match target {
             Target::Channel(id) => {
                 let what = format!("channel '{}'", known(id)?.name());
-                Found { channel: *id, side: Side::Consumer, level: Level::Channel, what }
+                ResolvedTarget { channel: *id, side: Side::Consumer, level: Level::Channel, what }
             }
             Target::Admin(id, side, name) => {
                 let channel = known(id)?;
                 let admin = channel.admins.get(*side, name);
                 admin.ok_or_else(|| unknown_admin(channel, *side, name))?;
                 let level = side.admin_level();
-                Found { channel: *id, side: *side, level, what: format!("{level} '{name}'") }
+                ResolvedTarget {
+                    channel: *id,
+                    side: *side,
+                    level,
+                    what: format!("{level} '{name}'"),
+                }
             }
             Target::Proxy(id) => {
                 let proxy = self.proxy(*id).ok_or_else(unknown_proxy)?;
                 let (channel, what) = (proxy.channel(), format!("proxy '{}'", proxy.name()));
-                Found { channel, side: Side::Consumer, level: Level::Proxy, what }
+                ResolvedTarget { channel, side: Side::Consumer, level: Level::Proxy, what }
             }
             Target::Lane(id) => {
                 let lane = self.lane(*id).ok_or_else(unknown_lane)?;
                 let (channel, what) = (lane.channel(), super::lanes::label(lane));
-                Found { channel, side: Side::Supplier, level: Level::Lane, what }
+                ResolvedTarget { channel, side: Side::Supplier, level: Level::Lane, what }
             }
         })
     }
@@ -261,7 +266,7 @@ impl Machine {
     /// Finds anew what the settings of a channel, its admins and proxies come to.
     pub(in crate::machine) fn resolve(&mut self, id: ChannelId) {
         let Some(channel) = self.channels.get_mut(&id) else { return };
-        let admission = Admission::new(&channel.qos);
+        let admission = ChannelQos::new(&channel.qos);
         if channel.admission != admission {
             Arc::make_mut(channel).admission = admission;
         }
@@ -272,7 +277,7 @@ impl Machine {
         for proxy in channel.proxies.values() {
             let Some(proxy) = self.proxies.get_mut(proxy) else { continue };
             let admin = channel.admins.get(Side::Consumer, &proxy.admin).unwrap_or_default();
-            let service = Service::new(&proxy.qos, &admin.qos, &channel.qos);
+            let service = ProxyQos::new(&proxy.qos, &admin.qos, &channel.qos);
             let rests = proxy.suspended || admin.suspended;
             let picks = !proxy.types.is_empty() || !admin.types.is_empty();
             if (proxy.service, proxy.rests, proxy.picks) != (service, rests, picks) {
@@ -291,7 +296,7 @@ impl Machine {
 }
 
 /// What a target is.
-pub(super) struct Found {
+pub(super) struct ResolvedTarget {
     pub channel: ChannelId,
     /// Whom a change concerns.
     pub side: Side,

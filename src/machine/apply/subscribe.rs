@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::Answer;
 use super::define::unknown_proxy;
-use super::quality::Found;
+use super::quality::ResolvedTarget;
 use crate::machine::{Machine, Target};
 use crate::types::{Code, Rejection, Side, Subscription, TypePattern, limits};
 
@@ -15,7 +15,7 @@ impl Machine {
         add: &[TypePattern],
         remove: &[TypePattern],
     ) -> Answer {
-        let Found { channel, side, .. } = self.find(target)?;
+        let ResolvedTarget { channel, side, .. } = self.find(target)?;
         let change = |types: &mut Subscription| {
             let mut changed = types.clone();
             changed.change(add, remove);

@@ -5,8 +5,9 @@ use bytes::{BufMut, Bytes, BytesMut};
 use super::{batch, typed_block};
 use crate::machine::{Command, LaneTarget, Machine, Publish, Reply, Settle, SettlePart, Target};
 use crate::types::{
-    Bond, BridgeId, BridgeWish, ClusterId, Code, Event, Leg, MemberCluster, Name, NodeId, Opener,
-    Outcome, Property, ProxyId, Qos, Route, Seq, SeqRange, Side, Stamp, Start, TokenDigest, Way,
+    BridgeId, BridgeSpec, ClusterId, Code, Direction, Event, Leg, MemberCluster, Name, NodeId,
+    Opener, Outcome, PinnedClusters, Property, ProxyId, Qos, Route, Seq, SeqRange, Side, Start,
+    Timestamp, TokenDigest,
 };
 
 fn name(text: &str) -> Name {
@@ -28,22 +29,22 @@ impl World {
 
     fn apply(&mut self, command: Command) -> Result<Reply, Code> {
         self.index += 1;
-        let batch = batch(self.machine.tenure(), Stamp(self.index), vec![command]);
+        let batch = batch(self.machine.tenure(), Timestamp(self.index), vec![command]);
         match self.machine.apply(self.index, &batch).remove(0) {
             Reply::Rejected(rejection) => Err(rejection.code),
             reply => Ok(reply),
         }
     }
 
-    fn define(&mut self, bridge: &str, legs: &[(Way, &str, &str)]) -> Result<BridgeId, Code> {
-        let leg = |(way, local, types): &(Way, &str, &str)| Leg {
+    fn define(&mut self, bridge: &str, legs: &[(Direction, &str, &str)]) -> Result<BridgeId, Code> {
+        let leg = |(way, local, types): &(Direction, &str, &str)| Leg {
             way: *way,
             local: name(local),
             remote: name(local),
             types: types.split_terminator(',').map(|pattern| pattern.parse().unwrap()).collect(),
         };
         let legs = legs.iter().map(leg).collect();
-        let wish = BridgeWish { servers: vec!["there:1".into()], legs, ..Default::default() };
+        let wish = BridgeSpec { servers: vec!["there:1".into()], legs, ..Default::default() };
         match self.apply(Command::DefineBridge { name: name(bridge), wish: Box::new(wish) })? {
             Reply::BridgeDefined { bridge } => Ok(bridge),
             other => panic!("{other:?}"),
@@ -57,7 +58,7 @@ impl World {
 
 #[test]
 fn a_bridge_comes_and_goes_with_the_proxies_of_its_exports() {
-    use Way::{Export, Import};
+    use Direction::{Export, Import};
     let mut world = World::new();
     let missing = [(Export, "default", ""), (Export, "missing", "")];
     assert_eq!(world.define("a", &missing), Err(Code::UnknownChannel));
@@ -84,7 +85,7 @@ fn a_channel_stays_while_a_bridge_exports_from_it() {
     let qos = Default::default();
     let created = world.apply(Command::CreateChannel { name: name("orders"), qos }).unwrap();
     let Reply::ChannelCreated { channel } = created else { panic!("{created:?}") };
-    let bridge = world.define("a", &[(Way::Export, "orders", "")]).unwrap();
+    let bridge = world.define("a", &[(Direction::Export, "orders", "")]).unwrap();
     assert_eq!(world.apply(Command::DeleteChannel { channel }), Err(Code::NotAllowed));
     world.apply(Command::DeleteBridge { bridge }).unwrap();
     assert_eq!(world.apply(Command::DeleteChannel { channel }), Ok(Reply::Done));
@@ -93,8 +94,8 @@ fn a_channel_stays_while_a_bridge_exports_from_it() {
 #[test]
 fn a_bridge_is_between_two_clusters_until_it_begins_anew() {
     let mut world = World::new();
-    let bridge = world.define("a", &[(Way::Export, "default", "")]).unwrap();
-    let bond = |peer| Some(Bond { home: ClusterId(1), peer: ClusterId(peer) });
+    let bridge = world.define("a", &[(Direction::Export, "default", "")]).unwrap();
+    let bond = |peer| Some(PinnedClusters { home: ClusterId(1), peer: ClusterId(peer) });
     for (bond, expected) in [
         (bond(2), Ok(Reply::Done)),
         (bond(2), Ok(Reply::Done)),
@@ -110,7 +111,7 @@ fn a_bridge_is_between_two_clusters_until_it_begins_anew() {
 #[test]
 fn what_is_filtered_is_saved_and_images_keep_it() {
     let mut world = World::new();
-    world.define("a", &[(Way::Export, "default", "k1")]).unwrap();
+    world.define("a", &[(Direction::Export, "default", "k1")]).unwrap();
     let (proxy, revision, channel) = {
         let proxy = world.machine.all_proxies().next().unwrap();
         (proxy.id(), proxy.revision(), proxy.channel())
@@ -157,8 +158,8 @@ fn one_event(path: &[u64], seq: Seq) -> Bytes {
 #[test]
 fn what_came_over_a_bridge_is_not_for_its_exports_and_finds_room_where_others_do_not() {
     let mut world = World::new();
-    let bridge = world.define("a", &[(Way::Export, "default", "")]).unwrap();
-    let bond = Some(Bond { home: ClusterId(1), peer: ClusterId(2) });
+    let bridge = world.define("a", &[(Direction::Export, "default", "")]).unwrap();
+    let bond = Some(PinnedClusters { home: ClusterId(1), peer: ClusterId(2) });
     world.apply(Command::BindBridge { bridge, bond }).unwrap();
     let channel = world.machine.channel_by_name(&name("default")).unwrap().id();
     let changes = vec![(Property::MaxQueueLength, Some(2))];
@@ -204,8 +205,8 @@ fn a_consumer_may_have_the_name_of_a_bridge_that_imports() {
     let create =
         Command::CreateProxy { channel, name: name("bridge.a"), start, admin: None, qos, types };
     let Ok(Reply::ProxyReady { proxy, .. }) = world.apply(create) else { panic!() };
-    let bridge = world.define("a", &[(Way::Import, "default", "")]).unwrap();
-    let bond = Some(Bond { home: ClusterId(1), peer: ClusterId(2) });
+    let bridge = world.define("a", &[(Direction::Import, "default", "")]).unwrap();
+    let bond = Some(PinnedClusters { home: ClusterId(1), peer: ClusterId(2) });
     world.apply(Command::BindBridge { bridge, bond }).unwrap();
     let (target, opener) = (LaneTarget::Fresh, Opener::default());
     let opened = world.apply(Command::OpenLane { channel, target, opener, admin: None });
@@ -255,7 +256,7 @@ fn what_a_member_sent_is_not_for_its_own_import() {
         assert!(world.machine.is_pending(reader, seq), "a consumer of theirs gets everything");
     }
     world.machine.check_ledger().unwrap();
-    let mut memory = Machine::transient(world.machine.tenure(), Stamp(1));
+    let mut memory = Machine::transient(world.machine.tenure(), Timestamp(1));
     memory.mirror(&world.machine);
     assert!(memory.mirrors(&world.machine));
     world.apply(Command::RemoveCluster { name: member.name }).unwrap();
@@ -268,14 +269,14 @@ fn a_best_effort_channel_knows_where_its_bridges_lead() {
     let qos = Qos::from([(Property::EventReliability, 1), (Property::MaxQueueLength, 1)]);
     let created = world.apply(Command::CreateChannel { name: name("ticks"), qos });
     let Ok(Reply::ChannelCreated { channel }) = created else { panic!("{created:?}") };
-    let bridge = world.define("a", &[(Way::Export, "ticks", "")]).unwrap();
+    let bridge = world.define("a", &[(Direction::Export, "ticks", "")]).unwrap();
     let (target, opener) = (LaneTarget::Fresh, Opener::default());
     let opened = world.apply(Command::OpenLane { channel, target, opener, admin: None });
     let Ok(Reply::LaneOpened { lane, epoch, .. }) = opened else { panic!("{opened:?}") };
-    let mut memory = Machine::transient(world.machine.tenure(), Stamp(1));
+    let mut memory = Machine::transient(world.machine.tenure(), Timestamp(1));
     memory.mirror(&world.machine);
     assert!(memory.mirrors(&world.machine));
-    let bond = Some(Bond { home: ClusterId(1), peer: ClusterId(2) });
+    let bond = Some(PinnedClusters { home: ClusterId(1), peer: ClusterId(2) });
     world.apply(Command::BindBridge { bridge, bond }).unwrap();
     assert!(!memory.mirrors(&world.machine), "it was met since");
     memory.mirror(&world.machine);
@@ -300,13 +301,13 @@ fn a_bridge_that_stands_by_has_the_exports_and_proxies_of_the_first() {
     let stand_by = |world: &mut World, bridge: &str, first: &str, legs: Vec<Leg>| {
         let servers = vec!["elsewhere:1".into()];
         let standby_for = Some(name(first));
-        let wish = BridgeWish { servers, legs, standby_for, ..Default::default() };
+        let wish = BridgeSpec { servers, legs, standby_for, ..Default::default() };
         world.apply(Command::DefineBridge { name: name(bridge), wish: Box::new(wish) })
     };
     assert_eq!(stand_by(&mut world, "b", "a", vec![]), Err(Code::UnknownBridge));
-    let first = world.define("a", &[(Way::Export, "default", "k1")]).unwrap();
+    let first = world.define("a", &[(Direction::Export, "default", "k1")]).unwrap();
     let export = world.machine.bridge(&name("a")).unwrap().wish().legs[0].clone();
-    world.define("only-imports", &[(Way::Import, "default", "")]).unwrap();
+    world.define("only-imports", &[(Direction::Import, "default", "")]).unwrap();
     for (first, legs) in [("a", vec![export.clone()]), ("only-imports", vec![])] {
         assert_eq!(stand_by(&mut world, "b", first, legs), Err(Code::NotAllowed), "{first}");
     }
@@ -330,7 +331,7 @@ fn a_bridge_that_stands_by_has_the_exports_and_proxies_of_the_first() {
 #[test]
 fn a_mooring_counts_lost_proxies_and_is_in_the_image() {
     let mut world = World::new();
-    let bridge = world.define("a", &[(Way::Import, "default", "")]).unwrap();
+    let bridge = world.define("a", &[(Direction::Import, "default", "")]).unwrap();
     for (peer, proxy, lost) in [(2, 5, 0), (2, 5, 0), (2, 6, 1), (2, 5, 2), (3, 9, 3)] {
         let (peer, proxy) = (ClusterId(peer), ProxyId(proxy));
         world.apply(Command::MoorImport { bridge, remote: name("default"), peer, proxy }).unwrap();

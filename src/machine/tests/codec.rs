@@ -5,13 +5,13 @@ use proptest::prelude::*;
 
 use super::{batch, block};
 use crate::machine::{
-    Batch, BatchError, Command, ImageError, LaneTarget, Machine, Publish, ReplayTo, Settle,
-    SettlePart, Target, payload_location, payload_locations,
+    Batch, BatchError, Command, LaneTarget, Machine, Publish, ReplayTo, Settle, SettlePart,
+    SnapshotError, Target, payload_location, payload_locations,
 };
 use crate::types::{
-    BridgeId, BridgeWish, ChannelId, ClusterId, Event, LaneId, Member, MemberCluster, Name, NodeId,
-    Opener, Outcome, Property, ProxyId, Qos, Route, SeqRange, Side, Stamp, Start, Subscription,
-    Tenure, TokenDigest,
+    BridgeId, BridgeSpec, ChannelId, ClusterId, ConsumerIdentity, Event, LaneId, MemberCluster,
+    Name, NodeId, Opener, Outcome, Property, ProxyId, Qos, Route, SeqRange, Side, Start,
+    Subscription, Tenure, Timestamp, TokenDigest,
 };
 
 fn publish(lane: u64, first_sequence: u64, sizes: &[u32]) -> Command {
@@ -84,7 +84,10 @@ fn every_command() -> Batch {
         Command::TrimHistory { channels: vec![channel] },
         Command::MarkActive { proxies: vec![ProxyId(7)] },
         Command::ExpireProxies { proxies: vec![ProxyId(8)] },
-        Command::Hold { proxy: ProxyId(7), holder: Some(Member { client: 9, consumer: 1 }) },
+        Command::Hold {
+            proxy: ProxyId(7),
+            holder: Some(ConsumerIdentity { client: 9, consumer: 1 }),
+        },
         Command::Subscribe {
             target: Target::Proxy(ProxyId(7)),
             add: some_types().iter().cloned().collect(),
@@ -95,12 +98,12 @@ fn every_command() -> Batch {
         Command::BindCluster { name: some_cluster().name, cluster: Some(ClusterId(9)) },
         Command::DefineBridge {
             name: Name::new("b").unwrap(),
-            wish: Box::new(BridgeWish {
+            wish: Box::new(BridgeSpec {
                 tag: 7,
                 servers: vec!["there:1".into()],
                 priorities: [(-1, 5)].into(),
                 qos: some_qos(),
-                ..BridgeWish::default()
+                ..BridgeSpec::default()
             }),
         },
         Command::BindBridge { bridge: BridgeId(3), bond: None },
@@ -113,7 +116,7 @@ fn every_command() -> Batch {
             consume: Some(Default::default()),
         },
     ];
-    batch(Tenure(6), Stamp(1_000_000), commands)
+    batch(Tenure(6), Timestamp(1_000_000), commands)
 }
 
 #[test]
@@ -132,7 +135,7 @@ fn batches_come_back_without_a_copy() {
 #[test]
 fn batch_golden_bytes() {
     let commands = vec![Command::Checkpoint, publish(4, 1, &[1, 2])];
-    let bytes = batch(Tenure(6), Stamp(7), commands).encode();
+    let bytes = batch(Tenure(6), Timestamp(7), commands).encode();
     #[rustfmt::skip]
     let expected = [
         0xAB, 4, // magic, version
@@ -160,7 +163,7 @@ fn every_command_golden_hash() {
 
 #[test]
 fn damaged_batches_are_named() {
-    let good = batch(Tenure(6), Stamp(7), vec![publish(4, 1, &[1, 2])]).encode().to_vec();
+    let good = batch(Tenure(6), Timestamp(7), vec![publish(4, 1, &[1, 2])]).encode().to_vec();
     let with = |at: usize, byte: u8| {
         let mut bytes = good.clone();
         bytes[at] = byte;
@@ -179,7 +182,7 @@ fn damaged_batches_are_named() {
     assert_eq!(with(63, 200), Err(BatchError::Events(0, 2)));
     // A publish where any other command belongs would carry an unchecked block.
     let hidden = postcard::to_stdvec(&publish(4, 1, &[1])).unwrap();
-    let mut bytes = batch(Tenure(6), Stamp(7), vec![]).encode().to_vec();
+    let mut bytes = batch(Tenure(6), Timestamp(7), vec![]).encode().to_vec();
     bytes[18] = 1;
     bytes.push(0);
     bytes.extend((hidden.len() as u32).to_le_bytes());
@@ -192,7 +195,7 @@ fn damaged_batches_are_named() {
 fn payloads_are_found_by_position() {
     let commands =
         vec![publish(4, 10, &[1, 2]), Command::Checkpoint, publish(5, 1, &[]), publish(5, 7, &[3])];
-    let batch = batch(Tenure(6), Stamp(7), commands);
+    let batch = batch(Tenure(6), Timestamp(7), commands);
     let all: Vec<_> = payload_locations(&batch).collect();
     let facts: Vec<_> =
         all.iter().map(|l| (l.position, l.lane.index, l.sequence, l.bytes.len())).collect();
@@ -237,13 +240,13 @@ fn sample_machine() -> Machine {
         qos: Qos::default(),
         types: Default::default(),
     };
-    machine.apply(4, &batch(Tenure(0), Stamp(5), vec![begin, proxy, open]));
+    machine.apply(4, &batch(Tenure(0), Timestamp(5), vec![begin, proxy, open]));
     let publishes = (0..3).map(|i| {
         let Command::Publish(mut publish) = publish(4, 1 + 4 * i, &[5, 6, 7, 8]) else { panic!() };
         publish.lane.position = 2;
         Command::Publish(publish)
     });
-    machine.apply(5, &batch(Tenure(4), Stamp(6), publishes.collect()));
+    machine.apply(5, &batch(Tenure(4), Timestamp(6), publishes.collect()));
     let part = |outcome, first, last| SettlePart {
         outcome,
         sequences: [SeqRange { first, last }].into_iter().collect(),
@@ -253,7 +256,7 @@ fn sample_machine() -> Machine {
     let settle = Command::Settle(Settle { proxy: ProxyId(2), revision: 1, fencing: 0, parts });
     let attempts =
         Command::CountAttempts { proxy: ProxyId(2), sequences: [4, 5].into_iter().collect() };
-    machine.apply(6, &batch(Tenure(4), Stamp(7), vec![attempts, settle]));
+    machine.apply(6, &batch(Tenure(4), Timestamp(7), vec![attempts, settle]));
     assert_eq!(machine.channels().count(), 2);
     machine
 }
@@ -271,7 +274,7 @@ fn bridged_machine() -> Machine {
     routed.lane.position = 2;
     (routed.count, routed.events) = (3, block.collect());
     let commands = vec![Command::Publish(routed), Command::AddCluster(some_cluster())];
-    machine.apply(7, &batch(Tenure(4), Stamp(8), commands));
+    machine.apply(7, &batch(Tenure(4), Timestamp(8), commands));
     assert_eq!(machine.channel(ChannelId(1)).unwrap().next_seq(), 16);
     machine
 }
@@ -298,7 +301,7 @@ fn bridged_image_golden_hash() {
 /// The same where clusters have described themselves.
 fn sighted_machine() -> Machine {
     let mut machine = bridged_machine();
-    machine.apply(8, &batch(Tenure(4), Stamp(9), vec![some_sighting()]));
+    machine.apply(8, &batch(Tenure(4), Timestamp(9), vec![some_sighting()]));
     machine
 }
 
@@ -319,8 +322,8 @@ fn damaged_images_are_refused() {
 fn damaged_image_is_refused(machine: &Machine) {
     let good = machine.encode();
     assert_eq!(Machine::decode(&good).map(|m| m.hash()), Ok(machine.hash()));
-    assert_eq!(Machine::decode(b"AQM").err(), Some(ImageError::Magic));
-    assert_eq!(Machine::decode(b"AQMS\x0a").err(), Some(ImageError::Version(10)));
+    assert_eq!(Machine::decode(b"AQM").err(), Some(SnapshotError::Magic));
+    assert_eq!(Machine::decode(b"AQMS\x0a").err(), Some(SnapshotError::Version(10)));
     for at in 0..good.len() {
         for bit in 0..8 {
             let mut bytes = good.clone();

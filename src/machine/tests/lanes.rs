@@ -5,13 +5,13 @@ use std::collections::BTreeMap;
 use proptest::prelude::*;
 
 use crate::machine::{Batch, Command, Lane, LaneTarget, Machine, Published, Reply};
-use crate::types::{ChannelId, LaneId, Name, NodeId, Opener, Stamp, Tenure, limits};
+use crate::types::{ChannelId, LaneId, Name, NodeId, Opener, Tenure, Timestamp, limits};
 
 const REMEMBERED: u64 = limits::LANE_IN_FLIGHT_MAX as u64;
 
 fn new_lane() -> Lane {
     let of = (ChannelId(1), Name::default_admin());
-    Lane::new(LaneId::default(), of, None, Opener::default(), Stamp(0))
+    Lane::new(LaneId::default(), of, None, Opener::default(), Timestamp(0))
 }
 
 /// What the lane says of sequences `first..first + count`, one by one, up to a refusal.
@@ -102,7 +102,7 @@ fn lanes_left_behind_make_room_for_new_ones() {
     let mut index = 0;
     let mut apply = |hours: u64, commands: Vec<Command>| {
         index += 1;
-        let batch = Batch { tenure: Tenure(1), stamp: Stamp(hours * 3_600_000_000), commands };
+        let batch = Batch { tenure: Tenure(1), stamp: Timestamp(hours * 3_600_000_000), commands };
         let reply = machine.apply(index, &batch).pop().unwrap();
         (
             matches!(reply, Reply::LaneOpened { .. } | Reply::TenureBegun { .. }),

@@ -11,7 +11,7 @@ mod scripts;
 use bytes::{BufMut, Bytes, BytesMut};
 
 use super::{Batch, Command};
-use crate::types::{Event, Header, Stamp, Tenure, Value};
+use crate::types::{Event, Header, Tenure, Timestamp, Value};
 
 /// A block of events of these sizes.
 fn block(sizes: &[u32]) -> Bytes {
@@ -45,6 +45,6 @@ fn typed_block(sizes: &[u32]) -> Bytes {
     block.freeze()
 }
 
-fn batch(tenure: Tenure, stamp: Stamp, commands: Vec<Command>) -> Batch {
+fn batch(tenure: Tenure, stamp: Timestamp, commands: Vec<Command>) -> Batch {
     Batch { tenure, stamp, commands }
 }

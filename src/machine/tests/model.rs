@@ -4,19 +4,19 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::machine::block::publishes;
 use crate::machine::{
-    Batch, Command, DeadLetter, LaneTarget, LetterCounts, LetterFate, LetterRun, Publish,
-    PublishRun, Published, ReplayTo, Reply, Settle, Settled, Tally, Target, events,
+    Batch, Command, DeadLetter, DeadLetterCounts, DeadLetterEffect, DeadLetterRun, LaneTarget,
+    Publish, PublishRun, Published, ReplayTo, Reply, Settle, Settled, Tally, Target, events,
 };
 use crate::types::{
-    ChannelId, ClusterId, Code, DedupKey, Delay, EventType, LaneId, Level, Member, MemberCluster,
-    Name, Opener, Outcome, PayloadKey, Property, ProxyId, Qos, QosChange, Rejection, Route, Seq,
-    SeqRange, SeqRanges, Side, Stamp, Start, Subscription, Tenure, TokenDigest, TypePattern,
-    TypeRef, limits,
+    ChannelId, ClusterId, Code, ConsumerIdentity, DedupKey, Delay, EventType, LaneId, Level,
+    MemberCluster, Name, Opener, Outcome, PayloadKey, Property, ProxyId, Qos, QosChange, Rejection,
+    Route, Seq, SeqRange, SeqRanges, Side, Start, Subscription, Tenure, Timestamp, TokenDigest,
+    TypePattern, TypeRef, limits,
 };
 
 #[derive(Debug, Default)]
 pub struct Model {
-    pub stamp: Stamp,
+    pub stamp: Timestamp,
     applied: u64,
     pub tenure: Tenure,
     last_id: u64,
@@ -37,14 +37,14 @@ pub struct ChannelModel {
     /// Event `seq` is at `seq - 1`.
     pub events: Vec<(PayloadKey, u32)>,
     /// Of published events: priority, and when they expire.
-    pub marks: BTreeMap<Seq, (i16, Stamp)>,
+    pub marks: BTreeMap<Seq, (i16, Timestamp)>,
     /// Keys of accepted events, in their order.
-    keys: Vec<(DedupKey, Seq, Stamp)>,
+    keys: Vec<(DedupKey, Seq, Timestamp)>,
     /// What came from each proxy of another cluster.
     crossings: BTreeMap<(ClusterId, ProxyId), CrossingModel>,
     /// The same by the clusters that events were published in.
     origins: BTreeMap<(ClusterId, ProxyId), CrossingModel>,
-    accepted: Vec<Stamp>,
+    accepted: Vec<Timestamp>,
     /// The type of each.
     pub types: Vec<EventType>,
     history_start: Seq,
@@ -54,17 +54,17 @@ pub struct ChannelModel {
     pub expired_proxies: u64,
     /// Those that are kept.
     pub letters: BTreeMap<Seq, DeadLetter>,
-    pub counts: LetterCounts,
+    pub counts: DeadLetterCounts,
 }
 
 #[derive(Debug, Clone, Default)]
 struct CrossingModel {
     present: TakenModel,
     /// The latest event taken, and when its sender accepted it.
-    latest: Option<(Seq, Stamp)>,
+    latest: Option<(Seq, Timestamp)>,
     /// What was taken before the sender was put back, and the time of the latest.
-    former: Option<(Stamp, TakenModel)>,
-    used: Stamp,
+    former: Option<(Timestamp, TakenModel)>,
+    used: Timestamp,
 }
 
 #[derive(Debug, Clone, Default)]
@@ -88,7 +88,7 @@ impl TakenModel {
 fn known_of(
     all: &mut BTreeMap<(ClusterId, ProxyId), CrossingModel>,
     key: (ClusterId, ProxyId),
-    now: Stamp,
+    now: Timestamp,
 ) -> &mut CrossingModel {
     if !all.contains_key(&key) && all.len() == 3 {
         let oldest = all.iter().map(|(key, crossing)| (crossing.used, *key)).min();
@@ -101,8 +101,8 @@ fn known_of(
 
 impl CrossingModel {
     /// What was taken of the history that an event is of; begins another one if it is of none.
-    fn history(&mut self, seq: Seq, accepted: Stamp) -> &mut TakenModel {
-        let dated = accepted > Stamp(0);
+    fn history(&mut self, seq: Seq, accepted: Timestamp) -> &mut TakenModel {
+        let dated = accepted > Timestamp(0);
         if dated && self.former.as_ref().is_some_and(|(end, _)| accepted <= *end) {
             return &mut self.former.as_mut().unwrap().1;
         }
@@ -127,10 +127,10 @@ pub struct ProxyModel {
     pub qos: Qos,
     pub suspended: bool,
     pub types: Subscription,
-    pub holder: Option<Member>,
+    pub holder: Option<ConsumerIdentity>,
     /// Every token there ever was rises above those before.
     pub fencing: u64,
-    pub last_active: Stamp,
+    pub last_active: Timestamp,
     revision: u64,
     pub start: Seq,
     pub outcomes: BTreeMap<Seq, Outcome>,
@@ -148,7 +148,7 @@ pub struct LaneModel {
     pub suspended: bool,
     /// Everybody who opened it, in order.
     openers: Vec<Opener>,
-    last_used: Stamp,
+    last_used: Timestamp,
     pub next: u64,
     /// Where each sequence went; `None` if skipped.
     results: BTreeMap<u64, Option<Seq>>,
@@ -188,11 +188,11 @@ impl ChannelModel {
             no_interest: 0,
             expired_proxies: 0,
             letters: BTreeMap::new(),
-            counts: LetterCounts::default(),
+            counts: DeadLetterCounts::default(),
         }
     }
 
-    fn accept(&mut self, event: (PayloadKey, u32), kind: EventType, now: Stamp) {
+    fn accept(&mut self, event: (PayloadKey, u32), kind: EventType, now: Timestamp) {
         self.events.push(event);
         self.types.push(kind);
         self.accepted.push(now);
@@ -207,7 +207,7 @@ impl ChannelModel {
     }
 
     /// What was history once may be none any more; never the other way round.
-    fn trim(&mut self, now: Stamp) {
+    fn trim(&mut self, now: Timestamp) {
         let value = |property| Qos::resolve(&[&self.qos], property) as u64;
         let age = value(Property::HistoryAge) * 1000;
         let mut kept = Tally::default();
@@ -288,7 +288,7 @@ impl ChannelModel {
         route.seq < route.floor || here || elsewhere
     }
 
-    fn cross(&mut self, route: &Route, now: Stamp) {
+    fn cross(&mut self, route: &Route, now: Timestamp) {
         let crossing = known_of(&mut self.crossings, (route.sender(), route.proxy), now);
         crossing.history(route.seq, route.accepted).note(route.seq, route.floor);
         if let Some((cluster, place)) = route.first_place() {
@@ -802,7 +802,7 @@ impl Model {
         Qos::resolve(&[&proxy.qos, admin], Property::ExclusiveConsumer) == 1
     }
 
-    fn hold(&mut self, id: ProxyId, holder: Option<Member>) -> Answer {
+    fn hold(&mut self, id: ProxyId, holder: Option<ConsumerIdentity>) -> Answer {
         self.proxies.get(&id).ok_or(refuse(Code::UnknownProxy))?;
         if !self.is_exclusive(id) {
             return Err(refuse(Code::NotAllowed));
@@ -993,7 +993,7 @@ impl Model {
         let seq = channel.next_seq();
         let says = |property| Qos::resolve(&[&lane.qos, &admin, &channel.qos], property);
         let timeout = says(Property::Timeout) as u64;
-        let stop = if timeout > 0 { self.stamp.plus_millis(timeout) } else { Stamp(0) };
+        let stop = if timeout > 0 { self.stamp.plus_millis(timeout) } else { Timestamp(0) };
         channel.marks.insert(seq, (says(Property::Priority) as i16, stop));
         channel.accept((key, size), kind, self.stamp);
         channel.trim(self.stamp);
@@ -1148,29 +1148,29 @@ impl Model {
         for seq in named.iter().flat_map(|range| range.first..=range.last) {
             let known = self.channels[&id].letters.get(&seq).cloned();
             let fate = match (known, to) {
-                (None, _) => LetterFate::Unknown,
-                (Some(_), None) => LetterFate::Dropped,
+                (None, _) => DeadLetterEffect::Unknown,
+                (Some(_), None) => DeadLetterEffect::Dropped,
                 (Some(letter), Some(to)) => match self.replay(id, seq, &letter, to, full) {
                     Ok(fate) => fate,
                     Err(refused) => {
                         if matches!(refused.code, Code::ChannelFull | Code::TooManyTypes) {
                             full = Some(refused.code);
                         }
-                        LetterFate::Refused(refused)
+                        DeadLetterEffect::Refused(refused)
                     }
                 },
             };
             let counts = &mut self.channels.get_mut(&id).unwrap().counts;
             match fate {
-                LetterFate::Dropped => counts.dropped += 1,
-                LetterFate::Replayed { .. } => counts.replayed += 1,
+                DeadLetterEffect::Dropped => counts.dropped += 1,
+                DeadLetterEffect::Replayed { .. } => counts.replayed += 1,
                 _ => {}
             }
-            if matches!(fate, LetterFate::Dropped | LetterFate::Replayed { .. }) {
+            if matches!(fate, DeadLetterEffect::Dropped | DeadLetterEffect::Replayed { .. }) {
                 self.channels.get_mut(&id).unwrap().letters.remove(&seq);
                 self.end_for_all(id, seq, Outcome::Skipped, None);
             }
-            runs.push(LetterRun { letters: SeqRange::one(seq), fate });
+            runs.push(DeadLetterRun { letters: SeqRange::one(seq), fate });
         }
         Ok(Reply::Letters(runs))
     }
@@ -1182,7 +1182,7 @@ impl Model {
         letter: &DeadLetter,
         to: ReplayTo,
         full: Option<Code>,
-    ) -> Result<LetterFate, Rejection> {
+    ) -> Result<DeadLetterEffect, Rejection> {
         if let Some(code) = full {
             return Err(refuse(code));
         }
@@ -1214,7 +1214,7 @@ impl Model {
         if to == ReplayTo::Proxy {
             self.end_for_all(letter.channel, first, Outcome::Skipped, Some(letter.proxy));
         }
-        Ok(LetterFate::Replayed { channel: letter.channel, first })
+        Ok(DeadLetterEffect::Replayed { channel: letter.channel, first })
     }
 
     fn delay(&mut self, id: ProxyId, events: &[(Seq, Delay)]) -> Answer {

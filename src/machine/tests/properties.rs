@@ -7,10 +7,10 @@ use proptest::prelude::*;
 use super::batch;
 use super::model::Model;
 use super::random::{Op, op};
-use crate::machine::{Batch, Channel, LetterFate, LetterRun, LiveRun, Machine, Reply};
+use crate::machine::{Batch, Channel, DeadLetterEffect, DeadLetterRun, LiveRun, Machine, Reply};
 use crate::types::{
-    ChannelId, EventType, Interest, Outcome, PayloadKey, Rejection, SeqRange, Service, Side, Stamp,
-    Tenure,
+    ChannelId, EventType, Interest, Outcome, PayloadKey, ProxyQos, Rejection, SeqRange, Side,
+    Tenure, Timestamp,
 };
 
 /// One entry of the log to come.
@@ -37,16 +37,19 @@ fn wordless(rejection: Rejection) -> Rejection {
 }
 
 /// What became of each letter.
-fn singly(run: LetterRun) -> Vec<LetterRun> {
+fn singly(run: DeadLetterRun) -> Vec<DeadLetterRun> {
     let one = |seq: u64| {
         let fate = match &run.fate {
-            LetterFate::Replayed { channel, first } => {
-                LetterFate::Replayed { channel: *channel, first: first + seq - run.letters.first }
+            DeadLetterEffect::Replayed { channel, first } => DeadLetterEffect::Replayed {
+                channel: *channel,
+                first: first + seq - run.letters.first,
+            },
+            DeadLetterEffect::Refused(rejection) => {
+                DeadLetterEffect::Refused(wordless(rejection.clone()))
             }
-            LetterFate::Refused(rejection) => LetterFate::Refused(wordless(rejection.clone())),
             fate => fate.clone(),
         };
-        LetterRun { letters: SeqRange::one(seq), fate }
+        DeadLetterRun { letters: SeqRange::one(seq), fate }
     };
     (run.letters.first..=run.letters.last).map(one).collect()
 }
@@ -136,7 +139,7 @@ fn compare_proxies(machine: &Machine, model: &Model) {
         let channel = &model.channels[&expected.channel];
         let next = channel.next_seq();
         let (admin, rests) = &channel.admins[&(Side::Consumer, expected.admin.clone())];
-        assert_eq!(*proxy.service(), Service::new(&expected.qos, admin, &channel.qos));
+        assert_eq!(*proxy.service(), ProxyQos::new(&expected.qos, admin, &channel.qos));
         assert_eq!(proxy.rests(), *rests || expected.suspended);
         let admin_types = channel.admin_types.get(&expected.admin).cloned().unwrap_or_default();
         let interest = Interest { own: expected.types.clone(), admin: admin_types };
@@ -172,7 +175,7 @@ fn compare_proxies(machine: &Machine, model: &Model) {
 fn form(entry: &Entry, model: &Model, minutes: u64) -> Batch {
     let tenure = if entry.late { Tenure(model.tenure.0 + 1) } else { model.tenure };
     let commands = entry.ops.iter().map(|op| op.command(model)).collect();
-    batch(tenure, Stamp::default().plus_millis(minutes * 60_000), commands)
+    batch(tenure, Timestamp::default().plus_millis(minutes * 60_000), commands)
 }
 
 fn run(entries: &[Entry]) -> Machine {

@@ -7,9 +7,9 @@ use super::model::Model;
 use super::{block, typed_block};
 use crate::machine::{Command, LaneTarget, Publish, ReplayTo, Settle, SettlePart, Target};
 use crate::types::{
-    ChannelId, ClusterId, DedupKey, Delay, Event, LaneId, Member, MemberCluster, Name, NodeId,
-    Opener, Outcome, Place, Property, ProxyId, Qos, Route, SeqRange, SeqRanges, Side, Stamp, Start,
-    TokenDigest, TypePattern,
+    ChannelId, ClusterId, ConsumerIdentity, DedupKey, Delay, Event, HopPosition, LaneId,
+    MemberCluster, Name, NodeId, Opener, Outcome, Property, ProxyId, Qos, Route, SeqRange,
+    SeqRanges, Side, Start, Timestamp, TokenDigest, TypePattern,
 };
 
 /// A command before it is known what exists: numbers pick among what does.
@@ -393,7 +393,7 @@ impl Op {
                 Command::Settle(Settle { proxy: id, revision, fencing, parts })
             }
             Op::Delay { pick, ahead, until } => {
-                let (id, delay) = (proxy(*pick), Delay { until: Stamp(*until), failed: 1 });
+                let (id, delay) = (proxy(*pick), Delay { until: Timestamp(*until), failed: 1 });
                 Command::Delay { proxy: id, events: vec![(floor(id) + ahead, delay)] }
             }
             Op::CountAttempts { pick, ranges } => {
@@ -406,7 +406,8 @@ impl Op {
             }
             Op::Hold { pick, member } => Command::Hold {
                 proxy: proxy(*pick),
-                holder: (*member > 0).then(|| Member { client: (*member).into(), consumer: 1 }),
+                holder: (*member > 0)
+                    .then(|| ConsumerIdentity { client: (*member).into(), consumer: 1 }),
             },
             Op::Trim => Command::TrimHistory { channels: model.channels.keys().copied().collect() },
             Op::Checkpoint => Command::Checkpoint,
@@ -511,9 +512,10 @@ fn route(sender: u8, seq: u8, lag: i8) -> Route {
     let floor = u64::from(seq).saturating_add_signed(-i64::from(lag));
     let history = u64::from(lag % 2 == 0) * 100;
     let (proxy, seq) = (ProxyId(u64::from(sender / 3)), u64::from(seq));
-    let accepted = Stamp(if sender.is_multiple_of(2) { 0 } else { history + seq });
-    let place = Place { proxy: ProxyId(1), seq: seq + 1, accepted: Stamp(history + seq + 1) };
-    let first = Some(place).filter(|_| accepted > Stamp(0) && sender > 2);
+    let accepted = Timestamp(if sender.is_multiple_of(2) { 0 } else { history + seq });
+    let place =
+        HopPosition { proxy: ProxyId(1), seq: seq + 1, accepted: Timestamp(history + seq + 1) };
+    let first = Some(place).filter(|_| accepted > Timestamp(0) && sender > 2);
     Route { path, proxy, seq, floor, accepted, first }
 }
 

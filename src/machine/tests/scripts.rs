@@ -11,13 +11,14 @@ use std::sync::Arc;
 
 use super::{batch, block};
 use crate::machine::{
-    Channel, Command, LaneTarget, LetterCounts, LetterFate, LetterRun, Machine, Mark, Proxy,
-    Publish, Published, ReplayTo, Reply, Settle, SettlePart, Settled, Sighting, Speaker, Target,
+    Channel, ClusterReportRecord, Command, DeadLetterCounts, DeadLetterEffect, DeadLetterRun,
+    DeliveryAttributes, LaneTarget, Machine, Proxy, Publish, Published, ReplayTo, Reply,
+    ReporterId, Settle, SettlePart, Settled, Target,
 };
 use crate::types::{
-    ChannelId, ClusterId, DedupKey, Event, Interest, LaneId, Member, MemberCluster, Name, NodeId,
-    Opener, Outcome, Property, ProxyId, Qos, QosChange, Route, SeqRange, SeqRanges, Service, Side,
-    Stamp, Start, Tenure, TokenDigest, TypePattern,
+    ChannelId, ClusterId, ConsumerIdentity, DedupKey, Event, Interest, LaneId, MemberCluster, Name,
+    NodeId, Opener, Outcome, Property, ProxyId, ProxyQos, Qos, QosChange, Route, SeqRange,
+    SeqRanges, Side, Start, Tenure, Timestamp, TokenDigest, TypePattern,
 };
 use bytes::Bytes;
 
@@ -193,7 +194,7 @@ struct Runner {
     machine: Machine,
     follower: Machine,
     index: u64,
-    stamp: Stamp,
+    stamp: Timestamp,
     lanes: BTreeMap<String, LaneId>,
     /// As whom each supplier asked for its lane last.
     openers: BTreeMap<String, Opener>,
@@ -213,7 +214,7 @@ impl goldenscript::Runner for Runner {
                     format!("{}: {:?}", m.name, m.cluster.map(|cluster| cluster.0))
                 };
                 let clusters: Vec<String> = self.machine.member_clusters().map(say).collect();
-                let seen = |((token, name), seen): (&Speaker, &Sighting)| {
+                let seen = |((token, name), seen): (&ReporterId, &ClusterReportRecord)| {
                     let who = if token.is_some() { "member" } else { "other" };
                     format!("\n{who} {name} at {}: {:?}", seen.at, seen.report)
                 };
@@ -395,7 +396,7 @@ impl Runner {
                 let (path, proxy) = (vec![ClusterId(cluster.parse()?)], ProxyId(proxy.parse()?));
                 let of_seq = |(i, seq): (u64, &u64)| {
                     let (path, floor) = (path.clone(), floor.unwrap_or(1));
-                    let accepted = Stamp(at.map_or(0, |at| at + i));
+                    let accepted = Timestamp(at.map_or(0, |at| at + i));
                     let route =
                         Some(Route { path, proxy, seq: *seq, floor, accepted, first: None });
                     Event { route, ..Event::of_body("") }
@@ -460,7 +461,7 @@ impl Runner {
                 Command::Settle(Settle { proxy, revision, fencing, parts: vec![part] })
             }
             Line::Hold { path, client } => {
-                let holder = Member { client: *client, consumer: 1 };
+                let holder = ConsumerIdentity { client: *client, consumer: 1 };
                 let holder = Some(holder).filter(|holder| holder.client > 0);
                 Command::Hold { proxy: self.proxy(path)?.id(), holder }
             }
@@ -538,7 +539,7 @@ impl Runner {
             pending.bytes,
         )?;
         let slots = (1..channel.next_seq()).filter_map(|seq| Some((seq, channel.slot(seq)?)));
-        let mark = |mark: Mark| match mark == Mark::default() {
+        let mark = |mark: DeliveryAttributes| match mark == DeliveryAttributes::default() {
             true => String::new(),
             false => {
                 let (start, stop) = (mark.start.0 / 1000, mark.stop.0 / 1000);
@@ -564,7 +565,7 @@ impl Runner {
                 )?;
             }
         }
-        let LetterCounts { replayed, dropped, pushed_out, lost } = *channel.letter_counts();
+        let DeadLetterCounts { replayed, dropped, pushed_out, lost } = *channel.letter_counts();
         if channel.letter_counts().total() > 0 {
             writeln!(
                 out,
@@ -665,9 +666,9 @@ fn text(range: SeqRange) -> String {
     }
 }
 
-fn say_service(service: &Service) -> String {
-    let Service { order, discard, max_events, timeout_ms, batch_max, pacing_ms, .. } = service;
-    let Service { ack_wait_ms, max_deliveries, max_in_flight, .. } = service;
+fn say_service(service: &ProxyQos) -> String {
+    let ProxyQos { order, discard, max_events, timeout_ms, batch_max, pacing_ms, .. } = service;
+    let ProxyQos { ack_wait_ms, max_deliveries, max_in_flight, .. } = service;
     format!(
         "{order:?} order, {discard:?} discard, {max_events} events, timeout {timeout_ms}, \
          batches of {batch_max} in {pacing_ms} ms, {max_in_flight} in flight for {ack_wait_ms} ms, \
@@ -708,16 +709,16 @@ fn say(reply: &Reply) -> String {
     }
 }
 
-fn say_letters(run: &LetterRun) -> String {
+fn say_letters(run: &DeadLetterRun) -> String {
     let letters = text(run.letters);
     match &run.fate {
-        LetterFate::Replayed { channel, first } => {
+        DeadLetterEffect::Replayed { channel, first } => {
             let last = first + run.letters.len() - 1;
             format!("{letters} -> {} of channel {channel}", text(SeqRange { first: *first, last }))
         }
-        LetterFate::Dropped => format!("{letters} dropped"),
-        LetterFate::Unknown => format!("{letters} unknown"),
-        LetterFate::Refused(rejection) => format!("{letters} refused: {rejection}"),
+        DeadLetterEffect::Dropped => format!("{letters} dropped"),
+        DeadLetterEffect::Unknown => format!("{letters} unknown"),
+        DeadLetterEffect::Refused(rejection) => format!("{letters} refused: {rejection}"),
     }
 }
 

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::types::{Level, Property, Rejection, Side};
-use crate::wire::admin::{Origin, PropertyValue, ProxyWish, QosWish, Target};
+use crate::wire::admin::{PropertyValue, ProxySpec, QosSource, QosSpec, Target};
 
 fn name(text: &str) -> Name {
     Name::new(text).unwrap()
@@ -15,9 +15,9 @@ fn refusal<T: std::fmt::Debug>(outcome: Result<T, AdminError>) -> Rejection {
     }
 }
 
-fn proxy_wish(text: &str, qos: &[(&str, &str)]) -> ProxyWish {
+fn proxy_wish(text: &str, qos: &[(&str, &str)]) -> ProxySpec {
     let qos = qos.iter().map(|(name, value)| (name.to_string(), value.to_string()));
-    ProxyWish {
+    ProxySpec {
         name: name(text),
         start: Default::default(),
         admin: Some(name("fast")),
@@ -66,8 +66,8 @@ async fn quality_is_set_inherited_checked_and_refused() {
     let line = |property| report.properties.iter().find(|line| line.property == property).unwrap();
     let timeout = line(Property::Timeout);
     assert_eq!(timeout.effective, PropertyValue::Number(7000));
-    assert_eq!((timeout.own.as_ref(), timeout.effective_from), (None, Origin::Admin));
-    assert_eq!(line(Property::OrderPolicy).effective_from, Origin::Default);
+    assert_eq!((timeout.own.as_ref(), timeout.effective_from), (None, QosSource::Admin));
+    assert_eq!(line(Property::OrderPolicy).effective_from, QosSource::Default);
     assert_eq!(line(Property::PacingInterval).own, Some(PropertyValue::Number(50)));
 
     // Nothing changes by what is refused, nor by asking whether it would be.
@@ -75,7 +75,7 @@ async fn quality_is_set_inherited_checked_and_refused() {
     let refused = refusal(admin.set_qos(&of_proxy, &wrong).await);
     assert_eq!(refused.code, Code::InvalidQos);
     assert!(refused.message.contains("unavailable_property"), "{refused}");
-    let wish = QosWish::from([("timeout".into(), "1".into()), ("colour".into(), "red".into())]);
+    let wish = QosSpec::from([("timeout".into(), "1".into()), ("colour".into(), "red".into())]);
     let verdict = admin.validate_qos(&of_proxy, &wish).await.unwrap().value;
     assert!(!verdict.ok && verdict.level == Level::Proxy, "{verdict:?}");
     assert_eq!(verdict.errors.len(), 1);

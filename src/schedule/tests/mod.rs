@@ -7,10 +7,10 @@ mod order;
 
 use super::policy::{DEADLINE_IMPLIED_MS, DEADLINE_OVERDUE_MS_MAX};
 use super::{Claim, Policy, Scheduler};
-use crate::types::{Stamp, limits};
+use crate::types::{Timestamp, limits};
 
-fn at(ms: u64) -> Stamp {
-    Stamp(0).plus_millis(10_000_000 + ms)
+fn at(ms: u64) -> Timestamp {
+    Timestamp(0).plus_millis(10_000_000 + ms)
 }
 
 fn weight(weight: u32) -> Claim {
@@ -26,7 +26,7 @@ fn due(ms: u64) -> Claim {
 }
 
 /// Who is served in so many full turns, during which no time passes and nobody leaves.
-fn turns(scheduler: &mut Scheduler<char>, count: usize, now: Stamp) -> String {
+fn turns(scheduler: &mut Scheduler<char>, count: usize, now: Timestamp) -> String {
     let mut seen = String::new();
     for _ in 0..count {
         let Some(key) = scheduler.front() else { break };
@@ -196,12 +196,20 @@ fn extreme_claims_do_no_harm() {
     let aging_ms = u64::MAX;
     for policy in [Policy::Weighted, Policy::Priority { aging_ms }, Policy::EarliestDeadline] {
         let mut scheduler = Scheduler::with_turn(policy, usize::MAX);
-        let deadline = Some(Stamp(0));
-        scheduler.insert('a', Claim { weight: 0, priority: i16::MIN, deadline }, Stamp(u64::MAX));
-        scheduler.insert('b', Claim { weight: 1, priority: i16::MAX, deadline: None }, Stamp(0));
+        let deadline = Some(Timestamp(0));
+        scheduler.insert(
+            'a',
+            Claim { weight: 0, priority: i16::MIN, deadline },
+            Timestamp(u64::MAX),
+        );
+        scheduler.insert(
+            'b',
+            Claim { weight: 1, priority: i16::MAX, deadline: None },
+            Timestamp(0),
+        );
         let first = scheduler.front().unwrap();
-        scheduler.served(first, u64::MAX, true, Stamp(u64::MAX));
-        scheduler.served('a', 0, true, Stamp(u64::MAX));
+        scheduler.served(first, u64::MAX, true, Timestamp(u64::MAX));
+        scheduler.served('a', 0, true, Timestamp(u64::MAX));
         assert_eq!(scheduler.waiting().count(), 2, "{policy}");
     }
 }

@@ -3,7 +3,7 @@
 use crate::schedule::policy::{DEADLINE_IMPLIED_MS, DEADLINE_OVERDUE_MS_MAX, WEIGHT_MAX};
 use crate::schedule::shares::STEPS;
 use crate::schedule::{Claim, Policy};
-use crate::types::Stamp;
+use crate::types::Timestamp;
 
 #[derive(Debug)]
 pub struct Model {
@@ -19,7 +19,7 @@ pub struct Model {
 pub struct Contender {
     pub key: u8,
     pub claim: Claim,
-    pub since: Stamp,
+    pub since: Timestamp,
     /// Taken so far per unit of weight, in steps; only for weights.
     taken: i128,
 }
@@ -47,7 +47,7 @@ impl Model {
         }
     }
 
-    pub fn insert(&mut self, key: u8, claim: Claim, now: Stamp) {
+    pub fn insert(&mut self, key: u8, claim: Claim, now: Timestamp) {
         let (turn, level) = (self.turn, self.level);
         match self.contenders.iter_mut().find(|c| c.key == key) {
             Some(c) => {
@@ -68,7 +68,7 @@ impl Model {
         self.contenders.retain(|c| c.key != key);
     }
 
-    pub fn served(&mut self, key: u8, cost: u64, still: bool, now: Stamp) {
+    pub fn served(&mut self, key: u8, cost: u64, still: bool, now: Timestamp) {
         if self.policy == Policy::Weighted {
             let least = self.contenders.iter().map(|c| c.taken).min();
             self.level = least.unwrap_or(self.level);
@@ -84,7 +84,7 @@ impl Model {
     }
 
     /// Everybody, who goes first at the head.
-    pub fn in_order(&self, now: Stamp) -> Vec<(u8, Stamp)> {
+    pub fn in_order(&self, now: Timestamp) -> Vec<(u8, Timestamp)> {
         let mut sorted = self.contenders.clone();
         // The sort is stable: among equals the longest waiting stays ahead.
         sorted.sort_by_key(|c| self.standing(c, now));
@@ -92,7 +92,7 @@ impl Model {
     }
 
     /// The lower goes first.
-    fn standing(&self, c: &Contender, now: Stamp) -> i128 {
+    fn standing(&self, c: &Contender, now: Timestamp) -> i128 {
         let since = i128::from(c.since.0);
         let waited = i128::from(now.0) - since;
         let priority = i128::from(c.claim.priority);

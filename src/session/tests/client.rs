@@ -9,7 +9,7 @@ use tokio::task::JoinHandle;
 use crate::delivery::testing::{FakeCluster, block};
 use crate::delivery::{self, Cluster, Handle};
 use crate::env::testing::TestTime;
-use crate::env::{Publisher, Runtime, Watch, watch};
+use crate::env::{Runtime, Watch, WatchSender, watch};
 use crate::session::{End, Options, serve};
 use crate::transport::{Reader, Writer, split};
 use crate::types::{ClusterId, LaneId, Name, Opener, ProxyId, Qos, SeqRanges, Start, limits};
@@ -25,7 +25,7 @@ pub struct Node {
     pub cluster: FakeCluster,
     pub time: TestTime,
     pub delivery: Handle,
-    pub shutdown: Publisher<bool>,
+    pub shutdown: WatchSender<bool>,
     stopping: Watch<bool>,
 }
 

@@ -6,7 +6,7 @@ use crate::delivery::testing::{FakeCluster, block, default_channel};
 use crate::delivery::{Cluster, Request, SessionId};
 use crate::dispatch::Attachment;
 use crate::machine::{Command, Reply};
-use crate::session::{Effect, Pending, Session, Terms};
+use crate::session::{Effect, Pending, Session, SessionParams};
 use crate::types::{
     ClusterId, Code, Event, LaneId, Name, Opener, Property, ProxyId, Qos, Rejection, Route,
     SeqRange, SeqRanges, Start, Tenure, limits,
@@ -18,8 +18,12 @@ use crate::wire::{
 
 const PUSH: FlowMode = FlowMode::Push { credit_events: 10, credit_bytes: 1000 };
 
-const TERMS: Terms =
-    Terms { version: PROTOCOL_VERSION, home: ClusterId(7), event_bytes_max: 64, member: None };
+const TERMS: SessionParams = SessionParams {
+    version: PROTOCOL_VERSION,
+    home: ClusterId(7),
+    event_bytes_max: 64,
+    member: None,
+};
 
 /// A session and its machine; proposals are applied when `reply` is called.
 pub(super) struct Rig {

@@ -8,7 +8,7 @@ use crate::delivery::{self, Cluster};
 use crate::env::disk::MemDisk;
 use crate::env::{TokioRuntime, watch};
 use crate::session::Options;
-use crate::storage::{self, Drive, Owner};
+use crate::storage::{self, Owner, WriterMode};
 use crate::transport::MemNet;
 use crate::types::{ClusterId, Code, NodeId, Qos, limits};
 use crate::wire::ServerMessage;
@@ -16,7 +16,8 @@ use crate::wire::ServerMessage;
 async fn replica() -> Replica<TokioRuntime> {
     let owner = Owner { cluster: ClusterId(1), node: NodeId(1) };
     let disk = Arc::new(MemDisk::new());
-    let opened = storage::open_on(disk, Some(owner), storage::Options::default(), Drive::Thread);
+    let opened =
+        storage::open_on(disk, Some(owner), storage::Options::default(), WriterMode::Thread);
     let storage = opened.unwrap().healthy().unwrap();
     let member = Member { id: NodeId(1), peer_addr: "one:1".into(), ..Member::default() };
     let options = consensus::Options::new(member);

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use super::keys::Keys;
-use super::scraps::Scraps;
+use super::scraps::OrphanFiles;
 use super::segment::Segment;
 use super::store::EventStore;
 use crate::storage::error::StorageError;
@@ -17,25 +17,25 @@ use crate::types::limits::ANTEROOM_BYTES_MAX;
 use crate::types::{Payload, PayloadKey};
 
 /// Segments that no snapshot has taken over yet.
-pub struct Anteroom {
+pub struct SpillSegments {
     store: EventStore,
-    segments: Mutex<Vec<Waiting>>,
+    segments: Mutex<Vec<SpillSegment>>,
 }
 
 /// One of them. Its file goes with the last clone, unless it has become part of the store.
 #[derive(Clone)]
-pub(super) struct Waiting {
+pub(super) struct SpillSegment {
     pub segment: Arc<Segment>,
-    _file: Arc<Scraps>,
+    _file: Arc<OrphanFiles>,
 }
 
-impl Anteroom {
+impl SpillSegments {
     /// That of a store, empty.
-    pub fn new(store: EventStore) -> Anteroom {
-        Anteroom { store, segments: Mutex::default() }
+    pub fn new(store: EventStore) -> SpillSegments {
+        SpillSegments { store, segments: Mutex::default() }
     }
 
-    fn lock(&self) -> MutexGuard<'_, Vec<Waiting>> {
+    fn lock(&self) -> MutexGuard<'_, Vec<SpillSegment>> {
         self.segments.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -49,9 +49,9 @@ impl Anteroom {
         if events.is_empty() || self.bytes() >= ANTEROOM_BYTES_MAX {
             return Ok(());
         }
-        let file = Scraps::of(&self.store);
+        let file = OrphanFiles::of(&self.store);
         let segment = Segment::write_unsynced(self.store.disk(), file.segment_name(), events)?;
-        self.lock().push(Waiting { segment: Arc::new(segment), _file: file });
+        self.lock().push(SpillSegment { segment: Arc::new(segment), _file: file });
         Ok(())
     }
 
@@ -74,9 +74,9 @@ impl Anteroom {
 
     /// Makes the segments durable that hold something of what is alive and nothing that the store has,
     /// and hands them out.
-    pub(super) fn make_durable(&self, live: &Keys) -> Result<Vec<Waiting>, StorageError> {
+    pub(super) fn make_durable(&self, live: &Keys) -> Result<Vec<SpillSegment>, StorageError> {
         let mut waiting = self.lock().clone();
-        waiting.retain(|Waiting { segment, .. }| {
+        waiting.retain(|SpillSegment { segment, .. }| {
             let is_fresh = self.store.missing(&segment.keys).count() == segment.info.events;
             is_fresh && !segment.keys.both(live).is_empty()
         });
@@ -95,7 +95,8 @@ impl Anteroom {
     }
 
     fn give_up(&self, goes: impl Fn(&Segment) -> bool) {
-        let gone: Vec<Waiting> = self.lock().extract_if(.., |one| goes(&one.segment)).collect();
+        let gone: Vec<SpillSegment> =
+            self.lock().extract_if(.., |one| goes(&one.segment)).collect();
         // Not under the lock: files are removed.
         drop(gone);
     }

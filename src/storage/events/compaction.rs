@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use super::keys::Keys;
-use super::scraps::Scraps;
+use super::scraps::OrphanFiles;
 use super::segment::Segment;
 use super::store::State;
 use super::writer::SegmentWriter;
@@ -18,7 +18,7 @@ use crate::types::limits::SNAPSHOT_FREE_BYTES_MIN;
 /// The compaction of a state that is about to count.
 pub(super) struct Compaction<'a> {
     /// Names the new segments.
-    pub scraps: &'a Arc<Scraps>,
+    pub scraps: &'a Arc<OrphanFiles>,
     /// What its snapshots need.
     pub needed: &'a Keys,
     /// Where the newer one ends. What was received of a snapshot beyond this entry stays: it is needed

@@ -9,7 +9,7 @@ use crate::types::PayloadKey;
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Damage {
     /// Files in which something is not as it was written, until they are examined, healed or gone.
-    pub suspects: BTreeMap<String, Suspect>,
+    pub suspects: BTreeMap<String, SuspectFile>,
     /// Events, and files damaged otherwise, that were found.
     pub found: u64,
     /// Of those, how many were written anew or are needed no more.
@@ -18,7 +18,7 @@ pub struct Damage {
 
 /// A file under suspicion.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Suspect {
+pub struct SuspectFile {
     /// Events in it that are damaged and could be had from nowhere so far.
     pub lost: u64,
     /// One of them.

@@ -20,7 +20,7 @@ use crate::types::{Payload, PayloadKey};
 const CLASSES_MAX: usize = 16;
 
 /// Events in the order in which they are written.
-pub type Shelf<'a> = Vec<(PayloadKey, &'a Payload)>;
+pub type BlockGroup<'a> = Vec<(PayloadKey, &'a Payload)>;
 
 /// A piece of a segment that is read at once. Within it keys ascend.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -38,8 +38,8 @@ impl Block {
 }
 
 /// Puts events on shelves, on each of them by class if there are a few.
-pub fn shelve(events: &BTreeMap<PayloadKey, Payload>) -> Vec<Shelf<'_>> {
-    let (mut shelves, mut room) = (Vec::<Shelf<'_>>::new(), 0);
+pub fn shelve(events: &BTreeMap<PayloadKey, Payload>) -> Vec<BlockGroup<'_>> {
+    let (mut shelves, mut room) = (Vec::<BlockGroup<'_>>::new(), 0);
     for (key, payload) in events {
         let len = record::len(payload);
         match shelves.last_mut().filter(|_| len <= room) {
@@ -55,7 +55,7 @@ pub fn shelve(events: &BTreeMap<PayloadKey, Payload>) -> Vec<Shelf<'_>> {
     shelves
 }
 
-fn sort(shelf: &mut Shelf<'_>) {
+fn sort(shelf: &mut BlockGroup<'_>) {
     let class = |(_, payload): &(PayloadKey, &Payload)| {
         let qos = payload.event.qos();
         (qos.priority, qos.stop_ms, qos.timeout_ms)
@@ -74,7 +74,7 @@ fn sort(shelf: &mut Shelf<'_>) {
 
 /// What is noted of events while they are written, or found in a file.
 #[derive(Debug, Default)]
-pub struct Notes {
+pub struct LayoutBuilder {
     blocks: Vec<Block>,
     /// Of each event the number of its block.
     places: Vec<(PayloadKey, u32)>,
@@ -86,21 +86,21 @@ pub struct Notes {
 
 /// Where events lie that are not in the order of keys; nothing if they are.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Places {
+pub struct EventOffsets {
     /// Of each event, in the order of keys, the number of its block.
     blocks: Vec<u32>,
     /// The first block of each shelf.
     shelves: Vec<u32>,
 }
 
-impl Places {
+impl EventOffsets {
     /// Whether the events lie in the order of their keys.
     pub fn is_empty(&self) -> bool {
         self.blocks.is_empty()
     }
 }
 
-impl Notes {
+impl LayoutBuilder {
     /// The next event is the first on a shelf.
     pub fn begin_shelf(&mut self) {
         self.shelves.push(self.blocks.len() as u32);
@@ -121,13 +121,13 @@ impl Notes {
     }
 
     /// All blocks, and where events lie in them.
-    pub fn finish(mut self) -> (Vec<Block>, Places) {
+    pub fn finish(mut self) -> (Vec<Block>, EventOffsets) {
         if !self.is_mixed {
-            return (self.blocks, Places::default());
+            return (self.blocks, EventOffsets::default());
         }
         self.places.sort_unstable();
         let blocks = self.places.into_iter().map(|(_, block)| block).collect();
-        (self.blocks, Places { blocks, shelves: self.shelves })
+        (self.blocks, EventOffsets { blocks, shelves: self.shelves })
     }
 }
 
@@ -135,14 +135,14 @@ impl Notes {
 #[derive(Debug, PartialEq, Eq)]
 pub struct Layout {
     blocks: Vec<Block>,
-    places: Places,
+    places: EventOffsets,
     /// How many events come before each run of keys, if there are places.
     before: Vec<u32>,
 }
 
 impl Layout {
     /// Of a segment with these keys.
-    pub fn new(blocks: Vec<Block>, places: Places, keys: &Keys) -> Layout {
+    pub fn new(blocks: Vec<Block>, places: EventOffsets, keys: &Keys) -> Layout {
         let before = if places.is_empty() { Vec::new() } else { keys.before_runs() };
         Layout { blocks, places, before }
     }

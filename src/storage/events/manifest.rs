@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use super::DIR;
 use crate::env::disk::Disk;
 use crate::storage::error::{StorageError, is_unread};
-use crate::storage::fault::Fault;
+use crate::storage::fault::FormatError;
 
 const MAGIC: &[u8; 4] = b"AQMF";
 const VERSION: u16 = 1;
@@ -99,7 +99,7 @@ fn checksum(fixed: &[u8], body: &[u8]) -> u32 {
     crc.finalize()
 }
 
-fn decode(bytes: &[u8]) -> Result<Manifest, Fault> {
+fn decode(bytes: &[u8]) -> Result<Manifest, FormatError> {
     let (fixed, body) = bytes.split_at_checked(FIXED_BYTES).ok_or("it is cut short")?;
     if &fixed[..4] != MAGIC {
         return Err("wrong magic".into());
@@ -110,7 +110,7 @@ fn decode(bytes: &[u8]) -> Result<Manifest, Fault> {
     if body.len() != len || checksum(&fixed[..12], body) != crc {
         return Err("wrong length or checksum".into());
     }
-    Fault::check_version(version, VERSION)?;
+    FormatError::check_version(version, VERSION)?;
     postcard::from_bytes(body).map_err(|error| error.to_string().into())
 }
 

@@ -40,18 +40,25 @@ mod tests;
 
 mod writer;
 
-pub use anteroom::Anteroom;
+pub use anteroom::SpillSegments;
 pub use damage::Damage;
 pub use keys::Keys;
 pub use manifest::FileInfo;
 pub use pinned::Pinned;
-pub use repair::{Lost, Patient, Wounded};
-pub use salvage::{Salvaged, SegmentInside, salvage};
+pub use repair::{CorruptEvent, CorruptFile, CorruptSegment};
+pub use salvage::{Salvaged, SegmentSummary, salvage};
 pub use scrub::FileCheck;
 pub use snapshot::SnapshotInfo;
 pub use staging::{Received, Staging};
 pub use store::EventStore;
 pub use writer::SnapshotWriter;
+
+// Former names, for programs that use them.
+#[doc(hidden)]
+pub use self::{
+    CorruptEvent as Lost, CorruptFile as Patient, CorruptSegment as Wounded,
+    SegmentSummary as SegmentInside, SpillSegments as Anteroom,
+};
 
 /// Directory of the event store.
 const DIR: &str = "events";

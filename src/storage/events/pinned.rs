@@ -6,7 +6,7 @@ use super::keys::Keys;
 use super::manifest::FileInfo;
 use super::reader::Reader;
 use super::segment::Segment;
-use super::store::Hold;
+use super::store::FileGuard;
 use super::{SnapshotInfo, files};
 use crate::storage::error::StorageError;
 use crate::types::PayloadKey;
@@ -16,11 +16,15 @@ pub struct Pinned {
     /// The snapshot that is pinned.
     pub snapshot: SnapshotInfo,
     segments: Vec<Arc<Segment>>,
-    hold: Hold,
+    hold: FileGuard,
 }
 
 impl Pinned {
-    pub(super) fn new(snapshot: SnapshotInfo, segments: Vec<Arc<Segment>>, hold: Hold) -> Pinned {
+    pub(super) fn new(
+        snapshot: SnapshotInfo,
+        segments: Vec<Arc<Segment>>,
+        hold: FileGuard,
+    ) -> Pinned {
         Pinned { snapshot, segments, hold }
     }
 

@@ -8,7 +8,7 @@ use bytes::{Buf, BufMut, Bytes};
 
 use crate::planted::{Bug, planted};
 use crate::types::limits::EVENT_BYTES_CEILING;
-use crate::types::{EventBytes, LaneId, Payload, PayloadKey, Stamp};
+use crate::types::{EventBytes, LaneId, Payload, PayloadKey, Timestamp};
 
 /// What a record takes besides its event.
 pub const FIXED_BYTES: usize = 48;
@@ -58,7 +58,7 @@ pub fn decode(bytes: Bytes) -> Option<Payload> {
     }
     fixed.advance(12);
     let lane = LaneId { index: fixed.get_u64_le(), position: fixed.get_u32_le() };
-    let (sequence, accepted) = (fixed.get_u64_le(), Stamp(fixed.get_u64_le()));
+    let (sequence, accepted) = (fixed.get_u64_le(), Timestamp(fixed.get_u64_le()));
     let event = EventBytes::check(bytes.slice(FIXED_BYTES..), EVENT_BYTES_CEILING).ok()?;
     Some(Payload { lane, sequence, accepted, event })
 }

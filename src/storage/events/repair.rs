@@ -9,42 +9,42 @@ use std::sync::Arc;
 
 use super::files;
 use super::reader::Reader;
-use super::scraps::Scraps;
-use super::segment::{self, Known, Segment};
+use super::scraps::OrphanFiles;
+use super::segment::{self, IndexEntry, Segment};
 use super::store::{EventStore, State};
 use crate::storage::error::StorageError;
 use crate::types::{Payload, PayloadKey};
 
 /// A file found damaged.
-pub enum Patient {
+pub enum CorruptFile {
     /// A snapshot: the remedy is another one.
     Snapshot(String),
-    Segment(Wounded),
+    Segment(CorruptSegment),
 }
 
 /// A damaged segment.
-pub struct Wounded {
+pub struct CorruptSegment {
     segment: Arc<Segment>,
     whole: BTreeMap<PayloadKey, Payload>,
     /// What must be had from elsewhere, ascending.
-    pub lost: Vec<Lost>,
+    pub lost: Vec<CorruptEvent>,
 }
 
 /// An event that is needed and damaged.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Lost {
+pub struct CorruptEvent {
     pub key: PayloadKey,
-    known: Option<Known>,
+    known: Option<IndexEntry>,
 }
 
-impl Lost {
+impl CorruptEvent {
     /// Whether this may be the event, by what the segment's index says of it.
     pub fn is(&self, payload: &Payload) -> bool {
-        self.known.is_none_or(|known| known == Known::of(payload))
+        self.known.is_none_or(|known| known == IndexEntry::of(payload))
     }
 }
 
-impl Wounded {
+impl CorruptSegment {
     /// The name of the segment.
     pub fn name(&self) -> &str {
         &self.segment.info.file.name
@@ -67,7 +67,7 @@ impl EventStore {
     }
 
     /// Reads all suspects from the disk. Those that are whole, or no longer count, are cleared.
-    pub fn examine(&self) -> Result<Vec<Patient>, StorageError> {
+    pub fn examine(&self) -> Result<Vec<CorruptFile>, StorageError> {
         let mut patients = Vec::new();
         for name in self.damage().peek().suspects.into_keys() {
             match self.examine_file(&name)? {
@@ -78,14 +78,14 @@ impl EventStore {
         Ok(patients)
     }
 
-    fn examine_file(&self, name: &str) -> Result<Option<Patient>, StorageError> {
+    fn examine_file(&self, name: &str) -> Result<Option<CorruptFile>, StorageError> {
         let state = self.state();
         let mut snapshots = state.current.iter().chain(&state.previous);
         if let Some(snapshot) = snapshots.find(|snapshot| snapshot.file.name == name) {
             let damaged = self.is_damaged(&snapshot.file)?;
             return Ok(damaged.then(|| {
                 self.diagnosed(name, &[]);
-                Patient::Snapshot(name.to_owned())
+                CorruptFile::Snapshot(name.to_owned())
             }));
         }
         let mut segments = state.segments.iter();
@@ -97,11 +97,11 @@ impl EventStore {
         }
         let wounded = self.diagnose(&state, segment)?;
         self.diagnosed(name, &wounded.lost);
-        Ok(Some(Patient::Segment(wounded)))
+        Ok(Some(CorruptFile::Segment(wounded)))
     }
 
     /// The file is damaged, and these events with it.
-    fn diagnosed(&self, name: &str, lost: &[Lost]) {
+    fn diagnosed(&self, name: &str, lost: &[CorruptEvent]) {
         self.set_damage(|damage| {
             let Some(suspect) = damage.suspects.get_mut(name) else { return };
             suspect.lost = lost.len() as u64;
@@ -122,7 +122,11 @@ impl EventStore {
     }
 
     /// Reads every event of the segment that is needed.
-    fn diagnose(&self, state: &State, segment: &Arc<Segment>) -> Result<Wounded, StorageError> {
+    fn diagnose(
+        &self,
+        state: &State,
+        segment: &Arc<Segment>,
+    ) -> Result<CorruptSegment, StorageError> {
         let known = match segment::known(self.disk(), &segment.info.file) {
             Err(StorageError::Io { error, .. }) if files::is_damage(&error) => BTreeMap::new(),
             other => other?,
@@ -134,12 +138,12 @@ impl EventStore {
             match reader.event(segment, &keys[at..]) {
                 Ok((_, payload)) => drop(whole.insert(key, payload)),
                 Err(StorageError::CorruptEvent { .. }) => {
-                    lost.push(Lost { key, known: known.get(&key).copied() });
+                    lost.push(CorruptEvent { key, known: known.get(&key).copied() });
                 }
                 Err(error) => return Err(error),
             }
         }
-        Ok(Wounded { segment: segment.clone(), whole, lost })
+        Ok(CorruptSegment { segment: segment.clone(), whole, lost })
     }
 
     /// Writes a segment anew with what was found of the lost events; durable on return. Returns
@@ -148,12 +152,12 @@ impl EventStore {
     /// more of it is needed by now than was looked at.
     pub fn heal(
         &self,
-        wounded: Wounded,
+        wounded: CorruptSegment,
         found: BTreeMap<PayloadKey, Payload>,
     ) -> Result<Vec<PayloadKey>, StorageError> {
-        let Wounded { segment, whole, lost } = wounded;
+        let CorruptSegment { segment, whole, lost } = wounded;
         let name = segment.info.file.name.clone();
-        let scraps = Scraps::of(self);
+        let scraps = OrphanFiles::of(self);
         let _commit = self.lock_commit();
         let state = self.state();
         let Some(at) = state.segments.iter().position(|held| held.id == segment.id) else {

@@ -23,7 +23,7 @@ pub struct Salvaged {
 
 /// One segment, for people.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct SegmentInside {
+pub struct SegmentSummary {
     pub file: FileInfo,
     pub keys: Vec<PayloadKey>,
 }
@@ -81,9 +81,9 @@ impl Salvaged {
     }
 
     /// The segments and what they hold.
-    pub fn segments(&self) -> Vec<SegmentInside> {
+    pub fn segments(&self) -> Vec<SegmentSummary> {
         let state = self.store.state();
-        let inside = |segment: &Arc<Segment>| SegmentInside {
+        let inside = |segment: &Arc<Segment>| SegmentSummary {
             file: segment.info.file.clone(),
             keys: segment.keys.iter().collect(),
         };

@@ -8,15 +8,15 @@ use crate::storage::error::StorageError;
 
 /// Names the files of some work. When nobody does any more, those that do not count are removed; the
 /// commit lock must be free then.
-pub(super) struct Scraps {
+pub(super) struct OrphanFiles {
     store: EventStore,
     names: Mutex<Vec<String>>,
 }
 
-impl Scraps {
+impl OrphanFiles {
     /// Those of work that begins now.
-    pub fn of(store: &EventStore) -> Arc<Scraps> {
-        Arc::new(Scraps { store: store.clone(), names: Mutex::default() })
+    pub fn of(store: &EventStore) -> Arc<OrphanFiles> {
+        Arc::new(OrphanFiles { store: store.clone(), names: Mutex::default() })
     }
 
     /// Where the files are.
@@ -56,7 +56,7 @@ impl Scraps {
     }
 }
 
-impl Drop for Scraps {
+impl Drop for OrphanFiles {
     fn drop(&mut self) {
         if self.count() == 0 {
             return;

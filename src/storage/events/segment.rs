@@ -4,7 +4,7 @@
 //! 0   4  magic "AQSG"
 //! 4   u16 version (1; 2 if they are not in the order of keys), u16 zero
 //! 8   .. events, in blocks (a block is only a unit of reading); see [`layout`]
-//!     .. index: postcard of [`Index`], columns over all events; in version 2 after that of [`Places`]
+//!     .. index: postcard of [`Index`], columns over all events; in version 2 after that of [`EventOffsets`]
 //!    -24 u64 offset of the index, u32 its length, u32 its crc32
 //!    -8  u32 crc32 of the 16 bytes before, 4 bytes magic "AQSE"
 //! ```
@@ -24,13 +24,13 @@ use serde::{Deserialize, Serialize};
 
 use super::files;
 use super::keys::Keys;
-use super::layout::{Block, Layout, Notes, Places};
+use super::layout::{Block, EventOffsets, Layout, LayoutBuilder};
 use super::manifest::{FileInfo, SegmentInfo};
 use super::record;
 use crate::env::disk::Disk;
 use crate::planted::{Bug, planted};
 use crate::storage::error::StorageError;
-use crate::types::{LaneId, Payload, PayloadKey, Stamp};
+use crate::types::{LaneId, Payload, PayloadKey, Timestamp};
 
 mod draft;
 
@@ -67,7 +67,7 @@ struct Index {
     keys: Keys,
     lanes: Vec<LaneId>,
     sequences: Vec<u64>,
-    accepted: Vec<Stamp>,
+    accepted: Vec<Timestamp>,
     priorities: Vec<i16>,
     timeouts_ms: Vec<u32>,
     sizes: Vec<u32>,
@@ -153,7 +153,7 @@ impl Segment {
         Ok((Segment::new(SegmentInfo { file, events: found }, places, head), wrong))
     }
 
-    fn new(info: SegmentInfo, places: Places, (blocks, keys): Head) -> Segment {
+    fn new(info: SegmentInfo, places: EventOffsets, (blocks, keys): Head) -> Segment {
         static NEXT: AtomicU64 = AtomicU64::new(0);
         let id = NEXT.fetch_add(1, Ordering::Relaxed);
         let weighed = Mutex::new((info.events, info.file.len));
@@ -197,19 +197,19 @@ impl Segment {
 
 /// What the index of a segment says of an event.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Known {
+pub struct IndexEntry {
     lane: LaneId,
     sequence: u64,
-    accepted: Stamp,
+    accepted: Timestamp,
     priority: i16,
     timeout_ms: u32,
     size: u32,
 }
 
-impl Known {
+impl IndexEntry {
     /// What an index would say of this event.
-    pub fn of(payload: &Payload) -> Known {
-        Known {
+    pub fn of(payload: &Payload) -> IndexEntry {
+        IndexEntry {
             lane: payload.lane,
             sequence: payload.sequence,
             accepted: payload.accepted,
@@ -224,10 +224,10 @@ impl Known {
 pub fn known(
     disk: &dyn Disk,
     file: &FileInfo,
-) -> Result<BTreeMap<PayloadKey, Known>, StorageError> {
+) -> Result<BTreeMap<PayloadKey, IndexEntry>, StorageError> {
     let Ok((_, index)) = read_index::<Index>(disk, file)? else { return Ok(BTreeMap::new()) };
     let one = |(at, key): (usize, PayloadKey)| {
-        let known = Known {
+        let known = IndexEntry {
             lane: *index.lanes.get(at)?,
             sequence: *index.sequences.get(at)?,
             accepted: *index.accepted.get(at)?,
@@ -264,7 +264,7 @@ impl Index {
 fn read_index<T: DeserializeOwned>(
     disk: &dyn Disk,
     file: &FileInfo,
-) -> Result<Result<(Places, T), String>, StorageError> {
+) -> Result<Result<(EventOffsets, T), String>, StorageError> {
     let path = files::path(&file.name);
     let failed = || StorageError::io(format!("reading segment {}", file.name));
     let len = disk.len(&path).map_err(failed())?;
@@ -296,7 +296,7 @@ fn read_index<T: DeserializeOwned>(
         return Ok(Err("wrong checksum of the index".into()));
     }
     let places = match version {
-        SORTED => Ok((Places::default(), &columns[..])),
+        SORTED => Ok((EventOffsets::default(), &columns[..])),
         _ => postcard::take_from_bytes(&columns),
     };
     let decoded = places.and_then(|(places, rest)| {
@@ -306,11 +306,11 @@ fn read_index<T: DeserializeOwned>(
 }
 
 /// Makes the index anew from the events, as far as they are whole.
-fn rebuild(disk: &dyn Disk, file: &FileInfo) -> Result<(Places, Index), StorageError> {
+fn rebuild(disk: &dyn Disk, file: &FileInfo) -> Result<(EventOffsets, Index), StorageError> {
     let failed = StorageError::io(format!("reading segment {}", file.name));
     let mut rest = Bytes::from(disk.read_all(&files::path(&file.name)).map_err(failed)?);
     let len = rest.len();
-    let (mut notes, mut events) = (Notes::default(), BTreeMap::new());
+    let (mut notes, mut events) = (LayoutBuilder::default(), BTreeMap::new());
     rest.advance(HEAD_BYTES.min(len));
     let mut offset = len - rest.len();
     while let Some((key, event)) = record::next(&mut rest) {
@@ -335,7 +335,7 @@ mod tests {
 
     fn payload(sequence: u64, body: Vec<u8>) -> Payload {
         let event = Event { priority: 3, timeout_ms: 9, ..Event::of_body(body) }.encode().unwrap();
-        Payload { lane: LaneId { index: 1, position: 2 }, sequence, accepted: Stamp(77), event }
+        Payload { lane: LaneId { index: 1, position: 2 }, sequence, accepted: Timestamp(77), event }
     }
 
     fn write(disk: &MemDisk, count: u32, body: usize) -> Segment {

@@ -19,7 +19,7 @@ use super::manifest::FileInfo;
 use crate::env::disk::Disk;
 use crate::planted::{Bug, planted};
 use crate::storage::error::StorageError;
-use crate::storage::fault::Fault;
+use crate::storage::fault::FormatError;
 use crate::types::EntryId;
 
 const MAGIC: &[u8; 4] = b"AQSN";
@@ -134,7 +134,7 @@ fn encode(head: &Head, machine: &[u8]) -> Result<Vec<u8>, StorageError> {
     Ok(bytes)
 }
 
-fn decode(bytes: Bytes) -> Result<(Head, Bytes), Fault> {
+fn decode(bytes: Bytes) -> Result<(Head, Bytes), FormatError> {
     let mut fixed = bytes.get(..FIXED_BYTES).ok_or("it is cut short")?;
     if !fixed.starts_with(MAGIC) {
         return Err("wrong magic".into());
@@ -147,7 +147,7 @@ fn decode(bytes: Bytes) -> Result<(Head, Bytes), Fault> {
     if crc != fixed.get_u32_le() {
         return Err("wrong checksum of the fixed part".into());
     }
-    Fault::check_version(version, VERSION)?;
+    FormatError::check_version(version, VERSION)?;
     if (FIXED_BYTES as u64 + head_len as u64).checked_add(machine_len) != Some(bytes.len() as u64) {
         return Err(format!("{} bytes are not what it should have", bytes.len()).into());
     }

@@ -18,10 +18,10 @@ use bytes::Bytes;
 
 use super::keys::Keys;
 use super::manifest::FileInfo;
-use super::scraps::Scraps;
+use super::scraps::OrphanFiles;
 use super::segment::Segment;
 use super::snapshot::{self, Snapshot};
-use super::store::{EventStore, Hold, State};
+use super::store::{EventStore, FileGuard, State};
 use super::writer::SegmentWriter;
 use super::{DIR, SnapshotInfo, files, record};
 use crate::planted::{Bug, planted};
@@ -56,7 +56,7 @@ impl Staging {
         };
         files.iter().for_each(|file| store.avoid_name(&file.name));
         let opened = store.state().current.clone().filter(|current| current.file == image);
-        let writer = SegmentWriter::new(Scraps::of(&store));
+        let writer = SegmentWriter::new(OrphanFiles::of(&store));
         let (wanted, left, released) = (None, 0, opened.is_some());
         let mut staging = Staging { store, files, image, opened, wanted, left, released, writer };
         staging.take_up()?;
@@ -256,7 +256,7 @@ pub struct Received {
     store: EventStore,
     snapshot: Arc<Snapshot>,
     segments: Vec<Arc<Segment>>,
-    _hold: Hold,
+    _hold: FileGuard,
 }
 
 impl Received {

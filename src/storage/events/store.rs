@@ -16,18 +16,18 @@ use super::staging::Staging;
 use super::writer::SnapshotWriter;
 use super::{DIR, SnapshotInfo, files};
 use crate::env::disk::Disk;
-use crate::env::{Publisher, Watch, watch};
+use crate::env::{Watch, WatchSender, watch};
 use crate::planted::{Bug, planted};
 use crate::storage::error::StorageError;
-use crate::storage::hold::Hold as DirectoryHold;
+use crate::storage::hold::DirLock as DirectoryHold;
 use crate::types::limits::{BLOCKS_READ_BYTES, SNAPSHOT_FREE_BYTES_MIN};
 use crate::types::{EntryId, NodeId, Payload, PayloadKey};
 
 /// The event store of one node. Clones are handles to the same store.
 #[derive(Clone)]
-pub struct EventStore(Arc<Inside>);
+pub struct EventStore(Arc<Inner>);
 
-struct Inside {
+struct Inner {
     disk: Arc<dyn Disk>,
     node: NodeId,
     next: AtomicU64,
@@ -38,9 +38,9 @@ struct Inside {
     building: Arc<()>,
     pins: Mutex<BTreeMap<String, usize>>,
     /// Files that stayed only because they were pinned, and are not any more.
-    leftovers: Publisher<BTreeSet<String>>,
+    leftovers: WatchSender<BTreeSet<String>>,
     leftovers_seen: Watch<BTreeSet<String>>,
-    damage: Publisher<Damage>,
+    damage: WatchSender<Damage>,
     damage_seen: Watch<Damage>,
     /// What blocks are read into, while nobody reads.
     room: Mutex<Vec<u8>>,
@@ -119,7 +119,7 @@ impl EventStore {
     fn new(disk: Arc<dyn Disk>, node: NodeId, next: AtomicU64, state: State) -> EventStore {
         let (damage, damage_seen) = watch(Damage::default());
         let (leftovers, leftovers_seen) = watch(BTreeSet::new());
-        EventStore(Arc::new(Inside {
+        EventStore(Arc::new(Inner {
             disk,
             node,
             next,
@@ -229,15 +229,15 @@ impl EventStore {
     }
 
     /// Holds on to files that count. The caller holds the commit lock.
-    pub(super) fn hold(&self, files: Vec<FileInfo>) -> Hold {
+    pub(super) fn hold(&self, files: Vec<FileInfo>) -> FileGuard {
         self.hold_with(&mut lock(&self.0.pins), files)
     }
 
-    fn hold_with(&self, pins: &mut BTreeMap<String, usize>, files: Vec<FileInfo>) -> Hold {
+    fn hold_with(&self, pins: &mut BTreeMap<String, usize>, files: Vec<FileInfo>) -> FileGuard {
         for file in &files {
             *pins.entry(file.name.clone()).or_default() += 1;
         }
-        Hold { store: self.clone(), files }
+        FileGuard { store: self.clone(), files }
     }
 
     /// Names more segments in the manifest: events of a snapshot on its way in.
@@ -421,12 +421,12 @@ impl EventStore {
 }
 
 /// Files that stay while this lives.
-pub(super) struct Hold {
+pub(super) struct FileGuard {
     pub store: EventStore,
     pub files: Vec<FileInfo>,
 }
 
-impl Drop for Hold {
+impl Drop for FileGuard {
     fn drop(&mut self) {
         self.store.unpin(&self.files);
     }

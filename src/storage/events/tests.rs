@@ -10,11 +10,13 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::{EventStore, FileInfo, Keys, Patient, Pinned, SnapshotInfo, Staging, Wounded};
+use super::{
+    CorruptFile, CorruptSegment, EventStore, FileInfo, Keys, Pinned, SnapshotInfo, Staging,
+};
 use crate::env::disk::{Disk, Keep, MemDisk};
 use crate::storage::StorageError;
 use crate::types::limits::SNAPSHOT_FREE_BYTES_MIN;
-use crate::types::{EntryId, Event, LaneId, NodeId, Payload, PayloadKey, Stamp};
+use crate::types::{EntryId, Event, LaneId, NodeId, Payload, PayloadKey, Timestamp};
 
 type Model = BTreeMap<PayloadKey, Payload>;
 
@@ -22,7 +24,7 @@ fn payload(key: PayloadKey) -> Payload {
     let body = vec![key.position as u8; 100 + key.index as usize % 500];
     let event = Event::of_body(body).encode().unwrap();
     let lane = LaneId { index: 3, position: 1 };
-    Payload { lane, sequence: key.index, accepted: Stamp(key.index), event }
+    Payload { lane, sequence: key.index, accepted: Timestamp(key.index), event }
 }
 
 fn sized(key: PayloadKey, bytes: usize) -> Payload {

@@ -5,10 +5,10 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::anteroom::{Anteroom, Waiting};
+use super::anteroom::{SpillSegment, SpillSegments};
 use super::compaction::Compaction;
 use super::keys::Keys;
-use super::scraps::Scraps;
+use super::scraps::OrphanFiles;
 use super::segment::{Draft, Segment};
 use super::snapshot::{self, Snapshot};
 use super::store::{EventStore, State};
@@ -22,15 +22,15 @@ use crate::types::{EntryId, Payload, PayloadKey};
 pub struct SnapshotWriter {
     store: EventStore,
     segments: SegmentWriter,
-    scraps: Arc<Scraps>,
+    scraps: Arc<OrphanFiles>,
     /// Taken over from the anteroom, which may let go of it before it counts.
-    taken: Vec<Waiting>,
+    taken: Vec<SpillSegment>,
     _building: Arc<()>,
 }
 
 impl SnapshotWriter {
     pub(super) fn new(store: EventStore, building: Arc<()>) -> SnapshotWriter {
-        let scraps = Scraps::of(&store);
+        let scraps = OrphanFiles::of(&store);
         let segments = SegmentWriter::new(scraps.clone());
         SnapshotWriter { store, segments, scraps, taken: Vec::new(), _building: building }
     }
@@ -42,7 +42,7 @@ impl SnapshotWriter {
     }
 
     /// Takes over what the anteroom has of the payloads that are needed.
-    pub fn take_over(&mut self, anteroom: &Anteroom, live: &Keys) -> Result<(), StorageError> {
+    pub fn take_over(&mut self, anteroom: &SpillSegments, live: &Keys) -> Result<(), StorageError> {
         self.taken = anteroom.make_durable(live)?;
         self.segments.written.extend(self.taken.iter().map(|waiting| waiting.segment.clone()));
         Ok(())
@@ -106,7 +106,7 @@ impl EventStore {
     /// Puts a second copy of the current snapshot in the place of the older one, so that what only
     /// that one needs may go. Everything is synced on return.
     pub fn double(&self) -> Result<(), StorageError> {
-        let scraps = Scraps::of(self);
+        let scraps = OrphanFiles::of(self);
         let _commit = self.lock_commit();
         let old = self.state();
         let Some(current) = old.current.clone() else { return Ok(()) };
@@ -122,7 +122,7 @@ impl EventStore {
 
 /// Gathers events and writes them as segments.
 pub(super) struct SegmentWriter {
-    scraps: Arc<Scraps>,
+    scraps: Arc<OrphanFiles>,
     events: BTreeMap<PayloadKey, Payload>,
     /// What was written ahead of the next segment.
     draft: Option<Draft>,
@@ -132,7 +132,7 @@ pub(super) struct SegmentWriter {
 }
 
 impl SegmentWriter {
-    pub fn new(scraps: Arc<Scraps>) -> SegmentWriter {
+    pub fn new(scraps: Arc<OrphanFiles>) -> SegmentWriter {
         SegmentWriter {
             scraps,
             events: BTreeMap::new(),

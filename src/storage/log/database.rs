@@ -64,7 +64,7 @@ pub struct Database {
 }
 
 /// The tree that is being filled, and the file that makes it durable.
-pub struct Filling {
+pub struct ActiveTree {
     database: Database,
     file: File,
     tree: Option<(Tree, usize, usize)>,
@@ -78,12 +78,12 @@ pub struct Filling {
 pub struct Space {
     pub bytes: u64,
     /// Set to have the space written to as well. Worth it where syncs are small.
-    pub blank: Option<Blank>,
+    pub blank: Option<Prealloc>,
 }
 
 /// How new space is filled with zeros.
 #[derive(Debug, Clone)]
-pub enum Blank {
+pub enum Prealloc {
     /// All of it: there is no log yet that it could hold up.
     AtOnce,
     /// In pieces that leave the disk to the log in between, until this says that it waits for the database.
@@ -139,15 +139,15 @@ fn reserve(file: &Path, bytes: u64) -> io::Result<(File, Range<u64>)> {
 
 /// Writes zeros, as far as there is room for them. Fails if a sync does: the first piece shares a block
 /// with what sled has written.
-fn blank(file: &File, range: Range<u64>, how: &Blank) -> io::Result<()> {
+fn blank(file: &File, range: Range<u64>, how: &Prealloc) -> io::Result<()> {
     let zeros = vec![0; BLANK_PIECE_BYTES];
-    let is_wanted = || matches!(how, Blank::Until(wanted) if wanted.load(Ordering::Relaxed));
+    let is_wanted = || matches!(how, Prealloc::Until(wanted) if wanted.load(Ordering::Relaxed));
     for at in range.clone().step_by(BLANK_PIECE_BYTES) {
         let len = BLANK_PIECE_BYTES.min((range.end - at) as usize);
         if is_wanted() || file.write_all_at(&zeros[..len], at).is_err() {
             break;
         }
-        if let Blank::Until(_) = how {
+        if let Prealloc::Until(_) = how {
             file.sync_data()?;
             std::thread::sleep(BLANK_PAUSE);
         }
@@ -312,13 +312,13 @@ impl Database {
     }
 }
 
-impl Filling {
+impl ActiveTree {
     /// Goes on filling a database that holds so many bytes, beginning with a fresh tree.
-    pub fn new(database: Database, flushed: u64) -> Result<Filling, StorageError> {
+    pub fn new(database: Database, flushed: u64) -> Result<ActiveTree, StorageError> {
         let path = database.path.join("db");
         let failed = StorageError::io(format!("opening {}", path.display()));
         let file = File::open(&path).map_err(failed)?;
-        Ok(Filling { database, file, tree: None, flushed, unflushed: 0 })
+        Ok(ActiveTree { database, file, tree: None, flushed, unflushed: 0 })
     }
 
     /// How much of its file is taken, nearly. Small records take several times their bytes.
@@ -511,7 +511,7 @@ mod tests {
     fn blanking_may_fail_to_write_but_not_to_sync() {
         let blanked = |device| {
             let file = File::options().write(true).open(device).unwrap();
-            blank(&file, 0..1, &Blank::Until(Arc::default()))
+            blank(&file, 0..1, &Prealloc::Until(Arc::default()))
         };
         assert!(blanked("/dev/full").is_ok());
         assert!(blanked("/dev/null").is_err(), "it takes all writes, and no sync");

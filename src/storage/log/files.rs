@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
 
-use super::medium::{Medium, MediumReader, Visit};
+use super::medium::{Backend, BackendReader, Visit};
 use super::record::{self, Header, Record};
 use crate::env::disk::Disk;
 use crate::storage::error::StorageError;
@@ -19,7 +19,7 @@ const FRAME_BYTES: u64 = 4;
 const RECORD_BYTES_MAX: usize = 1 << 20;
 
 /// See the module.
-pub struct FileMedium {
+pub struct FileBackend {
     files: Arc<Files>,
     file_bytes: u64,
     dirty: bool,
@@ -34,20 +34,20 @@ struct Files {
 struct LogFile {
     generation: u64,
     bytes: u64,
-    records: Vec<Place>,
+    records: Vec<RecordOffset>,
 }
 
 #[derive(Debug, Clone, Copy)]
-struct Place {
+struct RecordOffset {
     first: u64,
     last: u64,
     offset: u64,
     len: usize,
 }
 
-impl FileMedium {
+impl FileBackend {
     /// The medium on `disk`, going on in a new file after `file_bytes`.
-    pub fn open(disk: Arc<dyn Disk>, file_bytes: u64) -> Result<FileMedium, StorageError> {
+    pub fn open(disk: Arc<dyn Disk>, file_bytes: u64) -> Result<FileBackend, StorageError> {
         disk.make_dir(DIR).map_err(StorageError::io("creating the log directory"))?;
         let mut list = Vec::new();
         for name in disk.list(DIR).map_err(StorageError::io("listing the log directory"))? {
@@ -67,7 +67,7 @@ impl FileMedium {
             disk.sync(&path).map_err(StorageError::sync(format!("syncing {path}")))?;
         }
         let files = Arc::new(Files { disk, list: Mutex::new(list) });
-        Ok(FileMedium { files, file_bytes, dirty: false })
+        Ok(FileBackend { files, file_bytes, dirty: false })
     }
 
     /// Whether a disk holds no log.
@@ -113,8 +113,8 @@ impl Files {
     }
 }
 
-fn place(header: Header, offset: u64, len: usize) -> Place {
-    Place { first: header.first, last: header.last(), offset, len }
+fn place(header: Header, offset: u64, len: usize) -> RecordOffset {
+    RecordOffset { first: header.first, last: header.last(), offset, len }
 }
 
 /// Paths of the log's files on a disk, the oldest first.
@@ -142,7 +142,7 @@ fn frame(content: &Bytes, offset: usize) -> Option<Bytes> {
         .then(|| content.slice(start..start + len))
 }
 
-impl Medium for FileMedium {
+impl Backend for FileBackend {
     fn scan(&mut self, visit: &mut Visit<'_>) -> Result<(), StorageError> {
         let mut list = self.files.list().clone();
         for file in &mut list {
@@ -177,7 +177,7 @@ impl Medium for FileMedium {
         for record in records {
             let (offset, len) = (file.bytes + bytes.len() as u64, record.bytes.len());
             let Record { first, last, .. } = *record;
-            file.records.push(Place { first, last, offset, len });
+            file.records.push(RecordOffset { first, last, offset, len });
             bytes.extend_from_slice(&(len as u32).to_le_bytes());
             bytes.extend_from_slice(&record.bytes);
         }
@@ -205,14 +205,14 @@ impl Medium for FileMedium {
         let mut list = self.files.list();
         let failed = || StorageError::io("truncating the log");
         let disk = &self.files.disk;
-        let stays = |place: &Place| last.is_some_and(|last| place.first <= last);
+        let stays = |place: &RecordOffset| last.is_some_and(|last| place.first <= last);
         while let Some(file) = list.last().filter(|file| !file.records.iter().any(stays)) {
             disk.remove(&file.path()).map_err(failed())?;
             disk.sync_dir(DIR).map_err(failed())?;
             list.pop();
         }
         let Some(file) = list.last_mut() else { return Ok(()) };
-        let keeps = |place: &Place| last.is_some_and(|last| place.last <= last);
+        let keeps = |place: &RecordOffset| last.is_some_and(|last| place.last <= last);
         let kept = file.records.iter().take_while(|place| keeps(place)).count();
         let end = file.records[..kept].last().map_or(0, |p| p.offset + FRAME_BYTES + p.len as u64);
         if end == file.bytes {
@@ -225,7 +225,7 @@ impl Medium for FileMedium {
             content.extend_from_slice(&(len as u32).to_le_bytes());
             content.extend_from_slice(&record.bytes);
             let Record { first, last, .. } = record;
-            file.records.push(Place { first, last, offset, len });
+            file.records.push(RecordOffset { first, last, offset, len });
         }
         disk.replace(&file.path(), &content).map_err(failed())?;
         file.bytes = content.len() as u64;
@@ -245,7 +245,7 @@ impl Medium for FileMedium {
         Ok(())
     }
 
-    fn reader(&self) -> Arc<dyn MediumReader> {
+    fn reader(&self) -> Arc<dyn BackendReader> {
         self.files.clone()
     }
 
@@ -254,7 +254,7 @@ impl Medium for FileMedium {
     }
 }
 
-impl MediumReader for Files {
+impl BackendReader for Files {
     fn read(&self, from: u64, visit: &mut Visit<'_>) -> Result<(), StorageError> {
         let list = self.list();
         for file in list.iter() {

@@ -17,21 +17,21 @@ use super::files::{self, frames};
 use super::record::Assembler;
 use crate::env::disk::{Disk, OpenFile};
 use crate::storage::error::{StorageError, is_unread};
-use crate::storage::fault::Fault;
+use crate::storage::fault::FormatError;
 
 /// What a disk reads whole or not at all.
 const SECTOR_BYTES: usize = 4096;
 
 /// What is found in a log, in order.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Piece {
+pub enum LogPiece {
     Entry(Entry),
     /// Something between the entry before and the entry after cannot be read.
     Damage(String),
 }
 
 /// A log to be looked at.
-pub enum LogLook {
+pub enum LogInspector {
     /// The databases of a real node.
     Databases(PathBuf),
     /// Plain files.
@@ -39,29 +39,29 @@ pub enum LogLook {
 }
 
 /// Records in order, and what could not be read of them.
-type Visit<'a> = dyn FnMut(Result<Bytes, String>) -> ControlFlow<()> + 'a;
+type PieceVisitor<'a> = dyn FnMut(Result<Bytes, String>) -> ControlFlow<()> + 'a;
 
-impl LogLook {
+impl LogInspector {
     /// Shows everything in the log until the visitor breaks off. Purged entries that are still
     /// there are shown, too.
     pub fn pieces(
         &self,
-        visit: &mut dyn FnMut(Piece) -> ControlFlow<()>,
+        visit: &mut dyn FnMut(LogPiece) -> ControlFlow<()>,
     ) -> Result<(), StorageError> {
         let mut assembler = Assembler::default();
         let (mut ended, mut newer) = (false, None);
         self.records(&mut |record| {
-            let read = record.map_err(Fault::from).and_then(|bytes| assembler.push(bytes));
+            let read = record.map_err(FormatError::from).and_then(|bytes| assembler.push(bytes));
             let flow = match read {
-                Ok(entries) => entries.into_iter().map(Piece::Entry).try_for_each(&mut *visit),
-                Err(fault @ Fault::Newer { .. }) => {
+                Ok(entries) => entries.into_iter().map(LogPiece::Entry).try_for_each(&mut *visit),
+                Err(fault @ FormatError::Newer { .. }) => {
                     newer = Some(fault);
                     ControlFlow::Break(())
                 }
-                Err(Fault::Damaged(damage)) => {
+                Err(FormatError::Damaged(damage)) => {
                     // What follows must stand for itself.
                     assembler = Assembler::default();
-                    visit(Piece::Damage(damage))
+                    visit(LogPiece::Damage(damage))
                 }
             };
             ended = flow.is_break();
@@ -72,20 +72,20 @@ impl LogLook {
         }
         let unfinished = assembler.last_header().filter(|header| !header.is_final());
         if let Some(header) = unfinished.filter(|_| !ended) {
-            let _ = visit(Piece::Damage(format!("entry {} lacks a part", header.first)));
+            let _ = visit(LogPiece::Damage(format!("entry {} lacks a part", header.first)));
         }
         Ok(())
     }
 
-    fn records(&self, visit: &mut Visit<'_>) -> Result<(), StorageError> {
+    fn records(&self, visit: &mut PieceVisitor<'_>) -> Result<(), StorageError> {
         match self {
-            LogLook::Files(disk) => file_records(&**disk, visit),
-            LogLook::Databases(dir) => database_records(dir, visit),
+            LogInspector::Files(disk) => file_records(&**disk, visit),
+            LogInspector::Databases(dir) => database_records(dir, visit),
         }
     }
 }
 
-fn file_records(disk: &dyn Disk, visit: &mut Visit<'_>) -> Result<(), StorageError> {
+fn file_records(disk: &dyn Disk, visit: &mut PieceVisitor<'_>) -> Result<(), StorageError> {
     for path in files::paths(disk)? {
         let read = disk.read_all(&path).map_err(|error| error.to_string());
         let flow = match read {
@@ -101,7 +101,7 @@ fn file_records(disk: &dyn Disk, visit: &mut Visit<'_>) -> Result<(), StorageErr
     Ok(())
 }
 
-fn database_records(dir: &Path, visit: &mut Visit<'_>) -> Result<(), StorageError> {
+fn database_records(dir: &Path, visit: &mut PieceVisitor<'_>) -> Result<(), StorageError> {
     for path in database::ready_in(dir)? {
         let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
         let (scratch, unread) = Scratch::copy_of(&path)?;

@@ -12,12 +12,12 @@ use crate::storage::error::StorageError;
 pub type Visit<'a> = dyn FnMut(Bytes) -> ControlFlow<()> + 'a;
 
 /// A place for records, in the order of their keys (first index, part). One thread writes.
-pub trait Medium: Send {
+pub trait Backend: Send {
     /// Shows all records in order. Where a part of the medium cannot be read, the visit ends with
     /// [`StorageError::Corrupt`].
     fn scan(&mut self, visit: &mut Visit<'_>) -> Result<(), StorageError>;
 
-    /// Writes records after all others; durable after [`Medium::sync`].
+    /// Writes records after all others; durable after [`Backend::sync`].
     fn write(&mut self, records: &[Record]) -> Result<(), StorageError>;
 
     /// Makes everything written durable.
@@ -39,7 +39,7 @@ pub trait Medium: Send {
     fn tidy(&mut self) {}
 
     /// Another way to the same records, for any thread.
-    fn reader(&self) -> Arc<dyn MediumReader>;
+    fn reader(&self) -> Arc<dyn BackendReader>;
 
     /// Bytes of all records.
     fn bytes(&self) -> u64;
@@ -49,7 +49,7 @@ pub trait Medium: Send {
 }
 
 /// Reads synced records while the log is written.
-pub trait MediumReader: Send + Sync {
+pub trait BackendReader: Send + Sync {
     /// Shows records in order, from the first part of the one that holds entry `from`.
     fn read(&self, from: u64, visit: &mut Visit<'_>) -> Result<(), StorageError>;
 }

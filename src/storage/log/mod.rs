@@ -39,16 +39,20 @@ mod tail;
 mod tests;
 mod writer;
 
-pub use look::Piece;
-pub use store::{Drive, LogStore};
-pub use writer::Mark;
+pub use look::LogPiece;
+pub use store::{LogStore, WriterMode};
+pub use writer::HighWaterMark;
 
-pub(super) use files::FileMedium;
-pub(super) use look::LogLook;
-pub(super) use medium::Medium;
+pub(super) use files::FileBackend;
+pub(super) use look::LogInspector;
+pub(super) use medium::Backend;
 pub(super) use recovery::{Recovered, recover};
-pub(super) use sled::{SledMedium, SledOptions};
+pub(super) use sled::{SledBackend, SledOptions};
 pub(super) use writer::{Registers, read_floor, read_mark};
+
+// Former names, for programs that use them.
+#[doc(hidden)]
+pub use self::{HighWaterMark as Mark, LogPiece as Piece, WriterMode as Drive};
 
 /// One entry of the log.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -21,7 +21,7 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 
 use super::Entry;
 use crate::planted::{Bug, planted};
-use crate::storage::fault::Fault;
+use crate::storage::fault::FormatError;
 use crate::types::limits::LOG_RECORD_BYTES_MAX;
 use crate::types::{EntryId, NodeId};
 
@@ -161,7 +161,7 @@ pub struct Assembler {
 impl Assembler {
     /// Takes the next record and returns the entries it completes; says what is wrong otherwise.
     /// The first record may continue anything, but must begin an entry.
-    pub fn push(&mut self, record: Bytes) -> Result<Vec<Entry>, Fault> {
+    pub fn push(&mut self, record: Bytes) -> Result<Vec<Entry>, FormatError> {
         let header = check(&record)?;
         self.check_chain(&header)?;
         self.before = Some(header);
@@ -206,7 +206,7 @@ impl Assembler {
 }
 
 /// Reads and checks the header of a record, and the checksum of all of it.
-pub fn check(record: &[u8]) -> Result<Header, Fault> {
+pub fn check(record: &[u8]) -> Result<Header, FormatError> {
     let mut fixed = record;
     if record.len() < FIXED_BYTES {
         return Err(format!("a record of {} bytes is cut short", record.len()).into());
@@ -216,7 +216,7 @@ pub fn check(record: &[u8]) -> Result<Header, Fault> {
     if checksum(record) != crc && !planted(Bug::LogCrcIgnored) {
         return Err("a record has a wrong checksum".into());
     }
-    Fault::check_version(version, VERSION)?;
+    FormatError::check_version(version, VERSION)?;
     let (first, part) = (fixed.get_u64_le(), fixed.get_u32_le());
     let (parts, previous) = (fixed.get_u32_le(), fixed.get_u32_le());
     if count == 0 || part >= parts {

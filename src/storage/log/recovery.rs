@@ -4,14 +4,14 @@ use std::ops::ControlFlow;
 
 use bytes::Bytes;
 
-use super::medium::Medium;
+use super::medium::Backend;
 use super::record::{self, Assembler};
-use super::store::{Drive, LogStore, Shared};
+use super::store::{LogStore, Shared, WriterMode};
 use super::tail::Tail;
-use super::writer::{Mark, Registers, Writer};
+use super::writer::{HighWaterMark, Registers, Writer};
 use crate::planted::{Bug, planted};
 use crate::storage::error::StorageError;
-use crate::storage::fault::Fault;
+use crate::storage::fault::FormatError;
 use crate::types::EntryId;
 
 /// How the log was found.
@@ -27,12 +27,12 @@ pub enum Recovered {
 /// very entry ends before it or is another leader's, and nothing in it counts any more (a crash
 /// came between installing the snapshot and purging the log). `tail_bytes` of the newest entries
 /// stay in memory.
-pub fn recover<M: Medium + 'static>(
+pub fn recover<M: Backend + 'static>(
     mut medium: M,
     mut registers: Registers,
     snapshot: Option<EntryId>,
     tail_bytes: usize,
-    drive: Drive,
+    drive: WriterMode,
 ) -> Result<Recovered, StorageError> {
     let floor = registers.read_floor()?;
     let mark = registers.read_mark()?;
@@ -77,7 +77,7 @@ pub fn recover<M: Medium + 'static>(
 
 /// Removes all entries in favour of a snapshot. The floor comes last: above it, entries of another
 /// leader would look like the log that goes on there.
-fn discard<M: Medium>(
+fn discard<M: Backend>(
     medium: &mut M,
     registers: &mut Registers,
     snapshot: EntryId,
@@ -97,7 +97,7 @@ struct Scan {
     chain: u32,
     bad: Option<String>,
     /// A record of a format that this build does not know.
-    newer: Option<Fault>,
+    newer: Option<FormatError>,
     /// There are records that do not belong to the log.
     excess: bool,
     /// Parts of a split entry are still to come.
@@ -125,11 +125,11 @@ impl Scan {
     fn take(&mut self, bytes: Bytes) -> ControlFlow<()> {
         match self.add(bytes) {
             Ok(()) => ControlFlow::Continue(()),
-            Err(newer @ Fault::Newer { .. }) => {
+            Err(newer @ FormatError::Newer { .. }) => {
                 self.newer = Some(newer);
                 ControlFlow::Break(())
             }
-            Err(Fault::Damaged(detail)) => {
+            Err(FormatError::Damaged(detail)) => {
                 self.bad = Some(detail);
                 self.excess = true;
                 ControlFlow::Break(())
@@ -137,11 +137,11 @@ impl Scan {
         }
     }
 
-    fn add(&mut self, bytes: Bytes) -> Result<(), Fault> {
+    fn add(&mut self, bytes: Bytes) -> Result<(), FormatError> {
         let started = self.assembler.last_header().is_some();
         match record::check(&bytes) {
             // Purged records are of no interest, whatever state they are in.
-            Err(Fault::Damaged(_)) if !started && self.tail.first() > 0 => return Ok(()),
+            Err(FormatError::Damaged(_)) if !started && self.tail.first() > 0 => return Ok(()),
             Ok(header) if !started && header.last() < self.tail.first() => return Ok(()),
             _ => {}
         }
@@ -170,7 +170,7 @@ impl Scan {
 
     /// What is missing of that which was durable. A snapshot that covers it is no excuse: what came
     /// after it is gone, too.
-    fn damage(&self, mark: Mark) -> Option<String> {
+    fn damage(&self, mark: HighWaterMark) -> Option<String> {
         let end = self.tail.expected().unwrap_or(0);
         if end < mark.end {
             let why =

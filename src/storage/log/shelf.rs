@@ -7,7 +7,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use bytes::Bytes;
 
 use super::database::{self, Contents, Database, Space};
-use super::medium::{MediumReader, Visit};
+use super::medium::{BackendReader, Visit};
 use super::stock::Stock;
 use crate::storage::error::StorageError;
 
@@ -16,9 +16,9 @@ use crate::storage::error::StorageError;
 const READING_MAX: usize = 2;
 
 /// All databases, for writer and readers.
-pub struct Shelf {
+pub struct DatabaseSet {
     pub dir: PathBuf,
-    volumes: Mutex<Vec<Volume>>,
+    volumes: Mutex<Vec<DatabaseInfo>>,
     /// Closed databases that were opened to be read, the one used last in front.
     reading: Mutex<Vec<(u64, Database)>>,
     stock: Mutex<Stock>,
@@ -26,23 +26,23 @@ pub struct Shelf {
 
 /// One database, and what is known of it while it is closed.
 #[derive(Clone)]
-pub struct Volume {
+pub struct DatabaseInfo {
     pub generation: u64,
     pub contents: Contents,
     /// Open while it is being filled.
     pub database: Option<Database>,
 }
 
-impl Shelf {
+impl DatabaseSet {
     /// These generations of a directory, in order; nothing is known of them yet.
-    pub fn new(dir: PathBuf, generations: Vec<u64>) -> Shelf {
+    pub fn new(dir: PathBuf, generations: Vec<u64>) -> DatabaseSet {
         let volume =
-            |generation| Volume { generation, contents: Contents::default(), database: None };
+            |generation| DatabaseInfo { generation, contents: Contents::default(), database: None };
         let volumes = Mutex::new(generations.into_iter().map(volume).collect());
-        Shelf { dir, volumes, reading: Mutex::default(), stock: Mutex::default() }
+        DatabaseSet { dir, volumes, reading: Mutex::default(), stock: Mutex::default() }
     }
 
-    pub fn volumes(&self) -> MutexGuard<'_, Vec<Volume>> {
+    pub fn volumes(&self) -> MutexGuard<'_, Vec<DatabaseInfo>> {
         self.volumes.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -113,7 +113,7 @@ impl Shelf {
     }
 
     /// Retires a volume that nobody needs any more; nobody opens it from here on.
-    pub fn retire(&self, volume: Volume) -> Result<PathBuf, StorageError> {
+    pub fn retire(&self, volume: DatabaseInfo) -> Result<PathBuf, StorageError> {
         let mut reading = self.reading();
         reading.retain(|(generation, _)| *generation != volume.generation);
         drop(reading);
@@ -121,11 +121,11 @@ impl Shelf {
     }
 }
 
-impl MediumReader for Shelf {
+impl BackendReader for DatabaseSet {
     fn read(&self, from: u64, visit: &mut Visit<'_>) -> Result<(), StorageError> {
         // Without handles: one kept here would lock whoever opens the database once it is rolled
         // out, this reader included.
-        let known = |volume: &Volume| (volume.generation, volume.contents.clone());
+        let known = |volume: &DatabaseInfo| (volume.generation, volume.contents.clone());
         let volumes: Vec<_> = self.volumes().iter().map(known).collect();
         let holding = |contents: &Contents| contents.first().is_some_and(|first| first <= from);
         let start = volumes.iter().rposition(|(_, contents)| holding(contents));

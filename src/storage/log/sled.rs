@@ -13,10 +13,10 @@ use std::time::Instant;
 
 use bytes::Bytes;
 
-use super::database::{self, Blank, Contents, Database, Filling, Space};
-use super::medium::{Medium, MediumReader, Visit};
+use super::database::{self, ActiveTree, Contents, Database, Prealloc, Space};
+use super::medium::{Backend, BackendReader, Visit};
 use super::record::{self, Record};
-use super::shelf::{Shelf, Volume};
+use super::shelf::{DatabaseInfo, DatabaseSet};
 use crate::env::disk;
 use crate::storage::error::StorageError;
 
@@ -30,10 +30,10 @@ pub struct SledOptions {
 }
 
 /// See the module.
-pub struct SledMedium {
-    shelf: Arc<Shelf>,
+pub struct SledBackend {
+    shelf: Arc<DatabaseSet>,
     options: SledOptions,
-    filling: Option<Filling>,
+    filling: Option<ActiveTree>,
     next_generation: u64,
     spare: Option<Spare>,
     /// Syncs since the database being filled was begun.
@@ -60,10 +60,10 @@ impl Spare {
     }
 }
 
-impl SledMedium {
+impl SledBackend {
     /// The medium in a directory, which is created when absent. Leftovers of removals that a crash
     /// interrupted go, those of creations are passed over; nothing else is touched.
-    pub fn open(options: SledOptions) -> Result<SledMedium, StorageError> {
+    pub fn open(options: SledOptions) -> Result<SledBackend, StorageError> {
         let dir = &options.dir;
         let failed = || StorageError::io(format!("opening log directory {}", dir.display()));
         std::fs::create_dir_all(dir).map_err(failed())?;
@@ -82,8 +82,8 @@ impl SledMedium {
         }
         generations.sort_unstable();
         let next_generation = generations.last().map_or(FIRST_GENERATION, |last| last + 1);
-        let shelf = Arc::new(Shelf::new(dir.clone(), generations));
-        Ok(SledMedium {
+        let shelf = Arc::new(DatabaseSet::new(dir.clone(), generations));
+        Ok(SledBackend {
             shelf,
             options,
             filling: None,
@@ -115,7 +115,7 @@ impl SledMedium {
         std::thread::Builder::new().name("log-open".into()).spawn_scoped(scope, open).ok()
     }
 
-    /// See [`Medium::scan`].
+    /// See [`Backend::scan`].
     fn scan_volumes<'s>(
         &mut self,
         scope: &'s Scope<'s, '_>,
@@ -150,9 +150,9 @@ impl SledMedium {
             if place + 2 >= generations.len() {
                 database::make_durable(&path)?;
             }
-            let fill = |database| Filling::new(database, contents.bytes);
+            let fill = |database| ActiveTree::new(database, contents.bytes);
             self.filling = database.clone().map(fill).transpose()?;
-            self.shelf.volumes()[place] = Volume { generation, contents, database };
+            self.shelf.volumes()[place] = DatabaseInfo { generation, contents, database };
             if records.into_iter().try_for_each(&mut *visit).is_break() {
                 return Ok(());
             }
@@ -167,7 +167,7 @@ impl SledMedium {
         let shelf = self.shelf.clone();
         let wanted = Arc::new(AtomicBool::new(false));
         let syncs_are_small = self.shelf.last_bytes() < self.syncs * BLANK_BELOW;
-        let blank = syncs_are_small.then(|| Blank::Until(wanted.clone()));
+        let blank = syncs_are_small.then(|| Prealloc::Until(wanted.clone()));
         let space = Space { bytes: self.options.database_bytes, blank };
         let work = move || shelf.next(generation, &space).map(|database| (generation, database));
         let opener = std::thread::Builder::new().name("log-spare".into()).spawn(work).ok();
@@ -178,7 +178,7 @@ impl SledMedium {
         let generation = self.next_generation;
         self.next_generation += 1;
         // A log begins with small syncs, and a quiet one stays in its first database for long.
-        let blank = (generation == FIRST_GENERATION).then_some(Blank::AtOnce);
+        let blank = (generation == FIRST_GENERATION).then_some(Prealloc::AtOnce);
         let space = Space { bytes: self.options.database_bytes, blank };
         Ok((generation, self.shelf.next(generation, &space)?))
     }
@@ -221,11 +221,11 @@ impl SledMedium {
             }
             None => self.create_next()?,
         };
-        let rolled = self.filling.replace(Filling::new(database.clone(), 0)?);
+        let rolled = self.filling.replace(ActiveTree::new(database.clone(), 0)?);
         let mut volumes = self.shelf.volumes();
         let open = volumes.last_mut().and_then(|volume| volume.database.take());
         let database = Some(database);
-        volumes.push(Volume { generation, contents: Contents::default(), database });
+        volumes.push(DatabaseInfo { generation, contents: Contents::default(), database });
         drop(volumes);
         // Closing waits for the disk. If there is no thread to be had, this one waits.
         let close = move || drop((rolled, open));
@@ -251,7 +251,7 @@ fn read_whole(database: Database) -> Result<(Database, Contents, Vec<Bytes>), St
     Ok((database, contents, records))
 }
 
-impl Medium for SledMedium {
+impl Backend for SledBackend {
     fn scan(&mut self, visit: &mut Visit<'_>) -> Result<(), StorageError> {
         // Opening writes: none of that goes on in a directory that was found damaged, and is moved away.
         std::thread::scope(|scope| self.scan_volumes(scope, visit))
@@ -262,7 +262,7 @@ impl Medium for SledMedium {
         // The parts of an entry stay in one database.
         for (nth, parts) in records.chunk_by(|a, b| a.first == b.first).enumerate() {
             let more: u64 = parts.iter().map(|record| record.bytes.len() as u64).sum();
-            let taken = self.filling.as_ref().map(Filling::bytes);
+            let taken = self.filling.as_ref().map(ActiveTree::bytes);
             if taken.is_none_or(|taken| taken > 0 && taken + more > most) {
                 if nth > 0 {
                     self.sync()?;
@@ -282,7 +282,7 @@ impl Medium for SledMedium {
 
     fn sync(&mut self) -> Result<(), StorageError> {
         self.syncs += 1;
-        self.filling.as_mut().map_or(Ok(()), Filling::sync)
+        self.filling.as_mut().map_or(Ok(()), ActiveTree::sync)
     }
 
     fn truncate_after(
@@ -290,7 +290,7 @@ impl Medium for SledMedium {
         last: Option<u64>,
         prefix: Option<Record>,
     ) -> Result<(), StorageError> {
-        let stays = |volume: &Volume| {
+        let stays = |volume: &DatabaseInfo| {
             last.is_some_and(|last| volume.contents.first().is_some_and(|first| first <= last))
         };
         loop {
@@ -306,7 +306,7 @@ impl Medium for SledMedium {
         }
         let Some(last) = last else { return Ok(()) };
         if self.filling.is_none() {
-            let fill = |database| Filling::new(database, self.shelf.last_bytes());
+            let fill = |database| ActiveTree::new(database, self.shelf.last_bytes());
             self.filling = self.shelf.reopen_last()?.map(fill).transpose()?;
         }
         let Some(filling) = &mut self.filling else { return Ok(()) };
@@ -320,9 +320,10 @@ impl Medium for SledMedium {
     }
 
     fn drop_below(&mut self, index: u64) -> Result<(), StorageError> {
-        let gone: Vec<Volume> = {
+        let gone: Vec<DatabaseInfo> = {
             let mut volumes = self.shelf.volumes();
-            let holds = |volume: &Volume| volume.contents.first().is_some_and(|at| at <= index);
+            let holds =
+                |volume: &DatabaseInfo| volume.contents.first().is_some_and(|at| at <= index);
             let first = volumes.iter().rposition(holds).unwrap_or(0);
             volumes.drain(..first).collect()
         };
@@ -342,7 +343,7 @@ impl Medium for SledMedium {
         self.remove_later(surplus, |retired| database::remove(&retired));
     }
 
-    fn reader(&self) -> Arc<dyn MediumReader> {
+    fn reader(&self) -> Arc<dyn BackendReader> {
         self.shelf.clone()
     }
 

@@ -10,14 +10,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::medium::{Medium, MediumReader};
+use super::medium::{Backend, BackendReader};
 use super::record::Assembler;
 use super::tail::Tail;
 use super::writer::Writer;
 use super::{Done, Entry, LogState, absent};
-use crate::env::{BusyPoll, Publisher, Watch, watch};
+use crate::env::{BusyPoll, Watch, WatchSender, watch};
 use crate::storage::error::StorageError;
-use crate::storage::hold::{Hold, Place};
+use crate::storage::hold::{DirIdentity, DirLock};
 use crate::types::{EntryId, NodeId};
 
 /// An idle writer raises the high-water mark after this long; a busy one as often.
@@ -61,16 +61,16 @@ pub(super) enum Op {
 
 /// State shared by handles and writer.
 pub(super) struct Shared {
-    pub inside: Mutex<Inside>,
+    pub inside: Mutex<Inner>,
     wake: Condvar,
-    reader: Arc<dyn MediumReader>,
-    failed: (Publisher<bool>, Watch<bool>),
+    reader: Arc<dyn BackendReader>,
+    failed: (WatchSender<bool>, Watch<bool>),
     /// Where the log is to be; not known of simulated disks.
-    place: OnceLock<Place>,
+    place: OnceLock<DirIdentity>,
     busy_poll: OnceLock<Arc<BusyPoll>>,
 }
 
-pub(super) struct Inside {
+pub(super) struct Inner {
     pub tail: Tail,
     pub vote: Option<Bytes>,
     pub failed: Option<StorageError>,
@@ -81,7 +81,7 @@ pub(super) struct Inside {
 
 /// Who runs the writer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Drive {
+pub enum WriterMode {
     /// A thread of its own.
     Thread,
     /// Whoever calls [`LogStore::pump`].
@@ -102,7 +102,7 @@ trait Pump: Send {
     fn close(&mut self);
 }
 
-impl<M: Medium> Pump for Writer<M> {
+impl<M: Backend> Pump for Writer<M> {
     fn step(&mut self, ops: VecDeque<Op>) {
         self.run(ops);
     }
@@ -122,12 +122,12 @@ struct Handle {
     shared: Arc<Shared>,
     runner: Runner,
     /// Let go when everything is closed.
-    hold: Mutex<Option<Arc<Hold>>>,
+    hold: Mutex<Option<Arc<DirLock>>>,
 }
 
 impl Shared {
-    pub fn new(tail: Tail, vote: Option<Bytes>, reader: Arc<dyn MediumReader>) -> Arc<Shared> {
-        let inside = Inside {
+    pub fn new(tail: Tail, vote: Option<Bytes>, reader: Arc<dyn BackendReader>) -> Arc<Shared> {
+        let inside = Inner {
             tail,
             vote,
             failed: None,
@@ -142,7 +142,7 @@ impl Shared {
 
     /// Fails if the directory is not there any more.
     pub fn check_place(&self) -> Result<(), StorageError> {
-        self.place.get().map_or(Ok(()), Place::check)
+        self.place.get().map_or(Ok(()), DirIdentity::check)
     }
 
     /// The log has failed.
@@ -164,7 +164,7 @@ impl Shared {
         left.into_iter().for_each(|op| op.refuse(error.clone()));
     }
 
-    pub fn lock(&self) -> MutexGuard<'_, Inside> {
+    pub fn lock(&self) -> MutexGuard<'_, Inner> {
         self.inside.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -190,17 +190,17 @@ impl Shared {
 }
 
 impl LogStore {
-    pub(super) fn start<M: Medium + 'static>(
+    pub(super) fn start<M: Backend + 'static>(
         writer: Writer<M>,
         shared: Arc<Shared>,
-        drive: Drive,
+        drive: WriterMode,
     ) -> Result<LogStore, StorageError> {
         let runner = match drive {
-            Drive::Pump | Drive::Inline => Runner::Pump {
+            WriterMode::Pump | WriterMode::Inline => Runner::Pump {
                 writer: Mutex::new(Some(Box::new(writer))),
-                inline: drive == Drive::Inline,
+                inline: drive == WriterMode::Inline,
             },
-            Drive::Thread => {
+            WriterMode::Thread => {
                 let shared = shared.clone();
                 let thread = thread::Builder::new().name("log-writer".into());
                 let handle = thread.spawn(move || {
@@ -218,7 +218,7 @@ impl LogStore {
     }
 
     /// Keeps the directory until the last handle is gone, and fails as soon as it is not there.
-    pub(in crate::storage) fn hold(&self, hold: Arc<Hold>, dir: &Path) {
+    pub(in crate::storage) fn hold(&self, hold: Arc<DirLock>, dir: &Path) {
         if let Some(place) = hold.place(dir) {
             // There is one hold.
             let _ = self.0.shared.place.set(place);
@@ -468,7 +468,7 @@ impl LogStore {
         self.0.close();
     }
 
-    fn submit(&self, op: impl FnOnce(&mut Inside) -> Op) {
+    fn submit(&self, op: impl FnOnce(&mut Inner) -> Op) {
         let mut inside = self.0.shared.lock();
         let op = op(&mut inside);
         if inside.closing {
@@ -528,7 +528,7 @@ impl Drop for Handle {
     }
 }
 
-fn write_until_closed<M: Medium>(mut writer: Writer<M>, shared: &Shared) {
+fn write_until_closed<M: Backend>(mut writer: Writer<M>, shared: &Shared) {
     let mut raised = std::time::Instant::now();
     while let Some(ops) = shared.wait() {
         let idle = ops.is_empty();

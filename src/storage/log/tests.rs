@@ -4,7 +4,7 @@ use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 
-use super::{Done, Drive, Entry, LogStore};
+use super::{Done, Entry, LogStore, WriterMode};
 use crate::env::disk::{Keep, MemDisk};
 use crate::storage::{self, Keys, Opened, Options, Owner, Storage, StorageError};
 use crate::types::{ClusterId, EntryId, NodeId};
@@ -77,7 +77,7 @@ fn options() -> Options {
     Options { tail_bytes: 2_000, database_bytes: 5_000 }
 }
 
-fn open(disk: &MemDisk, drive: Drive) -> Storage {
+fn open(disk: &MemDisk, drive: WriterMode) -> Storage {
     match storage::open_on(Arc::new(disk.clone()), Some(OWNER), options(), drive).unwrap() {
         Opened::Healthy(storage) => storage,
         Opened::Quarantined { reason, .. } => panic!("quarantined: {reason}"),
@@ -141,7 +141,7 @@ fn is_covered(storage: &Storage, op: &Op) -> bool {
 /// Runs random operations until the power goes; returns what was asked, and how much of it was
 /// acknowledged.
 fn run_until_crash(disk: &MemDisk, start: &Seen, chance: &mut fastrand::Rng) -> (Vec<Op>, usize) {
-    let storage = open(disk, Drive::Pump);
+    let storage = open(disk, WriterMode::Pump);
     let log = storage.log.clone();
     assert!(Seen::of(&log) == *start);
     let acknowledged = Arc::new(Mutex::new(Vec::new()));
@@ -187,12 +187,12 @@ fn what_was_acknowledged_survives_any_crash() {
     for seed in 0..150 {
         let mut chance = fastrand::Rng::with_seed(seed);
         let (mut disk, mut seen) = (MemDisk::new(), Seen::default());
-        open(&disk, Drive::Pump);
+        open(&disk, WriterMode::Pump);
         for life in 0..6 {
             let (ops, good) = run_until_crash(&disk, &seen, &mut chance);
             let keep = [Keep::Nothing, Keep::Everything, Keep::Some][chance.usize(0..3)];
             disk = disk.crash(keep, chance.u64(..));
-            let found = Seen::of(&open(&disk, Drive::Pump).log);
+            let found = Seen::of(&open(&disk, WriterMode::Pump).log);
             let mut possible = vec![seen.clone()];
             for (number, op) in ops.iter().enumerate() {
                 let steps = possible.last().unwrap_or(&seen).steps(op);
@@ -216,7 +216,7 @@ fn what_was_acknowledged_survives_any_crash() {
 #[test]
 fn any_flipped_bit_is_harmless_repaired_or_quarantined() {
     let disk = MemDisk::new();
-    let log = open(&disk, Drive::Inline).log;
+    let log = open(&disk, WriterMode::Inline).log;
     let mut chance = fastrand::Rng::with_seed(1);
     let mut small = |index| Entry {
         id: EntryId { term: 1, node: NodeId(1), index },
@@ -227,7 +227,7 @@ fn any_flipped_bit_is_harmless_repaired_or_quarantined() {
     log.append(vec![entry(&mut fastrand::Rng::with_seed(3), 1, 60)], Box::new(|r| r.unwrap()));
     log.save_vote(Bytes::from_static(b"vote"), Box::new(|r| r.unwrap()));
     log.close();
-    let expected = Seen::of(&open(&disk, Drive::Pump).log);
+    let expected = Seen::of(&open(&disk, WriterMode::Pump).log);
     let disk = disk.crash(Keep::Everything, 0);
     let (mut healthy, mut quarantined) = (0, 0);
     for path in disk.paths() {
@@ -237,7 +237,7 @@ fn any_flipped_bit_is_harmless_repaired_or_quarantined() {
                 break;
             }
             let damaged = Arc::new(damaged);
-            match storage::open_on(damaged, Some(OWNER), options(), Drive::Pump).unwrap() {
+            match storage::open_on(damaged, Some(OWNER), options(), WriterMode::Pump).unwrap() {
                 Opened::Healthy(storage) => {
                     healthy += 1;
                     assert_eq!(Seen::of(&storage.log), expected, "bit {bit} of {path}");
@@ -252,7 +252,7 @@ fn any_flipped_bit_is_harmless_repaired_or_quarantined() {
 #[test]
 fn nothing_is_acknowledged_after_a_failed_sync() {
     let disk = MemDisk::new();
-    let log = open(&disk, Drive::Inline).log;
+    let log = open(&disk, WriterMode::Inline).log;
     let results = Arc::new(Mutex::new(Vec::new()));
     let push = |results: &Arc<Mutex<Vec<bool>>>| -> Done {
         let results = results.clone();
@@ -277,22 +277,22 @@ fn nothing_is_acknowledged_after_a_failed_sync() {
 #[test]
 fn what_a_failed_sync_left_in_memory_counts_once_it_is_on_the_disk() {
     let disk = MemDisk::new();
-    let log = open(&disk, Drive::Inline).log;
+    let log = open(&disk, WriterMode::Inline).log;
     let entry = |index| entry(&mut fastrand::Rng::with_seed(9), 1, index);
     log.append(vec![entry(0)], Box::new(|result| result.unwrap()));
     disk.fail_sync(true);
     log.append(vec![entry(1)], Box::new(|result| assert!(result.is_err())));
     log.close();
     let disk = disk.crash(Keep::Everything, 0);
-    let found = open(&disk, Drive::Inline).log.state().last;
+    let found = open(&disk, WriterMode::Inline).log.state().last;
     assert_eq!(found.unwrap().index, 1, "the test has lost its point");
-    assert_eq!(open(&disk.crash(Keep::Nothing, 0), Drive::Inline).log.state().last, found);
+    assert_eq!(open(&disk.crash(Keep::Nothing, 0), WriterMode::Inline).log.state().last, found);
 }
 
 #[test]
 fn a_full_disk_ends_the_log_and_what_was_acknowledged_is_there_when_it_is_opened_again() {
     let disk = MemDisk::new();
-    let log = open(&disk, Drive::Inline).log;
+    let log = open(&disk, WriterMode::Inline).log;
     let result = Arc::new(Mutex::new(None));
     let append = |log: &LogStore, index| {
         let told = result.clone();
@@ -307,14 +307,14 @@ fn a_full_disk_ends_the_log_and_what_was_acknowledged_is_there_when_it_is_opened
     disk.fill(None);
     assert!(append(&log, 5).unwrap_err().is_full(), "there is no going on");
     log.close();
-    let again = open(&disk, Drive::Inline).log;
+    let again = open(&disk, WriterMode::Inline).log;
     assert_eq!(again.state().last.unwrap().index, 3);
     append(&again, 4).unwrap();
 }
 
 #[test]
 fn a_hole_is_refused_in_its_turn() {
-    let log = open(&MemDisk::new(), Drive::Inline).log;
+    let log = open(&MemDisk::new(), WriterMode::Inline).log;
     let entry = |index| entry(&mut fastrand::Rng::with_seed(9), 1, index);
     log.append(vec![entry(0)], Box::new(|result| assert!(result.is_ok())));
     let refused = |result: Result<(), StorageError>| {
@@ -329,7 +329,7 @@ fn a_hole_is_refused_in_its_turn() {
 #[test]
 fn many_appends_share_one_sync() {
     let disk = MemDisk::new();
-    let log = open(&disk, Drive::Pump).log;
+    let log = open(&disk, WriterMode::Pump).log;
     let before = disk.syncs();
     for index in 0..100 {
         let id = EntryId { term: 1, node: NodeId(1), index };
@@ -341,7 +341,7 @@ fn many_appends_share_one_sync() {
 
 #[test]
 fn a_callback_may_submit() {
-    let log = open(&MemDisk::new(), Drive::Inline).log;
+    let log = open(&MemDisk::new(), WriterMode::Inline).log;
     let (again, id) = (log.clone(), EntryId { term: 1, node: NodeId(1), index: 0 });
     let done = move |result: Result<(), StorageError>| {
         result.unwrap();

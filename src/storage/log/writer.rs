@@ -6,13 +6,13 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::medium::Medium;
+use super::medium::Backend;
 use super::record::{self, Assembler, Header, Packer, Record};
 use super::store::{Op, Shared};
 use super::{Done, Entry};
 use crate::planted::{Bug, planted};
 use crate::storage::error::StorageError;
-use crate::storage::fault::Fault;
+use crate::storage::fault::FormatError;
 use crate::storage::register::Register;
 use crate::types::EntryId;
 
@@ -28,7 +28,7 @@ pub struct Registers {
 
 /// How far the log is known to be durable.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Mark {
+pub struct HighWaterMark {
     /// One more than the index of the last entry.
     pub end: u64,
     /// Checksum of the record that ends there, which is that of all before it, too. So an old copy
@@ -48,7 +48,7 @@ impl Registers {
     }
 
     /// The high-water mark: entries below it were durable.
-    pub fn read_mark(&self) -> Result<Mark, StorageError> {
+    pub fn read_mark(&self) -> Result<HighWaterMark, StorageError> {
         read_mark(self.mark.value())
     }
 
@@ -64,7 +64,7 @@ impl Registers {
         self.mark.write_both(&end.to_le_bytes())
     }
 
-    fn raise_mark(&mut self, mark: Mark) -> Result<(), StorageError> {
+    fn raise_mark(&mut self, mark: HighWaterMark) -> Result<(), StorageError> {
         let mut bytes = mark.end.to_le_bytes().to_vec();
         bytes.extend(mark.chain.iter().flat_map(|chain| chain.to_le_bytes()));
         self.mark.write_next(&bytes)
@@ -79,8 +79,8 @@ pub fn read_floor(value: Option<&Bytes>) -> Result<Option<EntryId>, StorageError
 }
 
 /// The high-water mark that a register's value stands for.
-pub fn read_mark(value: Option<&Bytes>) -> Result<Mark, StorageError> {
-    let Some(value) = value else { return Ok(Mark::default()) };
+pub fn read_mark(value: Option<&Bytes>) -> Result<HighWaterMark, StorageError> {
+    let Some(value) = value else { return Ok(HighWaterMark::default()) };
     let damaged =
         || StorageError::corrupt("register mark", format!("it has {} bytes", value.len()));
     let (end, chain) = value.split_first_chunk().ok_or_else(damaged)?;
@@ -88,7 +88,7 @@ pub fn read_mark(value: Option<&Bytes>) -> Result<Mark, StorageError> {
         [] => None,
         chain => Some(u32::from_le_bytes(chain.try_into().map_err(|_| damaged())?)),
     };
-    Ok(Mark { end: u64::from_le_bytes(*end), chain })
+    Ok(HighWaterMark { end: u64::from_le_bytes(*end), chain })
 }
 
 /// See the module. After the first failure every operation fails.
@@ -98,12 +98,12 @@ pub struct Writer<M> {
     registers: Registers,
     packer: Packer,
     /// The mark as saved, and as it may be saved.
-    saved: Mark,
-    synced: Mark,
+    saved: HighWaterMark,
+    synced: HighWaterMark,
     failed: Option<StorageError>,
 }
 
-impl<M: Medium> Writer<M> {
+impl<M: Backend> Writer<M> {
     /// A writer that continues a recovered log: `chain` is the checksum of its last record, `end`
     /// one more than its last index.
     pub(super) fn new(
@@ -116,7 +116,7 @@ impl<M: Medium> Writer<M> {
         let saved = registers.read_mark()?;
         shared.lock().medium_bytes = medium.bytes();
         let packer = Packer { chain };
-        let found = Mark { end, chain: Some(chain) };
+        let found = HighWaterMark { end, chain: Some(chain) };
         let synced = if end > saved.end { found } else { saved };
         Ok(Writer { shared, medium, registers, packer, saved, synced, failed: None })
     }
@@ -151,7 +151,7 @@ impl<M: Medium> Writer<M> {
         }
     }
 
-    /// See [`Medium::tidy`].
+    /// See [`Backend::tidy`].
     pub(super) fn tidy(&mut self) {
         self.medium.tidy();
     }
@@ -183,7 +183,7 @@ impl<M: Medium> Writer<M> {
             writer.shared.check_place()
         });
         if let (Ok(()), Some(last)) = (&result, batch.entries.last()) {
-            self.synced = Mark { end: last.id.index + 1, chain: Some(self.packer.chain) };
+            self.synced = HighWaterMark { end: last.id.index + 1, chain: Some(self.packer.chain) };
             let mut inside = self.shared.lock();
             inside.tail.set_durable(batch.epoch, last.id.index);
             inside.medium_bytes = self.medium.bytes();
@@ -212,7 +212,7 @@ impl<M: Medium> Writer<M> {
 
     fn truncate(&mut self, after: Option<u64>) -> Result<(), StorageError> {
         let end = after.map_or(0, |index| index + 1);
-        let lowered = Mark { end, chain: None };
+        let lowered = HighWaterMark { end, chain: None };
         if self.saved.end > end {
             self.registers.set_mark(end)?;
             self.saved = lowered;
@@ -234,8 +234,8 @@ impl<M: Medium> Writer<M> {
     /// How to end the log with entry `index`: the checksum of the record that ends there, or what
     /// to put in place of the one that goes on beyond.
     fn cut(&self, index: u64) -> Result<(u32, Option<(Packer, Record)>), StorageError> {
-        let damaged = |fault: Fault| fault.of(format!("log entry {index}"));
-        let mut found: Option<Result<(Header, Vec<Entry>), Fault>> = None;
+        let damaged = |fault: FormatError| fault.of(format!("log entry {index}"));
+        let mut found: Option<Result<(Header, Vec<Entry>), FormatError>> = None;
         let mut assembler = Assembler::default();
         self.medium.reader().read(index, &mut |bytes| {
             let read = record::check(&bytes).and_then(|header| {
@@ -283,7 +283,7 @@ impl<M: Medium> Writer<M> {
     /// Raises the mark to what was durable; there is no way on from here.
     fn lose(&mut self, end: u64) -> Result<(), StorageError> {
         self.registers.set_mark(end)?;
-        self.saved = Mark { end, chain: None };
+        self.saved = HighWaterMark { end, chain: None };
         let had = self.synced.end;
         Err(StorageError::corrupt(
             "the log",

@@ -5,7 +5,7 @@ use proptest::prelude::*;
 
 use super::script::{Seen, keys, needed_from, open, open_damaged, payload, run, steps};
 use crate::env::disk::{Disk, Keep, MemDisk};
-use crate::storage::{Opened, Patient, Storage, StorageError};
+use crate::storage::{CorruptFile, Opened, Storage, StorageError};
 
 /// A store after its life, what it holds, and how its disk was before each step.
 struct Origin {
@@ -77,7 +77,7 @@ fn check_events(storage: &Storage, context: &str) {
 fn mend(storage: &Storage, context: &str) {
     scrub(storage);
     for patient in storage.events.examine().unwrap() {
-        let Patient::Segment(wounded) = patient else {
+        let CorruptFile::Segment(wounded) = patient else {
             panic!("{context}: a damaged snapshot was opened");
         };
         assert!(wounded.lost.iter().all(|lost| lost.is(&payload(lost.key))), "{context}");

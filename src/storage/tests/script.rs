@@ -7,10 +7,10 @@ use bytes::Bytes;
 
 use crate::env::disk::MemDisk;
 use crate::storage::{
-    Done, Drive, Entry, EventStore, LogStore, Opened, Options, Owner, Pinned, Storage,
-    StorageError, open_on,
+    Done, Entry, EventStore, LogStore, Opened, Options, Owner, Pinned, Storage, StorageError,
+    WriterMode, open_on,
 };
-use crate::types::{ClusterId, EntryId, Event, LaneId, NodeId, Payload, PayloadKey, Stamp};
+use crate::types::{ClusterId, EntryId, Event, LaneId, NodeId, Payload, PayloadKey, Timestamp};
 
 pub const OWNER: Owner = Owner { cluster: ClusterId(7), node: NodeId(1) };
 /// Small enough that files of the log roll and entries leave memory.
@@ -153,7 +153,7 @@ impl Seen {
 
 /// Opens the store; a crash alone never leaves one that is quarantined.
 pub fn open(disk: &MemDisk) -> Result<Storage, StorageError> {
-    match open_on(Arc::new(disk.clone()), Some(OWNER), OPTIONS, Drive::Inline)? {
+    match open_on(Arc::new(disk.clone()), Some(OWNER), OPTIONS, WriterMode::Inline)? {
         Opened::Healthy(storage) => Ok(storage),
         Opened::Quarantined { reason, .. } => panic!("quarantined by a crash: {reason}"),
     }
@@ -161,7 +161,7 @@ pub fn open(disk: &MemDisk) -> Result<Storage, StorageError> {
 
 /// Opens a store that may be damaged.
 pub fn open_damaged(disk: &MemDisk) -> Result<Opened, StorageError> {
-    open_on(Arc::new(disk.clone()), Some(OWNER), OPTIONS, Drive::Inline)
+    open_on(Arc::new(disk.clone()), Some(OWNER), OPTIONS, WriterMode::Inline)
 }
 
 /// Does one step; an error is that of the step, or of the log.
@@ -214,7 +214,7 @@ pub fn payload(key: PayloadKey) -> Payload {
     let body = vec![key.position as u8; 50 + key.index as usize % 40];
     let event = Event::of_body(body).encode().unwrap();
     let lane = LaneId { index: 3, position: 1 };
-    Payload { lane, sequence: key.index, accepted: Stamp(key.index), event }
+    Payload { lane, sequence: key.index, accepted: Timestamp(key.index), event }
 }
 
 fn build(events: &EventStore, last: EntryId, from: u64) -> Result<(), StorageError> {
@@ -240,7 +240,7 @@ fn install(events: &EventStore, last: EntryId) -> Result<(), StorageError> {
     let peer_disk = MemDisk::new();
     // A peer of its own for each: names of files are unique in a cluster.
     let owner = Owner { node: NodeId(last.index), ..OWNER };
-    let opened = open_on(Arc::new(peer_disk), Some(owner), OPTIONS, Drive::Inline).unwrap();
+    let opened = open_on(Arc::new(peer_disk), Some(owner), OPTIONS, WriterMode::Inline).unwrap();
     let peer = opened.healthy().unwrap().events;
     build(&peer, last, last.index - 3).unwrap();
     let pinned = peer.pin().unwrap();

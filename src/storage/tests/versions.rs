@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::script::{open_damaged, run, steps};
 use crate::env::disk::{Disk, Keep, MemDisk};
-use crate::storage::{FileInfo, Look, Opened, StorageError};
+use crate::storage::{FileInfo, Inspector, Opened, StorageError};
 
 fn origin() -> MemDisk {
     let disk = MemDisk::new();
@@ -142,7 +142,7 @@ fn every_kind_of_file_of_a_newer_build_is_refused_and_left_alone() {
         assert!(text.contains(what) && text.contains("use that build"), "{what}: {text}");
         assert!(content(&disk) == before, "{what}: something was changed");
         // Who only looks does not take it for damage either.
-        let looked = Look::open_on(Arc::new(disk.clone())).and_then(|look| {
+        let looked = Inspector::open_on(Arc::new(disk.clone())).and_then(|look| {
             look.events()?;
             look.log(&mut |_| std::ops::ControlFlow::Continue(()))
         });

@@ -1,7 +1,7 @@
 use proptest::prelude::*;
 
 use super::*;
-use crate::types::{Backoff, ChannelSet, Name, Property, Qos, TypePattern};
+use crate::types::{ChannelSet, Name, Property, Qos, RedeliveryDelays, TypePattern};
 
 const NOON: u64 = 1_801_396_800_000;
 
@@ -190,7 +190,7 @@ proptest! {
     #[test]
     fn no_text_panics_and_what_is_accepted_is_valid(text in near_values(), now in any::<u64>()) {
         let _ = (millis(&text), size(&text), flag(&text), moment(&text, now));
-        let _ = (text.parse::<ChannelSet>(), text.parse::<TypePattern>(), text.parse::<Backoff>());
+        let _ = (text.parse::<ChannelSet>(), text.parse::<TypePattern>(), text.parse::<RedeliveryDelays>());
         if let Ok(normal) = address(&text, 7400) {
             prop_assert_eq!(address(&normal, 1), Ok(normal));
         }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::types::{ClusterId, Name, NodeId, Qos, Subscription, Way};
+use crate::types::{ClusterId, Direction, Name, NodeId, Qos, Subscription};
 
 /// A bridge: how it is defined, and how it fares.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -61,7 +61,7 @@ pub struct BridgeReport {
 /// One leg of a bridge.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct LegReport {
-    pub way: Way,
+    pub way: Direction,
     /// The channel here.
     pub local: Name,
     /// The channel at the peer.

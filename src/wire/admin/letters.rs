@@ -6,7 +6,7 @@ use crate::types::{Name, Rejection, Seq, SeqRange};
 
 /// What became of the dead letters of a channel.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct LetterLedger {
+pub struct DeadLetterLedger {
     /// The channel they lie in.
     pub dead_channel: Name,
     /// Dead letters that are there, and …
@@ -23,15 +23,15 @@ pub struct LetterLedger {
 
 /// Answer of `dead ls`: dead letters of a channel, oldest first.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct LetterList {
+pub struct DeadLetterList {
     #[serde(flatten)]
-    pub ledger: LetterLedger,
-    pub letters: Vec<LetterReport>,
+    pub ledger: DeadLetterLedger,
+    pub letters: Vec<DeadLetterReport>,
 }
 
 /// A dead letter: not its event, only what is known of it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct LetterReport {
+pub struct DeadLetterReport {
     /// Its sequence in the dead-letter channel, by which it is replayed or dropped.
     pub seq: Seq,
     /// The channel that it comes from; `None`: that one was deleted.
@@ -55,9 +55,9 @@ pub struct LetterReport {
 
 /// Answer of `dead show`: a dead letter with its event.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct LetterShown {
+pub struct DeadLetterDetail {
     #[serde(flatten)]
-    pub letter: LetterReport,
+    pub letter: DeadLetterReport,
     /// The lane it was published on.
     pub lane: String,
     /// Its sequence on that lane.
@@ -69,7 +69,7 @@ pub struct LetterShown {
 /// What happened to dead letters that follow each other.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum LetterResult {
+pub enum DeadLetterResult {
     Replayed,
     Dropped,
     /// There are no such letters, or not any more.
@@ -80,8 +80,8 @@ pub enum LetterResult {
 
 /// What became of some of the dead letters that were named.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct LetterOutcome {
-    pub result: LetterResult,
+pub struct DeadLetterOutcome {
+    pub result: DeadLetterResult,
     pub letters: SeqRange,
     /// Where they were replayed to; `None` if they were not.
     pub channel: Option<Name>,
@@ -92,29 +92,29 @@ pub struct LetterOutcome {
 
 /// Answer of `dead replay` and `dead drop`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct LettersDone {
+pub struct DeadLettersDone {
     pub dead_channel: Name,
     pub replayed: u64,
     pub dropped: u64,
     pub unknown: u64,
     pub refused: u64,
-    pub outcomes: Vec<LetterOutcome>,
+    pub outcomes: Vec<DeadLetterOutcome>,
 }
 
-impl LettersDone {
+impl DeadLettersDone {
     /// Nothing done yet.
-    pub fn new(dead_channel: Name) -> LettersDone {
+    pub fn new(dead_channel: Name) -> DeadLettersDone {
         let outcomes = Vec::new();
-        LettersDone { dead_channel, replayed: 0, dropped: 0, unknown: 0, refused: 0, outcomes }
+        DeadLettersDone { dead_channel, replayed: 0, dropped: 0, unknown: 0, refused: 0, outcomes }
     }
 
     /// Counts one more outcome.
-    pub fn add(&mut self, outcome: LetterOutcome) {
+    pub fn add(&mut self, outcome: DeadLetterOutcome) {
         let count = match outcome.result {
-            LetterResult::Replayed => &mut self.replayed,
-            LetterResult::Dropped => &mut self.dropped,
-            LetterResult::Unknown => &mut self.unknown,
-            LetterResult::Refused => &mut self.refused,
+            DeadLetterResult::Replayed => &mut self.replayed,
+            DeadLetterResult::Dropped => &mut self.dropped,
+            DeadLetterResult::Unknown => &mut self.unknown,
+            DeadLetterResult::Refused => &mut self.refused,
         };
         *count = count.saturating_add(outcome.letters.len());
         self.outcomes.push(outcome);

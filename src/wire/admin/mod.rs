@@ -22,12 +22,13 @@ pub use clusters::{
     BridgeLag, ClusterChange, ClusterEntry, ClusterList, ClusterNode, ClusterReport,
 };
 pub use letters::{
-    LetterLedger, LetterList, LetterOutcome, LetterReport, LetterResult, LetterShown, LettersDone,
+    DeadLetterDetail, DeadLetterLedger, DeadLetterList, DeadLetterOutcome, DeadLetterReport,
+    DeadLetterResult, DeadLettersDone,
 };
 pub use quality::{
-    AdminChanged, AdminList, AdminReport, Cut, OfferedType, OfferedTypes, Origin, PropertyRange,
-    PropertyReport, PropertyValue, ProxyCreated, ProxyWish, QosFault, QosReport, QosSet,
-    QosValidation, QosWish, Subscribed, Suspension, Target, qos_wish, read_wish, unit,
+    AdminChanged, AdminList, AdminReport, Cut, OfferedType, OfferedTypes, PropertyRange,
+    PropertyReport, PropertyValue, ProxyCreated, ProxySpec, QosFault, QosReport, QosSet, QosSource,
+    QosSpec, QosValidation, Subscribed, Suspension, Target, qos_wish, read_wish, unit,
 };
 pub use service::{AdminService, AdminServiceClient, AdminServiceRequest, AdminServiceResponse};
 pub use transport::{client_transport, server_transport};
@@ -35,4 +36,14 @@ pub use values::{
     Answer, Audit, BackupBegun, BackupFile, BackupPiece, BackupPlan, ChannelEntry, ChannelList,
     ChannelReport, ClusterInfo, ClusterStatus, Joined, LaneReport, Member, MemberEntry, Members,
     NodeAudit, NodeReport, ProxyReport, Role, SnapshotReport, Suppliers, Transferred, Turns,
+};
+
+// Former names, for programs that use them.
+#[doc(hidden)]
+pub use self::{
+    DeadLetterDetail as LetterShown, DeadLetterLedger as LetterLedger,
+    DeadLetterList as LetterList, DeadLetterOutcome as LetterOutcome,
+    DeadLetterReport as LetterReport, DeadLetterResult as LetterResult,
+    DeadLettersDone as LettersDone, ProxySpec as ProxyWish, QosSource as Origin,
+    QosSpec as QosWish,
 };

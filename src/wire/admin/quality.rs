@@ -83,10 +83,10 @@ impl fmt::Display for Target {
 
 /// Names of properties and their values, as people write them; the value `inherit` takes away what
 /// is set. Words, so that a node can say what is wrong with those it does not know.
-pub type QosWish = BTreeMap<String, String>;
+pub type QosSpec = BTreeMap<String, String>;
 
 /// The wish for what is set.
-pub fn qos_wish(changes: &[QosChange]) -> QosWish {
+pub fn qos_wish(changes: &[QosChange]) -> QosSpec {
     let text = |(property, value): &QosChange| {
         let spec = property.spec();
         let value = value.map_or_else(|| "inherit".to_string(), |value| spec.domain.show(value));
@@ -96,7 +96,7 @@ pub fn qos_wish(changes: &[QosChange]) -> QosWish {
 }
 
 /// The changes that a wish asks for at this level, or everything that is wrong with it.
-pub fn read_wish(level: Level, wish: &QosWish) -> Result<Vec<QosChange>, Vec<QosFault>> {
+pub fn read_wish(level: Level, wish: &QosSpec) -> Result<Vec<QosChange>, Vec<QosFault>> {
     let (mut changes, mut faults) = (Vec::new(), Vec::new());
     for (name, value) in wish {
         match read_property(level, name, value) {
@@ -198,7 +198,7 @@ impl fmt::Display for PropertyValue {
 /// Where a value comes from.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Origin {
+pub enum QosSource {
     /// Nobody set it.
     Default,
     Channel,
@@ -208,16 +208,16 @@ pub enum Origin {
     Lane,
 }
 
-impl Origin {
+impl QosSource {
     /// The stable name used in JSON and tables.
     pub fn as_str(self) -> &'static str {
         match self {
-            Origin::Default => "default",
-            Origin::Channel => "channel",
-            Origin::Admin => "admin",
-            Origin::Proxy => "proxy",
-            Origin::SupplierAdmin => "supplier admin",
-            Origin::Lane => "lane",
+            QosSource::Default => "default",
+            QosSource::Channel => "channel",
+            QosSource::Admin => "admin",
+            QosSource::Proxy => "proxy",
+            QosSource::SupplierAdmin => "supplier admin",
+            QosSource::Lane => "lane",
         }
     }
 }
@@ -230,11 +230,11 @@ pub struct PropertyReport {
     pub own: Option<PropertyValue>,
     /// What holds if nothing is set here.
     pub inherited: PropertyValue,
-    pub inherited_from: Origin,
+    pub inherited_from: QosSource,
     pub default: PropertyValue,
     /// What holds.
     pub effective: PropertyValue,
-    pub effective_from: Origin,
+    pub effective_from: QosSource,
     /// The values that it can have, in words.
     pub allowed: String,
     /// Of numbers; may be empty.
@@ -303,7 +303,7 @@ pub struct QosValidation {
 
 impl QosValidation {
     /// What there is to say of a wish at this level.
-    pub fn new(level: Level, wish: &QosWish) -> QosValidation {
+    pub fn new(level: Level, wish: &QosSpec) -> QosValidation {
         let errors = read_wish(level, wish).err().unwrap_or_default();
         let settable = Property::all().iter().filter(|spec| spec.levels.contains(&level));
         let range = |property: Property| PropertyRange {
@@ -362,7 +362,7 @@ pub struct AdminChanged {
 
 /// A durable proxy to be created.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ProxyWish {
+pub struct ProxySpec {
     pub name: Name,
     /// Where it begins; of no matter to one that exists.
     #[serde(default)]
@@ -371,7 +371,7 @@ pub struct ProxyWish {
     #[serde(default)]
     pub admin: Option<Name>,
     #[serde(default)]
-    pub qos: QosWish,
+    pub qos: QosSpec,
     /// The types of events that it wants; none named: all, or whatever an existing one wants.
     #[serde(default)]
     pub types: Subscription,

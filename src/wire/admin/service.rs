@@ -2,17 +2,17 @@
 
 use super::bridges::{BridgeChange, BridgeList, BridgeRemoved, BridgeReport};
 use super::clusters::{ClusterChange, ClusterList, ClusterReport};
-use super::letters::{LetterList, LetterShown, LettersDone};
+use super::letters::{DeadLetterDetail, DeadLetterList, DeadLettersDone};
 use super::quality::{
-    AdminChanged, AdminList, OfferedTypes, ProxyCreated, ProxyWish, QosReport, QosSet,
-    QosValidation, QosWish, Subscribed, Suspension, Target,
+    AdminChanged, AdminList, OfferedTypes, ProxyCreated, ProxySpec, QosReport, QosSet, QosSpec,
+    QosValidation, Subscribed, Suspension, Target,
 };
 use super::values::{
     Answer, Audit, BackupBegun, BackupPiece, BackupPlan, ChannelList, ChannelReport, ClusterInfo,
     ClusterStatus, Joined, Member, Members, NodeAudit, NodeReport, Transferred,
 };
 use crate::types::{
-    BridgeWish, Name, NodeId, Rejection, Seq, SeqRanges, Side, Subscription, TokenDigest,
+    BridgeSpec, Name, NodeId, Rejection, Seq, SeqRanges, Side, Subscription, TokenDigest,
     TypePattern,
 };
 
@@ -67,7 +67,7 @@ pub trait AdminService {
     async fn channel(name: Name) -> Result<Answer<ChannelReport>, Rejection>;
 
     /// Creates a channel, and sets this for it.
-    async fn create_channel(name: Name, qos: QosWish) -> Result<Answer<ChannelReport>, Rejection>;
+    async fn create_channel(name: Name, qos: QosSpec) -> Result<Answer<ChannelReport>, Rejection>;
 
     /// Removes a channel with all its events and proxies; answers what it was.
     async fn remove_channel(name: Name) -> Result<Answer<ChannelReport>, Rejection>;
@@ -80,12 +80,12 @@ pub trait AdminService {
     async fn qos(target: Target) -> Result<Answer<QosReport>, Rejection>;
 
     /// Sets properties, or inherits them again; all of it, or nothing if a part of it cannot be.
-    async fn set_qos(target: Target, wish: QosWish) -> Result<Answer<QosSet>, Rejection>;
+    async fn set_qos(target: Target, wish: QosSpec) -> Result<Answer<QosSet>, Rejection>;
 
     /// Whether [`set_qos`](AdminService::set_qos) would be accepted. Changes nothing.
     async fn validate_qos(
         target: Target,
-        wish: QosWish,
+        wish: QosSpec,
     ) -> Result<Answer<QosValidation>, Rejection>;
 
     /// The admins of a channel, of both sides.
@@ -96,7 +96,7 @@ pub trait AdminService {
         channel: Name,
         side: Side,
         name: Name,
-        qos: QosWish,
+        qos: QosSpec,
         types: Subscription,
     ) -> Result<Answer<AdminChanged>, Rejection>;
 
@@ -110,7 +110,7 @@ pub trait AdminService {
     /// Creates a durable proxy; one that exists as asked for is answered as it is.
     async fn create_proxy(
         channel: Name,
-        wish: ProxyWish,
+        wish: ProxySpec,
     ) -> Result<Answer<ProxyCreated>, Rejection>;
 
     /// Suspends an admin, a proxy or a lane, or ends that: what is suspended delivers nothing, or
@@ -149,10 +149,10 @@ pub trait AdminService {
         channel: Name,
         from: Seq,
         limit: u32,
-    ) -> Result<Answer<LetterList>, Rejection>;
+    ) -> Result<Answer<DeadLetterList>, Rejection>;
 
     /// A dead letter with its event.
-    async fn dead_letter(channel: Name, seq: Seq) -> Result<Answer<LetterShown>, Rejection>;
+    async fn dead_letter(channel: Name, seq: Seq) -> Result<Answer<DeadLetterDetail>, Rejection>;
 
     /// Makes dead letters events of the channel they come from again, for the proxy that gave them
     /// up or for all. Harmless to repeat.
@@ -160,10 +160,10 @@ pub trait AdminService {
         channel: Name,
         sequences: SeqRanges,
         to_all: bool,
-    ) -> Result<Answer<LettersDone>, Rejection>;
+    ) -> Result<Answer<DeadLettersDone>, Rejection>;
 
     /// Defines a bridge to another cluster.
-    async fn define_bridge(name: Name, wish: BridgeWish)
+    async fn define_bridge(name: Name, wish: BridgeSpec)
     -> Result<Answer<BridgeReport>, Rejection>;
 
     /// All bridges, by name.
@@ -182,7 +182,7 @@ pub trait AdminService {
     async fn drop_letters(
         channel: Name,
         sequences: SeqRanges,
-    ) -> Result<Answer<LettersDone>, Rejection>;
+    ) -> Result<Answer<DeadLettersDone>, Rejection>;
 
     /// The clusters that exchange events through this one.
     async fn clusters() -> Result<Answer<ClusterList>, Rejection>;

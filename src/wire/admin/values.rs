@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{AdminReport, BridgeReport, LetterLedger};
+use super::{AdminReport, BridgeReport, DeadLetterLedger};
 use crate::types::{
     ChannelId, ClusterId, Name, NodeId, ProxyId, Qos, Seq, Side, Subscription, Tenure,
 };
@@ -207,7 +207,7 @@ pub struct ChannelReport {
     pub subscriber_turns: Turns,
     /// What its consumers gave up, and what became of it; `None`: nothing yet.
     #[serde(default)]
-    pub dead_letters: Option<LetterLedger>,
+    pub dead_letters: Option<DeadLetterLedger>,
     pub proxies: Vec<ProxyReport>,
     /// Its events are in the leader's memory alone; the numbers are those of this tenure.
     #[serde(default)]

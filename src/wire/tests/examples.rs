@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use crate::types::{
     ClusterId, Code, Event, EventBytes, LaneId, Lease, Name, NodeId, Opener, Outcome, Property,
-    ProxyId, Qos, Rejection, SeqRange, SeqRanges, Stamp, Start, Subscription, Tenure,
+    ProxyId, Qos, Rejection, SeqRange, SeqRanges, Start, Subscription, Tenure, Timestamp,
 };
 use crate::wire::*;
 
@@ -127,10 +127,10 @@ pub fn delivery(body: &'static str) -> Delivery {
         delivery: 1,
         maybe_redelivered: false,
         fencing: 0,
-        accepted: Stamp(1_700_000_000_000_000),
+        accepted: Timestamp(1_700_000_000_000_000),
         dead_letter: None,
         settled_below: 0,
-        now: Stamp(0),
+        now: Timestamp(0),
         pending: 0,
         event: event(body),
     }
@@ -186,7 +186,7 @@ pub fn server() -> Vec<(&'static str, ServerMessage)> {
         ("poll", Poll { lane: LANE, epoch: 1, poll: 2, most: 300 }.into()),
         ("failed", Failed { request: 4, rejection: busy.clone() }.into()),
         ("backlog", {
-            let (settled_below, pending, now) = (10, 300, Stamp(7));
+            let (settled_below, pending, now) = (10, 300, Timestamp(7));
             let (ack_wait_ms, spared_bytes) = (30_000, 5);
             Backlog { consumer: 9, settled_below, pending, now, ack_wait_ms, spared_bytes }.into()
         }),

@@ -6,7 +6,7 @@ use proptest::prelude::*;
 use super::examples;
 use crate::types::{
     Code, Event, LaneId, Lease, Name, Opener, Outcome, Property, ProxyId, Qos, Rejection, SeqRange,
-    SeqRanges, Stamp, Start, Subscription, Tenure, TokenDigest, TypePattern,
+    SeqRanges, Start, Subscription, Tenure, Timestamp, TokenDigest, TypePattern,
 };
 use crate::wire::*;
 
@@ -179,7 +179,7 @@ fn delivery() -> impl Strategy<Value = Delivery> {
         .prop_map(|body| Event::of_body(body).encode().unwrap());
     (numbers, lane(), any::<bool>(), prop::option::of(letter), event).prop_map(
         |((seq, sequence, delivery, accepted), lane, maybe_redelivered, dead_letter, event)| {
-            let accepted = Stamp(accepted);
+            let accepted = Timestamp(accepted);
             Delivery {
                 seq,
                 tenure: Tenure(0),
@@ -191,7 +191,7 @@ fn delivery() -> impl Strategy<Value = Delivery> {
                 accepted,
                 dead_letter,
                 settled_below: 0,
-                now: Stamp(0),
+                now: Timestamp(0),
                 pending: 0,
                 event,
             }

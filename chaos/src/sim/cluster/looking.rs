@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 
-use aqueduct::bridge::Progress;
+use aqueduct::bridge::BridgeStatus;
 use aqueduct::consensus::Replica;
 use aqueduct::delivery::ProxyStats;
 use aqueduct::storage::LogStore;
@@ -23,7 +23,7 @@ impl Cluster {
     }
 
     /// How a bridge fares, if the leader runs it.
-    pub fn bridge_progress(&self, bridge: BridgeId) -> Option<Progress> {
+    pub fn bridge_progress(&self, bridge: BridgeId) -> Option<BridgeStatus> {
         let of = |host: &mut Host| match &host.state {
             State::Up(process) => Some(process.bridges.clone()),
             _ => None,

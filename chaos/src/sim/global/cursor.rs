@@ -8,7 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use aqueduct::consensus::Replica;
-use aqueduct::types::{ClusterId, Name, ProxyId, Route, Seq, Stamp, Way};
+use aqueduct::types::{ClusterId, Direction, Name, ProxyId, Route, Seq, Timestamp};
 
 use super::plan::Plan;
 use super::world::{World, name};
@@ -48,7 +48,8 @@ impl Cursors {
         for number in 1..world.clusters.len() {
             let bridge = world.bridge(number);
             legs.extend(bridge.wish().legs.iter().map(|leg| {
-                let (from, to) = if leg.way == Way::Export { (number, 0) } else { (0, number) };
+                let (from, to) =
+                    if leg.way == Direction::Export { (number, 0) } else { (0, number) };
                 let (proxy, channel) = (bridge.proxy_name(leg), leg.source().clone());
                 Leg {
                     from,
@@ -117,7 +118,8 @@ impl Leg {
         if floor <= self.seen {
             return;
         }
-        let mut route = Route { path, proxy, seq: 0, floor: 0, accepted: Stamp(0), first: None };
+        let mut route =
+            Route { path, proxy, seq: 0, floor: 0, accepted: Timestamp(0), first: None };
         let at = now().as_micros() as u64;
         there.read(|machine| {
             // Bridges here join channels of one name.

@@ -4,7 +4,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use aqueduct::client::{LaneChoice, SubscribeOptions};
-use aqueduct::env::{Publisher, Runtime, watch};
+use aqueduct::env::{Runtime, WatchSender, watch};
 use aqueduct::types::{Code, Name, Rejection};
 use openraft_rt::AsyncRuntime;
 use openraft_rt_sim::SimRuntime;
@@ -120,7 +120,7 @@ fn look(world: &World) -> Arc<Mutex<Cursors>> {
 
 /// Who publishes and who reads.
 struct Traffic {
-    stop: Publisher<bool>,
+    stop: WatchSender<bool>,
     /// By cluster; `None` while its supplier is at work.
     published: Vec<Arc<Mutex<Option<Published>>>>,
     readers: Vec<Reader>,

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use aqueduct::bridge::Progress;
+use aqueduct::bridge::BridgeStatus;
 use aqueduct::client::{Client, Options};
 use aqueduct::machine::{Bridge, Command, Machine, Target};
 use aqueduct::transport::Net;
 use aqueduct::types::{
-    BridgeWish, Code, Leg, Name, Property, Rejection, Subscription, TypePattern, Way,
+    BridgeSpec, Code, Direction, Leg, Name, Property, Rejection, Subscription, TypePattern,
 };
 
 use super::plan::{Cargo, Member, Plan};
@@ -103,12 +103,12 @@ impl World {
             let (local, remote) = (Name::default_channel(), Name::default_channel());
             Some(Leg { way, local, remote, types: Subscription::from_iter(patterns) })
         };
-        let legs = [leg(Way::Export, member.exports), leg(Way::Import, member.imports)];
-        let wish = BridgeWish {
+        let legs = [leg(Direction::Export, member.exports), leg(Direction::Import, member.imports)];
+        let wish = BridgeSpec {
             tag: number as u64,
             servers: self.clusters[0].servers(),
             legs: legs.into_iter().flatten().collect(),
-            ..BridgeWish::default()
+            ..BridgeSpec::default()
         };
         let name = Name::new(BRIDGE).map_err(|error| error.to_string())?;
         let command = Command::DefineBridge { name: name.clone(), wish: Box::new(wish) };
@@ -131,7 +131,7 @@ impl World {
     }
 
     /// How the bridge of a member fares, as far as anybody knows.
-    pub fn progress(&self, number: usize) -> Option<Progress> {
+    pub fn progress(&self, number: usize) -> Option<BridgeStatus> {
         self.clusters[number].bridge_progress(self.bridge(number).id())
     }
 
@@ -142,7 +142,7 @@ impl World {
         let Some(leader) = global.leader().and_then(|slot| global.replica(slot)) else {
             return false;
         };
-        bridge.wish().legs.iter().filter(|leg| leg.way == Way::Import).all(|leg| {
+        bridge.wish().legs.iter().filter(|leg| leg.way == Direction::Import).all(|leg| {
             let proxy = bridge.proxy_name(leg);
             leader.read(|machine| {
                 machine.channel_by_name(leg.source()).is_some_and(|at| at.proxy(&proxy).is_some())

@@ -1,6 +1,6 @@
 //! A lane that is polled: what it was asked for, and the end of an answer.
 
-use super::{Lane, LaneIdentity, Say};
+use super::{Lane, LaneIdentity, LaneOutput};
 
 /// A poll of the server. It counts on the connection over which it came.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -56,12 +56,12 @@ impl Lane {
     }
 
     /// Says that all events for a poll have left, when they have.
-    pub(super) fn say_polled(&mut self) -> Option<Say> {
+    pub(super) fn say_polled(&mut self) -> Option<LaneOutput> {
         let identity = self.identity?;
         if !self.flow.has_sent(self.base, self.next_sequence()) {
             return None;
         }
         let (poll, count) = self.polls.answer.take()?;
-        Some(Say::Polled { identity, poll, count })
+        Some(LaneOutput::Polled { identity, poll, count })
     }
 }

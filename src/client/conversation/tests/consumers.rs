@@ -1,7 +1,7 @@
 //! What consumers and the client as a whole do, case by case.
 
 use super::*;
-use crate::types::{Lease, ProxyId, Stamp, Tenure, limits};
+use crate::types::{Lease, ProxyId, Tenure, Timestamp, limits};
 use crate::wire::LEASES_SINCE;
 
 #[test]
@@ -159,10 +159,10 @@ fn delivery(seq: Seq, n: u32) -> crate::wire::Delivery {
         delivery: n,
         maybe_redelivered: n > 1,
         fencing: 0,
-        accepted: crate::types::Stamp(0),
+        accepted: crate::types::Timestamp(0),
         dead_letter: None,
         settled_below: 0,
-        now: Stamp(0),
+        now: Timestamp(0),
         pending: 0,
         event: event("x"),
     }
@@ -385,7 +385,7 @@ fn a_delivery_is_named_where_that_counts_and_is_understood() {
         let mut world = World::new(1);
         assert!(matches!(world.conversation.step(world.now), Step::Dial(..)));
         world.conversation.connected("a:1", Welcome { version, ..welcome() }, world.now);
-        let token = Token { proxy: ProxyId(1), seq: 4, lease, fencing: 0 };
+        let token = DeliveryToken { proxy: ProxyId(1), seq: 4, lease, fencing: 0 };
         world.conversation.settle_elsewhere(token, verdict.clone());
         let settle = match world.conversation.transmit(world.now) {
             Some(ClientMessage::SettleDelivery(one)) if is_named => one.settle,
@@ -459,7 +459,7 @@ fn told(c: &mut Consumer, settled_below: Seq) {
             consumer: 1,
             settled_below,
             pending: 9,
-            now: Stamp(0),
+            now: Timestamp(0),
             ack_wait_ms: 30_000,
             spared_bytes: 0,
         },
@@ -598,7 +598,7 @@ fn verdicts_are_not_taken_to_another_cluster() {
     let proxy = world.conversation.consumer(worker).unwrap().proxy().unwrap();
     world.lose("the majority is gone");
     world.conversation.settle(worker, &[3], Verdict::Ack);
-    let token = crate::client::Token { proxy, seq: 2, lease: None, fencing: 0 };
+    let token = crate::client::DeliveryToken { proxy, seq: 2, lease: None, fencing: 0 };
     let by_token = world.conversation.settle_elsewhere(token, Verdict::Ack);
     let another = Welcome { cluster: crate::types::ClusterId(9), ..welcome() };
     world.conversation.connected("a:1", another, world.now);

@@ -193,7 +193,7 @@ proptest! {
             world.run_for(MS * deadline.min(1) + Duration::from_secs(1));
             world.check_lane(key, identity.lane, 1, given + 1);
             let last = world.reports[&key].last().unwrap();
-            prop_assert!(matches!(last.fate, Fate::Accepted { duplicate: false, .. }), "{:?}", last);
+            prop_assert!(matches!(last.fate, PublishOutcome::Accepted { duplicate: false, .. }), "{:?}", last);
         }
     }
 }

@@ -116,7 +116,12 @@ fn a_best_effort_lane_goes_on_after_an_event_that_was_given_up() {
     world.publish(key, 3);
     world.run_for(Duration::from_secs(1));
     let fates: Vec<_> = world.reports[&key].iter().map(|report| &report.fate).collect();
-    let [Fate::Accepted { .. }, Fate::Refused(_), Fate::Accepted { .. }] = fates.as_slice() else {
+    let [
+        PublishOutcome::Accepted { .. },
+        PublishOutcome::Refused(_),
+        PublishOutcome::Accepted { .. },
+    ] = fates.as_slice()
+    else {
         panic!("{fates:?}")
     };
 }
@@ -138,7 +143,7 @@ fn giving_up_says_what_is_known() {
     world.inject(Fault::LoseRequests);
     world.down_until = Duration::from_secs(60);
     world.publish(key, 1);
-    assert!(matches!(end(world, key), Fate::Refused(r) if r.code == Code::NoLeader));
+    assert!(matches!(end(world, key), PublishOutcome::Refused(r) if r.code == Code::NoLeader));
 
     // Sent, and then no word: unknown.
     let mut world = World::new(1);
@@ -147,7 +152,7 @@ fn giving_up_says_what_is_known() {
     world.publish(key, 1);
     world.inject(Fault::LoseAnswers);
     world.down_until = Duration::from_secs(60);
-    assert!(matches!(end(world, key), Fate::Unknown(_)));
+    assert!(matches!(end(world, key), PublishOutcome::Unknown(_)));
 
     // Refused as long as it was tried: refused, with the server's reason.
     let mut world = World::new(1);
@@ -155,7 +160,7 @@ fn giving_up_says_what_is_known() {
     world.run_for(MS);
     world.cluster.refusals = (0..1000).map(|_| (0, Code::ChannelFull)).collect();
     world.publish(key, 1);
-    assert!(matches!(end(world, key), Fate::Refused(r) if r.code == Code::ChannelFull));
+    assert!(matches!(end(world, key), PublishOutcome::Refused(r) if r.code == Code::ChannelFull));
 }
 
 #[test]
@@ -167,7 +172,7 @@ fn a_refused_event_is_stepped_over() {
         world.publish(key, text);
     }
     world.run_for(Duration::from_secs(1));
-    let accepted = |report: &AckRange| matches!(report.fate, Fate::Accepted { .. });
+    let accepted = |report: &AckRange| matches!(report.fate, PublishOutcome::Accepted { .. });
     let each = |report: &AckRange| vec![accepted(report); report.count as usize];
     let fates: Vec<bool> = world.reports[&key].iter().flat_map(each).collect();
     assert_eq!(fates, [true, false, true, false, false, true, true]);
@@ -190,7 +195,10 @@ fn a_lane_opened_elsewhere_is_lost_and_says_so() {
     world.publish(key, "fenced");
     world.run_for(MS);
     let last = world.reports[&key].last().unwrap();
-    assert!(matches!(&last.fate, Fate::Refused(r) if r.code == Code::LaneFenced), "{last:?}");
+    assert!(
+        matches!(&last.fate, PublishOutcome::Refused(r) if r.code == Code::LaneFenced),
+        "{last:?}"
+    );
     assert_eq!(world.conversation.lane(key).unwrap().failed().unwrap().code, Code::LaneFenced);
 
     // While away: the answer says so, and what was sent stays unknown.
@@ -202,7 +210,10 @@ fn a_lane_opened_elsewhere_is_lost_and_says_so() {
     world.take_over(lane);
     world.run_for(Duration::from_secs(1));
     let last = world.reports[&key].last().unwrap();
-    assert!(matches!(&last.fate, Fate::Unknown(r) if r.code == Code::LaneFenced), "{last:?}");
+    assert!(
+        matches!(&last.fate, PublishOutcome::Unknown(r) if r.code == Code::LaneFenced),
+        "{last:?}"
+    );
 
     // The same if we had it back before, and did not hear of that.
     let mut world = World::new(1);
@@ -216,7 +227,10 @@ fn a_lane_opened_elsewhere_is_lost_and_says_so() {
     assert_eq!(world.cluster.lanes[&lane].epoch, 3);
     world.run_for(Duration::from_secs(1));
     let last = world.reports[&key].last().unwrap();
-    assert!(matches!(&last.fate, Fate::Unknown(r) if r.code == Code::LaneFenced), "{last:?}");
+    assert!(
+        matches!(&last.fate, PublishOutcome::Unknown(r) if r.code == Code::LaneFenced),
+        "{last:?}"
+    );
 }
 
 /// An opening that was left behind on a lost connection reaches the log after the one that the
@@ -316,10 +330,16 @@ fn a_handle_that_loses_its_lane_says_what_is_known() {
         world.lane(shared());
         world.run_for(MS);
         let fates: Vec<_> = world.reports[&first].iter().map(|report| &report.fate).collect();
-        let [of_the_first, Fate::Refused(_)] = fates.as_slice() else { panic!("{fates:?}") };
+        let [of_the_first, PublishOutcome::Refused(_)] = fates.as_slice() else {
+            panic!("{fates:?}")
+        };
         match known {
-            true => assert!(matches!(of_the_first, Fate::Accepted { .. }), "{of_the_first:?}"),
-            false => assert!(matches!(of_the_first, Fate::Unknown(_)), "{of_the_first:?}"),
+            true => {
+                assert!(matches!(of_the_first, PublishOutcome::Accepted { .. }), "{of_the_first:?}")
+            }
+            false => {
+                assert!(matches!(of_the_first, PublishOutcome::Unknown(_)), "{of_the_first:?}")
+            }
         }
         assert_eq!(world.dials.len(), 1);
     }
@@ -366,7 +386,7 @@ fn a_lane_goes_on_where_another_run_stopped() {
         world.run_for(MS);
         let fate = &world.reports[&again][0].fate;
         let seq = expected;
-        assert_eq!(*fate, Fate::Accepted { first_seq: seq, duplicate });
+        assert_eq!(*fate, PublishOutcome::Accepted { first_seq: seq, duplicate });
         world.conversation.leave_lane(again);
     }
     let beyond = world.lane(PublishOptions { first_sequence: Some(9), ..named() });
@@ -407,7 +427,7 @@ fn what_an_earlier_run_stepped_over_is_not_accepted_when_it_is_repeated() {
         world.run_for(Duration::from_secs(1));
         let lane = *world.cluster.lanes.keys().next().unwrap();
         world.check_lane(again, lane, 1, 7);
-        let accepted = |report: &AckRange| matches!(report.fate, Fate::Accepted { .. });
+        let accepted = |report: &AckRange| matches!(report.fate, PublishOutcome::Accepted { .. });
         let each = |report: &AckRange| vec![accepted(report); report.count as usize];
         let fates: Vec<bool> = world.reports[&again].iter().flat_map(each).collect();
         assert_eq!(fates, [true, false, true, true, true, true, true], "burst: {burst}");
@@ -421,5 +441,5 @@ fn what_an_earlier_run_stepped_over_is_not_accepted_when_it_is_repeated() {
     world.down_until = world.now + Duration::from_secs(60);
     world.publish(again, 2);
     world.run_for(Duration::from_secs(1));
-    assert!(matches!(world.reports[&again][0].fate, Fate::Unknown(_)));
+    assert!(matches!(world.reports[&again][0].fate, PublishOutcome::Unknown(_)));
 }

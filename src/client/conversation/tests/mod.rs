@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use super::*;
 use crate::client::fake::{FakeCluster, FakeSession, SPOILT, welcome};
-use crate::client::{AckRange, Fate, LaneChoice};
+use crate::client::{AckRange, LaneChoice, PublishOutcome};
 use crate::types::{Event, EventBytes, LaneId, Outcome, SeqRange};
 use crate::wire::{Goodbye, ServerMessage};
 
@@ -281,13 +281,15 @@ impl World {
                     })
                     .collect();
                 match &report.fate {
-                    Fate::Accepted { first_seq, .. } => {
+                    PublishOutcome::Accepted { first_seq, .. } => {
                         assert_eq!(copies.len(), 1, "sequence {sequence}");
                         let seq = copies[0] as u64 + 1;
                         assert!(*first_seq == 0 || first_seq + place == seq);
                     }
-                    Fate::Refused(_) => assert_eq!(copies.len(), 0, "sequence {sequence}"),
-                    Fate::Unknown(_) => assert!(copies.len() <= 1, "sequence {sequence}"),
+                    PublishOutcome::Refused(_) => {
+                        assert_eq!(copies.len(), 0, "sequence {sequence}")
+                    }
+                    PublishOutcome::Unknown(_) => assert!(copies.len() <= 1, "sequence {sequence}"),
                 }
             }
             next = report.end();
@@ -300,7 +302,7 @@ impl World {
 
     fn all_accepted(&self, key: Key) -> bool {
         let reports = self.reports.get(&key).into_iter().flatten();
-        reports.into_iter().all(|report| matches!(report.fate, Fate::Accepted { .. }))
+        reports.into_iter().all(|report| matches!(report.fate, PublishOutcome::Accepted { .. }))
     }
 
     /// Everything in the log is settled, by an acknowledgement that was confirmed.

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use bytes::BufMut;
 use crc32fast::Hasher;
 
-use super::super::layout::{self, Notes};
+use super::super::layout::{self, LayoutBuilder};
 use super::super::manifest::{FileInfo, SegmentInfo};
 use super::super::{files, record};
 use super::{END_MAGIC, HEAD_BYTES, Index, MAGIC, MIXED, SORTED, Segment};
@@ -22,7 +22,7 @@ type Write = fn(&dyn Disk, &str, u64, &[u8]) -> Result<(), StorageError>;
 pub struct Draft {
     name: String,
     write: Write,
-    notes: Notes,
+    notes: LayoutBuilder,
     index: Index,
     len: u64,
     /// Of what follows the head, whose version is known only at the end.

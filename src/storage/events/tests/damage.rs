@@ -17,10 +17,10 @@ fn damage_falls_back_while_the_log_reaches() {
     assert!(open(10).is_ok() && open(11).is_err(), "the log is purged beyond the snapshot");
 }
 
-fn wounded(store: &EventStore) -> Vec<Wounded> {
+fn wounded(store: &EventStore) -> Vec<CorruptSegment> {
     let segment = |patient| match patient {
-        Patient::Segment(wounded) => wounded,
-        Patient::Snapshot(name) => panic!("{name} is whole"),
+        CorruptFile::Segment(wounded) => wounded,
+        CorruptFile::Snapshot(name) => panic!("{name} is whole"),
     };
     store.examine().unwrap().into_iter().map(segment).collect()
 }
@@ -156,7 +156,7 @@ fn a_suspect_that_is_whole_is_cleared_and_a_damaged_snapshot_waits_for_the_next(
     store.suspect(&first.name);
     for last in [19, 29] {
         let found = store.examine().unwrap();
-        assert!(matches!(&found[..], [Patient::Snapshot(name)] if *name == first.name));
+        assert!(matches!(&found[..], [CorruptFile::Snapshot(name)] if *name == first.name));
         snapshot(&store, last, &[key(1, 0)]).unwrap();
     }
     assert!(store.examine().unwrap().is_empty());

@@ -1,7 +1,7 @@
 //! Reading many events at once, in any order, and those in the anteroom.
 
 use super::*;
-use crate::storage::Anteroom;
+use crate::storage::SpillSegments;
 
 /// Many blocks, in some of which an event is larger than a block; two thirds of them with priorities.
 fn scattered() -> Model {
@@ -86,7 +86,7 @@ fn segments(disk: &MemDisk) -> usize {
 #[test]
 fn a_snapshot_takes_over_what_is_in_the_anteroom() {
     let (disk, store) = create(1);
-    let anteroom = Anteroom::new(store.clone());
+    let anteroom = SpillSegments::new(store.clone());
     let keys = |indexes: std::ops::Range<u64>| -> Vec<PayloadKey> {
         indexes.flat_map(|index| (0..9).map(move |position| key(index, position))).collect()
     };
@@ -126,7 +126,7 @@ fn a_snapshot_takes_over_what_is_in_the_anteroom() {
 #[test]
 fn what_was_found_damaged_in_the_anteroom_is_not_taken_over() {
     let (disk, store) = create(1);
-    let anteroom = Anteroom::new(store.clone());
+    let anteroom = SpillSegments::new(store.clone());
     let (bad, good) = ([key(1, 0), key(1, 1)], [key(2, 0)]);
     anteroom.put(&model(&bad)).unwrap();
     let segment = disk.paths().into_iter().find(|path| path.contains("/seg-")).unwrap();
@@ -150,7 +150,7 @@ fn reopen_files(disk: &MemDisk) -> MemDisk {
 #[test]
 fn a_failed_sync_is_not_repeated() {
     let (disk, store) = create(1);
-    let anteroom = Anteroom::new(store.clone());
+    let anteroom = SpillSegments::new(store.clone());
     let alive = [key(1, 0), key(1, 1)];
     anteroom.put(&model(&alive)).unwrap();
     disk.cut_power_after(0);

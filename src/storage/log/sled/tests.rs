@@ -10,7 +10,7 @@ use crate::storage::log::record::Packer;
 use crate::types::{EntryId, NodeId, limits};
 
 /// Appends one entry of so many bytes; how many databases there are then.
-fn put(medium: &mut SledMedium, index: u64, len: usize) -> usize {
+fn put(medium: &mut SledBackend, index: u64, len: usize) -> usize {
     let id = EntryId { term: 1, node: NodeId(1), index };
     let entry = Entry { id, kind: 0, body: Bytes::from(vec![7; len]) };
     medium.write(&Packer::default().pack(&[entry])).unwrap();
@@ -22,7 +22,7 @@ fn put(medium: &mut SledMedium, index: u64, len: usize) -> usize {
 fn a_reader_goes_on_into_a_database_that_is_rolled_meanwhile() {
     let dir = tempfile::tempdir().unwrap();
     let options = SledOptions { dir: dir.path().join("log"), database_bytes: 10_000 };
-    let mut medium = SledMedium::open(options).unwrap();
+    let mut medium = SledBackend::open(options).unwrap();
     let mut end = 1;
     while put(&mut medium, end, 1000) < 2 {
         end += 1;
@@ -46,7 +46,7 @@ fn a_database_whose_space_was_reserved_is_opened_and_filled_again() {
     let dir = tempfile::tempdir().unwrap();
     let options = SledOptions { dir: dir.path().join("log"), database_bytes: 40 << 20 };
     for life in 0..3 {
-        let mut medium = SledMedium::open(options.clone()).unwrap();
+        let mut medium = SledBackend::open(options.clone()).unwrap();
         let mut seen = 0;
         let mut count = |_| {
             seen += 1;
@@ -79,7 +79,7 @@ fn a_database_that_the_disk_cannot_read_is_left_as_it_is() {
 fn a_log_of_small_syncs_is_whole_in_space_that_was_written_to_before() {
     let dir = tempfile::tempdir().unwrap();
     let options = SledOptions { dir: dir.path().join("log"), database_bytes: 1 << 20 };
-    let mut medium = SledMedium::open(options.clone()).unwrap();
+    let mut medium = SledBackend::open(options.clone()).unwrap();
     let mut end = 1;
     while put(&mut medium, end, 20_000) < 4 {
         end += 1;
@@ -97,7 +97,7 @@ fn a_log_of_small_syncs_is_whole_in_space_that_was_written_to_before() {
         seen += 1;
         ControlFlow::Continue(())
     };
-    SledMedium::open(options).unwrap().scan(&mut count).unwrap();
+    SledBackend::open(options).unwrap().scan(&mut count).unwrap();
     assert_eq!(seen, end);
 }
 
@@ -111,7 +111,7 @@ fn until(what: &str, mut holds: impl FnMut() -> bool) {
 
 /// Appends entries of 20,000 bytes to a database, and closes it.
 fn fill(database: Database, path: &Path, indexes: std::ops::Range<u64>) {
-    let (mut filling, mut contents) = (Filling::new(database, 0).unwrap(), Contents::default());
+    let (mut filling, mut contents) = (ActiveTree::new(database, 0).unwrap(), Contents::default());
     for index in indexes {
         let id = EntryId { term: 1, node: NodeId(1), index };
         let entry = Entry { id, kind: 0, body: Bytes::from(vec![7; 20_000]) };
@@ -134,7 +134,7 @@ fn found(dir: &Path) -> Vec<u64> {
         indexes.push(record::check(&bytes).unwrap().first);
         ControlFlow::Continue(())
     };
-    SledMedium::open(options).unwrap().scan(&mut note).unwrap();
+    SledBackend::open(options).unwrap().scan(&mut note).unwrap();
     indexes
 }
 
@@ -156,7 +156,7 @@ fn an_unreadable_database_is_told_of_unless_records_follow() {
         let options = log_of(dir.path(), &[1..10, 10..20, next]);
         let conf = database::path_in(dir.path(), 2).join("conf");
         fs::write(&conf, vec![0xff; fs::read(&conf).unwrap().len()]).unwrap();
-        let scanned = SledMedium::open(options).unwrap().scan(&mut |_| ControlFlow::Continue(()));
+        let scanned = SledBackend::open(options).unwrap().scan(&mut |_| ControlFlow::Continue(()));
         assert_eq!(scanned.is_err_and(|error| error.is_corruption()), is_told);
     }
 }
@@ -171,7 +171,7 @@ fn a_database_shows_all_of_its_records_or_none() {
         seen += 1;
         ControlFlow::Continue(())
     };
-    SledMedium::open(options).unwrap().scan(&mut fail_from_now_on).unwrap();
+    SledBackend::open(options).unwrap().scan(&mut fail_from_now_on).unwrap();
     assert_eq!(seen, 100);
 }
 
@@ -200,7 +200,8 @@ fn a_database_that_is_used_again_shows_nothing_of_its_past() {
 fn a_database_that_is_being_read_is_not_used_again() {
     let dir = tempfile::tempdir().unwrap();
     let options = SledOptions { dir: dir.path().to_owned(), database_bytes: 1 << 20 };
-    let (mut medium, space) = (SledMedium::open(options).unwrap(), Space { bytes: 1, blank: None });
+    let (mut medium, space) =
+        (SledBackend::open(options).unwrap(), Space { bytes: 1, blank: None });
     put(&mut medium, 1, 1000);
     let retired = database::retire(&medium.shelf.path(1)).unwrap();
     let watched = dir.path().join("watched");
@@ -215,7 +216,7 @@ fn a_database_that_is_being_read_is_not_used_again() {
 fn what_is_purged_is_filled_again_or_goes() {
     let dir = tempfile::tempdir().unwrap();
     let options = SledOptions { dir: dir.path().to_owned(), database_bytes: 10_000 };
-    let mut medium = SledMedium::open(options).unwrap();
+    let mut medium = SledBackend::open(options).unwrap();
     (1..=6).for_each(|index| assert_eq!(put(&mut medium, index, 8000), index as usize));
     medium.spare.take().unwrap().take().unwrap().unwrap();
     (1..=5).for_each(|generation| closed(&medium.shelf.path(generation)));
@@ -238,7 +239,7 @@ fn small_records_and_large_batches_fill_one_segment_each() {
         let dir = tempfile::tempdir().unwrap();
         let database_bytes = limits::LOG_DATABASE_BYTES;
         let options = SledOptions { dir: dir.path().to_owned(), database_bytes };
-        let mut medium = SledMedium::open(options).unwrap();
+        let mut medium = SledBackend::open(options).unwrap();
         let entry = |index| {
             let id = EntryId { term: 1, node: NodeId(1), index };
             Entry { id, kind: 0, body: Bytes::from(vec![7; len]) }
@@ -258,7 +259,7 @@ fn small_records_and_large_batches_fill_one_segment_each() {
 fn a_spare_whose_last_sync_failed_goes_and_the_log_goes_on() {
     let dir = tempfile::tempdir().unwrap();
     let options = SledOptions { dir: dir.path().to_owned(), database_bytes: 10_000 };
-    let mut medium = SledMedium::open(options).unwrap();
+    let mut medium = SledBackend::open(options).unwrap();
     put(&mut medium, 1, 8000);
     medium.spare.take().unwrap().take().unwrap().unwrap();
     let opener = std::thread::spawn(|| Err(StorageError::sync("it")(io::Error::other("EIO"))));
