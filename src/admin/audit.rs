@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::office::AdminContext;
+use super::context::AdminContext;
 use crate::env::Runtime;
 use crate::machine::{Command, Reply};
 use crate::transport::Net;

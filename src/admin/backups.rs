@@ -7,7 +7,7 @@ use std::time::Duration;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 
-use super::office::AdminContext;
+use super::context::AdminContext;
 use crate::env::Runtime;
 use crate::storage::Pinned;
 use crate::transport::Net;

@@ -5,7 +5,7 @@ use std::time::{Duration, UNIX_EPOCH};
 use futures::future::join_all;
 
 use super::audit::unfit;
-use super::office::{AdminContext, after_change};
+use super::context::{AdminContext, after_change};
 use crate::bridge::{BridgeState, BridgeStatus, LegBacklog, LegState};
 use crate::client::{AdminClient, AdminError, AdminOptions};
 use crate::delivery::MachinePair;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
 
-use super::office::AdminContext;
+use super::context::AdminContext;
 use crate::machine::{ClusterReportRecord, Command, ReporterId};
 use crate::session::unknown_guest;
 use crate::transport::Net;

@@ -1,6 +1,6 @@
 //! Joining, leaving, removing, transferring.
 
-use super::office::AdminContext;
+use super::context::AdminContext;
 use super::report;
 use crate::consensus::MembershipError;
 use crate::transport::Net;

@@ -18,23 +18,23 @@
 mod audit;
 mod backups;
 mod bridges;
-mod closed;
 mod clusters;
-mod desk;
-mod letters;
+mod context;
+mod dead_letters;
+mod handler;
 mod membership;
-mod office;
-mod quality;
+mod qos;
 mod report;
+mod unavailable;
 
 use futures::StreamExt;
 use tarpc::ServerError;
 use tarpc::context::Context;
 use tarpc::server::{BaseChannel, Channel, Serve};
 
-pub use closed::UnavailableHandler;
-pub use desk::{AdminHandler, Caller};
-pub use office::{AdminContext, LocalNode, Options};
+pub use context::{AdminContext, LocalNode, Options};
+pub use handler::{AdminHandler, Caller};
+pub use unavailable::UnavailableHandler;
 
 use crate::transport::{ByteStream, Net};
 use crate::types::{Code, Rejection, TokenDigest, limits};

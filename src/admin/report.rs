@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::letters;
+use super::dead_letters;
 use crate::consensus;
 use crate::delivery::{MachinePair, ProxyStats, Stats};
 use crate::intake::LaneTurns;
@@ -53,8 +53,8 @@ fn last_seq(channel: &Channel) -> Seq {
 /// What became of the dead letters of a channel, or of those in it.
 fn dead_letters(machine: &Machine, channel: &Channel) -> Option<DeadLetterLedger> {
     match channel.is_dead_letters() {
-        true => Some(letters::ledger(channel)),
-        false => machine.channel_by_name(&channel.name().dead_letter()).map(letters::ledger),
+        true => Some(dead_letters::ledger(channel)),
+        false => machine.channel_by_name(&channel.name().dead_letter()).map(dead_letters::ledger),
     }
 }
 

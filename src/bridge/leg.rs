@@ -15,9 +15,9 @@ use std::time::Duration;
 
 use tokio::sync::Notify;
 
-use super::board::{LegBacklog, LegKey, LegState, StatusWriter};
-use super::passage::{Decision, Transform};
 use super::source::SourceProxy;
+use super::status::{LegBacklog, LegKey, LegState, StatusWriter};
+use super::transform::{Decision, Transform};
 use super::window::{SendPermission, SendWindow};
 use crate::client::{
     self, AckRange, Client, Delivery, LaneChoice, PublishOptions, Publisher, Settler,

@@ -19,18 +19,18 @@
 //!
 //! Left out: rates, batches, queue limits. They are the quality of service of the proxies.
 
-mod board;
-mod crossing;
-mod keeper;
+mod connection;
 mod leg;
-mod passage;
 mod source;
+mod status;
+mod supervisor;
 #[cfg(test)]
 mod tests;
+mod transform;
 mod window;
 
-pub use board::{BridgeCounts, BridgeState, BridgeStatus, LegBacklog, LegState, StatusTable};
-pub use keeper::{Describe, Handle, HomeCluster, keep};
+pub use status::{BridgeCounts, BridgeState, BridgeStatus, LegBacklog, LegState, StatusTable};
+pub use supervisor::{Describe, Handle, HomeCluster, keep};
 
 // Former names, for programs that use them.
 #[doc(hidden)]

@@ -2,7 +2,7 @@
 
 use tracing::warn;
 
-use super::keeper::propose;
+use super::supervisor::propose;
 use crate::client::{Client, Delivery, SubscribeOptions, Subscriber};
 use crate::delivery::Cluster;
 use crate::machine::{Command, ImportBinding, Machine};

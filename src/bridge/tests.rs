@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
-use super::passage::{Decision, Transform};
+use super::transform::{Decision, Transform};
 use super::{BridgeState, Handle, HomeCluster, keep};
 use crate::client::{Client, Delivery, LaneChoice, Options, PublishOptions};
 use crate::delivery::testing::FakeCluster;

@@ -6,7 +6,7 @@ mod clusters;
 mod dead;
 mod offline;
 mod publish;
-mod quality;
+mod qos;
 mod receive;
 
 use std::path::PathBuf;
@@ -23,11 +23,11 @@ pub use self::dead::{Dead, Letters};
 pub use self::offline::{Backup, Log, LogDump, Recover, Restore, Snapshot, SnapshotDump};
 pub use self::publish::*;
 pub use self::receive::*;
-use super::asked::{property_value, seconds, server};
+use super::support::values::{property_value, seconds, server};
 use crate::node::ByteSize;
 use crate::types::parse::millis;
 use crate::types::{Name, QosChange};
-pub use quality::{
+pub use qos::{
     Admin, AdminCreate, AdminName, AdminTypes, Proxy, ProxyCreate, ProxyName, ProxyOrLane,
     ProxyTypes, Qos, QosTarget, Scheduler,
 };

@@ -4,34 +4,13 @@
 //! the admin client; nothing here has a private door into a node. `local` starts clusters of real
 //! processes, for `demo`, `bench --spawn` and the tests.
 
-mod admins;
 pub mod args;
-mod asked;
-mod backup;
 mod bench;
-mod bridge;
-mod channel;
-mod cluster;
-mod clusters;
-mod connect;
-mod dead;
+mod commands;
 mod demo;
-mod dump;
-mod exit;
 pub mod forwarder;
-mod interrupt;
 pub mod local;
-mod node;
-mod output;
-mod parent;
-mod proxies;
-mod publish;
-mod quality;
-mod receive;
-mod recover;
-mod scheduler;
-mod serve;
-mod status;
+mod support;
 
 use std::ffi::OsString;
 use std::num::NonZero;
@@ -41,9 +20,26 @@ use clap::Parser;
 use tokio::runtime::Runtime;
 
 use self::args::{Cli, Command, Common, Format};
-use self::connect::admin as connect_admin;
-use self::exit::{Exit, Failure};
-use self::interrupt::unless_interrupted;
+use self::commands::admins;
+use self::commands::backup;
+use self::commands::bridge;
+use self::commands::channel;
+use self::commands::cluster;
+use self::commands::clusters;
+use self::commands::dead;
+use self::commands::dump;
+use self::commands::node;
+use self::commands::proxies;
+use self::commands::publish;
+use self::commands::qos;
+use self::commands::receive;
+use self::commands::recover;
+use self::commands::scheduler;
+use self::commands::serve;
+use self::commands::status;
+use self::support::connect::admin as connect_admin;
+use self::support::exit::{Exit, Failure};
+use self::support::interrupt::unless_interrupted;
 
 /// Runs the program with these words (the first is its name) and says how it ended.
 pub fn run(words: impl IntoIterator<Item = OsString>) -> ExitCode {
@@ -121,7 +117,7 @@ async fn dispatch(common: &Common, command: &Command) -> Result<Exit, Failure> {
         Command::Status(flags) => status::status(common, flags).await,
         Command::Audit => status::audit(common).await,
         Command::Channel(command) => channel::run(common, command).await,
-        Command::Qos(command) => quality::run(common, command).await,
+        Command::Qos(command) => qos::run(common, command).await,
         Command::Admin(command) => admins::run(common, command).await,
         Command::Proxy(command) => proxies::run(common, command).await,
         Command::Scheduler(command) => scheduler::run(common, command).await,

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use crate::storage::Damage;
 use crate::types::{NodeId, Tenure};
 
-use super::room::DiskSpace;
+use super::disk::space::DiskSpace;
 
 /// A node of the cluster: who it is, and where it is found. An id is never used again for
 /// another disk; addresses may be moved by removing the node and adding it under a new id.

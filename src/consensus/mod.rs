@@ -24,64 +24,36 @@
 //!
 //! Left out: reads from a leader's lease (never trusted; [`Replica::linearize`] asks a majority).
 
-mod addresses;
-mod appending;
-mod backup;
 mod changes;
-mod clock;
-mod compaction;
-mod config;
-mod dial;
-mod entry;
+mod disk;
+mod election;
 mod error;
-mod evidence;
-mod facts;
-mod held;
-mod leadership;
-mod life;
-mod link;
-mod log_store;
-mod marks;
 mod member;
-mod membership;
-mod network;
 pub mod offline;
-mod order;
-mod payload_cache;
-mod payloads;
-mod proposer;
+mod payload;
+mod peer;
+mod propose;
 mod raft;
-mod reception;
-mod repair;
 mod replica;
-mod responder;
-mod room;
 mod route;
-mod rpc;
-mod scrub;
-mod serve;
+mod shared_state;
 mod snapshot;
-mod state_machine;
-mod steward;
 #[cfg(test)]
 mod tests;
-mod timekeeper;
-mod transfer;
-mod versions;
 
 pub use changes::Changes;
-pub use config::{RaftRuntime, Timing};
+pub use disk::monitor::SpaceOptions;
+pub use disk::space::DiskSpace;
 pub use error::{MembershipError, ProposeError, StartError};
-pub use facts::Audit;
 pub use member::{Leadership, Member, MemberInfo, ReplicaStatus, Role, SnapshotCounts};
-pub use payloads::PayloadError;
-pub use proposer::Done;
+pub use payload::lookup::PayloadError;
+pub use payload::scrub::Pace;
+pub use peer::serve::{PeerError, serve_peer};
+pub use propose::proposer::Done;
+pub use raft::config::{RaftRuntime, Timing};
 pub use replica::{Options, Replica, start};
-pub use room::DiskSpace;
 pub use route::{ClientRoute, LEADER_WAIT, route};
-pub use scrub::Pace;
-pub use serve::{PeerError, serve_peer};
-pub use steward::SpaceOptions;
+pub use shared_state::Audit;
 
 // Former names, for programs that use them.
 #[doc(hidden)]

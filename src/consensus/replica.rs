@@ -20,31 +20,31 @@ use crate::types::{
     ChannelId, LaneId, NodeId, Payload, PayloadKey, Timestamp, debug_without_token, limits,
 };
 
-use super::addresses::Addresses;
 use super::changes::Changes;
-use super::clock::SoftClock;
-use super::compaction::Compaction;
-use super::config::{RaftRuntime, Timing};
-use super::dial::{Dialer, PeerIdentity};
+use super::disk::monitor::{DiskMonitor, SpaceOptions};
+use super::disk::space::DiskSpace;
+use super::election::failure_detector::{DetectorTask, FailureDetector};
+use super::election::leadership::{Handover, LeadershipMonitor};
 use super::error::{ProposeError, StartError};
-use super::evidence::{DetectorTask, FailureDetector};
-use super::facts::{Audit, SharedState};
-use super::leadership::{Handover, LeadershipMonitor};
-use super::log_store::RaftLog;
 use super::member::{Leadership, Member, ReplicaStatus, Role};
-use super::network::Peers;
-use super::payloads::{PayloadError, Payloads};
-use super::proposer::{Done, Proposer};
-use super::raft::{Raft, RaftWriter};
-use super::reception::Inbox;
-use super::repair::Repairer;
-use super::room::DiskSpace;
-use super::scrub::{Pace, Scrubber};
-use super::state_machine::StateMachine;
-use super::steward::{DiskMonitor, SpaceOptions};
-use super::timekeeper::ClockSync;
-use super::transfer::SnapshotSender;
-use super::versions::Versions;
+use super::payload::lookup::{PayloadError, Payloads};
+use super::payload::repair::Repairer;
+use super::payload::scrub::{Pace, Scrubber};
+use super::peer::addresses::Addresses;
+use super::peer::dial::{Dialer, PeerIdentity};
+use super::peer::network::Peers;
+use super::peer::versions::Versions;
+use super::propose::clock::SoftClock;
+use super::propose::clock_sync::ClockSync;
+use super::propose::proposer::{Done, Proposer};
+use super::raft::config::{RaftRuntime, Timing};
+use super::raft::instance::{Raft, RaftWriter};
+use super::raft::log_store::RaftLog;
+use super::raft::state_machine::StateMachine;
+use super::shared_state::{Audit, SharedState};
+use super::snapshot::compaction::Compaction;
+use super::snapshot::receive::Inbox;
+use super::snapshot::send::SnapshotSender;
 
 /// What a replica needs to know.
 #[derive(Clone)]

@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use std::future::Future;
 
 use super::cluster::{Changes, Cluster, Done};
-use super::facts::MachinePair;
 use super::transient::Transient;
+use super::view::MachinePair;
 use crate::machine::{Command, Machine, Reply};
 use crate::types::{ChannelId, LaneId, Payload, PayloadKey, ProxyId, Rejection, Tenure, Timestamp};
 

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::future::Future;
 
-use super::facts::MachinePair;
+use super::view::MachinePair;
 use crate::machine::{Command, Machine, Reply};
 use crate::types::{ChannelId, Payload, PayloadKey, Rejection, Tenure, Timestamp};
 

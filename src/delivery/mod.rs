@@ -28,7 +28,6 @@ mod best_effort;
 mod cluster;
 mod confirmations;
 mod driver;
-mod facts;
 mod handle;
 mod outbox;
 mod replicated;
@@ -36,6 +35,7 @@ mod request;
 mod sweep;
 mod task;
 mod transient;
+mod view;
 
 #[cfg(test)]
 pub(crate) mod testing;
@@ -45,12 +45,12 @@ mod tests;
 pub use best_effort::BestEffort;
 pub use cluster::{Changes, Cluster, Done};
 pub use driver::{Driver, Output};
-pub use facts::MachinePair;
 pub use handle::{Connection, Handle, ProxyStats, Stats};
 pub use outbox::{Heads, Outbox, Outgoing};
 pub use request::{ConsumerId, Request, SessionId};
 pub use task::start;
 pub use transient::Transient;
+pub use view::MachinePair;
 
 // Former names, for programs that use them.
 #[doc(hidden)]

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::facts::MachinePair;
+use super::view::MachinePair;
 use crate::machine::{Command, Lane, Machine, Proxy};
 use crate::types::{ChannelId, LaneId, ProxyId, Timestamp, limits};
 

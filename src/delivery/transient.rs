@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use bytes::Bytes;
 use tokio::sync::Notify;
 
-use super::facts::MachinePair;
+use super::view::MachinePair;
 use crate::machine::{Batch, Command, Machine, Publish, Reply, SEQUENCE_BLOCK, events};
 use crate::types::{
     ChannelId, Code, EventBytes, Payload, PayloadKey, Rejection, Seq, Tenure, Timestamp, limits,

@@ -3,15 +3,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::calendar::ChannelTimers;
-use super::catalog::EventIndex;
-use super::consumers::{Consumers, Origin};
+use super::channel::index::EventIndex;
+use super::channel::run_queue::{RunQueue, TurnStats};
+use super::channel::timers::ChannelTimers;
 use super::fanout::Cursor;
-use super::proposals::Retry;
-use super::queue::Queue;
-use super::serve::DispatchContext;
-use super::timers::ProxyTimers;
-use super::turns::{RunQueue, TurnStats};
+use super::flow::consumers::{Consumers, Origin};
+use super::proxy::queue::Queue;
+use super::proxy::serve::DispatchContext;
+use super::proxy::timers::ProxyTimers;
+use super::settle::proposals::Retry;
 use super::{Action, Attachment, ConsumerKey, Departure, Mode, Pull, StateView};
 use crate::planted::{Bug, planted};
 use crate::schedule::Claim;

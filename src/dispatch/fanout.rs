@@ -1,10 +1,10 @@
 //! A volatile consumer: a cursor over what the channel retains, but for events whose start time is yet to
 //! come, to which it goes back, and those that have ended.
 
-use super::catalog::EventIndex;
-use super::consumers::Consumers;
+use super::channel::index::EventIndex;
 use super::dispatcher::Owner;
-use super::serve::DispatchContext;
+use super::flow::consumers::Consumers;
+use super::proxy::serve::DispatchContext;
 use super::{Action, ConsumerKey, Delivery, SlotView, StateView};
 use crate::types::{ChannelId, Seq, SeqRange, SeqRanges, Tenure, Timestamp, TypeId, limits};
 

@@ -43,40 +43,21 @@
 #![deny(clippy::disallowed_types, clippy::disallowed_methods)]
 
 mod action;
-mod calendar;
-mod catalog;
-mod consumers;
-mod demand;
+mod channel;
 mod dispatcher;
-mod facts;
 mod fanout;
-mod hold;
-mod interests;
-mod judging;
-mod lease;
-mod pacing;
-mod pause;
-mod progress;
-mod proposals;
-mod queue;
-mod rate;
-mod ring;
-mod serve;
-mod sieve;
-mod succession;
-mod timers;
-mod turns;
-mod verdicts;
-mod victims;
-mod window;
+mod flow;
+mod proxy;
+mod settle;
+mod view;
 
 #[cfg(test)]
 mod tests;
 
 pub use action::{Action, Attachment, ConsumerKey, Delivery, Departure, Mode, Pull, Settlement};
+pub use channel::run_queue::TurnStats;
 pub use dispatcher::Dispatcher;
-pub use facts::{ProxyView, SlotView, StateView};
-pub use turns::TurnStats;
+pub use view::{ProxyView, SlotView, StateView};
 
 // Former names, for programs that use them.
 #[doc(hidden)]

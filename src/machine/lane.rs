@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 use serde::{Deserialize, Serialize};
 
-use super::fact::{self, HashKind, HashSum};
+use super::state_hash::{self, HashKind, HashSum};
 use super::{PublishRun, Published};
 use crate::types::{ChannelId, LaneId, Name, Opener, Qos, Rejection, Seq, Timestamp, limits};
 
@@ -292,8 +292,8 @@ impl Lane {
         ];
         self.sum
             .value()
-            .wrapping_add(fact::of_value(HashKind::LaneDefinition, &definition))
-            .wrapping_add(fact::of_words(HashKind::LaneProgress, progress))
+            .wrapping_add(state_hash::of_value(HashKind::LaneDefinition, &definition))
+            .wrapping_add(state_hash::of_words(HashKind::LaneProgress, progress))
     }
 
     /// Computes what is kept beside the runs anew, as after decoding.
@@ -317,5 +317,8 @@ fn run_fact(lane: LaneId, run: &Run) -> u64 {
     // Channel sequences begin at 1 and never get to the end: both are free, for skipped and unknown.
     let seq = run.first_seq.map_or(0, |seq| if seq == 0 { Seq::MAX } else { seq });
     let position = u64::from(lane.position);
-    fact::of_words(HashKind::LaneRun, [lane.index, position, run.first_sequence, run.count, seq])
+    state_hash::of_words(
+        HashKind::LaneRun,
+        [lane.index, position, run.first_sequence, run.count, seq],
+    )
 }

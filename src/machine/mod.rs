@@ -46,32 +46,16 @@ mod admin;
 mod apply;
 mod batch;
 mod block;
-mod bridge;
 mod channel;
-mod chunk;
 mod command;
-mod crossings;
-mod dead_letters;
-mod dedup;
-mod fact;
-mod history;
-mod image;
+mod federation;
 mod lane;
-mod ledger;
-mod live;
-mod loss;
-mod mooring;
-mod offered;
-mod origins;
 mod proxy;
 mod renumber;
-mod sequences;
-mod settled;
 mod shared;
-mod sighting;
-mod slot;
-mod slots;
+mod snapshot;
 mod state;
+mod state_hash;
 #[cfg(test)]
 mod tests;
 mod transient;
@@ -81,22 +65,22 @@ pub use batch::BatchError;
 pub use block::{
     EVENT_PREFIX_BYTES, PayloadLocation, block_holds, events, payload_location, payload_locations,
 };
-pub use bridge::Bridge;
-pub(crate) use bridge::is_of_bridge;
 pub use channel::Channel;
+pub use channel::dead_letters::{DeadLetter, DeadLetterCounts};
+pub use channel::live::LiveRun;
+pub use channel::loss::Loss;
+pub use channel::slot::{DeliveryAttributes, Slot, Tally};
 pub use command::{
     Batch, Command, DeadLetterEffect, DeadLetterRun, LaneTarget, Publish, PublishRun, Published,
     ReplayTo, Reply, Settle, SettlePart, Settled, Target,
 };
-pub use dead_letters::{DeadLetter, DeadLetterCounts};
-pub use image::SnapshotError;
+pub use federation::bridge::Bridge;
+pub(crate) use federation::bridge::is_of_bridge;
+pub use federation::import_binding::ImportBinding;
+pub use federation::reports::{ClusterReportRecord, ReporterId};
 pub use lane::Lane;
-pub use live::LiveRun;
-pub use loss::Loss;
-pub use mooring::ImportBinding;
 pub use proxy::Proxy;
-pub use sighting::{ClusterReportRecord, ReporterId};
-pub use slot::{DeliveryAttributes, Slot, Tally};
+pub use snapshot::SnapshotError;
 pub use state::Machine;
 pub use transient::SEQUENCE_BLOCK;
 

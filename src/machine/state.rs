@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::fact::{self, HashKind};
+use super::state_hash::{self, HashKind};
 use super::{Bridge, Channel, ClusterReportRecord, Lane, Proxy, ReporterId, apply};
 use crate::types::{
     ChannelId, Interest, LaneId, LaneQos, MemberCluster, Name, ProxyId, Qos, Rejection, Seq,
@@ -249,11 +249,14 @@ impl Machine {
         let channels = self.channels().map(Channel::hash);
         let proxies = self.proxies.values().map(|proxy| proxy.hash());
         let lanes = self.lanes().map(Lane::hash);
-        let clusters =
-            self.member_clusters().map(|member| fact::of_value(HashKind::MemberCluster, &**member));
-        let sightings = self.sightings().map(|seen| fact::of_value(HashKind::Sighting, &seen));
+        let clusters = self
+            .member_clusters()
+            .map(|member| state_hash::of_value(HashKind::MemberCluster, &**member));
+        let sightings =
+            self.sightings().map(|seen| state_hash::of_value(HashKind::Sighting, &seen));
         let bridges = self.bridges().map(Bridge::hash);
-        let spared = self.spared.iter().map(|(id, n)| fact::of_words(HashKind::Spared, [id.0, *n]));
+        let spared =
+            self.spared.iter().map(|(id, n)| state_hash::of_words(HashKind::Spared, [id.0, *n]));
         channels
             .chain(proxies)
             .chain(lanes)
@@ -261,7 +264,7 @@ impl Machine {
             .chain(sightings)
             .chain(bridges)
             .chain(spared)
-            .fold(fact::of_words(HashKind::Machine, globals), u64::wrapping_add)
+            .fold(state_hash::of_words(HashKind::Machine, globals), u64::wrapping_add)
     }
 
     /// The hash computed from every single fact instead of from kept sums.

@@ -15,9 +15,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::fact::HashSum;
-use super::settled::Settled;
-use super::slots::Slots;
+use super::channel::slots::Slots;
+use super::proxy::settled::Settled;
+use super::state_hash::HashSum;
 use super::{Channel, Lane, Machine, Proxy, Publish};
 use crate::types::{BridgeId, ChannelId, LaneId, PinnedClusters, ProxyId, Seq, Tenure, Timestamp};
 

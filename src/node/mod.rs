@@ -3,30 +3,30 @@
 //! Layer 6, the only place that sees everything. The parts are strangers to each other; what one
 //! needs of another it gets from here.
 
+mod bind;
 pub mod config;
-mod door;
-mod entry;
+mod disk_full;
 mod error;
-mod full;
+mod health;
 mod http;
-mod listeners;
+mod join;
+mod known_peers;
+mod listener;
 mod metrics;
 mod process;
 mod ready;
-mod reception;
 mod rejoin;
-mod roster;
-mod run;
+mod router;
 mod serving;
 mod signals;
+mod supervisor;
 pub mod telemetry;
 mod token;
-mod vitals;
 
 pub use config::{ByteSize, Config, ConfigError, Finding, Level, Loaded, Polling, Rejoin};
 pub use error::NodeError;
 pub use ready::Announcement;
-pub use run::{run, run_until};
+pub use supervisor::{run, run_until};
 
 #[cfg(test)]
 mod tests;

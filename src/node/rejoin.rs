@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use tracing::{info, warn};
 
-use super::entry::asker;
+use super::join::asker;
 use super::token::Secret;
 use crate::client::{AdminClient, AdminError};
 use crate::env::{Runtime, TokioRuntime};

@@ -12,13 +12,13 @@ use std::time::Duration;
 use tokio::task::JoinHandle;
 use tracing::{info, warn};
 
-use super::door;
-use super::entry::{FOUNDER, attend};
 use super::error::NodeError;
+use super::health::Health;
+use super::join::{FOUNDER, attend};
+use super::listener;
 use super::ready::Announcement;
-use super::reception::{ADMIN_GRACE, ConnectionCounts, Router, Services};
-use super::run::{BoundListeners, NET, Supervisor};
-use super::vitals::Health;
+use super::router::{ADMIN_GRACE, ConnectionCounts, Router, Services};
+use super::supervisor::{BoundListeners, NET, Supervisor};
 use crate::admin::{self, AdminContext};
 use crate::consensus::{self, Member, Replica, SpaceOptions};
 use crate::delivery::{self, BestEffort};
@@ -223,12 +223,12 @@ impl RunningNode {
         let desk = Router(self.services.clone());
         let BoundListeners { client, peer, admin } = entrances;
         let public = |listener, door| {
-            tokio::spawn(door::open(listener, frame.public(door), desk.clone(), closed.clone()))
+            tokio::spawn(listener::open(listener, frame.public(door), desk.clone(), closed.clone()))
         };
-        let (client, admin) = (public(client, door::CLIENT), public(admin, door::ADMIN));
+        let (client, admin) = (public(client, listener::CLIENT), public(admin, listener::ADMIN));
         // Open until it is dropped, so its switch is never thrown.
         let (peer_closing, peer_closed) = watch(false);
-        let peer = tokio::spawn(door::open(peer, frame.private(), desk.clone(), peer_closed));
+        let peer = tokio::spawn(listener::open(peer, frame.private(), desk.clone(), peer_closed));
         ListenerTasks { client, admin, peer, closing, _peer_closing: peer_closing }
     }
 

@@ -15,7 +15,7 @@ use crate::env::{WatchSender, watch};
 use crate::types::{ClusterId, Code, Event, Name, NodeId};
 use crate::wire::admin::Role;
 
-mod quality;
+mod qos;
 
 /// A generous bound for anything that should take milliseconds.
 const PATIENCE: Duration = Duration::from_secs(30);

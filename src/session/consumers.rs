@@ -1,7 +1,7 @@
 //! Consumers: attaching, credit, pulls and settlements.
 
-use super::audience::SubscriberPermit;
-use super::conversation::{Effect, Pending, Session, unexpected, unknown_channel};
+use super::protocol::{Effect, Pending, Session, unexpected, unknown_channel};
+use super::subscriber_limit::SubscriberPermit;
 use super::view::{ChannelView, View};
 use crate::delivery::{ConsumerId, Request};
 use crate::dispatch::{Attachment, Mode};

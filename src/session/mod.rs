@@ -24,15 +24,15 @@
 //! Left out: the handshake (the node does it), which events go to whom (`dispatch`), and resuming
 //! after a break (the client).
 
-mod audience;
+mod authz;
 mod consumers;
-mod conversation;
-mod guests;
 mod lane;
+mod protocol;
 mod publishing;
-mod seats;
 mod serve;
 mod sources;
+mod subscriber_limit;
+mod supplier_limit;
 mod suppliers;
 mod view;
 mod writer;
@@ -40,11 +40,11 @@ mod writer;
 #[cfg(test)]
 mod tests;
 
-pub use audience::SubscriberCount;
-pub use conversation::{Effect, Pending, Session, SessionParams};
-pub use guests::{Refusals, Refused, unknown_guest};
-pub use seats::SupplierKey;
+pub use authz::{Refusals, Refused, unknown_guest};
+pub use protocol::{Effect, Pending, Session, SessionParams};
 pub use serve::{End, Options, serve};
+pub use subscriber_limit::SubscriberCount;
+pub use supplier_limit::SupplierKey;
 pub use suppliers::{Connected, Suppliers};
 pub use view::{ChannelView, ConsumerLimitView, ProxyView, SupplierLimitView, View};
 

@@ -1,8 +1,8 @@
 //! Lanes and publishes.
 
-use super::conversation::{Effect, Pending, Session, SessionParams, unexpected, unknown_channel};
 use super::lane::Lane;
-use super::seats::SupplierKey;
+use super::protocol::{Effect, Pending, Session, SessionParams, unexpected, unknown_channel};
+use super::supplier_limit::SupplierKey;
 use super::view::{ChannelView, SupplierLimitView, View};
 use crate::machine::{Command, LaneTarget, Publish, PublishRun, Published, Reply};
 use crate::planted::{Bug, planted};

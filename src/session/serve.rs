@@ -8,9 +8,9 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::mpsc;
 
-use super::audience::SubscriberCount;
-use super::conversation::{Effect, Pending, Session, SessionParams, goodbye};
-use super::guests::Refusals;
+use super::authz::Refusals;
+use super::protocol::{Effect, Pending, Session, SessionParams, goodbye};
+use super::subscriber_limit::SubscriberCount;
 use super::suppliers::Suppliers;
 use super::view::{ChannelView, ConsumerLimitView, ProxyView, SupplierLimitView, View};
 use super::writer::Writer;

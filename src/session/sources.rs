@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use super::conversation::Session;
+use super::protocol::Session;
 use super::view::View;
 use crate::types::{Code, LaneId, limits};
 use crate::wire::{self, Poll};

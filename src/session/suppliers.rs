@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use super::seats::{ConnectedSuppliers, SupplierKey};
+use super::supplier_limit::{ConnectedSuppliers, SupplierKey};
 use crate::delivery::SessionId;
 use crate::types::LaneId;
 

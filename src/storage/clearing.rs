@@ -15,7 +15,7 @@ use std::path::{Path, PathBuf};
 
 use super::ballast::BALLAST;
 use super::error::StorageError;
-use super::hold::LOCK;
+use super::lock::LOCK;
 
 const MARKER: &str = "CLEARING";
 const KEPT: &str = "damaged";

@@ -31,14 +31,14 @@ mod error;
 pub mod events;
 mod fault;
 mod fresh;
-mod hold;
 mod identity;
+mod inspect;
+mod lock;
 pub mod log;
-mod look;
 mod open;
 pub mod register;
 mod registers;
-mod site;
+mod staging_dir;
 #[cfg(test)]
 mod tests;
 
@@ -50,13 +50,13 @@ pub use events::{
     SegmentSummary, SnapshotInfo, SnapshotWriter, SpillSegments, Staging,
 };
 pub use fresh::NewDataDir;
-pub use hold::Released;
 pub use identity::Identity;
+pub use inspect::{Inspector, Register as RegisterLook};
+pub use lock::Released;
 pub use log::{Done, Entry, HighWaterMark, LogPiece, LogState, LogStore, WriterMode};
-pub use look::{Inspector, Register as RegisterLook};
 pub use open::{Opened, Options, Owner, Storage, is_in_use, open, open_on, peek};
 pub use registers::Registers;
-pub use site::StagingDir;
+pub use staging_dir::StagingDir;
 
 // Former names, for programs that use them.
 #[doc(hidden)]

@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use super::error::StorageError;
 use super::events::EventStore;
-use super::hold::{DirLock, LOCK, Released};
 use super::identity::{Identity, IdentityRegister};
+use super::lock::{DirLock, LOCK, Released};
 use super::log::{
     Backend, FileBackend, LogStore, Recovered, Registers, SledBackend, SledOptions, WriterMode,
     recover,

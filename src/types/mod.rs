@@ -10,6 +10,7 @@ mod bridge;
 mod cloud_event;
 mod dedup_key;
 mod delay;
+mod effective_qos;
 mod event;
 mod event_type;
 mod id;
@@ -25,7 +26,6 @@ mod ranges;
 mod redacted;
 mod rejection;
 mod route;
-mod service;
 mod side;
 mod start;
 
@@ -35,6 +35,7 @@ pub use bridge::{BridgeSpec, Direction, Leg, PinnedClusters};
 pub use cloud_event::{CloudDefaults, CloudEventError};
 pub use dedup_key::DedupKey;
 pub use delay::Delay;
+pub use effective_qos::{ChannelQos, Discard, History, LaneQos, Order, ProxyQos, Scheduling};
 pub use event::{Event, EventBytes, EventError, EventQos, Header, Payload, Value};
 pub use event_type::{
     EventType, Interest, PatternError, Subscription, TypeId, TypePattern, TypeRef,
@@ -55,7 +56,6 @@ pub use ranges::{SeqRange, SeqRanges};
 pub(crate) use redacted::debug_without_token;
 pub use rejection::{Code, Rejection};
 pub use route::{HopPosition, Route};
-pub use service::{ChannelQos, Discard, History, LaneQos, Order, ProxyQos, Scheduling};
 pub use side::Side;
 pub use start::Start;
 

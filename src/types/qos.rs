@@ -491,8 +491,8 @@ impl<'de> Deserialize<'de> for Qos {
 
 #[cfg(test)]
 mod tests {
-    use super::super::service::{Order, ProxyQos};
     use super::*;
+    use crate::types::effective_qos::{Order, ProxyQos};
 
     #[test]
     fn the_table_is_in_the_order_of_numbers_and_its_defaults_are_allowed() {

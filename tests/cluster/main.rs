@@ -23,7 +23,7 @@ mod interrupt;
 mod member_clusters;
 mod membership;
 mod operating;
-mod quality;
+mod qos;
 mod suppliers;
 mod support;
 mod types;

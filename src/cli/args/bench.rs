@@ -2,7 +2,7 @@
 
 use clap::{Args, Subcommand, ValueEnum};
 
-use crate::cli::asked;
+use crate::cli::support::values;
 use crate::types::{Name, QosChange};
 
 #[derive(Debug, Subcommand)]
@@ -32,7 +32,7 @@ pub struct BenchTarget {
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=9))]
     pub spawn: Option<u64>,
     /// Size of event bodies: bytes, or as in 4KiB.
-    #[arg(long, default_value_t = 256, value_parser = asked::body_size)]
+    #[arg(long, default_value_t = 256, value_parser = values::body_size)]
     pub size: usize,
     /// Channel to use.
     #[arg(long, default_value = "bench")]
@@ -46,7 +46,7 @@ pub struct BenchLength {
     #[arg(long, value_name = "N", conflicts_with = "seconds")]
     pub count: Option<u64>,
     /// Stop after so long.
-    #[arg(long, value_name = "DURATION", value_parser = asked::seconds)]
+    #[arg(long, value_name = "DURATION", value_parser = values::seconds)]
     pub seconds: Option<f64>,
 }
 
@@ -81,7 +81,7 @@ pub struct BenchConsume {
     #[arg(long, default_value_t = 500_000)]
     pub count: u64,
     /// Stop after so long, whatever is left of them.
-    #[arg(long, value_name = "DURATION", value_parser = asked::seconds)]
+    #[arg(long, value_name = "DURATION", value_parser = values::seconds)]
     pub seconds: Option<f64>,
     /// Consume them while they are published, and not afterwards.
     #[arg(long)]
@@ -112,7 +112,7 @@ pub struct BenchOrder {
     #[arg(long, default_value_t = 0, value_parser = clap::value_parser!(u16).range(..=1000))]
     pub timeouts: u16,
     /// Set for the consumer: PROPERTY=VALUE, as in order_policy=priority
-    #[arg(long = "qos", value_name = "PROPERTY=VALUE", value_delimiter = ',', value_parser = asked::property_value)]
+    #[arg(long = "qos", value_name = "PROPERTY=VALUE", value_delimiter = ',', value_parser = values::property_value)]
     pub qos: Vec<QosChange>,
 }
 
@@ -131,7 +131,7 @@ pub struct BenchLatency {
     #[arg(long, default_value_t = 1000)]
     pub rate: u64,
     /// How long events flow.
-    #[arg(long, default_value_t = 10.0, value_name = "DURATION", value_parser = asked::seconds)]
+    #[arg(long, default_value_t = 10.0, value_name = "DURATION", value_parser = values::seconds)]
     pub seconds: f64,
     /// Stop after this many events instead.
     #[arg(long, value_name = "N", conflicts_with = "seconds")]
@@ -143,7 +143,7 @@ pub struct BenchLatency {
     #[arg(long, default_value_t = 8192)]
     pub inflight: usize,
     /// Receive from these nodes: another cluster, to which a bridge brings the channel.
-    #[arg(long, value_name = "ADDR,...", value_delimiter = ',', value_parser = asked::server)]
+    #[arg(long, value_name = "ADDR,...", value_delimiter = ',', value_parser = values::server)]
     pub across: Vec<String>,
 }
 
@@ -197,7 +197,7 @@ pub struct BenchCatchUp {
     #[arg(long, default_value_t = 1000)]
     pub rate: u64,
     /// How long publishing is timed before and after.
-    #[arg(long, default_value_t = 10.0, value_name = "DURATION", value_parser = asked::seconds)]
+    #[arg(long, default_value_t = 10.0, value_name = "DURATION", value_parser = values::seconds)]
     pub seconds: f64,
 }
 

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 
-use crate::cli::asked::{item, property_value, server};
+use crate::cli::support::values::{item, property_value, server};
 use crate::types::{Name, QosChange, TypePattern};
 
 /// Bridges carry events between this cluster and others, over connections that this side makes.

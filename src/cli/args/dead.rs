@@ -2,7 +2,7 @@
 
 use clap::{Args, Subcommand};
 
-use crate::cli::asked::item;
+use crate::cli::support::values::item;
 use crate::types::{Name, Seq, SeqRange};
 
 /// Events that a durable consumer gave up: after --max-deliveries, or because it said so.

@@ -10,12 +10,12 @@ use std::time::{Duration, Instant};
 use serde::Serialize;
 
 use super::super::args::{BenchBacklog, BenchTarget, Common};
-use super::super::exit::Failure;
-use super::super::output;
 use super::consume::fill;
 use super::failover::whole;
 use super::figures::Figures;
 use super::{BenchCluster, event, progress};
+use crate::cli::support::exit::Failure;
+use crate::cli::support::output;
 use crate::client::{SubscribeOptions, Subscriber};
 use crate::storage::BALLAST;
 use crate::types::{Name, Property, Qos, Start, limits};

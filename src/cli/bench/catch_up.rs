@@ -9,14 +9,14 @@ use hdrhistogram::Histogram;
 use serde::Serialize;
 
 use super::super::args::{BenchCatchUp, BenchTarget, Common};
-use super::super::connect;
-use super::super::exit::Failure;
-use super::super::output;
 use super::consume::fill;
 use super::failover::whole;
 use super::figures::{Figures, histogram, note};
 use super::publish::open;
 use super::{BenchCluster, event, progress};
+use crate::cli::support::connect;
+use crate::cli::support::exit::Failure;
+use crate::cli::support::output;
 use crate::client::{AdminClient, PublishOutcome, Publisher, SubscribeOptions};
 use crate::types::{EventBytes, Name, Start, limits};
 use crate::wire::admin::{ClusterStatus, NodeReport};

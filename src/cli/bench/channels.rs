@@ -6,11 +6,11 @@ use futures::stream::{self, StreamExt, TryStreamExt};
 use serde::Serialize;
 
 use super::super::args::{BenchChannels, Common};
-use super::super::connect;
-use super::super::exit::Failure;
-use super::super::output;
 use super::figures::{Figures, histogram, note};
 use super::{BenchCluster, progress};
+use crate::cli::support::connect;
+use crate::cli::support::exit::Failure;
+use crate::cli::support::output;
 use crate::client::AdminClient;
 use crate::types::Name;
 

@@ -6,11 +6,11 @@ use std::time::{Duration, Instant};
 use indicatif::ProgressBar;
 
 use super::super::args::{BenchConsume, BenchMode, BenchOrder, BenchTarget, Common};
-use super::super::exit::Failure;
-use super::super::{asked, connect};
 use super::figures::Figures;
 use super::publish::open;
 use super::{BenchCluster, consumer, mixed, progress};
+use crate::cli::support::exit::Failure;
+use crate::cli::support::{connect, values};
 use crate::client::{Client, Settler, SubscribeOptions, Subscriber};
 use crate::types::{Level, Name, Property, Rejection, Start, limits};
 
@@ -21,7 +21,7 @@ const PULL_WAIT: Duration = Duration::from_millis(500);
 pub async fn run(common: &Common, flags: &BenchConsume) -> Result<Figures, Failure> {
     let bed = BenchCluster::new(common, &flags.target).await?;
     let in_flight = flags.inflight.map(|most| u64::from(most.clamp(1, limits::CREDIT_EVENTS_MAX)));
-    let wishes = asked::with_flags(&flags.order.qos, [(Property::MaxInFlight, in_flight)]);
+    let wishes = values::with_flags(&flags.order.qos, [(Property::MaxInFlight, in_flight)]);
     let patience = match flags.seconds {
         Some(value) => connect::seconds("--seconds", value)?,
         None => Duration::MAX,
@@ -30,7 +30,7 @@ pub async fn run(common: &Common, flags: &BenchConsume) -> Result<Figures, Failu
         from: Start::New,
         credit_events: limits::CREDIT_EVENTS_MAX,
         credit_bytes: limits::CREDIT_BYTES_MAX,
-        ..consumer(asked::qos(Level::Proxy, &wishes)?)?
+        ..consumer(values::qos(Level::Proxy, &wishes)?)?
     };
     let client = bed.client().await?;
     // Created before the events, so that it is offered each of them.

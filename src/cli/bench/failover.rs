@@ -6,13 +6,13 @@ use std::time::{Duration, Instant};
 use rustix::process::Signal;
 
 use super::super::args::{BenchFailover, BenchTarget, Common, LossBy};
-use super::super::connect;
-use super::super::exit::Failure;
 use super::super::local::LocalNode;
 use super::figures::{Figures, histogram, note};
 use super::publish::Load;
 use super::waiting::Waiting;
 use super::{BenchCluster, event, progress};
+use crate::cli::support::connect;
+use crate::cli::support::exit::Failure;
 use crate::client::{LaneChoice, Publisher};
 use crate::types::EventBytes;
 use crate::wire::admin::Role;

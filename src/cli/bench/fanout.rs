@@ -3,10 +3,10 @@
 use std::time::Instant;
 
 use super::super::args::{BenchFanout, Common};
-use super::super::exit::Failure;
 use super::consume::{fill, push, until_confirmed};
 use super::figures::Figures;
 use super::{BenchCluster, consumer, progress};
+use crate::cli::support::exit::Failure;
 use crate::types::Qos;
 
 /// Measures deliveries: they count when their acks are confirmed.

@@ -6,11 +6,11 @@ use std::time::Duration;
 use hdrhistogram::Histogram;
 use serde::Serialize;
 
-use super::super::output;
 use super::backlog::Backlog;
 use super::catch_up::CatchUp;
 use super::channels::Idle;
 use super::meter::Used;
+use crate::cli::support::output;
 
 /// From so much steal on, in percent, people are told of it.
 const CROWDED_PERCENT: f64 = 3.0;

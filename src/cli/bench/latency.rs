@@ -6,11 +6,11 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
 use super::super::args::{BenchLatency, Common};
-use super::super::connect;
-use super::super::exit::Failure;
 use super::figures::{Figures, histogram, note};
 use super::publish::open;
 use super::{BenchCluster, consumer, progress};
+use crate::cli::support::connect;
+use crate::cli::support::exit::Failure;
 use crate::client::{Publisher, Subscriber};
 use crate::types::{Event, Qos, limits};
 

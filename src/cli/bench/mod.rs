@@ -22,10 +22,10 @@ use indicatif::{ProgressBar, ProgressStyle};
 use self::figures::Figures;
 use self::meter::{Meter, Usage};
 use super::args::{Bench, BenchOrder, BenchTarget, Common};
-use super::connect;
-use super::exit::{Exit, Failure};
 use super::local::{LocalCluster, Outlives};
-use super::output;
+use super::support::connect;
+use super::support::exit::{Exit, Failure};
+use super::support::output;
 use crate::client::{AdminError, Client, SubscribeOptions};
 use crate::types::{Code, Event, EventBytes, Name, Property, Qos};
 

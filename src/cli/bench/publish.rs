@@ -9,10 +9,10 @@ use hdrhistogram::Histogram;
 use indicatif::ProgressBar;
 
 use super::super::args::{BenchPublish, BenchTarget, Common};
-use super::super::connect;
-use super::super::exit::Failure;
 use super::figures::{Figures, histogram, note};
 use super::{BenchCluster, LEFT_FOR_MS, event, progress};
+use crate::cli::support::connect;
+use crate::cli::support::exit::Failure;
 use crate::client::{
     AckRange, AdminClient, Client, LaneChoice, PublishOptions, PublishOutcome, Publisher,
 };

@@ -6,10 +6,10 @@ use std::time::{Duration, Instant};
 use futures::future::try_join_all;
 
 use super::super::args::{BenchFailover, BenchOrder, BenchTarget};
-use super::super::asked;
-use super::super::exit::Failure;
 use super::BenchCluster;
 use super::consume::fill_with;
+use crate::cli::support::exit::Failure;
+use crate::cli::support::values;
 use crate::client::{Client, SubscribeOptions, Subscriber};
 use crate::types::{Level, Name, Property, Qos, Rejection, Start};
 
@@ -86,7 +86,7 @@ impl Waiting {
 fn options(number: u64, order: &BenchOrder) -> Result<SubscribeOptions, Failure> {
     let name = Name::new(format!("waiting-{number}")).map_err(|e| Failure::usage(e.to_string()))?;
     let mut qos = if number > 0 { kind(number) } else { Qos::default() };
-    asked::check(Level::Proxy, &order.qos)?;
+    values::check(Level::Proxy, &order.qos)?;
     qos.change(&order.qos);
     let durable = SubscribeOptions::durable(name);
     Ok(SubscribeOptions { credit_events: 1, from: Start::New, qos, ..durable })

@@ -9,8 +9,8 @@ use std::time::{Duration, Instant};
 use serde::Serialize;
 
 use super::super::args::Common;
-use super::super::connect;
-use super::super::exit::Failure;
+use crate::cli::support::connect;
+use crate::cli::support::exit::Failure;
 use crate::client::{Client, LaneChoice, SubscribeOptions};
 use crate::types::{Event, EventBytes, Name, Property, Qos, Rejection, Start};
 

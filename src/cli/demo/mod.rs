@@ -21,10 +21,10 @@ use self::tally::Report;
 use self::traffic::{Outage, PULL, PUSH, Plan, SharedTally};
 use self::view::{View, ViewState};
 use super::args::{Common, Demo};
-use super::connect;
-use super::exit::{Exit, Failure};
 use super::local::{LocalCluster, Outlives};
-use super::output;
+use super::support::connect;
+use super::support::exit::{Exit, Failure};
+use super::support::output;
 use crate::client::{Client, LaneChoice, Options, SubscribeOptions};
 use crate::types::{Name, Start};
 

@@ -2,8 +2,8 @@
 
 use std::io::{IsTerminal, Write};
 
-use super::super::output;
 use super::tally::Tally;
+use crate::cli::support::output;
 
 /// What the view knows besides the tally.
 #[derive(Debug, Default, Clone)]

@@ -20,9 +20,9 @@
 mod bridges;
 mod call;
 mod clusters;
+mod dead_letters;
 mod dial;
-mod letters;
-mod quality;
+mod qos;
 
 use std::sync::Mutex;
 use std::time::Duration;

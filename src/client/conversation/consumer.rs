@@ -4,7 +4,7 @@ use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
 use super::fetch::Fetch;
-use super::place::ResumePosition;
+use super::position::ResumePosition;
 use super::renewal::Renewals;
 use super::settling::{Settling, Verdict};
 use crate::client::SubscribeOptions;

@@ -31,10 +31,10 @@ mod fetch;
 mod lane;
 mod lane_flow;
 mod link;
-mod place;
+mod messages;
+mod position;
 mod renewal;
 mod settling;
-mod talk;
 #[cfg(test)]
 mod tests;
 

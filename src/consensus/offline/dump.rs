@@ -15,12 +15,12 @@ use crate::storage::{
 };
 use crate::types::{Counts, EntryId, EventBytes, NodeId, Outcome, PayloadKey, limits};
 
-use super::super::config::{Proposal, RaftPayload, RaftVote};
-use super::super::entry::unpack;
 use super::super::member::Member;
-use super::super::snapshot::live_keys;
 use super::OfflineError;
-use super::survey::decode;
+use super::replay::decode;
+use crate::consensus::raft::config::{Proposal, RaftPayload, RaftVote};
+use crate::consensus::raft::entry::unpack;
+use crate::consensus::snapshot::build::live_keys;
 
 /// What the registers of a directory say.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -376,7 +376,7 @@ fn snapshot(info: &SnapshotInfo, state: Option<DumpedState>) -> DumpedSnapshot {
 
 fn state(
     machine: &crate::machine::Machine,
-    image: &super::super::snapshot::SnapshotHeader,
+    image: &crate::consensus::snapshot::build::SnapshotHeader,
 ) -> DumpedState {
     let membership = image.membership.membership();
     let consumer = |proxy: &crate::machine::Proxy| DumpedConsumer {

@@ -15,9 +15,9 @@
 mod backup;
 mod dump;
 mod recover;
-mod refound;
+mod reinit;
+mod replay;
 mod restore;
-mod survey;
 #[cfg(test)]
 mod tests;
 

@@ -10,12 +10,12 @@ use crate::machine::{Loss, Machine};
 use crate::storage::{Identity, Inspector, NewDataDir, RegisterLook, StagingDir, StorageError};
 use crate::types::{ClusterId, NodeId, SeqRanges};
 
-use super::super::config::RaftVote;
-use super::super::entry::entry_id;
 use super::super::member::Member;
 use super::OfflineError;
-use super::refound::FirstMember;
-use super::survey::{ReplayedState, survey};
+use super::reinit::FirstMember;
+use super::replay::{ReplayedState, survey};
+use crate::consensus::raft::config::RaftVote;
+use crate::consensus::raft::entry::entry_id;
 
 /// Where the new directory goes.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -11,12 +11,12 @@ use crate::storage::{NewDataDir, StagingDir, StorageError};
 use crate::types::{ClusterId, NodeId};
 
 use super::super::member::Member;
-use super::super::snapshot::SnapshotHeader;
 use super::OfflineError;
 use super::backup::{BackupHead, BackupReader};
 use super::recover::{RecoveredChannel, channels};
-use super::refound::FirstMember;
-use super::survey::unsound;
+use super::reinit::FirstMember;
+use super::replay::unsound;
+use crate::consensus::snapshot::build::SnapshotHeader;
 
 /// What was restored.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]

@@ -154,7 +154,7 @@ async fn an_append_from_the_disk_goes_on_into_memory() {
     let last = rig.agree().await;
     let store = rig.nodes[&2].facts().payloads.log.clone();
     assert!(store.cached(1).is_none() && store.cached(last).is_some());
-    let mut log = crate::consensus::log_store::RaftLog::new(store, leader.env().clone());
+    let mut log = crate::consensus::raft::log_store::RaftLog::new(store, leader.env().clone());
     assert_eq!(log.limited_get_log_entries(1, last + 1).await.unwrap().len() as u64, last);
     assert_eq!(log.read_append(1, last + 1).await.unwrap().len() as u64, last);
     rig.stop().await;

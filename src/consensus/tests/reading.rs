@@ -6,7 +6,7 @@ use bytes::Bytes;
 use openraft::RaftLogReader;
 use tokio::sync::oneshot;
 
-use super::super::log_store::RaftLog;
+use crate::consensus::raft::log_store::RaftLog;
 use crate::env::TokioRuntime;
 use crate::env::disk::MemDisk;
 use crate::storage::{self, Done, Entry, Owner, WriterMode};

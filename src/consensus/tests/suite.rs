@@ -9,12 +9,12 @@ use crate::env::disk::MemDisk;
 use crate::storage::{self, Opened, Owner, Storage, WriterMode};
 use crate::types::{ClusterId, NodeId};
 
-use super::super::clock::SoftClock;
-use super::super::config::Types;
-use super::super::facts::SharedState;
-use super::super::log_store::RaftLog;
-use super::super::payloads::Payloads;
-use super::super::state_machine::StateMachine;
+use crate::consensus::payload::lookup::Payloads;
+use crate::consensus::propose::clock::SoftClock;
+use crate::consensus::raft::config::Types;
+use crate::consensus::raft::log_store::RaftLog;
+use crate::consensus::raft::state_machine::StateMachine;
+use crate::consensus::shared_state::SharedState;
 
 type C = Types<TokioRuntime>;
 type StorageError = openraft::StorageError<C>;

@@ -1,8 +1,8 @@
 //! What shows only with many events.
 
 use super::fake::FakeFacts;
-use crate::dispatch::queue::Queue;
-use crate::dispatch::window::{State, WindowEntry};
+use crate::dispatch::proxy::queue::Queue;
+use crate::dispatch::proxy::window::{State, WindowEntry};
 use crate::dispatch::*;
 use crate::types::{
     ConsumerIdentity, Discard, ProxyId, ProxyQos, Seq, SeqRange, SeqRanges, Tenure, Timestamp,

@@ -5,7 +5,7 @@ use proptest::prelude::*;
 use super::fake::{CHANNEL, FakeFacts, is_judged};
 use super::model::{ConsumerModel, Model, Place};
 use super::scripts::is_proposal;
-use crate::dispatch::window::{State, Window};
+use crate::dispatch::proxy::window::{State, Window};
 use crate::dispatch::*;
 use crate::types::{
     ConsumerIdentity, Discard, Interest, Order, OrderKey, Outcome, ProxyId, ProxyQos, Seq,

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::Answer;
-use super::quality::{check_qos, unknown_admin};
+use super::qos::{check_qos, unknown_admin};
 use super::subscribe::check_types;
 use crate::machine::{Channel, Machine, Proxy, Reply};
 use crate::types::{

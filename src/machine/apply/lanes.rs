@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::define::unknown_channel;
-use super::quality::unknown_admin;
+use super::qos::unknown_admin;
 use super::{Answer, LogPosition};
 use crate::machine::{Admin, Channel, Lane, LaneTarget, Machine, Reply};
 use crate::planted::{Bug, planted};

@@ -1,15 +1,15 @@
 //! Applying a batch: each command changes facts and is answered, in order.
 
 mod bridges;
+mod dead_letters;
 mod define;
-mod echoes;
-mod hold;
+mod exclusive;
 mod inactivity;
 mod lanes;
-mod letters;
+mod loops;
 mod member_clusters;
 mod publish;
-mod quality;
+mod qos;
 mod settle;
 mod subscribe;
 

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use super::Answer;
 use super::lanes::{fenced, unknown_lane};
 use crate::machine::block::Lengths;
+use crate::machine::channel::slot::ExceededLimit;
 use crate::machine::lane::seq_after;
-use crate::machine::slot::ExceededLimit;
 use crate::machine::{Channel, Lane, Machine, Publish, PublishRun, Published, Reply};
 use crate::planted::{Bug, planted};
 use crate::types::{

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::Answer;
 use super::define::unknown_proxy;
-use super::quality::ResolvedTarget;
+use super::qos::ResolvedTarget;
 use crate::machine::{Machine, Target};
 use crate::types::{Code, Rejection, Side, Subscription, TypePattern, limits};
 

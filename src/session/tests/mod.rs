@@ -1,7 +1,7 @@
+mod authz;
 mod client;
-mod conversation;
-mod guests;
+mod protocol;
 mod replicated;
-mod seats;
 mod serving;
 mod sources;
+mod supplier_limit;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::conversation::{Rig, failed, open, publish, reopen};
+use super::protocol::{Rig, failed, open, publish, reopen};
 use crate::delivery::Cluster;
 use crate::machine::{Command, Target};
 use crate::session::Effect;
@@ -95,7 +95,7 @@ fn nobody_is_polled_for_what_there_is_no_room_for() {
     rig.cluster.apply(suspend(false));
     // The channel is full.
     let channel = rig.cluster.read(crate::delivery::testing::default_channel);
-    rig.say(super::conversation::durable(Default::default()));
+    rig.say(super::protocol::durable(Default::default()));
     rig.reply();
     rig.change(Target::Channel(channel), Property::MaxQueueLength, 1);
     rig.say(publish(lane, 1, &["a"]));

@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use super::keys::Keys;
-use super::scraps::OrphanFiles;
+use super::orphans::OrphanFiles;
 use super::segment::Segment;
 use super::store::State;
 use super::writer::SegmentWriter;

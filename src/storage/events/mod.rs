@@ -17,22 +17,22 @@
 //!
 //! All calls block. What a snapshot means is the business of consensus and machine.
 
-mod anteroom;
 mod compaction;
 mod damage;
 mod files;
 mod keys;
 mod layout;
 mod manifest;
+mod orphans;
 mod pinned;
 mod reader;
 pub mod record;
 mod repair;
 mod salvage;
-mod scraps;
 mod scrub;
 mod segment;
 mod snapshot;
+mod spill;
 mod staging;
 mod store;
 #[cfg(test)]
@@ -40,7 +40,6 @@ mod tests;
 
 mod writer;
 
-pub use anteroom::SpillSegments;
 pub use damage::Damage;
 pub use keys::Keys;
 pub use manifest::FileInfo;
@@ -49,6 +48,7 @@ pub use repair::{CorruptEvent, CorruptFile, CorruptSegment};
 pub use salvage::{Salvaged, SegmentSummary, salvage};
 pub use scrub::FileCheck;
 pub use snapshot::SnapshotInfo;
+pub use spill::SpillSegments;
 pub use staging::{Received, Staging};
 pub use store::EventStore;
 pub use writer::SnapshotWriter;

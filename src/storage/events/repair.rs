@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::files;
+use super::orphans::OrphanFiles;
 use super::reader::Reader;
-use super::scraps::OrphanFiles;
 use super::segment::{self, IndexEntry, Segment};
 use super::store::{EventStore, State};
 use crate::storage::error::StorageError;

@@ -18,7 +18,7 @@ use bytes::Bytes;
 
 use super::keys::Keys;
 use super::manifest::FileInfo;
-use super::scraps::OrphanFiles;
+use super::orphans::OrphanFiles;
 use super::segment::Segment;
 use super::snapshot::{self, Snapshot};
 use super::store::{EventStore, FileGuard, State};

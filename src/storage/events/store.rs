@@ -19,7 +19,7 @@ use crate::env::disk::Disk;
 use crate::env::{Watch, WatchSender, watch};
 use crate::planted::{Bug, planted};
 use crate::storage::error::StorageError;
-use crate::storage::hold::DirLock as DirectoryHold;
+use crate::storage::lock::DirLock as DirectoryHold;
 use crate::types::limits::{BLOCKS_READ_BYTES, SNAPSHOT_FREE_BYTES_MIN};
 use crate::types::{EntryId, NodeId, Payload, PayloadKey};
 

@@ -5,12 +5,12 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::anteroom::{SpillSegment, SpillSegments};
 use super::compaction::Compaction;
 use super::keys::Keys;
-use super::scraps::OrphanFiles;
+use super::orphans::OrphanFiles;
 use super::segment::{Draft, Segment};
 use super::snapshot::{self, Snapshot};
+use super::spill::{SpillSegment, SpillSegments};
 use super::store::{EventStore, State};
 use super::{SnapshotInfo, files};
 use crate::planted::{Bug, planted};

@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
 
-use super::medium::{Backend, BackendReader, Visit};
+use super::backend::{Backend, BackendReader, Visit};
 use super::record::{self, Header, Record};
 use crate::env::disk::Disk;
 use crate::storage::error::StorageError;

@@ -22,15 +22,15 @@ use bytes::Bytes;
 use super::error::StorageError;
 use crate::types::EntryId;
 
+mod backend;
 mod database;
+mod database_set;
 mod files;
-mod look;
-mod medium;
+mod inspect;
 mod pool;
 mod record;
 mod recovery;
 mod segment;
-mod shelf;
 mod sled;
 mod stock;
 mod store;
@@ -39,13 +39,13 @@ mod tail;
 mod tests;
 mod writer;
 
-pub use look::LogPiece;
+pub use inspect::LogPiece;
 pub use store::{LogStore, WriterMode};
 pub use writer::HighWaterMark;
 
+pub(super) use backend::Backend;
 pub(super) use files::FileBackend;
-pub(super) use look::LogInspector;
-pub(super) use medium::Backend;
+pub(super) use inspect::LogInspector;
 pub(super) use recovery::{Recovered, recover};
 pub(super) use sled::{SledBackend, SledOptions};
 pub(super) use writer::{Registers, read_floor, read_mark};

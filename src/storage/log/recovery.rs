@@ -4,7 +4,7 @@ use std::ops::ControlFlow;
 
 use bytes::Bytes;
 
-use super::medium::Backend;
+use super::backend::Backend;
 use super::record::{self, Assembler};
 use super::store::{LogStore, Shared, WriterMode};
 use super::tail::Tail;

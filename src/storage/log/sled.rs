@@ -13,10 +13,10 @@ use std::time::Instant;
 
 use bytes::Bytes;
 
+use super::backend::{Backend, BackendReader, Visit};
 use super::database::{self, ActiveTree, Contents, Database, Prealloc, Space};
-use super::medium::{Backend, BackendReader, Visit};
+use super::database_set::{DatabaseInfo, DatabaseSet};
 use super::record::{self, Record};
-use super::shelf::{DatabaseInfo, DatabaseSet};
 use crate::env::disk;
 use crate::storage::error::StorageError;
 

@@ -10,14 +10,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::medium::{Backend, BackendReader};
+use super::backend::{Backend, BackendReader};
 use super::record::Assembler;
 use super::tail::Tail;
 use super::writer::Writer;
 use super::{Done, Entry, LogState, absent};
 use crate::env::{BusyPoll, Watch, WatchSender, watch};
 use crate::storage::error::StorageError;
-use crate::storage::hold::{DirIdentity, DirLock};
+use crate::storage::lock::{DirIdentity, DirLock};
 use crate::types::{EntryId, NodeId};
 
 /// An idle writer raises the high-water mark after this long; a busy one as often.

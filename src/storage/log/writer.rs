@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::medium::Backend;
+use super::backend::Backend;
 use super::record::{self, Assembler, Header, Packer, Record};
 use super::store::{Op, Shared};
 use super::{Done, Entry};

@@ -11,8 +11,8 @@
 
 mod bridges;
 mod clusters;
-mod letters;
-mod quality;
+mod dead_letters;
+mod qos;
 mod service;
 mod transport;
 mod values;
@@ -21,11 +21,11 @@ pub use bridges::{BridgeChange, BridgeList, BridgeRemoved, BridgeReport, LegRepo
 pub use clusters::{
     BridgeLag, ClusterChange, ClusterEntry, ClusterList, ClusterNode, ClusterReport,
 };
-pub use letters::{
+pub use dead_letters::{
     DeadLetterDetail, DeadLetterLedger, DeadLetterList, DeadLetterOutcome, DeadLetterReport,
     DeadLetterResult, DeadLettersDone,
 };
-pub use quality::{
+pub use qos::{
     AdminChanged, AdminList, AdminReport, Cut, OfferedType, OfferedTypes, PropertyRange,
     PropertyReport, PropertyValue, ProxyCreated, ProxySpec, QosFault, QosReport, QosSet, QosSource,
     QosSpec, QosValidation, Subscribed, Suspension, Target, qos_wish, read_wish, unit,

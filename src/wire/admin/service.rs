@@ -2,8 +2,8 @@
 
 use super::bridges::{BridgeChange, BridgeList, BridgeRemoved, BridgeReport};
 use super::clusters::{ClusterChange, ClusterList, ClusterReport};
-use super::letters::{DeadLetterDetail, DeadLetterList, DeadLettersDone};
-use super::quality::{
+use super::dead_letters::{DeadLetterDetail, DeadLetterList, DeadLettersDone};
+use super::qos::{
     AdminChanged, AdminList, OfferedTypes, ProxyCreated, ProxySpec, QosReport, QosSet, QosSpec,
     QosValidation, Subscribed, Suspension, Target,
 };

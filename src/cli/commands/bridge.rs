@@ -1,0 +1,221 @@
+//! `bridge`: events between clusters.
+
+use std::path::Path;
+
+use serde::Serialize;
+
+use crate::cli::args::{Bridge, BridgeAdd, Common};
+use crate::cli::connect_admin;
+use crate::cli::support::exit::{Exit, Failure};
+use crate::cli::support::{output, values};
+use crate::types::{
+    BridgeSpec, Code, Direction, Leg, Level, Name, Property, Rejection, TypePattern,
+};
+use crate::wire::admin::{Answer, BridgeChange, BridgeReport};
+
+/// Runs a `bridge` command.
+pub async fn run(common: &Common, command: &Bridge) -> Result<Exit, Failure> {
+    let admin = connect_admin(common)?;
+    let change = async |name: &Name, change| -> Result<(), Failure> {
+        let answer = admin.change_bridge(name, change).await?;
+        output::result(common.output, &answer, |a| format!("bridge {name}: {}", a.value.state));
+        Ok(())
+    };
+    match command {
+        Bridge::Add(flags) => {
+            let answer = admin.define_bridge(&flags.name, &wish(flags)?).await?;
+            output::result(common.output, &answer, |a| {
+                format!("bridge {} begins; `aqueduct bridge ls` shows how it fares", a.value.name)
+            });
+        }
+        Bridge::Ls => {
+            output::result(common.output, &admin.bridges().await?, |a| table(&a.value.bridges));
+        }
+        Bridge::Show { name } => {
+            let Answer { answered_by, role, tenure, applied, linearizable, stale_ms, value } =
+                admin.bridges().await?;
+            let found = value.bridges.into_iter().find(|bridge| bridge.name == *name);
+            let value = found.ok_or_else(|| {
+                Rejection::new(Code::UnknownBridge, format!("there is no bridge '{name}'"))
+            })?;
+            let answer =
+                Answer { answered_by, role, tenure, applied, linearizable, stale_ms, value };
+            output::result(common.output, &answer, |answer| show(&answer.value));
+        }
+        Bridge::Pause { name } => change(name, BridgeChange::Pause).await?,
+        Bridge::Resume { name } => change(name, BridgeChange::Resume).await?,
+        Bridge::Reseed { name } => change(name, BridgeChange::Reseed).await?,
+        Bridge::Rm { name } => {
+            let known = admin.bridges().await?.value.bridges;
+            let bridge = known.into_iter().find(|bridge| bridge.name == *name);
+            let bridge = bridge.map(|bridge| BridgeReport { state: "removed".into(), ..bridge });
+            let Answer { answered_by, role, tenure, applied, linearizable, stale_ms, value } =
+                admin.remove_bridge(name).await?;
+            let value = Gone { bridge, left_at_peer: value.left_at_peer };
+            let answer =
+                Answer { answered_by, role, tenure, applied, linearizable, stale_ms, value };
+            output::result(common.output, &answer, |a| removed(name, &a.value.left_at_peer));
+        }
+    }
+    Ok(Exit::Ok)
+}
+
+fn wish(flags: &BridgeAdd) -> Result<BridgeSpec, Failure> {
+    let mut legs = legs(Direction::Export, &flags.export, flags.export_as.as_ref())?;
+    legs.extend(self::legs(Direction::Import, &flags.import, flags.import_as.as_ref())?);
+    let token = flags.peer_token_file.as_ref().map(|path| token_in(path));
+    let own = [(Property::RateLimit, flags.rate), (Property::MaximumBatchSize, flags.batch)];
+    Ok(BridgeSpec {
+        tag: 0,
+        servers: flags.to.clone(),
+        token: token.transpose()?.unwrap_or_default(),
+        legs,
+        priorities: flags.priority.iter().copied().collect(),
+        qos: values::qos(Level::Proxy, &values::with_flags(&flags.qos, own))?,
+        known_as: flags.known_as.clone(),
+        standby_for: flags.standby_for.clone(),
+    })
+}
+
+/// The token that a file consists of.
+fn token_in(path: &Path) -> Result<String, Failure> {
+    let text = std::fs::read_to_string(path).map_err(|error| Failure::unreadable(path, &error))?;
+    let token = text.trim();
+    let fault = match token.lines().count() {
+        0 => "is empty",
+        1 => return Ok(token.to_string()),
+        _ => "has more in it than a token",
+    };
+    Err(Failure::usage(format!("{} {fault}", path.display()))
+        .hint("put the token into it, in one line and alone"))
+}
+
+/// One leg for each channel, with all types that are named for it.
+fn legs(
+    way: Direction,
+    asked: &[(Name, Option<TypePattern>)],
+    renamed: Option<&Name>,
+) -> Result<Vec<Leg>, Failure> {
+    let mut legs: Vec<Leg> = Vec::new();
+    for (name, pattern) in asked {
+        let types = pattern.clone().into_iter();
+        match legs.iter_mut().find(|leg| leg.source() == name) {
+            Some(leg) if leg.types.is_empty() || pattern.is_none() => {
+                let message = format!("channel '{name}' is given with and without a type");
+                return Err(Failure::usage(message).hint("without one all its events travel"));
+            }
+            Some(leg) => leg.types.change(&types.collect::<Vec<_>>(), &[]),
+            None => {
+                let (local, remote) = (name.clone(), name.clone());
+                legs.push(Leg { way, local, remote, types: types.collect() });
+            }
+        }
+    }
+    if let Some(renamed) = renamed {
+        let [leg] = legs.as_mut_slice() else {
+            return Err(Failure::usage(format!("another name is for one {way}, not for several"))
+                .hint("define a bridge for each channel that is to have another name"));
+        };
+        match way {
+            Direction::Export => leg.remote = renamed.clone(),
+            Direction::Import => leg.local = renamed.clone(),
+        }
+    }
+    Ok(legs)
+}
+
+/// Bridges, a line each.
+pub fn table(bridges: &[BridgeReport]) -> String {
+    let mut table = output::table(&[
+        "bridge",
+        "peer",
+        "state",
+        "lag",
+        "for",
+        "sent",
+        "settled",
+        "again",
+        "echoes",
+        "saved",
+        "last error",
+    ]);
+    for bridge in bridges {
+        table.add_row(vec![
+            bridge.name.to_string(),
+            bridge.peer_cluster.map_or("unknown".into(), |cluster| cluster.to_string()),
+            bridge.state.clone(),
+            output::count(bridge.lag_events),
+            format!("{:.1} s", bridge.lag_s),
+            output::count(bridge.sent),
+            output::count(bridge.settled),
+            output::count(bridge.deduplicated),
+            output::count(bridge.echo_refused),
+            output::bytes(bridge.bytes_saved),
+            bridge.last_error.clone().unwrap_or_default(),
+        ]);
+    }
+    table.to_string()
+}
+
+fn show(bridge: &BridgeReport) -> String {
+    let mut legs =
+        output::table(&["way", "here", "there", "types", "lag", "for", "saved", "blocked by"]);
+    for leg in &bridge.legs {
+        legs.add_row(vec![
+            leg.way.to_string(),
+            leg.local.to_string(),
+            leg.remote.to_string(),
+            leg.types.to_string(),
+            output::count(leg.lag_events),
+            format!("{:.1} s", leg.lag_s),
+            output::bytes(leg.bytes_saved),
+            leg.blocked.clone().unwrap_or_default(),
+        ]);
+    }
+    let lost = match bridge.proxies_lost {
+        0 => String::new(),
+        n => format!("proxies lost {n} at the peer: what it did not retain meanwhile is missing\n"),
+    };
+    format!(
+        "bridge       {}\nstate        {}{}\npeer         {} at {}\n\
+         sent         {}, of which {} are settled ({} were there before)\n\
+         not sent     {} that had been there, {} addressed elsewhere, {} that had passed too many clusters\n\
+         given up     {} refused for good, dead letters at their source\n\
+         saved        {} of events of other types\n{lost}last error   {}\n\n{legs}",
+        bridge.name,
+        bridge.state,
+        bridge.leader_node.map_or(String::new(), |node| format!(", run by node {node}")),
+        bridge.peer_cluster.map_or("unknown".into(), |cluster| format!("cluster {cluster}")),
+        output::escape(&bridge.servers.join(", ")),
+        output::count(bridge.sent),
+        output::count(bridge.settled),
+        output::count(bridge.deduplicated),
+        output::count(bridge.echo_refused),
+        output::count(bridge.addressed_elsewhere),
+        output::count(bridge.hops_refused),
+        output::count(bridge.dead_lettered),
+        output::bytes(bridge.bytes_saved),
+        output::escape(bridge.last_error.as_deref().unwrap_or("none")),
+    )
+}
+
+/// How a bridge was when it was removed.
+#[derive(Serialize)]
+struct Gone {
+    #[serde(flatten)]
+    bridge: Option<BridgeReport>,
+    /// Proxies that may still be there, as `CHANNEL/PROXY`.
+    left_at_peer: Vec<String>,
+}
+
+fn removed(name: &Name, left_at_peer: &[String]) -> String {
+    let mut text = format!("removed bridge {name}");
+    for proxy in left_at_peer {
+        let (channel, proxy) = proxy.split_once('/').unwrap_or((proxy, ""));
+        text.push_str(&format!(
+            "\nthe other cluster may still keep events for it; there, run\n  \
+             aqueduct proxy rm {channel} {proxy}"
+        ));
+    }
+    text
+}

@@ -1,0 +1,99 @@
+//! `cluster`: members, leave, remove, transfer.
+
+use serde::Serialize;
+
+use crate::cli::args::{ClusterAction, Common};
+use crate::cli::connect_admin;
+use crate::cli::support::exit::{Exit, Failure};
+use crate::cli::support::output;
+use crate::client::AdminError;
+use crate::types::NodeId;
+use crate::wire::admin::{Answer, MemberEntry, Members, Transferred};
+
+const INIT: &str = "\
+A cluster is founded once, by starting its first node with --bootstrap:
+  aqueduct node --data-dir DIR --bootstrap
+Starting that node again on the same directory founds nothing new.";
+
+const JOIN: &str = "\
+A node joins when it is started with the peer address of any member:
+  aqueduct node --data-dir DIR --join HOST:PEER_PORT
+It receives the log as a learner and becomes a voter when it has caught up.";
+
+/// How long `init` and `join` look for a cluster that is there already.
+const FOUNDED_WITHIN_S: f64 = 2.0;
+
+/// Runs a `cluster` command.
+pub async fn run(common: &Common, action: &ClusterAction) -> Result<Exit, Failure> {
+    match action {
+        ClusterAction::Init => founded(common, INIT).await?,
+        ClusterAction::Join => founded(common, JOIN).await?,
+        ClusterAction::Ls => {
+            let answer = connect_admin(common)?.cluster().await?;
+            output::result(common.output, &answer, members);
+        }
+        ClusterAction::Leave => {
+            // Asked again elsewhere, another one would leave.
+            let servers: Vec<String> = common.servers.iter().take(1).cloned().collect();
+            if let (Some(first), 2..) = (servers.first(), common.servers.len()) {
+                eprintln!("note: of these servers the first is to leave, {first}");
+            }
+            let first = Common { servers, ..common.clone() };
+            let answer = connect_admin(&first)?.leave().await?;
+            output::result(common.output, &answer, members);
+        }
+        ClusterAction::Remove { id } => {
+            let answer = connect_admin(common)?.remove(NodeId(*id)).await?;
+            output::result(common.output, &answer, members);
+        }
+        ClusterAction::Transfer { id } => {
+            let asker = connect_admin(common)?;
+            let answer = asker.transfer(id.map(NodeId)).await?;
+            let leader = answer.value.leader;
+            // It has taken place, whether or not they can be told.
+            let members = asker.cluster().await.map(|a| a.value.members).unwrap_or_default();
+            let moved = Moved { answer, members };
+            output::result(common.output, &moved, |_| format!("node {leader} leads"));
+        }
+    }
+    Ok(Exit::Ok)
+}
+
+/// A transfer of leadership, and the members as they are after it.
+#[derive(Serialize)]
+struct Moved {
+    #[serde(flatten)]
+    answer: Answer<Transferred>,
+    members: Vec<MemberEntry>,
+}
+
+/// Nodes found a cluster or join one when they start: who is in it by now, or how that is done.
+async fn founded(common: &Common, how: &str) -> Result<(), Failure> {
+    let common = Common { timeout: common.timeout.min(FOUNDED_WITHIN_S), ..common.clone() };
+    match connect_admin(&common)?.cluster().await {
+        Ok(answer) => {
+            output::result(common.output, &answer, |answer| {
+                format!("{how}\n\n{}", members(answer))
+            });
+            Ok(())
+        }
+        Err(AdminError::Refused(rejection)) => Err(rejection.into()),
+        Err(error) => {
+            Err(Failure::unreachable(format!("there is no cluster yet: {error}")).hint(how))
+        }
+    }
+}
+
+fn members(answer: &Answer<Members>) -> String {
+    let mut table = output::table(&["node", "role", "clients", "peers", "admin"]);
+    for member in &answer.value.members {
+        table.add_row(vec![
+            member.id.to_string(),
+            member.role.to_string(),
+            member.addr.clone(),
+            member.peer_addr.clone(),
+            member.admin_addr.clone(),
+        ]);
+    }
+    table.to_string()
+}

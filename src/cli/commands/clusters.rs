@@ -1,0 +1,211 @@
+//! `clusters`: those that exchange events through this one.
+
+use std::collections::BTreeSet;
+use std::io::{Read, Write};
+use std::os::fd::AsFd;
+
+use serde::Serialize;
+
+use crate::cli::args::{ClusterAdd, Clusters, Common, Format};
+use crate::cli::connect_admin;
+use crate::cli::support::exit::{Exit, Failure};
+use crate::cli::support::interrupt::Interrupts;
+use crate::cli::support::output;
+use crate::client::{AdminClient, AdminError};
+use crate::types::{ChannelSet, MemberCluster, Name, TokenDigest};
+use crate::wire::admin::{Answer, ClusterEntry, ClusterList, ClusterReport};
+
+/// Runs a `clusters` command.
+pub async fn run(common: &Common, command: &Clusters) -> Result<Exit, Failure> {
+    let admin = connect_admin(common)?;
+    match command {
+        Clusters::Ls => output::result(common.output, &admin.clusters().await?, table),
+        Clusters::Add(flags) => return add(&admin, common.output, flags).await,
+        Clusters::Set { name, publish, consume } => {
+            let answer = admin.permit_cluster(name, publish.clone(), consume.clone()).await?;
+            output::result(common.output, &answer, |answer| {
+                let known = answer.value.clusters.iter().find(|known| known.name == *name);
+                known.map_or_else(String::new, |known| may(name, &known.publish, &known.consume))
+            });
+        }
+        Clusters::Rm { name } => {
+            let answer = admin.remove_cluster(name).await?;
+            output::result(common.output, &answer, |_| {
+                format!(
+                    "removed {name}: a token of its own is void. What its proxies hold stays; for each \
+                     channel it consumed from:\n  aqueduct admin rm CHANNEL cluster.{name}"
+                )
+            });
+        }
+        Clusters::Reseed { name } => {
+            let answer = admin.reseed_cluster(name).await?;
+            output::result(common.output, &answer, |_| {
+                format!("{name} is whichever cluster comes next with its token")
+            });
+        }
+    }
+    Ok(Exit::Ok)
+}
+
+/// Adds a member. Whenever the member may exist afterwards, its token has been shown.
+async fn add(admin: &AdminClient, format: Format, flags: &ClusterAdd) -> Result<Exit, Failure> {
+    let (token, member) = new_member(flags)?;
+    let mut interrupts = Interrupts::catch()?;
+    let outcome = tokio::select! { biased;
+        outcome = admin.add_cluster(&member) => outcome.map(drop),
+        () = interrupts.any() => Err(AdminError::Unknown { reason: "interrupted".into() }),
+    };
+    let MemberCluster { name, publish, consume, .. } = member;
+    let shown = Added { name, publish, consume, token };
+    match outcome {
+        Ok(()) => {
+            let text = match format {
+                Format::Table => added(&shown),
+                _ => output::to_json(&shown, format == Format::Json),
+            };
+            let Err(error) = write_line(&text) else { return Ok(Exit::Ok) };
+            let removed = tokio::select! { biased;
+                removed = admin.remove_cluster(&shown.name) => removed.is_ok(),
+                () = interrupts.any() => false,
+            };
+            let Added { name, token, .. } = &shown;
+            let (exit, state) = match removed {
+                true => (Exit::CheckFailed, "was removed again".to_string()),
+                false => (Exit::Unknown, format!("may still exist, with the token {token}")),
+            };
+            // Not as a `Failure`, whose JSON would go to the stdout that has just failed.
+            eprintln!("error: cannot write the token to stdout: {error}; member {name} {state}");
+            Ok(exit)
+        }
+        Err(error @ AdminError::Unknown { .. }) => {
+            show_unconfirmed(format, &shown, error);
+            Ok(Exit::Unknown)
+        }
+        Err(error) => Err(error.into()),
+    }
+}
+
+/// Shows the token of a member that may or may not have been added.
+fn show_unconfirmed(format: Format, Added { name, token, .. }: &Added, error: AdminError) {
+    let failure = Failure::from(error).hint(format!(
+        "if `aqueduct clusters ls` now shows a new member {name}, the token is valid; \
+         otherwise add it again"
+    ));
+    let text = match format {
+        Format::Table => {
+            failure.print(format);
+            format!("The token of {name}, if it was added:\n{token}")
+        }
+        _ => {
+            let mut document = failure.to_json();
+            document["name"] = name.as_str().into();
+            document["token"] = token.as_str().into();
+            document.to_string()
+        }
+    };
+    if let Err(error) = write_line(&text) {
+        eprintln!("error: cannot write to stdout: {error}\n{text}");
+    }
+}
+
+/// Prints a line that must not get lost unnoticed.
+fn write_line(text: &str) -> std::io::Result<()> {
+    // Not through `Stdout`, which ignores some errors and would write its buffer again at exit.
+    let stdout = std::io::stdout().as_fd().try_clone_to_owned()?;
+    std::fs::File::from(stdout).write_all(format!("{text}\n").as_bytes())
+}
+
+/// Said once: the token is nowhere else.
+#[derive(Serialize)]
+struct Added {
+    name: Name,
+    publish: ChannelSet,
+    consume: ChannelSet,
+    token: String,
+}
+
+/// The cluster learns no more of the token than its digest.
+fn new_member(flags: &ClusterAdd) -> Result<(String, MemberCluster), Failure> {
+    let mut random = [0; 32];
+    std::fs::File::open("/dev/urandom")?.read_exact(&mut random)?;
+    let (text, token) = TokenDigest::of_new(random);
+    let ClusterAdd { name, publish, consume } = flags.clone();
+    Ok((text, MemberCluster { name, token, cluster: None, publish, consume }))
+}
+
+fn added(Added { name, publish, consume, token }: &Added) -> String {
+    format!(
+        "{}\n\n\
+         Its token, which is shown only now, goes into a file for `bridge add --peer-token-file` there:\n{token}",
+        may(name, publish, consume)
+    )
+}
+
+fn may(name: &Name, publish: &ChannelSet, consume: &ChannelSet) -> String {
+    let text = format!("{name} may publish to {publish}; consume from {consume}");
+    output::escape(&text).into_owned()
+}
+
+/// What a cluster said of itself so long ago, in milliseconds, need not be true any more.
+const SILENT_AFTER_MS: u64 = 20_000;
+
+fn table(answer: &Answer<ClusterList>) -> String {
+    let clusters = &answer.value.clusters;
+    if clusters.is_empty() {
+        return "no other cluster was heard of; `aqueduct clusters add NAME` lets one in".into();
+    }
+    let headings =
+        ["cluster", "id", "leader", "nodes", "version", "last seen", "bridges", "refused"];
+    let mut table = output::table(&headings);
+    for cluster in clusters {
+        table.add_row(row(cluster));
+    }
+    let refusals = clusters.iter().filter_map(|cluster| {
+        let why = output::escape(cluster.last_refusal.as_ref()?);
+        Some(format!("\n{} was refused last: {why}", cluster.name))
+    });
+    format!("{table}{}", refusals.collect::<String>())
+}
+
+/// The releases that run there: several during an upgrade.
+fn versions(report: &ClusterReport) -> String {
+    let said = report.nodes.iter().map(|node| node.version.as_str());
+    let known: BTreeSet<&str> =
+        said.chain([report.version.as_str()]).filter(|version| !version.is_empty()).collect();
+    known.into_iter().collect::<Vec<_>>().join(", ")
+}
+
+fn row(cluster: &ClusterEntry) -> Vec<String> {
+    let none = || "-".to_string();
+    let name = |name: &Name| match cluster.member {
+        true => name.to_string(),
+        false => format!("{name} (client token)"),
+    };
+    let report = cluster.report.as_ref();
+    let nodes = report.map(|report| {
+        let healthy = report.nodes.iter().filter(|node| node.state == "healthy").count();
+        let ill = report.nodes.iter().filter(|node| node.state != "healthy");
+        let ill: String = ill.map(|node| format!(", node {} {}", node.id, node.state)).collect();
+        // Bridges report every few seconds.
+        let silent = cluster.last_seen_ms.is_none_or(|ms| ms > SILENT_AFTER_MS);
+        let was = if silent { "silent; was " } else { "" };
+        format!("{was}{healthy} of {} healthy{ill}", report.nodes.len())
+    });
+    let bridges = report.map(|report| {
+        let lag = |b: &crate::wire::admin::BridgeLag| {
+            let state = if b.state.is_empty() { "" } else { &format!("{}, ", b.state) };
+            format!("{}: {state}{} events, {} s behind", b.name, b.lag_events, b.lag_s)
+        };
+        report.bridges.iter().map(lag).collect::<Vec<_>>().join("; ")
+    });
+    vec![
+        name(&cluster.name),
+        cluster.cluster_id.map_or_else(none, |id| id.to_string()),
+        report.and_then(|report| report.leader).map_or_else(none, |node| node.to_string()),
+        nodes.unwrap_or_else(none),
+        report.map_or_else(none, versions),
+        cluster.last_seen_ms.map_or("never".into(), |ms| format!("{} s ago", ms / 1000)),
+        bridges.unwrap_or_else(none),
+        output::count(cluster.refused),
+    ]
+}

@@ -1,0 +1,19 @@
+//! One module for each command of the program, except `bench` and `demo`.
+
+pub mod admins;
+pub mod backup;
+pub mod bridge;
+pub mod channel;
+pub mod cluster;
+pub mod clusters;
+pub mod dead;
+pub mod dump;
+pub mod node;
+pub mod proxies;
+pub mod publish;
+pub mod qos;
+pub mod receive;
+pub mod recover;
+pub mod scheduler;
+pub mod serve;
+pub mod status;

@@ -1,0 +1,159 @@
+//! `node` and `config check`: from flags, environment and file to a running node.
+
+use std::ffi::OsString;
+use std::path::Path;
+
+use rustix::fs::Mode;
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit, umask};
+
+use crate::cli::args::{Common, Config as ConfigCommand, Node, NodeOverrides};
+use crate::cli::support::exit::{Exit, Failure};
+use crate::cli::support::output;
+use crate::cli::support::parent;
+use crate::node::{self, Config, ConfigError, Finding, Level, NodeError};
+
+/// Runs a node until it is told to stop.
+pub async fn run(common: &Common, flags: &Node) -> Result<Exit, Failure> {
+    if let Some(parent) = flags.end_with_parent {
+        parent::end_with(parent)?;
+    }
+    let mut overrides = texts(&flags.overrides);
+    overrides.extend(common.log.iter().map(|filter| ("log", filter.clone())));
+    let config = load(flags.config.as_deref(), &overrides)?;
+    node::telemetry::start(&config.log).map_err(Failure::usage)?;
+    lift_descriptors();
+    // sled creates its files with the default mode.
+    umask(Mode::RWXG | Mode::RWXO);
+    node::run(config).await.map_err(|error| {
+        let exit = exit_of(&error);
+        Failure { exit, ..Failure::from(anyhow::Error::from(error)) }
+    })?;
+    Ok(Exit::Ok)
+}
+
+/// `scripts/aqueduct.service` decides by these codes whether to start the node again.
+fn exit_of(error: &NodeError) -> Exit {
+    match error {
+        NodeError::Config(_) | NodeError::Token(_) | NodeError::Nowhere { .. } => Exit::Usage,
+        NodeError::Removed(_) => Exit::Refused,
+        _ => Exit::CheckFailed,
+    }
+}
+
+/// The environment as far as it is text. What is not is no setting, or one that says so.
+fn environment() -> Result<Vec<(String, String)>, Failure> {
+    let ours = |name: &OsString| name.to_string_lossy().starts_with("AQUEDUCT_");
+    let mut variables = Vec::new();
+    for (name, value) in std::env::vars_os() {
+        let is_ours = ours(&name);
+        match (name.into_string(), value.into_string()) {
+            (Ok(name), Ok(value)) => variables.push((name, value)),
+            (Ok(name), Err(_)) if is_ours => {
+                let message = format!("the environment variable {name} is not UTF-8");
+                return Err(Failure::usage(message).hint("set it anew, or give the flag instead"));
+            }
+            _ => {}
+        }
+    }
+    Ok(variables)
+}
+
+/// A shell leaves a process 1,024 files and connections unless it asks for what it may have.
+fn lift_descriptors() {
+    let limit = getrlimit(Resource::Nofile);
+    let lifted = Rlimit { current: limit.maximum, ..limit };
+    if let Err(error) = setrlimit(Resource::Nofile, lifted) {
+        tracing::warn!(%error, "the limit of open files stays as it is");
+    }
+}
+
+/// Reads a file as `node` would, and reports what is wrong with it.
+pub fn config(common: &Common, command: &ConfigCommand) -> Result<Exit, Failure> {
+    let ConfigCommand::Check { file } = command;
+    let findings = match node::config::load(Some(file), environment()?, &[]) {
+        Ok(loaded) => {
+            let mut findings = node::config::check(&loaded.config);
+            findings.extend(node::config::occupied(&loaded.config));
+            findings.sort_by_key(|finding| std::cmp::Reverse(finding.level));
+            findings
+        }
+        Err(error @ ConfigError::Unreadable { .. }) => {
+            return Err(Failure::usage(error.to_string()));
+        }
+        Err(error) => vec![Finding {
+            level: Level::Error,
+            key: error.key().unwrap_or_default().into(),
+            message: error.to_string(),
+        }],
+    };
+    output::result(common.output, &findings, |findings| {
+        let mut table = output::table(&["", "setting", ""]);
+        for Finding { level, key, message } in findings {
+            let word = match level {
+                Level::Ok => "ok",
+                Level::Warn => "warning",
+                Level::Error => "ERROR",
+            };
+            table.add_row(vec![word, key, message]);
+        }
+        table.to_string()
+    });
+    let bad = findings.iter().any(|finding| finding.level == Level::Error);
+    Ok(if bad { Exit::CheckFailed } else { Exit::Ok })
+}
+
+fn load(file: Option<&Path>, overrides: &[(&str, String)]) -> Result<Config, Failure> {
+    let loaded = node::config::load(file, environment()?, overrides);
+    let loaded = loaded.map_err(|error| Failure::usage(error.to_string()))?;
+    loaded.warnings.iter().for_each(|warning| eprintln!("warning: {warning}"));
+    Ok(loaded.config)
+}
+
+/// The flags that were given, as settings.
+fn texts(flags: &NodeOverrides) -> Vec<(&'static str, String)> {
+    let path = |path: &Option<std::path::PathBuf>| path.as_ref().map(|p| p.display().to_string());
+    let truth = |given: bool| given.then(|| "true".to_string());
+    let given = [
+        ("data_dir", path(&flags.data_dir)),
+        ("listen", flags.listen.clone()),
+        ("peer", flags.peer.clone()),
+        ("admin", flags.admin.clone()),
+        ("http", flags.http.clone()),
+        ("bootstrap", truth(flags.bootstrap)),
+        ("join", (!flags.join.is_empty()).then(|| flags.join.join(","))),
+        ("cluster_token_file", path(&flags.cluster_token_file)),
+        ("client_token_file", path(&flags.client_token_file)),
+        ("insecure_bind", truth(flags.insecure_bind)),
+        ("protocol_version_max", flags.protocol_version_max.map(|version| version.to_string())),
+        ("snapshot_log_bytes", flags.snapshot_log_bytes.map(|bytes| bytes.to_string())),
+    ];
+    given.into_iter().filter_map(|(key, text)| Some((key, text?))).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::storage::StorageError;
+    use crate::types::NodeId;
+
+    #[test]
+    fn systemd_does_not_restart_a_node_whose_disk_has_failed() {
+        let unit = include_str!("../../../scripts/aqueduct.service");
+        let (general, service) = unit.split_once("\n[Service]\n").unwrap();
+        // systemd reads the interval only in the section [Unit].
+        for key in ["\nStartLimitIntervalSec=", "\nStartLimitBurst="] {
+            assert!(general.contains(key), "{key}");
+        }
+        let codes = service.lines().find_map(|line| line.strip_prefix("RestartPreventExitStatus="));
+        let codes: Vec<u8> = codes.unwrap().split(' ').map(|code| code.parse().unwrap()).collect();
+        let eio = || StorageError::io("syncing")(std::io::Error::from(rustix::io::Errno::IO));
+        for error in [
+            NodeError::Storage(eio()),
+            NodeError::Failed(eio().to_string()),
+            NodeError::Quarantined("the log is damaged".into()),
+            NodeError::Removed(NodeId(2)),
+        ] {
+            assert!(codes.contains(&(exit_of(&error) as u8)), "{error}");
+        }
+    }
+}

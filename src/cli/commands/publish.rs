@@ -1,0 +1,232 @@
+//! `pub`: events from an argument, a file, stdin, or made up.
+
+pub mod form;
+pub mod input;
+pub mod records;
+pub mod report;
+mod times;
+mod waiting;
+
+use std::io::{BufRead, Cursor, Read};
+use std::pin::pin;
+
+use base64::prelude::*;
+use futures::FutureExt;
+use futures::future::{Fuse, FusedFuture};
+
+use self::form::Form;
+use self::input::Input;
+use self::records::{Records, too_large};
+use self::report::Report;
+use self::waiting::Waiting;
+use crate::cli::args::{Common, Publish};
+use crate::cli::support::connect;
+use crate::cli::support::exit::{Exit, Failure};
+use crate::client::{LaneChoice, PublishError, PublishOptions, PublishOutcome, Publisher};
+use crate::types::{EventBytes, limits};
+
+/// Events given to the lane in one go.
+const CHUNK: usize = 512;
+/// Size of generated bodies unless `--size` says otherwise.
+const GENERATED_BYTES: usize = 64;
+
+/// Publishes, and prints what became of each event.
+pub async fn run(common: &Common, flags: &Publish) -> Result<Exit, Failure> {
+    let supply = Supply::of(flags)?;
+    let client = connect::client(common).await?;
+    // Made-up events need no order and no resuming, unless their lane has a name.
+    let skips_nothing = flags.count.is_none() || flags.lane.is_some();
+    let options = PublishOptions {
+        lane: flags.lane.clone().map_or(LaneChoice::Fresh, LaneChoice::Named),
+        admin: flags.admin.clone(),
+        first_sequence: flags.sequence,
+        deadline: connect::patience(common)?,
+        ends_at_deadline: skips_nothing,
+        ..PublishOptions::default()
+    };
+    if let Some(ms @ 1..1000) = flags.event_timeout {
+        eprintln!(
+            "note: these events end {ms} ms after they were accepted; for seconds write {ms}s"
+        );
+    }
+    let mut source = supply.start(input::event_bytes_max(&client));
+    let mut waiting = Waiting::new(&client, options.deadline);
+    let mut opening = pin!(client.publisher(flags.channel.clone(), options));
+    let publisher = loop {
+        match tokio::time::timeout(waiting::TICK, &mut opening).await {
+            Ok(opened) => break opened?,
+            Err(_) => waiting.remind("the cluster to open a lane", None),
+        }
+    };
+    waiting.progressed();
+    if skips_nothing {
+        publisher.end_at_refusal();
+    }
+    if !publisher.channel_interest() {
+        eprintln!(
+            "warning: nobody is interested in channel '{0}' now; events stay only while its \
+             history lasts (see `aqueduct channel show {0}`)",
+            flags.channel
+        );
+    }
+    tell_of_effort(&publisher);
+    let mut report = Report::new(common.output, flags.quiet, &publisher);
+    report.inherited_timeout_ms = times::inherited_timeout_ms(common, flags).await;
+    let pumped = pump(&publisher, &mut source, &mut report, &mut waiting).await;
+    Ok(report.end(pumped.map_err(|failure| match flags.file {
+        Some(_) => as_usage(failure),
+        None => failure,
+    })))
+}
+
+/// Says so if an acknowledgement promises little.
+pub fn tell_of_effort(publisher: &Publisher) {
+    if publisher.is_best_effort() {
+        eprintln!(
+            "note: channel '{}' is best effort: acknowledged events are in the leader's memory \
+             alone, and lost with it",
+            publisher.channel()
+        );
+    }
+}
+
+/// Invalid input is a usage error if the command line gave or named it.
+fn as_usage(failure: Failure) -> Failure {
+    match failure.exit {
+        Exit::CheckFailed => Failure::usage(failure.message),
+        _ => failure,
+    }
+}
+
+/// Gives events to the lane and reads answers, at the same time. Whatever ends the input, the
+/// events before it are answered first.
+async fn pump(
+    publisher: &Publisher,
+    source: &mut Source,
+    report: &mut Report,
+    waiting: &mut Waiting,
+) -> Result<(), Failure> {
+    let first = publisher.next_sequence();
+    let is_owed = |report: &Report| first + report.answered() < publisher.next_sequence();
+    let mut giving = pin!(Fuse::terminated());
+    let mut ticks = tokio::time::interval(waiting::TICK);
+    let mut end = None;
+    loop {
+        if let Some(outcome) = end.take_if(|_| !is_owed(report)) {
+            return outcome;
+        }
+        tokio::select! { biased;
+            acks = publisher.acks() => {
+                // Also if nothing was on its way: what follows would be lost.
+                let ranges = acks.ok_or_else(|| publisher.failure())?;
+                if ranges.iter().any(|range| matches!(range.fate, PublishOutcome::Accepted { .. })) {
+                    waiting.progressed();
+                }
+                report.outage = waiting.outage().map(str::to_string);
+                report.add(&ranges);
+            }
+            _ = ticks.tick() => match report.awaited() {
+                _ if !is_owed(report) => waiting.idle(),
+                Some(place) => waiting.remind(&format!("{place} to be accepted"), Some(publisher)),
+                None => waiting.remind("events to be accepted", Some(publisher)),
+            },
+            given = &mut giving, if !giving.is_terminated() => {
+                let given: Result<u64, PublishError> = given;
+                end = given.err().map(|error| Err(error.rejection().clone().into()));
+            }
+            next = source.next(report), if end.is_none() && giving.is_terminated() => match next {
+                Ok(Some(events)) => giving.set(publisher.publish_many(events).fuse()),
+                ended => end = Some(ended.map(drop)),
+            },
+        }
+    }
+}
+
+/// What is to be published, checked as far as that is possible without a cluster.
+enum Supply {
+    Repeat { event: EventBytes, times: u64 },
+    Stream { input: Box<dyn BufRead + Send>, form: Form },
+}
+
+impl Supply {
+    fn of(flags: &Publish) -> Result<Supply, Failure> {
+        // The cluster's own limit is not known yet. It is never above this one.
+        let max = limits::EVENT_BYTES_CEILING;
+        let form = Form::of(flags)?;
+        let open = || match &flags.body {
+            Some(body) => Ok(Box::new(Cursor::new(body.clone())) as Box<dyn BufRead + Send>),
+            None => input::open(flags.file.as_deref()),
+        };
+        let body = match (&flags.file, &flags.body, flags.count) {
+            (None, None, None) => return Ok(Supply::Stream { input: open()?, form }),
+            (None, None, Some(_)) => vec![b'x'; flags.size.unwrap_or(GENERATED_BYTES)],
+            (_, Some(body), None) if flags.cloud_event => {
+                if body.trim().is_empty() {
+                    return Err(Failure::usage("the body is empty: give a CloudEvent in JSON"));
+                }
+                for record in Records::new(open()?, form.framing(), max) {
+                    record.and_then(|record| form.item(record, max)).map_err(as_usage)?;
+                }
+                return Ok(Supply::Stream { input: open()?, form });
+            }
+            (Some(_), _, None) if flags.cloud_event => {
+                return Ok(Supply::Stream { input: open()?, form });
+            }
+            (Some(path), ..) => {
+                let mut body = Vec::new();
+                let read = open()?.take(max as u64 + 1).read_to_end(&mut body);
+                if read.map_err(|error| Failure::unreadable(path, &error))? > max {
+                    return Err(too_large(path.display(), max));
+                }
+                body
+            }
+            (None, Some(body), _) => body.clone().into_bytes(),
+        };
+        let event = form.event(body).map_err(Failure::usage)?;
+        Ok(Supply::Repeat { event, times: flags.count.unwrap_or(1) })
+    }
+
+    /// Starts reading, for events of at most `max` bytes.
+    fn start(self, max: usize) -> Source {
+        match self {
+            Supply::Repeat { event, times } => Source::Repeat { event, left: times },
+            Supply::Stream { input, form } => {
+                Source::Input(Input::read(Records::new(input, form.framing(), max), form, max))
+            }
+        }
+    }
+}
+
+/// Where events come from.
+enum Source {
+    /// The same event so many times.
+    Repeat {
+        event: EventBytes,
+        left: u64,
+    },
+    Input(Input),
+}
+
+impl Source {
+    /// The next events, at least one; `None` at the end. Cancel-safe.
+    async fn next(&mut self, report: &mut Report) -> Result<Option<Vec<EventBytes>>, Failure> {
+        match self {
+            Source::Repeat { left: 0, .. } => Ok(None),
+            Source::Repeat { event, left } => {
+                report.check_times(event, None);
+                let count = (*left).min(CHUNK as u64);
+                *left -= count;
+                Ok(Some(vec![event.clone(); count as usize]))
+            }
+            Source::Input(input) => match input.next(CHUNK).await {
+                Some(items) => Ok(Some(report.expect(items))),
+                None => input.outcome().map(|()| None),
+            },
+        }
+    }
+}
+
+/// The body of an event as JSON shows it.
+pub fn body_base64(event: &EventBytes) -> String {
+    BASE64_STANDARD.encode(event.body())
+}

@@ -1,0 +1,91 @@
+//! Reads a file or stdin ahead of the lane, on a thread of its own.
+
+use std::fs::File;
+use std::io::{self, BufRead, BufReader};
+use std::path::Path;
+use std::sync::Arc;
+
+use tokio::runtime::Handle;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
+
+use super::form::{Form, Item};
+use super::records::Record;
+use crate::cli::support::exit::Failure;
+use crate::client::Client;
+use crate::types::limits;
+
+/// Opens a file, or else stdin.
+pub fn open(file: Option<&Path>) -> Result<Box<dyn BufRead + Send>, Failure> {
+    let Some(path) = file else { return Ok(Box::new(BufReader::new(io::stdin()))) };
+    let opened = File::open(path).and_then(|file| match file.metadata()?.is_dir() {
+        true => Err(io::ErrorKind::IsADirectory.into()),
+        false => Ok(file),
+    });
+    Ok(Box::new(BufReader::new(opened.map_err(|error| Failure::unreadable(path, &error))?)))
+}
+
+/// The size of the largest event that the cluster takes.
+pub fn event_bytes_max(client: &Client) -> usize {
+    client.server().map_or(limits::EVENT_BYTES_CEILING, |server| server.event_bytes_max as usize)
+}
+
+/// Events that were read and not taken yet.
+pub struct Input {
+    queue: mpsc::Receiver<(Item, OwnedSemaphorePermit)>,
+    outcome: oneshot::Receiver<Result<(), Failure>>,
+}
+
+impl Input {
+    /// Starts to make events of at most `max` bytes of the records, up to the first failure.
+    pub fn read(
+        mut records: impl Iterator<Item = Result<Record, Failure>> + Send + 'static,
+        form: Form,
+        max: usize,
+    ) -> Input {
+        let (items, queue) = mpsc::channel(limits::FRAME_EVENTS_MAX);
+        let (tell, outcome) = oneshot::channel();
+        let room = Arc::new(Semaphore::new(limits::READ_AHEAD_BYTES_MAX));
+        let runtime = Handle::current();
+        // Not a task: it may wait for stdin for ever, and nothing waits for it at the end.
+        std::thread::spawn(move || {
+            let read = records.try_for_each(|record| {
+                let item = form.item(record?, max)?;
+                let bytes = item.event.len().min(limits::READ_AHEAD_BYTES_MAX) as u32;
+                let queued = runtime.block_on(async {
+                    let permit = room.clone().acquire_many_owned(bytes).await.ok()?;
+                    items.send((item, permit)).await.ok()
+                });
+                queued.ok_or_else(|| Failure::from(anyhow::anyhow!("the input is not taken")))
+            });
+            // Before the queue closes, so that `outcome` finds it.
+            let _ = tell.send(read);
+        });
+        Input { queue, outcome }
+    }
+
+    /// Up to `most` events, at least one; `None` at the end. Cancel-safe.
+    pub async fn next(&mut self, most: usize) -> Option<Vec<Item>> {
+        let mut queued = Vec::new();
+        self.queue.recv_many(&mut queued, most).await;
+        (!queued.is_empty()).then(|| queued.into_iter().map(|(item, _)| item).collect())
+    }
+
+    /// Up to `most` events that are there now; `None` at the end.
+    pub fn ready(&mut self, most: usize) -> Option<Vec<Item>> {
+        let mut items = Vec::new();
+        while items.len() < most {
+            match self.queue.try_recv() {
+                Ok((item, _)) => items.push(item),
+                Err(mpsc::error::TryRecvError::Disconnected) if items.is_empty() => return None,
+                Err(_) => break,
+            }
+        }
+        Some(items)
+    }
+
+    /// Whether all of the input was valid. Call it after the end of the events.
+    pub fn outcome(&mut self) -> Result<(), Failure> {
+        let stopped = |_| Err(anyhow::anyhow!("reading the input stopped before its end").into());
+        self.outcome.try_recv().unwrap_or_else(stopped)
+    }
+}

@@ -1,0 +1,158 @@
+//! What is done with received events: printing them or running a command, and settling them.
+
+use std::time::Duration;
+
+use super::exec;
+use super::format::Form;
+use super::notes;
+use super::stdout::Stdout;
+use crate::cli::args::{Common, Format, Handling, SubAck};
+use crate::cli::support::connect;
+use crate::cli::support::exit::Failure;
+use crate::cli::support::interrupt::Shutdown;
+use crate::client::{Client, Delivery, Settler};
+use crate::types::{Code, Name, Rejection, Seq};
+
+/// Handles the events of one run of `sub` or `pull`.
+pub struct Handler {
+    channel: Name,
+    action: Action,
+    /// Events that were taken from the client and not handled.
+    pub unhandled: Vec<Seq>,
+}
+
+enum Action {
+    Print { stdout: Stdout, form: Form, ack: SubAck, tokens: bool },
+    Exec(String),
+}
+
+/// What a command asks of its handler.
+pub struct Plan<'a> {
+    pub channel: &'a Name,
+    pub handling: &'a Handling,
+    pub cloud_events: bool,
+    pub ack: SubAck,
+    /// JSON has the tokens even if nobody needs them.
+    pub tokens_in_json: bool,
+    /// At most one event will be printed.
+    pub single: bool,
+}
+
+impl Plan<'_> {
+    /// Refuses flags that contradict each other.
+    pub fn check(&self) -> Result<(), Failure> {
+        let is_manual = self.ack == SubAck::Manual;
+        let message = if self.handling.exec.is_some() && self.ack != SubAck::Auto {
+            "--exec settles each event by the command's exit status, so it takes no --ack"
+        } else if is_manual && self.cloud_events {
+            "--cloud-events has no place for the tokens of --ack manual"
+        } else if is_manual && self.handling.raw {
+            "--raw has no place for the tokens of --ack manual"
+        } else {
+            return Ok(());
+        };
+        Err(Failure::usage(message).hint("leave one of them out"))
+    }
+}
+
+impl Handler {
+    /// To be made before the consumer attaches; [`Handler::check_channel`] follows after that.
+    pub async fn new(common: &Common, client: &Client, plan: Plan<'_>) -> Result<Handler, Failure> {
+        let Plan { channel, handling, ack, .. } = plan;
+        let form = match common.output {
+            _ if handling.raw => Form::Raw { line_end: !plan.single },
+            _ if plan.cloud_events => {
+                Form::CloudEvents { source: default_source(common, client, channel).await? }
+            }
+            Format::Table => Form::People,
+            Format::Json | Format::Jsonl => Form::Json,
+        };
+        let tokens = ack == SubAck::Manual || (plan.tokens_in_json && matches!(form, Form::Json));
+        let action = match &handling.exec {
+            Some(script) => Action::Exec(script.clone()),
+            None => Action::Print { stdout: Stdout::open()?, form, ack, tokens },
+        };
+        Ok(Handler { channel: channel.clone(), action, unhandled: Vec::new() })
+    }
+
+    /// Makes sure that the CloudEvents source names the channel that was attached to.
+    pub async fn check_channel(&self, common: &Common, client: &Client) -> Result<(), Failure> {
+        if let Action::Print { form: Form::CloudEvents { source }, .. } = &self.action
+            && *source != default_source(common, client, &self.channel).await?
+        {
+            let message = format!("channel '{}' was deleted, and is another one now", self.channel);
+            return Err(Rejection::new(Code::UnknownChannel, message)
+                .hint("run this again")
+                .into());
+        }
+        Ok(())
+    }
+
+    /// Handles the events in order, until an error or a signal. Their leases are renewed meanwhile.
+    pub async fn handle(
+        &mut self,
+        batch: &[Delivery],
+        settler: &Settler,
+        shutdown: &mut Shutdown,
+    ) -> Result<(), Failure> {
+        self.unhandled = batch.iter().map(|delivery| delivery.seq).collect();
+        let _leases = settler.keep_leased(&self.unhandled);
+        match &self.action {
+            Action::Print { stdout, form, ack, tokens } => {
+                let render = |delivery| {
+                    let token = tokens.then(|| settler.token(delivery)).flatten();
+                    form.render(&self.channel, delivery, token.map(|token| token.to_string()))
+                };
+                let records = batch.iter().map(render).collect::<Result<_, _>>()?;
+                let (count, written) = stdout.write(records, shutdown).await;
+                let shown: Vec<Seq> = self.unhandled.drain(..count).collect();
+                match ack {
+                    SubAck::Auto => settler.ack(&shown).await?,
+                    SubAck::Nack => settler.nack(&shown, Duration::ZERO).await?,
+                    SubAck::None | SubAck::Manual => {}
+                }
+                written.map_err(|error| failure("cannot write to stdout", &error))
+            }
+            Action::Exec(script) => {
+                for delivery in batch {
+                    if shutdown.is_requested() {
+                        break;
+                    }
+                    let status = exec::run(script, &self.channel, delivery, shutdown).await;
+                    let status = status.map_err(|error| failure("cannot run `sh`", &error))?;
+                    let Some(status) = status else { break };
+                    let seq = self.unhandled.remove(0);
+                    if status.success() {
+                        settler.ack(&[seq]).await?;
+                        continue;
+                    }
+                    settler.nack(&[seq], Duration::ZERO).await?;
+                    let fate = match settler.proxy() {
+                        Some(_) => "that counts as a failed delivery",
+                        None => "without --name it does not come again",
+                    };
+                    notes::say(format_args!(
+                        "warning: the command failed for event {seq} ({status}); {fate}"
+                    ));
+                }
+                Ok(())
+            }
+        }
+    }
+}
+
+fn failure(what: &str, error: &std::io::Error) -> Failure {
+    anyhow::anyhow!("{what}: {error}").into()
+}
+
+/// The CloudEvents `source` of events that have none. With the sequence as `id` it names one event for
+/// ever: a re-created channel has another id, and so has a restored cluster.
+async fn default_source(
+    common: &Common,
+    client: &Client,
+    channel: &Name,
+) -> Result<String, Failure> {
+    let id = connect::admin(common)?.channel(channel).await?.value.id;
+    let cluster = client.cluster().ok_or_else(|| Failure::unreachable("no server has answered"))?;
+    Ok(format!("/clusters/{cluster}/channels/{channel}/{id}"))
+}

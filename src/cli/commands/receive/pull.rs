@@ -1,0 +1,66 @@
+//! `pull`: fetches once.
+
+use std::time::Duration;
+
+use super::handler::{Handler, Plan};
+use super::notes::{self, Newcomer, say_why_nothing};
+use super::source::Source;
+use crate::cli::args::{Common, Pull, PullAck, SubAck};
+use crate::cli::support::connect;
+use crate::cli::support::exit::{Exit, Failure};
+use crate::cli::support::interrupt::Shutdown;
+use crate::client::SubscribeOptions;
+use crate::types::Start;
+
+/// Runs `pull`.
+pub async fn pull(common: &Common, flags: &Pull) -> Result<Exit, Failure> {
+    let options = SubscribeOptions {
+        name: Some(flags.name.clone()),
+        from: flags.from.unwrap_or(Start::All),
+        admin: flags.settings.admin.clone(),
+        qos: connect::qos(&flags.settings)?,
+        types: flags.types.iter().cloned().collect(),
+        ..SubscribeOptions::default()
+    };
+    let wait = connect::seconds("--wait", flags.wait)?;
+    let Pull { channel, handling, .. } = flags;
+    let plan = Plan {
+        channel,
+        handling,
+        cloud_events: flags.cloud_events,
+        ack: match flags.ack {
+            PullAck::Auto => SubAck::Auto,
+            PullAck::Manual => SubAck::Manual,
+        },
+        tokens_in_json: true,
+        single: flags.batch == 1,
+    };
+    plan.check()?;
+    let client = connect::client(common).await?;
+    let mut handler = Handler::new(common, &client, plan).await?;
+    let news = Newcomer::look(common, channel, &options, flags.from).await;
+    let mut puller = client.puller(channel.clone(), options).await?;
+    let settler = puller.settler();
+    news.tell(channel, settler.is_best_effort());
+    handler.check_channel(common, &client).await?;
+
+    let mut shutdown = Shutdown::catch()?;
+    let fetched = shutdown.allow(Duration::ZERO, puller.fetch(flags.batch, wait)).await;
+    let handled = match &fetched {
+        None => Ok(()),
+        Some(Err(rejection)) => Err(rejection.clone().into()),
+        Some(Ok(batch)) if batch.is_empty() => {
+            say_why_nothing(common, channel, &flags.name).await;
+            Ok(())
+        }
+        Some(Ok(batch)) => handler.handle(batch, &settler, &mut shutdown).await,
+    };
+    let closed = Source::Pull(puller).close(common, &handler.unhandled, &mut shutdown).await;
+    handled.and(closed)?;
+    if fetched.is_none() || !handler.unhandled.is_empty() {
+        // Not a `Failure`: in JSON that goes to stdout, which may be full.
+        notes::say("error: interrupted");
+        return Ok(Exit::CheckFailed);
+    }
+    Ok(Exit::Ok)
+}

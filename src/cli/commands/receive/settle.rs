@@ -1,0 +1,102 @@
+//! `ack`, `nack` and `touch`: settling a delivery by its token.
+
+use serde_json::json;
+
+use crate::cli::args::{Common, Format, Nack, Token};
+use crate::cli::support::exit::{Exit, Failure};
+use crate::cli::support::{connect, output};
+use crate::client::{self, Client, Verdict};
+use crate::types::{Code, Rejection, limits};
+use crate::wire::LEASES_SINCE;
+
+/// The failure when settlements were sent and no confirmation came.
+pub fn unconfirmed() -> Failure {
+    Failure {
+        exit: Exit::Unknown,
+        code: "unconfirmed".into(),
+        message: "no confirmation of the acknowledgements came in time".into(),
+        hint: "whether they took effect is unknown; events may be delivered again".into(),
+        retryable: true,
+    }
+}
+
+/// Confirms a pulled event.
+pub async fn ack(common: &Common, flags: &Token) -> Result<Exit, Failure> {
+    settle(common, flags, Verdict::Ack, "acknowledged").await
+}
+
+/// Gives a pulled event back.
+pub async fn nack(common: &Common, flags: &Nack) -> Result<Exit, Failure> {
+    if let Some(reason) = flags.give_up.clone() {
+        return settle(common, &flags.token, Verdict::Terminate { reason }, "given up").await;
+    }
+    let delay_ms = connect::seconds("--delay", flags.delay)?.as_millis() as u64;
+    if delay_ms > limits::NACK_DELAY_MS_MAX {
+        let most = limits::NACK_DELAY_MS_MAX / 1000;
+        return Err(Failure::usage(format!("--delay is {most} seconds at most")));
+    }
+    settle(common, &flags.token, Verdict::Nack { delay_ms }, "given back").await
+}
+
+/// Begins the lease of a pulled event again.
+pub async fn touch(common: &Common, flags: &Token) -> Result<Exit, Failure> {
+    settle(common, flags, Verdict::Touch, "has a new lease").await
+}
+
+/// Checks that the token is one of the consumer named.
+async fn belongs(
+    common: &Common,
+    flags: &Token,
+    token: client::DeliveryToken,
+) -> Result<(), Failure> {
+    let answer = connect::admin(common)?.channel(&flags.channel).await?;
+    let proxies = &answer.value.proxies;
+    if proxies.iter().any(|p| p.name == flags.name && p.id == token.proxy) {
+        return Ok(());
+    }
+    let message = format!(
+        "token {} is not one of consumer '{}' of channel '{}'",
+        flags.token, flags.name, flags.channel
+    );
+    let rejection = Rejection::new(Code::UnknownProxy, message);
+    let hint = "give the channel and the --name that it was received with; a token from before a \
+                restore or recovery settles nothing";
+    Err(rejection.hint(hint).into())
+}
+
+async fn settle(
+    common: &Common,
+    flags: &Token,
+    verdict: Verdict,
+    done: &str,
+) -> Result<Exit, Failure> {
+    let token: client::DeliveryToken = flags.token.parse().map_err(|e: client::TokenError| {
+        Failure::usage(output::escape(&e.to_string()))
+            .hint("copy it from what `aqueduct pull CHANNEL --name NAME --ack manual` prints")
+    })?;
+    belongs(common, flags, token).await?;
+    let client: Client = connect::client(common).await?;
+    let settles = matches!(verdict, Verdict::Ack | Verdict::Terminate { .. });
+    let settling = client.settle_token(token, verdict);
+    let outcome = tokio::time::timeout(connect::patience(common)?, settling).await;
+    let totals = outcome.map_err(|_| unconfirmed())??;
+    // What came too late to change anything was refused, but by a cluster or for a token of before.
+    let told = token.lease.is_some()
+        && client.server().is_none_or(|server| server.version >= LEASES_SINCE);
+    let changed = if settles { Some(totals.settled > 0) } else { told.then_some(true) };
+    let line = json!({"token": flags.token, "confirmed": totals.confirmed,
+        "settled": totals.settled, "already": totals.already, "changed": changed});
+    let token = &flags.token;
+    match (common.output, changed, totals.last_already) {
+        (Format::Table, Some(true), _) => output::say(format_args!("{token} {done}")),
+        (Format::Table, None, _) => {
+            output::say(format_args!("{token} {done}, if it was still out"));
+        }
+        (Format::Table, _, Some((_, Some(outcome)))) => {
+            output::say(format_args!("{token} was settled before: {outcome}"));
+        }
+        (Format::Table, ..) => output::say(format_args!("{token} was settled before")),
+        _ => output::say(line),
+    }
+    Ok(Exit::Ok)
+}

@@ -1,0 +1,198 @@
+//! Where `serve` resumes in a file, and whether it is still the same file.
+//!
+//! Record N of the file is sequence N of the lane, so the lane says how many records to skip. The
+//! lane's latest events are read back from the channel and compared with those records. That needs
+//! no state beside the file, and works from any host.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use xxhash_rust::xxh3::xxh3_64;
+
+use crate::cli::args::{Common, Serve};
+use crate::cli::commands::publish::records::{Record, Records};
+use crate::cli::commands::publish::report::Report;
+use crate::cli::support::connect;
+use crate::cli::support::exit::Failure;
+use crate::client::{Client, PublishOptions, Publisher, SubscribeOptions};
+use crate::types::{DedupKey, Event, EventBytes, LaneId, Name, Start, limits};
+
+/// Latest events of the channel that are read first; usually the lane's are among them.
+const FIRST_WINDOW: u64 = 256;
+/// Reading back ends after this long without an event: those that expired do not come.
+const IDLE: Duration = Duration::from_secs(1);
+
+/// Skips the records that the lane has taken, and refuses a file that does not begin with them. A
+/// line that was published while it was half written is published again, whole.
+pub async fn skip(
+    common: &Common,
+    flags: &Serve,
+    client: &Client,
+    publisher: &Publisher,
+    mut records: Records,
+    report: &mut Report,
+) -> Result<Records, Failure> {
+    let taken = publisher.next_sequence().saturating_sub(1);
+    if taken == 0 {
+        return Ok(records);
+    }
+    let mut published = Published::new(publisher.lane(), taken, flags.cloud_event);
+    let reading = published.read_back(common, client, &flags.channel);
+    let why_unchecked =
+        match tokio::time::timeout(Duration::from_millis(limits::RESUME_CHECK_MS), reading).await {
+            _ if !published.samples.is_empty() => None,
+            Ok(Ok(())) => Some("the channel's latest events include none of the lane".into()),
+            Ok(Err(failure)) => Some(failure.message),
+            Err(_) => Some("reading the channel takes too long".into()),
+        };
+    let comparing = tokio::task::spawn_blocking(move || (published.compare(&mut records), records));
+    let (grown, records) = comparing.await.map_err(anyhow::Error::from)?;
+    let grown = grown?;
+    if let Some(why) = why_unchecked {
+        eprintln!(
+            "warning: skipping the first {taken} events of the file, without a check that they \
+             are those that the lane has taken ({why}); serve a new file on a new --lane"
+        );
+    }
+    report.skipped = taken - u64::from(grown.is_some());
+    if let Some((record, key)) = grown {
+        let place = record.place;
+        eprintln!("warning: {place} was published when it was half written; publishing it whole");
+        // Its sequence on the lane is used up, so it goes by another lane.
+        let options = PublishOptions {
+            admin: flags.admin.clone(),
+            deadline: connect::patience(common)?,
+            ..PublishOptions::default()
+        };
+        let event = Event { dedup: Some(key), ..Event::of_body(record.bytes) };
+        let other = client.publisher(flags.channel.clone(), options).await?;
+        report.add_ack(other.publish(&event).await.map_err(|error| error.rejection().clone())?);
+    }
+    Ok(records)
+}
+
+/// What is known of the events that a lane has taken.
+struct Published {
+    lane: LaneId,
+    taken: u64,
+    cloud_events: bool,
+    /// Events of the lane that were read back, by lane sequence.
+    samples: BTreeMap<u64, Sample>,
+    /// The dedup keys of all events that were read back.
+    keys: BTreeSet<DedupKey>,
+}
+
+/// Enough of an event to recognize its record.
+struct Sample {
+    body_len: usize,
+    body_digest: u64,
+    key: Option<DedupKey>,
+}
+
+impl Published {
+    fn new(lane: LaneId, taken: u64, cloud_events: bool) -> Published {
+        Published { lane, taken, cloud_events, samples: BTreeMap::new(), keys: BTreeSet::new() }
+    }
+
+    /// Reads the channel's latest events, and more if none is of the lane.
+    async fn read_back(
+        &mut self,
+        common: &Common,
+        client: &Client,
+        channel: &Name,
+    ) -> Result<(), Failure> {
+        let report = connect::admin(common)?.channel(channel).await?.value;
+        for window in [FIRST_WINDOW, limits::RESUME_CHECK_EVENTS_MAX] {
+            let from = (report.last_seq.saturating_sub(window) + 1).max(report.first_retained);
+            if report.retained == 0 || from > report.last_seq {
+                break;
+            }
+            let options = SubscribeOptions::default().from(Start::Seq(from));
+            let mut subscriber = client.subscribe(channel.clone(), options).await?;
+            while let Ok(delivery) = tokio::time::timeout(IDLE, subscriber.next()).await {
+                let delivery = delivery?;
+                self.note(delivery.lane, delivery.sequence, &delivery.event);
+                if delivery.seq >= report.last_seq {
+                    break;
+                }
+            }
+            subscriber.leave().await;
+            if !self.samples.is_empty() || from == report.first_retained {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    fn note(&mut self, lane: LaneId, sequence: u64, event: &EventBytes) {
+        let (body, key) = (event.body(), event.dedup_key());
+        self.keys.extend(key);
+        if lane == self.lane {
+            let sample = Sample { body_len: body.len(), body_digest: xxh3_64(&body), key };
+            self.samples.insert(sequence, sample);
+        }
+    }
+
+    /// Reads the records that the lane has taken. Returns a line that has grown since and was not
+    /// published whole yet, with the key that marks it when it is.
+    fn compare(&self, records: &mut Records) -> Result<Option<(Record, DedupKey)>, Failure> {
+        let mut grown = None;
+        for sequence in 1..=self.taken {
+            let Some(record) = records.next().transpose()? else {
+                let (found, taken) = (sequence - 1, self.taken);
+                return Err(replaced(format!("it has {found} events, and the lane took {taken}")));
+            };
+            let Some(sample) = self.samples.get(&sequence) else { continue };
+            let is_same = match self.cloud_events {
+                true => sample.is_cloud_event(&record.bytes),
+                false => sample.is_line(&record.bytes),
+            };
+            if is_same {
+                continue;
+            }
+            let id = format!("{sequence} {}", xxh3_64(&record.bytes));
+            let key = DedupKey::of(&format!("lane {}", self.lane), &id);
+            if self.keys.contains(&key) && sample.begins(&record.bytes) {
+                continue;
+            }
+            // A run ends in one half-written line at most.
+            if self.cloud_events || grown.is_some() || !sample.begins(&record.bytes) {
+                return Err(replaced(format!("{} is not what the lane took", record.place)));
+            }
+            grown = Some((record, key));
+        }
+        Ok(grown)
+    }
+}
+
+fn replaced(why: String) -> Failure {
+    let failure = anyhow::anyhow!("the file was replaced, rotated or changed: {why}");
+    Failure::from(failure).hint("nothing was published; serve a new file on a new --lane")
+}
+
+impl Sample {
+    fn has_body(&self, bytes: &[u8]) -> bool {
+        bytes.len() == self.body_len && xxh3_64(bytes) == self.body_digest
+    }
+
+    /// Also if the file ended between the CR and the LF of the line.
+    fn is_line(&self, line: &[u8]) -> bool {
+        self.has_body(line) || self.has_body(&[line, b"\r"].concat())
+    }
+
+    /// Whether the body is the beginning of this line.
+    fn begins(&self, line: &[u8]) -> bool {
+        line.get(..self.body_len).is_some_and(|start| !start.is_empty() && self.has_body(start))
+    }
+
+    /// Earlier builds checked less, and stored JSON data parsed and printed again, `null` as nothing.
+    fn is_cloud_event(&self, json: &[u8]) -> bool {
+        let Ok(event) = Event::from_cloud_event(json) else { return self.key.is_some() };
+        let is_reprinted = || match serde_json::from_slice(&event.body) {
+            Ok(serde_json::Value::Null) => self.body_len == 0,
+            Ok(data) => self.has_body(data.to_string().as_bytes()),
+            Err(_) => false,
+        };
+        event.dedup == self.key && (self.has_body(&event.body) || is_reprinted())
+    }
+}

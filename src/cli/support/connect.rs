@@ -1,0 +1,136 @@
+//! From flags to connections.
+
+use std::sync::Once;
+use std::time::Duration;
+
+use futures::future::select_ok;
+use tokio::net::TcpStream;
+use tokio::sync::mpsc;
+
+use super::exit::Failure;
+use super::values::{self, moment};
+use crate::cli::args::{Common, ConsumerSettings};
+use crate::client::{AdminClient, AdminOptions, Client, ConnectionEvent, Options};
+use crate::types::{Level, Property, Qos, Start};
+
+/// The server asked when nobody is named.
+const DEFAULT_SERVER: &str = "127.0.0.1:7400";
+
+/// The servers to ask.
+fn servers(common: &Common) -> Vec<String> {
+    match common.servers.as_slice() {
+        [] => vec![DEFAULT_SERVER.into()],
+        given => given.to_vec(),
+    }
+}
+
+/// The patience that `--timeout` asks for.
+pub fn patience(common: &Common) -> Result<Duration, Failure> {
+    seconds("--timeout", common.timeout)
+}
+
+/// A number of seconds given by the user.
+pub fn seconds(what: &str, value: f64) -> Result<Duration, Failure> {
+    Duration::try_from_secs_f64(value)
+        .map_err(|_| Failure::usage(format!("{what} {value} is not a number of seconds")))
+}
+
+/// The client token, if a file was named.
+pub fn token(common: &Common) -> Result<String, Failure> {
+    let Some(path) = &common.token_file else { return Ok(String::new()) };
+    let text = std::fs::read_to_string(path).map_err(|e| Failure::unreadable(path, &e))?;
+    Ok(text.trim().to_string())
+}
+
+/// After so long people are told what they wait for.
+const SILENCE: Duration = Duration::from_secs(1);
+
+/// Says once, to those who are still waiting, if no server takes a connection.
+fn mind_silence(common: &Common) {
+    static MINDED: Once = Once::new();
+    let (servers, patience) = (servers(common), common.timeout);
+    MINDED.call_once(|| {
+        tokio::spawn(async move {
+            tokio::time::sleep(SILENCE).await;
+            let dials = servers.iter().map(|server| Box::pin(TcpStream::connect(server)));
+            let why = match tokio::time::timeout(SILENCE, select_ok(dials)).await {
+                Ok(Ok(_)) => return,
+                Ok(Err(error)) => error.to_string(),
+                Err(_) => "no answer".into(),
+            };
+            let servers = servers.join(", ");
+            let how_long = match patience < values::FOREVER_SECS {
+                true => format!("for {patience} s"),
+                false => "for ever".into(),
+            };
+            eprintln!("note: no connection to {servers} ({why}); trying {how_long}");
+        });
+    });
+}
+
+/// Says when the connection is gone for longer than a moment, and when it is back.
+pub fn mind_losses(client: &Client) {
+    async fn until_back(events: &mut mpsc::Receiver<ConnectionEvent>) -> Option<()> {
+        while !matches!(events.recv().await?, ConnectionEvent::Connected { .. }) {}
+        Some(())
+    }
+    let mut events = client.observe();
+    tokio::spawn(async move {
+        while let Some(event) = events.recv().await {
+            let ConnectionEvent::Reconnecting { reason, .. } = event else { continue };
+            if tokio::time::timeout(SILENCE, until_back(&mut events)).await.is_ok() {
+                continue;
+            }
+            eprintln!("note: the connection is gone ({reason}); trying on");
+            if until_back(&mut events).await.is_some() {
+                eprintln!("note: connected again");
+            }
+        }
+    });
+}
+
+/// A connection for events.
+pub async fn client(common: &Common) -> Result<Client, Failure> {
+    mind_silence(common);
+    let mut options = Options::new(servers(common)).token(token(common)?).name("cli");
+    options.connect_timeout = patience(common)?;
+    Ok(Client::connect(options).await?)
+}
+
+/// An asker of the cluster; it connects with the first question.
+pub fn admin(common: &Common) -> Result<AdminClient, Failure> {
+    mind_silence(common);
+    let mut options = AdminOptions::new(servers(common));
+    (options.token, options.patience) = (token(common)?, patience(common)?);
+    Ok(AdminClient::new(options))
+}
+
+/// Where a consumer starts, from the words `new`, `all`, `seq:N` or `time:T`.
+pub fn start(text: &str) -> Result<Start, String> {
+    let wrong = || format!("'{text}' is not a start: use new, all, seq:N or time:T");
+    let (kind, value) = text.split_once(':').map_or((text, None), |(k, v)| (k, Some(v.trim())));
+    match (kind.trim().to_ascii_lowercase().as_str(), value) {
+        ("new", None) => Ok(Start::New),
+        ("all", None) => Ok(Start::All),
+        ("seq", Some(seq)) => seq.parse().map(Start::Seq).map_err(|_| wrong()),
+        ("time", Some(time)) => {
+            // Ten digits are today's dates in seconds, and the first months of 1970 in milliseconds.
+            if time.len() == 10 && time.bytes().all(|byte| byte.is_ascii_digit()) {
+                eprintln!("warning: time:{time} is in 1970; for Unix seconds write time:{time}000");
+            }
+            moment(time).map(Start::Time).map_err(|why| why.to_string())
+        }
+        _ => Err(wrong()),
+    }
+}
+
+/// What is to be set for a durable consumer: flags of their own are short for properties.
+pub fn qos(flags: &ConsumerSettings) -> Result<Qos, Failure> {
+    let wait = flags.ack_wait.map(|wait| seconds("--ack-wait", wait)).transpose()?;
+    let own = [
+        (Property::AckWait, wait.map(|wait| wait.as_micros().div_ceil(1000) as u64)),
+        (Property::MaxDeliveries, flags.max_deliveries.map(u64::from)),
+        (Property::MaxInFlight, flags.max_in_flight.map(u64::from)),
+    ];
+    values::qos(Level::Proxy, &values::with_flags(&flags.qos, own))
+}

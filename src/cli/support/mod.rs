@@ -1,0 +1,8 @@
+//! Code that commands share: value parsers, connections, output, exit codes and signals.
+
+pub mod connect;
+pub mod exit;
+pub mod interrupt;
+pub mod output;
+pub mod parent;
+pub mod values;

@@ -1,0 +1,212 @@
+//! The payloads in memory: those of the newest applied entries.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+
+use crate::machine::{Batch, Command, EVENT_PREFIX_BYTES, Publish, events};
+use crate::planted::{Bug, planted};
+use crate::types::{ChannelId, EventBytes, Payload, PayloadKey, limits};
+
+/// The newest applied entries with events, up to a number of bytes.
+pub(crate) struct PayloadCache {
+    bytes_max: usize,
+    inside: Mutex<Inner>,
+}
+
+#[derive(Default)]
+struct Inner {
+    newest: Entries,
+    /// Those before them, until enough have come together to be looked at, and while that happens.
+    leaving: Entries,
+    looked_at: bool,
+}
+
+/// Entries by index.
+#[derive(Default)]
+struct Entries {
+    list: BTreeMap<u64, Arc<EntryEvents>>,
+    bytes: usize,
+}
+
+impl Entries {
+    fn insert(&mut self, index: u64, entry: Arc<EntryEvents>) {
+        self.bytes += entry.bytes;
+        let old = self.list.insert(index, entry);
+        self.bytes -= old.map_or(0, |old| old.bytes);
+    }
+
+    fn pop_first(&mut self) -> Option<(u64, Arc<EntryEvents>)> {
+        let (index, entry) = self.list.pop_first()?;
+        self.bytes -= entry.bytes;
+        Some((index, entry))
+    }
+}
+
+/// Entries that leave memory.
+pub(crate) type Evicted = Vec<(u64, Arc<EntryEvents>)>;
+
+impl PayloadCache {
+    pub fn new(bytes_max: usize) -> PayloadCache {
+        let bytes_max = if planted(Bug::BacklogInMemory) { usize::MAX } else { bytes_max };
+        PayloadCache { bytes_max, inside: Mutex::default() }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Inner> {
+        self.inside.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// A channel of which more waits has events that are not here.
+    pub fn bytes_max(&self) -> u64 {
+        self.bytes_max as u64
+    }
+
+    /// Keeps an entry about to be applied, at the cost of the oldest, and hands it back.
+    pub fn keep(&self, index: u64, batch: Batch) -> Arc<EntryEvents> {
+        let entry = Arc::new(EntryEvents::new(batch));
+        if entry.bytes == 0 {
+            return entry;
+        }
+        let mut inside = self.lock();
+        let Inner { newest, leaving, .. } = &mut *inside;
+        newest.insert(index, entry.clone());
+        while newest.bytes > self.bytes_max && newest.list.len() > 1 {
+            newest.pop_first().into_iter().for_each(|(index, entry)| leaving.insert(index, entry));
+        }
+        // Whoever looks at them is slow.
+        while leaving.bytes > 4 * self.portion() {
+            leaving.pop_first();
+        }
+        entry
+    }
+
+    /// Bytes of entries that leave together.
+    fn portion(&self) -> usize {
+        self.bytes_max.min(limits::LEAVING_BYTES)
+    }
+
+    /// Entries that leave memory, if they are enough. They are found here until [`PayloadCache::left`]
+    /// is told of them, and no others leave meanwhile.
+    pub fn leaving(&self) -> Option<Evicted> {
+        let mut inside = self.lock();
+        if inside.looked_at || inside.leaving.bytes < self.portion() {
+            return None;
+        }
+        inside.looked_at = true;
+        Some(inside.leaving.list.iter().map(|(index, entry)| (*index, entry.clone())).collect())
+    }
+
+    /// These have left.
+    pub fn left(&self, gone: &Evicted) {
+        let Some((last, _)) = gone.last() else { return };
+        let mut inside = self.lock();
+        inside.looked_at = false;
+        while inside.leaving.list.first_key_value().is_some_and(|(index, _)| index <= last) {
+            inside.leaving.pop_first();
+        }
+    }
+
+    /// The payload, if its entry is in memory.
+    pub fn get(&self, key: PayloadKey) -> Option<Payload> {
+        let entry = {
+            let inside = self.lock();
+            let entry = inside.newest.list.get(&key.index);
+            entry.or_else(|| inside.leaving.list.get(&key.index)).cloned()?
+        };
+        entry.payload(key.position)
+    }
+}
+
+/// The events of one entry, found by their position without walking over the others.
+pub(crate) struct EntryEvents {
+    pub batch: Batch,
+    bytes: usize,
+    /// Made when first asked for: followers hardly ever are.
+    places: OnceLock<Vec<PublishOffsets>>,
+}
+
+/// Where the events of a publish are.
+struct PublishOffsets {
+    /// Position of the first of them in the entry.
+    base: u32,
+    /// Place of the publish among the commands.
+    command: usize,
+    /// Where each begins in its block.
+    starts: Vec<u32>,
+}
+
+impl EntryEvents {
+    pub fn new(batch: Batch) -> EntryEvents {
+        let bytes = publishes(&batch).map(|(_, publish)| publish.events.len()).sum();
+        EntryEvents { batch, bytes, places: OnceLock::new() }
+    }
+
+    fn places(&self) -> &[PublishOffsets] {
+        self.places.get_or_init(|| places(&self.batch))
+    }
+
+    /// The event at a position.
+    pub fn payload(&self, position: u32) -> Option<Payload> {
+        let after = self.places().partition_point(|place| place.base <= position);
+        let place = self.places().get(after.checked_sub(1)?)?;
+        self.payload_at(place, (position - place.base) as usize)
+    }
+
+    /// The events that go to these channels, with their positions.
+    pub fn payloads_of<'a>(
+        &'a self,
+        channels: &'a BTreeSet<ChannelId>,
+    ) -> impl Iterator<Item = (u32, Payload)> + 'a {
+        let publish =
+            |place: &PublishOffsets| self.batch.commands.get(place.command).and_then(as_publish);
+        let wanted = move |place: &&PublishOffsets| {
+            publish(place).is_some_and(|publish| channels.contains(&publish.channel))
+        };
+        self.places().iter().filter(wanted).flat_map(|place| {
+            let within = 0..place.starts.len();
+            within.filter_map(|nth| Some((place.base + nth as u32, self.payload_at(place, nth)?)))
+        })
+    }
+
+    fn payload_at(&self, place: &PublishOffsets, within: usize) -> Option<Payload> {
+        let publish = self.batch.commands.get(place.command).and_then(as_publish)?;
+        let start = *place.starts.get(within)? as usize;
+        let end = match place.starts.get(within + 1) {
+            Some(next) => *next as usize - EVENT_PREFIX_BYTES,
+            None => publish.events.len(),
+        };
+        let bytes = publish.events.get(start..end).map(|_| publish.events.slice(start..end))?;
+        Some(Payload {
+            lane: publish.lane,
+            sequence: publish.first_sequence + within as u64,
+            accepted: self.batch.stamp,
+            event: EventBytes::check(bytes, limits::EVENT_BYTES_CEILING).ok()?,
+        })
+    }
+}
+
+fn as_publish(command: &Command) -> Option<&Publish> {
+    match command {
+        Command::Publish(publish) => Some(publish),
+        _ => None,
+    }
+}
+
+fn publishes(batch: &Batch) -> impl Iterator<Item = (usize, &Publish)> {
+    let commands = batch.commands.iter().enumerate();
+    commands.filter_map(|(place, command)| Some((place, as_publish(command)?)))
+}
+
+fn places(batch: &Batch) -> Vec<PublishOffsets> {
+    let mut base = 0u32;
+    let mut places = Vec::new();
+    for (command, publish) in publishes(batch) {
+        let starts = events(publish).scan(0, |at, event| {
+            let start = *at + EVENT_PREFIX_BYTES;
+            *at = start + event.len();
+            Some(start as u32)
+        });
+        places.push(PublishOffsets { base, command, starts: starts.collect() });
+        base = base.saturating_add(publish.count);
+    }
+    places
+}

@@ -1,0 +1,182 @@
+//! Where the bytes of an event are found: the newest entries in memory, then what has left it lately,
+//! then the event store and the log.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use thiserror::Error;
+
+use crate::machine::Batch;
+use crate::storage::{EventStore, LogStore, SpillSegments};
+use crate::types::{ChannelId, Payload, PayloadKey};
+
+use super::cache::{EntryEvents, Evicted, PayloadCache};
+
+/// Why a payload cannot be had.
+#[derive(Debug, Clone, PartialEq, Eq, Error)]
+pub enum PayloadError {
+    #[error("no event is stored under {0}: it is settled, or never was")]
+    Missing(PayloadKey),
+    #[error("the event under {key} cannot be read: {reason}")]
+    Unreadable { key: PayloadKey, reason: String },
+    /// The database that holds it cannot be opened.
+    #[error("the event under {0} cannot be read: the disk is full")]
+    NoRoom(PayloadKey),
+}
+
+/// All places where payloads are, together. Cheap to clone.
+#[derive(Clone)]
+pub(crate) struct Payloads {
+    pub cache: Arc<PayloadCache>,
+    pub anteroom: Arc<SpillSegments>,
+    pub log: LogStore,
+    pub store: EventStore,
+}
+
+/// Reads what was not found yet, at `places` of `keys`, in their order; those found are left out then.
+fn fill(
+    found: &mut [Option<Payload>],
+    places: &mut Vec<usize>,
+    keys: &[PayloadKey],
+    read: impl Fn(&[PayloadKey]) -> Vec<Option<Payload>>,
+) {
+    if places.is_empty() {
+        return;
+    }
+    let wanted: Vec<PayloadKey> = places.iter().map(|place| keys[*place]).collect();
+    for (place, payload) in places.iter().zip(read(&wanted)) {
+        found[*place] = payload;
+    }
+    places.retain(|place| found[*place].is_none());
+}
+
+impl Payloads {
+    /// Payloads of this log and store, and up to so many bytes of them in memory.
+    pub fn new(cached_bytes_max: usize, log: LogStore, store: EventStore) -> Payloads {
+        let cache = Arc::new(PayloadCache::new(cached_bytes_max));
+        let anteroom = Arc::new(SpillSegments::new(store.clone()));
+        Payloads { cache, anteroom, log, store }
+    }
+
+    /// Reads payloads wherever they are; blocks on the disk. Each block and each entry is read once,
+    /// whatever the order of the keys.
+    pub fn read(&self, keys: &[PayloadKey]) -> Vec<Result<Payload, PayloadError>> {
+        let mut places: Vec<usize> = (0..keys.len()).collect();
+        // Mostly a few runs one after the other, which a stable sort makes use of.
+        places.sort_by_key(|place| keys[*place]);
+        let mut found: Vec<Option<Payload>> = vec![None; keys.len()];
+        let in_memory = |key: &PayloadKey| self.cache.get(*key);
+        let stored = |keys: &[PayloadKey]| {
+            let found = self.store.read_all(keys).into_iter();
+            // What is damaged there may be whole elsewhere.
+            found.map(|found| found.ok().flatten()).collect()
+        };
+        fill(&mut found, &mut places, keys, |keys| keys.iter().map(in_memory).collect());
+        fill(&mut found, &mut places, keys, |keys| self.anteroom.read_all(keys));
+        // Where it is in both, the event store is quicker than a database of the log.
+        fill(&mut found, &mut places, keys, stored);
+        let mut failed = BTreeMap::new();
+        let (mut last, mut full) = (None, false);
+        for place in places {
+            let read = match full {
+                // Opening a database in vain takes a while: once is enough.
+                true => Err(PayloadError::NoRoom(keys[place])),
+                false => self.read_logged(keys[place], &mut last),
+            };
+            match read {
+                Ok(payload) => found[place] = Some(payload),
+                Err(error) => {
+                    full = matches!(error, PayloadError::NoRoom(_));
+                    failed.insert(place, error);
+                }
+            }
+        }
+        let result = |(place, found): (usize, Option<Payload>)| {
+            let missing = PayloadError::Missing(keys[place]);
+            found.ok_or_else(|| failed.remove(&place).unwrap_or(missing))
+        };
+        found.into_iter().enumerate().map(result).collect()
+    }
+
+    /// Writes events of these channels that leave memory into the anteroom. Blocks.
+    pub fn set_aside(&self, leaving: Evicted, channels: &BTreeSet<ChannelId>) {
+        let of = |(index, entry): &(u64, Arc<EntryEvents>)| {
+            let index = *index;
+            let payloads = entry.payloads_of(channels);
+            let keyed = payloads.map(|(position, p)| (PayloadKey { index, position }, p));
+            keyed.collect::<Vec<_>>()
+        };
+        if let Err(error) = self.anteroom.put(&leaving.iter().flat_map(of).collect()) {
+            tracing::debug!(%error, "events that leave memory stay in the log alone");
+        }
+        self.cache.left(&leaving);
+    }
+
+    /// The same, but not from the event store: for what is damaged there.
+    pub fn read_elsewhere(&self, keys: &[PayloadKey]) -> BTreeMap<PayloadKey, Payload> {
+        let mut last = None;
+        let one = |key: &PayloadKey| Some((*key, self.newer(*key, &mut last).ok()??));
+        keys.iter().filter_map(one).collect()
+    }
+
+    fn read_logged(
+        &self,
+        key: PayloadKey,
+        last: &mut Option<(u64, EntryEvents)>,
+    ) -> Result<Payload, PayloadError> {
+        if let Some(payload) = self.newer(key, last)? {
+            return Ok(payload);
+        }
+        // Purged meanwhile, perhaps: then it is in the event store.
+        match self.store.read(key) {
+            Ok(Some(payload)) => Ok(payload),
+            Ok(None) => Err(PayloadError::Missing(key)),
+            Err(error) => Err(PayloadError::Unreadable { key, reason: error.to_string() }),
+        }
+    }
+
+    /// Looks in the cache and in the log. `last` is the entry read last.
+    fn newer(
+        &self,
+        key: PayloadKey,
+        last: &mut Option<(u64, EntryEvents)>,
+    ) -> Result<Option<Payload>, PayloadError> {
+        if let Some(payload) = self.cache.get(key) {
+            return Ok(Some(payload));
+        }
+        if self.log.state().purged.is_some_and(|purged| key.index <= purged.index) {
+            return Ok(None);
+        }
+        if last.as_ref().is_none_or(|(index, _)| *index != key.index) {
+            *last = self.entry(key)?.map(|entry| (key.index, entry));
+        }
+        match last {
+            Some((_, entry)) => match entry.payload(key.position) {
+                Some(payload) => Ok(Some(payload)),
+                None => Err(PayloadError::Missing(key)),
+            },
+            None => Ok(None),
+        }
+    }
+
+    /// The log entry that brought an event, if it is not purged.
+    fn entry(&self, key: PayloadKey) -> Result<Option<EntryEvents>, PayloadError> {
+        let unreadable = |reason: String| PayloadError::Unreadable { key, reason };
+        let mut found = match self.log.read(key.index..key.index + 1, 0) {
+            Ok(found) => found,
+            // Purged just now: then it is in the event store.
+            Err(crate::storage::StorageError::Absent { .. }) => Vec::new(),
+            Err(error) if error.is_full() => return Err(PayloadError::NoRoom(key)),
+            Err(error) => {
+                if error.is_corruption() {
+                    // With it this node has lost what it acknowledged.
+                    self.log.condemn(error.clone());
+                }
+                return Err(unreadable(error.to_string()));
+            }
+        };
+        let Some(entry) = found.pop() else { return Ok(None) };
+        let batch = Batch::decode(entry.body).map_err(|error| unreadable(error.to_string()))?;
+        Ok(Some(EntryEvents::new(batch)))
+    }
+}

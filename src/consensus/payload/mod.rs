@@ -1,0 +1,6 @@
+//! The bytes of events: the cache, lookup by key, scrubbing and repair.
+
+pub mod cache;
+pub mod lookup;
+pub mod repair;
+pub mod scrub;

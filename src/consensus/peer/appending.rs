@@ -1,0 +1,123 @@
+//! The stream of appends to one peer.
+//!
+//! A request is sent when the one before it is answered: while it is on its way the next one fills.
+//! A request that brings nothing but a newer commit waits a moment for entries that may bring it
+//! along. Under load this saves half of the messages between members, and a follower that hears of
+//! a commit a little later loses nothing: it serves nobody, and heartbeats carry commits, too.
+//!
+//! Nor does a follower whose answer changed nothing, because enough others had been faster, need the
+//! next entry at once: it gets what has come in the meantime in one request, and syncs it once. So
+//! the fastest majority goes on at its own pace, and the others cost a fraction. Who is needed shows
+//! with each answer, so one that is slow or gone is replaced within a pause.
+
+use std::time::Duration;
+
+use futures::stream::{self, BoxStream, Stream, StreamExt};
+use openraft::RaftNetworkV2;
+use openraft::errors::RPCError;
+use openraft::network::RPCOption;
+use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, StreamAppendResult};
+
+use super::network::Peer;
+use crate::consensus::raft::config::{RaftLogId, RaftRuntime, Types};
+
+/// So long a commit waits for entries to go with.
+const COMMIT_PAUSE: Duration = Duration::from_millis(10);
+/// So long a follower that was not needed for the last entries waits for the next ones.
+const SPARE_PAUSE: Duration = Duration::from_millis(10);
+
+/// What became of one request.
+type Answer<E> = Result<StreamAppendResult<Types<E>>, RPCError<Types<E>>>;
+
+/// The answers to the requests of a stream, in their order. It ends with the first that is not a
+/// full success.
+pub(crate) type Answers<'s, E> = BoxStream<'s, Answer<E>>;
+
+/// Sends the requests of `input` to `peer`.
+pub(crate) fn answers<'s, E, S>(
+    peer: &'s mut Peer<E>,
+    input: S,
+    option: RPCOption,
+) -> Answers<'s, E>
+where
+    E: RaftRuntime,
+    S: Stream<Item = AppendEntriesRequest<Types<E>>> + Send + Unpin + 'static,
+{
+    let session = AppendStream {
+        peer,
+        input,
+        option,
+        matched: None,
+        spare: false,
+        drained: false,
+        ended: false,
+    };
+    stream::unfold(session, async |mut session| Some((session.step().await?, session))).boxed()
+}
+
+struct AppendStream<'s, E, S> {
+    peer: &'s mut Peer<E>,
+    input: S,
+    option: RPCOption,
+    /// How far the peer's log agrees with ours, once it has said so.
+    matched: Option<RaftLogId>,
+    /// The last entries it confirmed had been committed and applied without it.
+    spare: bool,
+    /// No more requests come.
+    drained: bool,
+    ended: bool,
+}
+
+impl<E: RaftRuntime, S> AppendStream<'_, E, S>
+where
+    S: Stream<Item = AppendEntriesRequest<Types<E>>> + Unpin,
+{
+    /// The answer to the next request; `None` at the end.
+    async fn step(&mut self) -> Option<Answer<E>> {
+        if self.ended {
+            return None;
+        }
+        if std::mem::take(&mut self.spare) {
+            self.peer.env.sleep(SPARE_PAUSE).await;
+        }
+        let request = self.next().await?;
+        let prev = request.prev_log_id;
+        let last = request.entries.last().map_or(prev, |entry| Some(entry.log_id));
+        self.ended = true;
+        let answer = match self.peer.append_entries(request, self.option.clone()).await {
+            Ok(answer) => answer,
+            Err(error) => return Some(Err(error)),
+        };
+        let whole = match &answer {
+            AppendEntriesResponse::PartialSuccess(upto) => *upto == last,
+            answer => answer.is_success(),
+        };
+        let result = answer.into_stream_result(prev, last);
+        if let Ok(matched) = &result {
+            // A stream's first request may be one of a new leader's guesses, which everybody waits for.
+            let streams = std::mem::replace(&mut self.matched, *matched).is_some();
+            self.ended = !whole;
+            self.spare = streams && whole && last != prev && self.peer.is_applied(last);
+        }
+        Some(Ok(result))
+    }
+
+    async fn next(&mut self) -> Option<AppendEntriesRequest<Types<E>>> {
+        if self.drained {
+            return None;
+        }
+        let request = self.input.next().await?;
+        let probes = self.matched.is_none() || request.prev_log_id != self.matched;
+        if probes || !request.entries.is_empty() {
+            return Some(request);
+        }
+        tokio::select! { biased;
+            next = self.input.next() => {
+                // A stream must not be asked again after its end.
+                self.drained = next.is_none();
+                next.or(Some(request))
+            }
+            () = self.peer.env.sleep(COMMIT_PAUSE) => Some(request),
+        }
+    }
+}

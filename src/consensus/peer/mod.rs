@@ -1,0 +1,11 @@
+//! The protocol between nodes: messages, outbound connections and the inbound handler.
+
+pub mod addresses;
+pub mod appending;
+pub mod dial;
+pub mod link;
+pub mod network;
+pub mod restarts;
+pub mod rpc;
+pub mod serve;
+pub mod versions;

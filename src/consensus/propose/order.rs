@@ -1,0 +1,66 @@
+//! Which lane goes into the log next, as the channels' definitions have it.
+
+use crate::machine::{Command, Machine, events};
+use crate::schedule::{Claim, Policy};
+use crate::types::{ChannelId, EventQos, LaneId, Timestamp};
+
+use crate::consensus::shared_state::SharedState;
+
+/// A lane that waits: since when, and what its first event asks for.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct WaitingLane {
+    pub lane: LaneId,
+    pub since: Timestamp,
+    pub first: EventQos,
+}
+
+impl WaitingLane {
+    /// A lane that waits with this command.
+    pub fn new(lane: LaneId, since: Timestamp, command: &Command) -> WaitingLane {
+        let first = match command {
+            Command::Publish(publish) => events(publish).next().map(|event| EventQos::read(&event)),
+            _ => None,
+        };
+        WaitingLane { lane, since, first: first.unwrap_or_default() }
+    }
+}
+
+/// What the definitions say of those who wait. They may change at any time.
+pub(crate) trait SchedulingRules: Send + Sync + 'static {
+    /// The policy of each of these channels.
+    fn policies(&self, channels: &[ChannelId]) -> Vec<Policy>;
+
+    /// What lanes bring before it.
+    fn claims(&self, waiting: &[WaitingLane]) -> Vec<(LaneId, Claim)>;
+}
+
+impl SchedulingRules for std::sync::Arc<SharedState> {
+    fn policies(&self, channels: &[ChannelId]) -> Vec<Policy> {
+        let machine = self.read();
+        let policy = |id: &ChannelId| {
+            let channel = machine.channel(*id)?;
+            Some(Policy::from(channel.admission().supplier_scheduling))
+        };
+        channels.iter().map(|id| policy(id).unwrap_or_default()).collect()
+    }
+
+    fn claims(&self, waiting: &[WaitingLane]) -> Vec<(LaneId, Claim)> {
+        let machine = self.read();
+        waiting.iter().map(|one| (one.lane, claim(&machine, one))).collect()
+    }
+}
+
+/// Its first event should be accepted before it ends.
+fn claim(machine: &Machine, waiting: &WaitingLane) -> Claim {
+    // One that is suspended, full or gone will be refused, whenever that is.
+    let Ok(supply) = machine.supply(waiting.lane) else { return Claim::default() };
+    let timeout = match waiting.first.timeout_ms {
+        0 => supply.timeout_ms,
+        own => own.into(),
+    };
+    let ends = (timeout > 0).then(|| waiting.since.plus_millis(timeout));
+    let stop = waiting.first.stop_ms;
+    let stops = (stop > 0).then(|| Timestamp(0).plus_millis(stop));
+    let deadline = ends.into_iter().chain(stops).min();
+    Claim { weight: supply.weight, priority: supply.urgency, deadline }
+}

@@ -1,0 +1,8 @@
+//! Snapshots: building, sending and receiving them, backups, and purging the log.
+
+pub mod backup;
+pub mod build;
+pub mod compaction;
+pub mod marks;
+pub mod receive;
+pub mod send;

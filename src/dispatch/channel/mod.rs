@@ -1,0 +1,6 @@
+//! State that all proxies of a channel share: indexes of events and types, timers, and the run queue.
+
+pub mod index;
+pub mod interests;
+pub mod run_queue;
+pub mod timers;

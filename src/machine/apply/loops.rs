@@ -1,0 +1,66 @@
+//! Events that came over a bridge are not for bridges that lead back to where they have been: exports of
+//! this cluster, and imports of member clusters.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use crate::machine::federation::bridge::is_of_bridge;
+use crate::machine::{Bridge, Machine, Publish, Published, block};
+use crate::types::{ChannelId, ClusterId, Name, Outcome, ProxyId, Route, Seq, SeqRanges};
+
+impl Machine {
+    /// Ends what was just accepted for the proxies that lead back: behind what a bridge cannot send it
+    /// would wait for nothing, and take the room of others.
+    pub(super) fn skip_echoes(&mut self, publish: &Publish, answer: &Published) {
+        let ways_out = self.ways_out(publish);
+        if ways_out.is_empty() {
+            return;
+        }
+        let placed = placed(publish, answer);
+        for (proxy, peer) in ways_out {
+            let back = placed.iter().filter(|(_, route)| route.passed(peer));
+            let echoes: SeqRanges = back.map(|(seq, _)| *seq).collect();
+            if echoes.is_empty() {
+                continue;
+            }
+            self.skip(publish.channel, &echoes, Outcome::Skipped, |other| other == proxy);
+        }
+        if let Some(channel) =
+            self.channels.get_mut(&publish.channel).filter(|_| !placed.is_empty())
+        {
+            Arc::make_mut(channel).trim(self.stamp);
+        }
+    }
+
+    /// The proxies of exports from the channel, with the clusters they lead to.
+    fn ways_out(&self, publish: &Publish) -> Vec<(ProxyId, ClusterId)> {
+        let Some(channel) = self.channel(publish.channel) else { return Vec::new() };
+        let way_out =
+            |bridge: &Bridge| Some((channel.proxy(&bridge.export_proxy())?, bridge.bond()?.peer));
+        let out = self.bridges().filter(|bridge| bridge.exports(channel.name()));
+        let mut ways: Vec<_> = out.filter_map(way_out).collect();
+        if !self.member_clusters.is_empty()
+            && block::events(publish).any(|event| Route::read(&event).is_some())
+        {
+            ways.extend(self.imports_of_members(publish.channel));
+        }
+        ways
+    }
+
+    /// The proxies that bridges of member clusters import from, with those clusters.
+    fn imports_of_members(&self, channel: ChannelId) -> Vec<(ProxyId, ClusterId)> {
+        let known = self.member_clusters().filter_map(|m| Some((m.admin(), m.cluster?)));
+        let clusters: BTreeMap<Name, ClusterId> = known.collect();
+        let imports = self.proxies(channel).filter(|proxy| is_of_bridge(proxy.name()));
+        imports.filter_map(|proxy| Some((proxy.id(), *clusters.get(proxy.admin())?))).collect()
+    }
+}
+
+/// Where the events of a publish that came over a bridge were placed, and the ways they took.
+fn placed(publish: &Publish, answer: &Published) -> Vec<(Seq, Route)> {
+    let places = answer.runs.iter().flat_map(|run| {
+        (0..run.count).map(|i| (!run.duplicate).then(|| run.first_seq.saturating_add(i.into())))
+    });
+    let events = block::events(publish).zip(places);
+    events.filter_map(|(event, place)| Some((place?, Route::read(&event)?))).collect()
+}

@@ -1,0 +1,28 @@
+//! Which payloads somebody may still ask for.
+
+use crate::machine::Machine;
+use crate::types::PayloadKey;
+
+/// Payloads that are still needed: `count` positions of one log entry, from `first` on.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct LiveRun {
+    pub first: PayloadKey,
+    pub count: u32,
+}
+
+impl LiveRun {
+    /// Their keys, ascending.
+    pub fn keys(self) -> impl Iterator<Item = PayloadKey> {
+        let PayloadKey { index, position } = self.first;
+        let positions = position..position.saturating_add(self.count);
+        positions.map(move |position| PayloadKey { index, position })
+    }
+}
+
+impl Machine {
+    /// The payloads of all retained events, in no order; one that several events share comes for each.
+    /// A backlog of which nothing is settled takes as long as it has entries, not events: every snapshot asks.
+    pub fn live_runs(&self) -> impl Iterator<Item = LiveRun> {
+        self.channels().flat_map(|channel| channel.slots.live_runs())
+    }
+}

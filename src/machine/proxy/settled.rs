@@ -1,0 +1,229 @@
+//! Which of a proxy's events have come to an end, and how.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use super::sequences::SeqSet;
+use crate::machine::state_hash::{self, HashKind, HashSum};
+use crate::planted::{Bug, planted};
+use crate::types::{Counts, Outcome, ProxyId, Seq, SeqRange, SeqRanges};
+
+/// An end of a run of events that ended alike.
+#[derive(Debug, Clone, Copy)]
+enum Border {
+    First = 0,
+    Last = 1,
+}
+
+/// The settled events of one proxy.
+///
+/// - Everything below `floor` is settled; above it, exactly the members of `above`. `floor` itself
+///   never is.
+/// - The winner of a settled event is known while it lies above the floor: `acked` unless a set in
+///   `others` has it. Below the floor only the counters remember.
+/// - Above the floor the facts are the borders of runs of one outcome. They are summed up when somebody
+///   asks for the hash: an order of priorities settles a million single events, and hardly anybody asks.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct Settled {
+    pub proxy: ProxyId,
+    floor: Seq,
+    counts: Counts,
+    above: SeqSet,
+    others: BTreeMap<Outcome, SeqSet>,
+}
+
+impl Settled {
+    pub fn new(proxy: ProxyId, floor: Seq) -> Settled {
+        Settled {
+            proxy,
+            floor,
+            counts: Counts::default(),
+            above: SeqSet::default(),
+            others: BTreeMap::new(),
+        }
+    }
+
+    /// The first unsettled sequence, or the next one to come.
+    pub fn floor(&self) -> Seq {
+        self.floor
+    }
+
+    pub fn counts(&self) -> &Counts {
+        &self.counts
+    }
+
+    /// How many events above the floor are settled.
+    pub fn above_count(&self) -> u64 {
+        self.above.len()
+    }
+
+    pub fn is_settled(&self, seq: Seq) -> bool {
+        seq < self.floor || self.above.contains(seq)
+    }
+
+    /// The first unsettled sequence at or after `from`; it may be one that is yet to come.
+    pub fn next_unsettled(&self, from: Seq) -> Option<Seq> {
+        let first = from.max(self.floor);
+        match self.above.contains(first) {
+            true => self.above.run_from(first)?.last.checked_add(1),
+            false => Some(first),
+        }
+    }
+
+    /// The first unsettled range that ends at or after `from`, cut to `from..=last`.
+    pub fn unsettled_from(&self, from: Seq, last: Seq) -> Option<SeqRange> {
+        let first = self.next_unsettled(from)?;
+        if first >= last {
+            return (first == last).then_some(SeqRange::one(first));
+        }
+        let last = self.above.run_from(first).map_or(last, |settled| last.min(settled.first - 1));
+        Some(SeqRange { first, last })
+    }
+
+    /// The last unsettled sequence at or before `upto`.
+    pub fn last_unsettled(&self, upto: Seq) -> Option<Seq> {
+        let seq = self.above.run_upto(upto).map_or(Some(upto), |first| first.checked_sub(1));
+        seq.filter(|seq| *seq >= self.floor)
+    }
+
+    /// The unsettled ranges in `first..=last`, ascending.
+    pub fn unsettled(&self, first: Seq, last: Seq) -> impl Iterator<Item = SeqRange> + '_ {
+        let mut from = Some(first);
+        std::iter::from_fn(move || {
+            let range = self.unsettled_from(from?, last)?;
+            from = range.last.checked_add(1);
+            Some(range)
+        })
+    }
+
+    /// How the settled range `first..=last` ended, piece by piece.
+    pub fn winners(&self, range: SeqRange) -> Vec<(SeqRange, Option<Outcome>)> {
+        let mut pieces = Vec::new();
+        let mut first = range.first;
+        if first < self.floor {
+            let last = range.last.min(self.floor - 1);
+            pieces.push((SeqRange { first, last }, None));
+            first = self.floor;
+        }
+        while first <= range.last {
+            let (outcome, last) = self.winner_run(first, range.last);
+            pieces.push((SeqRange { first, last }, Some(outcome)));
+            let Some(next) = last.checked_add(1) else { break };
+            first = next;
+        }
+        pieces
+    }
+
+    /// How `first`, above the floor, ended, and the last sequence up to `last` that ended so too.
+    fn winner_run(&self, first: Seq, last: Seq) -> (Outcome, Seq) {
+        let mut end = last;
+        for (outcome, set) in &self.others {
+            match set.run_from(first) {
+                Some(run) if run.first == first => return (*outcome, run.last.min(last)),
+                Some(run) => end = end.min(run.first - 1),
+                None => {}
+            }
+        }
+        (Outcome::Acked, end)
+    }
+
+    /// Settles all of these as acked; or nothing, if one of them was settled before or is not among those
+    /// `offered`. Quicker than range by range where an order of priorities leaves thousands of single
+    /// events.
+    pub fn ack_all(&mut self, events: &SeqRanges, offered: SeqRange) -> bool {
+        // Entries can say what none of ours do: ranges that overlap, or are longer than memory.
+        let mut next = Some(offered.first.max(self.floor));
+        let fits = |range: SeqRange| {
+            let begins = next.is_some_and(|next| next <= range.first);
+            next = range.last.checked_add(1);
+            begins && !range.is_empty() && range.last <= offered.last
+        };
+        if !events.iter().all(fits) {
+            return false;
+        }
+        let set = SeqSet::from(events);
+        if !set.is_disjoint(&self.above) {
+            return false;
+        }
+        self.counts.add(Outcome::Acked, set.len());
+        self.above.insert_all(&set);
+        self.absorb();
+        true
+    }
+
+    /// Settles a range that is wholly unsettled.
+    pub fn settle(&mut self, range: SeqRange, outcome: Outcome) {
+        self.counts.add(outcome, range.len());
+        if range.first == self.floor {
+            self.floor = range.last + 1;
+            self.absorb();
+            return;
+        }
+        self.above.insert(range);
+        if outcome == Outcome::Expired && planted(Bug::ExpiredTwice) {
+            self.counts.add(outcome, range.len());
+        }
+        if outcome != Outcome::Acked {
+            self.others.entry(outcome).or_default().insert(range);
+        }
+    }
+
+    /// Moves the floor over what is settled right above it.
+    fn absorb(&mut self) {
+        if !self.above.contains(self.floor) {
+            return;
+        }
+        let Some(run) = self.above.run_from(self.floor) else { return };
+        if planted(Bug::SettledTwice) {
+            self.counts.add(Outcome::Acked, run.len());
+        }
+        self.above.remove(run);
+        self.others.retain(|_, set| {
+            set.remove(run);
+            !set.is_empty()
+        });
+        self.floor = run.last + 1;
+    }
+
+    fn border(&self, seq: Seq, outcome: Outcome, border: Border) -> u64 {
+        state_hash::of_words(HashKind::Settled, [self.proxy.0, seq, outcome as u64, border as u64])
+    }
+
+    /// Hash of the floor and the counters.
+    fn progress_fact(&self) -> u64 {
+        let [a, b, c, d, e, f] = Outcome::ALL.map(|outcome| self.counts.get(outcome));
+        state_hash::of_words(HashKind::ProxyProgress, [self.proxy.0, self.floor, a, b, c, d, e, f])
+    }
+
+    /// Hash of all facts. Costs some nanoseconds for each run above the floor.
+    pub fn hash(&self) -> u64 {
+        self.progress_fact().wrapping_add(self.borders().value())
+    }
+
+    fn borders(&self) -> HashSum {
+        let mut sum = HashSum::default();
+        let mut from = Some(0);
+        while let Some(run) = from.and_then(|from| self.above.run_from(from)) {
+            from = Some(run.first);
+            while let Some(first) = from.filter(|first| *first <= run.last) {
+                let (outcome, last) = self.winner_run(first, run.last);
+                sum.add(self.border(first, outcome, Border::First));
+                sum.add(self.border(last, outcome, Border::Last));
+                from = last.checked_add(1);
+            }
+        }
+        sum
+    }
+
+    /// Whether decoded sets are of a shape that this code can have written.
+    pub fn is_sound(&self, proxy: ProxyId) -> bool {
+        let apart = self.others.iter().all(|(outcome, set)| {
+            let mut later = self.others.range(outcome..).skip(1);
+            later.all(|(_, other)| set.is_disjoint(other))
+        });
+        let above_floor = self.above.run_from(0).is_none_or(|run| self.floor < run.first);
+        let within = self.others.values().all(|set| set.is_subset(&self.above));
+        self.proxy == proxy && self.floor > 0 && above_floor && within && apart
+    }
+}

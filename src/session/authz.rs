@@ -1,0 +1,176 @@
+//! Clients that are member clusters: what they may say, and how often they were refused.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use super::protocol::{Pending, Session};
+use super::view::View;
+use crate::machine::Command;
+use crate::types::{
+    Code, MemberCluster, Name, ProxyId, Qos, Rejection, Side, Subscription, TokenDigest,
+};
+use crate::wire::{
+    Attach, AttachTarget, ClientMessage, LaneTarget, OpenLane, SettleConfirmed, SettleDelivery,
+};
+
+/// Refusals of member clusters by this node, by their tokens; cheap to clone, and shared.
+#[derive(Debug, Clone, Default)]
+pub struct Refusals(Arc<Mutex<BTreeMap<TokenDigest, Refused>>>);
+
+/// What was refused to one of them.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Refused {
+    pub count: u64,
+    /// Why the last time.
+    pub last: String,
+}
+
+impl Refusals {
+    /// Another one.
+    pub fn count(&self, member: TokenDigest, why: &Rejection) {
+        let mut known = self.lock();
+        let refused = known.entry(member).or_default();
+        refused.count += 1;
+        refused.last = why.to_string();
+    }
+
+    /// What was refused to this one.
+    pub fn of(&self, member: &TokenDigest) -> Refused {
+        self.lock().get(member).cloned().unwrap_or_default()
+    }
+
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<TokenDigest, Refused>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// No member cluster has this token, or none any more.
+pub fn unknown_guest() -> Rejection {
+    Rejection::new(Code::UnknownCluster, "no member cluster has this token").hint(
+        "it may have been removed: an operator here makes a new one with `aqueduct clusters add`",
+    )
+}
+
+/// What it has open is asked for anew, and refused if it may not have it any more.
+pub fn begin_again(member: &MemberCluster) -> Rejection {
+    let message = format!("what member cluster '{}' may use has changed", member.name);
+    Rejection::new(Code::NotAllowed, message).hint("connect again")
+}
+
+impl Session {
+    /// Whether a member cluster may use other channels than when it said something first.
+    pub(super) fn may_other(&mut self, member: &Arc<MemberCluster>) -> bool {
+        let before = self.guest.get_or_insert_with(|| member.clone());
+        let rights = |member: &MemberCluster| (member.publish.clone(), member.consume.clone());
+        !Arc::ptr_eq(before, member)
+            && before.token == member.token
+            && rights(before) != rights(member)
+    }
+
+    /// Whether a member cluster may say this; else it is answered. Its publishes are looked at later.
+    pub(super) fn admits(
+        &mut self,
+        member: &MemberCluster,
+        message: &ClientMessage,
+        view: &impl View,
+    ) -> bool {
+        let refusal = match message {
+            ClientMessage::OpenLane(open) if !member.publish.has(&open.channel) => {
+                forbidden(member, "publish to", &open.channel)
+            }
+            ClientMessage::Attach(attach) if !member.consume.has(&attach.channel) => {
+                forbidden(member, "consume from", &attach.channel)
+            }
+            ClientMessage::Attach(attach) => match proxy_of(attach, view) {
+                Some(proxy) if !is_own(member, proxy, view) => foreign(member, &attach.channel),
+                _ => return true,
+            },
+            ClientMessage::Settle(settle)
+            | ClientMessage::SettleDelivery(SettleDelivery { settle, .. }) => {
+                match view.place_of(settle.proxy) {
+                    Some((channel, _)) if !member.consume.has(&channel) => {
+                        forbidden(member, "settle events of", &channel)
+                    }
+                    Some((channel, admin)) if admin != member.admin() => foreign(member, &channel),
+                    _ => return true,
+                }
+            }
+            _ => return true,
+        };
+        self.refusals.count(member.token, &refusal);
+        match message {
+            ClientMessage::OpenLane(open) => self.fail(open.request, refusal),
+            ClientMessage::Attach(attach) => self.fail(attach.request, refusal),
+            ClientMessage::Settle(settle)
+            | ClientMessage::SettleDelivery(SettleDelivery { settle, .. }) => {
+                self.send(SettleConfirmed {
+                    batch: settle.batch,
+                    proxy: settle.proxy,
+                    settled: 0,
+                    already: Vec::new(),
+                    refused: Some(refusal),
+                });
+            }
+            _ => {}
+        }
+        false
+    }
+
+    /// A member's proxies are in an admin of its own, which is made with the first of them.
+    pub(super) fn lodge(&mut self, member: &MemberCluster, attach: &mut Attach, view: &impl View) {
+        let AttachTarget::Durable { admin, .. } = &mut attach.target else { return };
+        *admin = Some(member.admin());
+        if proxy_of(attach, view).is_none() {
+            self.found_admin(member, Side::Consumer, &attach.channel, view);
+        }
+    }
+
+    /// So are its lanes, whose names are among its own: it takes over nobody else's.
+    pub(super) fn berth(
+        &mut self,
+        member: &MemberCluster,
+        open: &mut OpenLane,
+        view: &impl View,
+    ) -> Result<(), Rejection> {
+        open.admin = Some(member.admin());
+        if let LaneTarget::Named(name) = &mut open.target {
+            *name = Name::new(format!("{}.{name}", member.admin())).map_err(|error| {
+                let message = format!("a lane of member cluster '{}': {error}", member.name);
+                Rejection::new(Code::BadRequest, message).hint("give it a shorter name")
+            })?;
+        }
+        self.found_admin(member, Side::Supplier, &open.channel, view);
+        Ok(())
+    }
+
+    fn found_admin(&mut self, member: &MemberCluster, side: Side, at: &Name, view: &impl View) {
+        let Some(channel) = view.channel(at).map(|channel| channel.id) else { return };
+        let (name, qos, types) = (member.admin(), Qos::default(), Subscription::default());
+        // Refused if it is there, which is as good.
+        let create = Command::CreateAdmin { channel, side, name, qos, types };
+        self.propose(create, Pending::Bind);
+    }
+}
+
+/// The durable proxy that is to be attached to, if it exists.
+fn proxy_of(attach: &Attach, view: &impl View) -> Option<ProxyId> {
+    let AttachTarget::Durable { name, .. } = &attach.target else { return None };
+    Some(view.proxy(view.channel(&attach.channel)?.id, name)?.id)
+}
+
+fn is_own(member: &MemberCluster, proxy: ProxyId, view: &impl View) -> bool {
+    view.place_of(proxy).is_some_and(|(_, admin)| admin == member.admin())
+}
+
+fn foreign(member: &MemberCluster, channel: &Name) -> Rejection {
+    let message =
+        format!("this proxy of channel '{channel}' is not one of member cluster '{}'", member.name);
+    Rejection::new(Code::NotAllowed, message)
+        .hint("a member uses only proxies that it made with its own token")
+}
+
+fn forbidden(member: &MemberCluster, what: &str, channel: &Name) -> Rejection {
+    let message = format!("member cluster '{}' may not {what} channel '{channel}'", member.name);
+    Rejection::new(Code::NotAllowed, message)
+        .hint("an operator here says what it may: see `aqueduct clusters`")
+}
