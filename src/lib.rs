@@ -1,30 +1,40 @@
 //! Aqueduct: a fault-tolerant event channel service.
 //!
-//! Start with `docs/ARCHITECTURE.md`. Modules are listed bottom first; imports point only
-//! downwards, and `tests/layers.rs` holds it.
+//! This crate is the server and the `aqueduct` program. [`node`] runs a node inside another program.
+//! A program that only talks to a cluster needs just `aqueduct-client`, whose modules are
+//! re-exported here.
+//!
+//! The server's internals are public for the simulation, and hidden from these pages;
+//! `docs/ARCHITECTURE.md` describes them.
 
-pub mod env;
-pub mod planted;
-pub mod schedule;
-pub mod types;
+pub use aqueduct_client::{client, transport, types, wire};
 
-pub mod dispatch;
-pub mod intake;
-pub mod machine;
-pub mod storage;
-pub mod transport;
-pub mod wire;
-
-pub mod client;
-pub mod consensus;
-
-pub mod delivery;
-pub mod session;
-
+#[doc(hidden)]
 pub mod admin;
+#[doc(hidden)]
 pub mod bridge;
-pub mod relay;
-
-pub mod node;
-
+#[doc(hidden)]
 pub mod cli;
+#[doc(hidden)]
+pub mod consensus;
+#[doc(hidden)]
+pub mod delivery;
+#[doc(hidden)]
+pub mod dispatch;
+#[doc(hidden)]
+pub mod env;
+#[doc(hidden)]
+pub mod intake;
+#[doc(hidden)]
+pub mod machine;
+pub mod node;
+#[doc(hidden)]
+pub mod planted;
+#[doc(hidden)]
+pub mod relay;
+#[doc(hidden)]
+pub mod schedule;
+#[doc(hidden)]
+pub mod session;
+#[doc(hidden)]
+pub mod storage;

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::client::Delivery;
+use crate::machine::has_passed;
 use crate::types::{ClusterId, Direction, EventBytes, Name, ProxyId, Recipients, Route, Timestamp};
 
 /// A way from cluster to cluster.
@@ -42,7 +43,7 @@ impl Transform {
     pub fn judge(&self, delivery: &Delivery, proxy: ProxyId) -> Decision {
         let event = &delivery.event;
         let route = event.route();
-        let passed = |cluster| route.as_ref().is_some_and(|route| route.passed(cluster));
+        let passed = |cluster| route.as_ref().is_some_and(|route| has_passed(route, cluster));
         if passed(self.destination) || self.beside.is_some_and(passed) {
             return Decision::Echo;
         }

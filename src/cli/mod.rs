@@ -43,7 +43,11 @@ use self::support::interrupt::unless_interrupted;
 
 /// Runs the program with these words (the first is its name) and says how it ended.
 pub fn run(words: impl IntoIterator<Item = OsString>) -> ExitCode {
-    let words: Vec<OsString> = words.into_iter().collect();
+    run_words(words.into_iter().collect())
+}
+
+/// Not generic, or each caller would compile all commands again.
+fn run_words(words: Vec<OsString>) -> ExitCode {
     let wants_json = wants_json(&words);
     let cli = match Cli::try_parse_from(words) {
         Ok(cli) => cli,

@@ -3,14 +3,13 @@
 mod busy_poll;
 pub mod disk;
 pub mod private;
-mod runtime;
 mod steal;
 #[cfg(test)]
 pub mod testing;
 mod watch;
 
+pub use aqueduct_client::runtime::{Runtime, TokioRuntime};
 pub use busy_poll::BusyPoll;
-pub use runtime::{Runtime, TokioRuntime};
 pub use steal::Ticks;
 pub use watch::{Watch, WatchSender, watch};
 

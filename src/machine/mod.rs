@@ -76,6 +76,7 @@ pub use command::{
 };
 pub use federation::bridge::Bridge;
 pub(crate) use federation::bridge::is_of_bridge;
+pub(crate) use federation::has_passed;
 pub use federation::import_binding::ImportBinding;
 pub use federation::reports::{ClusterReportRecord, ReporterId};
 pub use lane::Lane;

@@ -4,6 +4,7 @@ use super::lane::Lane;
 use super::protocol::{Effect, Pending, Session, SessionParams, unexpected, unknown_channel};
 use super::supplier_limit::SupplierKey;
 use super::view::{ChannelView, SupplierLimitView, View};
+use crate::machine::has_passed;
 use crate::machine::{Command, LaneTarget, Publish, PublishRun, Published, Reply};
 use crate::planted::{Bug, planted};
 use crate::types::{ClusterId, Code, LaneId, MemberCluster, Name, Rejection, limits};
@@ -282,7 +283,7 @@ fn check_routes(block: &EventsBlock, terms: SessionParams) -> Result<(), Rejecti
         return Err(Rejection::new(Code::VersionMismatch, message).hint(hint));
     }
     for route in block.events().filter_map(|event| event.route()) {
-        if route.passed(terms.home) {
+        if has_passed(&route, terms.home) {
             let (seq, home, sender) = (route.seq, terms.home, route.sender());
             let message =
                 format!("event {seq} of cluster {sender} has been in cluster {home} before");

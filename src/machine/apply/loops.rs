@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::machine::federation::bridge::is_of_bridge;
+use crate::machine::has_passed;
 use crate::machine::{Bridge, Machine, Publish, Published, block};
 use crate::types::{ChannelId, ClusterId, Name, Outcome, ProxyId, Route, Seq, SeqRanges};
 
@@ -18,7 +19,7 @@ impl Machine {
         }
         let placed = placed(publish, answer);
         for (proxy, peer) in ways_out {
-            let back = placed.iter().filter(|(_, route)| route.passed(peer));
+            let back = placed.iter().filter(|(_, route)| has_passed(route, peer));
             let echoes: SeqRanges = back.map(|(seq, _)| *seq).collect();
             if echoes.is_empty() {
                 continue;

@@ -6,3 +6,14 @@ pub mod hop_dedup;
 pub mod import_binding;
 pub mod origin_dedup;
 pub mod reports;
+
+use crate::planted::{Bug, planted};
+use crate::types::{ClusterId, Route};
+
+/// Whether an event with this route has been in `cluster`. All loop prevention asks this.
+pub(crate) fn has_passed(route: &Route, cluster: ClusterId) -> bool {
+    if planted(Bug::OriginOnly) {
+        return route.origin() == cluster;
+    }
+    route.passed(cluster)
+}

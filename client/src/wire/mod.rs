@@ -22,6 +22,7 @@
 //!
 //! Left out: who may say what when (`session`), and what it does (`machine`).
 
+#[cfg(feature = "admin")]
 pub mod admin;
 mod block;
 mod client;

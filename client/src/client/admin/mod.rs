@@ -7,8 +7,8 @@
 //! arrive in pages, which the client joins.
 //!
 //! ```no_run
-//! # async fn example() -> Result<(), aqueduct::client::AdminError> {
-//! use aqueduct::client::{AdminClient, AdminOptions};
+//! # async fn example() -> Result<(), aqueduct_client::AdminError> {
+//! use aqueduct_client::{AdminClient, AdminOptions};
 //!
 //! let admin = AdminClient::new(AdminOptions::new(["127.0.0.1:7402"]));
 //! let status = admin.status(false).await?;

@@ -6,7 +6,7 @@ use super::examples;
 use crate::types::{Code, Outcome};
 use crate::wire::{ClientMessage, ServerMessage};
 
-const DOCUMENT: &str = include_str!("../../../docs/PROTOCOL.md");
+const DOCUMENT: &str = include_str!("../../../../docs/PROTOCOL.md");
 
 fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|b| format!("{b:02x}")).collect::<Vec<_>>().join(" ")

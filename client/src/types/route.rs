@@ -16,7 +16,6 @@
 use bytes::BufMut;
 
 use super::{ClusterId, ProxyId, Seq, Timestamp, limits};
-use crate::planted::{Bug, planted};
 
 /// Where an event that came over a bridge has been.
 ///
@@ -80,9 +79,6 @@ impl Route {
 
     /// Whether it has been in a cluster.
     pub fn passed(&self, cluster: ClusterId) -> bool {
-        if planted(Bug::OriginOnly) {
-            return self.origin() == cluster;
-        }
         self.path.contains(&cluster)
     }
 
@@ -138,9 +134,9 @@ impl Route {
     }
 }
 
-#[cfg(test)]
 impl Route {
-    /// One that says no more than any had to before protocol version 11.
+    /// A route without the parts that protocol version 11 added. For tests.
+    #[doc(hidden)]
     pub fn plain(path: &[u64], proxy: u64, seq: Seq) -> Route {
         let path = path.iter().copied().map(ClusterId).collect();
         let (proxy, accepted) = (ProxyId(proxy), Timestamp(0));

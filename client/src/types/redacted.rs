@@ -2,6 +2,8 @@
 
 /// Implements `Debug` like the derive does, except that the field `token` only shows whether it is set.
 /// The list names all other fields; one that is left out is a compile error.
+#[doc(hidden)]
+#[macro_export]
 macro_rules! debug_without_token {
     ($name:ident $(<$param:ident>)? { $($field:ident),* $(,)? }) => {
         impl$(<$param: std::fmt::Debug>)? std::fmt::Debug for $name$(<$param>)? {
@@ -15,5 +17,3 @@ macro_rules! debug_without_token {
         }
     };
 }
-
-pub(crate) use debug_without_token;

@@ -25,12 +25,8 @@ impl Start {
     /// Refuses a start beyond the end of a channel: the consumer would get events from before it. For
     /// a time that is about to come the refusal is retryable, so a client whose clock is a little ahead
     /// waits.
-    pub(crate) fn check(
-        self,
-        channel: &Name,
-        next_seq: Seq,
-        now: Timestamp,
-    ) -> Result<(), Rejection> {
+    #[doc(hidden)]
+    pub fn check(self, channel: &Name, next_seq: Seq, now: Timestamp) -> Result<(), Rejection> {
         match self {
             Start::Seq(seq) if seq > next_seq => {
                 let message = format!(

@@ -76,7 +76,8 @@ impl Name {
     }
 
     /// A name that is made of other names: it may be longer than one that users choose.
-    pub(crate) fn made(text: String) -> Name {
+    #[doc(hidden)]
+    pub fn made(text: String) -> Name {
         Name(text)
     }
 

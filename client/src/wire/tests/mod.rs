@@ -1,5 +1,6 @@
 //! Tests of the codec: the documented bytes, round trips, hostile bytes, and the admin service.
 
+#[cfg(feature = "admin")]
 mod admin;
 mod documented;
 mod examples;

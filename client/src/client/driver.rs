@@ -8,7 +8,7 @@ use std::time::Duration;
 use super::conversation::{Dial, Step};
 use super::shared::Shared;
 use super::{Options, handshake};
-use crate::env::Runtime;
+use crate::runtime::Runtime;
 use crate::transport::{ByteStream, FrameOut, Net, Reader, Writer};
 use crate::types::{Code, Rejection};
 use crate::wire::{ServerMessage, Welcome};

@@ -3,7 +3,7 @@
 use thiserror::Error;
 
 use super::Options;
-use crate::env::Runtime;
+use crate::runtime::Runtime;
 use crate::transport::{FrameError, Net, Reader, Writer, exchange};
 use crate::types::{Rejection, limits};
 use crate::wire::{Greeting, Hello, Service, Welcome, WireError};

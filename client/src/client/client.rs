@@ -11,7 +11,7 @@ use super::{
     ConnectionEvent, DeliveryToken, Options, PublishOptions, Publisher, PullSupplier, Puller,
     SubscribeOptions, Subscriber,
 };
-use crate::env::{Runtime, TokioRuntime};
+use crate::runtime::{Runtime, TokioRuntime};
 use crate::transport::{Net, TcpNet};
 use crate::types::{ClusterId, Code, Name, Rejection};
 use crate::wire::Welcome;

@@ -7,7 +7,7 @@ use tokio::sync::Notify;
 
 use super::fake::{FakeCluster, FakeSession, welcome};
 use super::*;
-use crate::env::{Runtime, TokioRuntime};
+use crate::runtime::{Runtime, TokioRuntime};
 use crate::transport::{FrameOut, Listener, MemNet, MemStream, Net, Reader, Writer, split};
 use crate::types::{Code, Event, EventBytes, Name, Outcome, Rejection, Start, limits};
 use crate::wire::{ClientMessage, Greeting, Hello};

@@ -53,11 +53,13 @@ pub use order_key::OrderKey;
 pub use outcome::{Counts, Outcome};
 pub use qos::{Domain, Level, Property, Qos, QosChange, QosError, Spec};
 pub use ranges::{SeqRange, SeqRanges};
-pub(crate) use redacted::debug_without_token;
 pub use rejection::{Code, Rejection};
 pub use route::{HopPosition, Route};
 pub use side::Side;
 pub use start::Start;
+
+#[doc(hidden)]
+pub use crate::debug_without_token;
 
 // Former names, for programs that use them.
 #[doc(hidden)]

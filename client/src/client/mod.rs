@@ -12,8 +12,8 @@
 //! consumers and unconfirmed verdicts are resumed on whichever server answers first.
 //!
 //! ```no_run
-//! use aqueduct::client::{Client, LaneChoice, Options, SubscribeOptions};
-//! use aqueduct::types::{Event, Name};
+//! use aqueduct_client::{Client, LaneChoice, Options, SubscribeOptions};
+//! use aqueduct_client::types::{Event, Name};
 //!
 //! # async fn hello() -> Result<(), Box<dyn std::error::Error>> {
 //! let client = Client::connect(Options::new(["127.0.0.1:7400", "127.0.0.1:7401"])).await?;
@@ -42,6 +42,7 @@
 //! Left out: transactions over several events, and any way to reach behind the protocol: bridges
 //! and tools use this client like everybody.
 
+#[cfg(feature = "admin")]
 pub mod admin;
 #[allow(clippy::module_inception)]
 mod client;
@@ -61,6 +62,7 @@ mod subscriber;
 mod tests;
 mod token;
 
+#[cfg(feature = "admin")]
 pub use admin::{AdminClient, AdminError, AdminOptions};
 pub use client::Client;
 pub use conversation::{Settlements, Verdict};

@@ -1,0 +1,17 @@
+//! The Rust client of Aqueduct, a fault-tolerant event channel service.
+//!
+//! Start with [`Client`], which publishes and consumes events and resumes by itself after a
+//! failover. The [`client`] module has an example and the guarantees; [`types`] has events, names and
+//! QoS properties.
+//!
+//! The default feature `admin` adds `AdminClient`, which manages channels and the cluster over
+//! tarpc. A program that only publishes and consumes builds faster without it.
+
+pub mod client;
+pub mod runtime;
+pub mod transport;
+pub mod types;
+pub mod wire;
+
+#[doc(inline)]
+pub use client::*;
