@@ -1,7 +1,6 @@
 //! Faults do to real nodes what they say, and the nodes make of it what the faults expect.
 
 use std::path::Path;
-use std::sync::Mutex;
 use std::time::Duration;
 
 use aqueduct::client::{Client, LaneChoice, Options, SubscribeOptions};
@@ -18,6 +17,7 @@ use aqueduct_chaos::faults::{
     power_cut::PowerCut, rolling_restart::RollingRestart, slow_disk::SlowDisk, truncate,
 };
 use aqueduct_chaos::history::{Recorder, Stage, What};
+use parking_lot::Mutex;
 
 /// What a history would have.
 #[derive(Default)]
@@ -25,14 +25,14 @@ struct Seen(Mutex<Vec<What>>);
 
 impl Recorder for Seen {
     fn record(&self, _: &str, what: What) {
-        self.0.lock().unwrap().push(what);
+        self.0.lock().push(what);
     }
 }
 
 impl Seen {
     /// Names of faults that began or ended.
     fn stages(&self, wanted: Stage) -> Vec<String> {
-        let seen = self.0.lock().unwrap();
+        let seen = self.0.lock();
         let names = seen.iter().filter_map(|what| match what {
             What::Fault { fault, stage, .. } if *stage == wanted => Some(fault.clone()),
             _ => None,
@@ -42,7 +42,7 @@ impl Seen {
 
     /// What the last fault that ended says of itself.
     fn last_end(&self) -> String {
-        let seen = self.0.lock().unwrap();
+        let seen = self.0.lock();
         let end = seen.iter().rev().find_map(|what| match what {
             What::Fault { stage: Stage::End, detail, .. } => Some(detail.clone()),
             _ => None,
@@ -51,7 +51,7 @@ impl Seen {
     }
 
     fn count(&self, wanted: impl Fn(&What) -> bool) -> usize {
-        self.0.lock().unwrap().iter().filter(|what| wanted(what)).count()
+        self.0.lock().iter().filter(|what| wanted(what)).count()
     }
 }
 

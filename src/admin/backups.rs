@@ -1,11 +1,12 @@
 //! Backups under way on this node: each holds on to a snapshot until it was carried off.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
+use parking_lot::{Mutex, MutexGuard};
 
 use super::context::AdminContext;
 use crate::env::Runtime;
@@ -39,7 +40,7 @@ enum State {
 
 impl Backups {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, Backup>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     fn begin(&self, id: u64, now: Duration) -> Result<(), Rejection> {

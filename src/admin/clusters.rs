@@ -1,7 +1,8 @@
 //! Member clusters: facts about them, and what they say of themselves, as the leader heard it or as it is remembered.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
+
+use parking_lot::Mutex;
 
 use super::context::AdminContext;
 use crate::machine::{ClusterReportRecord, Command, ReporterId};
@@ -22,7 +23,7 @@ pub struct Reports(Mutex<LatestReports>);
 
 impl Reports {
     fn hear(&self, speaker: ReporterId, report: ClusterReport, now: Timestamp) {
-        let mut heard = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut heard = self.0.lock();
         heard.insert(speaker, (now, report));
         if heard.len() > limits::MEMBER_CLUSTERS_MAX {
             let oldest = heard.iter().min_by_key(|(_, (at, _))| *at).map(|(key, _)| key.clone());
@@ -32,13 +33,13 @@ impl Reports {
 
     /// Of one that is no member, or not any more, nothing is known until it speaks again.
     fn forget(&self, name: &Name) {
-        let mut heard = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut heard = self.0.lock();
         heard.retain(|(member, known), _| member.is_some() || known != name);
     }
 
     /// These, or what is remembered of them if that is newer.
     fn with(&self, sightings: LatestReports) -> LatestReports {
-        let mut heard = self.0.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let mut heard = self.0.lock().clone();
         for (speaker, seen) in sightings {
             let known = heard.entry(speaker).or_insert_with(|| seen.clone());
             if known.0 < seen.0 {

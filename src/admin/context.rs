@@ -2,7 +2,7 @@
 //! put together.
 
 use std::future::Future;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures::future::join_all;
@@ -80,9 +80,9 @@ struct Inner<N> {
     options: Options<N>,
     leadership: Watch<Leadership>,
     /// When a leader was last known, on the runtime's clock; `None`: not in this life.
-    led_at: std::sync::Mutex<Option<Duration>>,
+    led_at: parking_lot::Mutex<Option<Duration>>,
     /// Since when no node serves clients, on the runtime's clock; `None`: one does.
-    unserved_since: std::sync::Mutex<Option<Duration>>,
+    unserved_since: parking_lot::Mutex<Option<Duration>>,
     backups: Backups,
     reports: Reports,
 }
@@ -97,12 +97,12 @@ impl<N: Net> AdminContext<N> {
     /// Opens the office of a node.
     pub fn new(options: Options<N>) -> AdminContext<N> {
         let leadership = options.replica.leadership();
-        let led_at = std::sync::Mutex::default();
+        let led_at = parking_lot::Mutex::default();
         let office = AdminContext(Arc::new(Inner {
             options,
             leadership,
             led_at,
-            unserved_since: std::sync::Mutex::default(),
+            unserved_since: parking_lot::Mutex::default(),
             backups: Backups::default(),
             reports: Reports::default(),
         }));
@@ -124,14 +124,12 @@ impl<N: Net> AdminContext<N> {
                 {
                     let Some(inner) = inner.upgrade() else { return };
                     if known || now.leader.is_some() {
-                        *inner.led_at.lock().unwrap_or_else(PoisonError::into_inner) =
-                            Some(clock.monotonic());
+                        *inner.led_at.lock() = Some(clock.monotonic());
                     }
                     known = now.leader.is_some();
                     let since = unserved_since.unwrap_or_else(|| clock.monotonic());
                     unserved_since = (!is_served(&now)).then_some(since);
-                    *inner.unserved_since.lock().unwrap_or_else(PoisonError::into_inner) =
-                        unserved_since;
+                    *inner.unserved_since.lock() = unserved_since;
                 }
                 seen = leadership.changed().await;
             }
@@ -184,7 +182,7 @@ impl<N: Net> AdminContext<N> {
     /// The same, waiting no longer than `most`. An election is waited for; after a longer time
     /// without a leader the caller is told so before its own timeout ends the attempt.
     pub(super) async fn route_within(&self, most: Duration) -> Result<ClientRoute, Rejection> {
-        let since = *self.0.unserved_since.lock().unwrap_or_else(PoisonError::into_inner);
+        let since = *self.0.unserved_since.lock();
         let waited = since.map(|since| self.env().monotonic().saturating_sub(since));
         let wait = LEADER_WAIT.saturating_sub(waited.unwrap_or_default()).max(LEADER_WAIT_MIN);
         let route = route(self.env(), &self.0.leadership, wait.min(most)).await;
@@ -227,7 +225,7 @@ impl<N: Net> AdminContext<N> {
         if self.leadership().leader.is_some() {
             return patience.as_millis() as u64;
         }
-        let led_at = *self.0.led_at.lock().unwrap_or_else(PoisonError::into_inner);
+        let led_at = *self.0.led_at.lock();
         let age = match led_at {
             Some(led_at) => self.env().monotonic().saturating_sub(led_at) + patience,
             // As old as the newest entry.

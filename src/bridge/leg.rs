@@ -10,9 +10,9 @@
 //! goes again; the destination knows it by its route.
 
 use std::collections::VecDeque;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 
 use super::source::SourceProxy;
@@ -119,7 +119,7 @@ impl<'e, E: Runtime> InFlight<'e, E> {
     }
 
     fn lock(&self) -> MutexGuard<'_, SourceProgress> {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner)
+        self.known.lock()
     }
 
     /// Writes down an event that is about to go: before it can be answered.

@@ -1,7 +1,9 @@
 //! How the bridges of this leader fare: what they say of themselves, for whoever asks.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
+
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::types::{BridgeId, Direction, Name, Timestamp};
 
@@ -147,7 +149,7 @@ impl StatusTable {
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<BridgeId, BridgeStatus>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

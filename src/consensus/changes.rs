@@ -1,8 +1,9 @@
 //! Who wants to know which channels have new facts.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use crate::types::ChannelId;
@@ -29,7 +30,7 @@ impl Changes {
     pub async fn next(&mut self) -> BTreeSet<ChannelId> {
         loop {
             {
-                let mut dirty = self.0.dirty.lock().unwrap_or_else(PoisonError::into_inner);
+                let mut dirty = self.0.dirty.lock();
                 if dirty.closed || !dirty.channels.is_empty() {
                     return std::mem::take(&mut dirty.channels);
                 }
@@ -47,7 +48,7 @@ impl ChangeHub {
     /// A new reader, which sees what is marked from now on.
     pub fn subscribe(&self) -> Changes {
         let shared = Arc::new(Shared::default());
-        let mut readers = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut readers = self.0.lock();
         readers.retain(|reader| reader.strong_count() > 0);
         readers.push(Arc::downgrade(&shared));
         Changes(shared)
@@ -66,9 +67,9 @@ impl ChangeHub {
     }
 
     fn tell(&self, change: impl Fn(&mut Dirty)) {
-        let readers = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let readers = self.0.lock();
         for reader in readers.iter().filter_map(Weak::upgrade) {
-            change(&mut reader.dirty.lock().unwrap_or_else(PoisonError::into_inner));
+            change(&mut reader.dirty.lock());
             reader.wake.notify_one();
         }
     }

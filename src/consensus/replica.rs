@@ -1,8 +1,8 @@
 //! The handle to this node's part in the cluster. Cheap to clone.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use openraft::async_runtime::WatchReceiver;
@@ -122,7 +122,7 @@ struct Inner<E: RaftRuntime> {
     /// After so long without a sign of life a majority counts as gone.
     patience: Duration,
     /// Keeps the directory locked until the end.
-    storage: std::sync::Mutex<Option<Storage>>,
+    storage: parking_lot::Mutex<Option<Storage>>,
     env: E,
 }
 
@@ -207,7 +207,7 @@ pub async fn start<N: Net, E: RaftRuntime>(
         inbox: Inbox::default(),
         handover: handover.clone(),
         patience: timing.patience(),
-        storage: std::sync::Mutex::new(Some(storage)),
+        storage: parking_lot::Mutex::new(Some(storage)),
         env: env.clone(),
     }));
     let me = replica.me();
@@ -482,7 +482,7 @@ impl<E: RaftRuntime> Replica<E> {
         if let Err(error) = self.0.raft.shutdown().await {
             tracing::error!(%error, "openraft did not end cleanly");
         }
-        let storage = self.0.storage.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let storage = self.0.storage.lock().take();
         let closed = self.0.env.blocking(move || storage.map(|storage| storage.log.close()));
         closed.await;
     }

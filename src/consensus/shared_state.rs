@@ -4,8 +4,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard, Weak};
+use std::sync::{Arc, Weak};
 
+use parking_lot::{Mutex, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use tokio::sync::Notify;
 
 use crate::env::Runtime;
@@ -101,11 +102,11 @@ impl SharedState {
     }
 
     pub fn read(&self) -> RwLockReadGuard<'_, Machine> {
-        self.machine.read().unwrap_or_else(PoisonError::into_inner)
+        self.machine.read()
     }
 
     pub fn write(&self) -> RwLockWriteGuard<'_, Machine> {
-        self.machine.write().unwrap_or_else(PoisonError::into_inner)
+        self.machine.write()
     }
 
     /// Remembers the outcome of a checkpoint among `replies`. The ledger is walked in the
@@ -127,7 +128,7 @@ impl SharedState {
                 }
                 None => return,
             };
-            let mut audits = facts.audits.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut audits = facts.audits.lock();
             audits.insert(index, Audit { hash, ledger_ok });
             while audits.len() > AUDITS_MAX {
                 audits.pop_first();
@@ -137,7 +138,7 @@ impl SharedState {
 
     /// What was found at the checkpoint at `index`, if it is among the last ones.
     pub fn audit_at(&self, index: u64) -> Option<Audit> {
-        self.audits.lock().unwrap_or_else(PoisonError::into_inner).get(&index).copied()
+        self.audits.lock().get(&index).copied()
     }
 
     /// Takes note of who was ever a member.
@@ -210,13 +211,13 @@ impl SharedState {
     pub fn snapshot_begins(&self) {
         let (index, bytes) = (self.read().applied(), self.applied_bytes());
         self.covered_bytes.store(bytes, Ordering::Relaxed);
-        self.marks.lock().unwrap_or_else(PoisonError::into_inner).note(index, bytes);
+        self.marks.lock().note(index, bytes);
     }
 
     /// Holds on to the log after `index` while the value returned lives: a snapshot that ends there
     /// is being sent.
     pub fn keep_log_after(self: &Arc<Self>, index: u64) -> LogPin {
-        let mut sending = self.sending.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut sending = self.sending.lock();
         let number = sending.last_key_value().map_or(0, |(last, _)| last + 1);
         sending.insert(number, (index, self.applied_bytes()));
         LogPin { facts: Arc::downgrade(self), number }
@@ -226,7 +227,7 @@ impl SharedState {
     /// began less than [`limits::SENDING_LOGS_MAX`] allows ago.
     pub fn log_kept_after(&self) -> Option<u64> {
         let now = self.applied_bytes();
-        let sending = self.sending.lock().unwrap_or_else(PoisonError::into_inner);
+        let sending = self.sending.lock();
         let counts =
             sending.values().filter(|(_, began)| now.saturating_sub(*began) < self.log_kept_max);
         counts.map(|(index, _)| *index).min()
@@ -236,7 +237,7 @@ impl SharedState {
     /// what it lacks is kept for it alone, and there is much of it by now. openraft purges nothing
     /// that it is sending, and a follower that is slow but answers would never let it stop.
     pub fn is_left_behind(&self, last: u64) -> bool {
-        let marks = self.marks.lock().unwrap_or_else(PoisonError::into_inner);
+        let marks = self.marks.lock();
         let mark = marks.long_ago(self.applied_bytes());
         mark.is_some_and(|mark| last < mark)
             && oldest_retained(&self.payloads.store).is_some_and(|oldest| last < oldest)
@@ -294,13 +295,13 @@ impl SharedState {
 
     /// Storage failed under the state machine, which ends consensus.
     pub fn failed(&self, error: &StorageError) {
-        let mut failure = self.failure.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut failure = self.failure.lock();
         failure.get_or_insert_with(|| error.clone());
     }
 
     /// Why storage failed, if it has.
     pub fn failure(&self) -> Option<StorageError> {
-        let failure = self.failure.lock().unwrap_or_else(PoisonError::into_inner);
+        let failure = self.failure.lock();
         self.payloads.log.failure().or_else(|| failure.clone())
     }
 }
@@ -315,7 +316,7 @@ pub(super) struct LogPin {
 impl Drop for LogPin {
     fn drop(&mut self) {
         let Some(facts) = self.facts.upgrade() else { return };
-        let mut sending = facts.sending.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut sending = facts.sending.lock();
         sending.remove(&self.number);
     }
 }

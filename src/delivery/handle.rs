@@ -1,9 +1,10 @@
 //! How sessions and the node reach the delivery task.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 
+use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
 
 use super::outbox::Outbox;
@@ -110,8 +111,8 @@ impl Shared {
         *self.subscribers() = subscribers;
     }
 
-    fn subscribers(&self) -> std::sync::MutexGuard<'_, BTreeMap<ChannelId, usize>> {
-        self.subscribers.lock().unwrap_or_else(PoisonError::into_inner)
+    fn subscribers(&self) -> parking_lot::MutexGuard<'_, BTreeMap<ChannelId, usize>> {
+        self.subscribers.lock()
     }
 }
 

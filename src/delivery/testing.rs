@@ -2,9 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::cluster::{Changes, Cluster, Done};
@@ -69,7 +70,7 @@ impl FakeCluster {
     /// Begins and serves another tenure.
     pub fn begin_tenure(&self) {
         self.apply(Command::BeginTenure { node: NodeId(1) });
-        let tenure = self.0.world.lock().unwrap().machine.tenure();
+        let tenure = self.0.world.lock().machine.tenure();
         self.0.tenure.set(Some(tenure));
     }
 
@@ -80,7 +81,7 @@ impl FakeCluster {
 
     /// Applies a command now, whatever is held.
     pub fn apply(&self, command: Command) -> Reply {
-        let mut world = self.0.world.lock().unwrap();
+        let mut world = self.0.world.lock();
         world.index += 1;
         let (index, tenure, stamp) = (world.index, world.machine.tenure(), self.now());
         world.keep_payloads(&command, stamp);
@@ -94,17 +95,17 @@ impl FakeCluster {
 
     /// From now on commands wait for [`FakeCluster::release`].
     pub fn hold(&self) {
-        self.0.world.lock().unwrap().held.get_or_insert_default();
+        self.0.world.lock().held.get_or_insert_default();
     }
 
     /// How many commands wait.
     pub fn held(&self) -> usize {
-        self.0.world.lock().unwrap().held.as_ref().map_or(0, Vec::len)
+        self.0.world.lock().held.as_ref().map_or(0, Vec::len)
     }
 
     /// Applies what waited, and goes on without waiting.
     pub fn release(&self) {
-        let held = self.0.world.lock().unwrap().held.take();
+        let held = self.0.world.lock().held.take();
         for (command, done) in held.into_iter().flatten() {
             done(Ok(self.apply(command)));
         }
@@ -112,12 +113,12 @@ impl FakeCluster {
 
     /// Commands are refused with this, or taken again.
     pub fn refuse(&self, rejection: Option<Rejection>) {
-        self.0.world.lock().unwrap().refusing = rejection;
+        self.0.world.lock().refusing = rejection;
     }
 
     /// Damages the payload of the event with this sequence in the default channel, or mends it.
     pub fn damage(&self, seq: u64, damaged: bool) {
-        let mut world = self.0.world.lock().unwrap();
+        let mut world = self.0.world.lock();
         let channel = default_channel(&world.machine);
         let key = world.machine.channel(channel).unwrap().slot(seq).unwrap().key();
         world.on_disk = true;
@@ -129,7 +130,7 @@ impl FakeCluster {
 
     /// Payloads are on a disk that takes so long for each read.
     pub fn slow_down(&self, read_ms: u64) {
-        let mut world = self.0.world.lock().unwrap();
+        let mut world = self.0.world.lock();
         (world.on_disk, world.read_ms) = (true, read_ms);
     }
 }
@@ -155,7 +156,7 @@ impl Cluster for FakeCluster {
     type Changes = FakeChanges;
 
     fn submit(&self, _source: u64, command: Command, done: Done) {
-        let mut world = self.0.world.lock().unwrap();
+        let mut world = self.0.world.lock();
         if let Some(rejection) = world.refusing.clone() {
             drop(world);
             return done(Err(rejection));
@@ -172,11 +173,11 @@ impl Cluster for FakeCluster {
     }
 
     fn is_congested(&self) -> bool {
-        self.0.world.lock().unwrap().held.is_some()
+        self.0.world.lock().held.is_some()
     }
 
     fn read<T>(&self, look: impl FnOnce(&Machine) -> T) -> T {
-        look(&self.0.world.lock().unwrap().machine)
+        look(&self.0.world.lock().machine)
     }
 
     fn now(&self) -> Timestamp {
@@ -197,7 +198,7 @@ impl Cluster for FakeCluster {
     }
 
     async fn confirm(&self) -> Result<(), Rejection> {
-        self.0.world.lock().unwrap().refusing.clone().map_or(Ok(()), Err)
+        self.0.world.lock().refusing.clone().map_or(Ok(()), Err)
     }
 
     fn not_serving(&self) -> Rejection {
@@ -209,14 +210,14 @@ impl Cluster for FakeCluster {
     }
 
     fn cached_payload(&self, key: PayloadKey) -> Option<Payload> {
-        let world = self.0.world.lock().unwrap();
+        let world = self.0.world.lock();
         (!world.on_disk).then(|| world.payloads.get(&key).cloned()).flatten()
     }
 
     async fn payloads(&self, keys: Vec<PayloadKey>) -> Vec<Result<Payload, String>> {
-        let read_ms = self.0.world.lock().unwrap().read_ms;
+        let read_ms = self.0.world.lock().read_ms;
         self.0.time.sleep(std::time::Duration::from_millis(read_ms)).await;
-        let world = self.0.world.lock().unwrap();
+        let world = self.0.world.lock();
         let read = |key: PayloadKey| match world.payloads.get(&key) {
             Some(payload) if !world.unreadable.contains(&key) => Ok(payload.clone()),
             _ => Err(format!("{key} is damaged")),
@@ -230,7 +231,7 @@ pub struct FakeChanges(FakeCluster);
 impl Changes for FakeChanges {
     async fn next(&mut self) -> Option<BTreeSet<ChannelId>> {
         loop {
-            let dirty = std::mem::take(&mut self.0.0.world.lock().unwrap().dirty);
+            let dirty = std::mem::take(&mut self.0.0.world.lock().dirty);
             if !dirty.is_empty() {
                 return Some(dirty);
             }

@@ -2,9 +2,10 @@
 //! changes. Begins and ends with a tenure; no disk has any of it.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use bytes::Bytes;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 
 use super::view::MachinePair;
@@ -127,7 +128,7 @@ impl Transient {
 
     fn mark(&self, channels: BTreeSet<ChannelId>) {
         if !channels.is_empty() {
-            let mut dirty = self.0.dirty.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut dirty = self.0.dirty.lock();
             dirty.extend(channels);
             self.0.changed.notify_one();
         }
@@ -137,7 +138,7 @@ impl Transient {
     pub(super) async fn changed(&self) -> BTreeSet<ChannelId> {
         loop {
             let dirty = {
-                let mut dirty = self.0.dirty.lock().unwrap_or_else(PoisonError::into_inner);
+                let mut dirty = self.0.dirty.lock();
                 std::mem::take(&mut *dirty)
             };
             if !dirty.is_empty() {
@@ -149,7 +150,7 @@ impl Transient {
 
     fn lock(&self) -> MutexGuard<'_, Option<Memory>> {
         // Apply has no failure half way.
-        self.0.memory.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.memory.lock()
     }
 }
 

@@ -1,8 +1,9 @@
 //! A value that many may watch: deterministic, unlike tokio's `watch`, which wakes its waiters in
 //! random order.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 
 struct Shared<T> {
@@ -35,7 +36,7 @@ pub fn watch<T: Clone>(value: T) -> (WatchSender<T>, Watch<T>) {
 impl<T> Shared<T> {
     fn lock(&self) -> MutexGuard<'_, State<T>> {
         // A value of plain assignments cannot be half-written by a panicking holder.
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 }
 

@@ -1,9 +1,10 @@
 //! How a node is: for `/readyz`, `/metrics` and its own part of `status`.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 
 use futures::future::BoxFuture;
+use parking_lot::Mutex;
 
 use super::http::HealthSource;
 use super::metrics::Sample;
@@ -77,11 +78,11 @@ impl<N> Health<N> {
     }
 
     fn set(&self, phase: Phase<N>) {
-        *self.0.phase.lock().unwrap_or_else(PoisonError::into_inner) = phase;
+        *self.0.phase.lock() = phase;
     }
 
     fn services(&self) -> Result<Arc<Services<N>>, String> {
-        match &*self.0.phase.lock().unwrap_or_else(PoisonError::into_inner) {
+        match &*self.0.phase.lock() {
             Phase::Closed(why) => Err(why.clone()),
             Phase::Serving(services) => Ok(services.clone()),
         }

@@ -127,7 +127,8 @@ fn is_committed(before: &Answer<Members>, after: &Answer<Members>, node: NodeId)
 #[cfg(test)]
 mod tests {
     use std::collections::VecDeque;
-    use std::sync::Mutex;
+
+    use parking_lot::Mutex;
 
     use super::*;
     use crate::types::{ClusterId, Tenure};
@@ -158,7 +159,7 @@ mod tests {
         }
 
         async fn look(&self) -> Result<Answer<Members>, AdminError> {
-            Ok(self.looks.lock().unwrap().pop_front().expect("so many looks"))
+            Ok(self.looks.lock().pop_front().expect("so many looks"))
         }
 
         async fn remove(&self, _: NodeId) -> Result<(), AdminError> {

@@ -2,9 +2,10 @@
 
 use std::os::unix::fs::FileExt;
 use std::path::Path;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::task::JoinHandle;
 
 use super::*;
@@ -50,7 +51,7 @@ fn start(config: Config) -> Running {
     let announced = Arc::new(Mutex::new(Vec::new()));
     let said = announced.clone();
     let ended = tokio::spawn(run_until(config, stopping, move |announcement| {
-        said.lock().unwrap().push(announcement);
+        said.lock().push(announcement);
     }));
     Running { stop, ended, announced }
 }
@@ -70,7 +71,7 @@ impl Running {
     async fn announcement(&mut self) -> Result<Announcement, NodeError> {
         let deadline = tokio::time::Instant::now() + PATIENCE;
         loop {
-            if let Some(first) = self.announced.lock().unwrap().first() {
+            if let Some(first) = self.announced.lock().first() {
                 return Ok(first.clone());
             }
             if self.ended.is_finished() {
@@ -354,11 +355,11 @@ async fn a_node_that_finds_its_log_damaged_when_it_reads_an_event_is_quarantined
 
     let _reader = client.subscribe(Name::default_channel(), durable()).await.unwrap();
     let deadline = tokio::time::Instant::now() + PATIENCE;
-    while node.announced.lock().unwrap().len() < 2 {
+    while node.announced.lock().len() < 2 {
         assert!(tokio::time::Instant::now() < deadline && !node.ended.is_finished());
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
-    let second = node.announced.lock().unwrap()[1].clone();
+    let second = node.announced.lock()[1].clone();
     assert!(
         matches!(&second, Announcement::Quarantined { reason, .. } if reason.contains("log")),
         "{second:?}"
@@ -397,7 +398,7 @@ async fn a_damaged_node_is_let_go_and_joins_as_another() {
     let third = start(Config { rejoin: Rejoin::Auto, ..founder(&home) });
     let deadline = tokio::time::Instant::now() + PATIENCE;
     let told = loop {
-        let told = third.announced.lock().unwrap().clone();
+        let told = third.announced.lock().clone();
         match told.last() {
             Some(Announcement::Ready { .. }) => break told,
             _ => assert!(tokio::time::Instant::now() < deadline, "not whole again: {told:?}"),
@@ -445,7 +446,7 @@ async fn a_damaged_node_keeps_its_data_while_nobody_can_let_it_go() {
     asker.patience = Duration::from_secs(3);
     let refused = AdminClient::new(asker).remove(NodeId(2)).await;
     assert!(refused.is_err(), "{refused:?}");
-    assert_eq!(second.announced.lock().unwrap().len(), 1);
+    assert_eq!(second.announced.lock().len(), 1);
     assert!(home.join("identity.a").exists() && !home.join("damaged").exists());
     second.stop().await.unwrap();
     first.stop().await.unwrap();

@@ -4,7 +4,9 @@
 //! plain subscriber while it is connected; that is no fact, so the leader counts them here.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
+
+use parking_lot::Mutex;
 
 use super::view::ConsumerLimitView;
 use crate::types::{ChannelId, Code, Rejection};
@@ -26,7 +28,7 @@ impl SubscriberCount {
         channel: ChannelId,
         places: Option<ConsumerLimitView>,
     ) -> Result<SubscriberPermit, Rejection> {
-        let mut channels = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut channels = self.0.lock();
         let counted = channels.get(&channel).and_then(Weak::upgrade).unwrap_or_else(|| {
             channels.retain(|_, counted| counted.strong_count() > 0);
             let first = Arc::new(());

@@ -1,8 +1,10 @@
 //! What suppliers do on this node now: soft state of all its sessions, for whoever asks.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use parking_lot::{Mutex, MutexGuard};
 
 use super::supplier_limit::{ConnectedSuppliers, SupplierKey};
 use crate::delivery::SessionId;
@@ -81,10 +83,10 @@ impl Suppliers {
 
     /// Who counts for `max_suppliers`.
     pub(super) fn seats(&self) -> MutexGuard<'_, ConnectedSuppliers> {
-        self.0.seats.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.seats.lock()
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<LaneId, Connected>> {
-        self.0.lanes.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lanes.lock()
     }
 }

@@ -2,10 +2,11 @@
 
 use std::fs;
 use std::path::Path;
-use std::sync::{Arc, Mutex, mpsc};
+use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use tokio::time::timeout;
 
 use super::*;
@@ -192,12 +193,12 @@ fn a_copy_taken_under_load_holds_what_was_acknowledged() {
             let acknowledged = acknowledged.clone();
             let done = move |result: Result<(), StorageError>| {
                 result.unwrap();
-                *acknowledged.lock().unwrap() += 1;
+                *acknowledged.lock() += 1;
             };
             storage.log.append(vec![entry(next, 300)], Box::new(done));
             next += 1;
         }
-        let before = *acknowledged.lock().unwrap();
+        let before = *acknowledged.lock();
         let target = copies.path().join(round.to_string());
         copy(dir.path(), &target);
         let copied = open_healthy(&target);

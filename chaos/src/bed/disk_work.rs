@@ -2,9 +2,9 @@
 //! whoever cleans up waits for its end.
 
 use std::sync::mpsc::{Receiver, Sender, channel};
-use std::sync::{Mutex, PoisonError};
 
 use anyhow::{Context, Result};
+use parking_lot::Mutex;
 
 /// See the module.
 pub struct DiskWork {
@@ -37,7 +37,7 @@ impl DiskWork {
     /// Blocks until nothing is being done any more.
     pub fn finish(&mut self) {
         self.hold = None;
-        let held = self.held.get_mut().unwrap_or_else(PoisonError::into_inner);
+        let held = self.held.get_mut();
         // Nobody sends: this ends when the last holder is gone.
         let _ = held.recv();
     }

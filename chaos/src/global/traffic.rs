@@ -1,12 +1,13 @@
 //! Who publishes and who reads, in each cluster: of real processes or simulated ones.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use aqueduct::client::{Client, Delivery, PublishError, Publisher, Subscriber};
 use aqueduct::env::{Runtime, Watch};
 use aqueduct::types::{ClusterId, Event, Seq, Value};
+use parking_lot::{Mutex, MutexGuard};
 
 /// The type of an event that is one of the few.
 pub const RARE: &str = "rare";
@@ -100,7 +101,7 @@ impl Reader {
     }
 
     pub fn lock(&self) -> MutexGuard<'_, Read> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Takes down what a durable consumer gets, until it gets nothing any more.

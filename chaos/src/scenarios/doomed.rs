@@ -1,10 +1,11 @@
 //! A leader that dies in the middle of something else.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
+use parking_lot::{Mutex, MutexGuard};
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::task::JoinHandle;
 
@@ -42,7 +43,7 @@ pub fn leader_dies(node: u64, stage: Stage) -> What {
 }
 
 fn lock(fate: &Mutex<Fate>) -> MutexGuard<'_, Fate> {
-    fate.lock().unwrap_or_else(PoisonError::into_inner)
+    fate.lock()
 }
 
 impl Doomed {

@@ -2,13 +2,14 @@
 
 use std::collections::BTreeMap;
 use std::path::Path;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use aqueduct::client::{AdminClient, AdminError, AdminOptions};
 use aqueduct::storage::BALLAST;
 use aqueduct::wire::admin::{ChannelReport, NodeReport, ProxyReport, Role};
+use parking_lot::Mutex;
 
 use crate::bed::{NodeInfo, Roster};
 use crate::history::{ChannelView, ClusterView, NodeView, Outcome, ProxyView, What};
@@ -41,7 +42,7 @@ impl RealEyes {
     }
 
     fn client(&self, node: &NodeInfo, patience: Duration) -> Arc<AdminClient> {
-        let mut clients = self.clients.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut clients = self.clients.lock();
         let make = || {
             let options = AdminOptions {
                 name: "observer".into(),
@@ -80,7 +81,7 @@ impl RealEyes {
 
     /// Whether the process of this node is to be measured this time.
     fn measures(&self, node: u64) -> bool {
-        let mut looks = self.looks.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut looks = self.looks.lock();
         let count = looks.entry(node).or_default();
         *count += 1;
         *count % MEASURE_EVERY == 1

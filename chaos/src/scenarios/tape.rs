@@ -1,13 +1,14 @@
 //! The recorder of a run: one clock, one file, judged as it happens.
 
 use std::path::Path;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{SyncSender, sync_channel};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::JoinHandle;
 use std::time::Instant;
 
 use anyhow::{Context, Result};
+use parking_lot::Mutex;
 
 use super::judgement::Judgement;
 use crate::history::{Outcome, Record, Recorder, What, Writer};
@@ -35,7 +36,7 @@ impl Recorder for Stamp {
         if matches!(what, What::Published { outcome: Outcome::Ok(_), .. }) {
             self.published.fetch_add(1, Ordering::Relaxed);
         }
-        let queue = self.queue.lock().unwrap_or_else(PoisonError::into_inner);
+        let queue = self.queue.lock();
         if let Some(queue) = &*queue {
             let at = self.began.elapsed().as_micros() as u64;
             // A scribe that is gone has a reason, which the end of the run tells.
@@ -88,7 +89,7 @@ impl Tape {
     /// # Errors
     /// The history could not be written.
     pub fn finish(self) -> Result<Judgement> {
-        drop(self.recorder.queue.lock().unwrap_or_else(PoisonError::into_inner).take());
+        drop(self.recorder.queue.lock().take());
         self.scribe.join().map_err(|_| anyhow::anyhow!("the scribe panicked"))?
     }
 }

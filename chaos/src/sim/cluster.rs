@@ -5,14 +5,15 @@ mod looking;
 
 use std::collections::BTreeMap;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use aqueduct::env::disk::{Disk, Keep, MemDisk};
 use aqueduct::storage::Ballast;
 use openraft_rt::AsyncRuntime;
 use openraft_rt_sim::SimRuntime;
+use parking_lot::{Mutex, MutexGuard};
 
 use super::env::{Chance, SimEnv};
 use super::net::Fabric;
@@ -136,7 +137,7 @@ impl Cluster {
     }
 
     fn hosts(&self) -> MutexGuard<'_, BTreeMap<Slot, Host>> {
-        self.0.hosts.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.hosts.lock()
     }
 
     fn host<T>(&self, slot: Slot, act: impl FnOnce(&mut Host) -> T) -> Option<T> {

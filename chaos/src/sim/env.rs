@@ -2,8 +2,8 @@
 //! of chance.
 
 use std::future::Future;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use aqueduct::consensus::RaftRuntime;
@@ -11,6 +11,7 @@ use aqueduct::env::Runtime;
 use openraft_rt::AsyncRuntime;
 use openraft_rt::Instant as _;
 use openraft_rt_sim::{SimInstant, SimRuntime};
+use parking_lot::Mutex;
 
 /// Wall time at the beginning of every simulation, since the Unix epoch.
 const DAWN: Duration = Duration::from_secs(1_800_000_000);
@@ -30,7 +31,7 @@ impl Chance {
     }
 
     pub fn draw<T>(&self, draw: impl FnOnce(&mut fastrand::Rng) -> T) -> T {
-        draw(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner))
+        draw(&mut self.0.lock())
     }
 }
 

@@ -1,12 +1,13 @@
 //! A supplier: publishes on a lane until it is told to stop, and crashes if that is its nature.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use aqueduct::client::{Client, LaneChoice, PublishError, PublishOptions, Publisher, Receipt};
 use aqueduct::env::Runtime;
 use aqueduct::transport::Net;
 use aqueduct::types::{Event, EventBytes, Name, Rejection};
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::mpsc;
 
 use super::actor::{Actor, Course, after};
@@ -37,7 +38,7 @@ pub struct Supplier<N, E> {
 type Pages = Arc<Mutex<Notebook>>;
 
 fn open(pages: &Pages) -> MutexGuard<'_, Notebook> {
-    pages.lock().unwrap_or_else(PoisonError::into_inner)
+    pages.lock()
 }
 
 /// An event given to the client.

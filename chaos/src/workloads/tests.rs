@@ -2,13 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use aqueduct::client::{AdminClient, AdminOptions};
 use aqueduct::env::{TokioRuntime, WatchSender, watch};
 use aqueduct::node::{ByteSize, Config, NodeError, run_until};
 use aqueduct::transport::TcpNet;
+use parking_lot::Mutex;
 use tokio::task::JoinHandle;
 
 use super::*;
@@ -20,7 +21,7 @@ struct Memory(Mutex<Vec<(String, What)>>);
 
 impl Recorder for Memory {
     fn record(&self, by: &str, what: What) {
-        self.0.lock().unwrap().push((by.to_string(), what));
+        self.0.lock().push((by.to_string(), what));
     }
 }
 
@@ -28,7 +29,7 @@ impl Memory {
     /// The last that each one did, for a test that fails.
     fn ends(&self) -> String {
         let mut ends = BTreeMap::<&str, Vec<&What>>::new();
-        let records = self.0.lock().unwrap();
+        let records = self.0.lock();
         records.iter().for_each(|(by, what)| ends.entry(by).or_default().push(what));
         let tail = |(by, all): (&&str, &Vec<_>)| {
             format!("{by}: {:?}\n", &all[all.len().saturating_sub(12)..])
@@ -185,7 +186,7 @@ async fn a_load_survives_a_restart_and_ends_with_everything_settled() {
     running.stop().await;
     node.stop().await;
 
-    let records = memory.0.lock().unwrap();
+    let records = memory.0.lock();
     let told = tell(&records);
     for consumer in ["worker", "audit"] {
         assert!(told.got[consumer].is_superset(&told.accepted), "{consumer} misses events");

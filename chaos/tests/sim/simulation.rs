@@ -4,13 +4,13 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::process::Command;
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use aqueduct_chaos::sim::coverage::OF_CLUSTERS;
 use aqueduct_chaos::sim::plan::{self, Plan};
 use aqueduct_chaos::sim::{Playable, draw_world, run, watch_panics};
 use aqueduct_chaos::verdict::Coverage;
+use parking_lot::Mutex;
 
 /// Seeds run here, in a build that is not optimized; scripts/nightly runs others, and so many that
 /// everything must happen.
@@ -37,7 +37,7 @@ fn run_all(plans: &[impl Playable]) -> Found {
             scope.spawn(|| {
                 while let Some(plan) = plans.get(next.fetch_add(1, Ordering::Relaxed)) {
                     let findings = run(plan, None).findings;
-                    let mut found = found.lock().unwrap();
+                    let mut found = found.lock();
                     for (key, count) in findings.coverage {
                         *found.covered.entry(key).or_default() += count;
                     }

@@ -1,9 +1,10 @@
 //! What the user's handles and the driver share: the conversation under a lock, and who waits.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{Notify, mpsc, oneshot};
 
 use super::conversation::{Conversation, Key};
@@ -57,7 +58,7 @@ impl Shared {
     /// The state, for a moment: never across an await.
     pub fn lock(&self) -> MutexGuard<'_, State> {
         // Nothing under the lock calls foreign code that could panic half way.
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     /// Monotonic time of the client's runtime.

@@ -1,8 +1,9 @@
 //! The whole client against servers in memory whose connections can be cut.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::fake::{FakeCluster, FakeSession, welcome};
@@ -70,7 +71,7 @@ impl Servers {
     ) -> bool {
         let changed = self.changed.notified();
         let mut said = {
-            let cluster = self.cluster.lock().unwrap();
+            let cluster = self.cluster.lock();
             session.deliveries(&cluster, self.env.monotonic())
         };
         if said.is_empty() {
@@ -80,7 +81,7 @@ impl Servers {
                 read = reader.read() => {
                     let Ok(Some(frame)) = read else { return false };
                     let message = ClientMessage::decode(frame.kind, frame.body).unwrap();
-                    let mut cluster = self.cluster.lock().unwrap();
+                    let mut cluster = self.cluster.lock();
                     said = session.hear(&mut cluster, message, self.env.monotonic());
                     self.changed.notify_waiters();
                 }
@@ -101,7 +102,7 @@ impl Servers {
 
     /// What a failover looks like from outside.
     async fn fail_over(&self) {
-        self.cluster.lock().unwrap().tenure += 1;
+        self.cluster.lock().tenure += 1;
         for i in 0..3 {
             self.net.crash(&format!("s{i}"));
         }
@@ -138,7 +139,7 @@ async fn an_event_goes_in_and_comes_out() {
     let settlements = subscriber.flush().await.unwrap();
     assert_eq!((settlements.confirmed, settlements.settled), (1, 1));
     let proxy = subscriber.proxy().unwrap();
-    assert_eq!(servers.cluster.lock().unwrap().proxies[&proxy].settled[&1], Outcome::Acked);
+    assert_eq!(servers.cluster.lock().proxies[&proxy].settled[&1], Outcome::Acked);
 }
 
 #[tokio::test]
@@ -187,7 +188,7 @@ async fn failovers_are_pauses() {
     acks.await.unwrap();
     subscriber.flush().await.unwrap();
     assert!(failovers >= 3, "only {failovers} failovers: the run proves little");
-    let cluster = servers.cluster.lock().unwrap();
+    let cluster = servers.cluster.lock();
     let bodies: Vec<_> = cluster.log.iter().map(|(_, _, event)| event.clone()).collect();
     assert_eq!(bodies, (0..EVENTS).map(event).collect::<Vec<_>>());
     assert_eq!(cluster.proxies[&subscriber.proxy().unwrap()].settled.len(), EVENTS);
@@ -225,7 +226,7 @@ async fn a_polled_source_is_accepted_once_whatever_happens_to_connections() {
     let breaking = servers.clone();
     let failovers = tokio::spawn(async move {
         for i in 1..=4 {
-            while breaking.cluster.lock().unwrap().log.len() < i * 200 {
+            while breaking.cluster.lock().log.len() < i * 200 {
                 breaking.changed.notified().await;
             }
             breaking.fail_over().await;
@@ -235,7 +236,7 @@ async fn a_polled_source_is_accepted_once_whatever_happens_to_connections() {
     supplier.serve(&mut numbers).await.unwrap();
     assert_eq!((numbers.given, numbers.accepted), (1000, 1000));
     failovers.await.unwrap();
-    let cluster = servers.cluster.lock().unwrap();
+    let cluster = servers.cluster.lock();
     let bodies: Vec<_> = cluster.log.iter().map(|(_, _, event)| event.clone()).collect();
     assert_eq!(bodies, (0..1000).map(event).collect::<Vec<_>>());
 }
@@ -253,7 +254,7 @@ async fn a_closure_is_a_source_and_a_lane_lost_to_another_ends_it() {
     let named = || LaneChoice::Named(Name::new("ours").unwrap());
     let supplier = client.pull_supplier(channel(), named()).await.unwrap();
     supplier.serve(closure).await.unwrap();
-    assert_eq!(servers.cluster.lock().unwrap().log.len(), 3);
+    assert_eq!(servers.cluster.lock().log.len(), 3);
     let other = client.pull_supplier(channel(), named()).await.unwrap();
     let lost = supplier.serve(|_most| async { Some(Vec::new()) }).await.unwrap_err();
     assert_eq!(lost.rejection().code, Code::LaneFenced);
@@ -443,7 +444,7 @@ async fn verdicts_wait_for_room_and_are_confirmed() {
     subscriber.nack(&[7], Duration::from_millis(5)).await.unwrap();
     subscriber.touch(&[8]).await.unwrap();
     assert_eq!(subscriber.flush().await.unwrap().settled, 50);
-    let cluster = servers.cluster.lock().unwrap();
+    let cluster = servers.cluster.lock();
     let proxy = &cluster.proxies[&subscriber.proxy().unwrap()];
     assert_eq!(proxy.settled[&11], Outcome::DeadLettered);
     assert_eq!(proxy.nacks.len(), 1);

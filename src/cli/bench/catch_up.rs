@@ -2,10 +2,11 @@
 //! a steady rate: how long it takes, what is sent, and what it does to the publishers.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use hdrhistogram::Histogram;
+use parking_lot::Mutex;
 use serde::Serialize;
 
 use super::super::args::{BenchCatchUp, BenchTarget, Common};
@@ -214,8 +215,8 @@ impl Steady {
     }
 }
 
-fn lock(seen: &Mutex<Seen>) -> std::sync::MutexGuard<'_, Seen> {
-    seen.lock().unwrap_or_else(PoisonError::into_inner)
+fn lock(seen: &Mutex<Seen>) -> parking_lot::MutexGuard<'_, Seen> {
+    seen.lock()
 }
 
 /// Publishes without end. An event that had to wait for its turn counts from when it was due.

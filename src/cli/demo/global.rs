@@ -9,9 +9,10 @@
 //! acknowledged event of both suppliers, and each must lie in each channel once.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use serde::Serialize;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
@@ -182,7 +183,7 @@ async fn consume(
             let Some(order) = order.ok().and_then(|order| order["order"].as_u64()) else {
                 continue;
             };
-            let (known, doubled) = &mut *places.lock().unwrap_or_else(PoisonError::into_inner);
+            let (known, doubled) = &mut *places.lock();
             if *known.entry(order).or_insert(delivery.seq) != delivery.seq {
                 *doubled += 1;
             }
@@ -244,7 +245,7 @@ async fn kill_leader(cluster: &mut LocalCluster, outage: Option<Outage>) -> Resu
     let node = node.ok_or_else(|| anyhow::anyhow!("no node of the cluster leads"))?;
     let killed = node.kill().await?;
     if let Some(outage) = outage {
-        *outage.lock().unwrap_or_else(PoisonError::into_inner) = Some(killed);
+        *outage.lock() = Some(killed);
     }
     Ok(node.ready.node_id)
 }
@@ -301,7 +302,7 @@ fn report(
     bridges: BTreeMap<String, BridgeReport>,
 ) -> Report {
     let received = || tally.received.values();
-    let doubled = |side: &DemoCluster| side.places.lock().unwrap_or_else(PoisonError::into_inner).1;
+    let doubled = |side: &DemoCluster| side.places.lock().1;
     Report {
         acked: tally.acked(),
         unknown: tally.unknown,

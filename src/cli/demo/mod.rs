@@ -11,7 +11,6 @@ mod tally;
 mod traffic;
 mod view;
 
-use std::sync::PoisonError;
 use std::time::{Duration, Instant};
 
 use tokio::sync::watch;
@@ -159,7 +158,7 @@ impl DemoContext<'_> {
         let node = node.ok_or_else(|| anyhow::anyhow!("no node of the demo leads"))?;
         let killed = node.kill().await?;
         let id = node.ready.node_id;
-        *self.outage.lock().unwrap_or_else(PoisonError::into_inner) = Some(killed);
+        *self.outage.lock() = Some(killed);
         self.board.lock().kills += 1;
         self.scene.news = format!("node {id}, the leader, was killed (SIGKILL)");
         Ok(id)

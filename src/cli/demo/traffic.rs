@@ -1,8 +1,9 @@
 //! The demo's supplier and its two durable consumers.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::watch;
 
 use super::tally::{Received, Tally};
@@ -34,7 +35,7 @@ impl SharedTally {
 
     /// The tally, for a moment: never across an await.
     pub fn lock(&self) -> MutexGuard<'_, Tally> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 
@@ -108,7 +109,7 @@ async fn answer(
 
 /// An event sent after the SIGKILL was acknowledged: the outage is over.
 fn recovered(sent: Instant, board: &SharedTally, outage: &Outage) {
-    let mut outage = outage.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut outage = outage.lock();
     if let Some(killed) = outage.filter(|killed| sent >= *killed) {
         board.lock().failover_ms.push(killed.elapsed().as_millis() as u64);
         *outage = None;

@@ -7,11 +7,12 @@
 
 use std::future::Future;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use openraft::async_runtime::WatchReceiver;
 use openraft::{Instant, ServerState};
+use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
 use crate::env::WatchSender;
@@ -49,12 +50,12 @@ pub(crate) struct Handover(Arc<Mutex<Option<RaftVote>>>);
 impl Handover {
     /// The leader with this vote has.
     pub fn asked(&self, by: RaftVote) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(by);
+        *self.0.lock() = Some(by);
     }
 
     /// Whether this vote was won in the election that it asked for.
     fn led_to(&self, vote: &RaftVote) -> bool {
-        let by = *self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let by = *self.0.lock();
         by.is_some_and(|by| by.leader_id.term + 1 == vote.leader_id.term)
     }
 }

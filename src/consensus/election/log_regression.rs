@@ -7,7 +7,9 @@
 //! that nobody's log goes back.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
 
 use crate::consensus::raft::config::{RaftLogId, RaftRuntime, RaftVote};
 use crate::consensus::raft::entry::entry_id;
@@ -20,14 +22,14 @@ pub(crate) struct Confirmed(Arc<Mutex<BTreeMap<u64, (RaftVote, RaftLogId)>>>);
 impl Confirmed {
     /// The last entry that `peer` has confirmed to the leader of this vote.
     pub fn by(&self, peer: u64, vote: &RaftVote) -> Option<RaftLogId> {
-        let known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let known = self.0.lock();
         known.get(&peer).filter(|(under, _)| under == vote).map(|(_, id)| *id)
     }
 
     /// Remembers that `peer` has everything up to `id`.
     pub fn note(&self, peer: u64, vote: RaftVote, id: Option<RaftLogId>) {
         let Some(id) = id else { return };
-        let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.0.lock();
         let last = known.entry(peer).or_insert((vote, id));
         // An answer to the leader of an earlier vote may come late.
         if last.0 < vote || (last.0 == vote && last.1 < id) {

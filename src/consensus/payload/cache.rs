@@ -1,7 +1,9 @@
 //! The payloads in memory: those of the newest applied entries.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
+
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::machine::{Batch, Command, EVENT_PREFIX_BYTES, Publish, events};
 use crate::planted::{Bug, planted};
@@ -52,7 +54,7 @@ impl PayloadCache {
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.inside.lock().unwrap_or_else(PoisonError::into_inner)
+        self.inside.lock()
     }
 
     /// A channel of which more waits has events that are not here.

@@ -5,7 +5,9 @@
 //! the very member that is not found. So what it says counts until the configuration changes.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
+
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::consensus::member::Member;
 use crate::types::NodeId;
@@ -59,7 +61,7 @@ impl Addresses {
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<NodeId, AddressTable>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -5,8 +5,10 @@
 //! only if it is far behind and a majority's clocks say so ([`super::clock_sync`]). A machine that has no
 //! time yet takes wall time as it is.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
+
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::env::Runtime;
 use crate::types::Timestamp;
@@ -68,7 +70,7 @@ impl<E: Runtime> SoftClock<E> {
     }
 
     fn lock(&self) -> MutexGuard<'_, Clock> {
-        self.clock.lock().unwrap_or_else(PoisonError::into_inner)
+        self.clock.lock()
     }
 
     /// Soft time.

@@ -1,6 +1,8 @@
 //! What is left over of work that failed, or was overtaken: on a full disk its space is needed.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
+
+use parking_lot::{Mutex, MutexGuard};
 
 use super::manifest::Manifest;
 use super::store::EventStore;
@@ -52,7 +54,7 @@ impl OrphanFiles {
     }
 
     fn names(&self) -> MutexGuard<'_, Vec<String>> {
-        self.names.lock().unwrap_or_else(PoisonError::into_inner)
+        self.names.lock()
     }
 }
 

@@ -16,9 +16,9 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, PoisonError};
 
 use bytes::{Buf, Bytes};
+use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
@@ -168,7 +168,7 @@ impl Segment {
     /// How many bytes of the file are those of its `living` events. Events only ever die, so the index is
     /// read only when their number has changed; without it all count alike.
     pub fn weigh(&self, disk: &dyn Disk, living: &Keys) -> u64 {
-        let mut weighed = self.weighed.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut weighed = self.weighed.lock();
         if weighed.0 != living.count() {
             let (part, all) = match read_index::<Index>(disk, &self.info.file) {
                 Ok(Ok((_, index))) => (index.bytes_of(living), index.bytes_of(&index.keys)),

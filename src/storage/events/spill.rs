@@ -6,7 +6,9 @@
 //! over; a crash takes it away, and the log has it still.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
+
+use parking_lot::{Mutex, MutexGuard};
 
 use super::keys::Keys;
 use super::orphans::OrphanFiles;
@@ -36,7 +38,7 @@ impl SpillSegments {
     }
 
     fn lock(&self) -> MutexGuard<'_, Vec<SpillSegment>> {
-        self.segments.lock().unwrap_or_else(PoisonError::into_inner)
+        self.segments.lock()
     }
 
     /// Bytes of its segments.

@@ -2,9 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock};
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
+use parking_lot::{Mutex, MutexGuard, RwLock};
 
 use super::damage::Damage;
 use super::keys::Keys;
@@ -340,7 +341,7 @@ impl EventStore {
     }
 
     pub(super) fn state(&self) -> Arc<State> {
-        self.0.state.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.0.state.read().clone()
     }
 
     pub(super) fn next_segment_name(&self) -> String {
@@ -369,7 +370,7 @@ impl EventStore {
         self.disk().sync_dir(DIR).map_err(StorageError::io("syncing the event store"))?;
         self.write_manifest(&state)?;
         let old = {
-            let mut current = self.0.state.write().unwrap_or_else(PoisonError::into_inner);
+            let mut current = self.0.state.write();
             std::mem::replace(&mut *current, Arc::new(state))
         };
         let old = old.manifest(0);
@@ -433,7 +434,7 @@ impl Drop for FileGuard {
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+    mutex.lock()
 }
 
 /// Opens the files of a manifest, falling back to the previous snapshot if need be.

@@ -2,9 +2,9 @@
 
 use std::ops::ControlFlow;
 use std::path::PathBuf;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
+use parking_lot::{Mutex, MutexGuard};
 
 use super::backend::{BackendReader, Visit};
 use super::database::{self, Contents, Database, Space};
@@ -43,15 +43,15 @@ impl DatabaseSet {
     }
 
     pub fn volumes(&self) -> MutexGuard<'_, Vec<DatabaseInfo>> {
-        self.volumes.lock().unwrap_or_else(PoisonError::into_inner)
+        self.volumes.lock()
     }
 
     pub fn reading(&self) -> MutexGuard<'_, Vec<(u64, Database)>> {
-        self.reading.lock().unwrap_or_else(PoisonError::into_inner)
+        self.reading.lock()
     }
 
     pub fn stock(&self) -> MutexGuard<'_, Stock> {
-        self.stock.lock().unwrap_or_else(PoisonError::into_inner)
+        self.stock.lock()
     }
 
     /// An empty database for a generation, from the stock if there is one.

@@ -4,9 +4,10 @@
 //! reached its size is followed by the next generation.
 
 use std::ops::ControlFlow;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use bytes::Bytes;
+use parking_lot::{Mutex, MutexGuard};
 
 use super::backend::{Backend, BackendReader, Visit};
 use super::record::{self, Header, Record};
@@ -85,7 +86,7 @@ impl LogFile {
 
 impl Files {
     fn list(&self) -> MutexGuard<'_, Vec<LogFile>> {
-        self.list.lock().unwrap_or_else(PoisonError::into_inner)
+        self.list.lock()
     }
 
     /// Reads the frames of a file as far as they are whole.

@@ -4,11 +4,12 @@ use std::collections::VecDeque;
 use std::ops::{ControlFlow, Range};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 use bytes::Bytes;
+use parking_lot::{Condvar, Mutex, MutexGuard};
 
 use super::backend::{Backend, BackendReader};
 use super::record::Assembler;
@@ -165,7 +166,7 @@ impl Shared {
     }
 
     pub fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.inside.lock().unwrap_or_else(PoisonError::into_inner)
+        self.inside.lock()
     }
 
     fn is_idle(&self) -> bool {
@@ -179,8 +180,7 @@ impl Shared {
         }
         let mut inside = self.lock();
         if inside.queue.is_empty() && !inside.closing {
-            let waited = self.wake.wait_timeout(inside, MARK_INTERVAL);
-            inside = waited.unwrap_or_else(PoisonError::into_inner).0;
+            self.wake.wait_for(&mut inside, MARK_INTERVAL);
         }
         if inside.queue.is_empty() && inside.closing {
             return None;
@@ -223,7 +223,7 @@ impl LogStore {
             // There is one hold.
             let _ = self.0.shared.place.set(place);
         }
-        *self.0.hold.lock().unwrap_or_else(PoisonError::into_inner) = Some(hold);
+        *self.0.hold.lock() = Some(hold);
     }
 
     /// Tells `poll` of appends from now on, and has the writer go by it. Only the first call counts.
@@ -442,7 +442,7 @@ impl LogStore {
         let Runner::Pump { writer, .. } = &self.0.runner else { return false };
         let mut worked = false;
         // A callback that submits comes back here: its operation is picked up by the outer loop.
-        while let Ok(mut writer) = writer.try_lock() {
+        while let Some(mut writer) = writer.try_lock() {
             let ops = std::mem::take(&mut self.0.shared.lock().queue);
             if ops.is_empty() {
                 break;
@@ -461,7 +461,7 @@ impl LogStore {
     pub fn close(&self) {
         if let Runner::Pump { writer, .. } = &self.0.runner {
             self.pump();
-            if let Some(mut writer) = writer.lock().unwrap_or_else(PoisonError::into_inner).take() {
+            if let Some(mut writer) = writer.lock().take() {
                 writer.close();
             }
         }
@@ -511,7 +511,7 @@ impl Handle {
         self.shared.lock().closing = true;
         self.shared.wake.notify_one();
         let Runner::Thread(handle) = &self.runner else { return };
-        let handle = handle.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let handle = handle.lock().take();
         match handle {
             // The last handle may die inside a callback: the writer then ends by itself.
             Some(handle) if handle.thread().id() != thread::current().id() => {

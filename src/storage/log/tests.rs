@@ -1,8 +1,9 @@
 //! The log against a naive model, with the power cut at any moment.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 
 use super::{Done, Entry, LogStore, WriterMode};
 use crate::env::disk::{Keep, MemDisk};
@@ -161,7 +162,7 @@ fn run_until_crash(disk: &MemDisk, start: &Seen, chance: &mut fastrand::Rng) -> 
         let (number, acknowledged) = (ops.len(), acknowledged.clone());
         ops.push(op.clone());
         let done = move |result: Result<(), StorageError>| {
-            acknowledged.lock().unwrap().push((number, result.is_ok()));
+            acknowledged.lock().push((number, result.is_ok()));
         };
         submit(&log, op, Box::new(done));
         assert_eq!(log.state().purged, seen.purged);
@@ -174,7 +175,7 @@ fn run_until_crash(disk: &MemDisk, start: &Seen, chance: &mut fastrand::Rng) -> 
         assert!(Seen::of(&log).entries == seen.entries, "readable when submitted");
     }
     log.pump();
-    let acknowledged = acknowledged.lock().unwrap();
+    let acknowledged = acknowledged.lock();
     assert!(acknowledged.iter().map(|(number, _)| *number).eq(0..ops.len()), "answered in order");
     let good = acknowledged.iter().take_while(|(_, ok)| *ok).count();
     assert!(acknowledged[good..].iter().all(|(_, ok)| !ok), "a failure is sticky");
@@ -256,7 +257,7 @@ fn nothing_is_acknowledged_after_a_failed_sync() {
     let results = Arc::new(Mutex::new(Vec::new()));
     let push = |results: &Arc<Mutex<Vec<bool>>>| -> Done {
         let results = results.clone();
-        Box::new(move |result| results.lock().unwrap().push(result.is_ok()))
+        Box::new(move |result| results.lock().push(result.is_ok()))
     };
     let entry = |index| entry(&mut fastrand::Rng::with_seed(9), 1, index);
     log.append(vec![entry(0)], push(&results));
@@ -267,7 +268,7 @@ fn nothing_is_acknowledged_after_a_failed_sync() {
     log.append(vec![entry(2)], push(&results));
     log.save_vote(Bytes::from_static(b"v"), push(&results));
     log.truncate_after(Some(0), push(&results));
-    assert_eq!(*results.lock().unwrap(), [true, false, false, false, false]);
+    assert_eq!(*results.lock(), [true, false, false, false, false]);
     assert!(matches!(log.failure(), Some(StorageError::Io { .. })));
     log.close();
     assert_eq!(disk.syncs(), syncs, "no failed sync is repeated");
@@ -297,8 +298,8 @@ fn a_full_disk_ends_the_log_and_what_was_acknowledged_is_there_when_it_is_opened
     let append = |log: &LogStore, index| {
         let told = result.clone();
         let entry = entry(&mut fastrand::Rng::with_seed(9), 1, index);
-        log.append(vec![entry], Box::new(move |done| *told.lock().unwrap() = Some(done)));
-        result.lock().unwrap().take().unwrap()
+        log.append(vec![entry], Box::new(move |done| *told.lock() = Some(done)));
+        result.lock().take().unwrap()
     };
     (0..4).for_each(|index| append(&log, index).unwrap());
     disk.fill(Some(0));

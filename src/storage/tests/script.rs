@@ -1,9 +1,10 @@
 //! A scripted life of a store: every operation there is, each with the states it passes through.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 
 use crate::env::disk::MemDisk;
 use crate::storage::{
@@ -189,8 +190,8 @@ pub fn run(storage: &Storage, step: &Step) -> Result<(), StorageError> {
 fn finish(log: &LogStore, submit: impl FnOnce(&LogStore, Done)) -> Result<(), StorageError> {
     let told = Arc::new(Mutex::new(None));
     let tell = told.clone();
-    submit(log, Box::new(move |result| *tell.lock().unwrap() = Some(result)));
-    told.lock().unwrap().take().expect("answered before it returns")
+    submit(log, Box::new(move |result| *tell.lock() = Some(result)));
+    told.lock().take().expect("answered before it returns")
 }
 
 fn check_pinned(pinned: Option<&Pinned>) {

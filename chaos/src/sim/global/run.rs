@@ -1,6 +1,6 @@
 //! One seed of a world from its first moment to its verdict.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use aqueduct::client::{LaneChoice, SubscribeOptions};
@@ -8,6 +8,7 @@ use aqueduct::env::{Runtime, WatchSender, watch};
 use aqueduct::types::{Code, Name, Rejection};
 use openraft_rt::AsyncRuntime;
 use openraft_rt_sim::SimRuntime;
+use parking_lot::{Mutex, MutexGuard};
 
 use super::cursor::Cursors;
 use super::plan::{FAULTS_FOR_MS, Plan, Timed};
@@ -217,5 +218,5 @@ impl Traffic {
 }
 
 fn lock<T>(shared: &Mutex<T>) -> MutexGuard<'_, T> {
-    shared.lock().unwrap_or_else(PoisonError::into_inner)
+    shared.lock()
 }

@@ -1,9 +1,9 @@
 //! One request: which server gets it, when it is repeated, and what a lost answer means.
 
 use std::future::Future;
-use std::sync::{MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
+use parking_lot::MutexGuard;
 use tarpc::client::RpcError;
 use tarpc::context::Context;
 
@@ -217,7 +217,7 @@ impl<N: Net> AdminClient<N> {
     }
 
     fn lock(&self) -> MutexGuard<'_, Link> {
-        self.link.lock().unwrap_or_else(PoisonError::into_inner)
+        self.link.lock()
     }
 }
 

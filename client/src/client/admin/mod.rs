@@ -24,9 +24,9 @@ mod dead_letters;
 mod dial;
 mod qos;
 
-use std::sync::Mutex;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use thiserror::Error;
 
 pub use dial::{DialError, dial_admin};

@@ -7,12 +7,13 @@
 use std::collections::BTreeSet;
 use std::io;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
 use bytes::{Bytes, BytesMut};
 use futures::{Sink, SinkExt, Stream, StreamExt, TryStreamExt, future, sink, stream};
+use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
 use tarpc::{ClientMessage, Request, Response, Transport, trace};
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -123,7 +124,7 @@ struct PagedRequests(Arc<Mutex<BTreeSet<u64>>>);
 
 impl PagedRequests {
     fn lock(&self) -> MutexGuard<'_, BTreeSet<u64>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 
