@@ -123,7 +123,9 @@ impl<E: RaftRuntime> RaftLogReader<Types<E>> for RaftLog<E> {
         start: u64,
         end: u64,
     ) -> io::Result<Vec<RaftEntry>> {
-        let on_disk = self.log.id(start).is_some() && self.log.cached(start).is_none();
+        // The log still knows the id of the last entry that it purged.
+        let purged = self.log.state().purged.is_some_and(|id| start <= id.index);
+        let on_disk = !purged && self.log.id(start).is_some() && self.log.cached(start).is_none();
         match on_disk && !planted(Bug::ProbesCarryBodies) {
             true => Ok((start..end).map_while(|index| self.log.id(index)).map(unread).collect()),
             false => match self.read(start, end).await {
