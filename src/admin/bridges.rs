@@ -15,11 +15,11 @@ use crate::transport::Net;
 use crate::types::{
     BridgeId, BridgeSpec, ClusterId, Code, Direction, Leg, Name, Rejection, Timestamp,
 };
+use crate::wire::ROUTES_SINCE;
 use crate::wire::admin::{
     BridgeChange, BridgeLag, BridgeList, BridgeRemoved, BridgeReport, ClusterNode, ClusterReport,
     LegReport,
 };
-use crate::wire::{ROUTES_SINCE, newest_version};
 
 /// How long the peer may take to remove what a bridge had there.
 const PEER_WAIT: Duration = Duration::from_secs(3);
@@ -31,7 +31,7 @@ impl<N: Net> AdminContext<N> {
         name: &Name,
         mut wish: BridgeSpec,
     ) -> Result<BridgeReport, Rejection> {
-        if newest_version() < ROUTES_SINCE {
+        if self.replica().protocol_version() < ROUTES_SINCE {
             let message = format!("bridges need protocol version {ROUTES_SINCE}");
             return Err(Rejection::new(Code::VersionMismatch, message).hint(
                 "upgrade all nodes, and take protocol_version_max out of their configuration",
@@ -100,7 +100,8 @@ impl<N: Net> AdminContext<N> {
         let mut options = AdminOptions::new(wish.servers.clone());
         (options.token, options.patience) = (wish.token.clone(), PEER_WAIT);
         options.cluster = defined.bond().map(|bond| bond.peer);
-        let peer = AdminClient::over(self.net(), options);
+        let peer =
+            AdminClient::over(self.net(), options).at_most(self.replica().protocol_version());
         // In a copy of the cluster that had the bridge they are those of that cluster.
         let is_ours = defined.bond().is_none_or(|bond| bond.home == self.cluster());
         let imports = wish.legs.iter().filter(|leg| is_ours && leg.way == Direction::Import);

@@ -11,8 +11,8 @@ use crate::transport::Net;
 use crate::types::{
     ChannelSet, Code, MemberCluster, Name, Rejection, Timestamp, TokenDigest, limits,
 };
+use crate::wire::ROUTES_SINCE;
 use crate::wire::admin::{ClusterChange, ClusterEntry, ClusterList, ClusterReport};
-use crate::wire::{ROUTES_SINCE, newest_version};
 
 /// The last report of each cluster, and when it came.
 type LatestReports = BTreeMap<ReporterId, (Timestamp, ClusterReport)>;
@@ -113,8 +113,9 @@ impl<N: Net> AdminContext<N> {
 
     /// Changes them; how they are then.
     pub async fn change_clusters(&self, change: ClusterChange) -> Result<ClusterList, Rejection> {
-        if newest_version() < ROUTES_SINCE {
-            let message = format!("the nodes speak protocol {} at most", newest_version());
+        let newest = self.replica().protocol_version();
+        if newest < ROUTES_SINCE {
+            let message = format!("the nodes speak protocol {newest} at most");
             return Err(Rejection::new(Code::VersionMismatch, message).hint(format!(
                 "member clusters need {ROUTES_SINCE}: lift protocol_version_max on every node"
             )));
@@ -190,7 +191,7 @@ impl<N: Net> AdminContext<N> {
             let age = self.replica().now().millis_since(at);
             age < limits::SIGHTING_EVERY_MS && !differ(&known, report)
         });
-        if is_known || newest_version() < ROUTES_SINCE {
+        if is_known || self.replica().protocol_version() < ROUTES_SINCE {
             return;
         }
         let report = serde_json::to_vec(report).unwrap_or_default().into();

@@ -27,7 +27,7 @@ use crate::types::{ClusterId, Code, Name, NodeId, Rejection};
 use crate::wire::admin::{
     AdminServiceClient, Answer, ChannelReport, ClusterStatus, NodeReport, Role, SnapshotReport,
 };
-use crate::wire::{Hello, Service, newest_version};
+use crate::wire::{Hello, Service};
 
 /// Fairness of the intake is between sources; all administration is one, told from sessions
 /// (highest bit and a number) and from proxies (small numbers).
@@ -265,6 +265,7 @@ impl<N: Net> AdminContext<N> {
     {
         let options = &self.0.options;
         let hello = Hello {
+            version_max: options.replica.protocol_version(),
             cluster: Some(options.cluster),
             node: Some(options.replica.me()),
             incarnation: options.incarnation,
@@ -357,7 +358,7 @@ impl<N: Net> AdminContext<N> {
             rss_bytes: self.0.options.local.rss_bytes(),
             free_bytes: status.room.free,
             release: env!("CARGO_PKG_VERSION").into(),
-            protocol: newest_version(),
+            protocol: self.replica().protocol_version(),
             snapshots: report::snapshots(status.snapshots),
         }
     }

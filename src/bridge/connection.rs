@@ -46,6 +46,8 @@ pub struct BridgeConnection<N, E, C> {
     pub bridge: Bridge,
     pub pair: Option<StandbyPair>,
     pub notes: StatusWriter,
+    /// The newest protocol version that its clients offer.
+    pub version_max: u16,
 }
 
 impl<N: Net, E: Runtime, C: Cluster> BridgeConnection<N, E, C> {
@@ -96,7 +98,12 @@ impl<N: Net, E: Runtime, C: Cluster> BridgeConnection<N, E, C> {
         let mut options = Options::new(wish.servers.clone()).token(wish.token.clone());
         options.name = format!("bridge {} of cluster {}", self.bridge.name(), self.home.cluster);
         (options.cluster, options.connect_timeout) = (cluster, patience);
-        Client::connect_with(self.home.net.clone(), self.home.env.clone(), options).await
+        self.connect(options).await
+    }
+
+    async fn connect(&self, options: Options) -> Result<Client, Rejection> {
+        let (net, env) = (self.home.net.clone(), self.home.env.clone());
+        Client::connect_at_most(net, env, options, self.version_max).await
     }
 
     /// The first contact: writes down which cluster is there. The definition has changed then, and the
@@ -131,11 +138,7 @@ impl<N: Net, E: Runtime, C: Cluster> BridgeConnection<N, E, C> {
             return Rejection::new(Code::WrongCluster, message).hint(RESEED);
         }
         let connected = async {
-            let here = Client::connect_with(
-                self.home.net.clone(),
-                self.home.env.clone(),
-                self.home.local.clone(),
-            );
+            let here = self.connect(self.home.local.clone());
             Ok::<_, Rejection>((here.await?, self.peer(Some(peer), patience).await?))
         };
         let (here, there) = match connected.await {
@@ -229,7 +232,7 @@ impl<N: Net, E: Runtime, C: Cluster> BridgeConnection<N, E, C> {
         let mut options = AdminOptions::new(wish.servers.clone());
         (options.token, options.patience) = (wish.token.clone(), CONNECT_WITHIN);
         options.cluster = self.bridge.bond().map(|bond| bond.peer);
-        AdminClient::over(self.home.net.clone(), options)
+        AdminClient::over(self.home.net.clone(), options).at_most(self.version_max)
     }
 
     async fn describe_to(&self, peer: &AdminClient<N>) -> Result<(), AdminError> {

@@ -30,7 +30,7 @@ mod transform;
 mod window;
 
 pub use status::{BridgeCounts, BridgeState, BridgeStatus, LegBacklog, LegState, StatusTable};
-pub use supervisor::{Describe, Handle, HomeCluster, keep};
+pub use supervisor::{Describe, Handle, HomeCluster, keep, keep_with_protocol};
 
 // Former names, for programs that use them.
 #[doc(hidden)]

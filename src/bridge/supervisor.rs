@@ -16,6 +16,7 @@ use crate::machine::{Bridge, Command, Reply};
 use crate::session::Suppliers;
 use crate::transport::Net;
 use crate::types::{BridgeId, BridgeSpec, ClusterId, Code, PinnedClusters, Rejection, Tenure};
+use crate::wire::PROTOCOL_VERSION;
 use crate::wire::admin::ClusterReport;
 
 /// Fairness of the intake is between sources: this one is told from sessions, proxies and
@@ -126,18 +127,30 @@ struct Running {
 
 /// Runs the bridges whenever this node leads. Never completes.
 pub async fn keep<N: Net, E: Runtime, C: Cluster>(home: HomeCluster<N, E, C>) {
+    keep_with_protocol(home, PROTOCOL_VERSION).await
+}
+
+/// Like [`keep`], but the bridges' clients offer no protocol version above `version_max`.
+pub async fn keep_with_protocol<N: Net, E: Runtime, C: Cluster>(
+    home: HomeCluster<N, E, C>,
+    version_max: u16,
+) {
     let mut tenure = None;
     loop {
         tenure = home.facts.tenure_after(tenure).await;
         if tenure.is_some() {
-            lead(&home, tenure).await;
+            lead(&home, tenure, version_max).await;
         }
         home.handle.board.keep(|_| false);
     }
 }
 
 /// Runs the bridges as they are defined, until the tenure is over.
-async fn lead<N: Net, E: Runtime, C: Cluster>(home: &HomeCluster<N, E, C>, tenure: Option<Tenure>) {
+async fn lead<N: Net, E: Runtime, C: Cluster>(
+    home: &HomeCluster<N, E, C>,
+    tenure: Option<Tenure>,
+    version_max: u16,
+) {
     let mut running: BTreeMap<BridgeId, Running> = BTreeMap::new();
     while home.facts.tenure() == tenure {
         let defined: Vec<Bridge> = home.facts.read(|facts| facts.bridges().cloned().collect());
@@ -148,7 +161,9 @@ async fn lead<N: Net, E: Runtime, C: Cluster>(home: &HomeCluster<N, E, C>, tenur
         home.handle.board.keep(|id| defined.iter().any(|bridge| bridge.id() == id));
         for bridge in &defined {
             let definition = || Definition::of(bridge, &defined);
-            running.entry(bridge.id()).or_insert_with(|| begin(home, bridge, definition()));
+            running
+                .entry(bridge.id())
+                .or_insert_with(|| begin(home, bridge, definition(), version_max));
         }
         tokio::select! { biased;
             _ = home.facts.tenure_after(tenure) => return,
@@ -162,11 +177,12 @@ fn begin<N: Net, E: Runtime, C: Cluster>(
     home: &HomeCluster<N, E, C>,
     bridge: &Bridge,
     definition: Definition,
+    version_max: u16,
 ) -> Running {
     let notes = home.handle.board.open(bridge.id());
     let (home, bridge, pair) = (home.clone(), bridge.clone(), definition.pair);
     let env = home.env.clone();
-    let crossing = BridgeConnection { home, bridge, pair, notes };
+    let crossing = BridgeConnection { home, bridge, pair, notes, version_max };
     let (stop, mut stopped) = watch(());
     env.spawn(async move {
         tokio::select! { biased;

@@ -51,7 +51,7 @@ pub use payload::scrub::Pace;
 pub use peer::serve::{PeerError, serve_peer};
 pub use propose::proposer::Done;
 pub use raft::config::{RaftRuntime, Timing};
-pub use replica::{Options, Replica, start};
+pub use replica::{Options, Replica, start, start_with_protocol};
 pub use route::{ClientRoute, LEADER_WAIT, route};
 pub use shared_state::Audit;
 

@@ -19,6 +19,7 @@ use crate::transport::Net;
 use crate::types::{
     ChannelId, LaneId, NodeId, Payload, PayloadKey, Timestamp, debug_without_token, limits,
 };
+use crate::wire::{PROTOCOL_VERSION, PROTOCOL_VERSION_MIN};
 
 use super::changes::Changes;
 use super::disk::monitor::{DiskMonitor, SpaceOptions};
@@ -140,6 +141,18 @@ pub async fn start<N: Net, E: RaftRuntime>(
     net: N,
     env: E,
 ) -> Result<Replica<E>, StartError> {
+    start_with_protocol(options, storage, net, env, PROTOCOL_VERSION).await
+}
+
+/// Like [`start`], for a node that speaks no protocol version above `version_max`. A version that
+/// this build does not have is replaced by the nearest one that it has.
+pub async fn start_with_protocol<N: Net, E: RaftRuntime>(
+    options: Options,
+    storage: Storage,
+    net: N,
+    env: E,
+    version_max: u16,
+) -> Result<Replica<E>, StartError> {
     let Options { member, token, timing, .. } = options;
     let Identity { cluster, node, incarnation } = storage.identity;
     if member.id != node {
@@ -152,7 +165,8 @@ pub async fn start<N: Net, E: RaftRuntime>(
     let facts = Arc::new(SharedState::new(payloads, options.snapshot_log_bytes));
     let clock = SoftClock::new(env.clone());
     let identity = PeerIdentity { node, cluster, token, incarnation };
-    let (addresses, versions) = (Addresses::default(), Versions::default());
+    let addresses = Addresses::default();
+    let versions = Versions::new(version_max.clamp(PROTOCOL_VERSION_MIN, PROTOCOL_VERSION));
     let dialer = Dialer { identity, addresses: addresses.clone(), versions: versions.clone(), net };
     let (evidence, alarms) = FailureDetector::new();
     let raft = Raft::new(
@@ -330,6 +344,11 @@ impl<E: RaftRuntime> Replica<E> {
 
     pub(super) fn versions(&self) -> &Versions {
         &self.0.versions
+    }
+
+    /// The newest protocol version that this node speaks.
+    pub fn protocol_version(&self) -> u16 {
+        self.0.versions.own()
     }
 
     /// The newest protocol version that all members speak, as far as this node has met them.

@@ -43,7 +43,13 @@ impl Supervisor {
         let identity = storage::peek(&self.config.data_dir).ok().flatten();
         let reason = Rejection::new(Code::StorageFailed, &state)
             .hint("use another node; this one goes on by itself when there is room on its disk");
-        let desk = closed_desk(state, reason, identity, Listener::local_addr(&client));
+        let desk = closed_desk(
+            state,
+            reason,
+            identity,
+            Listener::local_addr(&client),
+            self.config.protocol_version_max,
+        );
         let doors = self.open_closed(BoundListeners { client, peer, admin }, &desk);
         let mut stopping = self.stopping.clone();
         let ended = tokio::select! { biased;

@@ -82,7 +82,7 @@ pub async fn same_cluster(
     if config.join.is_empty() {
         return Ok(());
     }
-    let asker = asker(config.join.clone(), token, "a returning node", SAME_CLUSTER_MAX);
+    let asker = asker(config.join.clone(), config, token, "a returning node", SAME_CLUSTER_MAX);
     match asker.cluster_info().await {
         Ok(info) if info.cluster_id != mine => Err(NodeError::OtherCluster {
             dir: config.data_dir.display().to_string(),
@@ -101,7 +101,7 @@ async fn join(
     member: &Member,
     env: &TokioRuntime,
 ) -> Result<Joined, NodeError> {
-    let asker = asker(config.join.clone(), token, "a joining node", JOIN_ROUND);
+    let asker = asker(config.join.clone(), config, token, "a joining node", JOIN_ROUND);
     loop {
         let error = match asker.join(on_wire(member)).await {
             Ok(joined) => return Ok(joined),
@@ -237,14 +237,20 @@ async fn first_taken(
 }
 
 /// Asks members at their peer addresses in a node's name.
-pub fn asker(servers: Vec<String>, token: &Secret, name: &str, patience: Duration) -> AdminClient {
+pub fn asker(
+    servers: Vec<String>,
+    config: &Config,
+    token: &Secret,
+    name: &str,
+    patience: Duration,
+) -> AdminClient {
     let options = AdminOptions {
         token: token.text().to_string(),
         name: name.to_string(),
         patience,
         ..AdminOptions::new(servers)
     };
-    AdminClient::over(TcpNet, options)
+    AdminClient::over(TcpNet, options).at_most(config.protocol_version_max)
 }
 
 /// Asks only nodes of this node's cluster: the old address of a member may be another cluster's by now.
@@ -261,6 +267,7 @@ fn member_asker<N: Net>(
         cluster: Some(office.cluster()),
         patience,
     })
+    .at_most(office.replica().protocol_version())
 }
 
 fn on_wire(member: &Member) -> admin::Member {

@@ -40,6 +40,8 @@ pub struct ListenerConfig {
     pub token: Secret,
     /// Which setting holds the token, for the refusal.
     pub token_setting: &'static str,
+    /// The newest protocol version that this node speaks.
+    pub version_max: u16,
     /// Connections at a time.
     pub connections_max: usize,
 }
@@ -125,7 +127,8 @@ async fn answer<S: ByteStream>(
     let hello = match said {
         // Port scanners and health checks connect and leave.
         Ok(Ok(None)) => return,
-        Ok(Ok(Some(frame))) => Hello::decode(frame.kind, frame.body).map_err(Rejection::from),
+        Ok(Ok(Some(frame))) => Hello::decode_at_most(frame.kind, frame.body, rules.version_max)
+            .map_err(Rejection::from),
         Ok(Err(error)) => Err(nonsense(&error)),
         Err(_) => Err(Rejection::new(
             Code::BadRequest,
@@ -220,7 +223,7 @@ mod tests {
     use crate::env::watch;
     use crate::transport::{FrameOut, FrameReader, Net, TcpNet, exchange};
     use crate::types::NodeId;
-    use crate::wire::{PROTOCOL_VERSION_MIN, Welcome, newest_version};
+    use crate::wire::{PROTOCOL_VERSION, PROTOCOL_VERSION_MIN, Welcome};
 
     const OURS: ClusterId = ClusterId(7);
 
@@ -242,7 +245,7 @@ mod tests {
                 leader: true,
                 event_bytes_max: 1,
                 lane_in_flight_max: 1,
-                newest: newest_version(),
+                newest: PROTOCOL_VERSION,
             };
             let _ = visitor.writer.write([Greeting::Welcome(welcome).encode().into()]).await;
             // Until the caller leaves.
@@ -259,6 +262,7 @@ mod tests {
             services: &[Service::Peer, Service::Admin],
             token: Secret::of(Some(&file)).unwrap(),
             token_setting: "cluster_token_file",
+            version_max: PROTOCOL_VERSION,
             connections_max,
         };
         let listener = TcpNet.listen("127.0.0.1:0").await.unwrap();
@@ -325,7 +329,7 @@ mod tests {
             let newer = hello(|h| (h.service, h.version_min, h.version_max) = (service, 90, 99));
             let refused = greet(&addr, newer).await.unwrap_err();
             assert_eq!(refused.code, Code::VersionMismatch, "{service:?}");
-            let ours = format!("{PROTOCOL_VERSION_MIN} to {}", newest_version());
+            let ours = format!("{PROTOCOL_VERSION_MIN} to {PROTOCOL_VERSION}");
             for part in ["90 to 99", &ours] {
                 assert!(refused.message.contains(part), "{service:?}: {refused}");
             }
@@ -333,7 +337,7 @@ mod tests {
             // A version in common is found in any range that has one.
             if service == Service::Peer {
                 let wide = hello(|h| (h.version_min, h.version_max) = (1, 99));
-                assert_eq!(greet(&addr, wide).await.unwrap().version, newest_version());
+                assert_eq!(greet(&addr, wide).await.unwrap().version, PROTOCOL_VERSION);
             }
         }
     }

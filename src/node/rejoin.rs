@@ -15,6 +15,7 @@ use std::time::Duration;
 
 use tracing::{info, warn};
 
+use super::config::Config;
 use super::join::asker;
 use super::token::Secret;
 use crate::client::{AdminClient, AdminError};
@@ -34,12 +35,13 @@ const PAUSE: Duration = Duration::from_secs(1);
 pub async fn depart(
     servers: &[String],
     identity: Identity,
+    config: &Config,
     token: &Secret,
     env: &TokioRuntime,
 ) -> Vec<String> {
     loop {
         for server in servers {
-            let asker = asker(vec![server.clone()], token, "a damaged node", ASK_MAX);
+            let asker = asker(vec![server.clone()], config, token, "a damaged node", ASK_MAX);
             match attempt(&asker, identity).await {
                 Ok(Some(left)) => {
                     info!(node = %identity.node, through = server, "the cluster has let this node go");

@@ -17,7 +17,7 @@ use crate::storage::Identity;
 use crate::transport::{ByteStream, Net, reunite};
 use crate::types::{ClusterId, Code, NodeId, Rejection, TokenDigest, limits};
 use crate::wire::admin::{AdminService, NodeReport, Role, SnapshotReport};
-use crate::wire::{Greeting, Hello, Service, Welcome, newest_version};
+use crate::wire::{Greeting, Hello, Service, Welcome};
 
 /// Administrators' answers under way when the node stops.
 pub const ADMIN_GRACE: Duration = Duration::from_millis(300);
@@ -234,14 +234,26 @@ impl<N: Net> Services<N> {
     async fn welcome<S: ByteStream>(&self, mut visitor: Connection<S>) -> Option<Connection<S>> {
         let leader = self.replica.leadership().peek().tenure.is_some();
         let event_bytes_max = self.sessions.event_bytes_max as u32;
-        let welcome = welcome(&visitor.hello, &self.identity, leader, event_bytes_max);
+        let welcome = welcome(
+            &visitor.hello,
+            &self.identity,
+            leader,
+            event_bytes_max,
+            self.replica.protocol_version(),
+        );
         let frame = Greeting::Welcome(welcome).encode().into();
         visitor.writer.write([frame]).await.ok()?;
         Some(visitor)
     }
 }
 
-fn welcome(hello: &Hello, identity: &Identity, leader: bool, event_bytes_max: u32) -> Welcome {
+fn welcome(
+    hello: &Hello,
+    identity: &Identity,
+    leader: bool,
+    event_bytes_max: u32,
+    newest: u16,
+) -> Welcome {
     Welcome {
         version: hello.version(),
         cluster: identity.cluster,
@@ -250,7 +262,7 @@ fn welcome(hello: &Hello, identity: &Identity, leader: bool, event_bytes_max: u3
         leader,
         event_bytes_max,
         lane_in_flight_max: limits::LANE_IN_FLIGHT_MAX as u32,
-        newest: newest_version(),
+        newest,
     }
 }
 
@@ -287,7 +299,8 @@ impl<S: ByteStream> ConnectionHandler<S> for UnavailableRouter {
         if !matches!(visitor.hello.service, Service::Admin | Service::RelayAdmin) {
             return visitor.refuse(self.desk.reason.clone()).await;
         }
-        let frame = Greeting::Welcome(welcome(&visitor.hello, identity, false, 0)).encode().into();
+        let welcome = welcome(&visitor.hello, identity, false, 0, self.desk.report.protocol);
+        let frame = Greeting::Welcome(welcome).encode().into();
         if visitor.writer.write([frame]).await.is_ok() {
             administrate(visitor, self.desk.clone()).await;
         }
@@ -300,6 +313,7 @@ pub fn closed_desk(
     reason: Rejection,
     identity: Option<Identity>,
     addr: String,
+    protocol: u16,
 ) -> UnavailableRouter {
     let report = NodeReport {
         id: identity.map_or(NodeId(0), |identity| identity.node),
@@ -317,7 +331,7 @@ pub fn closed_desk(
         rss_bytes: super::process::usage().rss_bytes,
         free_bytes: 0,
         release: env!("CARGO_PKG_VERSION").into(),
-        protocol: newest_version(),
+        protocol,
         snapshots: SnapshotReport::default(),
     };
     UnavailableRouter { identity, desk: UnavailableHandler { report, reason } }

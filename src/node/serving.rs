@@ -98,7 +98,9 @@ impl RunningNode {
             },
             ..consensus::Options::new(member.clone())
         };
-        let replica = consensus::start(options, storage, NET, env.clone()).await?;
+        let version_max = config.protocol_version_max;
+        let replica =
+            consensus::start_with_protocol(options, storage, NET, env.clone(), version_max).await?;
         let fresh = !replica.is_initialized().await;
         if fresh
             && config.bootstrap
@@ -171,7 +173,7 @@ impl RunningNode {
         let mut local = client::Options::new([door]).token(frame.client_token.text());
         (local.name, local.cluster) = ("bridge".into(), Some(identity.cluster));
         let office = self.services.office.clone();
-        bridge::keep(bridge::HomeCluster {
+        let home = bridge::HomeCluster {
             net: NET,
             env: frame.env.clone(),
             facts: self.services.sessions.cluster.clone(),
@@ -183,7 +185,8 @@ impl RunningNode {
                 let office = office.clone();
                 Box::pin(async move { office.describe().await })
             }),
-        })
+        };
+        bridge::keep_with_protocol(home, self.replica.protocol_version())
     }
 
     /// Lives until told to stop, removed, or failed; then stops in order.

@@ -29,7 +29,7 @@ use crate::env::{BusyPoll, Runtime, TokioRuntime, Watch, watch};
 use crate::storage::{self, Identity, Opened, Owner, StorageError};
 use crate::transport::{Listener, TcpNet};
 use crate::types::{Code, NodeId, Rejection, limits};
-use crate::wire::{Service, speak_at_most};
+use crate::wire::Service;
 
 /// Open files that a node may need for its data, and those that a connection at each door takes.
 const OWN_FILES: u64 = 512;
@@ -60,7 +60,6 @@ pub async fn run_until(
     announce: impl Fn(Announcement),
 ) -> Result<(), NodeError> {
     judge(&config)?;
-    speak_at_most(config.protocol_version_max);
     let frame = Supervisor {
         cluster_token: Secret::of(config.cluster_token_file.as_deref())?,
         client_token: Secret::of(config.client_token_file.as_deref())?,
@@ -319,6 +318,7 @@ impl Supervisor {
             services: &[Service::Data, Service::Admin],
             token: self.client_token.clone(),
             token_setting: "client_token_file",
+            version_max: self.config.protocol_version_max,
             connections_max: self.connections_max,
         }
     }
@@ -330,6 +330,7 @@ impl Supervisor {
             services: &[Service::Peer, Service::Admin, Service::RelayData, Service::RelayAdmin],
             token: self.cluster_token.clone(),
             token_setting: "cluster_token_file",
+            version_max: self.config.protocol_version_max,
             // Relayed clients leave room for members: see `reception`.
             connections_max: self.connections_max + self.connections_max / 4,
         }
@@ -362,7 +363,7 @@ impl Supervisor {
         servers.dedup();
         match identity {
             Some(identity) if self.config.rejoin == Rejoin::Auto && !servers.is_empty() => {
-                depart(&servers, identity, &self.cluster_token, &self.env).await
+                depart(&servers, identity, &self.config, &self.cluster_token, &self.env).await
             }
             _ => std::future::pending().await,
         }
@@ -392,7 +393,10 @@ impl Supervisor {
         let refusal = Rejection::new(Code::Quarantined, &state)
             .hint("use another node; see 'Quarantine' in docs/OPERATING.md");
         let addr = Listener::local_addr(&entrances.client);
-        let doors = self.open_closed(entrances, &closed_desk(state, refusal, identity, addr));
+        let doors = self.open_closed(
+            entrances,
+            &closed_desk(state, refusal, identity, addr, self.config.protocol_version_max),
+        );
         let mut stopping = self.stopping.clone();
         tokio::select! { biased;
             _ = stopping.wait_for(|stop| *stop) => Ok(None),

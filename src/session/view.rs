@@ -7,7 +7,7 @@ use crate::types::{
     ChannelId, LaneId, LaneQos, MemberCluster, Name, Property, ProxyId, Qos, Rejection, Seq, Side,
     Timestamp, TokenDigest,
 };
-use crate::wire::{LaneTarget, OpenLane, newest_version};
+use crate::wire::{LaneTarget, OpenLane, PROTOCOL_VERSION};
 
 /// A short look at the replicated state.
 pub trait View {
@@ -169,8 +169,9 @@ impl View for Machine {
         Machine::supply(self, lane)
     }
 
+    /// A bare machine has no members to consider. Sessions of a node ask their cluster instead.
     fn common_version(&self) -> u16 {
-        newest_version()
+        PROTOCOL_VERSION
     }
 
     fn has_interest(&self, channel: ChannelId) -> bool {

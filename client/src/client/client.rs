@@ -14,7 +14,7 @@ use super::{
 use crate::runtime::{Runtime, TokioRuntime};
 use crate::transport::{Net, TcpNet};
 use crate::types::{ClusterId, Code, Name, Rejection};
-use crate::wire::Welcome;
+use crate::wire::{Welcome, newest_version};
 
 /// A connection to a cluster that comes back by itself. Cheap to clone; it ends when the last
 /// clone, publisher, subscriber and puller is gone.
@@ -57,6 +57,18 @@ impl Client {
         env: E,
         options: Options,
     ) -> Result<Client, Rejection> {
+        Client::connect_at_most(net, env, options, newest_version()).await
+    }
+
+    /// Like [`Client::connect_with`], but offers no protocol version above `version_max`. For the
+    /// clients that a node runs itself.
+    #[doc(hidden)]
+    pub async fn connect_at_most<N: Net, E: Runtime>(
+        net: N,
+        env: E,
+        options: Options,
+        version_max: u16,
+    ) -> Result<Client, Rejection> {
         if options.servers.is_empty() {
             return Err(Rejection::new(Code::BadRequest, "there is no server to connect to")
                 .hint("name one with --servers or AQUEDUCT_SERVERS"));
@@ -64,7 +76,7 @@ impl Client {
         let clock = env.clone();
         let conversation = Conversation::new(options.clone(), env.random(), env.monotonic());
         let shared = Arc::new(Shared::new(conversation, Box::new(move || clock.monotonic())));
-        let driver = Driver { net, env: env.clone(), options, shared: shared.clone() };
+        let driver = Driver { net, env: env.clone(), options, version_max, shared: shared.clone() };
         env.spawn(driver.run());
         let client = Client { alive: Arc::new(ClientGuard { shared }) };
         client.connected().await?;

@@ -29,6 +29,8 @@ pub struct Driver<N, E> {
     pub net: N,
     pub env: E,
     pub options: Options,
+    /// The newest protocol version to offer.
+    pub version_max: u16,
     pub shared: Arc<Shared>,
 }
 
@@ -105,7 +107,15 @@ impl<N: Net, E: Runtime> Driver<N, E> {
         dial: Dial,
     ) -> Result<(Welcome, Reader<N::Stream>, Writer<N::Stream>), Failure> {
         let options = Options { handshake_timeout: dial.within, ..self.options.clone() };
-        let answer = handshake::dial(&self.net, &self.env, addr, &options, dial.leader_only).await;
+        let answer = handshake::dial(
+            &self.net,
+            &self.env,
+            addr,
+            &options,
+            dial.leader_only,
+            self.version_max,
+        )
+        .await;
         answer.map_err(|error| match error {
             handshake::HandshakeError::Refused(rejection) => Failure::Refused(rejection),
             other => Failure::Lost(other.to_string()),

@@ -25,18 +25,19 @@ pub enum HandshakeError {
 }
 
 /// Dials `addr` and shakes hands, within [`Options::handshake_timeout`]. `leader_only`: a node that would
-/// relay refuses.
+/// relay refuses. `version_max`: the newest protocol version to offer.
 pub async fn dial<N: Net, E: Runtime>(
     net: &N,
     env: &E,
     addr: &str,
     options: &Options,
     leader_only: bool,
+    version_max: u16,
 ) -> Result<(Welcome, Reader<N::Stream>, Writer<N::Stream>), HandshakeError> {
     let timeout = options.handshake_timeout;
     tokio::select! {
         biased;
-        done = shake(net, addr, options, leader_only) => done,
+        done = shake(net, addr, options, leader_only, version_max) => done,
         _ = env.sleep(timeout) => {
             Err(HandshakeError::Timeout { addr: addr.into(), ms: timeout.as_millis() })
         }
@@ -48,10 +49,12 @@ async fn shake<N: Net>(
     addr: &str,
     options: &Options,
     leader_only: bool,
+    version_max: u16,
 ) -> Result<(Welcome, Reader<N::Stream>, Writer<N::Stream>), HandshakeError> {
     let framed = |error| HandshakeError::Frame { addr: addr.into(), error };
     let stream = net.dial(addr).await?;
     let mut hello = Hello::new(Service::Data, options.name.as_str());
+    hello.version_max = version_max;
     hello.leader_only = leader_only;
     hello.token = options.token.clone();
     hello.cluster = options.cluster;

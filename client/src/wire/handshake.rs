@@ -34,16 +34,18 @@ pub const SEATS_SINCE: u16 = 12;
 /// Which proxies an import has consumed from is a fact, from this version on.
 pub const MOORINGS_SINCE: u16 = 12;
 
-/// The newest one that this process speaks.
+/// The `version_max` of [`Hello::new`].
 static NEWEST: AtomicU16 = AtomicU16::new(PROTOCOL_VERSION);
 
-/// From now on this process speaks no newer version than this, which must be one that it can speak:
-/// so a cluster can be upgraded node by node, and back.
+/// Lowers the newest version that [`Hello::new`] offers, for the whole process. Kept for programs
+/// written against earlier releases; a node follows its own `protocol_version_max` instead.
+#[doc(hidden)]
 pub fn speak_at_most(version: u16) {
     NEWEST.store(version.clamp(PROTOCOL_VERSION_MIN, PROTOCOL_VERSION), Ordering::Relaxed);
 }
 
-/// The newest version that this process speaks.
+/// The newest version that [`Hello::new`] offers; see [`speak_at_most`].
+#[doc(hidden)]
 pub fn newest_version() -> u16 {
     NEWEST.load(Ordering::Relaxed)
 }
@@ -173,6 +175,18 @@ impl Hello {
 
     /// Parses the first frame of a connection. Refuses a peer with no version in common.
     pub fn decode(kind: u8, body: Bytes) -> Result<Hello, WireError> {
+        Hello::parse(kind, body, PROTOCOL_VERSION)
+    }
+
+    /// Like [`Hello::decode`], for a server that speaks no version above `newest`. Lowers
+    /// `version_max` to `newest`, so [`Hello::version`] respects the limit wherever the hello goes.
+    #[doc(hidden)]
+    pub fn decode_at_most(kind: u8, body: Bytes, newest: u16) -> Result<Hello, WireError> {
+        let hello = Hello::parse(kind, body, newest)?;
+        Ok(Hello { version_max: hello.version_max.min(newest), ..hello })
+    }
+
+    fn parse(kind: u8, body: Bytes, newest: u16) -> Result<Hello, WireError> {
         if kind != HELLO {
             return Err(WireError::UnknownKind(kind));
         }
@@ -186,8 +200,8 @@ impl Hello {
         }
         let min = u16::from_le_bytes([min_0, min_1]);
         let max = u16::from_le_bytes([max_0, max_1]);
-        if common_version(min, max).is_none() {
-            let (ours_min, ours_max) = (PROTOCOL_VERSION_MIN, newest_version());
+        if common_version(min, max.min(newest)).is_none() {
+            let (ours_min, ours_max) = (PROTOCOL_VERSION_MIN, newest);
             return Err(WireError::Version { min, max, ours_min, ours_max });
         }
         // Newer versions may append fields that this build does not know.
@@ -211,7 +225,7 @@ impl Hello {
 }
 
 fn common_version(min: u16, max: u16) -> Option<u16> {
-    let newest = max.min(newest_version());
+    let newest = max.min(PROTOCOL_VERSION);
     (newest >= min.max(PROTOCOL_VERSION_MIN)).then_some(newest)
 }
 

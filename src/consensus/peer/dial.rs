@@ -8,7 +8,7 @@ use thiserror::Error;
 use crate::env::Runtime;
 use crate::transport::{FrameError, Net, Reader, Writer, exchange};
 use crate::types::{ClusterId, NodeId, Rejection, debug_without_token, limits};
-use crate::wire::{Greeting, Hello, Service, Welcome, WireError, newest_version};
+use crate::wire::{Greeting, Hello, Service, Welcome, WireError};
 
 use super::addresses::Addresses;
 use super::versions::Versions;
@@ -96,6 +96,7 @@ impl<N: Net> Dialer<N> {
         let addr = self.addresses.of(target);
         let stream = self.net.dial(&addr).await?;
         let hello = Hello {
+            version_max: self.versions.own(),
             cluster: Some(self.identity.cluster),
             node: Some(self.identity.node),
             incarnation: self.identity.incarnation,
@@ -111,7 +112,7 @@ impl<N: Net> Dialer<N> {
             return Err(DialError::Stranger { addr, found, cluster });
         }
         self.versions.note(target.id, welcome.newest);
-        if welcome.newest > newest_version() {
+        if welcome.newest > self.versions.own() {
             let (peer, newest) = (target.id, welcome.newest);
             tracing::debug!(%peer, newest, "a peer speaks a newer protocol version than this node");
         }

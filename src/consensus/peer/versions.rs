@@ -6,22 +6,41 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 
 use crate::types::NodeId;
-use crate::wire::newest_version;
+use crate::wire::PROTOCOL_VERSION;
 
 /// The newest version of each peer, as of the last handshake. Cheap to clone; clones share it.
-#[derive(Debug, Clone, Default)]
-pub(crate) struct Versions(Arc<Mutex<BTreeMap<NodeId, u16>>>);
+#[derive(Debug, Clone)]
+pub(crate) struct Versions {
+    own: u16,
+    peers: Arc<Mutex<BTreeMap<NodeId, u16>>>,
+}
+
+impl Default for Versions {
+    fn default() -> Versions {
+        Versions::new(PROTOCOL_VERSION)
+    }
+}
 
 impl Versions {
+    /// For a node that speaks no version above `own`.
+    pub fn new(own: u16) -> Versions {
+        Versions { own, peers: Arc::default() }
+    }
+
+    /// The newest version that this node speaks.
+    pub fn own(&self) -> u16 {
+        self.own
+    }
+
     /// A peer has called, or answered.
     pub fn note(&self, peer: NodeId, newest: u16) {
-        self.0.lock().insert(peer, newest);
+        self.peers.lock().insert(peer, newest);
     }
 
     /// The newest that this node and these speak. One that was never met does not count: a leader has
     /// heard from a majority.
     pub fn common(&self, members: impl Iterator<Item = NodeId>) -> u16 {
-        let known = self.0.lock();
-        members.filter_map(|id| known.get(&id).copied()).fold(newest_version(), u16::min)
+        let known = self.peers.lock();
+        members.filter_map(|id| known.get(&id).copied()).fold(self.own, u16::min)
     }
 }

@@ -11,7 +11,7 @@ use super::{AdminClient, AdminError, DialError, dial_admin};
 use crate::transport::Net;
 use crate::types::{Code, Rejection, limits};
 use crate::wire::admin::AdminServiceClient;
-use crate::wire::{Hello, Service};
+use crate::wire::{Hello, Service, newest_version};
 
 /// Time for one attempt to reach one of several servers, twice as long each round, …
 const DIAL_FIRST: Duration = Duration::from_millis(300);
@@ -144,6 +144,7 @@ impl<N: Net> AdminClient<N> {
     async fn dial(&self, deadline: Instant) -> Result<AdminServiceClient, Failed> {
         let servers = &self.options.servers;
         let hello = Hello {
+            version_max: self.version_max.unwrap_or_else(newest_version),
             token: self.options.token.clone(),
             cluster: self.options.cluster,
             ..Hello::new(Service::Admin, &self.options.name)

@@ -89,6 +89,8 @@ pub enum AdminError {
 pub struct AdminClient<N: Net = TcpNet> {
     options: AdminOptions,
     net: N,
+    /// The newest protocol version to offer; `None`: the default of a hello.
+    version_max: Option<u16>,
     link: Mutex<Link>,
 }
 
@@ -103,7 +105,13 @@ impl AdminClient {
 impl<N: Net> AdminClient<N> {
     /// A client over any network.
     pub fn over(net: N, options: AdminOptions) -> AdminClient<N> {
-        AdminClient { options, net, link: Mutex::default() }
+        AdminClient { options, net, version_max: None, link: Mutex::default() }
+    }
+
+    /// Offers no protocol version above `version_max`. For the clients that a node runs itself.
+    #[doc(hidden)]
+    pub fn at_most(self, version_max: u16) -> AdminClient<N> {
+        AdminClient { version_max: Some(version_max), ..self }
     }
 
     /// The cluster: nodes, channels, ledgers. `stale`: as the answering node knows it.
