@@ -39,7 +39,6 @@ pub use qos::{
 #[command(
     name = "aqueduct",
     version,
-    disable_help_subcommand = true,
     after_help = "Exit codes: 0 done, 1 a check failed, 2 whether it took effect is unknown, 3 refused, \
                   4 no node or no leader could be reached, 64 wrong command line."
 )]
@@ -50,14 +49,18 @@ pub struct Cli {
     pub command: Command,
 }
 
-/// Flags that every command takes.
+/// The heading of [`Common`] in every help text. Each option sets it, because `next_help_heading`
+/// on a flattened struct would also apply to whatever is declared after the struct.
+const GLOBAL: &str = "Global options";
+
+/// Options that every command takes.
 #[derive(Debug, Clone, Args)]
 pub struct Common {
     /// Nodes to talk to; any member will do, more give failover at the start
     /// [default: 127.0.0.1:7400].
     #[arg(
         long,
-        global = true,
+        global = true, help_heading = GLOBAL,
         env = "AQUEDUCT_SERVERS",
         value_delimiter = ',',
         value_name = "HOST[:PORT]",
@@ -66,19 +69,19 @@ pub struct Common {
     pub servers: Vec<String>,
 
     /// File with the client token of the cluster.
-    #[arg(long, global = true, env = "AQUEDUCT_TOKEN_FILE", value_name = "FILE")]
+    #[arg(long, global = true, help_heading = GLOBAL, env = "AQUEDUCT_TOKEN_FILE", value_name = "FILE")]
     pub token_file: Option<PathBuf>,
 
     /// How results are printed; logs always go to stderr.
-    #[arg(long, short, global = true, value_enum, ignore_case = true, default_value_t = Format::Table)]
+    #[arg(long, short, global = true, help_heading = GLOBAL, value_enum, ignore_case = true, default_value_t = Format::Table)]
     pub output: Format,
 
     /// How long to keep trying to reach a node or a leader: seconds, 500ms, 2m, or forever.
-    #[arg(long, global = true, default_value_t = 15.0, value_name = "DURATION", value_parser = seconds)]
+    #[arg(long, global = true, help_heading = GLOBAL, default_value_t = 15.0, value_name = "DURATION", value_parser = seconds)]
     pub timeout: f64,
 
     /// What to log to stderr, for example `info` or `aqueduct=debug`.
-    #[arg(long, global = true, env = "AQUEDUCT_LOG", value_name = "FILTER")]
+    #[arg(long, global = true, help_heading = GLOBAL, env = "AQUEDUCT_LOG", value_name = "FILTER")]
     pub log: Option<String>,
 }
 

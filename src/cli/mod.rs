@@ -145,7 +145,45 @@ async fn dispatch(common: &Common, command: &Command) -> Result<Exit, Failure> {
 
 #[cfg(test)]
 mod tests {
+    use clap::CommandFactory;
+    use clap::error::ErrorKind;
+
     use super::*;
+
+    /// The help text that these arguments print.
+    fn help(args: &[&str]) -> String {
+        let error = Cli::try_parse_from(["aqueduct"].iter().chain(args)).unwrap_err();
+        assert_eq!(error.kind(), ErrorKind::DisplayHelp, "{args:?}");
+        error.to_string()
+    }
+
+    /// Calls `check` for `command` and every command below it, with the path of each.
+    fn visit(command: &clap::Command, path: &[&str], check: &dyn Fn(&clap::Command, &[&str])) {
+        check(command, path);
+        for inner in command.get_subcommands() {
+            visit(inner, &[path, &[inner.get_name()]].concat(), check);
+        }
+    }
+
+    #[test]
+    fn help_lists_global_options_apart_for_every_command() {
+        let options = |text: &str| -> Vec<String> {
+            let entries =
+                text.lines().filter(|line| line.starts_with("  -") || line.starts_with("      --"));
+            let long = entries
+                .filter_map(|line| line.split_whitespace().find(|word| word.starts_with("--")));
+            long.map(String::from).collect()
+        };
+        let global = ["--servers", "--token-file", "--output", "--timeout", "--log"];
+        visit(&Cli::command(), &[], &|_, path| {
+            for args in [[&["help"], path].concat(), [path, &["--help"]].concat()] {
+                let text = help(&args);
+                let (own, rest) = text.split_once("\nGlobal options:\n").expect("the heading");
+                assert_eq!(options(rest), global, "{args:?}");
+                assert!(!options(own).iter().any(|own| global.contains(&own.as_str())), "{args:?}");
+            }
+        });
+    }
 
     #[test]
     fn json_is_asked_for_in_several_ways() {
