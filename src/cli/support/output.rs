@@ -83,17 +83,7 @@ pub fn to_json<T: Serialize>(value: &T, pretty: bool) -> String {
 
 /// A byte count for people: `17 B`, `4.2 KiB`, `1.3 GiB`.
 pub fn bytes(count: u64) -> String {
-    const UNITS: [&str; 5] = ["KiB", "MiB", "GiB", "TiB", "PiB"];
-    if count < 1024 {
-        return format!("{count} B");
-    }
-    let mut value = count as f64 / 1024.0;
-    let mut unit = 0;
-    while value >= 1024.0 && unit + 1 < UNITS.len() {
-        value /= 1024.0;
-        unit += 1;
-    }
-    format!("{value:.1} {}", UNITS[unit])
+    bytesize::ByteSize(count).display().iec().to_string()
 }
 
 /// Times in milliseconds, as in `31, 40 ms`.
