@@ -115,6 +115,7 @@ mod tests {
         let ticks = rustix::param::clock_ticks_per_second() as f64;
         assert_eq!(cpu_time(stat), Some(Duration::from_secs_f64(200.0 / ticks)));
         assert_eq!(labelled("VmPeak: 1 kB\nVmHWM:\t  77 kB\n", "VmHWM:"), Some(77));
+        #[cfg(target_os = "linux")]
         assert!(Usage::of(std::process::id()).is_some_and(|u| u.rss_peak_bytes > 0));
     }
 }
