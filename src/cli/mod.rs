@@ -17,6 +17,7 @@ use std::num::NonZero;
 use std::process::ExitCode;
 
 use clap::Parser;
+use futures::FutureExt;
 use tokio::runtime::Runtime;
 
 use self::args::{Cli, Command, Common, Format};
@@ -107,40 +108,50 @@ fn wants_json(words: &[OsString]) -> bool {
         || words.iter().any(|word| joined(word))
 }
 
+/// Runs a command. Each future is boxed: inlined, they would make one huge state machine that is
+/// slow to compile.
 async fn dispatch(common: &Common, command: &Command) -> Result<Exit, Failure> {
-    match command {
-        Command::Demo(flags) => unless_interrupted(demo::run(common, flags)).await,
-        Command::Node(flags) => node::run(common, flags).await,
-        Command::Config(flags) => node::config(common, flags),
+    let running = match command {
+        Command::Demo(flags) => {
+            unless_interrupted(demo::run(common, flags).boxed_local()).boxed_local()
+        }
+        Command::Node(flags) => node::run(common, flags).boxed_local(),
+        Command::Config(flags) => return node::config(common, flags),
         Command::Cluster(flags) => {
-            cluster::run(common, flags.action.as_ref().unwrap_or(&args::ClusterAction::Ls)).await
+            cluster::run(common, flags.action.as_ref().unwrap_or(&args::ClusterAction::Ls))
+                .boxed_local()
         }
         Command::Clusters { command } => {
-            clusters::run(common, command.as_ref().unwrap_or(&args::Clusters::Ls)).await
+            clusters::run(common, command.as_ref().unwrap_or(&args::Clusters::Ls)).boxed_local()
         }
-        Command::Status(flags) => status::status(common, flags).await,
-        Command::Audit => status::audit(common).await,
-        Command::Channel(command) => channel::run(common, command).await,
-        Command::Qos(command) => qos::run(common, command).await,
-        Command::Admin(command) => admins::run(common, command).await,
-        Command::Proxy(command) => proxies::run(common, command).await,
-        Command::Scheduler(command) => scheduler::run(common, command).await,
-        Command::Dead(command) => dead::run(common, command).await,
-        Command::Bridge(command) => bridge::run(common, command).await,
-        Command::Pub(flags) => publish::run(common, flags).await,
-        Command::Serve(flags) => serve::run(common, flags).await,
-        Command::Sub(flags) => receive::subscribe(common, flags).await,
-        Command::Pull(flags) => receive::pull(common, flags).await,
-        Command::Ack(flags) => receive::ack(common, flags).await,
-        Command::Nack(flags) => receive::nack(common, flags).await,
-        Command::Touch(flags) => receive::touch(common, flags).await,
-        Command::Log(args::Log::Dump(flags)) => dump::log(common, flags),
-        Command::Snapshot(args::Snapshot::Dump(flags)) => dump::snapshot(common, flags),
-        Command::Backup(flags) => unless_interrupted(backup::backup(common, flags)).await,
-        Command::Restore(flags) => backup::restore(common, flags),
-        Command::Recover(flags) => recover::run(common, flags),
-        Command::Bench(command) => unless_interrupted(bench::run(common, command)).await,
-    }
+        Command::Status(flags) => status::status(common, flags).boxed_local(),
+        Command::Audit => status::audit(common).boxed_local(),
+        Command::Channel(command) => channel::run(common, command).boxed_local(),
+        Command::Qos(command) => qos::run(common, command).boxed_local(),
+        Command::Admin(command) => admins::run(common, command).boxed_local(),
+        Command::Proxy(command) => proxies::run(common, command).boxed_local(),
+        Command::Scheduler(command) => scheduler::run(common, command).boxed_local(),
+        Command::Dead(command) => dead::run(common, command).boxed_local(),
+        Command::Bridge(command) => bridge::run(common, command).boxed_local(),
+        Command::Pub(flags) => publish::run(common, flags).boxed_local(),
+        Command::Serve(flags) => serve::run(common, flags).boxed_local(),
+        Command::Sub(flags) => receive::subscribe(common, flags).boxed_local(),
+        Command::Pull(flags) => receive::pull(common, flags).boxed_local(),
+        Command::Ack(flags) => receive::ack(common, flags).boxed_local(),
+        Command::Nack(flags) => receive::nack(common, flags).boxed_local(),
+        Command::Touch(flags) => receive::touch(common, flags).boxed_local(),
+        Command::Log(args::Log::Dump(flags)) => return dump::log(common, flags),
+        Command::Snapshot(args::Snapshot::Dump(flags)) => return dump::snapshot(common, flags),
+        Command::Backup(flags) => {
+            unless_interrupted(backup::backup(common, flags).boxed_local()).boxed_local()
+        }
+        Command::Restore(flags) => return backup::restore(common, flags),
+        Command::Recover(flags) => return recover::run(common, flags),
+        Command::Bench(command) => {
+            unless_interrupted(bench::run(common, command).boxed_local()).boxed_local()
+        }
+    };
+    running.await
 }
 
 #[cfg(test)]

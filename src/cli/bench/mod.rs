@@ -17,6 +17,7 @@ mod waiting;
 
 use std::time::Duration;
 
+use futures::FutureExt;
 use indicatif::{ProgressBar, ProgressStyle};
 
 use self::figures::Figures;
@@ -31,16 +32,18 @@ use crate::types::{Code, Event, EventBytes, Name, Property, Qos};
 
 /// Runs a benchmark and prints its figures.
 pub async fn run(common: &Common, command: &Bench) -> Result<Exit, Failure> {
-    let figures = match command {
-        Bench::Publish(flags) => publish::run(common, flags).await?,
-        Bench::Consume(flags) => consume::run(common, flags).await?,
-        Bench::Latency(flags) => latency::run(common, flags).await?,
-        Bench::Failover(flags) => failover::run(common, flags).await?,
-        Bench::Backlog(flags) => backlog::run(common, flags).await?,
-        Bench::CatchUp(flags) => catch_up::run(common, flags).await?,
-        Bench::Fanout(flags) => fanout::run(common, flags).await?,
-        Bench::Channels(flags) => channels::run(common, flags).await?,
+    // Boxed like the commands, to keep this future small.
+    let running = match command {
+        Bench::Publish(flags) => publish::run(common, flags).boxed_local(),
+        Bench::Consume(flags) => consume::run(common, flags).boxed_local(),
+        Bench::Latency(flags) => latency::run(common, flags).boxed_local(),
+        Bench::Failover(flags) => failover::run(common, flags).boxed_local(),
+        Bench::Backlog(flags) => backlog::run(common, flags).boxed_local(),
+        Bench::CatchUp(flags) => catch_up::run(common, flags).boxed_local(),
+        Bench::Fanout(flags) => fanout::run(common, flags).boxed_local(),
+        Bench::Channels(flags) => channels::run(common, flags).boxed_local(),
     };
+    let figures = running.await?;
     output::result(common.output, &figures, Figures::table);
     Ok(if figures.errors == 0 { Exit::Ok } else { Exit::CheckFailed })
 }

@@ -4,6 +4,7 @@ use std::pin::pin;
 use std::time::Duration;
 
 use futures::FutureExt;
+use futures::future::LocalBoxFuture;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use super::exit::{Exit, Failure};
@@ -85,11 +86,10 @@ fn enforce_shutdown() -> Result<(), Failure> {
 }
 
 /// Does the work, or drops it at the first signal: what it started is cleaned up as it is dropped.
-pub async fn unless_interrupted<T>(
-    work: impl Future<Output = Result<T, Failure>>,
-) -> Result<T, Failure> {
+pub async fn unless_interrupted(
+    work: LocalBoxFuture<'_, Result<Exit, Failure>>,
+) -> Result<Exit, Failure> {
     let mut interrupts = Interrupts::catch()?;
-    let work = pin!(work);
     tokio::select! { biased;
         () = interrupts.any() => Err(anyhow::anyhow!("interrupted").into()),
         done = work => done,

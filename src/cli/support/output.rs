@@ -34,11 +34,17 @@ impl Display for Table {
 
 /// Prints one result: the document, or what `people` makes of it.
 pub fn result<T: Serialize>(format: Format, value: &T, people: impl FnOnce(&T) -> String) {
-    say(match format {
-        Format::Table => people(value).trim_end().to_string(),
-        Format::Json => to_json(value, true),
-        Format::Jsonl => to_json(value, false),
-    });
+    let text = if format == Format::Table { people(value) } else { to_json(value, false) };
+    print_result(format, &text);
+}
+
+/// The part of [`result`] that is not compiled once for each caller.
+fn print_result(format: Format, text: &str) {
+    match format {
+        Format::Table => say(text.trim_end()),
+        Format::Json => say(indent(text)),
+        Format::Jsonl => say(text),
+    }
 }
 
 /// What is to be said of a channel beside its name, wherever people see what waits in it.
@@ -74,11 +80,44 @@ pub fn say(line: impl Display) {
 
 /// The JSON text of a value of ours; such values always serialize.
 pub fn to_json<T: Serialize>(value: &T, pretty: bool) -> String {
-    let text =
-        if pretty { serde_json::to_string_pretty(value) } else { serde_json::to_string(value) };
-    text.unwrap_or_else(|error| {
-        format!("{{\"error\":{{\"code\":\"encoding\",\"message\":{:?}}}}}", error.to_string())
-    })
+    finish_json(serde_json::to_string(value), pretty)
+}
+
+fn finish_json(compact: serde_json::Result<String>, pretty: bool) -> String {
+    match compact {
+        Ok(text) if pretty => indent(&text),
+        Ok(text) => text,
+        Err(error) => {
+            format!("{{\"error\":{{\"code\":\"encoding\",\"message\":{:?}}}}}", error.to_string())
+        }
+    }
+}
+
+/// Lays out compact JSON as `serde_json::to_string_pretty` would. Calling that function instead
+/// would compile the serializer of every report type a second time.
+fn indent(compact: &str) -> String {
+    let mut text = String::with_capacity(2 * compact.len());
+    let (mut depth, mut in_string, mut escaped) = (0_usize, false, false);
+    // The last character outside a string.
+    let mut previous = ' ';
+    for c in compact.chars() {
+        if in_string {
+            (in_string, escaped) = (escaped || c != '"', !escaped && c == '\\');
+        } else {
+            let (opened, closes) = (matches!(previous, '{' | '['), matches!(c, '}' | ']'));
+            depth = (depth + usize::from(opened)).saturating_sub(usize::from(closes));
+            // An empty object or array stays on its line.
+            if opened != closes || previous == ',' {
+                text.push('\n');
+                text.push_str(&"  ".repeat(depth));
+            } else if previous == ':' {
+                text.push(' ');
+            }
+            (in_string, previous) = (c == '"', c);
+        }
+        text.push(c);
+    }
+    text
 }
 
 /// A byte count for people: `17 B`, `4.2 KiB`, `1.3 GiB`.
@@ -116,6 +155,15 @@ mod tests {
         let text = table.to_string();
         let rows: Vec<&str> = text.lines().map(str::trim).collect();
         assert_eq!(rows, ["TYPE", r"\u{1b}[31mKöln\n\u{9b}\u{202e}"]);
+    }
+
+    #[test]
+    fn indented_json_equals_that_of_serde_json() {
+        let value = serde_json::json!({
+            "empty": [{}, [], [[]], ""], "nested": {"a": [1, -2.5, null, {"b": true}]},
+            "a \"key\": {": ["[,:]", "\\", "\\\"}", "Köln\n"],
+        });
+        assert_eq!(to_json(&value, true), serde_json::to_string_pretty(&value).unwrap());
     }
 
     #[test]
