@@ -11,7 +11,7 @@ mod receive;
 
 use std::path::PathBuf;
 
-use clap::{Args, Parser, Subcommand, ValueEnum};
+use clap::{Args, Parser, Subcommand};
 
 pub use self::bench::{
     Bench, BenchBacklog, BenchCatchUp, BenchChannels, BenchConsume, BenchFailover, BenchFanout,
@@ -23,7 +23,9 @@ pub use self::dead::{Dead, Letters};
 pub use self::offline::{Backup, Log, LogDump, Recover, Restore, Snapshot, SnapshotDump};
 pub use self::publish::*;
 pub use self::receive::*;
-use super::support::values::{property_value, seconds, server};
+pub use super::support::options::Common;
+pub use super::support::output::Format;
+use super::support::values::{property_value, seconds};
 use crate::node::ByteSize;
 use crate::types::parse::millis;
 use crate::types::{Name, QosChange};
@@ -47,53 +49,6 @@ pub struct Cli {
     pub common: Common,
     #[command(subcommand)]
     pub command: Command,
-}
-
-/// The heading of [`Common`] in every help text. Each option sets it, because `next_help_heading`
-/// on a flattened struct would also apply to whatever is declared after the struct.
-const GLOBAL: &str = "Global options";
-
-/// Options that every command takes.
-#[derive(Debug, Clone, Args)]
-pub struct Common {
-    /// Nodes to talk to; any member will do, more give failover at the start
-    /// [default: 127.0.0.1:7400].
-    #[arg(
-        long,
-        global = true, help_heading = GLOBAL,
-        env = "AQUEDUCT_SERVERS",
-        value_delimiter = ',',
-        value_name = "HOST[:PORT]",
-        value_parser = server
-    )]
-    pub servers: Vec<String>,
-
-    /// File with the client token of the cluster.
-    #[arg(long, global = true, help_heading = GLOBAL, env = "AQUEDUCT_TOKEN_FILE", value_name = "FILE")]
-    pub token_file: Option<PathBuf>,
-
-    /// How results are printed; logs always go to stderr.
-    #[arg(long, short, global = true, help_heading = GLOBAL, value_enum, ignore_case = true, default_value_t = Format::Table)]
-    pub output: Format,
-
-    /// How long to keep trying to reach a node or a leader: seconds, 500ms, 2m, or forever.
-    #[arg(long, global = true, help_heading = GLOBAL, default_value_t = 15.0, value_name = "DURATION", value_parser = seconds)]
-    pub timeout: f64,
-
-    /// What to log to stderr, for example `info` or `aqueduct=debug`.
-    #[arg(long, global = true, help_heading = GLOBAL, env = "AQUEDUCT_LOG", value_name = "FILTER")]
-    pub log: Option<String>,
-}
-
-/// How results are printed.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
-pub enum Format {
-    /// For people.
-    Table,
-    /// JSON, indented; commands that stream print a document a line.
-    Json,
-    /// JSON, a document a line.
-    Jsonl,
 }
 
 #[derive(Debug, Subcommand)]

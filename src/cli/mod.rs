@@ -21,24 +21,10 @@ use futures::FutureExt;
 use tokio::runtime::Runtime;
 
 use self::args::{Cli, Command, Common, Format};
-use self::commands::admins;
-use self::commands::backup;
-use self::commands::bridge;
-use self::commands::channel;
-use self::commands::cluster;
-use self::commands::clusters;
-use self::commands::dead;
-use self::commands::dump;
-use self::commands::node;
-use self::commands::proxies;
-use self::commands::publish;
-use self::commands::qos;
-use self::commands::receive;
-use self::commands::recover;
-use self::commands::scheduler;
-use self::commands::serve;
-use self::commands::status;
-use self::support::connect::admin as connect_admin;
+use self::commands::{
+    admins, backup, bridge, channel, cluster, clusters, dead, dump, node, proxies, publish, qos,
+    receive, recover, scheduler, serve, status,
+};
 use self::support::exit::{Exit, Failure};
 use self::support::interrupt::unless_interrupted;
 

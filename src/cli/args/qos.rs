@@ -2,8 +2,7 @@
 
 use clap::{Args, Subcommand};
 
-use crate::cli::support::connect::start;
-use crate::cli::support::values::{property_change, property_value, property_words};
+use crate::cli::support::values::{property_change, property_value, property_words, start};
 use crate::types::parse::millis;
 use crate::types::{Name, QosChange, Side, Start, TypePattern};
 use crate::wire::admin::Target;

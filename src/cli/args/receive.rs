@@ -3,8 +3,7 @@
 use clap::builder::{ArgPredicate, NonEmptyStringValueParser};
 use clap::{Args, ValueEnum};
 
-use crate::cli::support::connect::start;
-use crate::cli::support::values::{property_value, seconds};
+use crate::cli::support::values::{property_value, seconds, start};
 use crate::types::{Name, QosChange, Start, TypePattern};
 
 #[derive(Debug, Args)]

@@ -7,15 +7,12 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use serde::Serialize;
-
-use super::super::args::{BenchBacklog, BenchTarget, Common};
 use super::consume::fill;
-use super::failover::whole;
+use super::details::{Backlog, RECLAIMED_BYTES};
 use super::figures::Figures;
-use super::{BenchCluster, event, progress};
+use super::harness::{BenchCluster, event, progress, whole};
+use crate::cli::args::{BenchBacklog, BenchTarget, Common};
 use crate::cli::support::exit::Failure;
-use crate::cli::support::output;
 use crate::client::{SubscribeOptions, Subscriber};
 use crate::storage::BALLAST;
 use crate::types::{Name, Property, Qos, Start, limits};
@@ -26,31 +23,10 @@ const NODES: u64 = 3;
 const PARTS: u64 = 10;
 /// A consumer that gets nothing for so long will get nothing more.
 const STALLED: Duration = Duration::from_secs(30);
-/// The disk counts as free again when each node uses less than this …
-const RECLAIMED_BYTES: u64 = 200_000_000;
 /// … and has so long to get there.
 const RECLAIMED_WITHIN: Duration = Duration::from_secs(120);
 /// The lease of what the consumer holds on to, in milliseconds: longer than the run.
 const HELD_MS: i64 = 86_400_000;
-
-/// What is reported beside the common figures.
-#[derive(Debug, Default, Serialize)]
-pub struct Backlog {
-    /// Events per second published while each tenth of the backlog was built.
-    publish_rates: Vec<f64>,
-    /// From the start of a killed leader's process until it served again, and until it had caught
-    /// up.
-    ready_ms: u64,
-    caught_up_ms: u64,
-    drain_rate: f64,
-    /// Events that the consumer has not settled, on purpose.
-    left_over: u64,
-    /// Used by the data directories, by node: with the whole backlog, and in the end.
-    disk_full_bytes: BTreeMap<u64, u64>,
-    disk_left_bytes: BTreeMap<u64, u64>,
-    /// From the last settlement until every node used less than 200 MB; absent if it never did.
-    reclaim_s: Option<f64>,
-}
 
 /// Builds up a backlog and drains it, on a cluster of its own.
 pub async fn run(common: &Common, flags: &BenchBacklog) -> Result<Figures, Failure> {
@@ -212,36 +188,4 @@ fn used_below(dir: &Path) -> io::Result<u64> {
         }
     }
     Ok(total)
-}
-
-impl Backlog {
-    /// For people.
-    pub fn lines(&self) -> Vec<String> {
-        let rates: Vec<_> = self.publish_rates.iter().map(|r| output::count(*r as u64)).collect();
-        let sizes = |sizes: &BTreeMap<u64, u64>| {
-            sizes.values().map(|b| output::bytes(*b)).collect::<Vec<_>>().join(", ")
-        };
-        let reclaimed = match self.reclaim_s {
-            Some(seconds) => format!("after {seconds:.1} s"),
-            None => "never".into(),
-        };
-        vec![
-            format!("publish   {} events/s, tenth by tenth", rates.join(", ")),
-            format!(
-                "restart   of the killed leader: ready after {} ms, caught up after {} ms",
-                self.ready_ms, self.caught_up_ms
-            ),
-            format!(
-                "drain     {} events/s; {} left over",
-                output::count(self.drain_rate as u64),
-                output::count(self.left_over)
-            ),
-            format!(
-                "on disk   {} with the backlog; {} in the end, below {} {reclaimed}",
-                sizes(&self.disk_full_bytes),
-                sizes(&self.disk_left_bytes),
-                output::bytes(RECLAIMED_BYTES)
-            ),
-        ]
-    }
 }

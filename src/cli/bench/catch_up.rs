@@ -7,17 +7,15 @@ use std::time::{Duration, Instant};
 
 use hdrhistogram::Histogram;
 use parking_lot::Mutex;
-use serde::Serialize;
 
-use super::super::args::{BenchCatchUp, BenchTarget, Common};
 use super::consume::fill;
-use super::failover::whole;
+use super::details::CatchUp;
 use super::figures::{Figures, histogram, note};
+use super::harness::{BenchCluster, event, progress, whole};
 use super::publish::open;
-use super::{BenchCluster, event, progress};
+use crate::cli::args::{BenchCatchUp, BenchTarget, Common};
 use crate::cli::support::connect;
 use crate::cli::support::exit::Failure;
-use crate::cli::support::output;
 use crate::client::{AdminClient, PublishOutcome, Publisher, SubscribeOptions};
 use crate::types::{EventBytes, Name, Start, limits};
 use crate::wire::admin::{ClusterStatus, NodeReport};
@@ -33,27 +31,6 @@ const LOOK_EVERY: Duration = Duration::from_millis(50);
 const SETTLED_FOR: Duration = Duration::from_secs(6);
 /// … counts as such after this.
 const SETTLED_WITHIN: Duration = Duration::from_secs(30);
-
-/// What is reported beside the common figures, whose latencies are those during the catch-up.
-#[derive(Debug, Default, Serialize)]
-pub struct CatchUp {
-    /// Events pending, most of which the node that comes back does not have.
-    pending: u64,
-    /// Events per second published meanwhile.
-    publish_rate: u64,
-    /// From the start of the node's process until it had installed a snapshot, and until it had
-    /// caught up.
-    snapshot_s: f64,
-    caught_up_s: f64,
-    snapshots: u64,
-    sent_bytes: u64,
-    before_p50_ms: f64,
-    before_p99_ms: f64,
-    after_p50_ms: f64,
-    after_p99_ms: f64,
-    /// p99 during the catch-up over p99 before.
-    p99_ratio: f64,
-}
 
 /// Measures a catch-up on a cluster of its own.
 pub async fn run(common: &Common, flags: &BenchCatchUp) -> Result<Figures, Failure> {
@@ -246,30 +223,5 @@ async fn answers(lane: &Publisher, seen: &Mutex<Seen>) {
                 }
             }
         }
-    }
-}
-
-impl CatchUp {
-    /// For people.
-    pub fn lines(&self) -> Vec<String> {
-        vec![
-            format!(
-                "catch-up  snapshot after {:.2} s, caught up after {:.2} s; {} sent in {} snapshot(s)",
-                self.snapshot_s,
-                self.caught_up_s,
-                output::bytes(self.sent_bytes),
-                self.snapshots
-            ),
-            format!(
-                "publish   {} events/s: p50/p99 {:.2}/{:.2} ms before, {:.2}/{:.2} ms after; p99 \
-                 during it is {:.2} times that before",
-                output::count(self.publish_rate),
-                self.before_p50_ms,
-                self.before_p99_ms,
-                self.after_p50_ms,
-                self.after_p99_ms,
-                self.p99_ratio
-            ),
-        ]
     }
 }

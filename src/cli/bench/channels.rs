@@ -3,29 +3,19 @@
 use std::time::{Duration, Instant};
 
 use futures::stream::{self, StreamExt, TryStreamExt};
-use serde::Serialize;
 
-use super::super::args::{BenchChannels, Common};
+use super::details::Idle;
 use super::figures::{Figures, histogram, note};
-use super::{BenchCluster, progress};
+use super::harness::{BenchCluster, progress};
+use crate::cli::args::{BenchChannels, Common};
 use crate::cli::support::connect;
 use crate::cli::support::exit::Failure;
-use crate::cli::support::output;
 use crate::client::AdminClient;
 use crate::types::Name;
 
 /// Idle processor time is measured for so long, after a pause in which the creation settles.
 const IDLE: Duration = Duration::from_secs(5);
 const SETTLE: Duration = Duration::from_secs(2);
-
-/// What is reported beside the common figures.
-#[derive(Debug, Default, Serialize)]
-pub struct Idle {
-    /// Resident memory that a channel added, in bytes, on the node where it was most.
-    channel_bytes: u64,
-    /// Processor time of the busiest node while nothing happened, in percent of one processor.
-    idle_cpu_pct: f64,
-}
 
 /// Creates channels, as many requests at once as asked for, and looks at the nodes afterwards.
 pub async fn run(common: &Common, flags: &BenchChannels) -> Result<Figures, Failure> {
@@ -94,14 +84,4 @@ async fn idle_cpu(bed: &BenchCluster) -> f64 {
     tokio::time::sleep(IDLE).await;
     let busiest = meter.stop().cpu_by_node.into_values().max().unwrap_or_default();
     busiest.as_secs_f64() * 100.0 / started.elapsed().as_secs_f64()
-}
-
-impl Idle {
-    /// For people.
-    pub fn lines(&self) -> Vec<String> {
-        vec![
-            format!("memory    {} for each channel and node", output::bytes(self.channel_bytes)),
-            format!("idle      {:.1} % of a processor, the busiest node", self.idle_cpu_pct),
-        ]
-    }
 }

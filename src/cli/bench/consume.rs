@@ -5,10 +5,10 @@ use std::time::{Duration, Instant};
 
 use indicatif::ProgressBar;
 
-use super::super::args::{BenchConsume, BenchMode, BenchOrder, BenchTarget, Common};
 use super::figures::Figures;
+use super::harness::{BenchCluster, consumer, mixed, progress};
 use super::publish::open;
-use super::{BenchCluster, consumer, mixed, progress};
+use crate::cli::args::{BenchConsume, BenchMode, BenchOrder, BenchTarget, Common};
 use crate::cli::support::exit::Failure;
 use crate::cli::support::{connect, values};
 use crate::client::{Client, Settler, SubscribeOptions, Subscriber};

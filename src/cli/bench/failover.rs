@@ -5,22 +5,19 @@ use std::time::{Duration, Instant};
 
 use rustix::process::Signal;
 
-use super::super::args::{BenchFailover, BenchTarget, Common, LossBy};
-use super::super::local::LocalNode;
 use super::figures::{Figures, histogram, note};
+use super::harness::{BenchCluster, event, progress, whole};
 use super::publish::Load;
 use super::waiting::Waiting;
-use super::{BenchCluster, event, progress};
+use crate::cli::args::{BenchFailover, BenchTarget, Common, LossBy};
+use crate::cli::local::LocalNode;
 use crate::cli::support::connect;
 use crate::cli::support::exit::Failure;
 use crate::client::{LaneChoice, Publisher};
 use crate::types::EventBytes;
-use crate::wire::admin::Role;
 
 /// Nodes if nothing is said.
 const NODES: u64 = 3;
-/// How long the cluster may take to be whole again between runs.
-const WHOLE_WITHIN: Duration = Duration::from_secs(60);
 
 /// Measures failover on a cluster of its own: a stranger's leader is not ours to kill.
 pub async fn run(common: &Common, flags: &BenchFailover) -> Result<Figures, Failure> {
@@ -141,26 +138,6 @@ async fn bring_back(bed: &mut BenchCluster, node: u64, by: LossBy) -> Result<(),
 fn node(bed: &mut BenchCluster, id: u64) -> Result<&mut LocalNode, Failure> {
     let node = bed.cluster.as_mut().and_then(|cluster| cluster.node(id));
     Ok(node.ok_or_else(|| anyhow::anyhow!("node {id} leads, but is not of this cluster"))?)
-}
-
-/// Waits until all nodes vote and one leads; returns which.
-pub async fn whole(bed: &BenchCluster, nodes: usize) -> Result<u64, Failure> {
-    let deadline = Instant::now() + WHOLE_WITHIN;
-    while Instant::now() < deadline {
-        if let Ok(admin) = connect::admin(&bed.common)
-            && let Ok(answer) = admin.status(false).await
-        {
-            let status = answer.value;
-            let well = |role| matches!(role, Role::Leader | Role::Follower);
-            let voting =
-                status.nodes.iter().filter(|n| well(n.role) && n.state == "healthy").count();
-            if let (true, Some(leader)) = (voting == nodes, status.leader) {
-                return Ok(leader.0);
-            }
-        }
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
-    Err(anyhow::anyhow!("the cluster was not whole again within {WHOLE_WITHIN:?}").into())
 }
 
 /// A few publishes, so that the connection is in use when the leader dies.

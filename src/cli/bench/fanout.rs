@@ -2,10 +2,10 @@
 
 use std::time::Instant;
 
-use super::super::args::{BenchFanout, Common};
 use super::consume::{fill, push, until_confirmed};
 use super::figures::Figures;
-use super::{BenchCluster, consumer, progress};
+use super::harness::{BenchCluster, consumer, progress};
+use crate::cli::args::{BenchFanout, Common};
 use crate::cli::support::exit::Failure;
 use crate::types::Qos;
 

@@ -6,9 +6,7 @@ use std::time::Duration;
 use hdrhistogram::Histogram;
 use serde::Serialize;
 
-use super::backlog::Backlog;
-use super::catch_up::CatchUp;
-use super::channels::Idle;
+use super::details::{Backlog, CatchUp, Idle};
 use super::meter::Used;
 use crate::cli::support::output;
 

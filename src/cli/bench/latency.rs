@@ -5,10 +5,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
-use super::super::args::{BenchLatency, Common};
 use super::figures::{Figures, histogram, note};
+use super::harness::{BenchCluster, consumer, progress};
 use super::publish::open;
-use super::{BenchCluster, consumer, progress};
+use crate::cli::args::{BenchLatency, Common};
 use crate::cli::support::connect;
 use crate::cli::support::exit::Failure;
 use crate::client::{Publisher, Subscriber};

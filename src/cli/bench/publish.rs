@@ -8,9 +8,9 @@ use std::time::{Duration, Instant};
 use hdrhistogram::Histogram;
 use indicatif::ProgressBar;
 
-use super::super::args::{BenchPublish, BenchTarget, Common};
 use super::figures::{Figures, histogram, note};
-use super::{BenchCluster, LEFT_FOR_MS, event, progress};
+use super::harness::{BenchCluster, LEFT_FOR_MS, event, progress};
+use crate::cli::args::{BenchPublish, BenchTarget, Common};
 use crate::cli::support::connect;
 use crate::cli::support::exit::Failure;
 use crate::client::{

@@ -5,9 +5,9 @@ use std::time::{Duration, Instant};
 
 use futures::future::try_join_all;
 
-use super::super::args::{BenchFailover, BenchOrder, BenchTarget};
-use super::BenchCluster;
 use super::consume::fill_with;
+use super::harness::BenchCluster;
+use crate::cli::args::{BenchFailover, BenchOrder, BenchTarget};
 use crate::cli::support::exit::Failure;
 use crate::cli::support::values;
 use crate::client::{Client, SubscribeOptions, Subscriber};

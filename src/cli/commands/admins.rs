@@ -5,9 +5,8 @@ use serde::Serialize;
 use super::proxies::lane_name;
 use super::qos::{brief, values};
 use crate::cli::args::{Admin, AdminName, AdminTypes, Common};
-use crate::cli::connect_admin;
 use crate::cli::support::exit::{Exit, Failure};
-use crate::cli::support::{output, values};
+use crate::cli::support::{connect, output, values};
 use crate::types::{Code, Level, Rejection, Side};
 use crate::wire::admin::{
     AdminList, AdminReport, Answer, LaneReport, PropertyReport, ProxyReport, Subscribed, Target,
@@ -21,7 +20,7 @@ pub async fn run(common: &Common, command: &Admin) -> Result<Exit, Failure> {
             values::check(side.admin_level(), &flags.qos)?;
             let AdminName { channel, name, .. } = &flags.of;
             let types = flags.types.iter().cloned().collect();
-            let asker = connect_admin(common)?;
+            let asker = connect::admin(common)?;
             let answer = asker.create_admin(channel, side, name, &flags.qos, &types).await?;
             output::result(common.output, &answer, |a| {
                 let (what, set) = (level(side), brief(&a.value.admin.qos));
@@ -29,13 +28,13 @@ pub async fn run(common: &Common, command: &Admin) -> Result<Exit, Failure> {
             });
         }
         Admin::Ls { channel } => {
-            let answer = connect_admin(common)?.admins(channel).await?;
+            let answer = connect::admin(common)?.admins(channel).await?;
             output::result(common.output, &answer, list);
         }
         Admin::Show(of) => show(common, of).await?,
         Admin::Rm(of) => {
             let AdminName { channel, name, .. } = of;
-            let answer = connect_admin(common)?.remove_admin(channel, of.side(), name).await?;
+            let answer = connect::admin(common)?.remove_admin(channel, of.side(), name).await?;
             output::result(common.output, &answer, |a| {
                 let (what, members) = (level(of.side()), members(of.side()));
                 let count = a.value.admin.proxies;
@@ -43,11 +42,11 @@ pub async fn run(common: &Common, command: &Admin) -> Result<Exit, Failure> {
             });
         }
         Admin::Subscribe(AdminTypes { of, patterns }) => {
-            let answer = connect_admin(common)?.subscribe(&target(of), patterns, &[]).await?;
+            let answer = connect::admin(common)?.subscribe(&target(of), patterns, &[]).await?;
             output::result(common.output, &answer, subscribed);
         }
         Admin::Unsubscribe(AdminTypes { of, patterns }) => {
-            let answer = connect_admin(common)?.subscribe(&target(of), &[], patterns).await?;
+            let answer = connect::admin(common)?.subscribe(&target(of), &[], patterns).await?;
             output::result(common.output, &answer, subscribed);
         }
         Admin::Suspend(of) => suspend(common, of, true).await?,
@@ -72,7 +71,7 @@ fn members(side: Side) -> &'static str {
 }
 
 async fn suspend(common: &Common, of: &AdminName, suspended: bool) -> Result<(), Failure> {
-    let answer = connect_admin(common)?.suspend(&target(of), suspended).await?;
+    let answer = connect::admin(common)?.suspend(&target(of), suspended).await?;
     let (what, name) = (level(of.side()), &of.name);
     output::result(common.output, &answer, |_| match (suspended, of.side()) {
         (true, Side::Consumer) => format!("suspended {what} {name}: its proxies deliver nothing"),
@@ -129,7 +128,7 @@ struct Shown {
 }
 
 async fn show(common: &Common, of: &AdminName) -> Result<(), Failure> {
-    let asker = connect_admin(common)?;
+    let asker = connect::admin(common)?;
     let properties = asker.qos(&target(of)).await?.value.properties;
     let answer = asker.channel(&of.channel).await?;
     let channel = &answer.value;

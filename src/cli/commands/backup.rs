@@ -9,9 +9,8 @@ use indicatif::{ProgressBar, ProgressStyle};
 use serde_json::json;
 
 use crate::cli::args::{Backup, Common, Restore};
-use crate::cli::connect_admin;
 use crate::cli::support::exit::{Exit, Failure};
-use crate::cli::support::output;
+use crate::cli::support::{connect, output};
 use crate::client::AdminClient;
 use crate::consensus::offline::{self, BackupHead, BackupWriter, Restored};
 use crate::storage::FileInfo;
@@ -29,7 +28,7 @@ pub async fn backup(common: &Common, flags: &Backup) -> Result<Exit, Failure> {
         let message = format!("there is no directory {}", flags.file.display());
         return Err(Failure::usage(message).hint("create it, or name a file"));
     }
-    let admin = connect_admin(common)?;
+    let admin = connect::admin(common)?;
     let begun = admin.backup_begin().await?;
     let id = begun.value.backup;
     let saved = save(&admin, id, &flags.file).await;

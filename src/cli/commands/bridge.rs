@@ -5,9 +5,8 @@ use std::path::Path;
 use serde::Serialize;
 
 use crate::cli::args::{Bridge, BridgeAdd, Common};
-use crate::cli::connect_admin;
 use crate::cli::support::exit::{Exit, Failure};
-use crate::cli::support::{output, values};
+use crate::cli::support::{connect, output, values};
 use crate::types::{
     BridgeSpec, Code, Direction, Leg, Level, Name, Property, Rejection, TypePattern,
 };
@@ -15,7 +14,7 @@ use crate::wire::admin::{Answer, BridgeChange, BridgeReport};
 
 /// Runs a `bridge` command.
 pub async fn run(common: &Common, command: &Bridge) -> Result<Exit, Failure> {
-    let admin = connect_admin(common)?;
+    let admin = connect::admin(common)?;
     let change = async |name: &Name, change| -> Result<(), Failure> {
         let answer = admin.change_bridge(name, change).await?;
         output::result(common.output, &answer, |a| format!("bridge {name}: {}", a.value.state));

@@ -6,15 +6,14 @@ use std::time::Duration;
 use super::admins;
 use super::qos::brief;
 use crate::cli::args::{Channel, ChannelCreate, Common};
-use crate::cli::connect_admin;
 use crate::cli::support::exit::{Exit, Failure};
-use crate::cli::support::{output, values};
+use crate::cli::support::{connect, output, values};
 use crate::types::{EventType, Level, Property, QosChange};
 use crate::wire::admin::{Answer, ChannelList, ChannelReport, OfferedType, OfferedTypes};
 
 /// Runs a `channel` command.
 pub async fn run(common: &Common, command: &Channel) -> Result<Exit, Failure> {
-    let admin = connect_admin(common)?;
+    let admin = connect::admin(common)?;
     match command {
         Channel::Create(flags) => {
             let changes = changes(flags);

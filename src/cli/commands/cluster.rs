@@ -3,9 +3,8 @@
 use serde::Serialize;
 
 use crate::cli::args::{ClusterAction, Common};
-use crate::cli::connect_admin;
 use crate::cli::support::exit::{Exit, Failure};
-use crate::cli::support::output;
+use crate::cli::support::{connect, output};
 use crate::client::AdminError;
 use crate::types::NodeId;
 use crate::wire::admin::{Answer, MemberEntry, Members, Transferred};
@@ -29,7 +28,7 @@ pub async fn run(common: &Common, action: &ClusterAction) -> Result<Exit, Failur
         ClusterAction::Init => founded(common, INIT).await?,
         ClusterAction::Join => founded(common, JOIN).await?,
         ClusterAction::Ls => {
-            let answer = connect_admin(common)?.cluster().await?;
+            let answer = connect::admin(common)?.cluster().await?;
             output::result(common.output, &answer, members);
         }
         ClusterAction::Leave => {
@@ -39,15 +38,15 @@ pub async fn run(common: &Common, action: &ClusterAction) -> Result<Exit, Failur
                 eprintln!("note: of these servers the first is to leave, {first}");
             }
             let first = Common { servers, ..common.clone() };
-            let answer = connect_admin(&first)?.leave().await?;
+            let answer = connect::admin(&first)?.leave().await?;
             output::result(common.output, &answer, members);
         }
         ClusterAction::Remove { id } => {
-            let answer = connect_admin(common)?.remove(NodeId(*id)).await?;
+            let answer = connect::admin(common)?.remove(NodeId(*id)).await?;
             output::result(common.output, &answer, members);
         }
         ClusterAction::Transfer { id } => {
-            let asker = connect_admin(common)?;
+            let asker = connect::admin(common)?;
             let answer = asker.transfer(id.map(NodeId)).await?;
             let leader = answer.value.leader;
             // It has taken place, whether or not they can be told.
@@ -70,7 +69,7 @@ struct Moved {
 /// Nodes found a cluster or join one when they start: who is in it by now, or how that is done.
 async fn founded(common: &Common, how: &str) -> Result<(), Failure> {
     let common = Common { timeout: common.timeout.min(FOUNDED_WITHIN_S), ..common.clone() };
-    match connect_admin(&common)?.cluster().await {
+    match connect::admin(&common)?.cluster().await {
         Ok(answer) => {
             output::result(common.output, &answer, |answer| {
                 format!("{how}\n\n{}", members(answer))

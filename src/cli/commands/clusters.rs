@@ -7,17 +7,16 @@ use std::os::fd::AsFd;
 use serde::Serialize;
 
 use crate::cli::args::{ClusterAdd, Clusters, Common, Format};
-use crate::cli::connect_admin;
 use crate::cli::support::exit::{Exit, Failure};
 use crate::cli::support::interrupt::Interrupts;
-use crate::cli::support::output;
+use crate::cli::support::{connect, output};
 use crate::client::{AdminClient, AdminError};
 use crate::types::{ChannelSet, MemberCluster, Name, TokenDigest};
 use crate::wire::admin::{Answer, ClusterEntry, ClusterList, ClusterReport};
 
 /// Runs a `clusters` command.
 pub async fn run(common: &Common, command: &Clusters) -> Result<Exit, Failure> {
-    let admin = connect_admin(common)?;
+    let admin = connect::admin(common)?;
     match command {
         Clusters::Ls => output::result(common.output, &admin.clusters().await?, table),
         Clusters::Add(flags) => return add(&admin, common.output, flags).await,

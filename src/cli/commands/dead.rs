@@ -8,9 +8,8 @@ use serde_json::{Value, json};
 
 use super::receive::{add_event, body_lines, rfc3339};
 use crate::cli::args::{Common, Dead, Letters};
-use crate::cli::connect_admin;
 use crate::cli::support::exit::{Exit, Failure};
-use crate::cli::support::output;
+use crate::cli::support::{connect, output};
 use crate::client::AdminClient;
 use crate::types::{EventBytes, Name, Seq, SeqRange, SeqRanges, limits};
 use crate::wire::admin::{
@@ -20,7 +19,7 @@ use crate::wire::admin::{
 
 /// Runs a `dead` command.
 pub async fn run(common: &Common, command: &Dead) -> Result<Exit, Failure> {
-    let admin = connect_admin(common)?;
+    let admin = connect::admin(common)?;
     match command {
         Dead::Ls { channel, limit, from } => {
             let answer = list(&admin, channel, *from, *limit).await?;

@@ -5,9 +5,8 @@ use serde::Serialize;
 use super::admins::subscribed;
 use super::qos::{brief, values};
 use crate::cli::args::{Common, Proxy, ProxyCreate, ProxyName, ProxyOrLane, ProxyTypes};
-use crate::cli::connect_admin;
 use crate::cli::support::exit::{Exit, Failure};
-use crate::cli::support::{output, values};
+use crate::cli::support::{connect, output, values};
 use crate::types::{Code, Level, Name, Property, QosChange, Rejection, Side, Subscription};
 use crate::wire::admin::{
     ChannelReport, LaneReport, PropertyReport, ProxyReport, ProxySpec, Target, qos_wish,
@@ -20,17 +19,17 @@ pub async fn run(common: &Common, command: &Proxy) -> Result<Exit, Failure> {
         Proxy::Ls { channel } => list(common, channel).await?,
         Proxy::Show(of) => show(common, of).await?,
         Proxy::Rm(ProxyName { channel, name }) => {
-            let answer = connect_admin(common)?.remove_proxy(channel, name).await?;
+            let answer = connect::admin(common)?.remove_proxy(channel, name).await?;
             output::result(common.output, &answer, |_| {
                 format!("removed proxy {name} of channel {channel}")
             });
         }
         Proxy::Subscribe(ProxyTypes { of, patterns }) => {
-            let answer = connect_admin(common)?.subscribe(&target(of), patterns, &[]).await?;
+            let answer = connect::admin(common)?.subscribe(&target(of), patterns, &[]).await?;
             output::result(common.output, &answer, subscribed);
         }
         Proxy::Unsubscribe(ProxyTypes { of, patterns }) => {
-            let answer = connect_admin(common)?.subscribe(&target(of), &[], patterns).await?;
+            let answer = connect::admin(common)?.subscribe(&target(of), &[], patterns).await?;
             output::result(common.output, &answer, subscribed);
         }
         Proxy::Suspend(of) => suspend(common, of, true).await?,
@@ -63,7 +62,7 @@ async fn create(common: &Common, flags: &ProxyCreate) -> Result<(), Failure> {
         qos: qos_wish(&changes),
         types: flags.types.iter().cloned().collect(),
     };
-    let answer = connect_admin(common)?.create_proxy(&flags.of.channel, &wish).await?;
+    let answer = connect::admin(common)?.create_proxy(&flags.of.channel, &wish).await?;
     output::result(common.output, &answer, |a| {
         let made = &a.value;
         let (name, channel, admin) = (&made.proxy.name, &made.channel, &made.proxy.admin);
@@ -85,7 +84,7 @@ async fn suspend(common: &Common, flags: &ProxyOrLane, suspended: bool) -> Resul
         true => Target::Lane { channel: channel.clone(), lane: name.clone() },
         false => target(&flags.of),
     };
-    let answer = connect_admin(common)?.suspend(&target, suspended).await?;
+    let answer = connect::admin(common)?.suspend(&target, suspended).await?;
     output::result(common.output, &answer, |_| match (suspended, flags.lane) {
         (true, false) => {
             format!("suspended proxy {name}: it delivers nothing, and keeps what comes")
@@ -144,7 +143,7 @@ enum LaneLine {
 const SHARED: &str = "shared: push, default QoS";
 
 async fn list(common: &Common, channel: &Name) -> Result<(), Failure> {
-    let report = connect_admin(common)?.channel(channel).await?.value;
+    let report = connect::admin(common)?.channel(channel).await?.value;
     let head = match report.best_effort {
         true => format!("channel {channel}{}\n\n", output::effort(true)),
         false => String::new(),
@@ -315,7 +314,7 @@ struct Shown {
 }
 
 async fn show(common: &Common, of: &ProxyName) -> Result<(), Failure> {
-    let asker = connect_admin(common)?;
+    let asker = connect::admin(common)?;
     let properties = asker.qos(&target(of)).await?.value.properties;
     let channel = asker.channel(&of.channel).await?.value;
     let Some(proxy) = channel.proxies.iter().find(|proxy| proxy.name == of.name).cloned() else {

@@ -3,9 +3,8 @@
 use serde::Serialize;
 
 use crate::cli::args::{Common, Qos};
-use crate::cli::connect_admin;
 use crate::cli::support::exit::{Exit, Failure};
-use crate::cli::support::{output, values};
+use crate::cli::support::{connect, output, values};
 use crate::types::{self, Domain, Level, Property, QosChange, Spec};
 use crate::wire::admin::{
     Answer, PropertyReport, PropertyValue, QosReport, QosSet, QosSpec, QosValidation, unit,
@@ -16,18 +15,18 @@ pub async fn run(common: &Common, command: &Qos) -> Result<Exit, Failure> {
     match command {
         Qos::Properties => output::result(common.output, &Properties::all(), properties),
         Qos::Get { target } => {
-            let answer = connect_admin(common)?.qos(&target.target()).await?;
+            let answer = connect::admin(common)?.qos(&target.target()).await?;
             output::result(common.output, &answer, |a| report(&a.value));
         }
         Qos::Set { target, changes } => {
             let target = target.target();
             values::check(target.level(), changes)?;
-            let answer = connect_admin(common)?.set_qos(&target, changes).await?;
+            let answer = connect::admin(common)?.set_qos(&target, changes).await?;
             output::result(common.output, &answer, |a| changed(a, changes));
         }
         Qos::Validate { target, wish } => {
             let wish: QosSpec = wish.iter().cloned().collect();
-            let answer = connect_admin(common)?.validate_qos(&target.target(), &wish).await?;
+            let answer = connect::admin(common)?.validate_qos(&target.target(), &wish).await?;
             output::result(common.output, &answer, |a| verdict(&a.value));
             return Ok(if answer.value.ok { Exit::Ok } else { Exit::CheckFailed });
         }

@@ -4,16 +4,15 @@ use serde::Serialize;
 
 use super::proxies::lane_name;
 use crate::cli::args::{Common, Scheduler};
-use crate::cli::connect_admin;
 use crate::cli::support::exit::{Exit, Failure};
-use crate::cli::support::output;
+use crate::cli::support::{connect, output};
 use crate::types::{Name, Property, Qos, Side};
 use crate::wire::admin::{ChannelReport, LaneReport, Turns};
 
 /// Runs a `scheduler` command.
 pub async fn run(common: &Common, command: &Scheduler) -> Result<Exit, Failure> {
     let Scheduler::Show { channel } = command;
-    let report = connect_admin(common)?.channel(channel).await?.value;
+    let report = connect::admin(common)?.channel(channel).await?.value;
     let people = people(&report);
     output::result(common.output, &shown(&report), |_| people);
     Ok(Exit::Ok)

@@ -3,9 +3,8 @@
 use super::bridge;
 use super::proxies::state;
 use crate::cli::args::{Common, Format, Status};
-use crate::cli::connect_admin;
 use crate::cli::support::exit::{Exit, Failure};
-use crate::cli::support::output;
+use crate::cli::support::{connect, output};
 use crate::wire::admin::{Answer, Audit, ClusterStatus};
 
 /// Time between two pictures of `--watch`.
@@ -14,7 +13,7 @@ const WATCH_EVERY: std::time::Duration = std::time::Duration::from_secs(1);
 /// Shows nodes, channels and their ledgers, once or again and again.
 pub async fn status(common: &Common, flags: &Status) -> Result<Exit, Failure> {
     loop {
-        let answer = connect_admin(common)?.status(flags.stale).await?;
+        let answer = connect::admin(common)?.status(flags.stale).await?;
         if flags.watch && common.output == Format::Table {
             // Clear the screen and go to its top left corner.
             print!("\x1b[2J\x1b[H");
@@ -119,7 +118,7 @@ fn channels(status: &ClusterStatus) -> String {
 
 /// Compares the nodes at one place of the log; exits 1 if they differ.
 pub async fn audit(common: &Common) -> Result<Exit, Failure> {
-    let answer = connect_admin(common)?.audit().await?;
+    let answer = connect::admin(common)?.audit().await?;
     output::result(common.output, &answer, verdict);
     Ok(if answer.value.equal { Exit::Ok } else { Exit::CheckFailed })
 }

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use serde::Serialize;
 
-use super::super::args::Common;
+use crate::cli::args::Common;
 use crate::cli::support::connect;
 use crate::cli::support::exit::Failure;
 use crate::client::{Client, LaneChoice, SubscribeOptions};

@@ -8,10 +8,9 @@ use tokio::net::TcpStream;
 use tokio::sync::mpsc;
 
 use super::exit::Failure;
-use super::values::{self, moment};
-use crate::cli::args::{Common, ConsumerSettings};
+use super::options::Common;
+use super::values;
 use crate::client::{AdminClient, AdminOptions, Client, ConnectionEvent, Options};
-use crate::types::{Level, Property, Qos, Start};
 
 /// The server asked when nobody is named.
 const DEFAULT_SERVER: &str = "127.0.0.1:7400";
@@ -103,34 +102,4 @@ pub fn admin(common: &Common) -> Result<AdminClient, Failure> {
     let mut options = AdminOptions::new(servers(common));
     (options.token, options.patience) = (token(common)?, patience(common)?);
     Ok(AdminClient::new(options))
-}
-
-/// Where a consumer starts, from the words `new`, `all`, `seq:N` or `time:T`.
-pub fn start(text: &str) -> Result<Start, String> {
-    let wrong = || format!("'{text}' is not a start: use new, all, seq:N or time:T");
-    let (kind, value) = text.split_once(':').map_or((text, None), |(k, v)| (k, Some(v.trim())));
-    match (kind.trim().to_ascii_lowercase().as_str(), value) {
-        ("new", None) => Ok(Start::New),
-        ("all", None) => Ok(Start::All),
-        ("seq", Some(seq)) => seq.parse().map(Start::Seq).map_err(|_| wrong()),
-        ("time", Some(time)) => {
-            // Ten digits are today's dates in seconds, and the first months of 1970 in milliseconds.
-            if time.len() == 10 && time.bytes().all(|byte| byte.is_ascii_digit()) {
-                eprintln!("warning: time:{time} is in 1970; for Unix seconds write time:{time}000");
-            }
-            moment(time).map(Start::Time).map_err(|why| why.to_string())
-        }
-        _ => Err(wrong()),
-    }
-}
-
-/// What is to be set for a durable consumer: flags of their own are short for properties.
-pub fn qos(flags: &ConsumerSettings) -> Result<Qos, Failure> {
-    let wait = flags.ack_wait.map(|wait| seconds("--ack-wait", wait)).transpose()?;
-    let own = [
-        (Property::AckWait, wait.map(|wait| wait.as_micros().div_ceil(1000) as u64)),
-        (Property::MaxDeliveries, flags.max_deliveries.map(u64::from)),
-        (Property::MaxInFlight, flags.max_in_flight.map(u64::from)),
-    ];
-    values::qos(Level::Proxy, &values::with_flags(&flags.qos, own))
 }

@@ -5,8 +5,7 @@ use std::process::ExitCode;
 
 use serde_json::json;
 
-use super::output::escape;
-use crate::cli::args::Format;
+use super::output::{Format, escape};
 use crate::client::AdminError;
 use crate::types::{Code, QosError, Rejection};
 

@@ -3,6 +3,7 @@
 pub mod connect;
 pub mod exit;
 pub mod interrupt;
+pub mod options;
 pub mod output;
 pub mod parent;
 pub mod values;

@@ -4,10 +4,20 @@ use std::borrow::Cow;
 use std::fmt::Display;
 use std::io::Write;
 
+use clap::ValueEnum;
 use comfy_table::presets;
 use serde::Serialize;
 
-use crate::cli::args::Format;
+/// How results are printed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub enum Format {
+    /// For people.
+    Table,
+    /// JSON, indented; commands that stream print a document a line.
+    Json,
+    /// JSON, a document a line.
+    Jsonl,
+}
 
 /// A table with plain headings and no frame. Every cell is [escaped](escape).
 pub struct Table(comfy_table::Table);

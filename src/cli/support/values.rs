@@ -5,7 +5,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use super::exit::Failure;
 use super::output;
 use crate::types::parse::{self, ParseError};
-use crate::types::{Level, Property, Qos, QosChange, QosError, limits};
+use crate::types::{Level, Property, Qos, QosChange, QosError, Start, limits};
 
 /// The longest wait that a flag can ask for: ten years.
 pub const FOREVER_SECS: f64 = 315_360_000.0;
@@ -130,6 +130,25 @@ pub fn moment(text: &str) -> Result<u64, ParseError> {
         eprintln!("note: '{text}' has no time zone and is read as UTC; add one, as Z or +01:00");
     }
     Ok(moment.millis)
+}
+
+/// Where a consumer starts, from the words `new`, `all`, `seq:N` or `time:T`.
+pub fn start(text: &str) -> Result<Start, String> {
+    let wrong = || format!("'{text}' is not a start: use new, all, seq:N or time:T");
+    let (kind, value) = text.split_once(':').map_or((text, None), |(k, v)| (k, Some(v.trim())));
+    match (kind.trim().to_ascii_lowercase().as_str(), value) {
+        ("new", None) => Ok(Start::New),
+        ("all", None) => Ok(Start::All),
+        ("seq", Some(seq)) => seq.parse().map(Start::Seq).map_err(|_| wrong()),
+        ("time", Some(time)) => {
+            // Ten digits are today's dates in seconds, and the first months of 1970 in milliseconds.
+            if time.len() == 10 && time.bytes().all(|byte| byte.is_ascii_digit()) {
+                eprintln!("warning: time:{time} is in 1970; for Unix seconds write time:{time}000");
+            }
+            moment(time).map(Start::Time).map_err(|why| why.to_string())
+        }
+        _ => Err(wrong()),
+    }
 }
 
 /// A duration in seconds: a number of them, a duration with units, or `forever`. Anything longer

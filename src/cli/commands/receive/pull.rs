@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::handler::{Handler, Plan};
 use super::notes::{self, Newcomer, say_why_nothing};
-use super::source::Source;
+use super::source::{Source, consumer_qos};
 use crate::cli::args::{Common, Pull, PullAck, SubAck};
 use crate::cli::support::connect;
 use crate::cli::support::exit::{Exit, Failure};
@@ -18,7 +18,7 @@ pub async fn pull(common: &Common, flags: &Pull) -> Result<Exit, Failure> {
         name: Some(flags.name.clone()),
         from: flags.from.unwrap_or(Start::All),
         admin: flags.settings.admin.clone(),
-        qos: connect::qos(&flags.settings)?,
+        qos: consumer_qos(&flags.settings)?,
         types: flags.types.iter().cloned().collect(),
         ..SubscribeOptions::default()
     };

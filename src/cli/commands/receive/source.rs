@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use super::settle::unconfirmed;
-use crate::cli::args::Common;
-use crate::cli::support::connect;
+use crate::cli::args::{Common, ConsumerSettings};
 use crate::cli::support::exit::Failure;
 use crate::cli::support::interrupt::Shutdown;
+use crate::cli::support::{connect, values};
 use crate::client::{Delivery, Puller, Settler, Subscriber};
-use crate::types::{Code, Rejection, Seq, SeqRange};
+use crate::types::{Code, Level, Property, Qos, Rejection, Seq, SeqRange};
 
 /// How long a goodbye may take. A cluster that is away sees the end of the connection instead.
 pub const GOODBYE_MAX: Duration = Duration::from_secs(2);
@@ -77,4 +77,15 @@ impl Source {
         flushed.ok_or_else(unconfirmed)??;
         Ok(())
     }
+}
+
+/// What is to be set for a durable consumer: flags of their own are short for properties.
+pub fn consumer_qos(flags: &ConsumerSettings) -> Result<Qos, Failure> {
+    let wait = flags.ack_wait.map(|wait| connect::seconds("--ack-wait", wait)).transpose()?;
+    let own = [
+        (Property::AckWait, wait.map(|wait| wait.as_micros().div_ceil(1000) as u64)),
+        (Property::MaxDeliveries, flags.max_deliveries.map(u64::from)),
+        (Property::MaxInFlight, flags.max_in_flight.map(u64::from)),
+    ];
+    values::qos(Level::Proxy, &values::with_flags(&flags.qos, own))
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::handler::{Handler, Plan};
 use super::notes::{self, Newcomer};
-use super::source::{GOODBYE_MAX, Source};
+use super::source::{GOODBYE_MAX, Source, consumer_qos};
 use crate::cli::args::{Common, SubAck, Subscribe};
 use crate::cli::support::connect;
 use crate::cli::support::exit::{Exit, Failure};
@@ -24,7 +24,7 @@ pub async fn subscribe(common: &Common, flags: &Subscribe) -> Result<Exit, Failu
         name: flags.name.clone(),
         from: flags.from.unwrap_or(Start::New),
         admin: flags.settings.admin.clone(),
-        qos: connect::qos(&flags.settings)?,
+        qos: consumer_qos(&flags.settings)?,
         types: flags.types.iter().cloned().collect(),
         ..SubscribeOptions::default()
     };

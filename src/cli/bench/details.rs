@@ -1,0 +1,126 @@
+//! Figures that only one benchmark reports. Their JSON is flattened into the common figures.
+
+use std::collections::BTreeMap;
+
+use serde::Serialize;
+
+use crate::cli::support::output;
+
+/// The disk counts as free again when each node uses less than this …
+pub const RECLAIMED_BYTES: u64 = 200_000_000;
+
+/// What is reported beside the common figures.
+#[derive(Debug, Default, Serialize)]
+pub struct Backlog {
+    /// Events per second published while each tenth of the backlog was built.
+    pub publish_rates: Vec<f64>,
+    /// From the start of a killed leader's process until it served again, and until it had caught
+    /// up.
+    pub ready_ms: u64,
+    pub caught_up_ms: u64,
+    pub drain_rate: f64,
+    /// Events that the consumer has not settled, on purpose.
+    pub left_over: u64,
+    /// Used by the data directories, by node: with the whole backlog, and in the end.
+    pub disk_full_bytes: BTreeMap<u64, u64>,
+    pub disk_left_bytes: BTreeMap<u64, u64>,
+    /// From the last settlement until every node used less than 200 MB; absent if it never did.
+    pub reclaim_s: Option<f64>,
+}
+
+impl Backlog {
+    /// For people.
+    pub fn lines(&self) -> Vec<String> {
+        let rates: Vec<_> = self.publish_rates.iter().map(|r| output::count(*r as u64)).collect();
+        let sizes = |sizes: &BTreeMap<u64, u64>| {
+            sizes.values().map(|b| output::bytes(*b)).collect::<Vec<_>>().join(", ")
+        };
+        let reclaimed = match self.reclaim_s {
+            Some(seconds) => format!("after {seconds:.1} s"),
+            None => "never".into(),
+        };
+        vec![
+            format!("publish   {} events/s, tenth by tenth", rates.join(", ")),
+            format!(
+                "restart   of the killed leader: ready after {} ms, caught up after {} ms",
+                self.ready_ms, self.caught_up_ms
+            ),
+            format!(
+                "drain     {} events/s; {} left over",
+                output::count(self.drain_rate as u64),
+                output::count(self.left_over)
+            ),
+            format!(
+                "on disk   {} with the backlog; {} in the end, below {} {reclaimed}",
+                sizes(&self.disk_full_bytes),
+                sizes(&self.disk_left_bytes),
+                output::bytes(RECLAIMED_BYTES)
+            ),
+        ]
+    }
+}
+
+/// What is reported beside the common figures, whose latencies are those during the catch-up.
+#[derive(Debug, Default, Serialize)]
+pub struct CatchUp {
+    /// Events pending, most of which the node that comes back does not have.
+    pub pending: u64,
+    /// Events per second published meanwhile.
+    pub publish_rate: u64,
+    /// From the start of the node's process until it had installed a snapshot, and until it had
+    /// caught up.
+    pub snapshot_s: f64,
+    pub caught_up_s: f64,
+    pub snapshots: u64,
+    pub sent_bytes: u64,
+    pub before_p50_ms: f64,
+    pub before_p99_ms: f64,
+    pub after_p50_ms: f64,
+    pub after_p99_ms: f64,
+    /// p99 during the catch-up over p99 before.
+    pub p99_ratio: f64,
+}
+
+impl CatchUp {
+    /// For people.
+    pub fn lines(&self) -> Vec<String> {
+        vec![
+            format!(
+                "catch-up  snapshot after {:.2} s, caught up after {:.2} s; {} sent in {} snapshot(s)",
+                self.snapshot_s,
+                self.caught_up_s,
+                output::bytes(self.sent_bytes),
+                self.snapshots
+            ),
+            format!(
+                "publish   {} events/s: p50/p99 {:.2}/{:.2} ms before, {:.2}/{:.2} ms after; p99 \
+                 during it is {:.2} times that before",
+                output::count(self.publish_rate),
+                self.before_p50_ms,
+                self.before_p99_ms,
+                self.after_p50_ms,
+                self.after_p99_ms,
+                self.p99_ratio
+            ),
+        ]
+    }
+}
+
+/// What is reported beside the common figures.
+#[derive(Debug, Default, Serialize)]
+pub struct Idle {
+    /// Resident memory that a channel added, in bytes, on the node where it was most.
+    pub channel_bytes: u64,
+    /// Processor time of the busiest node while nothing happened, in percent of one processor.
+    pub idle_cpu_pct: f64,
+}
+
+impl Idle {
+    /// For people.
+    pub fn lines(&self) -> Vec<String> {
+        vec![
+            format!("memory    {} for each channel and node", output::bytes(self.channel_bytes)),
+            format!("idle      {:.1} % of a processor, the busiest node", self.idle_cpu_pct),
+        ]
+    }
+}

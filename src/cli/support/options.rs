@@ -1,0 +1,44 @@
+//! The global options, which every command takes.
+
+use std::path::PathBuf;
+
+use clap::Args;
+
+use super::output::Format;
+use super::values::{seconds, server};
+
+/// The heading of [`Common`] in every help text. Each option sets it, because `next_help_heading`
+/// on a flattened struct would also apply to whatever is declared after the struct.
+const GLOBAL: &str = "Global options";
+
+/// Options that every command takes.
+#[derive(Debug, Clone, Args)]
+pub struct Common {
+    /// Nodes to talk to; any member will do, more give failover at the start
+    /// [default: 127.0.0.1:7400].
+    #[arg(
+        long,
+        global = true, help_heading = GLOBAL,
+        env = "AQUEDUCT_SERVERS",
+        value_delimiter = ',',
+        value_name = "HOST[:PORT]",
+        value_parser = server
+    )]
+    pub servers: Vec<String>,
+
+    /// File with the client token of the cluster.
+    #[arg(long, global = true, help_heading = GLOBAL, env = "AQUEDUCT_TOKEN_FILE", value_name = "FILE")]
+    pub token_file: Option<PathBuf>,
+
+    /// How results are printed; logs always go to stderr.
+    #[arg(long, short, global = true, help_heading = GLOBAL, value_enum, ignore_case = true, default_value_t = Format::Table)]
+    pub output: Format,
+
+    /// How long to keep trying to reach a node or a leader: seconds, 500ms, 2m, or forever.
+    #[arg(long, global = true, help_heading = GLOBAL, default_value_t = 15.0, value_name = "DURATION", value_parser = seconds)]
+    pub timeout: f64,
+
+    /// What to log to stderr, for example `info` or `aqueduct=debug`.
+    #[arg(long, global = true, help_heading = GLOBAL, env = "AQUEDUCT_LOG", value_name = "FILTER")]
+    pub log: Option<String>,
+}
