@@ -8,6 +8,7 @@ use super::channel::run_queue::{RunQueue, TurnStats};
 use super::channel::timers::ChannelTimers;
 use super::fanout::Cursor;
 use super::flow::consumers::{Consumers, Origin};
+use super::owner::Owner;
 use super::proxy::queue::Queue;
 use super::proxy::serve::DispatchContext;
 use super::proxy::timers::ProxyTimers;
@@ -19,13 +20,6 @@ use crate::types::{
     ChannelId, Code, ConsumerIdentity, ProxyId, Rejection, SeqRange, SeqRanges, Tenure, Timestamp,
     limits,
 };
-
-/// Something that delivers: a durable proxy or a volatile consumer.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Owner {
-    Proxy(ProxyId),
-    Volatile(ConsumerKey),
-}
 
 /// A proxy has thousands of events judged in each look, and others wait.
 const LOOKS_MAX: usize = 16;

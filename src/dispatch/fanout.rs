@@ -2,8 +2,8 @@
 //! come, to which it goes back, and those that have ended.
 
 use super::channel::index::EventIndex;
-use super::dispatcher::Owner;
 use super::flow::consumers::Consumers;
+use super::owner::Owner;
 use super::proxy::serve::DispatchContext;
 use super::{Action, ConsumerKey, Delivery, SlotView, StateView};
 use crate::types::{ChannelId, Seq, SeqRange, SeqRanges, Tenure, Timestamp, TypeId, limits};

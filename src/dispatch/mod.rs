@@ -47,6 +47,7 @@ mod channel;
 mod dispatcher;
 mod fanout;
 mod flow;
+mod owner;
 mod proxy;
 mod settle;
 mod view;

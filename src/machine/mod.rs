@@ -51,6 +51,7 @@ mod command;
 mod federation;
 mod lane;
 mod proxy;
+mod rejections;
 mod renumber;
 mod shared;
 mod snapshot;

@@ -3,8 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use super::rejections::{channel_full, unknown_lane};
 use super::state_hash::{self, HashKind};
-use super::{Bridge, Channel, ClusterReportRecord, Lane, Proxy, ReporterId, apply};
+use super::{Bridge, Channel, ClusterReportRecord, Lane, Proxy, ReporterId};
 use crate::types::{
     ChannelId, Interest, LaneId, LaneQos, MemberCluster, Name, ProxyId, Qos, Rejection, Seq,
     SeqRange, Side, Tenure, Timestamp, TokenDigest,
@@ -144,11 +145,11 @@ impl Machine {
     /// What holds for a lane, its own or inherited. Refused while it takes no events: it or its
     /// supplier admin is suspended, or its channel is full; and if there is no such lane.
     pub fn supply(&self, id: LaneId) -> Result<LaneQos, Rejection> {
-        let lane = self.lane(id).ok_or_else(apply::unknown_lane)?;
-        let channel = self.channel(lane.channel()).ok_or_else(apply::unknown_lane)?;
+        let lane = self.lane(id).ok_or_else(unknown_lane)?;
+        let channel = self.channel(lane.channel()).ok_or_else(unknown_lane)?;
         let supply = self.supply_of(channel, lane)?;
         match channel.is_full() {
-            true => Err(apply::full(channel)),
+            true => Err(channel_full(channel)),
             false => Ok(supply),
         }
     }

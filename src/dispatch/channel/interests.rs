@@ -8,7 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use crate::dispatch::dispatcher::Owner;
+use crate::dispatch::owner::Owner;
 use crate::dispatch::{ConsumerKey, StateView};
 use crate::types::{
     ChannelId, EventType, Interest, ProxyId, SeqRange, Subscription, TypeId, TypePattern,

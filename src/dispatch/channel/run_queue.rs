@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::dispatch::dispatcher::Owner;
+use crate::dispatch::owner::Owner;
 use crate::schedule::{Claim, Policy, RoundRobin, Scheduler};
 use crate::types::{ChannelId, Scheduling, Timestamp};
 

@@ -5,7 +5,8 @@ use std::collections::BTreeSet;
 
 use super::index::EventIndex;
 use crate::dispatch::StateView;
-use crate::dispatch::dispatcher::{Dispatcher, Owner};
+use crate::dispatch::dispatcher::Dispatcher;
+use crate::dispatch::owner::Owner;
 use crate::dispatch::settle::discard;
 use crate::dispatch::settle::expiry::ChannelBacklog;
 use crate::types::{ChannelId, Outcome, ProxyId, Seq, SeqRange, SeqRanges, Timestamp, limits};

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::demand::{Demand, OpenPull, RequestError};
-use crate::dispatch::dispatcher::Owner;
+use crate::dispatch::owner::Owner;
 use crate::dispatch::{Action, ConsumerKey, Delivery, Mode, Pull};
 use crate::types::{ChannelId, Code, ProxyId, Rejection, Timestamp, limits};
 

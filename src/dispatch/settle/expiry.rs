@@ -3,7 +3,7 @@
 
 use super::discard::{self, DiscardCandidates};
 use crate::dispatch::channel::index::{EventIndex, rank};
-use crate::dispatch::dispatcher::Owner;
+use crate::dispatch::owner::Owner;
 use crate::dispatch::proxy::progress::Progress;
 use crate::dispatch::proxy::queue::Queue;
 use crate::dispatch::proxy::window::State;

@@ -10,7 +10,7 @@
 use super::pending::PendingSettlements;
 use crate::dispatch::StateView;
 use crate::dispatch::channel::index::EventIndex;
-use crate::dispatch::dispatcher::Owner;
+use crate::dispatch::owner::Owner;
 use crate::dispatch::proxy::queue::Queue;
 use crate::types::{Outcome, Seq, SeqRange, SeqRanges, limits};
 

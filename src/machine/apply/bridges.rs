@@ -4,11 +4,12 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::Answer;
-use super::define::{ProxyRequest, check_number, unknown_proxy};
+use super::define::{ProxyRequest, check_number};
 use super::qos::check_qos;
 use super::settle::offered;
 use super::subscribe::check_types;
 use crate::machine::federation::bridge::{bridge_of, export_proxy, is_of_bridge};
+use crate::machine::rejections::unknown_proxy;
 use crate::machine::{Bridge, ImportBinding, Machine, Proxy, Reply, Settle};
 use crate::types::{
     BridgeId, BridgeSpec, ChannelId, ClusterId, Code, Direction, Leg, Level, Name, Outcome,

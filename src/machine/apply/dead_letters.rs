@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::Answer;
-use super::define::unknown_channel;
 use super::publish::lacks;
 use super::settle::offered;
+use crate::machine::rejections::unknown_channel;
 use crate::machine::{
     Channel, DeadLetter, DeadLetterEffect, DeadLetterRun, Machine, ReplayTo, Reply, Slot,
 };

@@ -3,8 +3,9 @@
 use std::sync::Arc;
 
 use super::Answer;
-use super::qos::{check_qos, unknown_admin};
+use super::qos::check_qos;
 use super::subscribe::check_types;
+use crate::machine::rejections::{unknown_admin, unknown_channel, unknown_proxy};
 use crate::machine::{Channel, Machine, Proxy, Reply};
 use crate::types::{
     ChannelId, Code, Direction, Leg, Level, Name, Outcome, ProxyId, Qos, Rejection, Side, Start,
@@ -209,14 +210,4 @@ pub(super) fn check_number(channel: &Channel) -> Result<(), Rejection> {
         );
     }
     Ok(())
-}
-
-pub(super) fn unknown_channel() -> Rejection {
-    Rejection::new(Code::UnknownChannel, "the channel does not exist any more")
-        .hint("it was removed; create it again")
-}
-
-pub(super) fn unknown_proxy() -> Rejection {
-    Rejection::new(Code::UnknownProxy, "the proxy does not exist any more")
-        .hint("it was removed; attach again by its name")
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::Answer;
-use super::define::unknown_proxy;
+use crate::machine::rejections::unknown_proxy;
 use crate::machine::{Machine, Reply};
 use crate::types::{Code, ConsumerIdentity, ProxyId, Rejection};
 

@@ -2,9 +2,8 @@
 
 use std::sync::Arc;
 
-use super::define::unknown_channel;
-use super::qos::unknown_admin;
 use super::{Answer, LogPosition};
+use crate::machine::rejections::{unknown_admin, unknown_channel, unknown_lane};
 use crate::machine::{Admin, Channel, Lane, LaneTarget, Machine, Reply};
 use crate::planted::{Bug, planted};
 use crate::types::{
@@ -208,11 +207,6 @@ fn opened(lane: &Lane) -> Reply {
     let last_sequence = lane.next_sequence() - 1;
     let (lane, epoch, held_since) = (lane.id(), lane.epoch(), lane.held_since());
     Reply::LaneOpened { lane, epoch, held_since, last_sequence }
-}
-
-pub(in crate::machine) fn unknown_lane() -> Rejection {
-    Rejection::new(Code::UnknownLane, "the lane does not exist here or has expired")
-        .hint("open a new lane; whether events not yet answered were accepted is unknown")
 }
 
 /// What messages call a lane: its name, or else the id that `proxy ls` shows.

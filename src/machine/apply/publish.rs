@@ -3,10 +3,11 @@
 use std::sync::Arc;
 
 use super::Answer;
-use super::lanes::{fenced, unknown_lane};
+use super::lanes::fenced;
 use crate::machine::block::Lengths;
 use crate::machine::channel::slot::ExceededLimit;
 use crate::machine::lane::seq_after;
+use crate::machine::rejections::{channel_full, unknown_channel, unknown_lane};
 use crate::machine::{Channel, Lane, Machine, Publish, PublishRun, Published, Reply};
 use crate::planted::{Bug, planted};
 use crate::types::{
@@ -17,7 +18,7 @@ impl Machine {
     /// Answers `Published` once the lane is known and not fenced, even if nothing was accepted.
     pub(super) fn publish(&mut self, key: PayloadKey, publish: &Publish) -> Answer {
         let channel = self.channel(publish.channel);
-        let channel = channel.ok_or_else(super::define::unknown_channel)?;
+        let channel = channel.ok_or_else(unknown_channel)?;
         if channel.admission.best_effort && !self.is_transient {
             let message =
                 format!("events of best-effort channel '{}' enter no log", channel.name());
@@ -184,7 +185,7 @@ pub(super) fn lacks(channel: &Channel, lack: ExceededLimit) -> Rejection {
             Rejection::new(Code::EventTooLarge, message)
                 .hint("it would not fit if all consumers had caught up")
         }
-        ExceededLimit::Room => full(channel),
+        ExceededLimit::Room => channel_full(channel),
         ExceededLimit::Types => {
             let (name, types) = (channel.name(), channel.offered_types().count());
             let message =
@@ -195,17 +196,4 @@ pub(super) fn lacks(channel: &Channel, lack: ExceededLimit) -> Rejection {
             )
         }
     }
-}
-
-/// The channel has no room for one more event.
-pub(in crate::machine) fn full(channel: &Channel) -> Rejection {
-    let (name, pending) = (channel.name(), channel.pending());
-    let admission = channel.admission();
-    let (events, length) = (pending.events, admission.events_max());
-    let full = match length > 0 && events >= length {
-        true => format!("{events} pending events, at most {length} (max_queue_length)"),
-        false => format!("{} of {} pending bytes", pending.bytes, admission.max_queue_bytes),
-    };
-    Rejection::new(Code::ChannelFull, format!("channel '{name}' is full: {full}"))
-        .hint("resend when its consumers have caught up, or delete proxies that nobody uses")
 }

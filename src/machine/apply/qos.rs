@@ -4,9 +4,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::Answer;
-use super::define::{unknown_channel, unknown_proxy};
-use super::lanes::unknown_lane;
 use super::subscribe::check_types;
+use crate::machine::rejections::{unknown_admin, unknown_channel, unknown_lane, unknown_proxy};
 use crate::machine::{Admin, Channel, Lane, Machine, Proxy, Reply, Target};
 use crate::types::{
     ChannelId, ChannelQos, Code, LaneId, Level, MemberCluster, Name, Property, ProxyId, ProxyQos,
@@ -312,9 +311,4 @@ pub(super) fn check_qos(qos: &Qos, level: Level, what: &str) -> Result<(), Rejec
         return Ok(());
     }
     Err(Rejection::new(Code::InvalidQos, format!("{what}: {}", wrong.join("; "))))
-}
-
-pub(super) fn unknown_admin(channel: &Channel, side: Side, name: &Name) -> Rejection {
-    let message = format!("channel '{}' has no {side} admin '{name}'", channel.name());
-    Rejection::new(Code::UnknownAdmin, message).hint("create it, or leave it out for the default")
 }

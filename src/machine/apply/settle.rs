@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::Answer;
-use super::define::{unknown_channel, unknown_proxy};
+use crate::machine::rejections::{unknown_channel, unknown_proxy};
 use crate::machine::{
     Channel, DeadLetter, Machine, Proxy, Reply, Settle, SettlePart, Settled, Slot,
 };

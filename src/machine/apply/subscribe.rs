@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use super::Answer;
-use super::define::unknown_proxy;
 use super::qos::ResolvedTarget;
+use crate::machine::rejections::unknown_proxy;
 use crate::machine::{Machine, Target};
 use crate::types::{Code, Rejection, Side, Subscription, TypePattern, limits};
 
