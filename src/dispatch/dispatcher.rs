@@ -122,7 +122,7 @@ impl Dispatcher {
         facts: &impl StateView,
         proxy: ProxyId,
     ) -> Result<&mut Queue, Rejection> {
-        let known = facts.proxy(proxy).ok_or_else(|| unknown_proxy(proxy))?;
+        let known = facts.proxy(proxy).ok_or_else(unknown_proxy)?;
         self.by_channel.entry(known.channel).or_default().insert(Owner::Proxy(proxy));
         let (tenure, handed_over) = (self.tenure, self.handed_over);
         let make = || Queue::new(proxy, known.clone(), tenure, handed_over);
@@ -559,7 +559,7 @@ impl Dispatcher {
         let Some(mut queue) = self.forget_queue(proxy) else { return };
         let channel = queue.facts.channel;
         let rejection = match facts.next_seq(channel) {
-            Some(_) => unknown_proxy(proxy),
+            Some(_) => unknown_proxy(),
             None => unknown_channel(),
         };
         // Whoever waits for these settlements learns from their refusal.
@@ -588,7 +588,7 @@ impl Dispatcher {
     }
 }
 
-pub(super) fn unknown_proxy(_: ProxyId) -> Rejection {
+pub(super) fn unknown_proxy() -> Rejection {
     Rejection::new(Code::UnknownProxy, "the proxy does not exist any more")
         .hint("it may have been removed: attach by name to make it anew")
 }

@@ -48,7 +48,7 @@ impl Dispatcher {
         seq: Seq,
         lease: Lease,
     ) -> Result<(), Rejection> {
-        facts.proxy(proxy).ok_or_else(|| unknown_proxy(proxy))?;
+        facts.proxy(proxy).ok_or_else(unknown_proxy)?;
         self.check_latest(proxy, seq, lease)?;
         let slot = self.queues.get(&proxy).and_then(|queue| queue.window.get(seq));
         if slot.is_some_and(|slot| matches!(slot.state, State::InFlight { .. })) {
