@@ -190,8 +190,11 @@ impl Machine {
             return Err(SnapshotError::Parse(format!("{} bytes follow its end", rest.len())));
         }
         machine.resum();
-        let (stored, found) = (u64::from_le_bytes(*stored), machine.hash());
-        if stored != found && !planted(Bug::SnapshotCrcIgnored) {
+        let (mut stored, found) = (u64::from_le_bytes(*stored), machine.hash());
+        if planted(Bug::SnapshotCrcIgnored) {
+            stored = found;
+        }
+        if stored != found {
             return Err(SnapshotError::Hash { stored, found });
         }
         machine.derive();

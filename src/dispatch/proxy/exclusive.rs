@@ -101,9 +101,11 @@ impl Queue {
         let before = std::mem::replace(&mut self.holding.active, active);
         if before != active {
             // It has come back before its lost connection was noticed: what went there goes again first.
-            let lost =
+            let mut lost =
                 before.filter(|before| active.is_some() && self.members.contains_key(before));
-            let lost = lost.filter(|_| !planted(Bug::LostIsDelivered));
+            if planted(Bug::LostIsDelivered) {
+                lost = None;
+            }
             lost.into_iter().for_each(|lost| self.take_back(|at| at == lost));
             (self.holding.spoke, self.holding.heard, self.holding.silent) = (false, None, false);
             active.into_iter().for_each(|consumer| self.turns.insert(consumer));
@@ -112,8 +114,10 @@ impl Queue {
 
     /// Whether this consumer gets events now.
     pub fn is_active(&self, consumer: ConsumerKey) -> bool {
-        let is_shared = !self.facts.service.exclusive || planted(Bug::HolderIgnored);
-        is_shared || self.holding.active == Some(consumer)
+        if planted(Bug::HolderIgnored) {
+            return true;
+        }
+        !self.facts.service.exclusive || self.holding.active == Some(consumer)
     }
 
     /// The consumers that get events now.

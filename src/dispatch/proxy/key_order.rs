@@ -187,10 +187,12 @@ impl Queue {
     /// Whether it is the event's turn, by its key. If not it waits for that; `again`: it may have been
     /// delivered.
     pub fn is_in_turn(&mut self, (rank, seq): (Rank, Seq), key: OrderKey, again: bool) -> bool {
+        if planted(Bug::KeysIgnored) {
+            return true;
+        }
         let waits = self.facts.service.by_key
             && !key.is_none()
-            && !self.succession.admits((rank, seq), key)
-            && !planted(Bug::KeysIgnored);
+            && !self.succession.admits((rank, seq), key);
         if waits {
             self.succession.wait(seq, Waiter { key, rank, again });
         }

@@ -205,11 +205,12 @@ impl Progress {
             arrived.push(class_rank(scope.service, &slot));
             first = first.min(rank(scope.service, &slot));
         }
-        if !planted(Bug::UrgentMissed) {
-            // Where all would begin again at the lowest, each arrival would have it go through all others.
-            self.early.extend(arrived.into_iter().filter(|rank| *rank < self.position));
-            self.found.1 = self.found.1.min(first);
+        if planted(Bug::UrgentMissed) {
+            (arrived, first) = (Vec::new(), Rank::MAX);
         }
+        // Where all would begin again at the lowest, each arrival would have it go through all others.
+        self.early.extend(arrived.into_iter().filter(|rank| *rank < self.position));
+        self.found.1 = self.found.1.min(first);
         self.seen = next;
         if self.cursors.len() > CURSORS_MAX.max(2 * self.cursors_left) {
             let gone = |rank: &Rank| scope.catalog.class(self.order, *rank).is_none();

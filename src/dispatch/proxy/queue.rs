@@ -328,10 +328,11 @@ impl Queue {
         let slots: Vec<(Seq, State)> =
             self.window.range(range).map(|slot| (slot.seq, slot.state)).collect();
         for (seq, state) in slots {
+            if planted(Bug::NackLosesEvent) && matches!(state, State::InFlight { .. }) {
+                self.forget_range(SeqRange::one(seq));
+                continue;
+            }
             match state {
-                State::InFlight { .. } if planted(Bug::NackLosesEvent) => {
-                    self.forget_range(SeqRange::one(seq));
-                }
                 State::InFlight { .. } if from.is_none_or(|c| state.is_at(c)) => {
                     self.fail(seq, until.or_else(|| self.pause_after(seq, now)));
                 }

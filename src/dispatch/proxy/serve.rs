@@ -53,10 +53,10 @@ impl Queue {
         out: &mut Vec<Action>,
     ) -> usize {
         let mut given = 0;
-        let rests = self.rests() && !planted(Bug::SuspensionIgnored);
+        let may_deliver = self.may_deliver();
         self.count_arrivals(sight);
         let settled = self.settled_unheard(sight);
-        while !rests && given < events_max {
+        while may_deliver && given < events_max {
             let paced = self.allowance(sight, consumers, settled);
             let allowed = paced.min(self.rate.allows(self.facts.service.rate, sight.now));
             let batch = (events_max - given).min(usize::try_from(allowed).unwrap_or(usize::MAX));
@@ -81,11 +81,17 @@ impl Queue {
 
     /// Learns of what has arrived, if anybody wants it: its order may begin with that.
     pub fn count_arrivals<F: StateView>(&mut self, sight: &DispatchContext<F>) {
-        let rests = self.rests() && !planted(Bug::SuspensionIgnored);
-        if !rests && self.turns.front().is_some() {
+        if self.may_deliver() && self.turns.front().is_some() {
             let service = self.facts.service;
             self.progress.count_arrivals(sight.facts, self.scope(sight, &service));
         }
+    }
+
+    fn may_deliver(&self) -> bool {
+        if planted(Bug::SuspensionIgnored) {
+            return true;
+        }
+        !self.rests()
     }
 
     fn scope<'a, F>(&self, sight: &DispatchContext<'a, F>, service: &'a ProxyQos) -> Scope<'a> {
@@ -225,10 +231,13 @@ impl Queue {
             if let Some(range) = range.filter(|range| range.first <= seq) {
                 return Some(range.last + 1);
             }
-            let lost = || facts.slot(scope.channel, seq).is_some_and(|s| s.key.index < tenure);
-            let skipped = planted(Bug::InFlightSkipped) && lost();
+            if planted(Bug::InFlightSkipped)
+                && facts.slot(scope.channel, seq).is_some_and(|s| s.key.index < tenure)
+            {
+                return Some(seq + 1);
+            }
             let known = window.holds(seq) || behind.contains(seq) || succession.waits(seq);
-            (skipped || known).then_some(seq + 1)
+            known.then_some(seq + 1)
         };
         let next = self.progress.next(facts, scope, skip);
         self.near_settling = near.get();
@@ -297,7 +306,10 @@ impl Queue {
                 return None;
             }
         }
-        if delay.until > sight.now && !planted(Bug::DelayForgotten) {
+        if planted(Bug::DelayForgotten) {
+            return Some(Candidate { next, facts: slot });
+        }
+        if delay.until > sight.now {
             self.keep_delay(&next, &slot, delay.until);
             return None;
         }
@@ -320,7 +332,7 @@ impl Queue {
     fn lease(&mut self, candidate: Candidate, consumer: ConsumerKey, now: Timestamp) -> Delivery {
         let Candidate { next, facts } = candidate;
         let Next { seq, rank, delivered, failed, counted, unrecorded } = next;
-        let earlier_tenure = facts.key.index < self.tenure.0;
+        let mut earlier_tenure = facts.key.index < self.tenure.0;
         let counted = counted || (delivered == 0 && earlier_tenure && self.count_head(seq));
         let delivery = delivered.max(failed).saturating_add(1);
         if self.facts.service.by_key {
@@ -333,7 +345,9 @@ impl Queue {
             0 => self.window.add(slot),
             _ => self.window.put(slot),
         }
-        let earlier_tenure = earlier_tenure && !planted(Bug::RedeliveryUnmarked);
+        if planted(Bug::RedeliveryUnmarked) {
+            earlier_tenure = false;
+        }
         let maybe_redelivered = earlier_tenure || facts.again || delivery > 1;
         let SlotView { key, size, again, accepted, .. } = facts;
         let fencing = self.facts.fencing;

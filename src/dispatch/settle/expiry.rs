@@ -50,10 +50,13 @@ impl Queue {
 
     /// Whether an event has ended for this proxy by its stop time or a timeout.
     pub fn has_ended(&self, slot: &SlotView, now: Timestamp) -> bool {
+        if planted(Bug::ExpiredDelivered) {
+            return false;
+        }
         let service = &self.facts.service;
         let stopped = service.stop_time_supported && slot.stop > Timestamp(0) && slot.stop <= now;
         let old = service.timeout_ms > 0 && slot.accepted.plus_millis(service.timeout_ms) <= now;
-        (stopped || old) && !planted(Bug::ExpiredDelivered)
+        stopped || old
     }
 
     /// These have ended without a consumer. What follows them by their keys waits until that is a fact:
@@ -200,10 +203,10 @@ impl<F: StateView> DiscardCandidates for ProxyBacklog<'_, F> {
     }
 
     fn next_free(&self, seq: Seq) -> Seq {
-        let inside = match planted(Bug::DiscardsInFlight) {
-            true => seq,
-            false => self.queue.window.next_not_out(seq),
-        };
+        let mut inside = self.queue.window.next_not_out(seq);
+        if planted(Bug::DiscardsInFlight) {
+            inside = seq;
+        }
         inside.max(after(&self.queue.settling, seq))
     }
 }

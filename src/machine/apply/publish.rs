@@ -78,9 +78,13 @@ fn accept_once<'a>(
 ) {
     for (i, (size, event)) in (0..).zip(events) {
         let (dedup, route) = (DedupKey::read(event), Route::read(event));
-        let seen = match &route {
-            Some(route) if channel.crossed(route) && !planted(Bug::CrossedTwice) => Some(0),
-            _ => dedup.and_then(|dedup| channel.seen(dedup, now)),
+        let mut crossed = route.as_ref().is_some_and(|route| channel.crossed(route));
+        if planted(Bug::CrossedTwice) {
+            crossed = false;
+        }
+        let seen = match crossed {
+            true => Some(0),
+            false => dedup.and_then(|dedup| channel.seen(dedup, now)),
         };
         let seq = match seen {
             Some(seq) => seq,
@@ -88,7 +92,9 @@ fn accept_once<'a>(
                 let seq = channel.next_seq();
                 let place = PayloadKey { position: key.position.saturating_add(i), ..key };
                 let one = std::iter::once((size, event));
-                if let Some(route) = route.as_ref().filter(|_| planted(Bug::TakenUnaccepted)) {
+                if planted(Bug::TakenUnaccepted)
+                    && let Some(route) = &route
+                {
                     channel.cross(route, now);
                 }
                 let passed = route.as_ref().map_or(0, |route| route.path.len());

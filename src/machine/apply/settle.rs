@@ -120,8 +120,11 @@ fn check_attempts(events: u64) -> Result<(), Rejection> {
 
 /// Refuses what a consumer said that does not hold an exclusive proxy any more.
 fn check_fencing(proxy: &Proxy, settle: &Settle) -> Result<(), Rejection> {
+    if planted(Bug::StaleTokenTaken) {
+        return Ok(());
+    }
     let said = settle.parts.iter().any(|part| !is_judgement(part.outcome));
-    let is_current = settle.fencing == proxy.fencing() || planted(Bug::StaleTokenTaken);
+    let is_current = settle.fencing == proxy.fencing();
     if !said || !proxy.service().exclusive || is_current {
         return Ok(());
     }

@@ -45,7 +45,10 @@ impl<T> SenderHistory<T> {
 
     /// Whether an event, which is not of the one before, shows that this one has ended, too.
     fn ends_with(&self, seq: Seq, accepted: Timestamp) -> bool {
-        seq <= self.latest.0 && accepted > self.latest.1 && !planted(Bug::OneHistory)
+        if planted(Bug::OneHistory) {
+            return false;
+        }
+        seq <= self.latest.0 && accepted > self.latest.1
     }
 
     /// What is known of the history that an event is of; `None` if it is the first one of its own.

@@ -43,9 +43,12 @@ impl ImportBinding {
 
     /// The import consumes from this proxy now. `peer` may be a cluster restored from the one before.
     pub(crate) fn move_to(&mut self, (peer, proxy): (ClusterId, ProxyId), now: Timestamp) {
-        let before = self.proxy.replace(proxy);
+        let mut before = self.proxy.replace(proxy);
         if before != self.proxy {
-            self.former.extend(before.filter(|_| !planted(Bug::FormerForgotten)));
+            if planted(Bug::FormerForgotten) {
+                before = None;
+            }
+            self.former.extend(before);
             (self.lost, self.found) = (self.lost + 1, now);
         }
         // Ids only rise. Where they do not, disks were put back, and what later proxies passed over may be

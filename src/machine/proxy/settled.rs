@@ -161,7 +161,7 @@ impl Settled {
             return;
         }
         self.above.insert(range);
-        if outcome == Outcome::Expired && planted(Bug::ExpiredTwice) {
+        if planted(Bug::ExpiredTwice) && outcome == Outcome::Expired {
             self.counts.add(outcome, range.len());
         }
         if outcome != Outcome::Acked {
