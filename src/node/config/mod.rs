@@ -137,7 +137,7 @@ impl Default for Config {
             free_space_floor: ByteSize::mib(512),
             ballast: ByteSize::mib(64),
             event_bytes_max: ByteSize::mib(1),
-            busy_poll: Polling::Auto,
+            busy_poll: Polling::Never,
             shutdown_grace_ms: 5000,
             exit_if_quarantined: false,
             rejoin: Rejoin::Manual,
