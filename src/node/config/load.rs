@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
+use strsim::levenshtein;
 use thiserror::Error;
 use toml::{Table, Value};
 
@@ -194,26 +195,10 @@ impl Layers {
 
     /// " (did you mean …?)" if a known key is near.
     fn nearest(&self, key: &str) -> String {
-        let near =
-            |known: &&String| edit_distance(key, known) <= 1 + key.len().min(known.len()) / 3;
-        let found = self.defaults.keys().filter(near).min_by_key(|k| edit_distance(key, k));
+        let near = |known: &&String| levenshtein(key, known) <= 1 + key.len().min(known.len()) / 3;
+        let found = self.defaults.keys().filter(near).min_by_key(|k| levenshtein(key, k));
         found.map(|known| format!(" (did you mean '{known}'?)")).unwrap_or_default()
     }
-}
-
-/// Insertions, deletions and replacements of bytes that lead from `a` to `b`.
-fn edit_distance(a: &str, b: &str) -> usize {
-    let mut row: Vec<usize> = (0..=b.len()).collect();
-    for (i, from) in a.bytes().enumerate() {
-        let mut diagonal = row[0];
-        row[0] = i + 1;
-        for (j, to) in b.bytes().enumerate() {
-            let replaced = diagonal + usize::from(from != to);
-            diagonal = row[j + 1];
-            row[j + 1] = replaced.min(row[j] + 1).min(diagonal + 1);
-        }
-    }
-    row[b.len()]
 }
 
 #[cfg(test)]
