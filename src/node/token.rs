@@ -3,6 +3,7 @@
 use std::fmt;
 use std::path::{Path, PathBuf};
 
+use subtle::ConstantTimeEq;
 use thiserror::Error;
 
 use crate::types::limits::TOKEN_BYTES_MAX;
@@ -36,9 +37,7 @@ impl Secret {
     /// Whether `presented` is this token. The time it takes tells nothing but the length.
     pub fn admits(&self, presented: &str) -> bool {
         let Some(secret) = &self.0 else { return true };
-        let differ = secret.bytes().zip(presented.bytes()).fold(0, |acc, (a, b)| acc | (a ^ b));
-        // Kept from being turned into an early return.
-        std::hint::black_box(differ) == 0 && secret.len() == presented.len()
+        secret.as_bytes().ct_eq(presented.as_bytes()).into()
     }
 }
 
