@@ -192,15 +192,17 @@ fn check_data_dir(dir: &Path, findings: &mut Findings) {
     }
 }
 
+/// Limits are rounded for reading. The configured value is shown exactly, since it may miss its
+/// limit by one byte.
 fn check_sizes(config: &Config, findings: &mut Findings) {
     let event = config.event_bytes_max.0;
     if event == 0 || event > limits::EVENT_BYTES_CEILING as u64 {
-        let ceiling = super::ByteSize(limits::EVENT_BYTES_CEILING as u64);
+        let ceiling = bytesize::ByteSize(limits::EVENT_BYTES_CEILING as u64);
         findings.error("event_bytes_max", format!("must lie between 1 and {ceiling}"));
     }
     let snapshot = config.snapshot_log_bytes;
     if snapshot.0 < SNAPSHOT_BYTES_MIN {
-        let min = super::ByteSize(SNAPSHOT_BYTES_MIN);
+        let min = bytesize::ByteSize(SNAPSHOT_BYTES_MIN);
         findings.error("snapshot_log_bytes", format!("{snapshot} is too little: {min} at least"));
     }
     let tail = config.log_tail_bytes;
@@ -210,11 +212,13 @@ fn check_sizes(config: &Config, findings: &mut Findings) {
     let ballast = config.ballast;
     let (least, most) = (limits::ROOM_TO_OPEN_BYTES, limits::BALLAST_BYTES_MAX);
     if ballast.0 > most {
-        findings
-            .error("ballast", format!("{ballast} is too much: {} at most", super::ByteSize(most)));
+        findings.error(
+            "ballast",
+            format!("{ballast} is too much: {} at most", bytesize::ByteSize(most)),
+        );
     } else if ballast.0 < least {
         let text = "is less than a node on a full disk needs to open its data";
-        findings.warn("ballast", format!("{ballast} {text} ({})", super::ByteSize(least)));
+        findings.warn("ballast", format!("{ballast} {text} ({})", bytesize::ByteSize(least)));
     }
     let floor = config.free_space_floor;
     if floor.0 < snapshot.0 {
@@ -338,7 +342,7 @@ mod tests {
             (
                 Level::Error,
                 "event_bytes_max",
-                "8MiB",
+                "8.0 MiB",
                 Box::new(|c| {
                     c.event_bytes_max = super::super::ByteSize::mib(9);
                 }),
@@ -362,7 +366,7 @@ mod tests {
             (
                 Level::Error,
                 "ballast",
-                "1GiB at most",
+                "1.0 GiB at most",
                 Box::new(|c| {
                     c.ballast = super::super::ByteSize(limits::BALLAST_BYTES_MAX + 1);
                 }),

@@ -1,4 +1,7 @@
-//! Sizes as people write them: `64MiB`, `2GiB`, `1048576`.
+//! The value of a size setting, such as `64MiB`, `2GiB` or `1048576`.
+//!
+//! Settings are serialized through `Display`, so it is exact and parses back to the same number.
+//! Sizes that are only shown to people use the `bytesize` crate, which rounds.
 
 use std::fmt;
 use std::str::FromStr;
@@ -76,6 +79,7 @@ mod tests {
         ] {
             let size: ByteSize = text.parse().unwrap();
             assert_eq!((size.0, size.to_string().as_str()), (bytes, printed), "{text}");
+            assert_eq!(printed.parse(), Ok(size));
         }
         for text in ["", "MiB", "-1", "99999999999GiB"] {
             assert!(text.parse::<ByteSize>().is_err(), "{text:?}");
