@@ -54,6 +54,7 @@ mod tests {
     }
 
     #[test]
+    #[cfg(target_os = "linux")]
     fn this_process_uses_something() {
         let usage = usage();
         assert!(usage.rss_bytes > 0 && usage.open_fds > 0 && usage.threads > 0, "{usage:?}");
