@@ -16,6 +16,13 @@ pub struct Listeners {
     pub http: TcpListener,
 }
 
+/// The listeners that speak the Aqueduct protocol: all but HTTP.
+pub struct BoundListeners {
+    pub client: TcpListener,
+    pub peer: TcpListener,
+    pub admin: TcpListener,
+}
+
 impl Listeners {
     /// Binds all four.
     pub async fn bind(config: &Config) -> Result<Listeners, NodeError> {

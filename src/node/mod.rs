@@ -5,6 +5,7 @@
 
 mod bind;
 pub mod config;
+mod context;
 mod disk_full;
 mod error;
 mod health;
@@ -14,6 +15,7 @@ mod known_peers;
 mod listener;
 mod metrics;
 mod process;
+mod quarantine;
 mod ready;
 mod rejoin;
 mod router;

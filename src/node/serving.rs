@@ -12,13 +12,14 @@ use std::time::Duration;
 use tokio::task::JoinHandle;
 use tracing::{info, warn};
 
+use super::bind::BoundListeners;
+use super::context::NodeContext;
 use super::error::NodeError;
 use super::health::Health;
 use super::join::{FOUNDER, attend};
 use super::listener;
 use super::ready::Announcement;
 use super::router::{ADMIN_GRACE, ConnectionCounts, Router, Services};
-use super::supervisor::{BoundListeners, NET, Supervisor};
 use crate::admin::{self, AdminContext};
 use crate::consensus::{self, Member, Replica, SpaceOptions};
 use crate::delivery::{self, BestEffort};
@@ -79,7 +80,7 @@ impl Drop for ListenerTasks {
 impl RunningNode {
     /// Starts consensus, delivery and administration over an open directory.
     pub async fn start(
-        frame: &Supervisor,
+        frame: &NodeContext,
         storage: Storage,
         member: Member,
         mut helpers: Vec<String>,
@@ -100,7 +101,8 @@ impl RunningNode {
         };
         let version_max = config.protocol_version_max;
         let replica =
-            consensus::start_with_protocol(options, storage, NET, env.clone(), version_max).await?;
+            consensus::start_with_protocol(options, storage, TcpNet, env.clone(), version_max)
+                .await?;
         let fresh = !replica.is_initialized().await;
         if fresh
             && config.bootstrap
@@ -114,7 +116,7 @@ impl RunningNode {
         let delivery = delivery::start(cluster.clone(), env.clone());
         let (goodbye, leaving) = watch(false);
         let relay = Relay {
-            net: NET,
+            net: TcpNet,
             node: identity.node,
             cluster: identity.cluster,
             token: token.clone(),
@@ -127,7 +129,7 @@ impl RunningNode {
             replica: replica.clone(),
             delivery: delivery.clone(),
             transient: cluster.transient(),
-            net: NET,
+            net: TcpNet,
             env: env.clone(),
             cluster: identity.cluster,
             token,
@@ -168,13 +170,13 @@ impl RunningNode {
     }
 
     /// Runs the cluster's bridges while this node leads, as a client at its own door. Never completes.
-    pub fn bridges(&self, frame: &Supervisor, door: String) -> impl Future<Output = ()> + use<> {
+    pub fn bridges(&self, frame: &NodeContext, door: String) -> impl Future<Output = ()> + use<> {
         let identity = self.services.identity;
         let mut local = client::Options::new([door]).token(frame.client_token.text());
         (local.name, local.cluster) = ("bridge".into(), Some(identity.cluster));
         let office = self.services.office.clone();
         let home = bridge::HomeCluster {
-            net: NET,
+            net: TcpNet,
             env: frame.env.clone(),
             facts: self.services.sessions.cluster.clone(),
             cluster: identity.cluster,
@@ -192,7 +194,7 @@ impl RunningNode {
     /// Lives until told to stop, removed, or failed; then stops in order.
     pub async fn run(
         self,
-        frame: &Supervisor,
+        frame: &NodeContext,
         entrances: BoundListeners,
         http_addr: String,
         announce: impl Fn(Announcement),
@@ -221,24 +223,30 @@ impl RunningNode {
         }
     }
 
-    fn open_doors(&self, frame: &Supervisor, entrances: BoundListeners) -> ListenerTasks {
+    fn open_doors(&self, frame: &NodeContext, entrances: BoundListeners) -> ListenerTasks {
         let (closing, closed) = watch(false);
         let desk = Router(self.services.clone());
         let BoundListeners { client, peer, admin } = entrances;
         let public = |listener, door| {
-            tokio::spawn(listener::open(listener, frame.public(door), desk.clone(), closed.clone()))
+            tokio::spawn(listener::open(
+                listener,
+                frame.client_listener(door),
+                desk.clone(),
+                closed.clone(),
+            ))
         };
         let (client, admin) = (public(client, listener::CLIENT), public(admin, listener::ADMIN));
         // Open until it is dropped, so its switch is never thrown.
         let (peer_closing, peer_closed) = watch(false);
-        let peer = tokio::spawn(listener::open(peer, frame.private(), desk.clone(), peer_closed));
+        let peer =
+            tokio::spawn(listener::open(peer, frame.peer_listener(), desk.clone(), peer_closed));
         ListenerTasks { client, admin, peer, closing, _peer_closing: peer_closing }
     }
 
     /// Announces itself and waits for a reason to stop.
     async fn live(
         &self,
-        frame: &Supervisor,
+        frame: &NodeContext,
         http_addr: String,
         announce: &impl Fn(Announcement),
     ) -> StopReason {
@@ -270,7 +278,7 @@ impl RunningNode {
     }
 
     /// Sees to it that the cluster knows this node. Ends only if it does not want to.
-    async fn attendance(&self, frame: &Supervisor, noticed: WatchSender<bool>) -> StopReason {
+    async fn attendance(&self, frame: &NodeContext, noticed: WatchSender<bool>) -> StopReason {
         let office = &self.services.office;
         let token = &frame.cluster_token;
         if attend(office, &self.member, &self.helpers, token).await.is_err() {
@@ -316,7 +324,7 @@ impl RunningNode {
     }
 
     /// Each step is bounded: whoever told the node to stop waits for it.
-    async fn stop(&self, frame: &Supervisor, mut doors: ListenerTasks) {
+    async fn stop(&self, frame: &NodeContext, mut doors: ListenerTasks) {
         self.health.stopping();
         doors.closing.set(true);
         self.hand_over(&frame.env).await;

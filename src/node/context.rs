@@ -1,0 +1,146 @@
+//! Process-wide state that outlives restarts of the node: settings, tokens, runtime, stop signal.
+
+use std::time::Duration;
+
+use rustix::process::{Resource, getrlimit};
+use tracing::warn;
+
+use super::bind::{BoundListeners, Listeners};
+use super::config::Config;
+use super::error::NodeError;
+use super::listener::{self, ListenerConfig};
+use super::router::UnavailableRouter;
+use super::token::Secret;
+use crate::env::{Runtime, TokioRuntime, Watch};
+use crate::types::limits;
+use crate::wire::Service;
+
+/// File descriptors reserved for the data directory.
+const STORAGE_FILES: u64 = 512;
+/// File descriptors per unit of the connection limit, over all listeners. A relayed client takes
+/// two.
+const FILES_PER_CONNECTION: u64 = 5;
+/// Lowest connection limit: a cluster cannot work with fewer.
+const CONNECTIONS_MIN: u64 = 16;
+/// How long a restart waits for the previous run to release its ports.
+const REBIND_MAX: Duration = Duration::from_secs(20);
+/// Pause between attempts to bind them.
+const REBIND_PAUSE: Duration = Duration::from_millis(20);
+
+/// State shared by all runs of a node in this process.
+pub struct NodeContext {
+    pub config: Config,
+    pub cluster_token: Secret,
+    pub client_token: Secret,
+    pub env: TokioRuntime,
+    /// Limit on concurrent connections, per listener.
+    pub connections_max: usize,
+    /// Turns true when the node is asked to stop.
+    pub stopping: Watch<bool>,
+    /// Whether the node has run before in this process.
+    pub restarted: bool,
+}
+
+/// What the supervisor does after a run of the node.
+pub enum RunOutcome {
+    /// Return to the caller.
+    Stopped,
+    /// Start another run: under a new node id if the data directory was cleared.
+    Restart,
+}
+
+impl NodeContext {
+    /// Reads the token files and derives the connection limit.
+    pub fn new(config: Config, stopping: Watch<bool>) -> Result<NodeContext, NodeError> {
+        Ok(NodeContext {
+            cluster_token: Secret::of(config.cluster_token_file.as_deref())?,
+            client_token: Secret::of(config.client_token_file.as_deref())?,
+            env: TokioRuntime::new(),
+            connections_max: connections_max(),
+            config,
+            stopping,
+            restarted: false,
+        })
+    }
+
+    /// Binds the listeners. After a restart they get the same ports as before.
+    pub async fn bind(&mut self) -> Result<Listeners, NodeError> {
+        let until = self.env.monotonic() + REBIND_MAX;
+        loop {
+            match Listeners::bind(&self.config).await {
+                Err(NodeError::Listen(error, _))
+                    if self.restarted
+                        && error.kind() == std::io::ErrorKind::AddrInUse
+                        && self.env.monotonic() < until =>
+                {
+                    self.env.sleep(REBIND_PAUSE).await;
+                }
+                bound => {
+                    let bound = bound?;
+                    bound.pin(&mut self.config);
+                    return Ok(bound);
+                }
+            }
+        }
+    }
+
+    /// Settings of the client or the admin listener, which differ only in their name.
+    pub fn client_listener(&self, door: &'static str) -> ListenerConfig {
+        ListenerConfig {
+            door,
+            services: &[Service::Data, Service::Admin],
+            token: self.client_token.clone(),
+            token_setting: "client_token_file",
+            version_max: self.config.protocol_version_max,
+            connections_max: self.connections_max,
+        }
+    }
+
+    /// Settings of the peer listener.
+    pub fn peer_listener(&self) -> ListenerConfig {
+        ListenerConfig {
+            door: listener::PEER,
+            services: &[Service::Peer, Service::Admin, Service::RelayData, Service::RelayAdmin],
+            token: self.cluster_token.clone(),
+            token_setting: "cluster_token_file",
+            version_max: self.config.protocol_version_max,
+            // Relayed clients may take `connections_max` (see `Services::sessions_max`); the extra
+            // quarter stays free for members.
+            connections_max: self.connections_max + self.connections_max / 4,
+        }
+    }
+
+    /// Serves the client, peer and admin ports of a node that is out of service.
+    pub fn serve_unavailable(
+        &self,
+        listeners: BoundListeners,
+        router: &UnavailableRouter,
+    ) -> impl Future<Output = ()> + use<> {
+        let BoundListeners { client, peer, admin } = listeners;
+        let serve =
+            |socket, config| listener::open(socket, config, router.clone(), self.stopping.clone());
+        let client = serve(client, self.client_listener(listener::CLIENT));
+        let peer = serve(peer, self.peer_listener());
+        let admin = serve(admin, self.client_listener(listener::ADMIN));
+        async {
+            tokio::join!(client, peer, admin);
+        }
+    }
+}
+
+/// The connection limit that fits the process's limit on open files. Connections must never use up
+/// the descriptors, because the log fails when it cannot open a file.
+fn connections_max() -> usize {
+    let files = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
+    let fitting = (files.saturating_sub(STORAGE_FILES) / FILES_PER_CONNECTION).max(CONNECTIONS_MIN);
+    let limit = limits::SESSIONS_MAX.min(usize::try_from(fitting).unwrap_or(usize::MAX));
+    if limit < limits::SESSIONS_MAX {
+        warn!(
+            files,
+            connections = limit,
+            enough = STORAGE_FILES + limits::SESSIONS_MAX as u64 * FILES_PER_CONNECTION,
+            "the limit of open files (ulimit -n) leaves room for fewer connections than usual"
+        );
+    }
+    limit
+}

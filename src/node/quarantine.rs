@@ -1,0 +1,86 @@
+//! Runs a node whose data directory is damaged. It stays out of consensus and only reports its
+//! state. With `rejoin = "auto"` it also has itself removed from the cluster ([`super::rejoin`]) and
+//! then moves its data aside, so that the next run joins under a new id.
+
+use tracing::{error, warn};
+
+use super::bind::BoundListeners;
+use super::config::Rejoin;
+use super::context::NodeContext;
+use super::error::NodeError;
+use super::known_peers;
+use super::ready::Announcement;
+use super::rejoin::depart;
+use super::router::closed_desk;
+use crate::env::Runtime;
+use crate::storage::{self, Identity, StorageError};
+use crate::transport::Listener;
+use crate::types::{Code, NodeId, Rejection};
+
+/// Reports the damage on all ports until the node is asked to stop (`None`) or its removal from the
+/// cluster is committed (the peer addresses of the remaining members).
+pub async fn serve(
+    context: &NodeContext,
+    reason: &str,
+    identity: Option<Identity>,
+    listeners: BoundListeners,
+    http_addr: &str,
+    announce: &impl Fn(Announcement),
+) -> Result<Option<Vec<String>>, NodeError> {
+    if context.config.exit_if_quarantined {
+        return Err(NodeError::Quarantined(reason.to_string()));
+    }
+    error!(reason, "quarantined: this node takes no part in its cluster");
+    announce(Announcement::Quarantined {
+        reason: reason.to_string(),
+        admin_addr: Listener::local_addr(&listeners.admin),
+        http_addr: http_addr.to_string(),
+        pid: std::process::id(),
+    });
+    let state = format!("quarantined: {reason}");
+    let refusal = Rejection::new(Code::Quarantined, &state)
+        .hint("use another node; see 'Quarantine' in docs/OPERATING.md");
+    let addr = Listener::local_addr(&listeners.client);
+    let router = closed_desk(state, refusal, identity, addr, context.config.protocol_version_max);
+    let serving = context.serve_unavailable(listeners, &router);
+    let mut stopping = context.stopping.clone();
+    tokio::select! { biased;
+        _ = stopping.wait_for(|stop| *stop) => Ok(None),
+        members = auto_remove(context, identity) => Ok(Some(members)),
+        () = serving => Ok(None),
+    }
+}
+
+/// Has the cluster remove this node. Never completes unless `rejoin` is `auto`, the node's identity
+/// is readable and some member's address is known.
+async fn auto_remove(context: &NodeContext, identity: Option<Identity>) -> Vec<String> {
+    let config = &context.config;
+    let mut servers = config.join.clone();
+    servers.extend(known_peers::read(&config.data_dir));
+    servers.sort();
+    servers.dedup();
+    match identity {
+        Some(identity) if config.rejoin == Rejoin::Auto && !servers.is_empty() => {
+            depart(&servers, identity, config, &context.cluster_token, &context.env).await
+        }
+        _ => std::future::pending().await,
+    }
+}
+
+/// Moves the data of a removed node aside, after saving `members` for the next run to join.
+pub async fn clear_data_dir(
+    context: &NodeContext,
+    node: NodeId,
+    members: Vec<String>,
+    announce: &impl Fn(Announcement),
+) -> Result<(), NodeError> {
+    let dir = context.config.data_dir.clone();
+    let cleared = context.env.blocking(move || {
+        known_peers::write(&dir, &members)?;
+        storage::clear(&dir)
+    });
+    let kept = cleared.await.unwrap_or(Err(StorageError::Closed))?.display().to_string();
+    warn!(%node, kept, "the damaged data was moved aside; joining as another node");
+    announce(Announcement::Cleared { node_id: node, kept });
+    Ok(())
+}
