@@ -16,9 +16,8 @@ use crate::types::{ChannelId, limits};
 
 use super::changes::ChangeHub;
 use super::payload::lookup::Payloads;
-use super::snapshot::build::{SnapshotHeader, oldest_retained};
 use super::snapshot::marks::Marks;
-use super::snapshot::send::Transfers;
+use super::snapshot::transfers::Transfers;
 
 /// Results of checkpoints that are remembered.
 const AUDITS_MAX: usize = 16;
@@ -142,8 +141,8 @@ impl SharedState {
     }
 
     /// Takes note of who was ever a member.
-    pub fn members_seen(&self, state: &SnapshotHeader) {
-        self.last_node.fetch_max(state.last_node, Ordering::Relaxed);
+    pub fn members_seen(&self, last_node: u64) {
+        self.last_node.fetch_max(last_node, Ordering::Relaxed);
     }
 
     /// Greatest node id that was ever a member.
@@ -240,7 +239,7 @@ impl SharedState {
         let marks = self.marks.lock();
         let mark = marks.long_ago(self.applied_bytes());
         mark.is_some_and(|mark| last < mark)
-            && oldest_retained(&self.payloads.store).is_some_and(|oldest| last < oldest)
+            && self.payloads.store.previous().is_some_and(|oldest| last < oldest.last.index)
     }
 
     /// There was no room for a snapshot: none is due until [`SharedState::snapshot_missing`], which is to

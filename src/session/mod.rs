@@ -29,6 +29,7 @@ mod consumers;
 mod lane;
 mod protocol;
 mod publishing;
+mod refusals;
 mod serve;
 mod sources;
 mod subscriber_limit;
@@ -40,8 +41,8 @@ mod writer;
 #[cfg(test)]
 mod tests;
 
-pub use authz::{Refusals, Refused, unknown_guest};
 pub use protocol::{Effect, Pending, Session, SessionParams};
+pub use refusals::{Refusals, Refused, unknown_guest};
 pub use serve::{End, Options, serve};
 pub use subscriber_limit::SubscriberCount;
 pub use supplier_limit::SupplierKey;

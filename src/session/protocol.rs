@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::authz::{Refusals, begin_again, unknown_guest};
 use super::consumers::Consumer;
 use super::lane::Lane;
+use super::refusals::{Refusals, begin_again, unknown_guest};
 use super::sources::Source;
 use super::subscriber_limit::SubscriberCount;
 use super::supplier_limit::SupplierKey;

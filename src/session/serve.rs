@@ -8,8 +8,8 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::mpsc;
 
-use super::authz::Refusals;
 use super::protocol::{Effect, Pending, Session, SessionParams, goodbye};
+use super::refusals::Refusals;
 use super::subscriber_limit::SubscriberCount;
 use super::suppliers::Suppliers;
 use super::view::{ChannelView, ConsumerLimitView, ProxyView, SupplierLimitView, View};

@@ -24,7 +24,6 @@ use std::time::Duration;
 use futures::future::join_all;
 use openraft::async_runtime::WatchReceiver;
 use openraft::raft::TransferLeaderRequest;
-use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
 
 use crate::env::{Watch, WatchSender, watch};
@@ -35,8 +34,8 @@ use crate::types::NodeId;
 use crate::consensus::member::Member;
 use crate::consensus::peer::dial::Dialer;
 use crate::consensus::peer::link::Link;
-use crate::consensus::peer::rpc::{Request, Response};
-use crate::consensus::raft::config::{RaftLogId, RaftRuntime, RaftVote};
+use crate::consensus::peer::rpc::{CandidateRank, Request, Response, VoterReport};
+use crate::consensus::raft::config::{RaftRuntime, RaftVote};
 use crate::consensus::raft::instance::Raft;
 
 /// Connections that ended and wait to be looked into. Only those of leaders count, so a full queue
@@ -106,31 +105,6 @@ impl FailureDetector {
     pub fn watch(&self) -> Watch<Option<RaftVote>> {
         self.seen.clone()
     }
-}
-
-/// How good a leader a node would make.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(crate) struct CandidateRank {
-    last: Option<RaftLogId>,
-    /// Between equals the greater id goes first: its vote would win over the other's.
-    node: u64,
-}
-
-impl CandidateRank {
-    pub fn new(node: NodeId, last: Option<RaftLogId>) -> CandidateRank {
-        CandidateRank { last, node: node.0 }
-    }
-}
-
-/// What a voter says to a node that would replace the leader.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum VoterReport {
-    /// It has no evidence against that leader.
-    Unaware,
-    /// It has, and would make no better leader.
-    Agrees,
-    /// It has, and would make a better one.
-    Outranks,
 }
 
 /// What this node says: it follows `following`, and would make a leader of standing `mine`.

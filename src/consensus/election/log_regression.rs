@@ -11,9 +11,9 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use crate::consensus::raft::config::{RaftLogId, RaftRuntime, RaftVote};
+use crate::consensus::raft::config::{RaftLogId, RaftVote};
 use crate::consensus::raft::entry::entry_id;
-use crate::consensus::replica::Replica;
+use crate::storage::LogStore;
 
 /// What peers have confirmed to this node as the leader of one term. Clones share it.
 #[derive(Clone, Default)]
@@ -38,32 +38,30 @@ impl Confirmed {
     }
 }
 
-impl<E: RaftRuntime> Replica<E> {
-    /// Checks that this node still has the entry which, as the leader of `vote` says, it has
-    /// confirmed. If not this node stops, and is quarantined when it starts again.
-    pub(crate) fn check_held(
-        &self,
-        vote: &RaftVote,
-        held: Option<RaftLogId>,
-    ) -> Result<(), String> {
-        let Some(held) = held.map(|id| entry_id(&id)) else { return Ok(()) };
-        let log = self.log();
-        // In this order: a leader of a later vote may have cut the log, but not before that vote was
-        // saved.
-        let end = log.state().last.map_or(0, |last| last.index + 1);
-        if end > held.index {
-            return Ok(());
-        }
-        let saved = log.vote().and_then(|bytes| postcard::from_bytes::<RaftVote>(&bytes).ok());
-        // Without this vote the node would not have confirmed anything under it.
-        if saved.as_ref() > Some(vote) {
-            return Ok(());
-        }
-        // Whoever sees this node stop finds the reason in its log.
-        let stopping = self.clone();
-        log.lose(held.index + 1, Box::new(move |_| stopping.stop_now()));
-        Err(format!("this node has lost entries that it confirmed: its log ends before {end}"))
+/// Checks that `log` still has `held`, the entry that this node confirmed to the leader of `vote`.
+/// If not, the loss is recorded, so that the node is quarantined at its next start, and then `stop`
+/// is called.
+pub(crate) fn check_held(
+    log: &LogStore,
+    vote: &RaftVote,
+    held: Option<RaftLogId>,
+    stop: impl FnOnce() + Send + 'static,
+) -> Result<(), String> {
+    let Some(held) = held.map(|id| entry_id(&id)) else { return Ok(()) };
+    // Read the log's end before the vote: a later leader may have truncated the log, but only
+    // after its vote was saved.
+    let end = log.state().last.map_or(0, |last| last.index + 1);
+    if end > held.index {
+        return Ok(());
     }
+    let saved = log.vote().and_then(|bytes| postcard::from_bytes::<RaftVote>(&bytes).ok());
+    // Only a later leader may have truncated it.
+    if saved.as_ref() > Some(vote) {
+        return Ok(());
+    }
+    // Record the loss first, so that the reason is known by the time the node stops.
+    log.lose(held.index + 1, Box::new(move |_| stop()));
+    Err(format!("this node has lost entries that it confirmed: its log ends before {end}"))
 }
 
 #[cfg(test)]

@@ -31,7 +31,6 @@ use crate::consensus::peer::link::Link;
 use crate::consensus::peer::rpc::{Request, Response};
 use crate::consensus::raft::config::RaftRuntime;
 use crate::consensus::raft::instance::Raft;
-use crate::consensus::replica::Replica;
 use crate::consensus::shared_state::SharedState;
 
 /// Longest wait for an answer, which may have to be read from a busy disk and come the slowest way
@@ -173,33 +172,4 @@ fn decode(mut records: Bytes) -> BTreeMap<PayloadKey, Payload> {
     std::iter::from_fn(next)
         .filter_map(|(key, bytes)| Some((key, record::decode(bytes)?)))
         .collect()
-}
-
-/// Answers a member's question for events.
-pub(crate) async fn answer<E: RaftRuntime>(
-    replica: &Replica<E>,
-    mut keys: Vec<PayloadKey>,
-) -> (Response, Bytes) {
-    if keys.len() > limits::FETCH_KEYS_MAX {
-        let asked = keys.len();
-        let most = limits::FETCH_KEYS_MAX;
-        return (Response::Failed(format!("{asked} events at once, at most {most}")), Bytes::new());
-    }
-    let applied = replica.read(crate::machine::Machine::applied);
-    keys.retain(|key| key.index <= applied);
-    let mut records = Vec::new();
-    let of = |key: PayloadKey| match planted(Bug::RepairUnchecked) {
-        true => PayloadKey { position: key.position + 1, ..key },
-        false => key,
-    };
-    let read = replica.own_payloads(keys.iter().map(|key| of(*key)).collect()).await;
-    for (key, payload) in keys.iter().zip(read) {
-        if let Ok(payload) = payload {
-            record::encode(*key, &payload, &mut records);
-        }
-        if records.len() > limits::FETCH_BYTES_MAX {
-            break;
-        }
-    }
-    (Response::Fetched, records.into())
 }

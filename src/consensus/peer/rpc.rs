@@ -21,10 +21,9 @@ use thiserror::Error;
 use crate::wire::{DATED_SINCE, PROTOCOL_VERSION_MIN};
 
 use crate::storage::{Entry, FileInfo, Keys};
-use crate::types::{EntryId, GroupId, PayloadKey, Timestamp};
+use crate::types::{EntryId, GroupId, NodeId, PayloadKey, Timestamp};
 
 use crate::consensus::disk::space::DiskSpace;
-use crate::consensus::election::failure_detector::{CandidateRank, VoterReport};
 use crate::consensus::raft::config::{RaftLogId, RaftVote, SnapshotMeta};
 
 const FIXED_BYTES: usize = 16;
@@ -149,6 +148,31 @@ pub(crate) enum Response {
     Time(Timestamp),
 }
 
+/// How good a leader a node would make.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) struct CandidateRank {
+    last: Option<RaftLogId>,
+    /// Between equals the greater id goes first: its vote would win over the other's.
+    node: u64,
+}
+
+impl CandidateRank {
+    pub fn new(node: NodeId, last: Option<RaftLogId>) -> CandidateRank {
+        CandidateRank { last, node: node.0 }
+    }
+}
+
+/// What a voter says to a node that would replace the leader.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum VoterReport {
+    /// It has no evidence against that leader.
+    Unaware,
+    /// It has, and would make no better leader.
+    Agrees,
+    /// It has, and would make a better one.
+    Outranks,
+}
+
 /// A file that a peer wants.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct FileRequest {
@@ -227,8 +251,6 @@ pub(crate) fn entries(heads: &[EntryHead], mut bulk: Bytes) -> Result<Vec<Entry>
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
-
-    use crate::types::NodeId;
 
     use super::*;
     use crate::consensus::raft::entry::{log_id, vote};

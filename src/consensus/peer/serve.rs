@@ -8,14 +8,16 @@ use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
 use openraft::raft::{TransferLeaderRequest, VoteRequest};
 use thiserror::Error;
 
+use crate::planted::{Bug, planted};
+use crate::storage::events::record;
 use crate::transport::{ByteStream, FrameError, FrameOut, Reader, Writer};
-use crate::types::limits;
+use crate::types::{PayloadKey, limits};
 use crate::wire::Hello;
 
 use super::link::{REQUEST, RESPONSE};
 use super::rpc::{self, AppendHead, Appended, Request, Response, RpcError};
 use crate::consensus::election::failure_detector::{LeaderDisconnect, finding, stand};
-use crate::consensus::payload::repair;
+use crate::consensus::election::log_regression::check_held;
 use crate::consensus::raft::config::{RaftEntry, RaftRuntime, RaftVote};
 use crate::consensus::raft::entry::unpack;
 use crate::consensus::replica::Replica;
@@ -100,11 +102,13 @@ async fn answer<E: RaftRuntime>(
     let raft = replica.raft();
     let failed = |error: String| Response::Failed(error);
     let response = match request {
-        Request::Fetch { keys } => return Ok(repair::answer(replica, keys).await),
+        Request::Fetch { keys } => return Ok(answer_fetch(replica, keys).await),
         Request::Append(head) => {
             let AppendHead { vote, prev, commit, held, entries } = head;
             replica.evidence().withdraw(&vote);
-            if let Err(reason) = replica.check_held(&vote, held) {
+            let stopping = replica.clone();
+            if let Err(reason) = check_held(replica.log(), &vote, held, move || stopping.stop_now())
+            {
                 return Ok((failed(reason), Bytes::new()));
             }
             let rpc = AppendEntriesRequest {
@@ -173,4 +177,33 @@ fn appended<E: RaftRuntime>(
         AppendEntriesResponse::Conflict => Appended::Conflict,
         AppendEntriesResponse::HigherVote(vote) => Appended::HigherVote(vote),
     }
+}
+
+/// Answers a member's question for events.
+async fn answer_fetch<E: RaftRuntime>(
+    replica: &Replica<E>,
+    mut keys: Vec<PayloadKey>,
+) -> (Response, Bytes) {
+    if keys.len() > limits::FETCH_KEYS_MAX {
+        let asked = keys.len();
+        let most = limits::FETCH_KEYS_MAX;
+        return (Response::Failed(format!("{asked} events at once, at most {most}")), Bytes::new());
+    }
+    let applied = replica.read(crate::machine::Machine::applied);
+    keys.retain(|key| key.index <= applied);
+    let mut records = Vec::new();
+    let of = |key: PayloadKey| match planted(Bug::RepairUnchecked) {
+        true => PayloadKey { position: key.position + 1, ..key },
+        false => key,
+    };
+    let read = replica.own_payloads(keys.iter().map(|key| of(*key)).collect()).await;
+    for (key, payload) in keys.iter().zip(read) {
+        if let Ok(payload) = payload {
+            record::encode(*key, &payload, &mut records);
+        }
+        if records.len() > limits::FETCH_BYTES_MAX {
+            break;
+        }
+    }
+    (Response::Fetched, records.into())
 }

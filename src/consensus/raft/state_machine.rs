@@ -70,7 +70,7 @@ impl<E: RaftRuntime> StateMachine<E> {
         if !planted(Bug::InstallKeepsOldFacts) || self.facts.read().applied() == 0 {
             *self.facts.write() = machine;
         }
-        self.facts.members_seen(&state);
+        self.facts.members_seen(state.last_node);
         self.state = state;
         self.facts.changes.mark(&channels);
     }
@@ -103,7 +103,7 @@ impl<E: RaftRuntime> RaftStateMachine<Types<E>> for StateMachine<E> {
                     self.facts.write().pass(log_id.index);
                     if let RaftPayload::Membership(membership) = payload {
                         self.state.enter(log_id, membership);
-                        self.facts.members_seen(&self.state);
+                        self.facts.members_seen(self.state.last_node);
                     }
                     Replies::default()
                 }

@@ -6,3 +6,4 @@ pub mod compaction;
 pub mod marks;
 pub mod receive;
 pub mod send;
+pub mod transfers;

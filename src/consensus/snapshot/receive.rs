@@ -9,7 +9,7 @@ use tokio::sync::{Mutex, MutexGuard};
 use crate::storage::{EventStore, FileInfo, Staging, StorageError};
 
 use super::build::{RaftSnapshot, ReceivedSnapshot, SnapshotData};
-use super::send::Transfers;
+use super::transfers::Transfers;
 use crate::consensus::peer::rpc::{FileRequest, Response};
 use crate::consensus::raft::config::{RaftRuntime, RaftVote, SnapshotMeta};
 use crate::consensus::replica::Replica;

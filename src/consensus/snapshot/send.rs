@@ -13,18 +13,17 @@
 //! a time, on a connection of its own, and paced, so that entries and heartbeats are not held up.
 //! To a member that speaks an older protocol whole segment files are sent, which are pieces, too.
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
 
 use crate::planted::{Bug, planted};
-use crate::storage::{Pinned, Staging, StorageError};
+use crate::storage::{Pinned, StorageError};
 use crate::types::{NodeId, limits};
 
 use super::build::{RaftSnapshot, SnapshotData};
-use crate::consensus::member::SnapshotCounts;
 use crate::consensus::peer::link::Link;
 use crate::consensus::peer::rpc::{FileRequest, Request, Response};
 use crate::consensus::raft::config::{RaftRuntime, RaftVote, SnapshotMeta};
@@ -204,44 +203,6 @@ fn piece_bytes(took: Duration, bytes_per_s: u64) -> usize {
 
 fn unexpected(response: &Response) -> String {
     format!("the peer gave an answer that does not fit: {response:?}")
-}
-
-/// Counts of snapshots sent and received since this process began.
-#[derive(Default)]
-pub(crate) struct Transfers {
-    pub sent: AtomicU64,
-    pub sent_bytes: AtomicU64,
-    pub received: AtomicU64,
-    pub received_bytes: AtomicU64,
-    /// One more than the percentage that is here of the snapshot on its way in; 0: none is.
-    receiving: AtomicU64,
-}
-
-impl Transfers {
-    /// What has been so far.
-    pub fn counts(&self) -> SnapshotCounts {
-        let count = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
-        SnapshotCounts {
-            sent: count(&self.sent),
-            sent_bytes: count(&self.sent_bytes),
-            received: count(&self.received),
-            received_bytes: count(&self.received_bytes),
-            receiving: count(&self.receiving).checked_sub(1).map(|percent| percent.min(100) as u8),
-        }
-    }
-
-    /// Takes note of how much is here of the snapshot that is on its way in.
-    pub fn progress(&self, staging: &Staging) {
-        let (needed, missing) = staging.events();
-        let here = needed.saturating_sub(missing);
-        let percent = here.saturating_mul(100).checked_div(needed).unwrap_or(0);
-        self.receiving.store(percent + 1, Ordering::Relaxed);
-    }
-
-    /// None is on its way in any more.
-    pub fn none_receiving(&self) {
-        self.receiving.store(0, Ordering::Relaxed);
-    }
 }
 
 #[cfg(test)]

@@ -1,0 +1,44 @@
+//! Counters of snapshot transfers, for status and metrics.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use crate::consensus::member::SnapshotCounts;
+use crate::storage::Staging;
+
+/// Counts of snapshots sent and received since this process began.
+#[derive(Default)]
+pub(crate) struct Transfers {
+    pub sent: AtomicU64,
+    pub sent_bytes: AtomicU64,
+    pub received: AtomicU64,
+    pub received_bytes: AtomicU64,
+    /// One more than the percentage that is here of the snapshot on its way in; 0: none is.
+    receiving: AtomicU64,
+}
+
+impl Transfers {
+    /// What has been so far.
+    pub fn counts(&self) -> SnapshotCounts {
+        let count = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
+        SnapshotCounts {
+            sent: count(&self.sent),
+            sent_bytes: count(&self.sent_bytes),
+            received: count(&self.received),
+            received_bytes: count(&self.received_bytes),
+            receiving: count(&self.receiving).checked_sub(1).map(|percent| percent.min(100) as u8),
+        }
+    }
+
+    /// Takes note of how much is here of the snapshot that is on its way in.
+    pub fn progress(&self, staging: &Staging) {
+        let (needed, missing) = staging.events();
+        let here = needed.saturating_sub(missing);
+        let percent = here.saturating_mul(100).checked_div(needed).unwrap_or(0);
+        self.receiving.store(percent + 1, Ordering::Relaxed);
+    }
+
+    /// None is on its way in any more.
+    pub fn none_receiving(&self) {
+        self.receiving.store(0, Ordering::Relaxed);
+    }
+}
