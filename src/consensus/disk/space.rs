@@ -15,6 +15,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use bytesize::ByteSize;
 use serde::{Deserialize, Serialize};
 
 /// Beyond this nobody needs to be above the floor to have room again.
@@ -124,15 +125,11 @@ fn describe(id: u64, known: VoterSpace) -> String {
     match known {
         VoterSpace::Said(DiskSpace { free, floor, .. }) => {
             let needed = floor.saturating_add(margin(floor));
-            format!("node {id} has {} free, and publishes need {}", mib(free), mib(needed))
+            let [free, needed] = [free, needed].map(|bytes| ByteSize(bytes).display().iec());
+            format!("node {id} has {free} free, and publishes need {needed}")
         }
         _ => format!("node {id} does not answer"),
     }
-}
-
-fn mib(bytes: u64) -> String {
-    let tenths = bytes / ((1 << 20) / 10);
-    format!("{}.{} MiB", tenths / 10, tenths % 10)
 }
 
 /// Who of the voters should lead in the place of `me`, whose disk is short: has room, has said so,
