@@ -319,9 +319,11 @@ impl<E: RaftRuntime> Replica<E> {
 
     /// The same with a callback, which must be quick and may be called before this returns.
     pub fn submit(&self, source: u64, command: Command, done: Done) {
-        if (matches!(command, Command::Publish(_)) || planted(Bug::GateShutsAll))
-            && let Some(lack) = self.0.gate.peek()
-        {
+        let mut needs_space = matches!(command, Command::Publish(_));
+        if planted(Bug::GateShutsAll) {
+            needs_space = true;
+        }
+        if needs_space && let Some(lack) = self.0.gate.peek() {
             return done(Err(ProposeError::NoRoom(lack)));
         }
         self.0.proposer.submit(source, command, done);

@@ -90,11 +90,12 @@ impl<C: Cluster, E: Runtime> Task<C, E> {
     async fn run(mut self) {
         self.set_tenure(self.cluster.tenure());
         loop {
-            match self.next_event().await {
-                Wakeup::Tenure(Some(_)) if planted(Bug::LateAcksAwaited) => {
-                    self.env.sleep(Duration::from_secs(1)).await;
-                    self.set_tenure(self.cluster.tenure());
-                }
+            let mut wakeup = self.next_event().await;
+            if planted(Bug::LateAcksAwaited) && matches!(wakeup, Wakeup::Tenure(Some(_))) {
+                self.env.sleep(Duration::from_secs(1)).await;
+                wakeup = Wakeup::Tenure(self.cluster.tenure());
+            }
+            match wakeup {
                 Wakeup::Tenure(tenure) => self.set_tenure(tenure),
                 Wakeup::Notice(notice) => self.notice(notice),
                 Wakeup::End((token, outcome)) => self.completed(token, outcome),

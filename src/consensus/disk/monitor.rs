@@ -140,10 +140,10 @@ impl<N: Net, E: RaftRuntime> DiskMonitor<N, E> {
             Err(error) => return tracing::debug!(%error, "free space is not known"),
         };
         let before = self.room.get();
-        let room = match planted(Bug::FloorIgnored) {
-            true => DiskSpace { free, floor, short: false },
-            false => before.seen(free, floor),
-        };
+        let mut room = before.seen(free, floor);
+        if planted(Bug::FloorIgnored) {
+            room.short = false;
+        }
         self.room.set(room);
         if room.short != before.short {
             match room.short {
@@ -200,7 +200,11 @@ impl<N: Net, E: RaftRuntime> DiskMonitor<N, E> {
         let server = self.raft.server_metrics().borrow_watched().clone();
         let voters = server.membership_config.membership().get_joint_config().clone();
         let mut lack = lack(&voters, &census);
-        if mine.short && lack.is_none() && !planted(Bug::ShortLeaderStays) {
+        let mut hand_over = mine.short && lack.is_none();
+        if planted(Bug::ShortLeaderStays) {
+            hand_over = false;
+        }
+        if hand_over {
             // Its own disk is to be spared, although there is a majority without it.
             if let Some(to) = successor(self.me(), &census, &self.lags())
                 && memory.leaving.begins(now)

@@ -181,7 +181,7 @@ impl<N: Net, E: RaftRuntime> DetectorTask<N, E> {
             return Some(());
         }
         let Some(leader) = self.leader_of(&lost.vote) else { return Some(()) };
-        if !planted(Bug::AlarmTrusted) && !self.is_gone(&leader, lost.incarnation).await {
+        if !self.is_gone(&leader, lost.incarnation).await {
             tracing::debug!(%leader, "a connection of the leader ended, but it may live");
             return Some(());
         }
@@ -195,6 +195,9 @@ impl<N: Net, E: RaftRuntime> DetectorTask<N, E> {
 
     /// Dials the leader: whether nobody is there, or another life of it.
     async fn is_gone(&self, leader: &Member, incarnation: u64) -> bool {
+        if planted(Bug::AlarmTrusted) {
+            return true;
+        }
         let until = self.env.monotonic() + DIAL_MAX;
         loop {
             let rest = until.saturating_sub(self.env.monotonic());

@@ -48,8 +48,10 @@ impl Entries {
 pub(crate) type Evicted = Vec<(u64, Arc<EntryEvents>)>;
 
 impl PayloadCache {
-    pub fn new(bytes_max: usize) -> PayloadCache {
-        let bytes_max = if planted(Bug::BacklogInMemory) { usize::MAX } else { bytes_max };
+    pub fn new(mut bytes_max: usize) -> PayloadCache {
+        if planted(Bug::BacklogInMemory) {
+            bytes_max = usize::MAX;
+        }
         PayloadCache { bytes_max, inside: Mutex::default() }
     }
 

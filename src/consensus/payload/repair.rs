@@ -98,7 +98,10 @@ impl<N: Net, E: RaftRuntime> Repairer<N, E> {
     async fn find(&self, wounded: &CorruptSegment) -> BTreeMap<PayloadKey, Payload> {
         let lost: BTreeMap<_, _> = wounded.lost.iter().map(|lost| (lost.key, *lost)).collect();
         let fits = |(key, payload): &(PayloadKey, Payload)| {
-            lost.get(key).is_some_and(|lost| lost.is(payload)) || planted(Bug::RepairUnchecked)
+            if planted(Bug::RepairUnchecked) {
+                return true;
+            }
+            lost.get(key).is_some_and(|lost| lost.is(payload))
         };
         let payloads = self.facts.payloads.clone();
         let keys: Vec<_> = lost.keys().copied().collect();

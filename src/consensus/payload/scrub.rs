@@ -96,8 +96,11 @@ impl<E: RaftRuntime> Scrubber<E> {
     /// As far as it reaches now: a busy log grows faster than it is read, and the round must end.
     async fn log(&self) -> Result<(), StorageError> {
         let Some(last) = self.facts.payloads.log.state().last else { return Ok(()) };
-        let mut from = 0;
-        while from <= last.index || planted(Bug::ScrubChasesLog) {
+        let (mut from, mut upto) = (0, last.index);
+        if planted(Bug::ScrubChasesLog) {
+            upto = u64::MAX;
+        }
+        while from <= upto {
             let verify = move |log: &LogStore| log.verify(from, PIECE_BYTES as usize);
             let Some((next, bytes)) = self.look_closely(verify).await? else { break };
             from = next;

@@ -139,10 +139,13 @@ impl<E: Runtime> Link<E> {
     /// a share of the slowest way. The bulk follows the head in the frame, uncopied.
     pub async fn call(&self, request: &Request, bulk: Vec<Bytes>, ttl: Duration) -> Answer {
         let bytes: usize = bulk.iter().map(Bytes::len).sum();
-        if bytes <= SMALL_MESSAGE_BYTES || planted(Bug::PatienceIsFlat) {
+        if bytes <= SMALL_MESSAGE_BYTES {
             return self.call_within(request, bulk, ttl).await;
         }
-        let slowest = Duration::from_secs_f64(bytes as f64 / SLOWEST_SHARE_BYTES_PER_S as f64);
+        let mut slowest = Duration::from_secs_f64(bytes as f64 / SLOWEST_SHARE_BYTES_PER_S as f64);
+        if planted(Bug::PatienceIsFlat) {
+            slowest = Duration::ZERO;
+        }
         let ttl = (2 * self.shared.lock().large_took).clamp(ttl, ttl + slowest);
         let began = self.env.monotonic();
         let answer = self.call_within(request, bulk, ttl).await;

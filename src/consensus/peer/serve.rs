@@ -192,11 +192,11 @@ async fn answer_fetch<E: RaftRuntime>(
     let applied = replica.read(crate::machine::Machine::applied);
     keys.retain(|key| key.index <= applied);
     let mut records = Vec::new();
-    let of = |key: PayloadKey| match planted(Bug::RepairUnchecked) {
-        true => PayloadKey { position: key.position + 1, ..key },
-        false => key,
-    };
-    let read = replica.own_payloads(keys.iter().map(|key| of(*key)).collect()).await;
+    let mut to_read = keys.clone();
+    if planted(Bug::RepairUnchecked) {
+        to_read.iter_mut().for_each(|key| key.position += 1);
+    }
+    let read = replica.own_payloads(to_read).await;
     for (key, payload) in keys.iter().zip(read) {
         if let Ok(payload) = payload {
             record::encode(*key, &payload, &mut records);

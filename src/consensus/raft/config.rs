@@ -148,12 +148,11 @@ impl Timing {
 
     /// openraft's configuration for this timing.
     pub(crate) fn raft_config(self) -> Result<Arc<openraft::Config>, openraft::ConfigError> {
-        let late = if planted(Bug::SilenceWaitedOut) { self.election_max_ms } else { 0 };
-        let config = openraft::Config {
+        let mut config = openraft::Config {
             cluster_name: "aqueduct".to_string(),
             heartbeat_interval: self.heartbeat_ms,
-            election_timeout_min: self.election_min_ms + late,
-            election_timeout_max: self.election_max_ms + late,
+            election_timeout_min: self.election_min_ms,
+            election_timeout_max: self.election_max_ms,
             install_snapshot_timeout: SNAPSHOT_STEP_MS,
             max_payload_entries: APPEND_ENTRIES_MAX,
             max_append_entries: Some(APPEND_ENTRIES_MAX),
@@ -170,6 +169,10 @@ impl Timing {
             backoff: "20ms 40ms 80ms ..500ms".to_string(),
             ..openraft::Config::default()
         };
+        if planted(Bug::SilenceWaitedOut) {
+            config.election_timeout_min += self.election_max_ms;
+            config.election_timeout_max += self.election_max_ms;
+        }
         Ok(Arc::new(config.validate()?))
     }
 }

@@ -125,8 +125,12 @@ impl<E: RaftRuntime> RaftLogReader<Types<E>> for RaftLog<E> {
     ) -> io::Result<Vec<RaftEntry>> {
         // The log still knows the id of the last entry that it purged.
         let purged = self.log.state().purged.is_some_and(|id| start <= id.index);
-        let on_disk = !purged && self.log.id(start).is_some() && self.log.cached(start).is_none();
-        match on_disk && !planted(Bug::ProbesCarryBodies) {
+        let mut on_disk =
+            !purged && self.log.id(start).is_some() && self.log.cached(start).is_none();
+        if planted(Bug::ProbesCarryBodies) {
+            on_disk = false;
+        }
+        match on_disk {
             true => Ok((start..end).map_while(|index| self.log.id(index)).map(unread).collect()),
             false => match self.read(start, end).await {
                 Err(error) if is_absent(&error) => Ok(Vec::new()),

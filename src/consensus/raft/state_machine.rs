@@ -64,12 +64,13 @@ impl<E: RaftRuntime> StateMachine<E> {
     }
 
     /// Makes `machine` the machine.
-    fn replace(&mut self, machine: Machine, state: SnapshotHeader) {
+    fn replace(&mut self, mut machine: Machine, state: SnapshotHeader) {
         let channels = machine.channels().map(|channel| channel.id()).collect();
         self.observe(machine.stamp());
-        if !planted(Bug::InstallKeepsOldFacts) || self.facts.read().applied() == 0 {
-            *self.facts.write() = machine;
+        if planted(Bug::InstallKeepsOldFacts) && self.facts.read().applied() > 0 {
+            machine = self.facts.read().clone();
         }
+        *self.facts.write() = machine;
         self.facts.members_seen(state.last_node);
         self.state = state;
         self.facts.changes.mark(&channels);

@@ -19,7 +19,12 @@ impl<E: RaftRuntime> Replica<E> {
     /// for it; whoever asks gives up.
     pub async fn snapshot_from(&self, index: u64) -> Result<Pinned, ProposeError> {
         let store = self.facts().payloads.store.clone();
-        let is_enough = |last| last >= index || planted(Bug::BackupOfBefore);
+        let is_enough = |last| {
+            if planted(Bug::BackupOfBefore) {
+                return true;
+            }
+            last >= index
+        };
         let pinned = async {
             loop {
                 if store.current().is_some_and(|current| is_enough(current.last.index))

@@ -248,7 +248,10 @@ fn build(
     let anteroom = &facts.payloads.anteroom;
     writer.take_over(anteroom, &live).map_err(io::Error::other)?;
     let homeless = writer.missing(&live);
-    let mut rest = homeless.iter().skip(usize::from(planted(Bug::RelocationSkipsOne)));
+    let mut rest = homeless.iter();
+    if planted(Bug::RelocationSkipsOne) {
+        rest.next();
+    }
     loop {
         let keys: Vec<PayloadKey> = rest.by_ref().take(RELOCATE_KEYS).collect();
         if keys.is_empty() {

@@ -50,7 +50,10 @@ impl SnapshotSender {
 
     /// A follower has confirmed everything up to `last`: what follows stays in memory for it.
     pub fn keep_for(&self, follower: NodeId, last: u64) {
-        if let Some(facts) = self.facts.upgrade().filter(|_| !planted(Bug::TailLeavesFollower)) {
+        if planted(Bug::TailLeavesFollower) {
+            return;
+        }
+        if let Some(facts) = self.facts.upgrade() {
             facts.payloads.log.keep_for(follower, last + 1);
         }
     }
