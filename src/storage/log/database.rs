@@ -17,7 +17,6 @@ use std::time::{Duration, Instant};
 use ::sled::{Config, Db, Tree};
 use rustix::fs::FallocateFlags;
 
-use super::pool;
 use super::record::Record;
 use super::segment::{SEGMENT_BYTES, Segment};
 use crate::env::disk::{Disk, RealDisk};
@@ -252,10 +251,7 @@ impl Database {
                     std::thread::sleep(Duration::from_millis(5));
                 }
                 Err(error) => return Err(error),
-                Ok(db) => {
-                    pool::thin_out(&db);
-                    return Ok(Database { path: path.to_owned(), db });
-                }
+                Ok(db) => return Ok(Database { path: path.to_owned(), db }),
             }
         }
     }
@@ -380,7 +376,7 @@ impl ActiveTree {
                 for item in tree.range(after..).rev() {
                     tree.remove(item?.0)?;
                 }
-                // Little waits for sled's few threads at a time: see `pool`.
+                // Flush tree by tree, so that few writes queue up for sled's I/O threads.
                 tree.flush().map(drop)
             })?;
             if first.0 <= last {

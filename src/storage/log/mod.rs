@@ -27,7 +27,6 @@ mod database;
 mod database_set;
 mod files;
 mod inspect;
-mod pool;
 mod record;
 mod recovery;
 mod segment;

@@ -269,3 +269,34 @@ fn a_spare_whose_last_sync_failed_goes_and_the_log_goes_on() {
     medium.close();
     assert_eq!(found(dir.path()), [1, 2]);
 }
+
+/// sled has one pool of I/O threads per process, and each `flush_async` occupies one of them while
+/// it waits for another. The log must leave that pool to a program that embeds a node.
+#[test]
+fn a_program_that_opens_a_log_can_use_flush_async_itself() {
+    const FLUSHERS: u8 = 3;
+    let dir = tempfile::tempdir().unwrap();
+    let options = SledOptions { dir: dir.path().join("log"), database_bytes: 1 << 20 };
+    let mut medium = SledBackend::open(options).unwrap();
+    put(&mut medium, 1, 1000);
+
+    let (finished, results) = std::sync::mpsc::channel();
+    for flusher in 0..FLUSHERS {
+        let (path, finished) = (dir.path().join(format!("own-{flusher}")), finished.clone());
+        std::thread::spawn(move || {
+            let db = ::sled::Config::new().path(path).flush_every_ms(None).open().unwrap();
+            let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
+            for key in 0..200_u8 {
+                db.insert([key], &b"value"[..]).unwrap();
+                runtime.block_on(db.flush_async()).unwrap();
+            }
+            drop(db);
+            finished.send(()).unwrap();
+        });
+    }
+    drop(finished);
+    for _ in 0..FLUSHERS {
+        results.recv_timeout(Duration::from_secs(60)).expect("flush_async hangs");
+    }
+    put(&mut medium, 2, 1000);
+}
