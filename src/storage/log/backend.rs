@@ -35,9 +35,6 @@ pub trait Backend: Send {
     /// May remove records that hold no entry from `index` on. What remains is ignored at open.
     fn drop_below(&mut self, index: u64) -> Result<(), StorageError>;
 
-    /// Gives back space that was kept to be used again, and is not. Called several times a second.
-    fn tidy(&mut self) {}
-
     /// Another way to the same records, for any thread.
     fn reader(&self) -> Arc<dyn BackendReader>;
 

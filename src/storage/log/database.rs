@@ -1,5 +1,5 @@
 //! One sled database of the log: a directory that is created durably, filled tree by tree, closed
-//! when rolled, and retired whole: to be removed, or filled again.
+//! when rolled, and removed whole.
 //!
 //! sled is held to what it does well: records far below its blob limit, a fresh tree
 //! before leaves are consolidated or split, our own `fdatasync`, and no trust in its checksums.
@@ -18,11 +18,12 @@ use ::sled::{Config, Db, Tree};
 use rustix::fs::FallocateFlags;
 
 use super::record::Record;
-use super::segment::{SEGMENT_BYTES, Segment};
 use crate::env::disk::{Disk, RealDisk};
 use crate::planted::{Bug, planted};
 use crate::storage::error::{StorageError, is_unread};
 
+/// sled's segment size. It must never change: with another value sled opens a database as empty.
+const SEGMENT_BYTES: usize = 8 << 20;
 const CACHE_BYTES: u64 = 8 << 20;
 /// A tree takes at least this much before the next one is begun.
 const TREE_CHUNKS_MIN: usize = 8;
@@ -108,22 +109,6 @@ pub fn create(path: &Path, space: &Space) -> Result<Database, StorageError> {
     File::create(path.join(READY)).map_err(failed())?;
     make_durable(path)?;
     Ok(database)
-}
-
-/// Makes an empty database at `path` of one that was retired; durable on return. It gets its name last:
-/// a crash leaves it retired, or empty. sled knows the old name only, and needs it for blobs, of which
-/// there are none.
-pub fn reuse(retired: &Path, path: &Path) -> Result<Database, StorageError> {
-    let what = || format!("using {} again as {}", retired.display(), path.display());
-    let segment = Segment::clear(retired).map_err(StorageError::io(what()))?;
-    // This reads the file: a bad sector shows now, and no append waits for the rest of its block.
-    let database = Database::open(retired)?;
-    segment.begin().map_err(StorageError::io(what()))?;
-    database.protect("flushing", |db| db.flush())?;
-    sync(&retired.join("db")).and_then(|()| sync(retired)).map_err(StorageError::sync(what()))?;
-    std::fs::rename(retired, path).map_err(StorageError::io(what()))?;
-    sync(path.parent().unwrap_or(path)).map_err(StorageError::sync(what()))?;
-    Ok(Database { path: path.to_owned(), ..database })
 }
 
 /// Takes the space of whole segments: a sync of a file that grows writes its size, too, and the
@@ -212,19 +197,14 @@ pub fn is_ready(path: &Path) -> bool {
     path.join(READY).exists()
 }
 
-/// Takes a database out of the log, durably; returns where it is now.
-pub fn retire(path: &Path) -> Result<PathBuf, StorageError> {
-    let retired = path.with_extension("gone");
+/// Removes a database. It is first renamed to `*.gone`, durably, so a crash never leaves a part of
+/// it in the log; the next open deletes such directories.
+pub fn remove(path: &Path) -> Result<(), StorageError> {
+    let gone = path.with_extension("gone");
     let failed = || StorageError::io(format!("removing log database {}", path.display()));
-    std::fs::rename(path, &retired).map_err(failed())?;
+    std::fs::rename(path, &gone).map_err(failed())?;
     sync(path.parent().unwrap_or(path)).map_err(failed())?;
-    Ok(retired)
-}
-
-/// Frees the space of a database that was retired.
-pub fn remove(retired: &Path) -> Result<(), StorageError> {
-    let failed = StorageError::io(format!("removing log database {}", retired.display()));
-    std::fs::remove_dir_all(retired).map_err(failed)
+    std::fs::remove_dir_all(&gone).map_err(failed())
 }
 
 fn sync(path: &Path) -> io::Result<()> {

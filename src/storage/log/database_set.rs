@@ -8,7 +8,6 @@ use parking_lot::{Mutex, MutexGuard};
 
 use super::backend::{BackendReader, Visit};
 use super::database::{self, Contents, Database, Space};
-use super::stock::Stock;
 use crate::storage::error::StorageError;
 
 /// Closed databases open at a time: one for consumers that lag behind, one for the snapshot that
@@ -17,11 +16,10 @@ const READING_MAX: usize = 2;
 
 /// All databases, for writer and readers.
 pub struct DatabaseSet {
-    pub dir: PathBuf,
+    dir: PathBuf,
     volumes: Mutex<Vec<DatabaseInfo>>,
     /// Closed databases that were opened to be read, the one used last in front.
     reading: Mutex<Vec<(u64, Database)>>,
-    stock: Mutex<Stock>,
 }
 
 /// One database, and what is known of it while it is closed.
@@ -39,7 +37,7 @@ impl DatabaseSet {
         let volume =
             |generation| DatabaseInfo { generation, contents: Contents::default(), database: None };
         let volumes = Mutex::new(generations.into_iter().map(volume).collect());
-        DatabaseSet { dir, volumes, reading: Mutex::default(), stock: Mutex::default() }
+        DatabaseSet { dir, volumes, reading: Mutex::default() }
     }
 
     pub fn volumes(&self) -> MutexGuard<'_, Vec<DatabaseInfo>> {
@@ -50,23 +48,9 @@ impl DatabaseSet {
         self.reading.lock()
     }
 
-    pub fn stock(&self) -> MutexGuard<'_, Stock> {
-        self.stock.lock()
-    }
-
-    /// An empty database for a generation, from the stock if there is one.
-    pub fn next(&self, generation: u64, space: &Space) -> Result<Database, StorageError> {
-        let (path, retired) = (self.path(generation), self.stock().take());
-        let Some(retired) = retired else { return database::create(&path, space) };
-        database::reuse(&retired, &path).or_else(|error| {
-            tracing::debug!(%error, "a log database is not used again");
-            // Its last sync has failed, and is not tried again.
-            if database::is_ready(&path) {
-                return Err(error);
-            }
-            database::remove(&retired)?;
-            database::create(&path, space)
-        })
+    /// Creates the empty database of a generation.
+    pub fn create(&self, generation: u64, space: &Space) -> Result<Database, StorageError> {
+        database::create(&self.path(generation), space)
     }
 
     pub fn last_bytes(&self) -> u64 {
@@ -112,12 +96,12 @@ impl DatabaseSet {
         Ok(database)
     }
 
-    /// Retires a volume that nobody needs any more; nobody opens it from here on.
-    pub fn retire(&self, volume: DatabaseInfo) -> Result<PathBuf, StorageError> {
+    /// Removes a database from disk. The caller has taken it off the list, so no reader opens it.
+    pub fn remove(&self, volume: DatabaseInfo) -> Result<(), StorageError> {
         let mut reading = self.reading();
         reading.retain(|(generation, _)| *generation != volume.generation);
         drop(reading);
-        database::retire(&self.path(volume.generation))
+        database::remove(&self.path(volume.generation))
     }
 }
 

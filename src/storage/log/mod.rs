@@ -29,9 +29,7 @@ mod files;
 mod inspect;
 mod record;
 mod recovery;
-mod segment;
 mod sled;
-mod stock;
 mod store;
 mod tail;
 #[cfg(test)]

@@ -1,15 +1,14 @@
 //! The medium of a real node: sled databases of about 8 MiB, one after the other.
 //!
 //! `log/db-<generation>` directories; the greatest generation is being filled, all others are
-//! closed. The next one is opened on another thread before it is needed. Purging retires whole
-//! databases to a stock, of which the next ones are made.
+//! closed. The next one is opened on another thread before it is needed. Purging removes whole
+//! databases.
 
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::{JoinHandle, Scope, ScopedJoinHandle};
-use std::time::Instant;
 
 use bytes::Bytes;
 
@@ -17,7 +16,6 @@ use super::backend::{Backend, BackendReader, Visit};
 use super::database::{self, ActiveTree, Contents, Database, Prealloc, Space};
 use super::database_set::{DatabaseInfo, DatabaseSet};
 use super::record::{self, Record};
-use crate::env::disk;
 use crate::storage::error::StorageError;
 
 /// Settings of the medium.
@@ -169,7 +167,7 @@ impl SledBackend {
         let syncs_are_small = self.shelf.last_bytes() < self.syncs * BLANK_BELOW;
         let blank = syncs_are_small.then(|| Prealloc::Until(wanted.clone()));
         let space = Space { bytes: self.options.database_bytes, blank };
-        let work = move || shelf.next(generation, &space).map(|database| (generation, database));
+        let work = move || shelf.create(generation, &space).map(|database| (generation, database));
         let opener = std::thread::Builder::new().name("log-spare".into()).spawn(work).ok();
         self.spare = opener.map(|opener| Spare { opener, wanted });
     }
@@ -180,27 +178,23 @@ impl SledBackend {
         // A log begins with small syncs, and a quiet one stays in its first database for long.
         let blank = (generation == FIRST_GENERATION).then_some(Prealloc::AtOnce);
         let space = Space { bytes: self.options.database_bytes, blank };
-        Ok((generation, self.shelf.next(generation, &space)?))
+        Ok((generation, self.shelf.create(generation, &space)?))
     }
 
-    /// Does it with each, off this thread and after what is being removed: file systems take their time
-    /// over what is large, and appends would wait.
-    fn remove_later<T: Send + 'static>(
-        &mut self,
-        databases: Vec<T>,
-        work: impl Fn(T) -> Result<(), StorageError> + Send + 'static,
-    ) {
-        if databases.is_empty() {
+    /// Removes purged databases on another thread, after any removal that is under way. Deleting
+    /// large files is slow, and appends must not wait for it.
+    fn remove_later(&mut self, purged: Vec<DatabaseInfo>) {
+        if purged.is_empty() {
             return;
         }
-        let before = self.remover.take();
+        let (before, shelf) = (self.remover.take(), self.shelf.clone());
         let remove = move || {
             let _ = before.map(JoinHandle::join);
-            for error in databases.into_iter().map(work).filter_map(Result::err) {
+            for error in purged.into_iter().filter_map(|volume| shelf.remove(volume).err()) {
                 tracing::warn!(%error, "a purged log database stays until the next start");
             }
         };
-        // Without a thread they stay as well.
+        // If no thread can be started, they also stay until the next start.
         self.remover = std::thread::Builder::new().name("log-remove".into()).spawn(remove).ok();
     }
 
@@ -215,7 +209,7 @@ impl SledBackend {
                 // Whoever opens the log would find it among the others, and may take it for the last.
                 let failed = self.shelf.path(self.next_generation - 1);
                 if failed.exists() {
-                    database::remove(&database::retire(&failed)?)?;
+                    database::remove(&failed)?;
                 }
                 self.create_next()?
             }
@@ -302,7 +296,7 @@ impl Backend for SledBackend {
             if volume.database.take().is_some() {
                 self.filling = None;
             }
-            database::remove(&self.shelf.retire(volume)?)?;
+            self.shelf.remove(volume)?;
         }
         let Some(last) = last else { return Ok(()) };
         if self.filling.is_none() {
@@ -327,20 +321,8 @@ impl Backend for SledBackend {
             let first = volumes.iter().rposition(holds).unwrap_or(0);
             volumes.drain(..first).collect()
         };
-        let shelf = self.shelf.clone();
-        self.remove_later(gone, move |volume| {
-            shelf.retire(volume).map(|retired| shelf.stock().put(retired, Instant::now()))
-        });
+        self.remove_later(gone);
         Ok(())
-    }
-
-    fn tidy(&mut self) {
-        if self.shelf.stock().is_empty() {
-            return;
-        }
-        let free_bytes = disk::free_bytes(&self.shelf.dir).unwrap_or(0);
-        let surplus = self.shelf.stock().surplus(Instant::now(), free_bytes);
-        self.remove_later(surplus, |retired| database::remove(&retired));
     }
 
     fn reader(&self) -> Arc<dyn BackendReader> {
@@ -355,11 +337,8 @@ impl Backend for SledBackend {
         if let Some(spare) = self.spare.take() {
             drop(spare.take());
         }
-        // Whoever opens the directory next removes what is left of it, too.
+        // The next open must not race with a removal.
         let _ = self.remover.take().map(JoinHandle::join);
-        while let Some(retired) = self.shelf.stock().take() {
-            let _ = database::remove(&retired);
-        }
         self.filling = None;
         self.shelf.reading().clear();
         self.shelf.volumes().iter_mut().for_each(|volume| volume.database = None);

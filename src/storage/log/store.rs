@@ -538,7 +538,6 @@ fn write_until_closed<M: Backend>(mut writer: Writer<M>, shared: &Shared) {
         }
         if idle || raised.elapsed() >= MARK_INTERVAL {
             writer.raise_mark();
-            writer.tidy();
             raised = std::time::Instant::now();
         }
     }

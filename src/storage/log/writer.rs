@@ -151,11 +151,6 @@ impl<M: Backend> Writer<M> {
         }
     }
 
-    /// See [`Backend::tidy`].
-    pub(super) fn tidy(&mut self) {
-        self.medium.tidy();
-    }
-
     /// Ends in order: mark raised, medium closed.
     pub(super) fn close(&mut self) {
         self.raise_mark();

@@ -2,7 +2,7 @@
 
 use std::fs::{self, File};
 use std::ops::ControlFlow;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use super::*;
 use crate::storage::log::Entry;
@@ -175,61 +175,20 @@ fn a_database_shows_all_of_its_records_or_none() {
     assert_eq!(seen, 100);
 }
 
-/// All entries are of one size, so an old one begins right where the new ones end. 500 of them take a
-/// second segment.
 #[test]
-fn a_database_that_is_used_again_shows_nothing_of_its_past() {
-    let dir = tempfile::tempdir().unwrap();
-    let path = |life| database::path_in(dir.path(), life);
-    let space = Space { bytes: 1 << 20, blank: None };
-    fill(database::create(&path(0), &space).unwrap(), &path(0), 0..40);
-    for (life, count) in (1..).zip([20, 3, 0, 500, 11]) {
-        let retired = database::retire(&path(life - 1)).unwrap();
-        let indexes = life * 1000..life * 1000 + count;
-        let before = fs::read(retired.join("db")).unwrap();
-        let database = database::reuse(&retired, &path(life)).unwrap();
-        let after = fs::read(path(life).join("db")).unwrap();
-        assert!(after[4096..] == before[4096..8 << 20], "it was written to in life {life}");
-        fill(database, &path(life), indexes.clone());
-        assert_eq!(found(dir.path()), Vec::from_iter(indexes));
-        closed(&path(life));
-    }
-}
-
-#[test]
-fn a_database_that_is_being_read_is_not_used_again() {
-    let dir = tempfile::tempdir().unwrap();
-    let options = SledOptions { dir: dir.path().to_owned(), database_bytes: 1 << 20 };
-    let (mut medium, space) =
-        (SledBackend::open(options).unwrap(), Space { bytes: 1, blank: None });
-    put(&mut medium, 1, 1000);
-    let retired = database::retire(&medium.shelf.path(1)).unwrap();
-    let watched = dir.path().join("watched");
-    fs::hard_link(retired.join("db"), &watched).unwrap();
-    let before = fs::read(&watched).unwrap();
-    medium.shelf.stock().put(retired.clone(), Instant::now());
-    assert!(medium.shelf.next(2, &space).unwrap().tree_numbers().unwrap().is_empty());
-    assert!(!retired.exists() && fs::read(&watched).unwrap() == before);
-}
-
-#[test]
-fn what_is_purged_is_filled_again_or_goes() {
+fn purged_databases_are_removed() {
     let dir = tempfile::tempdir().unwrap();
     let options = SledOptions { dir: dir.path().to_owned(), database_bytes: 10_000 };
     let mut medium = SledBackend::open(options).unwrap();
     (1..=6).for_each(|index| assert_eq!(put(&mut medium, index, 8000), index as usize));
-    medium.spare.take().unwrap().take().unwrap().unwrap();
-    (1..=5).for_each(|generation| closed(&medium.shelf.path(generation)));
-    File::create(medium.shelf.path(5).join("known")).unwrap();
     medium.drop_below(6).unwrap();
-    medium.remover.take().unwrap().join().unwrap();
     put(&mut medium, 7, 8000);
-    assert!(medium.shelf.path(8).join("known").exists(), "it is a new one");
-    until("the others go", || {
-        medium.tidy();
-        fs::read_dir(dir.path()).unwrap().all(|entry| entry.unwrap().path().extension().is_none())
-    });
     medium.close();
+    let mut left: Vec<_> =
+        fs::read_dir(dir.path()).unwrap().map(|entry| entry.unwrap().path()).collect();
+    left.sort();
+    // Generation 8 is the spare.
+    assert_eq!(left, [6, 7, 8].map(|generation| medium.shelf.path(generation)));
     assert_eq!(found(dir.path()), [6, 7]);
 }
 
