@@ -12,6 +12,7 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
 use rustix::fs::FallocateFlags;
+use rustix::io::Errno;
 
 use super::private;
 use crate::planted::{Bug, planted};
@@ -227,6 +228,8 @@ impl Disk for RealDisk {
         taken.inspect_err(|_| drop(self.remove(path)))
     }
 
+    // macOS has no `posix_fadvise`.
+    #[cfg(target_os = "linux")]
     fn evict(&self, path: &str) {
         // Advice that is not taken costs memory, which the kernel takes back when it needs it.
         if let Ok(file) = File::open(self.at(path)) {
@@ -247,7 +250,8 @@ fn take(file: &File, len: u64) -> io::Result<()> {
     static PIECE: [u8; 64 << 10] = [0; 64 << 10];
     match rustix::fs::fallocate(file, FallocateFlags::empty(), 0, len) {
         Ok(()) if len > 0 => file.write_all_at(&[0], len - 1),
-        Err(rustix::io::Errno::OPNOTSUPP) => {
+        // The two are one number on Linux, but not on macOS.
+        Err(errno) if [Errno::OPNOTSUPP, Errno::NOTSUP].contains(&errno) => {
             let mut at = 0;
             while at < len {
                 let piece = (len - at).min(PIECE.len() as u64);
