@@ -6,9 +6,8 @@ use std::sync::Arc;
 
 use super::error::StorageError;
 use super::events::EventStore;
-use super::identity::{Identity, IdentityRegister};
+use super::identity::{Identity, IdentityRegister, Owner};
 use super::log::Registers;
-use super::open::Owner;
 use super::register::Register;
 use crate::env::disk::Disk;
 use crate::types::NodeId;

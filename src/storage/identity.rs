@@ -5,7 +5,6 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::error::StorageError;
-use super::open::Owner;
 use super::register::Register;
 use crate::env::disk::Disk;
 use crate::types::{ClusterId, NodeId};
@@ -14,6 +13,13 @@ use crate::types::{ClusterId, NodeId};
 /// before the first release.)
 const FORMAT: u32 = 5;
 const PATH: &str = "identity";
+
+/// Who is to live in a directory.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Owner {
+    pub cluster: ClusterId,
+    pub node: NodeId,
+}
 
 /// Who lives in a directory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -50,11 +50,11 @@ pub use events::{
     SegmentSummary, SnapshotInfo, SnapshotWriter, SpillSegments, Staging,
 };
 pub use fresh::NewDataDir;
-pub use identity::Identity;
+pub use identity::{Identity, Owner};
 pub use inspect::{Inspector, Register as RegisterLook};
 pub use lock::Released;
 pub use log::{Done, Entry, HighWaterMark, LogPiece, LogState, LogStore, WriterMode};
-pub use open::{Opened, Options, Owner, Storage, is_in_use, open, open_on, peek};
+pub use open::{Opened, Options, Storage, is_in_use, open, open_on, peek};
 pub use registers::Registers;
 pub use staging_dir::StagingDir;
 

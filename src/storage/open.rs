@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use super::error::StorageError;
 use super::events::EventStore;
-use super::identity::{Identity, IdentityRegister};
+use super::identity::{Identity, IdentityRegister, Owner};
 use super::lock::{DirLock, LOCK, Released};
 use super::log::{
     Backend, FileBackend, LogStore, Recovered, Registers, SledBackend, SledOptions, WriterMode,
@@ -16,14 +16,7 @@ use super::register::Register;
 use super::registers::Registers as NodeRegisters;
 use crate::env::disk::{Disk, RealDisk};
 use crate::env::private;
-use crate::types::{ClusterId, NodeId, limits};
-
-/// Who is to live in a directory.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Owner {
-    pub cluster: ClusterId,
-    pub node: NodeId,
-}
+use crate::types::limits;
 
 /// Sizes; the defaults are those of [`limits`].
 #[derive(Debug, Clone, Copy)]

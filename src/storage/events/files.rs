@@ -2,15 +2,28 @@
 
 use std::io;
 
-use super::DIR;
-use super::manifest::FileInfo;
+use serde::{Deserialize, Serialize};
+
 use crate::env::disk::Disk;
 use crate::planted::{Bug, planted};
 use crate::storage::error::{StorageError, is_unread};
 use crate::types::NodeId;
 
+/// Directory of the event store.
+pub const DIR: &str = "events";
 /// Bytes of a file that are read, or written and synced, at a time.
 pub const PIECE_BYTES: u64 = 1 << 20;
+
+/// A file of the event store: name, length and checksum of all of it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FileInfo {
+    /// Unique in the cluster.
+    pub name: String,
+    /// Bytes.
+    pub len: u64,
+    /// crc32 of the whole file.
+    pub crc: u32,
+}
 
 /// Name of a segment.
 pub fn segment_name(node: NodeId, number: u64) -> String {

@@ -8,7 +8,7 @@ use std::io;
 use bytes::Buf;
 use serde::{Deserialize, Serialize};
 
-use super::DIR;
+use super::files::{DIR, FileInfo};
 use crate::env::disk::Disk;
 use crate::storage::error::{StorageError, is_unread};
 use crate::storage::fault::FormatError;
@@ -16,17 +16,6 @@ use crate::storage::fault::FormatError;
 const MAGIC: &[u8; 4] = b"AQMF";
 const VERSION: u16 = 1;
 const FIXED_BYTES: usize = 16;
-
-/// A file of the event store: name, length and checksum of all of it.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct FileInfo {
-    /// Unique in the cluster.
-    pub name: String,
-    /// Bytes.
-    pub len: u64,
-    /// crc32 of the whole file.
-    pub crc: u32,
-}
 
 /// A segment file and what it must hold.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

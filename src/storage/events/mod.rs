@@ -41,8 +41,8 @@ mod tests;
 mod writer;
 
 pub use damage::Damage;
+pub use files::FileInfo;
 pub use keys::Keys;
-pub use manifest::FileInfo;
 pub use pinned::Pinned;
 pub use repair::{CorruptEvent, CorruptFile, CorruptSegment};
 pub use salvage::{Salvaged, SegmentSummary, salvage};
@@ -59,6 +59,3 @@ pub use self::{
     CorruptEvent as Lost, CorruptFile as Patient, CorruptSegment as Wounded,
     SegmentSummary as SegmentInside, SpillSegments as Anteroom,
 };
-
-/// Directory of the event store.
-const DIR: &str = "events";

@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
+use super::files::{self, FileInfo};
 use super::keys::Keys;
-use super::manifest::FileInfo;
 use super::reader::Reader;
 use super::segment::Segment;
-use super::store::FileGuard;
-use super::{SnapshotInfo, files};
+use super::snapshot::SnapshotInfo;
+use super::store::{EventStore, FileGuard};
 use crate::storage::error::StorageError;
 use crate::types::PayloadKey;
 
@@ -19,15 +19,15 @@ pub struct Pinned {
     hold: FileGuard,
 }
 
-impl Pinned {
-    pub(super) fn new(
-        snapshot: SnapshotInfo,
-        segments: Vec<Arc<Segment>>,
-        hold: FileGuard,
-    ) -> Pinned {
-        Pinned { snapshot, segments, hold }
+impl EventStore {
+    /// Keeps the files of the current snapshot from being deleted; `None` if there is no snapshot.
+    pub fn pin(&self) -> Option<Pinned> {
+        let (snapshot, segments, hold) = self.hold_current()?;
+        Some(Pinned { snapshot, segments, hold })
     }
+}
 
+impl Pinned {
     /// The snapshot file first, then the segments it needs.
     pub fn files(&self) -> &[FileInfo] {
         &self.hold.files

@@ -128,6 +128,23 @@ impl<'a> Reader<'a> {
 }
 
 impl EventStore {
+    /// Reads a payload, verified; `None` if it is not here. Damage is
+    /// [`StorageError::CorruptEvent`].
+    pub fn read(&self, key: PayloadKey) -> Result<Option<Payload>, StorageError> {
+        self.read_all(&[key]).pop().unwrap_or(Ok(None))
+    }
+
+    /// Reads payloads likewise, cheapest in the order of keys.
+    pub fn read_all(&self, keys: &[PayloadKey]) -> Vec<Result<Option<Payload>, StorageError>> {
+        let state = self.state();
+        let found = self.read_in(&state.segments, keys);
+        // A snapshot finished meanwhile may have moved them: look once more.
+        if found.iter().any(Result::is_err) && !Arc::ptr_eq(&state, &self.state()) {
+            return self.read_in(&self.state().segments, keys);
+        }
+        found
+    }
+
     /// Reads payloads from these segments; `None` where one is in none of them. Damage makes a segment
     /// a suspect.
     pub(super) fn read_in(

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::files;
+use super::files::{self, FileInfo};
 use super::orphans::OrphanFiles;
 use super::reader::Reader;
 use super::segment::{self, IndexEntry, Segment};
@@ -112,7 +112,7 @@ impl EventStore {
         });
     }
 
-    fn is_damaged(&self, file: &super::FileInfo) -> Result<bool, StorageError> {
+    fn is_damaged(&self, file: &FileInfo) -> Result<bool, StorageError> {
         match files::verify(self.disk(), &files::path(&file.name), file) {
             Ok(()) => Ok(false),
             Err(StorageError::Corrupt { .. }) => Ok(true),

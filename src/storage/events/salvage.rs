@@ -2,12 +2,11 @@
 
 use std::sync::Arc;
 
-use super::files;
-use super::manifest::{FileInfo, Manifest, SegmentInfo};
+use super::files::{self, DIR, FileInfo};
+use super::manifest::{Manifest, SegmentInfo};
 use super::segment::Segment;
-use super::snapshot::Snapshot;
+use super::snapshot::{Snapshot, SnapshotInfo};
 use super::store::{EventStore, State};
-use super::{DIR, SnapshotInfo};
 use crate::env::disk::Disk;
 use crate::storage::error::StorageError;
 use crate::types::{Payload, PayloadKey};

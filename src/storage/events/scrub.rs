@@ -2,8 +2,8 @@
 
 use crc32fast::Hasher;
 
-use super::files;
-use super::manifest::{FileInfo, Manifest};
+use super::files::{self, FileInfo};
+use super::manifest::Manifest;
 use super::store::EventStore;
 use crate::storage::error::StorageError;
 

@@ -22,10 +22,10 @@ use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use super::files;
+use super::files::{self, FileInfo};
 use super::keys::Keys;
 use super::layout::{Block, EventOffsets, Layout, LayoutBuilder};
-use super::manifest::{FileInfo, SegmentInfo};
+use super::manifest::SegmentInfo;
 use super::record;
 use crate::env::disk::Disk;
 use crate::planted::{Bug, planted};

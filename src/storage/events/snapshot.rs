@@ -13,9 +13,8 @@
 use bytes::{Buf, BufMut, Bytes};
 use serde::{Deserialize, Serialize};
 
-use super::files;
+use super::files::{self, FileInfo};
 use super::keys::Keys;
-use super::manifest::FileInfo;
 use crate::env::disk::Disk;
 use crate::planted::{Bug, planted};
 use crate::storage::error::StorageError;

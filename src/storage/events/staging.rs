@@ -16,14 +16,14 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use super::files::{self, DIR, FileInfo};
 use super::keys::Keys;
-use super::manifest::FileInfo;
 use super::orphans::OrphanFiles;
+use super::record;
 use super::segment::Segment;
-use super::snapshot::{self, Snapshot};
+use super::snapshot::{self, Snapshot, SnapshotInfo};
 use super::store::{EventStore, FileGuard, State};
 use super::writer::SegmentWriter;
-use super::{DIR, SnapshotInfo, files, record};
 use crate::planted::{Bug, planted};
 use crate::storage::error::StorageError;
 use crate::types::limits;
@@ -44,8 +44,15 @@ pub struct Staging {
     writer: SegmentWriter,
 }
 
+impl EventStore {
+    /// Prepares to receive a snapshot consisting of `files` (one snapshot, its segments).
+    pub fn stage(&self, files: Vec<FileInfo>) -> Result<Staging, StorageError> {
+        Staging::new(self.clone(), files)
+    }
+}
+
 impl Staging {
-    pub(super) fn new(store: EventStore, files: Vec<FileInfo>) -> Result<Staging, StorageError> {
+    fn new(store: EventStore, files: Vec<FileInfo>) -> Result<Staging, StorageError> {
         if let Some(file) = files.iter().find(|file| !files::is_name(&file.name)) {
             return Err(StorageError::UnknownFile(file.name.clone()));
         }

@@ -8,21 +8,18 @@ use bytes::Bytes;
 use parking_lot::{Mutex, MutexGuard, RwLock};
 
 use super::damage::Damage;
+use super::files::{self, DIR, FileInfo};
 use super::keys::Keys;
-use super::manifest::{self, FileInfo, Manifest};
-use super::pinned::Pinned;
+use super::manifest::{self, Manifest};
 use super::segment::Segment;
-use super::snapshot::{self, Snapshot};
-use super::staging::Staging;
-use super::writer::SnapshotWriter;
-use super::{DIR, SnapshotInfo, files};
+use super::snapshot::{self, Snapshot, SnapshotInfo};
 use crate::env::disk::Disk;
 use crate::env::{Watch, WatchSender, watch};
 use crate::planted::{Bug, planted};
 use crate::storage::error::StorageError;
 use crate::storage::lock::DirLock as DirectoryHold;
 use crate::types::limits::{BLOCKS_READ_BYTES, SNAPSHOT_FREE_BYTES_MIN};
-use crate::types::{EntryId, NodeId, Payload, PayloadKey};
+use crate::types::{EntryId, NodeId, PayloadKey};
 
 /// The event store of one node. Clones are handles to the same store.
 #[derive(Clone)]
@@ -178,23 +175,6 @@ impl EventStore {
         keys.minus(&Keys::union(self.state().segments.iter().map(|segment| &segment.keys)))
     }
 
-    /// Reads a payload, verified; `None` if it is not here. Damage is
-    /// [`StorageError::CorruptEvent`].
-    pub fn read(&self, key: PayloadKey) -> Result<Option<Payload>, StorageError> {
-        self.read_all(&[key]).pop().unwrap_or(Ok(None))
-    }
-
-    /// Reads payloads likewise, cheapest in the order of keys.
-    pub fn read_all(&self, keys: &[PayloadKey]) -> Vec<Result<Option<Payload>, StorageError>> {
-        let state = self.state();
-        let found = self.read_in(&state.segments, keys);
-        // A snapshot finished meanwhile may have moved them: look once more.
-        if found.iter().any(Result::is_err) && !Arc::ptr_eq(&state, &self.state()) {
-            return self.read_in(&self.state().segments, keys);
-        }
-        found
-    }
-
     /// Room to read blocks into: new memory for each frame of a backlog would have to be filled with
     /// zeros first.
     pub(super) fn take_room(&self) -> Vec<u8> {
@@ -209,14 +189,14 @@ impl EventStore {
         }
     }
 
-    /// Begins a snapshot.
-    pub fn writer(&self) -> SnapshotWriter {
-        let _commit = self.lock_commit();
-        SnapshotWriter::new(self.clone(), self.0.building.clone())
+    /// Returns a token that keeps [`EventStore::is_building`] true while it lives. The caller holds
+    /// the commit lock.
+    pub(super) fn building_token(&self) -> Arc<()> {
+        self.0.building.clone()
     }
 
     /// Holds on to the files of the current snapshot; `None` if there is no snapshot.
-    pub fn pin(&self) -> Option<Pinned> {
+    pub(super) fn hold_current(&self) -> Option<(SnapshotInfo, Vec<Arc<Segment>>, FileGuard)> {
         // Before anybody sweeps what another snapshot has made superfluous.
         let mut pins = lock(&self.0.pins);
         let state = self.state();
@@ -226,7 +206,7 @@ impl EventStore {
         let names = segments.iter().map(|segment| segment.info.file.clone());
         let files = std::iter::once(snapshot.file.clone()).chain(names).collect();
         let hold = self.hold_with(&mut pins, files);
-        Some(Pinned::new(snapshot.info.clone(), segments, hold))
+        Some((snapshot.info.clone(), segments, hold))
     }
 
     /// Holds on to files that count. The caller holds the commit lock.
@@ -291,11 +271,6 @@ impl EventStore {
         let last = state.current.as_ref().map_or(0, |current| current.info.last.index);
         let staged = state.segments.iter().filter(|segment| segment.is_beyond(last));
         staged.map(|segment| segment.info.file.len).sum()
-    }
-
-    /// Prepares to receive a snapshot consisting of `files` (one snapshot, its segments).
-    pub fn stage(&self, files: Vec<FileInfo>) -> Result<Staging, StorageError> {
-        Staging::new(self.clone(), files)
     }
 
     pub(super) fn free_bytes(&self) -> Result<u64, StorageError> {

@@ -6,13 +6,13 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::compaction::Compaction;
+use super::files;
 use super::keys::Keys;
 use super::orphans::OrphanFiles;
 use super::segment::{Draft, Segment};
-use super::snapshot::{self, Snapshot};
+use super::snapshot::{self, Snapshot, SnapshotInfo};
 use super::spill::{SpillSegment, SpillSegments};
 use super::store::{EventStore, State};
-use super::{SnapshotInfo, files};
 use crate::planted::{Bug, planted};
 use crate::storage::error::StorageError;
 use crate::types::limits::{SEGMENT_BYTES_TARGET, SEGMENTS_CACHED_BYTES};
@@ -29,7 +29,7 @@ pub struct SnapshotWriter {
 }
 
 impl SnapshotWriter {
-    pub(super) fn new(store: EventStore, building: Arc<()>) -> SnapshotWriter {
+    fn new(store: EventStore, building: Arc<()>) -> SnapshotWriter {
         let scraps = OrphanFiles::of(&store);
         let segments = SegmentWriter::new(scraps.clone());
         SnapshotWriter { store, segments, scraps, taken: Vec::new(), _building: building }
@@ -103,6 +103,12 @@ impl SnapshotWriter {
 }
 
 impl EventStore {
+    /// Begins a snapshot.
+    pub fn writer(&self) -> SnapshotWriter {
+        let _commit = self.lock_commit();
+        SnapshotWriter::new(self.clone(), self.building_token())
+    }
+
     /// Puts a second copy of the current snapshot in the place of the older one, so that what only
     /// that one needs may go. Everything is synced on return.
     pub fn double(&self) -> Result<(), StorageError> {

@@ -11,8 +11,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::Entry;
 use super::database::{self, Database};
+use super::entry::Entry;
 use super::files::{self, frames};
 use super::record::Assembler;
 use crate::env::disk::{Disk, OpenFile};

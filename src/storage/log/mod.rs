@@ -15,20 +15,15 @@
 //!
 //! Entries are opaque here; what they mean is the business of consensus.
 
-use std::ops::Range;
-
-use bytes::Bytes;
-
-use super::error::StorageError;
-use crate::types::EntryId;
-
 mod backend;
 mod database;
 mod database_set;
+mod entry;
 mod files;
 mod inspect;
 mod record;
 mod recovery;
+mod shared;
 mod sled;
 mod store;
 mod tail;
@@ -36,7 +31,9 @@ mod tail;
 mod tests;
 mod writer;
 
+pub use entry::{Entry, LogState};
 pub use inspect::LogPiece;
+pub use shared::Done;
 pub use store::{LogStore, WriterMode};
 pub use writer::HighWaterMark;
 
@@ -50,28 +47,3 @@ pub(super) use writer::{Registers, read_floor, read_mark};
 // Former names, for programs that use them.
 #[doc(hidden)]
 pub use self::{HighWaterMark as Mark, LogPiece as Piece, WriterMode as Drive};
-
-/// One entry of the log.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Entry {
-    pub id: EntryId,
-    /// What sort of entry, for whoever reads it.
-    pub kind: u8,
-    pub body: Bytes,
-}
-
-/// Called once, in the order of the operations, on the writer's thread: must not block.
-pub type Done = Box<dyn FnOnce(Result<(), StorageError>) + Send>;
-
-/// The bounds of the log.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct LogState {
-    /// The last entry purged.
-    pub purged: Option<EntryId>,
-    /// The last entry, or the last one purged if there is none after it.
-    pub last: Option<EntryId>,
-}
-
-fn absent(range: &Range<u64>, first: u64, last: Option<u64>) -> StorageError {
-    StorageError::Absent { from: range.start, first, last: last.unwrap_or(0) }
-}

@@ -19,7 +19,7 @@ use std::collections::VecDeque;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
-use super::Entry;
+use super::entry::Entry;
 use crate::planted::{Bug, planted};
 use crate::storage::fault::FormatError;
 use crate::types::limits::LOG_RECORD_BYTES_MAX;

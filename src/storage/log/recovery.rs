@@ -6,7 +6,8 @@ use bytes::Bytes;
 
 use super::backend::Backend;
 use super::record::{self, Assembler};
-use super::store::{LogStore, Shared, WriterMode};
+use super::shared::Shared;
+use super::store::{LogStore, WriterMode};
 use super::tail::Tail;
 use super::writer::{HighWaterMark, Registers, Writer};
 use crate::planted::{Bug, planted};

@@ -4,81 +4,21 @@ use std::collections::VecDeque;
 use std::ops::{ControlFlow, Range};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::thread::{self, JoinHandle};
-use std::time::Duration;
 
 use bytes::Bytes;
-use parking_lot::{Condvar, Mutex, MutexGuard};
+use parking_lot::Mutex;
 
-use super::backend::{Backend, BackendReader};
+use super::backend::Backend;
+use super::entry::{Entry, LogState};
 use super::record::Assembler;
-use super::tail::Tail;
+use super::shared::{Done, Inner, MARK_INTERVAL, Op, Shared};
 use super::writer::Writer;
-use super::{Done, Entry, LogState, absent};
-use crate::env::{BusyPoll, Watch, WatchSender, watch};
+use crate::env::{BusyPoll, Watch};
 use crate::storage::error::StorageError;
-use crate::storage::lock::{DirIdentity, DirLock};
+use crate::storage::lock::DirLock;
 use crate::types::{EntryId, NodeId};
-
-/// An idle writer raises the high-water mark after this long; a busy one as often.
-const MARK_INTERVAL: Duration = Duration::from_millis(100);
-
-/// What the writer is asked to do.
-pub(super) enum Op {
-    Append {
-        entries: Vec<Entry>,
-        epoch: u64,
-        done: Done,
-    },
-    Vote {
-        vote: Bytes,
-        done: Done,
-    },
-    Truncate {
-        after: Option<u64>,
-        done: Done,
-    },
-    Purge {
-        upto: EntryId,
-        empties: bool,
-        done: Done,
-    },
-    /// Entries before `end` were durable, and are gone.
-    Lost {
-        end: u64,
-        done: Done,
-    },
-    /// Something durable was found damaged.
-    Condemned {
-        error: StorageError,
-    },
-    /// Fails in its turn: refused when it was submitted.
-    Refused {
-        error: StorageError,
-        done: Done,
-    },
-}
-
-/// State shared by handles and writer.
-pub(super) struct Shared {
-    pub inside: Mutex<Inner>,
-    wake: Condvar,
-    reader: Arc<dyn BackendReader>,
-    failed: (WatchSender<bool>, Watch<bool>),
-    /// Where the log is to be; not known of simulated disks.
-    place: OnceLock<DirIdentity>,
-    busy_poll: OnceLock<Arc<BusyPoll>>,
-}
-
-pub(super) struct Inner {
-    pub tail: Tail,
-    pub vote: Option<Bytes>,
-    pub failed: Option<StorageError>,
-    pub medium_bytes: u64,
-    queue: VecDeque<Op>,
-    closing: bool,
-}
 
 /// Who runs the writer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -124,69 +64,6 @@ struct Handle {
     runner: Runner,
     /// Let go when everything is closed.
     hold: Mutex<Option<Arc<DirLock>>>,
-}
-
-impl Shared {
-    pub fn new(tail: Tail, vote: Option<Bytes>, reader: Arc<dyn BackendReader>) -> Arc<Shared> {
-        let inside = Inner {
-            tail,
-            vote,
-            failed: None,
-            medium_bytes: 0,
-            queue: VecDeque::new(),
-            closing: false,
-        };
-        let (inside, failed) = (Mutex::new(inside), watch(false));
-        let (wake, place, busy_poll) = Default::default();
-        Arc::new(Shared { inside, wake, reader, failed, place, busy_poll })
-    }
-
-    /// Fails if the directory is not there any more.
-    pub fn check_place(&self) -> Result<(), StorageError> {
-        self.place.get().map_or(Ok(()), DirIdentity::check)
-    }
-
-    /// The log has failed.
-    pub fn fail(&self, error: StorageError) {
-        self.lock().failed.get_or_insert(error);
-        self.failed.0.set(true);
-    }
-
-    /// Nobody writes any more: the writer has panicked.
-    fn abandon(&self) {
-        let error = StorageError::corrupt("the log", "writing it caused a panic");
-        tracing::error!(%error, "the log has failed: nothing more is acknowledged");
-        self.fail(error.clone());
-        let left = {
-            let mut inside = self.lock();
-            inside.closing = true;
-            std::mem::take(&mut inside.queue)
-        };
-        left.into_iter().for_each(|op| op.refuse(error.clone()));
-    }
-
-    pub fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.inside.lock()
-    }
-
-    fn is_idle(&self) -> bool {
-        self.lock().queue.is_empty()
-    }
-
-    /// Waits for work. `None`: closing, and nothing left to do. Empty: idle for a while.
-    fn wait(&self) -> Option<VecDeque<Op>> {
-        if let Some(poll) = self.busy_poll.get() {
-            while self.is_idle() && poll.again() {}
-        }
-        let mut inside = self.lock();
-        if inside.queue.is_empty() && !inside.closing {
-            self.wake.wait_for(&mut inside, MARK_INTERVAL);
-        }
-        if inside.queue.is_empty() && inside.closing {
-            return None;
-        }
-        Some(std::mem::take(&mut inside.queue))
-    }
 }
 
 impl LogStore {
@@ -487,23 +364,12 @@ impl LogStore {
     }
 }
 
-fn not_there(index: u64) -> StorageError {
-    StorageError::corrupt(format!("log entry {index}"), "it is not on the disk")
+fn absent(range: &Range<u64>, first: u64, last: Option<u64>) -> StorageError {
+    StorageError::Absent { from: range.start, first, last: last.unwrap_or(0) }
 }
 
-impl Op {
-    /// Tells who asked that it will not happen.
-    pub fn refuse(self, error: StorageError) {
-        match self {
-            Op::Append { done, .. }
-            | Op::Vote { done, .. }
-            | Op::Truncate { done, .. }
-            | Op::Purge { done, .. }
-            | Op::Lost { done, .. }
-            | Op::Refused { done, .. } => done(Err(error)),
-            Op::Condemned { .. } => {}
-        }
-    }
+fn not_there(index: u64) -> StorageError {
+    StorageError::corrupt(format!("log entry {index}"), "it is not on the disk")
 }
 
 impl Handle {

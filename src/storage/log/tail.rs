@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use super::{Entry, LogState};
+use super::entry::{Entry, LogState};
 use crate::types::limits::LOG_TAIL_STRETCH;
 use crate::types::{EntryId, NodeId};
 

@@ -7,9 +7,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::backend::Backend;
+use super::entry::Entry;
 use super::record::{self, Assembler, Header, Packer, Record};
-use super::store::{Op, Shared};
-use super::{Done, Entry};
+use super::shared::{Done, Op, Shared};
 use crate::planted::{Bug, planted};
 use crate::storage::error::StorageError;
 use crate::storage::fault::FormatError;

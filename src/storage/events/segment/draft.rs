@@ -5,9 +5,10 @@ use std::collections::BTreeMap;
 use bytes::BufMut;
 use crc32fast::Hasher;
 
+use super::super::files::{self, FileInfo};
 use super::super::layout::{self, LayoutBuilder};
-use super::super::manifest::{FileInfo, SegmentInfo};
-use super::super::{files, record};
+use super::super::manifest::SegmentInfo;
+use super::super::record;
 use super::{END_MAGIC, HEAD_BYTES, Index, MAGIC, MIXED, SORTED, Segment};
 use crate::env::disk::Disk;
 use crate::storage::error::StorageError;

@@ -1,0 +1,23 @@
+//! Log entries and the bounds of a log.
+
+use bytes::Bytes;
+
+use crate::types::EntryId;
+
+/// One entry of the log.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Entry {
+    pub id: EntryId,
+    /// What sort of entry, for whoever reads it.
+    pub kind: u8,
+    pub body: Bytes,
+}
+
+/// The bounds of the log.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct LogState {
+    /// The last entry purged.
+    pub purged: Option<EntryId>,
+    /// The last entry, or the last one purged if there is none after it.
+    pub last: Option<EntryId>,
+}
