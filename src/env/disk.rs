@@ -88,8 +88,11 @@ pub trait Disk: Send + Sync + 'static {
             let piece = &mut piece[..(len - at).min(RENEW_BYTES as u64) as usize];
             // What cannot be read is not in memory.
             let is_there = file.read_into(at, piece).is_ok();
+            if planted(Bug::SyncRepeated) {
+                continue;
+            }
             // Space that was only reserved stays so.
-            if is_there && piece.iter().any(|byte| *byte != 0) && !planted(Bug::SyncRepeated) {
+            if is_there && piece.iter().any(|byte| *byte != 0) {
                 self.write_at(path, at, piece)?;
             }
         }

@@ -29,8 +29,10 @@ impl FormatError {
     /// Judges a version whose checksum fits.
     pub fn check_version(found: impl Into<u32>, known: impl Into<u32>) -> Result<(), FormatError> {
         let (found, known) = (found.into(), known.into());
+        if planted(Bug::VersionIgnored) {
+            return Ok(());
+        }
         match found {
-            _ if planted(Bug::VersionIgnored) => Ok(()),
             _ if found > known => Err(FormatError::Newer { found, known }),
             _ if found == known => Ok(()),
             _ => Err(FormatError::Damaged(format!("version {found} was never written"))),

@@ -65,13 +65,19 @@ impl Compaction<'_> {
         let mut rewriter = SegmentWriter::new(self.scraps.clone());
         let (mut kept, mut copied, mut goes_on) = (Vec::new(), 0, false);
         for segment in segments {
-            if segment.is_beyond(self.last) && !planted(Bug::TransferBeginsAnew) {
+            let mut is_incoming = segment.is_beyond(self.last);
+            if planted(Bug::TransferBeginsAnew) {
+                is_incoming = false;
+            }
+            if is_incoming {
                 kept.push(segment.clone());
                 continue;
             }
             let living = segment.keys.both(self.needed);
             if living.is_empty() {
-                kept.extend(planted(Bug::DeadSegmentsStay).then(|| segment.clone()));
+                if planted(Bug::DeadSegmentsStay) {
+                    kept.push(segment.clone());
+                }
                 continue;
             }
             let is_sparse = segment.is_sparse(disk, &living);

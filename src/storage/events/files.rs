@@ -86,9 +86,10 @@ pub fn write_at(
 ) -> Result<(), StorageError> {
     for (nth, piece) in (0..).zip(bytes.chunks(PIECE_BYTES as usize)) {
         write_unsynced_at(disk, name, offset + nth * PIECE_BYTES, piece)?;
-        if !planted(Bug::FilesNotSynced) {
-            disk.sync(&path(name)).map_err(StorageError::io(format!("writing {name}")))?;
+        if planted(Bug::FilesNotSynced) {
+            continue;
         }
+        disk.sync(&path(name)).map_err(StorageError::io(format!("writing {name}")))?;
     }
     Ok(())
 }

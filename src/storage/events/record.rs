@@ -53,7 +53,11 @@ pub fn next(rest: &mut Bytes) -> Option<(PayloadKey, Bytes)> {
 pub fn decode(bytes: Bytes) -> Option<Payload> {
     let mut fixed = bytes.get(..FIXED_BYTES)?;
     let crc = fixed.get_u32_le();
-    if crc != crc32fast::hash(bytes.get(4..)?) && !planted(Bug::EventCrcIgnored) {
+    let mut is_intact = crc == crc32fast::hash(bytes.get(4..)?);
+    if planted(Bug::EventCrcIgnored) {
+        is_intact = true;
+    }
+    if !is_intact {
         return None;
     }
     fixed.advance(12);

@@ -78,9 +78,12 @@ impl Snapshot {
     /// The same for one that lies elsewhere.
     pub fn open_at(disk: &dyn Disk, path: &str, file: FileInfo) -> Result<Snapshot, StorageError> {
         let bytes = load(disk, path)?;
-        let same = bytes.len() as u64 == file.len && crc32fast::hash(&bytes) == file.crc;
+        let mut same = bytes.len() as u64 == file.len && crc32fast::hash(&bytes) == file.crc;
         let (head, machine) = understand(&file.name, bytes)?;
-        if !same && !planted(Bug::SnapshotCrcIgnored) {
+        if planted(Bug::SnapshotCrcIgnored) {
+            same = true;
+        }
+        if !same {
             let what = format!("snapshot {}", file.name);
             return Err(StorageError::corrupt(what, "it is not the file that the manifest names"));
         }
@@ -152,8 +155,12 @@ fn decode(bytes: Bytes) -> Result<(Head, Bytes), FormatError> {
     }
     let head = bytes.slice(FIXED_BYTES..FIXED_BYTES + head_len);
     let machine = bytes.slice(FIXED_BYTES + head_len..);
-    let whole = crc32fast::hash(&head) == head_crc && crc32fast::hash(&machine) == machine_crc;
-    if !whole && !planted(Bug::SnapshotCrcIgnored) {
+    let mut is_intact =
+        crc32fast::hash(&head) == head_crc && crc32fast::hash(&machine) == machine_crc;
+    if planted(Bug::SnapshotCrcIgnored) {
+        is_intact = true;
+    }
+    if !is_intact {
         return Err("wrong checksum".into());
     }
     let head = postcard::from_bytes(&head).map_err(|error| error.to_string())?;

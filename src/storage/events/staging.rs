@@ -199,16 +199,15 @@ impl Staging {
         let needed = |segment: &Arc<Segment>| !segment.keys.both(&snapshot.held).is_empty();
         let mut segments = self.store.state().segments.clone();
         segments.retain(needed);
+        let held = Keys::union(segments.iter().map(|segment| &segment.keys));
+        let mut missing = snapshot.held.minus(&held);
         if planted(Bug::InstallForgetsSegment) {
             segments.pop();
-        } else {
-            let held = Keys::union(segments.iter().map(|segment| &segment.keys));
-            let missing = snapshot.held.minus(&held);
-            if let Some(first) = missing.first() {
-                let detail =
-                    format!("{} events are missing, {first} is the first", missing.count());
-                return Err(StorageError::corrupt(what(), detail));
-            }
+            missing = Keys::default();
+        }
+        if let Some(first) = missing.first() {
+            let detail = format!("{} events are missing, {first} is the first", missing.count());
+            return Err(StorageError::corrupt(what(), detail));
         }
         let hold = self.store.hold(segments.iter().map(|s| s.info.file.clone()).collect());
         Ok(Received { store: self.store.clone(), snapshot, segments, _hold: hold })

@@ -252,9 +252,11 @@ impl EventStore {
         let held = Keys::union(held);
         let is_needed = |segment: &&Arc<Segment>| {
             let living = segment.keys.both(incoming);
-            let is_in_vain = living.is_empty()
-                || is_short && segment.is_sparse(self.disk(), &living)
-                || planted(Bug::NextSenderBeginsAnew);
+            let mut is_in_vain =
+                living.is_empty() || is_short && segment.is_sparse(self.disk(), &living);
+            if planted(Bug::NextSenderBeginsAnew) {
+                is_in_vain = true;
+            }
             !is_in_vain || !segment.keys.both(&held).is_empty()
         };
         let segments: Vec<_> = old.segments.iter().filter(is_needed).cloned().collect();

@@ -90,8 +90,10 @@ impl SnapshotWriter {
         }
         let segments: Vec<Arc<Segment>> = old.segments.iter().cloned().chain(fresh).collect();
         let held = live.both(&Keys::union(segments.iter().map(|segment| &segment.keys)));
-        let before = previous.as_ref().map(|snapshot| &snapshot.held);
-        let before = before.filter(|_| !planted(Bug::OlderSnapshotForgotten));
+        let mut before = previous.as_ref().map(|snapshot| &snapshot.held);
+        if planted(Bug::OlderSnapshotForgotten) {
+            before = None;
+        }
         let needed = Keys::union(before.into_iter().chain([&held]));
         let name = self.scraps.snapshot_name();
         let snapshot = Snapshot::write(store.disk(), name, (last, meta, held), &machine)?;

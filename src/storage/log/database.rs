@@ -334,10 +334,11 @@ impl ActiveTree {
             return Ok(());
         }
         let failed = StorageError::sync(format!("syncing {}", self.database.path.display()));
-        match self.file.sync_data() {
-            Err(_) if planted(Bug::SyncRetried) => self.file.sync_data().map_err(failed),
-            synced => synced.map_err(failed),
+        let mut synced = self.file.sync_data();
+        if planted(Bug::SyncRetried) {
+            synced = synced.or_else(|_| self.file.sync_data());
         }
+        synced.map_err(failed)
     }
 
     /// Removes what lies after entry `last`, newest first, and replaces the record that holds

@@ -213,7 +213,11 @@ pub fn check(record: &[u8]) -> Result<Header, FormatError> {
     }
     let (version, _zero) = (fixed.get_u8(), fixed.get_u8());
     let (count, crc) = (fixed.get_u16_le(), fixed.get_u32_le());
-    if checksum(record) != crc && !planted(Bug::LogCrcIgnored) {
+    let mut is_intact = checksum(record) == crc;
+    if planted(Bug::LogCrcIgnored) {
+        is_intact = true;
+    }
+    if !is_intact {
         return Err("a record has a wrong checksum".into());
     }
     FormatError::check_version(version, VERSION)?;

@@ -51,7 +51,11 @@ pub fn recover<M: Backend + 'static>(
     }
     scan.finish();
     let end = scan.tail.expected().unwrap_or(0);
-    if let Some(reason) = scan.damage(mark).filter(|_| !planted(Bug::MarkIgnored)) {
+    let mut damage = scan.damage(mark);
+    if planted(Bug::MarkIgnored) {
+        damage = None;
+    }
+    if let Some(reason) = damage {
         return Ok(Recovered::Damaged(reason));
     }
     if let Some(why) = scan.bad {

@@ -166,10 +166,11 @@ impl<M: Backend> Writer<M> {
             if records.is_empty() {
                 return Ok(());
             }
-            match writer.medium.write(&records) {
-                Err(error) if planted(Bug::FullIsWritten) && error.is_full() => return Ok(()),
-                written => written?,
+            let written = writer.medium.write(&records);
+            if planted(Bug::FullIsWritten) && written.as_ref().is_err_and(StorageError::is_full) {
+                return Ok(());
             }
+            written?;
             if planted(Bug::SyncSkipped) {
                 return Ok(());
             }
@@ -193,8 +194,7 @@ impl<M: Backend> Writer<M> {
                 let _sticky = self.guard(|_| Err::<(), _>(error));
                 return;
             }
-            Op::Vote { done, .. } if planted(Bug::VoteNotPersisted) => (Ok(()), done),
-            Op::Vote { vote, done } => (self.guard(|w| w.registers.vote.write_both(&vote)), done),
+            Op::Vote { vote, done } => (self.save_vote(&vote), done),
             Op::Truncate { after, done } => (self.guard(|w| w.truncate(after)), done),
             Op::Purge { upto, empties, done } => (self.guard(|w| w.purge(upto, empties)), done),
             Op::Lost { end, done } => (self.guard(|w| w.lose(end)), done),
@@ -203,6 +203,13 @@ impl<M: Backend> Writer<M> {
         };
         self.shared.lock().medium_bytes = self.medium.bytes();
         done(result);
+    }
+
+    fn save_vote(&mut self, vote: &[u8]) -> Result<(), StorageError> {
+        if planted(Bug::VoteNotPersisted) {
+            return Ok(());
+        }
+        self.guard(|writer| writer.registers.vote.write_both(vote))
     }
 
     fn truncate(&mut self, after: Option<u64>) -> Result<(), StorageError> {
