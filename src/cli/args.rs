@@ -1,4 +1,7 @@
-//! The command line as clap sees it: raw words, checked for form only.
+//! The command line as clap parses it. The doc comments on commands and fields are the `--help`
+//! texts.
+//!
+//! Arguments are checked here for syntax only; each command checks how they combine.
 
 mod bench;
 mod bridge;
@@ -41,8 +44,8 @@ pub use qos::{
 #[command(
     name = "aqueduct",
     version,
-    after_help = "Exit codes: 0 done, 1 a check failed, 2 whether it took effect is unknown, 3 refused, \
-                  4 no node or no leader could be reached, 64 wrong command line."
+    after_help = "Exit codes: 0 success, 1 a check or the command failed, 2 outcome unknown, \
+                  3 refused by the cluster, 4 no node or no leader reachable, 64 usage error."
 )]
 pub struct Cli {
     #[command(flatten)]
@@ -51,80 +54,80 @@ pub struct Cli {
     pub command: Command,
 }
 
+/// The commands, in the order of `--help`: events, channels, federation, operations, tools.
 #[derive(Debug, Subcommand)]
 pub enum Command {
-    /// Run a cluster here, kill its leader, and show that nothing acknowledged is lost
-    Demo(Demo),
-    /// Run a node
-    Node(Node),
-    /// Check a configuration file
-    #[command(subcommand)]
-    Config(Config),
-    /// Show or change the members of the cluster
-    Cluster(Cluster),
-    /// Clusters that exchange events through this one: list them, let them in, remove them
-    Clusters {
-        #[command(subcommand)]
-        command: Option<Clusters>,
-    },
-    /// Show nodes, channels and consumers
-    Status(Status),
-    /// Compare the nodes' state hashes and ledgers at one place of the log
-    Audit,
-    /// Create, list, show and remove channels
-    #[command(subcommand)]
-    Channel(Channel),
-    /// Show, set and check the quality of service of channels, admins, proxies and lanes
-    #[command(subcommand)]
-    Qos(Qos),
-    /// Admins: groups of proxies, of consumers or of suppliers, that inherit from them
-    #[command(subcommand)]
-    Admin(Admin),
-    /// Proxies: what consumers, and suppliers, are connected to
-    #[command(subcommand)]
-    Proxy(Proxy),
-    /// See whose turn it is: how long the proxies of a channel wait to be served
-    #[command(subcommand)]
-    Scheduler(Scheduler),
-    /// Dead letters, which consumers gave up: list, show, replay and drop them
-    #[command(subcommand)]
-    Dead(Dead),
-    /// Bridges: exchange events with other clusters
-    #[command(subcommand)]
-    Bridge(Bridge),
-    /// Publish events: the argument, a file, or stdin line by line
+    /// Publish events from an argument, a file or stdin
     Pub(Publish),
-    /// Serve a source of events that the cluster polls: lines of a file, or of stdin
+    /// Subscribe to a channel and print events as they arrive
+    Sub(Subscribe),
+    /// Fetch one batch of events for a durable consumer
+    Pull(Pull),
+    /// Acknowledge an event that was received with --ack manual
+    Ack(Token),
+    /// Reject an event that was received with --ack manual: redeliver it, or dead-letter it
+    Nack(Nack),
+    /// Renew the lease of an event that was received with --ack manual
+    Touch(Token),
+    /// Act as a pull supplier: the cluster polls for the lines of a file or of stdin
     #[command(after_help = "Examples:
   aqueduct serve orders --lane meter --file readings.txt
   tail -f readings.txt | aqueduct serve orders --admin sensors
 
-The cluster asks for events every poll_interval (a property, 100 ms unless it is set), and at once
-again while there are as many as it asked for. A file served on a lane with a name again goes on
-after the last line that was accepted.")]
+The cluster polls every poll_interval (a QoS property, 100 ms by default), and again at once after a \
+full batch. With --file and --lane, a later run resumes after the last accepted line.")]
     Serve(Serve),
-    /// Receive events as they come
-    Sub(Subscribe),
-    /// Fetch events from a durable consumer
-    Pull(Pull),
-    /// Confirm an event that was pulled with --ack manual
-    Ack(Token),
-    /// Give a pulled event back for redelivery, or give it up for good
-    Nack(Nack),
-    /// Say that a pulled event is still being worked on: its lease begins again
-    Touch(Token),
-    /// Look into the log of a stopped node
+    /// List, show, replay and drop dead letters
+    #[command(subcommand)]
+    Dead(Dead),
+    /// Create, list, show and remove channels
+    #[command(subcommand)]
+    Channel(Channel),
+    /// Manage proxies: the durable consumers of a channel, and its suppliers' lanes
+    #[command(subcommand)]
+    Proxy(Proxy),
+    /// Manage admins: groups of proxies or lanes that share QoS settings
+    #[command(subcommand)]
+    Admin(Admin),
+    /// Show, set and validate quality of service (QoS) properties
+    #[command(subcommand)]
+    Qos(Qos),
+    /// Show scheduling policies and the wait times of proxies and lanes
+    #[command(subcommand)]
+    Scheduler(Scheduler),
+    /// Manage bridges, which export events to and import events from other clusters
+    #[command(subcommand)]
+    Bridge(Bridge),
+    /// Manage the other clusters whose bridges connect to this one
+    Clusters {
+        #[command(subcommand)]
+        command: Option<Clusters>,
+    },
+    /// Run a node
+    Node(Node),
+    /// Check a node's configuration file
+    #[command(subcommand)]
+    Config(Config),
+    /// Show nodes, channels, consumers and bridges
+    Status(Status),
+    /// List or remove the nodes of this cluster, or transfer leadership
+    Cluster(Cluster),
+    /// Compare all nodes' state hashes and ledgers at one log index; exits with 1 unless all agree
+    Audit,
+    /// Write a backup of the cluster to a file, without the events of best-effort channels
+    Backup(Backup),
+    /// Create the data directory of a new cluster from a backup
+    Restore(Restore),
+    /// Turn a stopped node into a new one-node cluster, after a majority is permanently lost
+    Recover(Recover),
+    /// Inspect the Raft log of a stopped node
     #[command(subcommand)]
     Log(Log),
-    /// Look into the snapshots of a stopped node
+    /// Inspect the snapshots of a stopped node
     #[command(subcommand)]
     Snapshot(Snapshot),
-    /// Write everything that is in the cluster to a file, but for events of best-effort channels
-    Backup(Backup),
-    /// Make a data directory for a new cluster out of a backup
-    Restore(Restore),
-    /// Make a stopped node the only member of a new cluster, when a majority is lost for good
-    Recover(Recover),
+    /// Start a local cluster, kill its leader, and check that no acknowledged event is lost
+    Demo(Demo),
     /// Measure throughput, latency and failover
     #[command(subcommand)]
     Bench(Bench),
@@ -132,83 +135,87 @@ after the last line that was accepted.")]
 
 #[derive(Debug, Args)]
 pub struct Demo {
-    /// How long events flow: seconds, or as in 2m.
+    /// How long to publish, in seconds or with a unit (500ms, 2m).
     #[arg(long, default_value_t = 15.0, value_name = "DURATION", value_parser = seconds)]
     pub seconds: f64,
-    /// Nodes of the cluster.
+    /// Number of nodes, 1 to 9.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u64).range(1..=9))]
     pub nodes: u64,
-    /// How often the leader is killed (SIGKILL) and later restarted.
+    /// Number of times to kill the leader (SIGKILL) and restart it.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u64).range(..=1_000_000))]
     pub kills: u64,
-    /// Events per second.
+    /// Publish rate, in events per second.
     #[arg(long, default_value_t = 500, value_parser = clap::value_parser!(u64).range(1..=100_000))]
     pub rate: u64,
-    /// Leave the cluster running and say what to try next.
+    /// Keep the cluster running afterwards, and print commands to try on it.
     #[arg(long, conflicts_with = "global")]
     pub keep: bool,
-    /// Two clusters that exchange events over a third, with bridges; leaders of each are killed, and a
-    /// link is cut for a while.
+    /// Run two clusters that are bridged through a third, kill each one's leader, and cut one link
+    /// for a while.
     #[arg(long)]
     pub global: bool,
 }
 
 #[derive(Debug, Clone, Args)]
 pub struct Node {
-    /// Configuration file (TOML); see examples/node.toml.
+    /// Configuration file (TOML); see examples/node.toml. Flags override environment variables,
+    /// which override the file.
     #[arg(long, env = "AQUEDUCT_CONFIG", value_name = "FILE")]
     pub config: Option<PathBuf>,
     #[command(flatten)]
     pub overrides: NodeOverrides,
-    /// For `demo` and `bench`: the node is killed when this process, its parent, is gone.
+    /// Kill this node when its parent, the process PID, exits. Used by `demo` and `bench`.
     #[arg(long, value_name = "PID", hide = true)]
     pub end_with_parent: Option<u32>,
 }
 
-/// Settings of a node that flags can override (file < environment < flags).
+/// Flags that override a node's settings from the environment and the file.
 #[derive(Debug, Clone, Default, Args)]
 pub struct NodeOverrides {
-    /// Where the node keeps its log, snapshots and identity.
+    /// Directory for the node's log, snapshots and identity [default: aqueduct-data].
     #[arg(long, value_name = "DIR")]
     pub data_dir: Option<PathBuf>,
-    /// Address for clients.
+    /// Address to listen on for clients [default: 127.0.0.1:7400].
     #[arg(long, value_name = "HOST:PORT")]
     pub listen: Option<String>,
-    /// Address for the other nodes.
+    /// Address to listen on for other nodes [default: 127.0.0.1:7401].
     #[arg(long, value_name = "HOST:PORT")]
     pub peer: Option<String>,
-    /// Address for administration.
+    /// Address to listen on for admin requests [default: 127.0.0.1:7402].
     #[arg(long, value_name = "HOST:PORT")]
     pub admin: Option<String>,
-    /// Address for /livez, /readyz and /metrics.
+    /// Address to serve /livez, /readyz and /metrics on [default: 127.0.0.1:7403].
     #[arg(long, value_name = "HOST:PORT")]
     pub http: Option<String>,
-    /// Found a new cluster with this node as its first member.
+    /// Create a new cluster with this node as its first member, unless the data directory already
+    /// belongs to one.
     #[arg(long, conflicts_with = "join")]
     pub bootstrap: bool,
-    /// Join the cluster that these nodes (peer addresses) belong to.
+    /// Join an existing cluster through any of these peer addresses, separated by commas.
     #[arg(long, value_delimiter = ',', value_name = "HOST:PORT")]
     pub join: Vec<String>,
-    /// File with the token that the nodes of the cluster share.
+    /// File with the token that nodes authenticate each other with.
     #[arg(long, value_name = "FILE")]
     pub cluster_token_file: Option<PathBuf>,
-    /// File with the token that clients must show.
+    /// File with the token that clients must present.
     #[arg(long, value_name = "FILE")]
     pub client_token_file: Option<PathBuf>,
-    /// Listen on other than loopback addresses without tokens. Anybody who can connect is trusted.
+    /// Allow non-loopback addresses without tokens. Anyone who can connect is then trusted.
     #[arg(long)]
     pub insecure_bind: bool,
-    /// Speak no newer protocol version, as during an upgrade that may be undone.
+    /// Highest protocol version to use; pin it during an upgrade so that you can roll back
+    /// [default: the newest].
     #[arg(long, value_name = "VERSION")]
     pub protocol_version_max: Option<u16>,
-    /// Take a snapshot after so much log.
+    /// Take a snapshot each time the log has grown by this size, in bytes or with a unit
+    /// [default: 64MiB].
     #[arg(long, value_name = "SIZE")]
     pub snapshot_log_bytes: Option<ByteSize>,
 }
 
 #[derive(Debug, Subcommand)]
 pub enum Config {
-    /// Read a file as `aqueduct node` would, and report what is wrong with it
+    /// Load a file as `aqueduct node` would and report problems; exits with 1 on errors
     Check {
         /// Configuration file (TOML).
         file: PathBuf,
@@ -225,30 +232,30 @@ pub struct Cluster {
 pub enum ClusterAction {
     /// List the members (the default)
     Ls,
-    /// Explain how a cluster is founded; founds nothing by itself
+    /// Print how to create a cluster; changes nothing
     Init,
-    /// Explain how a node joins
+    /// Print how to add a node; changes nothing
     Join,
-    /// Have the first node that --servers names leave the cluster and stop
+    /// Remove the first node in --servers from the cluster and stop it
     Leave,
-    /// Remove a member for good: a dead one, or one that runs, which then stops
+    /// Remove a member permanently; if it is running, it stops
     Remove {
-        /// The number of the node, as `cluster ls` shows it.
+        /// Node id, as shown by `cluster ls`.
         id: u64,
     },
-    /// Hand leadership to another member
+    /// Transfer leadership to another member
     Transfer {
-        /// The number of the node; without it any other one that is up to date.
+        /// Node id of the new leader [default: any up-to-date member].
         id: Option<u64>,
     },
 }
 
 #[derive(Debug, Args)]
 pub struct Status {
-    /// Show again whenever a second has passed.
+    /// Refresh every second.
     #[arg(long)]
     pub watch: bool,
-    /// Accept what the answering node knows, without asking the leader.
+    /// Show the answering node's own view, which may be stale but needs no leader.
     #[arg(long)]
     pub stale: bool,
 }
@@ -264,16 +271,16 @@ pub enum Channel {
         /// Name of the channel.
         name: Name,
     },
-    /// List the types that the retained events of a channel have
+    /// List the event types among a channel's retained events
     Types {
         /// Name of the channel.
         name: Name,
     },
-    /// Remove a channel with everything in it
+    /// Remove a channel with its events and consumers
     Rm {
         /// Name of the channel.
         name: Name,
-        /// Do not ask before removing a channel that has pending events.
+        /// Do not ask for confirmation if the channel has pending events or dead letters.
         #[arg(long, short)]
         yes: bool,
     },
@@ -283,21 +290,23 @@ pub enum Channel {
 pub struct ChannelCreate {
     /// Name of the channel: letters, digits, `.`, `_` and `-`.
     pub name: Name,
-    /// Cap on unsettled bytes; at the cap publishes are refused (channel_full), nothing is
-    /// dropped. Sizes: 10MiB, 1.5GB, or a number of bytes.
+    /// Limit on unsettled events, in bytes or with a unit (10MiB, 1.5GB). At the limit, publishes
+    /// are by default refused (channel_full) and nothing is dropped [default: 4GiB].
     #[arg(long, value_name = "SIZE")]
     pub max_bytes: Option<ByteSize>,
-    /// Events kept for replay although everybody has settled them.
+    /// Number of newest events to keep for replay, even after all consumers have settled them
+    /// [default: 10000].
     #[arg(long, value_name = "N")]
     pub history_events: Option<u64>,
-    /// The same in bytes; whichever limit comes first counts.
+    /// Size limit of that history, in bytes or with a unit; the first limit reached applies
+    /// [default: 16MiB].
     #[arg(long, value_name = "SIZE")]
     pub history_bytes: Option<ByteSize>,
-    /// Nothing older than this is kept for replay: 90s, 2h, 7d, or milliseconds.
+    /// Age limit of that history, in milliseconds or with a unit (90s, 2h, 7d) [default: no limit].
     #[arg(long, value_name = "DURATION", value_parser = millis)]
     pub history_age: Option<u64>,
-    /// Property to set for the channel, as in max_queue_length=1000; may be repeated.
-    /// `aqueduct qos properties` lists them.
+    /// Set a QoS property, such as max_queue_length=1000; repeatable. `aqueduct qos properties`
+    /// lists them.
     #[arg(long, value_name = "PROPERTY=VALUE", value_delimiter = ',', value_parser = property_value)]
     pub qos: Vec<QosChange>,
 }

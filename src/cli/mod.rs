@@ -183,6 +183,16 @@ mod tests {
     }
 
     #[test]
+    fn every_command_and_argument_has_help() {
+        visit(&Cli::command(), &[], &|command, path| {
+            assert!(command.get_about().is_some(), "{path:?}");
+            for argument in command.get_arguments() {
+                assert!(argument.get_help().is_some(), "{path:?} {}", argument.get_id());
+            }
+        });
+    }
+
+    #[test]
     fn json_is_asked_for_in_several_ways() {
         for (words, wanted) in [
             (&["sub", "--output", "json"][..], true),

@@ -1,4 +1,4 @@
-//! The words of `bench`.
+//! Arguments of `bench`.
 
 use clap::{Args, Subcommand, ValueEnum};
 
@@ -7,45 +7,46 @@ use crate::types::{Name, QosChange};
 
 #[derive(Debug, Subcommand)]
 pub enum Bench {
-    /// Events per second acknowledged after a majority's sync
+    /// Measure publish throughput: events per second that a majority has synced
     Publish(BenchPublish),
-    /// Events per second delivered and confirmed
+    /// Measure consume throughput: events per second delivered and acknowledged
     Consume(BenchConsume),
-    /// Time from publish to delivery at a steady rate
+    /// Measure the time from publish to delivery at a steady rate
     Latency(BenchLatency),
-    /// Time from the loss of the leader to the next acknowledged publish
+    /// Measure the time from losing the leader to the next acknowledged publish
     Failover(BenchFailover),
-    /// A backlog that nobody consumes, then its end: rates, memory, disk, a node's restart
+    /// Build a large backlog, restart the leader and drain it; report rates, memory and disk use
     Backlog(BenchBacklog),
-    /// A node that comes back after the log it needs is gone: a snapshot, under a steady load
+    /// Measure how long a follower takes to catch up from a snapshot under steady load
     CatchUp(BenchCatchUp),
-    /// Deliveries per second to many durable consumers of one channel
+    /// Measure deliveries per second to many durable consumers of one channel
     Fanout(BenchFanout),
-    /// Many idle channels: how long their creation takes, and what they cost
+    /// Measure the creation time, memory and CPU use of many idle channels
     Channels(BenchChannels),
 }
 
-/// Where a bench runs.
+/// The cluster, channel and event size of a benchmark.
 #[derive(Debug, Clone, Args)]
 pub struct BenchTarget {
-    /// Start a cluster of N processes here for the measurement, and remove it afterwards.
+    /// Start a temporary local cluster of N nodes instead of using --servers. The benchmarks that
+    /// kill nodes always do, with 3 by default.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=9))]
     pub spawn: Option<u64>,
-    /// Size of event bodies: bytes, or as in 4KiB.
+    /// Size of event bodies, in bytes or with a unit (4KiB).
     #[arg(long, default_value_t = 256, value_parser = values::body_size)]
     pub size: usize,
-    /// Channel to use.
+    /// Channel to use; created if it does not exist.
     #[arg(long, default_value = "bench")]
     pub channel: Name,
 }
 
-/// How long a bench runs.
+/// When a benchmark stops.
 #[derive(Debug, Clone, Args)]
 pub struct BenchLength {
-    /// Stop after this many events.
+    /// Stop after N events instead of after --seconds.
     #[arg(long, value_name = "N", conflicts_with = "seconds")]
     pub count: Option<u64>,
-    /// Stop after so long.
+    /// How long to publish, in seconds or with a unit (500ms, 2m) [default: 10].
     #[arg(long, value_name = "DURATION", value_parser = values::seconds)]
     pub seconds: Option<f64>,
 }
@@ -56,19 +57,19 @@ pub struct BenchPublish {
     pub target: BenchTarget,
     #[command(flatten)]
     pub length: BenchLength,
-    /// Connections, each with its lane.
+    /// Number of connections, each with its own lane.
     #[arg(long, default_value_t = 1)]
     pub connections: usize,
-    /// Unacknowledged events over all connections.
+    /// Maximum number of unacknowledged events, over all connections.
     #[arg(long, default_value_t = 64)]
     pub inflight: usize,
-    /// Durable proxies of the channel, without consumers.
+    /// Number of durable proxies to create, with no clients attached.
     #[arg(long, default_value_t = 0, value_parser = clap::value_parser!(u64).range(0..=1000))]
     pub proxies: u64,
-    /// Events have so many types, one after the other; 0: none.
+    /// Number of event types to cycle through; 0 publishes events without a type.
     #[arg(long, default_value_t = 0, value_parser = clap::value_parser!(u64).range(0..=10_000))]
     pub types: u64,
-    /// Each proxy wants one of the types, and not everything.
+    /// Subscribe each proxy to one of the types instead of to all.
     #[arg(long, requires = "types", requires = "proxies")]
     pub pick: bool,
 }
@@ -77,41 +78,43 @@ pub struct BenchPublish {
 pub struct BenchConsume {
     #[command(flatten)]
     pub target: BenchTarget,
-    /// Events to put into the channel and consume.
+    /// Number of events to publish and consume.
     #[arg(long, default_value_t = 500_000)]
     pub count: u64,
-    /// Stop after so long, whatever is left of them.
+    /// Stop after this long even if events remain, in seconds or with a unit (500ms, 2m)
+    /// [default: no limit].
     #[arg(long, value_name = "DURATION", value_parser = values::seconds)]
     pub seconds: Option<f64>,
-    /// Consume them while they are published, and not afterwards.
+    /// Consume while publishing instead of afterwards.
     #[arg(long)]
     pub live: bool,
-    /// Connections, competing for one durable consumer.
+    /// Number of connections that share one durable consumer.
     #[arg(long, default_value_t = 1)]
     pub connections: usize,
-    /// Events pushed and not acknowledged yet, over all connections; as many as may be, if left out.
+    /// Maximum number of unacknowledged deliveries, over all connections
+    /// [default: the proxy's max_in_flight].
     #[arg(long, value_name = "N")]
     pub inflight: Option<u32>,
     /// How events reach the consumer.
     #[arg(long, value_enum, ignore_case = true, default_value_t = BenchMode::Push)]
     pub mode: BenchMode,
-    /// Events per pull.
+    /// Maximum number of events per fetch, with --mode pull.
     #[arg(long, default_value_t = 256)]
     pub batch: u32,
     #[command(flatten)]
     pub order: BenchOrder,
 }
 
-/// Events of different priorities and deadlines, and a consumer that may heed them.
+/// Event priorities and timeouts, and the consumer's QoS, which may order by them.
 #[derive(Debug, Clone, Default, Args)]
 pub struct BenchOrder {
-    /// Events have so many different priorities, one after the other
+    /// Number of different priorities to cycle through.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=1000))]
     pub priorities: u16,
-    /// Events end after so many different times, from an hour on, one after the other; 0: never
+    /// Number of different event timeouts to cycle through, each an hour or more; 0 sets none.
     #[arg(long, default_value_t = 0, value_parser = clap::value_parser!(u16).range(..=1000))]
     pub timeouts: u16,
-    /// Set for the consumer: PROPERTY=VALUE, as in order_policy=priority
+    /// Set a QoS property of the consumer, such as order_policy=priority; repeatable.
     #[arg(long = "qos", value_name = "PROPERTY=VALUE", value_delimiter = ',', value_parser = values::property_value)]
     pub qos: Vec<QosChange>,
 }
@@ -119,7 +122,9 @@ pub struct BenchOrder {
 /// How events reach a consumer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum BenchMode {
+    /// The cluster pushes events.
     Push,
+    /// The consumer fetches batches.
     Pull,
 }
 
@@ -127,22 +132,23 @@ pub enum BenchMode {
 pub struct BenchLatency {
     #[command(flatten)]
     pub target: BenchTarget,
-    /// Events per second.
+    /// Publish rate, in events per second.
     #[arg(long, default_value_t = 1000)]
     pub rate: u64,
-    /// How long events flow.
+    /// How long to publish, in seconds or with a unit (500ms, 2m).
     #[arg(long, default_value_t = 10.0, value_name = "DURATION", value_parser = values::seconds)]
     pub seconds: f64,
-    /// Stop after this many events instead.
+    /// Stop after N events instead of after --seconds.
     #[arg(long, value_name = "N", conflicts_with = "seconds")]
     pub count: Option<u64>,
-    /// Connections that take turns in publishing.
+    /// Number of connections that publish in turn.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..=1000))]
     pub connections: u64,
-    /// Unacknowledged events over all connections; beyond it the next one is late.
+    /// Maximum number of unacknowledged events, over all connections; at the limit, publishing
+    /// falls behind --rate.
     #[arg(long, default_value_t = 8192)]
     pub inflight: usize,
-    /// Receive from these nodes: another cluster, to which a bridge brings the channel.
+    /// Consume from these nodes of another cluster, to which a bridge forwards the channel.
     #[arg(long, value_name = "ADDR,...", value_delimiter = ',', value_parser = values::server)]
     pub across: Vec<String>,
 }
@@ -151,10 +157,10 @@ pub struct BenchLatency {
 pub struct BenchBacklog {
     #[command(flatten)]
     pub target: BenchTarget,
-    /// Events that pile up.
+    /// Number of events in the backlog.
     #[arg(long, default_value_t = 5_000_000)]
     pub count: u64,
-    /// Of every so many events the consumer holds on to one, and never settles it.
+    /// Leave every Nth event unsettled while draining [default: settle all].
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(2..))]
     pub leave_one_in: Option<u64>,
 }
@@ -163,13 +169,13 @@ pub struct BenchBacklog {
 pub struct BenchFanout {
     #[command(flatten)]
     pub target: BenchTarget,
-    /// Events to publish; each consumer gets all of them.
+    /// Number of events to publish; each consumer receives all of them.
     #[arg(long, default_value_t = 20_000)]
     pub count: u64,
-    /// Durable consumers.
+    /// Number of durable consumers.
     #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u64).range(1..=1000))]
     pub consumers: u64,
-    /// Connections that the consumers share.
+    /// Number of connections that the consumers share.
     #[arg(long, default_value_t = 4, value_parser = clap::value_parser!(u64).range(1..=1000))]
     pub connections: u64,
 }
@@ -178,10 +184,10 @@ pub struct BenchFanout {
 pub struct BenchChannels {
     #[command(flatten)]
     pub target: BenchTarget,
-    /// Channels to create.
+    /// Number of channels to create.
     #[arg(long, default_value_t = 1000, value_parser = clap::value_parser!(u64).range(1..=100_000))]
     pub count: u64,
-    /// Requests under way at once.
+    /// Number of concurrent requests.
     #[arg(long, default_value_t = 8, value_parser = clap::value_parser!(u64).range(1..=256))]
     pub inflight: u64,
 }
@@ -190,13 +196,14 @@ pub struct BenchChannels {
 pub struct BenchCatchUp {
     #[command(flatten)]
     pub target: BenchTarget,
-    /// Events published while the node is away, which nobody consumes.
+    /// Number of events to publish, and leave unconsumed, while the follower is down.
     #[arg(long, default_value_t = 2_000_000)]
     pub pending: u64,
-    /// Events per second published before, during and after.
+    /// Publish rate before, during and after the catch-up, in events per second.
     #[arg(long, default_value_t = 1000)]
     pub rate: u64,
-    /// How long publishing is timed before and after.
+    /// How long to measure latency before and after the catch-up, in seconds or with a unit (500ms,
+    /// 2m).
     #[arg(long, default_value_t = 10.0, value_name = "DURATION", value_parser = values::seconds)]
     pub seconds: f64,
 }
@@ -205,23 +212,23 @@ pub struct BenchCatchUp {
 pub struct BenchFailover {
     #[command(flatten)]
     pub target: BenchTarget,
-    /// How often the leader is killed.
+    /// Number of failovers.
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u64).range(..=1_000_000))]
     pub runs: u64,
-    /// How the leader is lost.
+    /// How to take the leader away.
     #[arg(long, value_enum, ignore_case = true, default_value_t = LossBy::Kill)]
     pub by: LossBy,
-    /// Events that others keep in flight meanwhile. 0: the cluster has nothing else to do.
+    /// Background load, as the number of publishes kept in flight; 0 leaves the cluster idle.
     #[arg(long, default_value_t = 0)]
     pub inflight: usize,
-    /// Connections that they share.
+    /// Number of connections for the background load.
     #[arg(long, default_value_t = 1)]
     pub connections: usize,
-    /// Events pending on a consumer, whose next delivery is timed as well. 0: no consumer.
+    /// Backlog of a consumer whose next delivery is also timed; 0 creates no consumer.
     #[arg(long, default_value_t = 0, value_name = "EVENTS", value_parser = clap::value_parser!(u64).range(..=1 << 40))]
     pub pending: u64,
-    /// Consumers that have them pending, each all of them: the first as --qos says, the others with
-    /// policies of all kinds besides. Timed until the last of them has its next delivery.
+    /// Number of consumers, each with the whole --pending backlog. All get --qos, and all but the
+    /// first also a mix of policies. The time reported is that of the slowest.
     #[arg(long, default_value_t = 1, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=1000))]
     pub consumers: u64,
     #[command(flatten)]
@@ -231,10 +238,10 @@ pub struct BenchFailover {
 /// How a leader is lost.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum LossBy {
-    /// SIGKILL.
+    /// Kill it with SIGKILL.
     Kill,
-    /// SIGSTOP: it hangs, and goes on later.
+    /// Freeze it with SIGSTOP, and continue it later.
     Pause,
-    /// It hands over, as before maintenance.
+    /// Transfer leadership, as before maintenance.
     Transfer,
 }

@@ -1,4 +1,4 @@
-//! Flags of `clusters`.
+//! Arguments of `clusters`.
 
 use clap::{Args, Subcommand};
 
@@ -6,41 +6,41 @@ use crate::types::{ChannelSet, Name};
 
 #[derive(Debug, Subcommand)]
 pub enum Clusters {
-    /// List them: who leads, how their nodes are, how far their bridges are behind (the default)
+    /// List the clusters with their leader, node health and bridge lag (the default)
     Ls,
-    /// Let a cluster connect with a token of its own, which is printed once
+    /// Register a cluster and print its token, which is shown only once
     Add(ClusterAdd),
-    /// Say which channels a cluster may use from now on; its token stays
+    /// Change the channels that a cluster may use; its token stays valid
     Set {
-        /// Its name, as `clusters ls` shows it.
+        /// Name of the cluster, as shown by `clusters ls`.
         name: Name,
-        /// Channels that it may publish to; `*` stands for any text. As before, if left out.
+        /// Channels it may publish to; `*` matches any text [default: unchanged].
         #[arg(long, value_name = "CHANNEL,…", required_unless_present = "consume")]
         publish: Option<ChannelSet>,
-        /// Channels that it may consume from, likewise.
+        /// Channels it may consume from; `*` matches any text [default: unchanged].
         #[arg(long, value_name = "CHANNEL,…")]
         consume: Option<ChannelSet>,
     },
-    /// Remove a cluster: its token is void
+    /// Remove a cluster and revoke its token
     Rm {
-        /// Its name, as `clusters ls` shows it.
+        /// Name of the cluster, as shown by `clusters ls`.
         name: Name,
     },
-    /// Accept that a cluster has another id, as after it was restored from a backup
+    /// Accept a new cluster id under this name, for example after a restore from a backup
     Reseed {
-        /// Its name, as `clusters ls` shows it.
+        /// Name of the cluster, as shown by `clusters ls`.
         name: Name,
     },
 }
 
 #[derive(Debug, Clone, Args)]
 pub struct ClusterAdd {
-    /// What to call it here.
+    /// Name to register the cluster under.
     pub name: Name,
-    /// Channels that it may publish to; `*` stands for any text.
+    /// Channels it may publish to; `*` matches any text.
     #[arg(long, value_name = "CHANNEL,…", default_value = "*")]
     pub publish: ChannelSet,
-    /// Channels that it may consume from, likewise.
+    /// Channels it may consume from; `*` matches any text.
     #[arg(long, value_name = "CHANNEL,…", default_value = "*")]
     pub consume: ChannelSet,
 }

@@ -1,38 +1,38 @@
-//! The words of `dead`.
+//! Arguments of `dead`.
 
 use clap::{Args, Subcommand};
 
 use crate::cli::support::values::item;
 use crate::types::{Name, Seq, SeqRange};
 
-/// Events that a durable consumer gave up: after --max-deliveries, or because it said so.
+/// Dead letters are events that a durable consumer gave up, explicitly or after --max-deliveries.
 #[derive(Debug, Subcommand)]
 pub enum Dead {
     /// List dead letters, oldest first
     #[command(after_help = "Example:
   aqueduct dead ls orders --limit 20")]
     Ls {
-        /// The channel they come from, or the dead-letter channel, CHANNEL.dead.
+        /// The original channel, or its dead-letter channel CHANNEL.dead.
         channel: Name,
-        /// At most so many.
+        /// Maximum number of dead letters to list.
         #[arg(long, value_name = "N", default_value_t = 100)]
         limit: u64,
-        /// From this sequence on.
+        /// First sequence to list.
         #[arg(long, value_name = "SEQ", default_value_t = 1)]
         from: Seq,
     },
     /// Show a dead letter with its event
     Show {
-        /// The channel it comes from, or the dead-letter channel, CHANNEL.dead.
+        /// The original channel, or its dead-letter channel CHANNEL.dead.
         channel: Name,
-        /// Its sequence, as `dead ls` shows it.
+        /// Sequence of the dead letter, as shown by `dead ls`.
         seq: Seq,
     },
-    /// Give dead letters back to the consumer that gave them up
+    /// Redeliver dead letters to the consumer that gave them up
     #[command(
-        after_help = "Each becomes a new event of the channel it comes from, in one step and \
-        once, and is a letter no more. Other consumers do not see it again; with --to-all they do. \
-        A letter that cannot be replayed stays, and the command exits with 3.
+        after_help = "Each dead letter is republished on its original channel and removed from the \
+        dead-letter channel, atomically and once. Other consumers receive it only with --to-all. \
+        If a dead letter cannot be replayed, it stays and the command exits with 3.
 
 Examples:
   aqueduct dead replay orders 17 20..25
@@ -41,30 +41,30 @@ Examples:
     Replay {
         #[command(flatten)]
         letters: Letters,
-        /// To all durable consumers of the channel, not only to the one that gave it up.
+        /// Redeliver to all durable consumers of the channel.
         #[arg(long)]
         to_all: bool,
     },
-    /// Give dead letters up for good
+    /// Delete dead letters permanently
     #[command(after_help = "Example:
   aqueduct dead drop orders 17 20..25")]
     Drop(Letters),
 }
 
-/// Which dead letters.
+/// The dead letters that a command applies to.
 #[derive(Debug, Args)]
 pub struct Letters {
-    /// The channel they come from, or the dead-letter channel, CHANNEL.dead.
+    /// The original channel, or its dead-letter channel CHANNEL.dead.
     pub channel: Name,
-    /// Their sequences, as `dead ls` shows them: 17, or 20..25 for all of these.
+    /// Sequences as shown by `dead ls`: single (17) or inclusive ranges (20..25).
     #[arg(required_unless_present = "all", value_name = "SEQ", value_delimiter = ',', value_parser = range)]
     pub letters: Vec<SeqRange>,
-    /// All that are there now.
+    /// Select all dead letters that exist now.
     #[arg(long, conflicts_with = "letters")]
     pub all: bool,
 }
 
-/// A sequence, or the first and last of a range.
+/// Parses `SEQ` or the inclusive range `FIRST..LAST`.
 fn range(text: &str) -> Result<SeqRange, String> {
     let text = item(text)?;
     let (first, last) = text.split_once("..").unwrap_or((text, text));

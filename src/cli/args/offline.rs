@@ -1,4 +1,4 @@
-//! The words of the commands about what is on disk: dumps, backup, restore, recover.
+//! Arguments of `log dump`, `snapshot dump`, `backup`, `restore` and `recover`.
 
 use std::path::PathBuf;
 
@@ -6,7 +6,7 @@ use clap::{Args, Subcommand};
 
 #[derive(Debug, Subcommand)]
 pub enum Log {
-    /// Show entries and their commands; changes nothing. Exits with 1 if something is damaged
+    /// Print log entries and their commands; read-only. Exits with 1 if it finds corruption
     Dump(LogDump),
 }
 
@@ -14,21 +14,21 @@ pub enum Log {
 pub struct LogDump {
     /// Data directory of the stopped node.
     pub dir: PathBuf,
-    /// First log index to show.
+    /// First log index to print [default: the first entry].
     #[arg(long, value_name = "INDEX", default_value_t = 0, hide_default_value = true)]
     pub from: u64,
-    /// Last log index to show.
+    /// Last log index to print [default: the last entry].
     #[arg(long, value_name = "INDEX", default_value_t = u64::MAX, hide_default_value = true)]
     pub to: u64,
-    /// Show the bodies of events, too (base64).
+    /// Also print event bodies, in base64.
     #[arg(long)]
     pub bodies: bool,
 }
 
 #[derive(Debug, Subcommand)]
 pub enum Snapshot {
-    /// Show snapshots, the state in them and segments; changes nothing. Exits with 1 if something
-    /// is damaged
+    /// Print snapshots, their state and the event segments; read-only. Exits with 1 if it finds
+    /// corruption
     Dump(SnapshotDump),
 }
 
@@ -40,30 +40,31 @@ pub struct SnapshotDump {
 
 #[derive(Debug, Args)]
 pub struct Backup {
-    /// File to write; in a directory a name is made up.
+    /// File to create, or a directory in which to create CLUSTER-INDEX.backup.
     pub file: PathBuf,
 }
 
 #[derive(Debug, Args)]
 pub struct Restore {
-    /// What `aqueduct backup` wrote.
+    /// File written by `aqueduct backup`.
     pub file: PathBuf,
-    /// Data directory to make, for `aqueduct node --data-dir`; it must be empty, or not exist.
+    /// Data directory to create, for `aqueduct node --data-dir`; must be empty or absent.
     #[arg(long, value_name = "DIR")]
     pub data_dir: PathBuf,
 }
 
 #[derive(Debug, Args)]
 pub struct Recover {
-    /// Data directory of the stopped node. It is not changed, but kept beside the new one.
+    /// Data directory of the stopped node. Its contents are kept unchanged, next to the new
+    /// directory.
     pub dir: PathBuf,
-    /// Write the new data directory here instead of in the place of the old one.
+    /// Write the new data directory here instead of replacing DIR.
     #[arg(long, value_name = "NEW")]
     pub into: Option<PathBuf>,
-    /// Only say what would be kept and what is lost.
+    /// Report what would be kept and lost, and write nothing.
     #[arg(long)]
     pub dry_run: bool,
-    /// Go ahead. What only the lost members had is given up for good.
+    /// Confirm the recovery. Data that only the lost members had is lost permanently.
     #[arg(long)]
     pub yes_data_may_be_lost: bool,
 }

@@ -1,4 +1,4 @@
-//! The arguments of `pub` and `serve`.
+//! Arguments of `pub` and `serve`.
 
 use std::path::PathBuf;
 
@@ -9,22 +9,23 @@ use crate::types::{Name, Value};
 
 #[derive(Debug, Args)]
 pub struct Serve {
-    /// Channel to supply.
+    /// Channel to publish to.
     pub channel: Name,
-    /// Serve the lines of this file; without it, those of stdin.
+    /// File whose lines become events [default: stdin].
     #[arg(long, value_name = "FILE")]
     pub file: Option<PathBuf>,
-    /// Name of the lane: line N of a file is its sequence N, and the next run resumes after the last
-    /// accepted line. A file that no longer begins with those lines is refused.
+    /// Publish on this named lane. Line N of --file is lane sequence N, so the next run resumes
+    /// after the last accepted line. A file that no longer starts with the accepted lines is
+    /// refused.
     #[arg(long, value_name = "NAME")]
     pub lane: Option<Name>,
-    /// Supplier admin that the lane is of [default: default].
+    /// Supplier admin to open the lane in [default: default].
     #[arg(long, value_name = "NAME")]
     pub admin: Option<Name>,
-    /// The input is CloudEvents 1.0 in JSON: one a line, pretty-printed, or in batches.
+    /// Read the input as CloudEvents 1.0 JSON: one per line, pretty-printed, or in batches.
     #[arg(long)]
     pub cloud_event: bool,
-    /// Print nothing per event, only the closing line.
+    /// Print only the summary, not a line per event.
     #[arg(long, short)]
     pub quiet: bool,
 }
@@ -33,73 +34,76 @@ pub struct Serve {
 pub struct Publish {
     /// Channel to publish to.
     pub channel: Name,
-    /// Body of the event; without it (and without --file or --count) each line of stdin is one.
-    /// The first line that is refused or times out ends the run; `--timeout forever` waits instead.
+    /// Event body. Without BODY, --file or --count, each line of stdin is one event, and the first
+    /// line that is refused or times out ends the run (`--timeout forever` never times out).
     pub body: Option<String>,
-    /// Publish this many events (the body, or generated ones).
+    /// Publish N events: copies of BODY or --file, or else generated bodies.
     #[arg(long, value_name = "N")]
     pub count: Option<u64>,
-    /// Size of generated bodies: bytes, or as in 4KiB.
+    /// Size of the bodies that --count generates, in bytes or with a unit (4KiB) [default: 64].
     #[arg(long, value_name = "SIZE", conflicts_with = "body", value_parser = body_size)]
     pub size: Option<usize>,
-    /// Publish a whole file as one event; with --cloud-event, each CloudEvent in it.
+    /// Publish the whole file as one event, or with --cloud-event each CloudEvent in it.
     #[arg(long, value_name = "FILE", conflicts_with_all = ["body", "size"])]
     pub file: Option<PathBuf>,
-    /// Name of a lane to open or go on with. The first event that times out ends the run, so that the
-    /// next can go on from there.
+    /// Open or continue this named lane. The first event that times out ends the run, so that the
+    /// next run can continue from it [default: a new unnamed lane].
     #[arg(long, value_name = "NAME")]
     pub lane: Option<Name>,
-    /// Supplier admin that the lane is of [default: default].
+    /// Supplier admin to open the lane in [default: default].
     #[arg(long, value_name = "NAME")]
     pub admin: Option<Name>,
-    /// Lane sequence of the first event, which makes a run repeatable: what the lane has taken is
-    /// answered with its original place, and not published again.
+    /// Lane sequence of the first event. This makes a run idempotent: an event that the lane
+    /// already accepted is not published again, and is answered with its original channel sequence.
     #[arg(long, value_name = "N", requires = "lane")]
     pub sequence: Option<u64>,
-    /// Id of the event: published again within the channel's dedup_window, from anywhere, it is
-    /// answered with the place of the first.
+    /// Deduplication id. If any client repeats it within the channel's dedup_window, the repeat is
+    /// not published, and is answered with the first event's channel sequence.
     #[arg(long, value_name = "ID", conflicts_with_all = ["count", "cloud_event"],
         value_parser = clap::builder::NonEmptyStringValueParser::new())]
     pub id: Option<String>,
-    /// Ordering key of the events, as of a customer or a device: proxies with order_by_key=true get
-    /// events of one key one at a time, in order, however many consumers share them.
+    /// Ordering key, such as a customer or device id. A proxy with order_by_key=true delivers the
+    /// events of one key in order and one at a time, however many clients share it.
     #[arg(long, value_name = "KEY")]
     pub key: Option<String>,
-    /// Clusters that the events are for, by the names of `bridge add --known-as`. Without it they are for
-    /// all that bridges lead to.
+    /// Clusters to forward the events to, by their `bridge add --known-as` names
+    /// [default: all bridged clusters].
     #[arg(long, value_name = "NAME", value_delimiter = ',')]
     pub to: Vec<Name>,
-    /// Domain of the events (OMG domain_name).
+    /// Event domain (OMG domain_name).
     #[arg(long, default_value = "")]
     pub domain: String,
-    /// Type of the events (OMG type_name).
+    /// Event type (OMG type_name).
     #[arg(long = "type", default_value = "")]
     pub kind: String,
-    /// Name of the events (OMG event_name).
+    /// Event name (OMG event_name).
     #[arg(long, value_name = "NAME", default_value = "")]
     pub event_name: String,
-    /// Entry of the variable header; may be repeated. Values are true, false, numbers that print back
-    /// the same (7 and 1.5, but not 007 or 1.50), or texts (in "quotes" whatever they look like).
+    /// Add an entry to the variable header; repeatable. VALUE is a boolean if true or false, a
+    /// number if it prints back unchanged (7 and 1.5, but not 007 or 1.50), and otherwise text.
+    /// "Quotes" force text.
     #[arg(long, value_name = "NAME=VALUE", value_parser = assignment)]
     pub header: Vec<(String, Value)>,
-    /// Filterable field; may be repeated.
+    /// Add a filterable field, with VALUE as for --header; repeatable.
     #[arg(long, value_name = "NAME=VALUE", value_parser = assignment)]
     pub field: Vec<(String, Value)>,
-    /// Priority, -32767 to 32767; greater is more urgent. 0: that of lane, supplier admin or
-    /// channel.
+    /// Priority from -32767 to 32767; higher is more urgent. 0 inherits the priority of the lane,
+    /// supplier admin or channel [default: 0].
     #[arg(long, value_name = "N", allow_negative_numbers = true, value_parser = priority)]
     pub priority: Option<i16>,
-    /// Each event expires so long after it was accepted: 500ms, 90s, 2h, or milliseconds.
+    /// Expire each event this long after it is accepted, in milliseconds or with a unit (90s, 2h)
+    /// [default: inherited, else never].
     #[arg(long, alias = "ttl", value_name = "DURATION", value_parser = event_timeout)]
     pub event_timeout: Option<u32>,
-    /// Not delivered before: +DURATION from now, 2027-01-31T12:00:00Z, or milliseconds since 1970.
+    /// Do not deliver before this time: +DURATION (from now), 2027-01-31T12:00:00Z or Unix
+    /// milliseconds.
     #[arg(long, value_name = "TIME", value_parser = start_time)]
     pub start_time: Option<u64>,
-    /// Each event expires at this moment, given like --start-time.
+    /// Expire each event at this time, written as for --start-time.
     #[arg(long, value_name = "TIME", value_parser = stop_time)]
     pub stop_time: Option<u64>,
-    /// Body, file or stdin is CloudEvents 1.0 in JSON, which say all of this themselves: one, one a
-    /// line, pretty-printed, or in batches.
+    /// Read BODY, --file or stdin as CloudEvents 1.0 JSON: one per line, pretty-printed, or in
+    /// batches. Type, headers and times then come from each CloudEvent.
     #[arg(
         long,
         conflicts_with_all = [
@@ -108,12 +112,12 @@ pub struct Publish {
         ]
     )]
     pub cloud_event: bool,
-    /// Print nothing per event, only the closing line.
+    /// Print only the summary, not a line per event.
     #[arg(long, short)]
     pub quiet: bool,
 }
 
-/// A named value in the form `NAME=VALUE`.
+/// Parses `NAME=VALUE`.
 fn assignment(text: &str) -> Result<(String, Value), String> {
     let (name, value) = text
         .split_once('=')

@@ -1,4 +1,4 @@
-//! What is said of quality of service: `qos`, `admin`, `proxy`.
+//! Arguments of `qos`, `admin`, `proxy` and `scheduler`.
 
 use clap::{Args, Subcommand};
 
@@ -9,9 +9,9 @@ use crate::wire::admin::Target;
 
 #[derive(Debug, Subcommand)]
 pub enum Qos {
-    /// List the properties: levels, values, defaults, what they do; asks no node
+    /// List all properties with their levels, values, defaults and meanings; needs no cluster
     Properties,
-    /// Show what holds for a channel, an admin, a proxy or a lane, and where it comes from
+    /// Show the effective properties of a channel, admin, proxy or lane, and where each is set
     #[command(after_help = "Examples:
   aqueduct qos get orders
   aqueduct qos get orders --admin fast
@@ -21,7 +21,7 @@ pub enum Qos {
         #[command(flatten)]
         target: QosTarget,
     },
-    /// Set properties; all of them, or none if one cannot be
+    /// Set properties atomically: if one is refused, none changes
     #[command(after_help = "Examples:
   aqueduct qos set orders max_queue_length=10000 reject_new_events=true
   aqueduct qos set orders --admin fast order_policy=priority timeout=60s
@@ -29,43 +29,44 @@ pub enum Qos {
     Set {
         #[command(flatten)]
         target: QosTarget,
-        /// Property and value; the value `inherit` takes away what is set.
+        /// Property and its value; the value `inherit` unsets the property at this level.
         #[arg(required = true, value_name = "PROPERTY=VALUE", value_delimiter = ',', value_parser = property_change)]
         changes: Vec<QosChange>,
     },
-    /// Ask whether properties could be set so, and what could be set; exits 1 if they could not
+    /// Check properties without setting them; exits with 1 and lists the allowed values if any is
+    /// invalid
     #[command(after_help = "Example:
   aqueduct qos validate orders --proxy billing order_policy=random")]
     Validate {
         #[command(flatten)]
         target: QosTarget,
-        /// Property and value; the value `inherit` takes away what is set.
+        /// Property and its value; the value `inherit` unsets the property at this level.
         #[arg(value_name = "PROPERTY=VALUE", value_delimiter = ',', value_parser = property_words)]
         wish: Vec<(String, String)>,
     },
 }
 
-/// Whose quality of service.
+/// The channel, admin, proxy or lane that a `qos` command applies to.
 #[derive(Debug, Args)]
 pub struct QosTarget {
     /// Name of the channel.
     pub channel: Name,
-    /// Of this consumer admin.
+    /// Apply to this consumer admin instead of the channel.
     #[arg(long, value_name = "NAME", group = "whose")]
     pub admin: Option<Name>,
-    /// Of this proxy, that is, of the durable consumer of this name.
+    /// Apply to this proxy (durable consumer) instead of the channel.
     #[arg(long, value_name = "NAME", group = "whose")]
     pub proxy: Option<Name>,
-    /// Of this supplier admin.
+    /// Apply to this supplier admin instead of the channel.
     #[arg(long, value_name = "NAME", group = "whose")]
     pub supplier_admin: Option<Name>,
-    /// Of the lane of this name, that is, of what a supplier is connected to.
+    /// Apply to this named lane (a supplier's proxy) instead of the channel.
     #[arg(long, value_name = "NAME", group = "whose")]
     pub lane: Option<Name>,
 }
 
 impl QosTarget {
-    /// The same for the admin service.
+    /// The target as the admin service names it.
     pub fn target(&self) -> Target {
         let channel = self.channel.clone();
         match (&self.admin, &self.proxy, &self.supplier_admin, &self.lane) {
@@ -82,9 +83,9 @@ impl QosTarget {
     }
 }
 
-const SUBSCRIBE_HELP: &str = "The first patterns narrow what was everything before. \
-An event goes to a proxy if one of its patterns picks its type, and one of its admin's; \
-whoever has no patterns picks all. Quote them: the shell has a use for *, too.";
+const SUBSCRIBE_HELP: &str = "A proxy or admin without patterns matches every type, so the first pattern \
+narrows the subscription. A proxy receives an event only if both the proxy and its admin match \
+its type. Quote patterns, or the shell expands *.";
 
 #[derive(Debug, Subcommand)]
 pub enum Admin {
@@ -93,24 +94,23 @@ pub enum Admin {
   aqueduct admin create orders fast --qos order_policy=priority --qos pacing_interval=100
   aqueduct admin create orders sensors --supplier --qos priority=-5,timeout=60s")]
     Create(AdminCreate),
-    /// List the admins of a channel, of both sides
+    /// List the consumer and supplier admins of a channel
     Ls {
         /// Name of the channel.
         channel: Name,
     },
-    /// Show an admin: its quality of service and its proxies or lanes
+    /// Show an admin with its QoS and its proxies or lanes
     Show(AdminName),
-    /// Remove an admin with its proxies, or with its lanes, which ends their suppliers
+    /// Remove an admin with its proxies or lanes; suppliers on those lanes are stopped
     Rm(AdminName),
-    /// Let its proxies get events of these types, too
+    /// Add event type patterns to an admin's subscription
     #[command(after_help = SUBSCRIBE_HELP)]
     Subscribe(AdminTypes),
-    /// Take patterns of types away; without any left its proxies get all types
+    /// Remove event type patterns from an admin; with none left it matches every type
     Unsubscribe(AdminTypes),
-    /// Let its proxies deliver nothing, while what comes waits; or its lanes take nothing, while
-    /// their suppliers wait
+    /// Pause delivery by an admin's proxies, or publishing on its lanes; events and suppliers wait
     Suspend(AdminName),
-    /// Let its proxies deliver again, or its lanes take events
+    /// Resume a suspended admin
     Resume(AdminName),
 }
 
@@ -118,11 +118,12 @@ pub enum Admin {
 pub struct AdminCreate {
     #[command(flatten)]
     pub of: AdminName,
-    /// Property to set, as in order_policy=priority; may be repeated. `aqueduct qos properties`
+    /// Set a QoS property, such as order_policy=priority; repeatable. `aqueduct qos properties`
     /// lists them.
     #[arg(long, value_name = "PROPERTY=VALUE", value_delimiter = ',', value_parser = property_value)]
     pub qos: Vec<QosChange>,
-    /// Types of events that its proxies get, as in 'telecom::*'; may be repeated [default: all].
+    /// Event types that the admin's proxies receive, such as 'telecom::*'; repeatable
+    /// [default: all].
     #[arg(long = "type", value_name = "PATTERN")]
     pub types: Vec<TypePattern>,
 }
@@ -131,7 +132,7 @@ pub struct AdminCreate {
 pub struct AdminTypes {
     #[command(flatten)]
     pub of: AdminName,
-    /// Patterns of types: 'domain::type', or 'type' of any domain; `*` stands for any text.
+    /// Event type patterns: 'domain::type', or 'type' in any domain; `*` matches any text.
     #[arg(required = true, value_name = "PATTERN")]
     pub patterns: Vec<TypePattern>,
 }
@@ -143,13 +144,13 @@ pub struct AdminName {
     pub channel: Name,
     /// Name of the admin.
     pub name: Name,
-    /// A supplier admin, a group of lanes, instead of a consumer admin.
+    /// Select a supplier admin (a group of lanes) instead of a consumer admin.
     #[arg(long)]
     pub supplier: bool,
 }
 
 impl AdminName {
-    /// Which side it is of.
+    /// Whether this is a consumer or a supplier admin.
     pub fn side(&self) -> Side {
         if self.supplier { Side::Supplier } else { Side::Consumer }
     }
@@ -157,28 +158,28 @@ impl AdminName {
 
 #[derive(Debug, Subcommand)]
 pub enum Proxy {
-    /// Create a durable proxy; consumers attach to it by its name
+    /// Create a durable proxy, to which consumers attach by name
     #[command(after_help = "Examples:
   aqueduct proxy create orders billing --admin fast --from all
   aqueduct proxy create orders audit --qos max_events_per_consumer=1000,discard_policy=fifo")]
     Create(ProxyCreate),
-    /// List what consumers and suppliers of a channel are connected to, and why
+    /// List the proxies and lanes of a channel
     Ls {
         /// Name of the channel.
         channel: Name,
     },
-    /// Show a proxy: how it delivers, its quality of service, its ledger
+    /// Show a proxy's delivery settings, QoS and event counts
     Show(ProxyName),
-    /// Remove a durable proxy; what it has not settled is no longer kept for it
+    /// Remove a durable proxy; its unsettled events are no longer retained for it
     Rm(ProxyName),
-    /// Let it get events of these types, too
+    /// Add event type patterns to a proxy's subscription
     #[command(after_help = SUBSCRIBE_HELP)]
     Subscribe(ProxyTypes),
-    /// Take patterns of types away; without any left it gets all types
+    /// Remove event type patterns from a proxy; with none left it matches every type
     Unsubscribe(ProxyTypes),
-    /// Let it deliver nothing, while what comes waits; or with --lane, take nothing
+    /// Pause delivery by a proxy, or with --lane publishing on a lane; events wait
     Suspend(ProxyOrLane),
-    /// Let it deliver, or take events, again
+    /// Resume a suspended proxy or lane
     Resume(ProxyOrLane),
 }
 
@@ -186,27 +187,30 @@ pub enum Proxy {
 pub struct ProxyCreate {
     #[command(flatten)]
     pub of: ProxyName,
-    /// Consumer admin that it is of [default: default].
+    /// Consumer admin to create the proxy in [default: default].
     #[arg(long, value_name = "NAME")]
     pub admin: Option<Name>,
-    /// Property to set, as in order_policy=priority; may be repeated. `aqueduct qos properties`
+    /// Set a QoS property, such as order_policy=priority; repeatable. `aqueduct qos properties`
     /// lists them.
     #[arg(long, value_name = "PROPERTY=VALUE", value_delimiter = ',', value_parser = property_value)]
     pub qos: Vec<QosChange>,
-    /// Types of events that it wants, as in 'telecom::*'; may be repeated [default: all].
+    /// Event types to receive, such as 'telecom::*'; repeatable [default: all].
     #[arg(long = "type", value_name = "PATTERN")]
     pub types: Vec<TypePattern>,
-    /// Where it starts: new, all, seq:N, or time:T (T: -DURATION ago, 2027-01-31T12:00:00Z, or
-    /// milliseconds since 1970).
+    /// Start position: new, all, seq:N or time:T, where T is -DURATION (ago), 2027-01-31T12:00:00Z
+    /// or Unix milliseconds.
     #[arg(long, default_value = "new", value_parser = start)]
     pub from: Start,
-    /// Redeliver what is not settled after so long: milliseconds, or as in 30s.
+    /// Redeliver an event that is not settled within this time, in milliseconds or with a unit
+    /// [default: inherited, else 30s].
     #[arg(long, value_name = "DURATION", value_parser = millis)]
     pub ack_wait_ms: Option<u64>,
-    /// After so many deliveries an event goes to the dead-letter channel CHANNEL.dead.
+    /// Move an event to the dead-letter channel CHANNEL.dead after N failed deliveries; 0 means no
+    /// limit [default: inherited, else 0].
     #[arg(long, value_name = "N")]
     pub max_deliveries: Option<u32>,
-    /// Unsettled deliveries at a time, over all clients of the proxy.
+    /// Maximum number of unsettled events, over all clients of the consumer
+    /// [default: inherited, else 32768].
     #[arg(long, value_name = "N")]
     pub max_in_flight: Option<u32>,
 }
@@ -215,7 +219,7 @@ pub struct ProxyCreate {
 pub struct ProxyTypes {
     #[command(flatten)]
     pub of: ProxyName,
-    /// Patterns of types: 'domain::type', or 'type' of any domain; `*` stands for any text.
+    /// Event type patterns: 'domain::type', or 'type' in any domain; `*` matches any text.
     #[arg(required = true, value_name = "PATTERN")]
     pub patterns: Vec<TypePattern>,
 }
@@ -225,24 +229,27 @@ pub struct ProxyTypes {
 pub struct ProxyName {
     /// Name of the channel.
     pub channel: Name,
-    /// Name of the proxy, that is, of the durable consumer.
+    /// Name of the proxy (the durable consumer).
     pub name: Name,
 }
 
-/// A durable proxy of a channel, or a lane that has a name.
+/// A durable proxy or a named lane of a channel.
 #[derive(Debug, Args)]
 pub struct ProxyOrLane {
     #[command(flatten)]
     pub of: ProxyName,
-    /// The name is that of a lane, a supplier's proxy.
+    /// Treat NAME as a lane (a supplier's proxy).
     #[arg(long)]
     pub lane: bool,
 }
 
-/// The job scheduler. Its policy, and what proxies bring before it, are properties of the quality
-/// of service: see `aqueduct qos properties`.
+/// The scheduler's policies, weights and priorities are QoS properties: see `aqueduct qos
+/// properties`.
 #[derive(Debug, Subcommand)]
 pub enum Scheduler {
-    /// Show the policies of a channel, what they promise, and how long each proxy and lane waits
-    Show { channel: Name },
+    /// Show a channel's scheduling policies, their wait bounds, and each proxy's and lane's wait
+    Show {
+        /// Name of the channel.
+        channel: Name,
+    },
 }

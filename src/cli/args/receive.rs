@@ -1,4 +1,4 @@
-//! What consumers say: `sub`, `pull`, `ack`, `nack`.
+//! Arguments of `sub`, `pull`, `ack`, `nack` and `touch`.
 
 use clap::builder::{ArgPredicate, NonEmptyStringValueParser};
 use clap::{Args, ValueEnum};
@@ -10,32 +10,35 @@ use crate::types::{Name, QosChange, Start, TypePattern};
 pub struct Subscribe {
     /// Channel to receive from.
     pub channel: Name,
-    /// Durable consumer of this name: remembered, and shared by all clients that use it.
+    /// Attach to this durable consumer, creating it if needed. The cluster keeps its position, and
+    /// clients with the same name share its events.
     #[arg(long)]
     pub name: Option<Name>,
-    /// Where a new consumer starts: new, all, seq:N, or time:T (T: -DURATION ago,
-    /// 2027-01-31T12:00:00Z, or milliseconds since 1970) [default: new].
+    /// Start position of a new consumer: new, all, seq:N or time:T, where T is -DURATION (ago),
+    /// 2027-01-31T12:00:00Z or Unix milliseconds [default: new].
     #[arg(long, value_parser = start)]
     pub from: Option<Start>,
-    /// Stop after this many events.
+    /// Exit after N events [default: no limit].
     #[arg(long, value_name = "N")]
     pub max: Option<u64>,
-    /// Events that this client holds beforehand. Others of the same --name cannot have them, and should it
-    /// die, each counts as one failed delivery. With --exec the default is 1.
+    /// Number of events to buffer in this client. Other clients of the same --name cannot receive
+    /// them, and if this one crashes each counts as a failed delivery. With --exec the default is
+    /// 1.
     #[arg(long, value_name = "N", default_value_t = 256, value_parser = clap::value_parser!(u32).range(1..))]
     #[arg(default_value_if("exec", ArgPredicate::IsPresent, "1"))]
     pub prefetch: u32,
-    /// Stop when nothing came for so long: seconds, or as in 500ms.
+    /// Exit when no event has arrived for this long, in seconds or with a unit (500ms, 2m)
+    /// [default: never].
     #[arg(long, value_name = "DURATION", value_parser = seconds)]
     pub idle_exit: Option<f64>,
-    /// Print each event as a CloudEvent 1.0 in JSON.
+    /// Print each event as CloudEvents 1.0 JSON.
     #[arg(long)]
     pub cloud_events: bool,
-    /// Types of events wanted: 'domain::type', or 'type' of any domain; `*` stands for any text. May
-    /// be repeated [default: all]. An existing durable consumer must want the same.
+    /// Event types to receive: 'domain::type', or 'type' in any domain; `*` matches any text.
+    /// Repeatable. Must match the types of an existing durable consumer [default: all].
     #[arg(long = "type", value_name = "PATTERN")]
     pub types: Vec<TypePattern>,
-    /// What to answer to each event (durable consumers).
+    /// How to settle each event of a durable consumer.
     #[arg(long, value_enum, ignore_case = true, default_value_t = SubAck::Auto, requires_if("manual", "name"))]
     pub ack: SubAck,
     #[command(flatten)]
@@ -44,57 +47,62 @@ pub struct Subscribe {
     pub settings: ConsumerSettings,
 }
 
-/// What `sub` and `pull` do with events instead of printing a line for each.
+/// Alternatives to printing a line per event, for `sub` and `pull`.
 #[derive(Debug, Clone, Args)]
 pub struct Handling {
-    /// Run this with `sh -c` for each event, one at a time: exit status 0 acknowledges the event, any
-    /// other is a failed delivery. The lease is renewed meanwhile.
+    /// Run COMMAND with `sh -c` for each event, one at a time. Exit status 0 acknowledges the
+    /// event; any other counts as a failed delivery. The lease is renewed while COMMAND runs.
     ///
-    /// The body is on stdin. The attributes are in EVENT_CHANNEL, EVENT_SEQ, EVENT_DOMAIN, EVENT_TYPE,
-    /// EVENT_NAME, EVENT_PRIORITY, EVENT_ACCEPTED, EVENT_DELIVERY, EVENT_MAYBE_REDELIVERED,
-    /// EVENT_FENCING_TOKEN, EVENT_DEAD_LETTER_REASON, EVENT_HEADER_<NAME> and EVENT_FIELD_<NAME>.
+    /// The body is on stdin. The attributes are in the variables EVENT_CHANNEL, EVENT_SEQ,
+    /// EVENT_DOMAIN, EVENT_TYPE, EVENT_NAME, EVENT_PRIORITY, EVENT_ACCEPTED, EVENT_DELIVERY,
+    /// EVENT_MAYBE_REDELIVERED, EVENT_FENCING_TOKEN, EVENT_DEAD_LETTER_REASON, EVENT_HEADER_<NAME>
+    /// and EVENT_FIELD_<NAME>.
     #[arg(long, value_name = "COMMAND", value_parser = NonEmptyStringValueParser::new())]
     #[arg(conflicts_with_all = ["raw", "cloud_events"])]
     pub exec: Option<String>,
-    /// Print only the bodies, byte for byte. A line feed follows each, unless just one event is asked
-    /// for (`sub --max 1`, `pull --batch 1`).
+    /// Print only the bodies, byte for byte, each followed by a line feed. With `sub --max 1` or
+    /// `pull --batch 1` there is no line feed.
     #[arg(long, conflicts_with = "cloud_events")]
     pub raw: bool,
 }
 
-/// Settings of a durable consumer, used when it is created. One without a name that has any is shared
-/// with nobody, and deleted a while after its client has gone.
+/// Settings that apply when a durable consumer is created. Without a name, any of them gives the
+/// client a private consumer, which is deleted some time after the client has gone.
 #[derive(Debug, Clone, Args)]
 pub struct ConsumerSettings {
-    /// Redeliver what is not settled after so long.
+    /// Redeliver an event that is not settled within this time, in seconds or with a unit (500ms,
+    /// 2m) [default: inherited, else 30s].
     #[arg(long, value_name = "DURATION", value_parser = seconds)]
     pub ack_wait: Option<f64>,
-    /// After so many deliveries an event goes to the dead-letter channel CHANNEL.dead.
+    /// Move an event to the dead-letter channel CHANNEL.dead after N failed deliveries; 0 means no
+    /// limit [default: inherited, else 0].
     #[arg(long, value_name = "N")]
     pub max_deliveries: Option<u32>,
-    /// Unsettled deliveries at a time, over all clients of the consumer.
+    /// Maximum number of unsettled events, over all clients of the consumer
+    /// [default: inherited, else 32768].
     #[arg(long, value_name = "N")]
     pub max_in_flight: Option<u32>,
-    /// Consumer admin that it is of; an existing consumer must be of it.
+    /// Consumer admin to create the consumer in. Must match that of an existing consumer
+    /// [default: default].
     #[arg(long, value_name = "NAME")]
     pub admin: Option<Name>,
-    /// Property to set for a new consumer, as in order_policy=priority; may be repeated. An
-    /// existing consumer must have it. `aqueduct qos properties` lists them.
+    /// Set a QoS property of a new consumer, such as order_policy=priority; repeatable. Must match
+    /// the value of an existing consumer. `aqueduct qos properties` lists them.
     #[arg(long, value_name = "PROPERTY=VALUE", value_delimiter = ',', value_parser = property_value)]
     pub qos: Vec<QosChange>,
 }
 
-/// What `sub` answers.
+/// How `sub` settles events.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum SubAck {
-    /// Confirm each event once it is printed.
+    /// Acknowledge each event once it is printed.
     Auto,
-    /// Answer nothing: each event comes again when its lease ends.
+    /// Do not settle: each event is redelivered when its lease expires.
     None,
-    /// Give each event back: it is redelivered.
+    /// Reject each event, so that it is redelivered.
     Nack,
-    /// Print a token with each event, for `aqueduct ack`, `nack` or `touch`; needs --name. The lease
-    /// runs from then on, also after this command has ended.
+    /// Print a token with each event, for `aqueduct ack`, `nack` or `touch`; needs --name. The
+    /// lease starts then, and outlasts this command.
     Manual,
 }
 
@@ -102,27 +110,27 @@ pub enum SubAck {
 pub struct Pull {
     /// Channel to fetch from.
     pub channel: Name,
-    /// Durable consumer to fetch for; created if there is none.
+    /// Durable consumer to fetch for; created if it does not exist.
     #[arg(long, default_value = "puller")]
     pub name: Name,
-    /// Where a new consumer starts: new, all, seq:N, or time:T (T: -DURATION ago,
-    /// 2027-01-31T12:00:00Z, or milliseconds since 1970) [default: all].
+    /// Start position of a new consumer: new, all, seq:N or time:T, where T is -DURATION (ago),
+    /// 2027-01-31T12:00:00Z or Unix milliseconds [default: all].
     #[arg(long, value_parser = start)]
     pub from: Option<Start>,
-    /// Fetch at most this many events.
+    /// Maximum number of events to fetch.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..))]
     pub batch: u32,
-    /// Wait so long for the first event: seconds, as in 2m, or forever.
+    /// How long to wait for the first event, in seconds or with a unit (500ms, 2m), or `forever`.
     #[arg(long, default_value_t = 1.0, value_name = "DURATION", value_parser = seconds)]
     pub wait: f64,
-    /// Print each event as a CloudEvent 1.0 in JSON; only with --ack auto.
+    /// Print each event as CloudEvents 1.0 JSON; needs --ack auto.
     #[arg(long)]
     pub cloud_events: bool,
-    /// Types of events wanted: 'domain::type', or 'type' of any domain; `*` stands for any text. May
-    /// be repeated [default: all]. An existing consumer must want the same.
+    /// Event types to receive: 'domain::type', or 'type' in any domain; `*` matches any text.
+    /// Repeatable. Must match the types of an existing durable consumer [default: all].
     #[arg(long = "type", value_name = "PATTERN")]
     pub types: Vec<TypePattern>,
-    /// auto: confirmed once printed; manual: use `aqueduct ack` or `nack` with the token.
+    /// How to settle the fetched events.
     #[arg(long, value_enum, ignore_case = true, default_value_t = PullAck::Auto)]
     pub ack: PullAck,
     #[command(flatten)]
@@ -131,22 +139,22 @@ pub struct Pull {
     pub settings: ConsumerSettings,
 }
 
-/// Who settles pulled events.
+/// How `pull` settles events.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum PullAck {
-    /// This command, after printing.
+    /// Acknowledge each event once it is printed.
     Auto,
-    /// The user, by token.
+    /// Print a token with each event, for `aqueduct ack`, `nack` or `touch`.
     Manual,
 }
 
 #[derive(Debug, Args)]
 pub struct Token {
-    /// Channel that it was pulled from.
+    /// Channel that the event was received from.
     pub channel: Name,
     /// Name of the durable consumer.
     pub name: Name,
-    /// The token that `pull` or `sub` printed.
+    /// Delivery token that `pull` or `sub` printed.
     pub token: String,
 }
 
@@ -154,10 +162,11 @@ pub struct Token {
 pub struct Nack {
     #[command(flatten)]
     pub token: Token,
-    /// Redeliver not before so long; 0: after the proxy's `redelivery_delay`.
+    /// Delay before redelivery, in seconds or with a unit (500ms, 2m), at most 1h; 0 uses the
+    /// proxy's redelivery_delay.
     #[arg(long, default_value_t = 0.0, value_name = "DURATION", value_parser = seconds)]
     pub delay: f64,
-    /// It can never be processed: a dead letter at once, with this reason.
+    /// Move the event to the dead-letter channel at once, with this reason.
     #[arg(long, value_name = "REASON", conflicts_with = "delay")]
     pub give_up: Option<String>,
 }

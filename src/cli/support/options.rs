@@ -14,8 +14,8 @@ const GLOBAL: &str = "Global options";
 /// Options that every command takes.
 #[derive(Debug, Clone, Args)]
 pub struct Common {
-    /// Nodes to talk to; any member will do, more give failover at the start
-    /// [default: 127.0.0.1:7400].
+    /// Client addresses of nodes, separated by commas. One is enough; more help if it is down at
+    /// the start [default: 127.0.0.1:7400].
     #[arg(
         long,
         global = true, help_heading = GLOBAL,
@@ -26,19 +26,20 @@ pub struct Common {
     )]
     pub servers: Vec<String>,
 
-    /// File with the client token of the cluster.
+    /// File with the cluster's client token.
     #[arg(long, global = true, help_heading = GLOBAL, env = "AQUEDUCT_TOKEN_FILE", value_name = "FILE")]
     pub token_file: Option<PathBuf>,
 
-    /// How results are printed; logs always go to stderr.
+    /// Format of results on stdout; logs and notes go to stderr.
     #[arg(long, short, global = true, help_heading = GLOBAL, value_enum, ignore_case = true, default_value_t = Format::Table)]
     pub output: Format,
 
-    /// How long to keep trying to reach a node or a leader: seconds, 500ms, 2m, or forever.
+    /// How long to keep trying to reach a node or a leader, in seconds or with a unit (500ms, 2m),
+    /// or `forever`.
     #[arg(long, global = true, help_heading = GLOBAL, default_value_t = 15.0, value_name = "DURATION", value_parser = seconds)]
     pub timeout: f64,
 
-    /// What to log to stderr, for example `info` or `aqueduct=debug`.
+    /// Filter for the log on stderr, such as `info` or `aqueduct=debug`.
     #[arg(long, global = true, help_heading = GLOBAL, env = "AQUEDUCT_LOG", value_name = "FILTER")]
     pub log: Option<String>,
 }

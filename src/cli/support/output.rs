@@ -11,11 +11,11 @@ use serde::Serialize;
 /// How results are printed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum Format {
-    /// For people.
+    /// Text and tables.
     Table,
-    /// JSON, indented; commands that stream print a document a line.
+    /// Indented JSON; commands that stream print one document per line.
     Json,
-    /// JSON, a document a line.
+    /// One JSON document per line.
     Jsonl,
 }
 
