@@ -1,4 +1,5 @@
-//! The four listeners, bound before anything else is told where they are.
+//! Binds a node's four ports. This comes before joining, so that the addresses given to the cluster
+//! have the actual port numbers.
 
 use tokio::net::TcpListener;
 
@@ -8,7 +9,7 @@ use crate::consensus::Member;
 use crate::transport::{Listener, Net, TcpNet};
 use crate::types::NodeId;
 
-/// Bound and not yet served.
+/// The sockets of a node, bound but not accepting yet.
 pub struct Listeners {
     pub client: TcpListener,
     pub peer: TcpListener,
@@ -24,7 +25,7 @@ pub struct BoundListeners {
 }
 
 impl Listeners {
-    /// Binds all four.
+    /// Binds all four addresses of `config`.
     pub async fn bind(config: &Config) -> Result<Listeners, NodeError> {
         Ok(Listeners {
             client: bind("listen", &config.listen).await?,
@@ -34,7 +35,8 @@ impl Listeners {
         })
     }
 
-    /// Has later lives of this process listen where this one does.
+    /// Replaces port 0 in `config` by the bound port, so that a restart in this process keeps the
+    /// ports.
     pub fn pin(&self, config: &mut Config) {
         for (addr, listener) in [
             (&mut config.listen, &self.client),
@@ -48,7 +50,7 @@ impl Listeners {
         }
     }
 
-    /// This node as others reach it: by what it advertises, else by what it is bound to.
+    /// This node's membership record: its advertised addresses where set, otherwise the bound ones.
     pub fn member(&self, config: &Config, id: NodeId) -> Member {
         Member {
             id,
@@ -63,7 +65,7 @@ async fn bind(setting: &'static str, addr: &str) -> Result<TcpListener, NodeErro
     TcpNet.listen(addr).await.map_err(|error| NodeError::Listen(error, setting))
 }
 
-/// An advertised port 0 means the bound one, so that a name can be given without a port.
+/// The address to advertise. Port 0 stands for the bound port, so a host name can be given alone.
 fn advertised(wanted: &Option<String>, listener: &TcpListener) -> String {
     let bound = Listener::local_addr(listener);
     match (wanted, bound.rsplit_once(':')) {

@@ -85,9 +85,9 @@ impl NodeContext {
     }
 
     /// Settings of the client or the admin listener, which differ only in their name.
-    pub fn client_listener(&self, door: &'static str) -> ListenerConfig {
+    pub fn client_listener(&self, name: &'static str) -> ListenerConfig {
         ListenerConfig {
-            door,
+            name,
             services: &[Service::Data, Service::Admin],
             token: self.client_token.clone(),
             token_setting: "client_token_file",
@@ -99,7 +99,7 @@ impl NodeContext {
     /// Settings of the peer listener.
     pub fn peer_listener(&self) -> ListenerConfig {
         ListenerConfig {
-            door: listener::PEER,
+            name: listener::PEER,
             services: &[Service::Peer, Service::Admin, Service::RelayData, Service::RelayAdmin],
             token: self.cluster_token.clone(),
             token_setting: "cluster_token_file",
@@ -118,7 +118,7 @@ impl NodeContext {
     ) -> impl Future<Output = ()> + use<> {
         let BoundListeners { client, peer, admin } = listeners;
         let serve =
-            |socket, config| listener::open(socket, config, router.clone(), self.stopping.clone());
+            |socket, config| listener::serve(socket, config, router.clone(), self.stopping.clone());
         let client = serve(client, self.client_listener(listener::CLIENT));
         let peer = serve(peer, self.peer_listener());
         let admin = serve(admin, self.client_listener(listener::ADMIN));

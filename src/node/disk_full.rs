@@ -15,7 +15,7 @@ use super::error::NodeError;
 use super::health::{DISK_FULL, Health};
 use super::http;
 use super::ready::Announcement;
-use super::router::closed_desk;
+use super::router::unavailable_router;
 use crate::env::Runtime;
 use crate::storage::{self, Ballast, StorageError};
 use crate::transport::{Listener, TcpNet};
@@ -35,7 +35,7 @@ pub async fn serve(
     warn!("{state}; this node takes no part until there is room");
     let Listeners { client, peer, admin, http } = context.bind().await?;
     let health = Health::<TcpNet>::starting();
-    health.closed(&state);
+    health.set_unavailable(&state);
     announce(Announcement::DiskFull {
         reason: full.to_string(),
         admin_addr: Listener::local_addr(&admin),
@@ -46,7 +46,8 @@ pub async fn serve(
     let reason = Rejection::new(Code::StorageFailed, &state)
         .hint("use another node; this one goes on by itself when there is room on its disk");
     let addr = Listener::local_addr(&client);
-    let router = closed_desk(state, reason, identity, addr, context.config.protocol_version_max);
+    let router =
+        unavailable_router(state, reason, identity, addr, context.config.protocol_version_max);
     let serving = context.serve_unavailable(BoundListeners { client, peer, admin }, &router);
     let mut stopping = context.stopping.clone();
     let outcome = tokio::select! { biased;
@@ -63,9 +64,9 @@ async fn wait_for_space(context: &NodeContext) {
     let (dir, bytes) = (context.config.data_dir.clone(), context.config.ballast.0);
     let freed = context.env.blocking(move || Ballast::of(&dir, bytes)?.give_up()).await;
     match freed {
-        Some(Ok(true)) => info!(bytes, "the ballast is given up"),
+        Some(Ok(true)) => info!(bytes, "the ballast file was deleted to free disk space"),
         Some(Ok(false)) | None => {}
-        Some(Err(error)) => warn!(%error, "the ballast is not given up"),
+        Some(Err(error)) => warn!(%error, "the ballast file could not be deleted"),
     }
     loop {
         context.env.sleep(CHECK_EVERY).await;
@@ -75,7 +76,7 @@ async fn wait_for_space(context: &NodeContext) {
             ballast.is_ok_and(|ballast| ballast.is_room_for(limits::ROOM_TO_OPEN_BYTES))
         };
         if context.env.blocking(has_space).await == Some(true) {
-            info!("there is room on the disk: beginning another life");
+            info!("the disk has free space again; restarting the node");
             return;
         }
     }

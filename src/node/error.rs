@@ -1,4 +1,4 @@
-//! Why a node does not run, or no longer runs.
+//! The errors that keep a node from starting or make it stop.
 
 use thiserror::Error;
 
@@ -9,7 +9,7 @@ use crate::consensus::StartError;
 use crate::storage::StorageError;
 use crate::types::{ClusterId, NodeId};
 
-/// Each says what to do.
+/// Why a node did not start, or stopped. The messages tell the operator what to do.
 #[derive(Debug, Error)]
 pub enum NodeError {
     #[error("the configuration is not usable:{}", lines(.0))]
@@ -43,10 +43,11 @@ pub enum NodeError {
          data directory away and join under a new id"
     )]
     Removed(NodeId),
-    /// It goes on when there is room.
+    /// The disk is full. The supervisor restarts the node once there is space.
     #[error("{0}")]
     Full(StorageError),
-    /// Its directory is opened again, which says what to make of it.
+    /// Damage was found while running. The supervisor reopens the data directory, which decides
+    /// whether the node is quarantined.
     #[error("{0}")]
     Damaged(StorageError),
     #[error("the node cannot go on: {0}")]
@@ -54,7 +55,7 @@ pub enum NodeError {
 }
 
 impl NodeError {
-    /// The want of room that it is, if that is all that is wrong.
+    /// The storage error, if a full disk is the only problem.
     pub fn full(&self) -> Option<&StorageError> {
         match self {
             NodeError::Full(error)

@@ -1,4 +1,4 @@
-//! How a node is: for `/readyz`, `/metrics` and its own part of `status`.
+//! A node's health, for `/readyz`, `/metrics` and the node's own entry in `status`.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -19,15 +19,15 @@ use crate::transport::Net;
 use crate::types::Outcome;
 use crate::wire::admin::BridgeReport;
 
-/// A node this many log entries behind is no good front door.
+/// A node that lags by more log entries than this is not ready.
 const BEHIND_MAX: u64 = 10_000;
 
-/// The state of a node that takes part, and whose disk has too little room for publishes.
+/// State of a node that is in service but has too little disk space for publishes.
 const DISK_SHORT: &str = "disk short";
-/// How the state of a node begins that takes no part until there is room on its disk.
+/// Prefix of the state of a node that is out of service until its disk has space.
 pub const DISK_FULL: &str = "disk full";
 
-/// What the node process knows of itself, in whichever phase of life. Cheap to clone.
+/// The health of a node during one run, from startup to shutdown. Cheap to clone.
 pub struct Health<N>(Arc<Inner<N>>);
 
 struct Inner<N> {
@@ -38,8 +38,8 @@ struct Inner<N> {
 }
 
 enum Phase<N> {
-    /// Not serving; the text says why.
-    Closed(String),
+    /// Out of service, with the reason.
+    Unavailable(String),
     Serving(Arc<Services<N>>),
 }
 
@@ -50,9 +50,9 @@ impl<N> Clone for Health<N> {
 }
 
 impl<N> Health<N> {
-    /// A node that has just begun.
+    /// The health of a node that is starting.
     pub fn starting() -> Health<N> {
-        let phase = Mutex::new(Phase::Closed("starting".into()));
+        let phase = Mutex::new(Phase::Unavailable("starting".into()));
         let (left, left_seen) = watch(false);
         Health(Arc::new(Inner { phase, stopping: AtomicBool::new(false), left, left_seen }))
     }
@@ -62,18 +62,18 @@ impl<N> Health<N> {
         self.0.left_seen.clone()
     }
 
-    /// It does not serve, and why.
-    pub fn closed(&self, why: impl Into<String>) {
-        self.set(Phase::Closed(why.into()));
+    /// Marks the node as out of service.
+    pub fn set_unavailable(&self, why: impl Into<String>) {
+        self.set(Phase::Unavailable(why.into()));
     }
 
-    /// It takes part.
-    pub fn serving(&self, services: Arc<Services<N>>) {
+    /// Marks the node as in service.
+    pub fn set_serving(&self, services: Arc<Services<N>>) {
         self.set(Phase::Serving(services));
     }
 
-    /// It was told to stop.
-    pub fn stopping(&self) {
+    /// Marks the node as shutting down.
+    pub fn set_stopping(&self) {
         self.0.stopping.store(true, Ordering::Relaxed);
     }
 
@@ -83,7 +83,7 @@ impl<N> Health<N> {
 
     fn services(&self) -> Result<Arc<Services<N>>, String> {
         match &*self.0.phase.lock() {
-            Phase::Closed(why) => Err(why.clone()),
+            Phase::Unavailable(why) => Err(why.clone()),
             Phase::Serving(services) => Ok(services.clone()),
         }
     }
@@ -116,7 +116,7 @@ impl<N: Net> HealthSource for Health<N> {
         }
         let services = self.services()?;
         let leader = services.replica.leadership().peek().leader;
-        judge(&services.replica.status(), leader.is_some())
+        readiness(&services.replica.status(), leader.is_some())
     }
 
     fn metrics(&self) -> BoxFuture<'_, String> {
@@ -137,19 +137,19 @@ impl<N: Net> HealthSource for Health<N> {
     }
 }
 
-/// Whether a node in this state should get clients.
-fn judge(status: &ReplicaStatus, leader_known: bool) -> Result<(), String> {
+/// Whether a node with this status should be sent clients; if not, the reason.
+fn readiness(status: &ReplicaStatus, leader_known: bool) -> Result<(), String> {
     if let Some(failure) = &status.failure {
         return Err(format!("failed: {failure}"));
     }
     if !leader_known {
         return Err("no leader is known".into());
     }
-    // Entries may be so large that the log does not reach back for as many as count as far.
+    // With large entries, a node can need a snapshot while it lags by fewer than `BEHIND_MAX`.
     if let Some(percent) = status.snapshots.receiving {
         return Err(format!("receiving a snapshot, {percent} %"));
     }
-    // What it has heard of, too: it may wait for a snapshot.
+    // Also count commits that the node has only heard of: it may be waiting for a snapshot.
     let committed = status.committed.max(status.committed_anywhere);
     let behind = committed.saturating_sub(status.applied);
     if behind > BEHIND_MAX {
@@ -169,10 +169,10 @@ fn process_metrics(sample: &mut Sample) {
 impl<N: Net> Services<N> {
     async fn gather(&self, sample: &mut Sample) {
         self.replica_metrics(sample);
-        self.visit_metrics(sample);
-        self.office.look(|world| channel_metrics(&world, sample));
-        if self.office.leadership().tenure.is_some() {
-            bridge_metrics(&self.office.bridges().bridges, sample);
+        self.connection_metrics(sample);
+        self.admin_context.look(|machines| channel_metrics(&machines, sample));
+        if self.admin_context.leadership().tenure.is_some() {
+            bridge_metrics(&self.admin_context.bridges().bridges, sample);
         }
         let stats = self.sessions.delivery.stats(Vec::new()).await;
         sample.gauge("consumers", "Consumers attached here.", stats.consumers as f64);
@@ -215,29 +215,29 @@ impl<N: Net> Services<N> {
         }
     }
 
-    fn visit_metrics(&self, sample: &mut Sample) {
+    fn connection_metrics(&self, sample: &mut Sample) {
         let count = |counter: &AtomicU64| counter.load(Ordering::Relaxed) as f64;
-        let visits = &self.visits;
+        let connections = &self.connections;
         for (kind, counter) in [
-            ("session", &visits.sessions),
-            ("relayed", &visits.relayed),
-            ("admin", &visits.admins),
-            ("peer", &visits.peers),
+            ("session", &connections.sessions),
+            ("relayed", &connections.relayed),
+            ("admin", &connections.admins),
+            ("peer", &connections.peers),
         ] {
             sample.gauge_of("connections", "Connections now.", &[("kind", kind)], count(counter));
         }
     }
 }
 
-fn channel_metrics(world: &MachinePair, sample: &mut Sample) {
-    let lanes = world.facts.lanes().count() as f64;
+fn channel_metrics(machines: &MachinePair, sample: &mut Sample) {
+    let lanes = machines.facts.lanes().count() as f64;
     sample.gauge("lanes", "Lanes remembered.", lanes);
-    // Of what is in the leader's memory the others know nothing.
+    // Best-effort channels exist only in the leader's memory, so followers omit them.
     let is_known =
-        |channel: &&Channel| !channel.admission().best_effort || world.transient.is_some();
-    for channel in world.all_channels().filter(is_known) {
+        |channel: &&Channel| !channel.admission().best_effort || machines.transient.is_some();
+    for channel in machines.all_channels().filter(is_known) {
         channel_counters(channel, sample);
-        let machine = world.of(channel.id());
+        let machine = machines.of(channel.id());
         for proxy in machine.proxies(channel.id()) {
             let (name, of) = (proxy.name().as_str(), channel.name().as_str());
             let labels = [("channel", of), ("consumer", name)];
@@ -259,7 +259,7 @@ fn channel_metrics(world: &MachinePair, sample: &mut Sample) {
     }
 }
 
-/// Told where bridges run: on the leader.
+/// Only the leader reports these, because bridges run there.
 fn bridge_metrics(bridges: &[BridgeReport], sample: &mut Sample) {
     for bridge in bridges {
         let labels = [("bridge", bridge.name.as_str())];
@@ -352,7 +352,7 @@ mod tests {
             (status(6 + BEHIND_MAX, None), true, Err("10001 log entries behind")),
             (status(6, Some("disk gone")), true, Err("failed: disk gone")),
         ] {
-            assert_eq!(judge(&status, leader), wanted.map_err(str::to_string));
+            assert_eq!(readiness(&status, leader), wanted.map_err(str::to_string));
         }
     }
 

@@ -1,5 +1,5 @@
-//! Health checks and metrics over HTTP/1.1, for orchestrators and Prometheus. Nothing else: there is
-//! no way to change anything here.
+//! Serves `/livez`, `/readyz` and `/metrics` over HTTP/1.1, for orchestrators and Prometheus. All
+//! endpoints are read-only.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -18,11 +18,11 @@ use tracing::debug;
 
 use crate::types::limits;
 
-/// How long a caller may take to send its request head.
+/// Time limit for receiving a request's headers.
 const HEAD_TIMEOUT: Duration = Duration::from_secs(5);
 const METRICS_TYPE: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 
-/// What the listener tells.
+/// The source of the endpoints' answers.
 pub trait HealthSource: Send + Sync + 'static {
     /// Whether clients should be sent here now; if not, why.
     fn ready(&self) -> Result<(), String>;
@@ -31,7 +31,7 @@ pub trait HealthSource: Send + Sync + 'static {
 }
 
 /// Serves until dropped. At most [`limits::HTTP_CONNECTIONS_MAX`] connections; more wait.
-pub async fn serve(listener: TcpListener, vitals: Arc<dyn HealthSource>) {
+pub async fn serve(listener: TcpListener, health: Arc<dyn HealthSource>) {
     let slots = Arc::new(Semaphore::new(limits::HTTP_CONNECTIONS_MAX));
     let mut connections = tokio::task::JoinSet::new();
     loop {
@@ -44,12 +44,12 @@ pub async fn serve(listener: TcpListener, vitals: Arc<dyn HealthSource>) {
                 continue;
             }
         };
-        let vitals = vitals.clone();
+        let health = health.clone();
         connections.spawn(async move {
             let _slot = slot;
             let answer = service_fn(|request| {
-                let vitals = vitals.clone();
-                async move { Ok::<_, Infallible>(answer(&request, vitals.as_ref()).await) }
+                let health = health.clone();
+                async move { Ok::<_, Infallible>(answer(&request, health.as_ref()).await) }
             });
             let served = hyper::server::conn::http1::Builder::new()
                 .timer(TokioTimer::new())
@@ -63,7 +63,7 @@ pub async fn serve(listener: TcpListener, vitals: Arc<dyn HealthSource>) {
     }
 }
 
-async fn answer<B>(request: &Request<B>, vitals: &dyn HealthSource) -> Response<Full<Bytes>> {
+async fn answer<B>(request: &Request<B>, health: &dyn HealthSource) -> Response<Full<Bytes>> {
     if !matches!(*request.method(), Method::GET | Method::HEAD) {
         let mut refused = plain(StatusCode::METHOD_NOT_ALLOWED, "only GET and HEAD\n".into());
         refused.headers_mut().insert(ALLOW, HeaderValue::from_static("GET, HEAD"));
@@ -71,11 +71,11 @@ async fn answer<B>(request: &Request<B>, vitals: &dyn HealthSource) -> Response<
     }
     match request.uri().path() {
         "/livez" => plain(StatusCode::OK, "ok\n".into()),
-        "/readyz" => match vitals.ready() {
+        "/readyz" => match health.ready() {
             Ok(()) => plain(StatusCode::OK, "ok\n".into()),
             Err(reason) => plain(StatusCode::SERVICE_UNAVAILABLE, format!("{reason}\n")),
         },
-        "/metrics" => with_type(StatusCode::OK, vitals.metrics().await, METRICS_TYPE),
+        "/metrics" => with_type(StatusCode::OK, health.metrics().await, METRICS_TYPE),
         _ => plain(StatusCode::NOT_FOUND, "there are /livez, /readyz and /metrics\n".into()),
     }
 }
@@ -120,12 +120,12 @@ mod tests {
 
     #[tokio::test]
     async fn paths_are_answered() {
-        let sick = || Err("no leader is known".to_string());
-        for (vitals, line, status, body) in [
+        let unready = || Err("no leader is known".to_string());
+        for (health, line, status, body) in [
             (Ok(()), "GET /livez", "200 OK", "ok"),
-            (sick(), "GET /livez", "200 OK", "ok"),
+            (unready(), "GET /livez", "200 OK", "ok"),
             (Ok(()), "GET /readyz", "200 OK", "ok"),
-            (sick(), "GET /readyz?verbose", "503 Service Unavailable", "no leader is known"),
+            (unready(), "GET /readyz?verbose", "503 Service Unavailable", "no leader is known"),
             (Ok(()), "GET /metrics", "200 OK", "aqueduct_up 1"),
             (Ok(()), "GET /", "404 Not Found", "/metrics"),
             (Ok(()), "POST /readyz", "405 Method Not Allowed", "only GET"),
@@ -133,7 +133,7 @@ mod tests {
         ] {
             let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
             let address = listener.local_addr().unwrap();
-            let server = tokio::spawn(serve(listener, Arc::new(Fake(vitals))));
+            let server = tokio::spawn(serve(listener, Arc::new(Fake(health))));
             let request = format!("{line} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n");
             let answer = ask(address, &request).await;
             assert!(answer.starts_with(&format!("HTTP/1.1 {status}")), "{line}: {answer}");

@@ -1,11 +1,14 @@
-//! How a node comes to belong to a cluster: it founds one, joins one, or belongs to one already.
+//! How a node becomes a member of a cluster (bootstrap or join), and how it registers its addresses
+//! after each start.
 //!
-//! Joining: the leader admits the node as a learner and gives it an id; the node writes the id down,
-//! starts, receives the log, and asks to be made a voter. A node that crashes on the way asks again;
-//! a learner nobody heard of since is dropped when the same address joins anew.
+//! Joining: the leader adds the node as a learner and assigns its id. The node stores the id,
+//! starts, receives the log, and asks for promotion to voter. A node that crashes on the way asks
+//! again; a learner that has not been heard from since is dropped when the same address joins
+//! again.
 //!
-//! Moving: a node announces its addresses to every member that it can find. Without a leader it also asks
-//! them where the others are, so one reachable member is enough for all to find each other and to vote.
+//! Changing addresses: a node sends its addresses to every member it can find. While there is no
+//! leader it also asks them for the addresses of the others, so one reachable member is enough for
+//! all members to find each other and hold an election.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -27,54 +30,58 @@ use crate::transport::{Net, TcpNet};
 use crate::types::{ClusterId, Code, NodeId, Rejection};
 use crate::wire::admin::{self, Joined};
 
-/// The first member of a cluster.
-pub const FOUNDER: NodeId = NodeId(1);
-/// One round of attempts to join; the next begins with a line in the log.
+/// Id of the node that bootstraps a cluster.
+pub const BOOTSTRAP_NODE: NodeId = NodeId(1);
+/// Time limit of one round of join attempts. A failed round is logged and repeated.
 const JOIN_ROUND: Duration = Duration::from_secs(5);
-/// A learner is given this long to catch up before it asks again.
+/// How long a learner may take to catch up before it repeats its request for promotion.
 const PROMOTE_ROUND: Duration = Duration::from_secs(150);
-/// Pause between attempts to be taken note of.
-const ATTEND_PAUSE: Duration = Duration::from_millis(100);
-/// Pause between two searches for members that have moved, and the patience of one question.
+/// Pause between attempts to register.
+const REGISTER_PAUSE: Duration = Duration::from_millis(100);
+/// Pause between searches for members whose addresses have changed.
 const SEARCH_PAUSE: Duration = Duration::from_millis(250);
+/// Time limit of one request in such a search.
 const SEARCH_ROUND: Duration = Duration::from_secs(1);
-/// How long a returning node asks which cluster it was told to join.
+/// How long a restarted node waits for the `join` addresses to name their cluster.
 const SAME_CLUSTER_MAX: Duration = Duration::from_millis(500);
-/// Pause between rounds.
-const PAUSE: Duration = Duration::from_millis(500);
+/// Pause between rounds of join attempts.
+const JOIN_PAUSE: Duration = Duration::from_millis(500);
 
-/// Whose an empty directory becomes.
-pub struct NodeIdentity {
+/// The result of bootstrapping or joining: the ids to store in the empty data directory.
+pub struct Admission {
     pub owner: Owner,
-    /// Peer addresses of the members it joined.
-    pub helpers: Vec<String>,
+    /// Peer addresses of the cluster's members; empty after a bootstrap.
+    pub seed_peers: Vec<String>,
 }
 
-/// Founds a cluster or asks to be admitted to one, as the settings say.
-pub async fn enter(
+/// Picks the id of a new cluster, or joins an existing one as a learner, as the settings say.
+pub async fn bootstrap_or_join(
     config: &Config,
     token: &Secret,
     member: &Member,
     env: &TokioRuntime,
-) -> Result<NodeIdentity, NodeError> {
+) -> Result<Admission, NodeError> {
     if config.bootstrap {
-        // Zero would look like "no cluster" to people.
+        // A cluster id of zero would read as "no cluster".
         let cluster = ClusterId(env.random().max(1));
         info!(%cluster, "founding a new cluster");
-        return Ok(NodeIdentity { owner: Owner { cluster, node: FOUNDER }, helpers: Vec::new() });
+        return Ok(Admission {
+            owner: Owner { cluster, node: BOOTSTRAP_NODE },
+            seed_peers: Vec::new(),
+        });
     }
     if config.join.is_empty() {
         return Err(NodeError::Nowhere { dir: config.data_dir.display().to_string() });
     }
     let Joined { cluster_id, node_id, members } = join(config, token, member, env).await?;
     info!(cluster = %cluster_id, node = %node_id, "admitted as a learner");
-    let helpers = members.into_iter().map(|member| member.peer_addr).collect();
-    Ok(NodeIdentity { owner: Owner { cluster: cluster_id, node: node_id }, helpers })
+    let seed_peers = members.into_iter().map(|member| member.peer_addr).collect();
+    Ok(Admission { owner: Owner { cluster: cluster_id, node: node_id }, seed_peers })
 }
 
-/// Checks that a directory and the `join` setting speak of the same cluster. Members that do not
-/// answer are not waited for: a node that comes back needs nobody's leave.
-pub async fn same_cluster(
+/// Checks that the `join` addresses belong to the same cluster as the data directory. Passes if
+/// none answers in time, because a restart must not depend on other nodes.
+pub async fn check_same_cluster(
     config: &Config,
     token: &Secret,
     mine: ClusterId,
@@ -82,8 +89,9 @@ pub async fn same_cluster(
     if config.join.is_empty() {
         return Ok(());
     }
-    let asker = asker(config.join.clone(), config, token, "a returning node", SAME_CLUSTER_MAX);
-    match asker.cluster_info().await {
+    let client =
+        peer_client(config.join.clone(), config, token, "a returning node", SAME_CLUSTER_MAX);
+    match client.cluster_info().await {
         Ok(info) if info.cluster_id != mine => Err(NodeError::OtherCluster {
             dir: config.data_dir.display().to_string(),
             mine,
@@ -94,119 +102,123 @@ pub async fn same_cluster(
     }
 }
 
-/// Asks until somebody answers.
+/// Asks to join until a member admits this node or refuses it permanently.
 async fn join(
     config: &Config,
     token: &Secret,
     member: &Member,
     env: &TokioRuntime,
 ) -> Result<Joined, NodeError> {
-    let asker = asker(config.join.clone(), config, token, "a joining node", JOIN_ROUND);
+    let client = peer_client(config.join.clone(), config, token, "a joining node", JOIN_ROUND);
     loop {
-        let error = match asker.join(on_wire(member)).await {
+        let error = match client.join(to_wire(member)).await {
             Ok(joined) => return Ok(joined),
             Err(error) => error,
         };
         if is_final(&error) {
             return Err(NodeError::Join { through: config.join.join(", "), error });
         }
-        warn!(through = config.join.join(","), %error, "cannot join yet; trying on");
-        env.sleep(PAUSE).await;
+        warn!(through = config.join.join(","), %error, "cannot join yet; retrying");
+        env.sleep(JOIN_PAUSE).await;
     }
 }
 
-/// Whether asking again is no use.
+/// Whether a retry would fail in the same way.
 fn is_final(error: &AdminError) -> bool {
     let AdminError::Refused(rejection) = error else { return false };
     !rejection.code.retryable() && rejection.code != Code::MembershipRefused
 }
 
-/// Makes the cluster know this node as it is now: a member at these addresses, with a vote. Goes
-/// on until that is so; for a member that comes back unchanged it is one question.
+/// Retries until the cluster lists this node as a voter at its current addresses. For a member that
+/// restarts unchanged, this changes nothing.
 ///
 /// # Errors
-/// [`NodeError::Removed`] if the cluster says that this node is no member.
-pub async fn attend<N: Net>(
-    office: &AdminContext<N>,
+/// [`NodeError::Removed`] if the cluster says that this node is not a member.
+pub async fn register<N: Net>(
+    admin_context: &AdminContext<N>,
     member: &Member,
-    helpers: &[String],
+    seed_peers: &[String],
     token: &Secret,
 ) -> Result<(), NodeError> {
-    let mut helpers: BTreeSet<String> = helpers.iter().cloned().collect();
+    let mut seed_peers: BTreeSet<String> = seed_peers.iter().cloned().collect();
     loop {
-        let error = match attempt(office, member, &mut helpers, token).await {
+        let error = match try_register(admin_context, member, &mut seed_peers, token).await {
             Ok(()) => return Ok(()),
             Err(AdminError::Refused(rejection)) if rejection.code == Code::NotAllowed => {
                 return Err(NodeError::Removed(member.id));
             }
             Err(error) => error,
         };
-        debug!(%error, "the cluster has not taken note of this node yet; trying on");
-        office.env().sleep(ATTEND_PAUSE).await;
+        debug!(%error, "this node is not registered with its cluster yet; retrying");
+        admin_context.env().sleep(REGISTER_PAUSE).await;
     }
 }
 
-/// One attempt. It ends early when it finds members at other addresses, which it adds to `helpers`.
-async fn attempt<N: Net>(
-    office: &AdminContext<N>,
+/// One attempt to register. It ends early if it finds members at new addresses, and adds those to
+/// `seed_peers`.
+async fn try_register<N: Net>(
+    admin_context: &AdminContext<N>,
     member: &Member,
-    helpers: &mut BTreeSet<String>,
+    seed_peers: &mut BTreeSet<String>,
     token: &Secret,
 ) -> Result<(), AdminError> {
-    if office.leadership().tenure.is_some() {
-        office.join(on_wire(member)).await.map_err(AdminError::Refused)?;
-        office.promote(member.id).await.map_err(AdminError::Refused)?;
+    if admin_context.leadership().tenure.is_some() {
+        admin_context.join(to_wire(member)).await.map_err(AdminError::Refused)?;
+        admin_context.promote(member.id).await.map_err(AdminError::Refused)?;
         return Ok(());
     }
-    let known = office.replica().members().into_iter().filter(|info| info.member.id != member.id);
+    let known =
+        admin_context.replica().members().into_iter().filter(|info| info.member.id != member.id);
     let mut servers: Vec<_> = known.map(|info| info.member.peer_addr).collect();
-    servers.extend(helpers.iter().cloned());
+    servers.extend(seed_peers.iter().cloned());
     servers.retain(|addr| *addr != member.peer_addr);
     servers.sort();
     servers.dedup();
     if servers.is_empty() {
-        // Alone: it will lead, and then be asked again.
-        return Err(again("no leader yet"));
+        // A single node will elect itself, and a later attempt takes the branch above.
+        return Err(retry("no leader yet"));
     }
-    // Each is told by itself: recording a new address may need a member that has to hear it first.
-    let told = servers.iter().map(|server| {
-        let asker = member_asker(office, vec![server.clone()], token, JOIN_ROUND);
-        async move { asker.join(on_wire(member)).await }
+    // Tell every member separately: committing the new address may need the vote of a member that
+    // has to learn that address first.
+    let requests = servers.iter().map(|server| {
+        let client = member_client(admin_context, vec![server.clone()], token, JOIN_ROUND);
+        async move { client.join(to_wire(member)).await }
     });
-    let mut leadership = office.replica().leadership();
+    let mut leadership = admin_context.replica().leadership();
     tokio::select! { biased;
-        taken = first_taken(told.collect()) => taken?,
+        accepted = first_accepted(requests.collect()) => accepted?,
         Some(_) = leadership.wait_for(|now| now.tenure.is_some()) => {
-            return Err(again("this node leads now"));
+            return Err(retry("this node leads now"));
         }
-        found = search(office, member, &servers, token) => {
-            helpers.extend(found);
-            return Err(again("members have moved"));
+        found = find_moved_members(admin_context, member, &servers, token) => {
+            seed_peers.extend(found);
+            return Err(retry("members have moved"));
         }
     }
-    member_asker(office, servers, token, PROMOTE_ROUND).promote(member.id).await?;
+    member_client(admin_context, servers, token, PROMOTE_ROUND).promote(member.id).await?;
     Ok(())
 }
 
-fn again(why: &str) -> AdminError {
+fn retry(why: &str) -> AdminError {
     AdminError::Refused(Rejection::new(Code::NoLeader, why))
 }
 
-/// Waits until this node or one of `servers` knows of members at other addresses; returns those.
-async fn search<N: Net>(
-    office: &AdminContext<N>,
+/// Waits until this node or one of `servers` knows peer addresses that are not in `servers`, and
+/// returns them.
+async fn find_moved_members<N: Net>(
+    admin_context: &AdminContext<N>,
     member: &Member,
     servers: &[String],
     token: &Secret,
 ) -> Vec<String> {
-    let askers: Vec<_> = servers
+    let clients: Vec<_> = servers
         .iter()
-        .map(|server| member_asker(office, vec![server.clone()], token, SEARCH_ROUND))
+        .map(|server| member_client(admin_context, vec![server.clone()], token, SEARCH_ROUND))
         .collect();
     loop {
-        office.env().sleep(SEARCH_PAUSE).await;
-        let answers = join_all(askers.iter().map(|asker| asker.cluster_info())).await;
-        let infos = answers.into_iter().flatten().chain([office.cluster_info()]);
+        admin_context.env().sleep(SEARCH_PAUSE).await;
+        let answers = join_all(clients.iter().map(|client| client.cluster_info())).await;
+        let infos = answers.into_iter().flatten().chain([admin_context.cluster_info()]);
         let found: Vec<String> = infos
             .flat_map(|info| info.members)
             .filter(|other| other.id != member.id)
@@ -219,12 +231,12 @@ async fn search<N: Net>(
     }
 }
 
-/// Waits until one member has taken note, or one says that this node is no member.
-async fn first_taken(
-    mut told: FuturesUnordered<impl Future<Output = Result<Joined, AdminError>>>,
+/// Waits until one member accepts the registration or says that this node is not a member.
+async fn first_accepted(
+    mut requests: FuturesUnordered<impl Future<Output = Result<Joined, AdminError>>>,
 ) -> Result<(), AdminError> {
     let mut failed = AdminError::Unreachable { patience: JOIN_ROUND, last: "nobody to ask".into() };
-    while let Some(answer) = told.next().await {
+    while let Some(answer) = requests.next().await {
         match answer {
             Ok(_) => return Ok(()),
             Err(AdminError::Refused(rejection)) if rejection.code == Code::NotAllowed => {
@@ -236,8 +248,9 @@ async fn first_taken(
     Err(failed)
 }
 
-/// Asks members at their peer addresses in a node's name.
-pub fn asker(
+/// An admin client for the peer ports at `servers`, with the cluster token. It talks to any
+/// cluster.
+pub fn peer_client(
     servers: Vec<String>,
     config: &Config,
     token: &Secret,
@@ -253,9 +266,10 @@ pub fn asker(
     AdminClient::over(TcpNet, options).at_most(config.protocol_version_max)
 }
 
-/// Asks only nodes of this node's cluster: the old address of a member may be another cluster's by now.
-fn member_asker<N: Net>(
-    office: &AdminContext<N>,
+/// An admin client that talks to this node's cluster only: a member's old address may belong to
+/// another cluster by now.
+fn member_client<N: Net>(
+    admin_context: &AdminContext<N>,
     servers: Vec<String>,
     token: &Secret,
     patience: Duration,
@@ -263,14 +277,14 @@ fn member_asker<N: Net>(
     AdminClient::new(AdminOptions {
         servers,
         token: token.text().to_string(),
-        name: format!("node {}", office.replica().me()),
-        cluster: Some(office.cluster()),
+        name: format!("node {}", admin_context.replica().me()),
+        cluster: Some(admin_context.cluster()),
         patience,
     })
-    .at_most(office.replica().protocol_version())
+    .at_most(admin_context.replica().protocol_version())
 }
 
-fn on_wire(member: &Member) -> admin::Member {
+fn to_wire(member: &Member) -> admin::Member {
     let Member { id, peer_addr, client_addr, admin_addr } = member.clone();
     admin::Member { id, peer_addr, client_addr, admin_addr }
 }

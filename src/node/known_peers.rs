@@ -1,6 +1,8 @@
-//! Where the members were seen last, written beside the data: a node that cannot read its data asks
-//! them, and one whose data was moved aside joins them and founds no cluster of its own. Otherwise a
-//! hint: it may be old, missing or damaged.
+//! The file `members` in the data directory: the last known peer addresses of the other members.
+//!
+//! A node that cannot read its data asks these addresses to remove it, and a node whose data was
+//! moved aside joins them instead of bootstrapping a new cluster. Apart from that the file is only
+//! a hint: it may be stale, missing or damaged.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -14,41 +16,45 @@ use crate::env::{Runtime, TokioRuntime};
 use crate::storage::StorageError;
 
 const PATH: &str = "members";
-/// How often it is compared with what is known.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
-/// A longer file is none of ours.
+/// How often the file's contents are compared with the membership.
+const CHECK_EVERY: Duration = Duration::from_secs(1);
+/// A larger file was not written by a node, and is ignored.
 const BYTES_MAX: u64 = 64 << 10;
 
 /// Keeps the file up to date until dropped.
-pub async fn keep(replica: Replica<TokioRuntime>, disk: Arc<dyn Disk>, env: TokioRuntime) {
-    let (mut written, mut told) = (String::new(), false);
+pub async fn save_periodically(
+    replica: Replica<TokioRuntime>,
+    disk: Arc<dyn Disk>,
+    env: TokioRuntime,
+) {
+    let (mut written, mut warned) = (String::new(), false);
     loop {
         let others = replica.members().into_iter().filter(|info| info.member.id != replica.me());
         let text: String = others.map(|info| info.member.peer_addr + "\n").collect();
         if text != written && !text.is_empty() {
             let (disk, bytes) = (disk.clone(), text.clone());
             match env.blocking(move || disk.replace(PATH, bytes.as_bytes())).await {
-                Some(Err(_)) if told => {}
+                Some(Err(_)) if warned => {}
                 Some(Err(error)) => {
-                    warn!(%error, "the addresses of the members are not noted; trying on");
-                    told = true;
+                    warn!(%error, "cannot save the members' addresses; retrying");
+                    warned = true;
                 }
-                _ => (written, told) = (text, false),
+                _ => (written, warned) = (text, false),
             }
         }
-        env.sleep(LOOK_EVERY).await;
+        env.sleep(CHECK_EVERY).await;
     }
 }
 
-/// Notes members in a data directory that is about to be cleared; durable on return.
+/// Saves `members` in a data directory that is about to be cleared. Durable on return.
 pub fn write(dir: &Path, members: &[String]) -> Result<(), StorageError> {
     let text: String = members.iter().map(|addr| format!("{addr}\n")).collect();
     let disk = RealDisk::open(dir);
     disk.and_then(|disk| disk.replace(PATH, text.as_bytes()))
-        .map_err(StorageError::io(format!("noting the members in {}", dir.display())))
+        .map_err(StorageError::io(format!("saving the members' addresses in {}", dir.display())))
 }
 
-/// Peer addresses of the members as noted in a data directory.
+/// The peer addresses saved in a data directory; empty if the file is unusable.
 pub fn read(dir: &Path) -> Vec<String> {
     let path = dir.join(PATH);
     let fits = std::fs::metadata(&path).is_ok_and(|found| found.len() <= BYTES_MAX);

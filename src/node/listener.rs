@@ -1,8 +1,7 @@
-//! A listener with a doorkeeper: whoever comes in has said who they are, and may.
-//!
-//! Bytes that make no sense, a wrong token or version, another cluster: each is answered with a
-//! refusal that says why, and closed, without disturbing anybody else. A caller that says nothing
-//! is closed after a deadline. Beyond the limit of connections callers are refused, not queued.
+//! The accept loop of the client, admin and peer ports. It limits the number of connections, reads
+//! each hello within a time and size limit, and checks its version, service, token and cluster id.
+//! Accepted connections go to a [`ConnectionHandler`]. The others, including those over the limit,
+//! get a refusal with the reason and are closed; none is queued.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -17,44 +16,46 @@ use crate::transport::{ByteStream, FrameError, Listener, Reader, Writer, split};
 use crate::types::{ClusterId, Code, Rejection, TokenDigest, limits};
 use crate::wire::{Greeting, Hello, ROUTES_SINCE, Service};
 
-/// How long a caller may take to say hello.
+/// Time limit for a new connection's hello.
 const HELLO_MAX: Duration = Duration::from_secs(5);
-/// How long a refused caller may take to read why.
+/// Time limit for sending a refusal.
 const REFUSAL_MAX: Duration = Duration::from_secs(1);
-/// Pause after a failed accept: it fails again at once while descriptors are short.
+/// Pause after a failed accept, which would fail again immediately while file descriptors are
+/// exhausted.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
-/// Callers beyond the limit that are told so at a time; others are just closed.
+/// How many connections over the limit are sent a refusal concurrently; further ones are just
+/// closed.
 const REFUSALS_AT_ONCE: usize = 64;
 
-/// Names of doors.
+/// Listener names, as shown in logs and refusals.
 pub const CLIENT: &str = "client";
 pub const ADMIN: &str = "admin";
 pub const PEER: &str = "peer";
 
-/// What a listener asks of its callers.
+/// What a listener serves, and what it requires of a connection.
 #[derive(Debug)]
 pub struct ListenerConfig {
     /// Its name in logs and refusals: [`CLIENT`], [`ADMIN`] or [`PEER`].
-    pub door: &'static str,
+    pub name: &'static str,
     pub services: &'static [Service],
     pub token: Secret,
-    /// Which setting holds the token, for the refusal.
+    /// The setting that names the token's file, for the hint in a refusal.
     pub token_setting: &'static str,
     /// The newest protocol version that this node speaks.
     pub version_max: u16,
-    /// Connections at a time.
+    /// Limit on concurrent connections.
     pub connections_max: usize,
 }
 
-/// A caller that was let in. Its hello is not answered yet.
+/// A connection whose hello passed the checks and has not been answered yet.
 pub struct Connection<S> {
     pub hello: Hello,
     pub reader: Reader<S>,
     pub writer: Writer<S>,
-    /// The caller's address.
+    /// The remote address.
     pub from: String,
-    /// The name of the door it came in by.
-    pub door: &'static str,
+    /// The name of the listener that accepted it.
+    pub listener: &'static str,
 }
 
 impl<S: ByteStream> Connection<S> {
@@ -64,29 +65,29 @@ impl<S: ByteStream> Connection<S> {
     }
 }
 
-/// What becomes of visitors.
+/// Serves the connections that a listener accepts.
 pub trait ConnectionHandler<S>: Clone + Send + Sync + 'static {
-    /// The cluster callers must belong to, if this node belongs to one.
+    /// This node's cluster, if known. A hello that names another one is refused.
     fn cluster(&self) -> Option<ClusterId>;
 
-    /// Serves one visitor to the end.
-    fn receive(&self, visitor: Connection<S>) -> impl Future<Output = ()> + Send;
+    /// Serves one connection until it ends.
+    fn receive(&self, connection: Connection<S>) -> impl Future<Output = ()> + Send;
 }
 
-/// Lets callers in until `closing` turns true; then lets nobody in and ends when the last caller
-/// has left. Dropping it ends their service at once.
-pub async fn open<L: Listener>(
+/// Accepts connections until `closing` turns true, then waits for the open ones to end. Dropping
+/// the future aborts them.
+pub async fn serve<L: Listener>(
     mut listener: L,
-    rules: ListenerConfig,
-    reception: impl ConnectionHandler<L::Stream>,
+    config: ListenerConfig,
+    handler: impl ConnectionHandler<L::Stream>,
     mut closing: Watch<bool>,
 ) {
-    let rules = Arc::new(rules);
-    let slots = Arc::new(Semaphore::new(rules.connections_max));
+    let config = Arc::new(config);
+    let slots = Arc::new(Semaphore::new(config.connections_max));
     let refusals = Arc::new(Semaphore::new(REFUSALS_AT_ONCE));
-    let mut callers = tokio::task::JoinSet::new();
+    let mut connections = tokio::task::JoinSet::new();
     loop {
-        while callers.try_join_next().is_some() {}
+        while connections.try_join_next().is_some() {}
         let accepted = tokio::select! { biased;
             _ = closing.wait_for(|closing| *closing) => break,
             accepted = listener.accept() => accepted,
@@ -94,94 +95,98 @@ pub async fn open<L: Listener>(
         let (stream, from) = match accepted {
             Ok(accepted) => accepted,
             Err(error) => {
-                warn!(door = rules.door, %error, "cannot accept a connection");
+                warn!(listener = config.name, %error, "cannot accept a connection");
                 tokio::time::sleep(ACCEPT_PAUSE).await;
                 continue;
             }
         };
-        let (rules, reception) = (rules.clone(), reception.clone());
+        let (config, handler) = (config.clone(), handler.clone());
         if let Ok(slot) = slots.clone().try_acquire_owned() {
-            callers.spawn(async move {
+            connections.spawn(async move {
                 let _slot = slot;
-                answer(stream, from, &rules, reception).await;
+                handshake(stream, from, &config, handler).await;
             });
         } else if let Ok(slot) = refusals.clone().try_acquire_owned() {
-            callers.spawn(async move {
+            connections.spawn(async move {
                 let _slot = slot;
-                turn_away(stream, &rules).await;
+                refuse_over_limit(stream, &config).await;
             });
         }
     }
     drop(listener);
-    while callers.join_next().await.is_some() {}
+    while connections.join_next().await.is_some() {}
 }
 
-async fn answer<S: ByteStream>(
+async fn handshake<S: ByteStream>(
     stream: S,
     from: String,
-    rules: &ListenerConfig,
-    reception: impl ConnectionHandler<S>,
+    config: &ListenerConfig,
+    handler: impl ConnectionHandler<S>,
 ) {
     let (mut reader, mut writer) = split(stream, limits::HANDSHAKE_BYTES_MAX);
-    let said = tokio::time::timeout(HELLO_MAX, reader.read()).await;
-    let hello = match said {
+    let first_frame = tokio::time::timeout(HELLO_MAX, reader.read()).await;
+    let hello = match first_frame {
         // Port scanners and health checks connect and leave.
         Ok(Ok(None)) => return,
-        Ok(Ok(Some(frame))) => Hello::decode_at_most(frame.kind, frame.body, rules.version_max)
+        Ok(Ok(Some(frame))) => Hello::decode_at_most(frame.kind, frame.body, config.version_max)
             .map_err(Rejection::from),
-        Ok(Err(error)) => Err(nonsense(&error)),
+        Ok(Err(error)) => Err(malformed(&error)),
         Err(_) => Err(Rejection::new(
             Code::BadRequest,
             format!("no hello within {} s", HELLO_MAX.as_secs()),
         )),
     };
-    match hello.and_then(|hello| admit(hello, rules, reception.cluster())) {
+    match hello.and_then(|hello| admit(hello, config, handler.cluster())) {
         Ok(hello) => {
-            reception.receive(Connection { hello, reader, writer, from, door: rules.door }).await
+            handler.receive(Connection { hello, reader, writer, from, listener: config.name }).await
         }
         Err(rejection) => {
-            debug!(door = rules.door, from, %rejection, "a caller was refused");
+            debug!(listener = config.name, from, %rejection, "a connection was refused");
             refuse(&mut writer, rejection).await;
         }
     }
 }
 
-/// Whether the caller may come in.
+/// Checks a hello's service, token and cluster id.
 ///
-/// A member cluster is known by its token alone, and only the leader knows for sure whether it still is
-/// one: see [`super::router`].
+/// A member cluster's token is only recognized here, by its form. The router has it verified by the
+/// leader, which alone knows for sure whether the cluster is still a member.
 fn admit(
     mut hello: Hello,
-    rules: &ListenerConfig,
+    config: &ListenerConfig,
     cluster: Option<ClusterId>,
 ) -> Result<Hello, Rejection> {
-    if !rules.services.contains(&hello.service) {
+    if !config.services.contains(&hello.service) {
         let message = match hello.service {
             Service::Data => {
-                format!("this is a node's {} port, not the one for clients", rules.door)
+                format!("this is a node's {} port, not the one for clients", config.name)
             }
-            _ => format!("the {} port does not serve {:?}", rules.door, hello.service),
+            _ => format!("the {} port does not serve {:?}", config.name, hello.service),
         };
         return Err(Rejection::new(Code::NotAllowed, message).hint(
             "clients use port 7400 unless told otherwise; `aqueduct cluster` has all addresses",
         ));
     }
-    if rules.door != PEER {
+    if config.name != PEER {
         hello.member = TokenDigest::of(&hello.token);
     }
-    let is_member = rules.door != PEER && hello.member.is_some();
+    let is_member = config.name != PEER && hello.member.is_some();
     if is_member && hello.version() < ROUTES_SINCE {
         let message = format!("member clusters speak protocol {ROUTES_SINCE} or later");
         return Err(Rejection::new(Code::VersionMismatch, message)
             .hint("upgrade both clusters, and lift their protocol_version_max"));
     }
-    if !is_member && !rules.token.admits(&hello.token) {
-        let what = if hello.token.is_empty() { "no token was presented" } else { "a wrong token" };
+    if !is_member && !config.token.admits(&hello.token) {
+        let what = if hello.token.is_empty() {
+            "no token was presented"
+        } else {
+            "a wrong token was presented"
+        };
         return Err(Rejection::new(
             Code::Unauthorized,
-            format!("{what} at the {} port", rules.door),
+            format!("{what} at the {} port", config.name),
         )
-        .hint(format!("present the text of this node's {}", rules.token_setting)));
+        .hint(format!("present the text of this node's {}", config.token_setting)));
     }
     match (hello.cluster, cluster) {
         (Some(wanted), Some(ours)) if wanted != ours => {
@@ -192,25 +197,28 @@ fn admit(
     }
 }
 
-fn nonsense(error: &FrameError) -> Rejection {
-    Rejection::new(Code::BadRequest, format!("the first frame makes no sense: {error}"))
+fn malformed(error: &FrameError) -> Rejection {
+    Rejection::new(Code::BadRequest, format!("the first frame is malformed: {error}"))
         .hint("speak the Aqueduct protocol; health checks belong to the http port")
 }
 
-async fn turn_away<S: ByteStream>(stream: S, rules: &ListenerConfig) {
+async fn refuse_over_limit<S: ByteStream>(stream: S, config: &ListenerConfig) {
     let (_reader, mut writer) = split(stream, limits::HANDSHAKE_BYTES_MAX);
-    let message = format!("the {} port has {} connections", rules.door, rules.connections_max);
+    let message = format!(
+        "the {} port is at its limit of {} connections",
+        config.name, config.connections_max
+    );
     refuse(&mut writer, Rejection::new(Code::Overloaded, message).hint("use another node")).await;
 }
 
-/// Says why, if the caller still listens.
+/// Sends a refusal, best effort, and closes the connection.
 async fn refuse<S: ByteStream>(writer: &mut Writer<S>, rejection: Rejection) {
-    let told = async {
+    let sent = async {
         writer.write([Greeting::Refused(rejection).encode().into()]).await?;
         writer.close().await
     };
-    if let Ok(Err(error)) = tokio::time::timeout(REFUSAL_MAX, told).await {
-        debug!(%error, "a refusal did not reach its caller");
+    if let Ok(Err(error)) = tokio::time::timeout(REFUSAL_MAX, sent).await {
+        debug!(%error, "a refusal could not be sent");
     }
 }
 
@@ -227,18 +235,18 @@ mod tests {
 
     const OURS: ClusterId = ClusterId(7);
 
-    /// Welcomes everybody.
+    /// Welcomes every connection.
     #[derive(Clone)]
-    struct Host;
+    struct WelcomeAll;
 
-    impl<S: ByteStream> ConnectionHandler<S> for Host {
+    impl<S: ByteStream> ConnectionHandler<S> for WelcomeAll {
         fn cluster(&self) -> Option<ClusterId> {
             Some(OURS)
         }
 
-        async fn receive(&self, mut visitor: Connection<S>) {
+        async fn receive(&self, mut connection: Connection<S>) {
             let welcome = Welcome {
-                version: visitor.hello.version(),
+                version: connection.hello.version(),
                 cluster: OURS,
                 node: NodeId(1),
                 incarnation: 1,
@@ -247,18 +255,18 @@ mod tests {
                 lane_in_flight_max: 1,
                 newest: PROTOCOL_VERSION,
             };
-            let _ = visitor.writer.write([Greeting::Welcome(welcome).encode().into()]).await;
+            let _ = connection.writer.write([Greeting::Welcome(welcome).encode().into()]).await;
             // Until the caller leaves.
-            let _ = visitor.reader.read().await;
+            let _ = connection.reader.read().await;
         }
     }
 
-    async fn door(connections_max: usize) -> (String, tokio::task::JoinHandle<()>) {
+    async fn listen(connections_max: usize) -> (String, tokio::task::JoinHandle<()>) {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("token");
         std::fs::write(&file, "the secret of this cluster").unwrap();
-        let rules = ListenerConfig {
-            door: PEER,
+        let config = ListenerConfig {
+            name: PEER,
             services: &[Service::Peer, Service::Admin],
             token: Secret::of(Some(&file)).unwrap(),
             token_setting: "cluster_token_file",
@@ -268,9 +276,9 @@ mod tests {
         let listener = TcpNet.listen("127.0.0.1:0").await.unwrap();
         let addr = Listener::local_addr(&listener);
         let (publisher, closing) = watch(false);
-        // Never closed: the test drops the door.
+        // Never closed: the listener ends with the test.
         std::mem::forget(publisher);
-        (addr, tokio::spawn(open(listener, rules, Host, closing)))
+        (addr, tokio::spawn(serve(listener, config, WelcomeAll, closing)))
     }
 
     fn hello(change: impl FnOnce(&mut Hello)) -> FrameOut {
@@ -288,8 +296,8 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn callers_are_judged_by_their_hello() {
-        let (addr, _door) = door(8).await;
+    async fn hellos_are_checked() {
+        let (addr, _listener) = listen(8).await;
         let other_magic = || {
             let mut frame: FrameOut = hello(|_| ());
             let mut bytes = frame.parts.concat();
@@ -322,7 +330,7 @@ mod tests {
 
     #[tokio::test]
     async fn callers_of_another_version_hear_both_ranges_whatever_they_want() {
-        let (addr, _door) = door(8).await;
+        let (addr, _listener) = listen(8).await;
         for service in
             [Service::Data, Service::Admin, Service::Peer, Service::RelayData, Service::RelayAdmin]
         {
@@ -344,7 +352,7 @@ mod tests {
 
     #[tokio::test]
     async fn garbage_is_refused_and_disturbs_nobody() {
-        let (addr, _door) = door(8).await;
+        let (addr, _listener) = listen(8).await;
         for garbage in [
             b"GET / HTTP/1.1\r\nHost: x\r\n\r\n".to_vec(),
             vec![0xff; 4096],
@@ -355,7 +363,7 @@ mod tests {
             stream.write_all(&garbage).await.unwrap();
             stream.shutdown().await.unwrap();
             let mut answer = Vec::new();
-            // A reset is fine too: the door closes with our bytes unread.
+            // A reset is fine too: the listener closes with our bytes unread.
             let _ = stream.read_to_end(&mut answer).await;
             if !answer.is_empty() {
                 let mut frames = FrameReader::new(&answer[..], limits::HANDSHAKE_BYTES_MAX);
@@ -369,13 +377,13 @@ mod tests {
 
     #[tokio::test]
     async fn beyond_the_limit_callers_are_turned_away() {
-        let (addr, _door) = door(1).await;
+        let (addr, _listener) = listen(1).await;
         let stream = TcpNet.dial(&addr).await.unwrap();
         let held = exchange(stream, hello(|_| ()), limits::HANDSHAKE_BYTES_MAX).await.unwrap();
         let refused = greet(&addr, hello(|_| ())).await.unwrap_err();
         assert_eq!((refused.code, refused.code.retryable()), (Code::Overloaded, true));
         drop(held);
-        // The slot is free once the door notices.
+        // The slot is free once the listener notices the close.
         let freed = async {
             while greet(&addr, hello(|_| ())).await.is_err() {
                 tokio::task::yield_now().await;

@@ -1,5 +1,5 @@
-//! Metrics: plain values gathered when asked for, written as OpenMetrics text. Nothing below this
-//! module knows of metrics; components keep plain counters.
+//! Collects plain values at scrape time and encodes them as OpenMetrics text. Lower layers know
+//! nothing of metrics; they keep plain counters.
 
 use std::fmt;
 
@@ -30,17 +30,17 @@ struct Family {
 pub struct Sample(Vec<Family>);
 
 impl Sample {
-    /// A value that goes up and down.
+    /// Adds a gauge without labels.
     pub fn gauge(&mut self, name: &'static str, help: &'static str, value: f64) {
         self.series(name, help, MetricType::Gauge, Labels::new(), value);
     }
 
-    /// A value that only grows while the process lives.
+    /// Adds a counter without labels.
     pub fn counter(&mut self, name: &'static str, help: &'static str, value: f64) {
         self.series(name, help, MetricType::Counter, Labels::new(), value);
     }
 
-    /// One labelled series of a gauge; calls with one name must follow each other.
+    /// Adds one labelled series of a gauge. Series of different metrics may be added in any order.
     pub fn gauge_of(
         &mut self,
         name: &'static str,
@@ -51,7 +51,8 @@ impl Sample {
         self.series(name, help, MetricType::Gauge, owned(labels), value);
     }
 
-    /// One labelled series of a counter; calls with one name may be interleaved with others.
+    /// Adds one labelled series of a counter. Series of different metrics may be added in any
+    /// order.
     pub fn counter_of(
         &mut self,
         name: &'static str,
@@ -119,7 +120,7 @@ fn encode_value(encoder: MetricEncoder, kind: MetricType, value: f64) -> Result<
     }
 }
 
-/// Labels as the encoder wants them.
+/// Adapts [`Labels`] to the encoder's trait.
 struct LabelSet<'a>(&'a Labels);
 
 impl EncodeLabelSet for LabelSet<'_> {

@@ -1,7 +1,7 @@
-//! One node: its settings, the order in which its parts start and stop, its health.
+//! A server node: its settings, the startup and shutdown of its components, and its health.
 //!
-//! Layer 6, the only place that sees everything. The parts are strangers to each other; what one
-//! needs of another it gets from here.
+//! This is layer 6, the only module that sees all the others. The components do not know each
+//! other; they are wired together here. Start reading at `supervisor`, then `serving`.
 
 mod bind;
 pub mod config;

@@ -1,6 +1,6 @@
-//! What this process uses, as the kernel counts it.
+//! Resource usage of this process, read from `/proc`.
 
-/// Resources of this process at one moment; zeros where `/proc` does not tell.
+/// Resource usage at one moment. All zero on systems without `/proc`, such as macOS.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
 pub struct Usage {
     /// Resident memory in bytes.
@@ -20,9 +20,9 @@ pub fn usage() -> Usage {
     Usage { open_fds, ..parse_stat(&stat) }
 }
 
-/// The fields we want of `proc_pid_stat(5)`.
+/// Parses the needed fields of `proc_pid_stat(5)`.
 fn parse_stat(stat: &str) -> Usage {
-    // The second field, the name, stands in parentheses and may hold anything.
+    // The second field, the command name, is in parentheses and may contain any character.
     let after_name = stat.rsplit_once(") ").map_or("", |(_, rest)| rest);
     let fields: Vec<u64> =
         after_name.split_ascii_whitespace().map(|f| f.parse().unwrap_or(0)).collect();

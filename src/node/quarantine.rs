@@ -10,8 +10,8 @@ use super::context::NodeContext;
 use super::error::NodeError;
 use super::known_peers;
 use super::ready::Announcement;
-use super::rejoin::depart;
-use super::router::closed_desk;
+use super::rejoin::remove_self;
+use super::router::unavailable_router;
 use crate::env::Runtime;
 use crate::storage::{self, Identity, StorageError};
 use crate::transport::Listener;
@@ -41,7 +41,8 @@ pub async fn serve(
     let refusal = Rejection::new(Code::Quarantined, &state)
         .hint("use another node; see 'Quarantine' in docs/OPERATING.md");
     let addr = Listener::local_addr(&listeners.client);
-    let router = closed_desk(state, refusal, identity, addr, context.config.protocol_version_max);
+    let router =
+        unavailable_router(state, refusal, identity, addr, context.config.protocol_version_max);
     let serving = context.serve_unavailable(listeners, &router);
     let mut stopping = context.stopping.clone();
     tokio::select! { biased;
@@ -61,7 +62,7 @@ async fn auto_remove(context: &NodeContext, identity: Option<Identity>) -> Vec<S
     servers.dedup();
     match identity {
         Some(identity) if config.rejoin == Rejoin::Auto && !servers.is_empty() => {
-            depart(&servers, identity, config, &context.cluster_token, &context.env).await
+            remove_self(&servers, identity, config, &context.cluster_token, &context.env).await
         }
         _ => std::future::pending().await,
     }

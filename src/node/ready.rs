@@ -1,14 +1,14 @@
-//! What a node says on standard output: one line of JSON for each thing that scripts wait for.
+//! A node's standard output: one line of JSON for each state change that scripts wait for.
 
 use serde::Serialize;
 
 use crate::types::{ClusterId, NodeId};
 
-/// A line on standard output.
+/// A state change of a node, printed as one line of JSON.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(tag = "event", rename_all = "snake_case")]
 pub enum Announcement {
-    /// It listens, belongs to a cluster, and serves.
+    /// The node is listening, belongs to a cluster, and serves clients.
     Ready {
         node_id: NodeId,
         cluster_id: ClusterId,
@@ -18,20 +18,20 @@ pub enum Announcement {
         http_addr: String,
         pid: u32,
     },
-    /// Its disk is full: it answers questions about itself until there is room, and is ready again
-    /// then.
+    /// The disk is full. The node only answers status requests until there is space, and then
+    /// announces `Ready` again.
     DiskFull { reason: String, admin_addr: String, http_addr: String, pid: u32 },
-    /// Its data is damaged: it answers questions about itself, and nothing else.
+    /// The data directory is damaged. The node only answers status requests.
     Quarantined { reason: String, admin_addr: String, http_addr: String, pid: u32 },
-    /// The cluster has let the damaged node go, and its data was moved to `kept`: what follows is
-    /// another node.
+    /// The cluster has removed the damaged node, and its data was moved to `kept`. Later
+    /// announcements come from a new node id.
     Cleared { node_id: NodeId, kept: String },
-    /// The cluster has taken it out; it stops.
+    /// The cluster has removed the node, which now stops.
     Removed { node_id: NodeId },
 }
 
 impl Announcement {
-    /// Prints the line. Nobody may be reading any more, which is none of our business.
+    /// Prints the line. Write errors are ignored, since the reader may have exited.
     pub fn print(&self) {
         use std::io::Write;
         let line = serde_json::to_string(self).unwrap_or_default();

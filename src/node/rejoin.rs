@@ -1,22 +1,24 @@
-//! A node whose data is damaged asks its cluster to let it go, and only then gives its data up.
+//! Automatic replacement of a damaged node: it asks the cluster to remove it, and gives up its data
+//! only after that removal is committed.
 //!
 //! ```text
 //! quarantined ─► ask for removal ─► committed? ─► data moved aside ─► join under a new id
-//!                      ▲               │ not yet, or nobody leads
+//!                      ▲               │ not yet, or no leader
 //!                      └───────────────┘
 //! ```
 //!
-//! The removal takes a leader and the majority behind it without this node, so no cluster loses its
-//! majority by it: one that has none commits nothing, and this node stays as it is. Whether it is
-//! committed is not taken from one look at the members: a leader shows a configuration before it is
-//! committed, and may be deposed with it.
+//! Committing the removal takes a leader and a majority without this node, so it cannot cost a
+//! cluster its majority: a cluster that has none commits nothing, and this node keeps its data. One
+//! read of the member list does not prove the commit, because a leader shows a new membership
+//! before it is committed and may be deposed first. So the node reads the list, has an entry
+//! committed, and reads the list again from the same leader.
 
 use std::time::Duration;
 
 use tracing::{info, warn};
 
 use super::config::Config;
-use super::join::asker;
+use super::join::peer_client;
 use super::token::Secret;
 use crate::client::{AdminClient, AdminError};
 use crate::env::{Runtime, TokioRuntime};
@@ -31,8 +33,8 @@ const ASK_MAX: Duration = Duration::from_secs(5);
 const PAUSE: Duration = Duration::from_secs(1);
 
 /// Asks the members at `servers` (peer addresses) until the removal of this node is committed.
-/// Returns the peer addresses of the members that are left.
-pub async fn depart(
+/// Returns the peer addresses of the remaining members.
+pub async fn remove_self(
     servers: &[String],
     identity: Identity,
     config: &Config,
@@ -41,26 +43,27 @@ pub async fn depart(
 ) -> Vec<String> {
     loop {
         for server in servers {
-            let asker = asker(vec![server.clone()], config, token, "a damaged node", ASK_MAX);
-            match attempt(&asker, identity).await {
-                Ok(Some(left)) => {
-                    info!(node = %identity.node, through = server, "the cluster has let this node go");
-                    return left;
+            let client =
+                peer_client(vec![server.clone()], config, token, "a damaged node", ASK_MAX);
+            match try_remove(&client, identity).await {
+                Ok(Some(remaining)) => {
+                    info!(node = %identity.node, through = server, "the cluster has removed this node");
+                    return remaining;
                 }
                 Ok(None) => info!(through = server, "the removal is not committed yet"),
-                Err(error) => warn!(through = server, %error, "this node is not let go yet"),
+                Err(error) => warn!(through = server, %error, "this node could not be removed yet"),
             }
         }
         env.sleep(PAUSE).await;
     }
 }
 
-/// What is asked of a cluster through one of its members.
+/// The admin requests that a removal needs; a trait so that tests can script the answers.
 trait RejoinRequests {
     async fn info(&self) -> Result<ClusterInfo, AdminError>;
-    async fn look(&self) -> Result<Answer<Members>, AdminError>;
+    async fn members(&self) -> Result<Answer<Members>, AdminError>;
     async fn remove(&self, node: NodeId) -> Result<(), AdminError>;
-    /// Has an entry committed.
+    /// Commits a new log entry.
     async fn commit(&self) -> Result<(), AdminError>;
 }
 
@@ -69,7 +72,7 @@ impl RejoinRequests for AdminClient {
         self.cluster_info().await
     }
 
-    async fn look(&self) -> Result<Answer<Members>, AdminError> {
+    async fn members(&self) -> Result<Answer<Members>, AdminError> {
         self.cluster().await
     }
 
@@ -82,48 +85,49 @@ impl RejoinRequests for AdminClient {
     }
 }
 
-async fn attempt(
+async fn try_remove(
     cluster: &impl RejoinRequests,
     identity: Identity,
 ) -> Result<Option<Vec<String>>, AdminError> {
-    // Somebody else's cluster would gladly say that it does not know this node.
+    // Another cluster would also report that this node is not a member.
     let ClusterInfo { cluster_id, members, .. } = cluster.info().await?;
-    let left = members.into_iter().filter(|member| member.id != identity.node);
-    let left = left.map(|member| member.peer_addr).collect();
+    let remaining = members.into_iter().filter(|member| member.id != identity.node);
+    let remaining = remaining.map(|member| member.peer_addr).collect();
     if cluster_id != identity.cluster {
         warn!(found = %cluster_id, mine = %identity.cluster, "another cluster answers");
         return Ok(None);
     }
     if planted(Bug::RejoinUnasked) {
-        return Ok(Some(left));
+        return Ok(Some(remaining));
     }
-    let before = cluster.look().await?;
-    if has(&before, identity.node) {
+    let before = cluster.members().await?;
+    if is_member(&before, identity.node) {
         cluster.remove(identity.node).await?;
     }
-    let before = cluster.look().await?;
-    if planted(Bug::RejoinOneLook) && !has(&before, identity.node) {
-        return Ok(Some(left));
+    let before = cluster.members().await?;
+    if planted(Bug::RejoinOneLook) && !is_member(&before, identity.node) {
+        return Ok(Some(remaining));
     }
-    // What the leader had in its log before this is committed with it.
+    // Committing a new entry commits all earlier entries of the leader's log.
     cluster.commit().await?;
-    let after = cluster.look().await?;
-    Ok(is_committed(&before, &after, identity.node).then_some(left))
+    let after = cluster.members().await?;
+    Ok(is_committed(&before, &after, identity.node).then_some(remaining))
 }
 
-fn has(members: &Answer<Members>, node: NodeId) -> bool {
+fn is_member(members: &Answer<Members>, node: NodeId) -> bool {
     members.value.members.iter().any(|member| member.id == node)
 }
 
-/// Whether two looks, with a committed entry between them, show that a removal is committed: the
-/// same leader must have answered both, or it is not known whose log the entry came after.
+/// Whether two reads of the member list, with a commit between them, prove that the removal is
+/// committed. The same leader must have answered both in one tenure; otherwise the commit may have
+/// extended another log.
 fn is_committed(before: &Answer<Members>, after: &Answer<Members>, node: NodeId) -> bool {
     before.linearizable
         && after.linearizable
         && before.tenure == after.tenure
         && before.answered_by == after.answered_by
-        && !has(before, node)
-        && !has(after, node)
+        && !is_member(before, node)
+        && !is_member(after, node)
 }
 
 #[cfg(test)]
@@ -136,15 +140,15 @@ mod tests {
     use crate::types::{ClusterId, Tenure};
     use crate::wire::admin::{Member, MemberEntry, Role};
 
-    /// A cluster of nodes 1 to 3 that answers what it is told to.
+    /// A cluster of nodes 1 to 3 with scripted answers.
     struct Scripted {
-        looks: Mutex<VecDeque<Answer<Members>>>,
+        lists: Mutex<VecDeque<Answer<Members>>>,
         commits: bool,
     }
 
     impl Scripted {
-        fn new(commits: bool, looks: &[Answer<Members>]) -> Scripted {
-            Scripted { looks: Mutex::new(looks.iter().cloned().collect()), commits }
+        fn new(commits: bool, lists: &[Answer<Members>]) -> Scripted {
+            Scripted { lists: Mutex::new(lists.iter().cloned().collect()), commits }
         }
     }
 
@@ -160,8 +164,8 @@ mod tests {
             Ok(ClusterInfo { cluster_id: ClusterId(7), leader: None, members })
         }
 
-        async fn look(&self) -> Result<Answer<Members>, AdminError> {
-            Ok(self.looks.lock().pop_front().expect("so many looks"))
+        async fn members(&self) -> Result<Answer<Members>, AdminError> {
+            Ok(self.lists.lock().pop_front().expect("a scripted member list"))
         }
 
         async fn remove(&self, _: NodeId) -> Result<(), AdminError> {
@@ -174,32 +178,33 @@ mod tests {
         }
     }
 
-    /// A leader has a removal in its log and shows it. It is deposed before anybody else has it, and
-    /// the next one counts on the node.
+    /// A leader shows a removal that only its own log has. It is deposed, and the next leader still
+    /// counts the node as a member.
     #[tokio::test]
     async fn one_look_is_not_enough() {
         let mine = Identity { cluster: ClusterId(7), node: NodeId(3), incarnation: 1 };
-        let (with, without) = (|tenure| look(tenure, &[1, 2, 3]), |tenure| look(tenure, &[1, 2]));
+        let (with, without) =
+            (|tenure| member_list(tenure, &[1, 2, 3]), |tenure| member_list(tenure, &[1, 2]));
         let asked = Scripted::new(false, &[with(5)]);
-        assert!(attempt(&asked, mine).await.is_err(), "the removal may or may not come to be");
+        assert!(try_remove(&asked, mine).await.is_err(), "the removal may or may not come to be");
         let deposed = Scripted::new(false, &[without(5), without(5)]);
-        assert!(attempt(&deposed, mine).await.is_err());
+        assert!(try_remove(&deposed, mine).await.is_err());
         let back = Scripted::new(true, &[without(5), without(5), with(6)]);
-        assert_eq!(attempt(&back, mine).await.unwrap(), None);
+        assert_eq!(try_remove(&back, mine).await.unwrap(), None);
         let another = Scripted::new(true, &[without(5), without(5), without(6)]);
-        assert_eq!(attempt(&another, mine).await.unwrap(), None, "whose log was it that grew?");
+        assert_eq!(try_remove(&another, mine).await.unwrap(), None, "whose log was it that grew?");
         let gone = Scripted::new(true, &[without(6), without(6), without(6)]);
-        assert_eq!(attempt(&gone, mine).await.unwrap(), Some(vec!["p:1".into(), "p:2".into()]));
+        assert_eq!(try_remove(&gone, mine).await.unwrap(), Some(vec!["p:1".into(), "p:2".into()]));
     }
 
     #[tokio::test]
-    async fn a_strangers_word_counts_for_nothing() {
+    async fn the_answer_of_another_cluster_is_ignored() {
         let mine = Identity { cluster: ClusterId(8), node: NodeId(3), incarnation: 1 };
         let other = Scripted::new(true, &[]);
-        assert_eq!(attempt(&other, mine).await.unwrap(), None);
+        assert_eq!(try_remove(&other, mine).await.unwrap(), None);
     }
 
-    fn look(tenure: u64, ids: &[u64]) -> Answer<Members> {
+    fn member_list(tenure: u64, ids: &[u64]) -> Answer<Members> {
         let member = |id: &u64| MemberEntry {
             id: NodeId(*id),
             addr: String::new(),
@@ -222,14 +227,14 @@ mod tests {
     #[test]
     fn a_removal_counts_when_one_leader_has_committed_it() {
         let gone = NodeId(3);
-        assert!(is_committed(&look(5, &[1, 2]), &look(5, &[1, 2]), gone));
+        assert!(is_committed(&member_list(5, &[1, 2]), &member_list(5, &[1, 2]), gone));
         for (before, after) in [
-            (look(5, &[1, 2, 3]), look(5, &[1, 2])),
-            (look(5, &[1, 2]), look(5, &[1, 2, 3])),
-            (look(5, &[1, 2]), look(6, &[1, 2])),
-            (Answer { linearizable: false, ..look(5, &[1, 2]) }, look(5, &[1, 2])),
-            (look(5, &[1, 2]), Answer { linearizable: false, ..look(5, &[1, 2]) }),
-            (look(5, &[1, 2]), Answer { answered_by: NodeId(2), ..look(5, &[1, 2]) }),
+            (member_list(5, &[1, 2, 3]), member_list(5, &[1, 2])),
+            (member_list(5, &[1, 2]), member_list(5, &[1, 2, 3])),
+            (member_list(5, &[1, 2]), member_list(6, &[1, 2])),
+            (Answer { linearizable: false, ..member_list(5, &[1, 2]) }, member_list(5, &[1, 2])),
+            (member_list(5, &[1, 2]), Answer { linearizable: false, ..member_list(5, &[1, 2]) }),
+            (member_list(5, &[1, 2]), Answer { answered_by: NodeId(2), ..member_list(5, &[1, 2]) }),
         ] {
             assert!(!is_committed(&before, &after, gone));
         }

@@ -1,4 +1,5 @@
-//! Sends visitors where they belong: sessions, the relay, administration, peers.
+//! Routes each accepted connection to the service that its hello names: a session, the relay to the
+//! leader, administration, or consensus.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -19,23 +20,24 @@ use crate::types::{ClusterId, Code, NodeId, Rejection, TokenDigest, limits};
 use crate::wire::admin::{AdminService, NodeReport, Role, SnapshotReport};
 use crate::wire::{Greeting, Hello, Service, Welcome};
 
-/// Administrators' answers under way when the node stops.
+/// How long admin requests in progress may continue when the node stops.
 pub const ADMIN_GRACE: Duration = Duration::from_millis(300);
 
-/// What a node serves its visitors with.
+/// The components that serve a node's connections.
 pub struct Services<N> {
     pub identity: Identity,
     pub replica: Replica<TokioRuntime>,
     pub sessions: session::Options<BestEffort<Replica<TokioRuntime>>, TokioRuntime>,
     pub relay: Relay<N>,
-    pub office: AdminContext<N>,
+    pub admin_context: AdminContext<N>,
     pub env: TokioRuntime,
-    pub visits: ConnectionCounts,
-    /// With so many sessions no client is taken from another node: members need the same door.
+    pub connections: ConnectionCounts,
+    /// At this many sessions, relayed clients are refused: they share the peer port with the
+    /// members.
     pub sessions_max: usize,
 }
 
-/// Who is here now.
+/// Open connections by kind.
 #[derive(Debug, Default)]
 pub struct ConnectionCounts {
     pub sessions: AtomicU64,
@@ -44,7 +46,7 @@ pub struct ConnectionCounts {
     pub peers: AtomicU64,
 }
 
-/// Counts one visitor until dropped.
+/// Counts one connection until dropped.
 struct ConnectionGuard<'a>(&'a AtomicU64);
 
 impl<'a> ConnectionGuard<'a> {
@@ -60,7 +62,7 @@ impl Drop for ConnectionGuard<'_> {
     }
 }
 
-/// The reception of a node that takes part. Cheap to clone.
+/// The connection handler of a node in service. Cheap to clone.
 pub struct Router<N>(pub Arc<Services<N>>);
 
 impl<N> Clone for Router<N> {
@@ -74,78 +76,79 @@ impl<S: ByteStream + Sync, N: Net> ConnectionHandler<S> for Router<N> {
         Some(self.0.identity.cluster)
     }
 
-    async fn receive(&self, visitor: Connection<S>) {
+    async fn receive(&self, connection: Connection<S>) {
         let services = &*self.0;
-        match visitor.hello.service {
-            Service::Data => services.client(visitor).await,
-            Service::RelayData => services.relayed(visitor).await,
+        match connection.hello.service {
+            Service::Data => services.serve_client(connection).await,
+            Service::RelayData => services.serve_relayed(connection).await,
             Service::Admin => {
-                // A node that joins presents itself on the peer port; `door` has checked which.
-                let node = visitor.door == super::listener::PEER;
+                // A joining node uses the peer port, whose listener checked the cluster token.
+                let node = connection.listener == super::listener::PEER;
                 let served = async {
-                    match visitor.hello.member {
-                        Some(token) => services.reporter(visitor, token).await,
-                        None if node => services.administrator(visitor, Caller::Node).await,
-                        None => services.administrator(visitor, Caller::Client).await,
+                    match connection.hello.member {
+                        Some(token) => services.serve_member_cluster(connection, token).await,
+                        None if node => services.serve_admin(connection, Caller::Node).await,
+                        None => services.serve_admin(connection, Caller::Client).await,
                     }
                 };
-                services.until_leaving(served).await;
+                services.until_shutdown(served).await;
             }
-            Service::RelayAdmin => services.administrator(visitor, Caller::Member).await,
-            Service::Peer => services.peer(visitor).await,
+            Service::RelayAdmin => services.serve_admin(connection, Caller::Member).await,
+            Service::Peer => services.accept_peer(connection).await,
         }
     }
 }
 
 impl<N: Net> Services<N> {
-    async fn client<S: ByteStream + Sync>(&self, visitor: Connection<S>) {
+    async fn serve_client<S: ByteStream + Sync>(&self, connection: Connection<S>) {
         let leadership = self.replica.leadership();
-        match self.office.route().await {
-            Ok(ClientRoute::Here) => self.session(visitor).await,
+        match self.admin_context.route().await {
+            Ok(ClientRoute::Here) => self.serve_session(connection).await,
             Ok(ClientRoute::Elsewhere(leader)) => {
-                // Such a client is not relayed but told who leads, so the leader would not see its token.
-                if visitor.hello.leader_only
-                    && let Some(token) = visitor.hello.member
-                    && let Err(rejection) = self.verify_member(&visitor.hello, &token).await
+                // This client is told the leader's address instead of being relayed, so the leader
+                // would never check its token.
+                if connection.hello.leader_only
+                    && let Some(token) = connection.hello.member
+                    && let Err(rejection) = self.verify_member(&connection.hello, &token).await
                 {
-                    return visitor.refuse(rejection).await;
+                    return connection.refuse(rejection).await;
                 }
-                let _visit = ConnectionGuard::of(&self.visits.relayed);
-                let client = (visitor.hello, visitor.reader, visitor.writer);
-                let mut leaving = self.sessions.shutdown.clone();
+                let _counted = ConnectionGuard::of(&self.connections.relayed);
+                let client = (connection.hello, connection.reader, connection.writer);
+                let mut shutdown = self.sessions.shutdown.clone();
                 tokio::select! { biased;
-                    _ = leaving.wait_for(|leaving| *leaving) => {}
+                    _ = shutdown.wait_for(|shutdown| *shutdown) => {}
                     () = self.relay.carry(&self.env, &leadership, &leader, client) => {}
                 }
             }
-            Err(rejection) => visitor.refuse(rejection).await,
+            Err(rejection) => connection.refuse(rejection).await,
         }
     }
 
-    /// A client that came through another node: it is served here or nowhere. The other node may
-    /// know of this one's election before its tenure has begun.
-    async fn relayed<S: ByteStream + Sync>(&self, visitor: Connection<S>) {
-        if let Some(rejection) = self.is_full() {
-            return visitor.refuse(rejection).await;
+    /// Serves a client that another node relayed; it is never relayed a second time. Waits briefly,
+    /// because the other node may learn of this node's election before its tenure begins.
+    async fn serve_relayed<S: ByteStream + Sync>(&self, connection: Connection<S>) {
+        if let Some(rejection) = self.overload() {
+            return connection.refuse(rejection).await;
         }
         match route(&self.env, &self.replica.leadership(), RELAYED_WAIT).await {
-            Ok(ClientRoute::Here) => match self.is_full() {
-                // Many may have waited for the tenure to begin.
-                Some(rejection) => visitor.refuse(rejection).await,
-                None => self.session(visitor).await,
+            Ok(ClientRoute::Here) => match self.overload() {
+                // Check again: many clients may have waited for the tenure to begin.
+                Some(rejection) => connection.refuse(rejection).await,
+                None => self.serve_session(connection).await,
             },
             Ok(ClientRoute::Elsewhere(leader)) => {
                 let message = format!("node {} does not lead, but {leader}", self.identity.node);
-                visitor.refuse(Rejection::new(Code::NoLeader, message).hint("try again")).await;
+                connection.refuse(Rejection::new(Code::NoLeader, message).hint("try again")).await;
             }
-            Err(rejection) => visitor.refuse(rejection).await,
+            Err(rejection) => connection.refuse(rejection).await,
         }
     }
 
     /// Checks a member cluster's token at the leader: a follower may not know yet that it was added
     /// or removed.
     async fn verify_member(&self, hello: &Hello, token: &TokenDigest) -> Result<(), Rejection> {
-        match self.office.route().await? {
+        match self.admin_context.route().await? {
             ClientRoute::Here => self.look_up_member(token),
             ClientRoute::Elsewhere(leader) => self.relay.verify(&self.env, &leader, hello).await,
         }
@@ -156,19 +159,20 @@ impl<N: Net> Services<N> {
         if known { Ok(()) } else { Err(session::unknown_guest()) }
     }
 
-    fn is_full(&self) -> Option<Rejection> {
-        let sessions = self.visits.sessions.load(Ordering::Relaxed);
+    /// The refusal for a relayed client, if this node is at its session limit.
+    fn overload(&self) -> Option<Rejection> {
+        let sessions = self.connections.sessions.load(Ordering::Relaxed);
         (sessions >= self.sessions_max as u64).then(|| {
             let message = format!("the leader has {} clients", self.sessions_max);
             Rejection::new(Code::Overloaded, message).hint("share connections between clients")
         })
     }
 
-    /// Administrators stay as long as they like, but when the node stops they have only a moment.
-    async fn until_leaving(&self, served: impl Future<Output = ()>) {
-        let mut leaving = self.sessions.shutdown.clone();
+    /// Runs `served`, but for no longer than [`ADMIN_GRACE`] once the node stops.
+    async fn until_shutdown(&self, served: impl Future<Output = ()>) {
+        let mut shutdown = self.sessions.shutdown.clone();
         let over = async {
-            leaving.wait_for(|leaving| *leaving).await;
+            shutdown.wait_for(|shutdown| *shutdown).await;
             self.env.sleep(ADMIN_GRACE).await;
         };
         tokio::select! { biased;
@@ -177,73 +181,79 @@ impl<N: Net> Services<N> {
         }
     }
 
-    async fn session<S: ByteStream + Sync>(&self, visitor: Connection<S>) {
-        let _visit = ConnectionGuard::of(&self.visits.sessions);
-        if let Some(token) = visitor.hello.member
+    async fn serve_session<S: ByteStream + Sync>(&self, connection: Connection<S>) {
+        let _counted = ConnectionGuard::of(&self.connections.sessions);
+        if let Some(token) = connection.hello.member
             && let Err(rejection) = self.look_up_member(&token)
         {
-            return visitor.refuse(rejection).await;
+            return connection.refuse(rejection).await;
         }
-        let Some(visitor) = self.welcome(visitor).await else { return };
-        let Connection { hello, mut reader, mut writer, from, .. } = visitor;
+        let Some(connection) = self.welcome(connection).await else { return };
+        let Connection { hello, mut reader, mut writer, from, .. } = connection;
         reader.set_frame_bytes_max(limits::FRAME_BYTES_MAX);
         writer.set_frame_bytes_max(limits::FRAME_BYTES_MAX);
         let end = session::serve(reader, writer, &hello, self.sessions.clone()).await;
         debug!(from, client = hello.name, ?end, "a session ended");
     }
 
-    async fn administrator<S: ByteStream>(&self, visitor: Connection<S>, caller: Caller) {
-        let _visit = ConnectionGuard::of(&self.visits.admins);
-        let Some(visitor) = self.welcome(visitor).await else { return };
-        administrate(visitor, AdminHandler::new(self.office.clone(), caller)).await;
+    async fn serve_admin<S: ByteStream>(&self, connection: Connection<S>, caller: Caller) {
+        let _counted = ConnectionGuard::of(&self.connections.admins);
+        let Some(connection) = self.welcome(connection).await else { return };
+        run_admin_rpc(connection, AdminHandler::new(self.admin_context.clone(), caller)).await;
     }
 
-    /// A member cluster may say how it is, and nothing else.
-    async fn reporter<S: ByteStream>(&self, visitor: Connection<S>, token: TokenDigest) {
-        let _visit = ConnectionGuard::of(&self.visits.admins);
-        if let Err(rejection) = self.verify_member(&visitor.hello, &token).await {
-            return visitor.refuse(rejection).await;
+    /// Serves a member cluster's admin connection, which may only report that cluster's status.
+    async fn serve_member_cluster<S: ByteStream>(
+        &self,
+        connection: Connection<S>,
+        token: TokenDigest,
+    ) {
+        let _counted = ConnectionGuard::of(&self.connections.admins);
+        if let Err(rejection) = self.verify_member(&connection.hello, &token).await {
+            return connection.refuse(rejection).await;
         }
-        let Some(visitor) = self.welcome(visitor).await else { return };
-        match reunite(visitor.reader, visitor.writer) {
-            Ok(stream) => admin::hear_member(stream, self.office.clone(), token).await,
-            Err(error) => debug!(from = visitor.from, %error, "a member cluster was lost"),
+        let Some(connection) = self.welcome(connection).await else { return };
+        match reunite(connection.reader, connection.writer) {
+            Ok(stream) => admin::hear_member(stream, self.admin_context.clone(), token).await,
+            Err(error) => {
+                debug!(from = connection.from, %error, "a member cluster's connection was lost")
+            }
         }
     }
 
-    async fn peer<S: ByteStream>(&self, visitor: Connection<S>) {
-        let caller = visitor.hello.node;
+    async fn accept_peer<S: ByteStream>(&self, connection: Connection<S>) {
+        let caller = connection.hello.node;
         if caller.is_none() || caller == Some(self.identity.node) {
             let message = match caller {
-                Some(node) => format!("node {node} calls itself"),
-                None => "a peer must say which node it is".to_string(),
+                Some(node) => format!("node {node} has connected to itself"),
+                None => "a peer's hello must include its node id".to_string(),
             };
-            warn!(from = visitor.from, "{message}");
-            return visitor.refuse(Rejection::new(Code::BadRequest, message)).await;
+            warn!(from = connection.from, "{message}");
+            return connection.refuse(Rejection::new(Code::BadRequest, message)).await;
         }
-        let _visit = ConnectionGuard::of(&self.visits.peers);
-        let Some(visitor) = self.welcome(visitor).await else { return };
-        let Connection { hello, reader, writer, .. } = visitor;
+        let _counted = ConnectionGuard::of(&self.connections.peers);
+        let Some(connection) = self.welcome(connection).await else { return };
+        let Connection { hello, reader, writer, .. } = connection;
         let served = serve_peer(self.replica.clone(), &hello, reader, writer).await;
         if let Err(error) = served {
             debug!(peer = hello.name, %error, "a peer connection ended badly");
         }
     }
 
-    /// Answers the hello; `None` if the visitor has gone.
-    async fn welcome<S: ByteStream>(&self, mut visitor: Connection<S>) -> Option<Connection<S>> {
+    /// Sends the welcome; `None` if the connection is lost.
+    async fn welcome<S: ByteStream>(&self, mut connection: Connection<S>) -> Option<Connection<S>> {
         let leader = self.replica.leadership().peek().tenure.is_some();
         let event_bytes_max = self.sessions.event_bytes_max as u32;
         let welcome = welcome(
-            &visitor.hello,
+            &connection.hello,
             &self.identity,
             leader,
             event_bytes_max,
             self.replica.protocol_version(),
         );
         let frame = Greeting::Welcome(welcome).encode().into();
-        visitor.writer.write([frame]).await.ok()?;
-        Some(visitor)
+        connection.writer.write([frame]).await.ok()?;
+        Some(connection)
     }
 }
 
@@ -266,19 +276,23 @@ fn welcome(
     }
 }
 
-async fn administrate<S: ByteStream>(visitor: Connection<S>, desk: impl AdminService + Clone) {
-    match reunite(visitor.reader, visitor.writer) {
-        Ok(stream) => admin::serve(stream, desk).await,
-        Err(error) => debug!(from = visitor.from, %error, "an administrator was lost"),
+async fn run_admin_rpc<S: ByteStream>(
+    connection: Connection<S>,
+    handler: impl AdminService + Clone,
+) {
+    match reunite(connection.reader, connection.writer) {
+        Ok(stream) => admin::serve(stream, handler).await,
+        Err(error) => debug!(from = connection.from, %error, "an admin connection was lost"),
     }
 }
 
-/// The reception of a node that takes no part: administrators may ask how it is.
+/// The connection handler of a node that is out of service (quarantined, or its disk is full). It
+/// answers requests for the node's status and refuses everything else.
 #[derive(Clone)]
 pub struct UnavailableRouter {
-    /// If it can still be read.
+    /// `None` if the data directory's identity is unreadable; then every connection is refused.
     pub identity: Option<Identity>,
-    pub desk: UnavailableHandler,
+    pub handler: UnavailableHandler,
 }
 
 impl<S: ByteStream> ConnectionHandler<S> for UnavailableRouter {
@@ -286,29 +300,30 @@ impl<S: ByteStream> ConnectionHandler<S> for UnavailableRouter {
         self.identity.map(|identity| identity.cluster)
     }
 
-    async fn receive(&self, mut visitor: Connection<S>) {
+    async fn receive(&self, mut connection: Connection<S>) {
         // Without the replicated state the token cannot be verified, so the caller learns nothing.
-        if visitor.hello.member.is_some() {
+        if connection.hello.member.is_some() {
             let message = "this node cannot verify a member cluster's token now";
             let rejection = Rejection::new(Code::NoLeader, message).hint("use another node");
-            return visitor.refuse(rejection).await;
+            return connection.refuse(rejection).await;
         }
         let Some(identity) = &self.identity else {
-            return visitor.refuse(self.desk.reason.clone()).await;
+            return connection.refuse(self.handler.reason.clone()).await;
         };
-        if !matches!(visitor.hello.service, Service::Admin | Service::RelayAdmin) {
-            return visitor.refuse(self.desk.reason.clone()).await;
+        if !matches!(connection.hello.service, Service::Admin | Service::RelayAdmin) {
+            return connection.refuse(self.handler.reason.clone()).await;
         }
-        let welcome = welcome(&visitor.hello, identity, false, 0, self.desk.report.protocol);
+        let welcome = welcome(&connection.hello, identity, false, 0, self.handler.report.protocol);
         let frame = Greeting::Welcome(welcome).encode().into();
-        if visitor.writer.write([frame]).await.is_ok() {
-            administrate(visitor, self.desk.clone()).await;
+        if connection.writer.write([frame]).await.is_ok() {
+            run_admin_rpc(connection, self.handler.clone()).await;
         }
     }
 }
 
-/// The desk of a node that takes no part: its state, and what it answers to whatever else is asked.
-pub fn closed_desk(
+/// Builds the handler of a node that is out of service. Its status shows `state`, and all other
+/// requests are refused with `reason`.
+pub fn unavailable_router(
     state: String,
     reason: Rejection,
     identity: Option<Identity>,
@@ -334,5 +349,5 @@ pub fn closed_desk(
         protocol,
         snapshots: SnapshotReport::default(),
     };
-    UnavailableRouter { identity, desk: UnavailableHandler { report, reason } }
+    UnavailableRouter { identity, handler: UnavailableHandler { report, reason } }
 }

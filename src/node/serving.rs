@@ -1,8 +1,9 @@
-//! A node that takes part: what it is made of, how it lives, and how it stops.
+//! A node in service: starts its components, keeps it registered with its cluster, and shuts it
+//! down gracefully.
 //!
 //! ```text
-//! doors open ─► attend (addresses, vote) ─► ready … doors close to newcomers
-//!     ─► leadership handed over ─► sessions say goodbye ─► consensus and log closed
+//! start:  accept connections ─► register (addresses, vote) ─► announce ready
+//! stop:   stop accepting ─► transfer leadership ─► end sessions ─► close consensus and the log
 //! ```
 
 use std::future::Future;
@@ -16,7 +17,7 @@ use super::bind::BoundListeners;
 use super::context::NodeContext;
 use super::error::NodeError;
 use super::health::Health;
-use super::join::{FOUNDER, attend};
+use super::join::{BOOTSTRAP_NODE, register};
 use super::listener;
 use super::ready::Announcement;
 use super::router::{ADMIN_GRACE, ConnectionCounts, Router, Services};
@@ -31,41 +32,43 @@ use crate::transport::TcpNet;
 use crate::types::limits;
 use crate::{bridge, client};
 
-/// Handing leadership over takes milliseconds; a cluster in trouble is not waited for longer.
+/// Time limit of the leadership transfer at shutdown. A healthy cluster needs milliseconds.
 const TRANSFER_MAX: Duration = Duration::from_secs(2);
-/// A node without a leader for so long asks whether it still belongs to the cluster.
-const ORPHAN_AFTER: Duration = Duration::from_secs(3);
+/// After this long without a leader, a node asks whether it is still a member.
+const LEADERLESS_MAX: Duration = Duration::from_secs(3);
 
-/// The parts of a node, running.
+/// The running components of a node.
 pub struct RunningNode {
     services: Arc<Services<TcpNet>>,
     replica: Replica<TokioRuntime>,
     member: Member,
-    /// Peer addresses to ask besides those in the configuration.
-    helpers: Vec<String>,
+    /// Peer addresses to register with besides those in the membership: the `join` setting, and
+    /// those learned by joining.
+    seed_peers: Vec<String>,
     health: Health<TcpNet>,
-    /// Sends sessions and relays home.
-    goodbye: WatchSender<bool>,
-    /// Whether the directory is new: then the node is not ready before it has a vote.
+    /// Set to end sessions and relayed connections.
+    end_sessions: WatchSender<bool>,
+    /// Whether the log had no membership at the start. Such a node is not ready until it is a
+    /// voter.
     fresh: bool,
     bridges: bridge::Handle,
 }
 
 /// Why a node stops.
 enum StopReason {
-    Told,
-    /// It was taken out of the cluster, as it asked.
+    Requested,
+    /// It was removed from the cluster at its own request.
     Left,
-    /// It was taken out by others.
+    /// It was removed through another node.
     Removed,
     Failed,
 }
 
-/// The listeners, open; closed when dropped.
+/// The accept loops; aborted on drop.
 struct ListenerTasks {
     client: JoinHandle<()>,
     admin: JoinHandle<()>,
-    /// Open to the end: consensus needs it.
+    /// Runs until the end of the shutdown, because consensus needs it.
     peer: JoinHandle<()>,
     closing: WatchSender<bool>,
     _peer_closing: WatchSender<bool>,
@@ -78,16 +81,16 @@ impl Drop for ListenerTasks {
 }
 
 impl RunningNode {
-    /// Starts consensus, delivery and administration over an open directory.
+    /// Starts consensus, delivery and administration on an open data directory.
     pub async fn start(
-        frame: &NodeContext,
+        context: &NodeContext,
         storage: Storage,
         member: Member,
-        mut helpers: Vec<String>,
+        mut seed_peers: Vec<String>,
         health: Health<TcpNet>,
     ) -> Result<RunningNode, NodeError> {
-        let (config, env) = (&frame.config, &frame.env);
-        let (identity, token) = (storage.identity, frame.cluster_token.text().to_string());
+        let (config, env) = (&context.config, &context.env);
+        let (identity, token) = (storage.identity, context.cluster_token.text().to_string());
         let options = consensus::Options {
             token: token.clone(),
             snapshot_log_bytes: config.snapshot_log_bytes.0,
@@ -106,7 +109,7 @@ impl RunningNode {
         let fresh = !replica.is_initialized().await;
         if fresh
             && config.bootstrap
-            && identity.node == FOUNDER
+            && identity.node == BOOTSTRAP_NODE
             && let Err(error) = replica.bootstrap().await
         {
             replica.shutdown().await;
@@ -114,7 +117,7 @@ impl RunningNode {
         }
         let cluster = BestEffort::new(replica.clone());
         let delivery = delivery::start(cluster.clone(), env.clone());
-        let (goodbye, leaving) = watch(false);
+        let (end_sessions, shutdown) = watch(false);
         let relay = Relay {
             net: TcpNet,
             node: identity.node,
@@ -125,7 +128,7 @@ impl RunningNode {
         let suppliers = session::Suppliers::default();
         let refusals = session::Refusals::default();
         let bridges = bridge::Handle::default();
-        let office = AdminContext::new(admin::Options {
+        let admin_context = AdminContext::new(admin::Options {
             replica: replica.clone(),
             delivery: delivery.clone(),
             transient: cluster.transient(),
@@ -148,64 +151,78 @@ impl RunningNode {
             env: env.clone(),
             home: identity.cluster,
             event_bytes_max: config.event_bytes_max.0 as usize,
-            shutdown: leaving,
+            shutdown,
         };
         let services = Arc::new(Services {
             identity,
             replica: replica.clone(),
             sessions,
             relay,
-            office,
+            admin_context,
             env: env.clone(),
-            visits: ConnectionCounts::default(),
-            sessions_max: frame.connections_max,
+            connections: ConnectionCounts::default(),
+            sessions_max: context.connections_max,
         });
-        helpers.extend_from_slice(&config.join);
-        Ok(RunningNode { services, replica, member, helpers, health, goodbye, fresh, bridges })
+        seed_peers.extend_from_slice(&config.join);
+        Ok(RunningNode {
+            services,
+            replica,
+            member,
+            seed_peers,
+            health,
+            end_sessions,
+            fresh,
+            bridges,
+        })
     }
 
-    /// The node's part in the cluster.
+    /// This node's handle to consensus.
     pub fn replica(&self) -> Replica<TokioRuntime> {
         self.replica.clone()
     }
 
-    /// Runs the cluster's bridges while this node leads, as a client at its own door. Never completes.
-    pub fn bridges(&self, frame: &NodeContext, door: String) -> impl Future<Output = ()> + use<> {
+    /// Runs the cluster's bridges while this node leads. They connect to `client_addr`, this node's
+    /// own client port, like any client. Never completes.
+    pub fn run_bridges(
+        &self,
+        context: &NodeContext,
+        client_addr: String,
+    ) -> impl Future<Output = ()> + use<> {
         let identity = self.services.identity;
-        let mut local = client::Options::new([door]).token(frame.client_token.text());
+        let mut local = client::Options::new([client_addr]).token(context.client_token.text());
         (local.name, local.cluster) = ("bridge".into(), Some(identity.cluster));
-        let office = self.services.office.clone();
+        let admin_context = self.services.admin_context.clone();
         let home = bridge::HomeCluster {
             net: TcpNet,
-            env: frame.env.clone(),
+            env: context.env.clone(),
             facts: self.services.sessions.cluster.clone(),
             cluster: identity.cluster,
             local,
             handle: self.bridges.clone(),
             suppliers: self.services.sessions.suppliers.clone(),
             describe: Arc::new(move || {
-                let office = office.clone();
-                Box::pin(async move { office.describe().await })
+                let admin_context = admin_context.clone();
+                Box::pin(async move { admin_context.describe().await })
             }),
         };
         bridge::keep_with_protocol(home, self.replica.protocol_version())
     }
 
-    /// Lives until told to stop, removed, or failed; then stops in order.
+    /// Serves until the node is asked to stop, is removed or fails; then shuts down gracefully.
     pub async fn run(
         self,
-        frame: &NodeContext,
-        entrances: BoundListeners,
+        context: &NodeContext,
+        listeners: BoundListeners,
         http_addr: String,
         announce: impl Fn(Announcement),
     ) -> Result<(), NodeError> {
-        let doors = self.open_doors(frame, entrances);
-        self.health.serving(self.services.clone());
-        let reason = self.live(frame, http_addr, &announce).await;
+        let tasks = self.spawn_listeners(context, listeners);
+        self.health.set_serving(self.services.clone());
+        let reason = self.wait_for_stop(context, http_addr, &announce).await;
         let (why, failure) = (self.replica.status().failure, self.replica.failure());
-        self.stop(frame, doors).await;
+        self.stop(context, tasks).await;
         match reason {
-            StopReason::Told => Ok(()),
+            StopReason::Requested => Ok(()),
             StopReason::Left => {
                 info!("this node has left its cluster");
                 announce(Announcement::Removed { node_id: self.member.id });
@@ -223,79 +240,88 @@ impl RunningNode {
         }
     }
 
-    fn open_doors(&self, frame: &NodeContext, entrances: BoundListeners) -> ListenerTasks {
+    fn spawn_listeners(&self, context: &NodeContext, listeners: BoundListeners) -> ListenerTasks {
         let (closing, closed) = watch(false);
-        let desk = Router(self.services.clone());
-        let BoundListeners { client, peer, admin } = entrances;
-        let public = |listener, door| {
-            tokio::spawn(listener::open(
+        let router = Router(self.services.clone());
+        let BoundListeners { client, peer, admin } = listeners;
+        let spawn = |listener, name| {
+            tokio::spawn(listener::serve(
                 listener,
-                frame.client_listener(door),
-                desk.clone(),
+                context.client_listener(name),
+                router.clone(),
                 closed.clone(),
             ))
         };
-        let (client, admin) = (public(client, listener::CLIENT), public(admin, listener::ADMIN));
-        // Open until it is dropped, so its switch is never thrown.
+        let (client, admin) = (spawn(client, listener::CLIENT), spawn(admin, listener::ADMIN));
+        // Never set: the peer listener runs until its task is aborted.
         let (peer_closing, peer_closed) = watch(false);
-        let peer =
-            tokio::spawn(listener::open(peer, frame.peer_listener(), desk.clone(), peer_closed));
+        let peer = tokio::spawn(listener::serve(
+            peer,
+            context.peer_listener(),
+            router.clone(),
+            peer_closed,
+        ));
         ListenerTasks { client, admin, peer, closing, _peer_closing: peer_closing }
     }
 
-    /// Announces itself and waits for a reason to stop.
-    async fn live(
+    /// Announces readiness and waits for a reason to stop.
+    async fn wait_for_stop(
         &self,
-        frame: &NodeContext,
+        context: &NodeContext,
         http_addr: String,
         announce: &impl Fn(Announcement),
     ) -> StopReason {
-        let (noticed, mut known) = watch(false);
-        let mut attending = std::pin::pin!(self.attendance(frame, noticed));
+        let (registered, mut is_registered) = watch(false);
+        let mut registering = std::pin::pin!(self.stay_registered(context, registered));
         let mut announced = !self.fresh;
         if announced {
             self.announce_ready(&http_addr, announce);
         }
         let mut leadership = self.replica.leadership();
-        let mut stopping = frame.stopping.clone();
+        let mut stopping = context.stopping.clone();
         let mut left = self.health.left();
         loop {
             tokio::select! { biased;
-                _ = stopping.wait_for(|stop| *stop) => return StopReason::Told,
+                _ = stopping.wait_for(|stop| *stop) => return StopReason::Requested,
                 _ = left.wait_for(|left| *left) => return StopReason::Left,
                 now = leadership.wait_for(|now| now.removed) => return match now {
                     Some(_) => StopReason::Removed,
                     None => StopReason::Failed,
                 },
                 () = self.replica.stopped() => return StopReason::Failed,
-                _ = known.wait_for(|known| *known), if !announced => {
+                _ = is_registered.wait_for(|is_registered| *is_registered), if !announced => {
                     announced = true;
                     self.announce_ready(&http_addr, announce);
                 }
-                reason = &mut attending => return reason,
+                reason = &mut registering => return reason,
             }
         }
     }
 
-    /// Sees to it that the cluster knows this node. Ends only if it does not want to.
-    async fn attendance(&self, frame: &NodeContext, noticed: WatchSender<bool>) -> StopReason {
-        let office = &self.services.office;
-        let token = &frame.cluster_token;
-        if attend(office, &self.member, &self.helpers, token).await.is_err() {
+    /// Registers this node, sets `registered`, and registers again after each long spell without a
+    /// leader. Completes only if the cluster says that the node was removed.
+    async fn stay_registered(
+        &self,
+        context: &NodeContext,
+        registered: WatchSender<bool>,
+    ) -> StopReason {
+        let admin_context = &self.services.admin_context;
+        let token = &context.cluster_token;
+        if register(admin_context, &self.member, &self.seed_peers, token).await.is_err() {
             return StopReason::Removed;
         }
-        noticed.set(true);
+        registered.set(true);
         loop {
-            // A node that was removed hears of no leader any more, and nobody tells it why.
-            self.orphaned(&frame.env).await;
-            if attend(office, &self.member, &self.helpers, token).await.is_err() {
+            // A removed node is not told so; it only stops hearing from the leader.
+            self.leaderless(&context.env).await;
+            if register(admin_context, &self.member, &self.seed_peers, token).await.is_err() {
                 return StopReason::Removed;
             }
         }
     }
 
-    /// Completes when no leader was known for a while.
-    async fn orphaned(&self, env: &TokioRuntime) {
+    /// Completes when no leader has been known for [`LEADERLESS_MAX`].
+    async fn leaderless(&self, env: &TokioRuntime) {
         let mut leadership = self.replica.leadership();
         loop {
             if leadership.wait_for(|now| now.leader.is_none()).await.is_none() {
@@ -303,7 +329,7 @@ impl RunningNode {
             }
             tokio::select! { biased;
                 _ = leadership.wait_for(|now| now.leader.is_some()) => {}
-                () = env.sleep(ORPHAN_AFTER) => return,
+                () = env.sleep(LEADERLESS_MAX) => return,
             }
         }
     }
@@ -323,26 +349,29 @@ impl RunningNode {
         });
     }
 
-    /// Each step is bounded: whoever told the node to stop waits for it.
-    async fn stop(&self, frame: &NodeContext, mut doors: ListenerTasks) {
-        self.health.stopping();
-        doors.closing.set(true);
-        self.hand_over(&frame.env).await;
-        self.goodbye.set(true);
-        let grace = Duration::from_millis(frame.config.shutdown_grace_ms);
-        if tokio::time::timeout(grace, &mut doors.client).await.is_err() {
-            warn!("clients are cut off: the grace of {grace:?} is over");
+    /// Shuts down gracefully. The transfer and the draining have time limits, because an operator
+    /// or a service manager is waiting.
+    async fn stop(&self, context: &NodeContext, mut tasks: ListenerTasks) {
+        self.health.set_stopping();
+        tasks.closing.set(true);
+        self.transfer_leadership(&context.env).await;
+        self.end_sessions.set(true);
+        let grace = Duration::from_millis(context.config.shutdown_grace_ms);
+        if tokio::time::timeout(grace, &mut tasks.client).await.is_err() {
+            warn!(
+                "closing the remaining client connections: the shutdown grace of {grace:?} is over"
+            );
         }
-        // Administrators may keep a connection open for as long as they like.
-        let _ = tokio::time::timeout(ADMIN_GRACE, &mut doors.admin).await;
-        drop(doors);
+        // Admin clients do not close their connections on their own.
+        let _ = tokio::time::timeout(ADMIN_GRACE, &mut tasks.admin).await;
+        drop(tasks);
         self.replica.shutdown().await;
-        self.health.closed("stopped");
+        self.health.set_unavailable("stopped");
         info!("stopped");
     }
 
-    /// Lets another node lead, if this one does and there is another.
-    async fn hand_over(&self, env: &TokioRuntime) {
+    /// Transfers leadership if this node leads and there is another voter.
+    async fn transfer_leadership(&self, env: &TokioRuntime) {
         let voters = self.replica.members().iter().filter(|info| info.voter).count();
         if self.replica.leadership().peek().tenure.is_none() || voters < 2 {
             return;

@@ -1,17 +1,17 @@
-//! SIGTERM and SIGINT: the first asks the node to stop in order, the second ends it at once.
-//! SIGHUP is logged and otherwise ignored.
+//! Signal handling. The first SIGTERM or SIGINT starts a graceful shutdown, and the second exits
+//! immediately. SIGHUP is logged and otherwise ignored.
 
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tracing::{error, info, warn};
 
 use crate::env::WatchSender;
 
-/// Exit code of a node that was told twice.
-const TOLD_TWICE: i32 = 130;
+/// Exit code after a second signal.
+const FORCED_EXIT: i32 = 130;
 
-/// Sets `stop` at the first signal and exits the process at the second. Ends never otherwise.
-pub async fn relay(stop: WatchSender<bool>) {
-    tokio::join!(relay_stop(stop), log_hangups());
+/// Sets `stop` at the first signal and exits the process at the second. Never returns.
+pub async fn handle(stop: WatchSender<bool>) {
+    tokio::join!(handle_stop(stop), log_hangups());
 }
 
 /// Operators send SIGHUP to ask for a reload, and a terminal sends it when it closes.
@@ -24,7 +24,7 @@ async fn log_hangups() {
     }
 }
 
-async fn relay_stop(stop: WatchSender<bool>) {
+async fn handle_stop(stop: WatchSender<bool>) {
     let signals = [SignalKind::terminate(), SignalKind::interrupt()].map(signal);
     let [Ok(mut terminate), Ok(mut interrupt)] = signals else {
         error!("signals cannot be caught here: stop the node with SIGKILL");
@@ -34,8 +34,8 @@ async fn relay_stop(stop: WatchSender<bool>) {
     info!("told to stop; a second signal ends the process at once");
     stop.set(true);
     either(&mut terminate, &mut interrupt).await;
-    warn!("told twice: ending at once");
-    std::process::exit(TOLD_TWICE);
+    warn!("second signal received; exiting immediately");
+    std::process::exit(FORCED_EXIT);
 }
 
 async fn either(a: &mut Signal, b: &mut Signal) {

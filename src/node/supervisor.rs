@@ -1,7 +1,8 @@
-//! From settings to a node that takes part, and to its end.
+//! Runs a node from its settings until it stops, and restarts it inside the process after a full
+//! disk or detected damage. One pass through these steps is a *run*:
 //!
 //! ```text
-//! check settings ─► lock and open the directory ─► bind ─► found or join ─► serve ─► stop
+//! check settings ─► lock and open the directory ─► bind ─► bootstrap or join ─► serve ─► stop
 //! ```
 
 use std::sync::Arc;
@@ -15,7 +16,7 @@ use super::config::{Config, Level, Polling, check};
 use super::context::{NodeContext, RunOutcome};
 use super::error::NodeError;
 use super::health::Health;
-use super::join::{NodeIdentity, enter, same_cluster};
+use super::join::{Admission, bootstrap_or_join, check_same_cluster};
 use super::ready::Announcement;
 use super::serving::RunningNode;
 use super::{disk_full, http, known_peers, quarantine};
@@ -25,40 +26,43 @@ use crate::storage::{self, Identity, Opened, Owner, StorageError};
 use crate::transport::Listener;
 use crate::types::NodeId;
 
-/// How long a life that ends waits for the last of its tasks to let go of the directory.
+/// How long the last run waits for its remaining tasks to release the data directory.
 const RELEASE_MAX: Duration = Duration::from_secs(10);
-/// A life that ended with damage is followed by the next after this pause: it may not show at once.
+/// Pause before the restart after damage. Reopening may not find the damage, and the restarts must
+/// not spin then.
 const DAMAGED_PAUSE: Duration = Duration::from_secs(1);
 
-/// Runs a node until SIGTERM or SIGINT, announcing itself on standard output. A second signal ends
-/// the process at once.
+/// Runs a node until SIGTERM or SIGINT, and prints its [`Announcement`]s on standard output. A
+/// second signal exits the process immediately.
 pub async fn run(config: Config) -> Result<(), NodeError> {
     let (stop, stopping) = watch(false);
-    let signals = tokio::spawn(super::signals::relay(stop));
+    let signals = tokio::spawn(super::signals::handle(stop));
     let ended = run_until(config, stopping, |announcement| announcement.print()).await;
     signals.abort();
     ended
 }
 
-/// Runs a node until `stopping` turns true, or until it has left its cluster.
+/// Runs a node until `stopping` turns true or the node has left its cluster. Several nodes may run
+/// in one process.
 pub async fn run_until(
     config: Config,
     stopping: Watch<bool>,
     announce: impl Fn(Announcement),
 ) -> Result<(), NodeError> {
-    judge(&config)?;
-    let frame = Supervisor {
+    validate(&config)?;
+    let supervisor = Supervisor {
         busy_poll: busy_poll(config.busy_poll).map(Arc::new),
         context: NodeContext::new(config, stopping)?,
     };
     let mut polling = JoinSet::new();
-    if let Some(poll) = frame.busy_poll.clone() {
+    if let Some(poll) = supervisor.busy_poll.clone() {
         polling.spawn(async move { tokio::join!(poll.poll_sockets(), poll.watch_host()) });
     }
-    frame.run(announce).await
+    supervisor.run(announce).await
 }
 
-/// None with less than two processors: polling would use up the quota of such a container.
+/// The poller for this setting. Always `None` with fewer than two processors, where polling would
+/// use up the CPU quota of a container.
 fn busy_poll(polling: Polling) -> Option<BusyPoll> {
     std::thread::available_parallelism().ok().filter(|processors| processors.get() > 1)?;
     match polling {
@@ -68,8 +72,8 @@ fn busy_poll(polling: Polling) -> Option<BusyPoll> {
     }
 }
 
-/// Refuses settings that cannot work.
-fn judge(config: &Config) -> Result<(), NodeError> {
+/// Fails on invalid settings, and logs the warnings about valid ones.
+fn validate(config: &Config) -> Result<(), NodeError> {
     let (errors, others): (Vec<_>, Vec<_>) =
         check(config).into_iter().partition(|finding| finding.level == Level::Error);
     for warning in others.iter().filter(|finding| finding.level == Level::Warn) {
@@ -78,7 +82,7 @@ fn judge(config: &Config) -> Result<(), NodeError> {
     if errors.is_empty() { Ok(()) } else { Err(NodeError::Config(errors)) }
 }
 
-/// What is there before and whatever becomes of the node.
+/// The restart loop of a node.
 struct Supervisor {
     context: NodeContext,
     busy_poll: Option<Arc<BusyPoll>>,
@@ -87,9 +91,9 @@ struct Supervisor {
 impl Supervisor {
     async fn run(mut self, announce: impl Fn(Announcement)) -> Result<(), NodeError> {
         loop {
-            let ended = match self.live(&announce).await {
+            let ended = match self.run_once(&announce).await {
                 Err(NodeError::Damaged(error)) => {
-                    error!(%error, "this node cannot go on with what it has: opening it again");
+                    error!(%error, "damage was found in the data directory; reopening it");
                     self.context.env.sleep(DAMAGED_PAUSE).await;
                     RunOutcome::Restart
                 }
@@ -107,24 +111,28 @@ impl Supervisor {
         }
     }
 
-    async fn live(&mut self, announce: &impl Fn(Announcement)) -> Result<RunOutcome, NodeError> {
-        let found = self.reopen().await?;
+    /// One run of the node, from opening its data directory to releasing it.
+    async fn run_once(
+        &mut self,
+        announce: &impl Fn(Announcement),
+    ) -> Result<RunOutcome, NodeError> {
+        let existing = self.reopen().await?;
         let listeners = self.context.bind().await?;
-        let nobody = listeners.member(&self.context.config, NodeId(0));
+        let unassigned = listeners.member(&self.context.config, NodeId(0));
         let http_addr = Listener::local_addr(&listeners.http);
         let Listeners { client, peer, admin, http } = listeners;
-        let entrances = BoundListeners { client, peer, admin };
+        let listeners = BoundListeners { client, peer, admin };
         let health = Health::starting();
-        // Ends with this call, whichever way.
+        // Dropping the set aborts its tasks on every return path.
         let mut background = JoinSet::new();
         background.spawn(http::serve(http, Arc::new(health.clone())));
 
-        let (opened, helpers) = match found {
+        let (opened, seed_peers) = match existing {
             Some(opened) => (opened, Vec::new()),
             None => {
-                health.closed("joining");
-                match self.settle(&nobody).await? {
-                    Some(settled) => settled,
+                health.set_unavailable("joining");
+                match self.init_data_dir(&unassigned).await? {
+                    Some(initialized) => initialized,
                     None => return Ok(RunOutcome::Stopped),
                 }
             }
@@ -132,17 +140,17 @@ impl Supervisor {
         let storage = match opened {
             Opened::Healthy(storage) => storage,
             Opened::Quarantined { reason, identity, lock } => {
-                health.closed(format!("quarantined: {reason}"));
+                health.set_unavailable(format!("quarantined: {reason}"));
                 let ended = quarantine::serve(
                     &self.context,
                     &reason,
                     identity,
-                    entrances,
+                    listeners,
                     &http_addr,
                     announce,
                 );
-                let let_go = ended.await?;
-                let ended = match (let_go, identity) {
+                let remaining_members = ended.await?;
+                let ended = match (remaining_members, identity) {
                     (Some(members), Some(identity)) => {
                         quarantine::clear_data_dir(&self.context, identity.node, members, announce)
                             .await?;
@@ -155,78 +163,86 @@ impl Supervisor {
                 return Ok(ended);
             }
         };
-        let member = Member { id: storage.identity.node, ..nobody };
+        let member = Member { id: storage.identity.node, ..unassigned };
         let (disk, released) = (storage.disk.clone(), storage.released.clone());
-        let ended = match RunningNode::start(&self.context, storage, member, helpers, health).await
-        {
-            Ok(serving) => {
-                background.spawn(known_peers::keep(
-                    serving.replica(),
-                    disk,
-                    self.context.env.clone(),
-                ));
-                let door = Listener::local_addr(&entrances.client);
-                background.spawn(serving.bridges(&self.context, door));
-                serving.run(&self.context, entrances, http_addr, announce).await
-            }
-            Err(error) => Err(error),
-        };
+        let ended =
+            match RunningNode::start(&self.context, storage, member, seed_peers, health).await {
+                Ok(serving) => {
+                    background.spawn(known_peers::save_periodically(
+                        serving.replica(),
+                        disk,
+                        self.context.env.clone(),
+                    ));
+                    let client_addr = Listener::local_addr(&listeners.client);
+                    background.spawn(serving.run_bridges(&self.context, client_addr));
+                    serving.run(&self.context, listeners, http_addr, announce).await
+                }
+                Err(error) => Err(error),
+            };
         background.shutdown().await;
-        let goes_on =
+        let restarts =
             |error: &NodeError| matches!(error, NodeError::Damaged(_)) || error.full().is_some();
-        if ended.as_ref().is_err_and(goes_on) {
-            // Work that this life began may take long to end; the next one must not meet it.
+        if ended.as_ref().is_err_and(restarts) {
+            // A restart follows. Wait without a time limit, because the next run must not overlap
+            // with disk work that this one started.
             tokio::select! { biased;
                 () = released.wait() => {}
                 _ = self.context.stopping.wait_for(|stop| *stop) => {}
             }
         } else if tokio::time::timeout(RELEASE_MAX, released.wait()).await.is_err() {
-            warn!("what is left of this node still holds its data directory");
+            warn!("the node has stopped, but some of its tasks still hold the data directory");
         }
         ended.map(|()| RunOutcome::Stopped)
     }
 
-    /// Opens a directory that belongs to a node already.
+    /// Opens the data directory if it already belongs to a node; `None` if it does not.
     async fn reopen(&self) -> Result<Option<Opened>, NodeError> {
         let dir = self.context.config.data_dir.clone();
-        let looked = self.context.env.blocking(move || {
+        let peeked = self.context.env.blocking(move || {
             storage::finish_clearing(&dir)?;
             storage::peek(&dir)
         });
-        let looked = looked.await;
-        match looked.unwrap_or(Err(StorageError::Closed)) {
+        let peeked = peeked.await;
+        match peeked.unwrap_or(Err(StorageError::Closed)) {
             Ok(None) => Ok(None),
             Ok(Some(identity)) => {
                 let Identity { cluster, node, .. } = identity;
-                info!(%cluster, %node, "this directory belongs to a node already");
-                same_cluster(&self.context.config, &self.context.cluster_token, cluster).await?;
+                info!(%cluster, %node, "opening an existing data directory");
+                check_same_cluster(&self.context.config, &self.context.cluster_token, cluster)
+                    .await?;
                 self.open(None).await.map(Some)
             }
-            // Opening says what to make of damage.
+            // `open` decides whether the damage means quarantine.
             Err(error) if error.is_corruption() => self.open(None).await.map(Some),
             Err(error) => Err(error.into()),
         }
     }
 
-    /// Makes an empty directory that of a new node. `None`: told to stop before anybody answered.
-    async fn settle(
+    /// Bootstraps or joins a cluster and initializes the empty data directory. Returns the storage
+    /// and the peer addresses learned by joining, or `None` if asked to stop before a member
+    /// answered.
+    async fn init_data_dir(
         &mut self,
-        nobody: &Member,
+        unassigned: &Member,
     ) -> Result<Option<(Opened, Vec<String>)>, NodeError> {
-        // Never found a cluster in the place of a member of one.
+        // Saved peers mean that this directory belonged to a cluster: never bootstrap a second one.
         let members = known_peers::read(&self.context.config.data_dir);
         if !members.is_empty() {
             self.context.config.bootstrap = false;
             self.context.config.join.extend(members);
         }
-        let entering =
-            enter(&self.context.config, &self.context.cluster_token, nobody, &self.context.env);
-        let entered = tokio::select! { biased;
+        let joining = bootstrap_or_join(
+            &self.context.config,
+            &self.context.cluster_token,
+            unassigned,
+            &self.context.env,
+        );
+        let joined = tokio::select! { biased;
             _ = self.context.stopping.wait_for(|stop| *stop) => return Ok(None),
-            entered = entering => entered?,
+            joined = joining => joined?,
         };
-        let NodeIdentity { owner, helpers } = entered;
-        Ok(Some((self.open(Some(owner)).await?, helpers)))
+        let Admission { owner, seed_peers } = joined;
+        Ok(Some((self.open(Some(owner)).await?, seed_peers)))
     }
 
     async fn open(&self, owner: Option<Owner>) -> Result<Opened, NodeError> {

@@ -1,4 +1,5 @@
-//! Logs: `tracing` to standard error, because standard output belongs to data.
+//! Logging through `tracing`. Logs go to standard error, because standard output is for
+//! announcements.
 
 use std::io::IsTerminal;
 
@@ -10,10 +11,10 @@ use tracing_subscriber::EnvFilter;
 /// A filter that does not parse; see [`check_filter`].
 pub fn start(filter: &str) -> Result<(), String> {
     let filter = parse(filter)?;
-    // Refused only if logging runs already, as in tests that start several nodes.
+    // Fails only if logging is already set up, as in tests that start several nodes.
     let _ = tracing_subscriber::fmt()
         .compact()
-        // It would be told on standard error, too, which panics: on a full disk, say.
+        // A failed write would be reported on standard error too, which panics on a full disk.
         .log_internal_errors(false)
         .with_env_filter(filter)
         .with_writer(std::io::stderr)
@@ -22,7 +23,7 @@ pub fn start(filter: &str) -> Result<(), String> {
     Ok(())
 }
 
-/// Says what is wrong with `filter`, if anything.
+/// Checks that `filter` parses; the error is a message for the operator.
 pub fn check_filter(filter: &str) -> Result<(), String> {
     parse(filter).map(|_| ())
 }

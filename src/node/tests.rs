@@ -45,7 +45,7 @@ fn config(dir: &Path) -> Config {
     }
 }
 
-fn founder(dir: &Path) -> Config {
+fn bootstrapping(dir: &Path) -> Config {
     Config { bootstrap: true, ..config(dir) }
 }
 
@@ -139,7 +139,7 @@ async fn get(addr: &str, path: &str) -> String {
 async fn three_nodes_join_move_hand_over_and_leave() {
     let dir = tempfile::tempdir().unwrap();
     let dirs: Vec<_> = (1..=3).map(|n| dir.path().join(n.to_string())).collect();
-    let mut first = start(founder(&dirs[0]));
+    let mut first = start(bootstrapping(&dirs[0]));
     let one = first.ready().await;
     assert_eq!(one.node, NodeId(1));
     assert_eq!(publish(&one.client, "a").await, 1);
@@ -153,7 +153,7 @@ async fn three_nodes_join_move_hand_over_and_leave() {
     assert_eq!((two.cluster, three.cluster), (one.cluster, one.cluster));
     assert!(one.node < two.node && two.node < three.node);
 
-    // Any node is a front door, to events and to questions.
+    // Any node serves both publishes and admin requests.
     assert_eq!(publish(&three.client, "b").await, 2);
     let status = admin(&three.admin).status(false).await.unwrap();
     assert_eq!((status.answered_by, status.linearizable), (one.node, true));
@@ -195,7 +195,7 @@ async fn three_nodes_join_move_hand_over_and_leave() {
     let mut first = start(config(&dirs[0]));
     first.ready().await;
 
-    // A node that leaves ends well, and is not let in again.
+    // A node that leaves exits without an error, and cannot come back.
     let left = admin(&three.admin).leave().await.unwrap().value;
     assert_eq!(left.members.len(), 2);
     tokio::time::timeout(PATIENCE, third.ended).await.unwrap().unwrap().unwrap();
@@ -204,7 +204,7 @@ async fn three_nodes_join_move_hand_over_and_leave() {
     assert!(matches!(refused, Err(NodeError::Removed(node)) if node == three.node), "{refused:?}");
     assert_eq!(publish(&moved.client, "d").await, 4);
 
-    // So does one that is removed, once it wonders where its leader is.
+    // A removed node stops too, once it misses its leader.
     let removed = admin(&moved.admin).remove(one.node).await.unwrap().value;
     assert_eq!(removed.members.len(), 1);
     let ended = tokio::time::timeout(PATIENCE, first.ended).await.unwrap().unwrap();
@@ -222,15 +222,15 @@ async fn a_directory_has_one_node_and_one_cluster() {
     let nowhere = start(config(&dir.path().join("new"))).announcement().await.unwrap_err();
     assert!(nowhere.to_string().contains("--bootstrap"), "{nowhere}");
 
-    let mut node = start(founder(&home));
+    let mut node = start(bootstrapping(&home));
     let before = node.ready().await;
-    let second = start(founder(&home)).announcement().await.unwrap_err();
+    let second = start(bootstrapping(&home)).announcement().await.unwrap_err();
     assert!(second.to_string().contains("in use by another node"), "{second}");
     node.stop().await.unwrap();
 
-    // Founding and joining are for empty directories; here both are no news.
+    // `bootstrap` and `join` apply to empty directories only, so both are ignored here.
     let settings = Config { join: vec!["127.0.0.1:1".into()], ..config(&home) };
-    for settings in [founder(&home), settings] {
+    for settings in [bootstrapping(&home), settings] {
         let mut node = start(settings);
         let after = node.ready().await;
         assert_eq!((after.node, after.cluster), (before.node, before.cluster));
@@ -250,7 +250,7 @@ async fn tokens_are_asked_for() {
     let mut node = start(Config {
         cluster_token_file: cluster,
         client_token_file: client,
-        ..founder(&dir.path().join("1"))
+        ..bootstrapping(&dir.path().join("1"))
     });
     let ready = node.ready().await;
 
@@ -289,7 +289,7 @@ async fn tokens_are_asked_for() {
 async fn a_damaged_node_stays_up_to_say_so() {
     let dir = tempfile::tempdir().unwrap();
     let home = dir.path().join("home");
-    let mut node = start(founder(&home));
+    let mut node = start(bootstrapping(&home));
     node.ready().await;
     node.stop().await.unwrap();
     for slot in ["vote.a", "vote.b"] {
@@ -322,8 +322,8 @@ async fn a_damaged_node_stays_up_to_say_so() {
     node.stop().await.unwrap();
 }
 
-/// Changes what the log has of an event; whether it was there.
-fn spoil(log: &Path, text: &str) -> bool {
+/// Corrupts an event in the log; returns whether it was found.
+fn corrupt(log: &Path, text: &str) -> bool {
     let databases = std::fs::read_dir(log).unwrap().map(|entry| entry.unwrap().path().join("db"));
     databases.into_iter().any(|path| {
         let bytes = std::fs::read(&path).unwrap();
@@ -333,12 +333,12 @@ fn spoil(log: &Path, text: &str) -> bool {
     })
 }
 
-/// The event is in no other place, and out of memory.
+/// The log has the only copy of the event: it is in no segment and no cache.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_that_finds_its_log_damaged_when_it_reads_an_event_is_quarantined() {
     let dir = tempfile::tempdir().unwrap();
     let home = dir.path().join("home");
-    let mut node = start(Config { log_tail_bytes: ByteSize(1 << 20), ..founder(&home) });
+    let mut node = start(Config { log_tail_bytes: ByteSize(1 << 20), ..bootstrapping(&home) });
     let ready = node.ready().await;
     let client = Client::connect(Options::new([ready.client])).await.unwrap();
     let durable = || SubscribeOptions { name: "idle".parse().ok(), ..SubscribeOptions::default() };
@@ -347,14 +347,14 @@ async fn a_node_that_finds_its_log_damaged_when_it_reads_an_event_is_quarantined
     let publisher = client.publisher(Name::default_channel(), LaneChoice::Fresh).await.unwrap();
     let text = "an event in the first database of the log";
     publisher.publish(&Event::of_body(text)).await.unwrap();
-    // What waits in large numbers is not read from the log.
+    // A large backlog would not be read from the log, so fill another channel.
     let other: Name = "other".parse().unwrap();
     admin(&ready.admin).create_channel(&other, &[]).await.unwrap();
     let publisher = client.publisher(other, LaneChoice::Fresh).await.unwrap();
     for _ in 0..40 {
         publisher.publish(&Event::of_body(vec![7; 500 << 10])).await.unwrap();
     }
-    assert!(spoil(&home.join("log"), text));
+    assert!(corrupt(&home.join("log"), text));
 
     let _reader = client.subscribe(Name::default_channel(), durable()).await.unwrap();
     let deadline = tokio::time::Instant::now() + PATIENCE;
@@ -373,7 +373,7 @@ async fn a_node_that_finds_its_log_damaged_when_it_reads_an_event_is_quarantined
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_damaged_node_is_let_go_and_joins_as_another() {
     let dir = tempfile::tempdir().unwrap();
-    let mut first = start(founder(&dir.path().join("1")));
+    let mut first = start(bootstrapping(&dir.path().join("1")));
     let ready = first.ready().await;
     let mut second =
         start(Config { join: vec![ready.peer.clone()], ..config(&dir.path().join("2")) });
@@ -382,7 +382,7 @@ async fn a_damaged_node_is_let_go_and_joins_as_another() {
     let mut third = start(Config { join: vec![ready.peer.clone()], ..config(&home) });
     assert_eq!(third.ready().await.node, NodeId(3));
     publish(&ready.client, "kept").await;
-    // It finds the others by what it has noted of them.
+    // It will find the others through its `members` file.
     let noted = || std::fs::read_to_string(home.join("members")).unwrap_or_default();
     let deadline = tokio::time::Instant::now() + PATIENCE;
     while !noted().contains(&ready.peer) {
@@ -397,8 +397,8 @@ async fn a_damaged_node_is_let_go_and_joins_as_another() {
         std::fs::write(&path, bytes).unwrap();
     }
 
-    // Even with a setting that founds clusters.
-    let third = start(Config { rejoin: Rejoin::Auto, ..founder(&home) });
+    // It must rejoin even with `bootstrap` set.
+    let third = start(Config { rejoin: Rejoin::Auto, ..bootstrapping(&home) });
     let deadline = tokio::time::Instant::now() + PATIENCE;
     let told = loop {
         let told = third.announced.lock().clone();
@@ -428,11 +428,11 @@ async fn a_damaged_node_is_let_go_and_joins_as_another() {
     }
 }
 
-/// Two members of which one is damaged have no majority to let it go: it must keep what it has.
+/// With one of two members damaged there is no majority to remove it, so it must keep its data.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_damaged_node_keeps_its_data_while_nobody_can_let_it_go() {
     let dir = tempfile::tempdir().unwrap();
-    let mut first = start(founder(&dir.path().join("1")));
+    let mut first = start(bootstrapping(&dir.path().join("1")));
     let ready = first.ready().await;
     let home = dir.path().join("2");
     let joining = Config { join: vec![ready.peer.clone()], ..config(&home) };
@@ -444,10 +444,10 @@ async fn a_damaged_node_keeps_its_data_while_nobody_can_let_it_go() {
     }
     let mut second = start(Config { rejoin: Rejoin::Auto, ..joining });
     assert!(matches!(second.announcement().await.unwrap(), Announcement::Quarantined { .. }));
-    // It is asked to let it go in the same words, and refuses, or does not get it committed.
-    let mut asker = AdminOptions::new([ready.client.clone()]);
-    asker.patience = Duration::from_secs(3);
-    let refused = AdminClient::new(asker).remove(NodeId(2)).await;
+    // The same removal that the node asks for is refused, or is not committed.
+    let mut options = AdminOptions::new([ready.client.clone()]);
+    options.patience = Duration::from_secs(3);
+    let refused = AdminClient::new(options).remove(NodeId(2)).await;
     assert!(refused.is_err(), "{refused:?}");
     assert_eq!(second.announced.lock().len(), 1);
     assert!(home.join("identity.a").exists() && !home.join("damaged").exists());
@@ -459,7 +459,7 @@ async fn a_damaged_node_keeps_its_data_while_nobody_can_let_it_go() {
 async fn nodes_in_one_process_keep_to_their_own_protocol_version() {
     let (old, new) = (PROTOCOL_VERSION_MIN, PROTOCOL_VERSION);
     let dir = tempfile::tempdir().unwrap();
-    let mut leader = start(founder(&dir.path().join("1")));
+    let mut leader = start(bootstrapping(&dir.path().join("1")));
     let one = leader.ready().await;
     let mut follower = start(Config {
         protocol_version_max: old,
@@ -496,7 +496,7 @@ async fn nodes_in_one_process_keep_to_their_own_protocol_version() {
 #[tokio::test]
 async fn settings_that_cannot_work_are_refused_at_once() {
     let dir = tempfile::tempdir().unwrap();
-    let exposed = Config { listen: "0.0.0.0:0".into(), ..founder(&dir.path().join("1")) };
+    let exposed = Config { listen: "0.0.0.0:0".into(), ..bootstrapping(&dir.path().join("1")) };
     let error = start(exposed).announcement().await.unwrap_err();
     assert!(error.to_string().contains("client_token_file"), "{error}");
 }

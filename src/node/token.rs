@@ -19,22 +19,22 @@ pub enum SecretError {
     TooLong { path: PathBuf },
 }
 
-/// A secret that a listener asks for; the default lets everybody in.
+/// The token that a listener requires. The default requires none.
 #[derive(Clone, Default)]
 pub struct Secret(Option<String>);
 
 impl Secret {
-    /// The token in `file`; without a file, one that lets everybody in.
+    /// Reads the token in `file`. Without a file, no token is required.
     pub fn of(file: Option<&Path>) -> Result<Secret, SecretError> {
         Ok(Secret(file.map(read).transpose()?))
     }
 
-    /// What to present to a listener that asks for this token.
+    /// The token to send in a hello; empty if there is none.
     pub fn text(&self) -> &str {
         self.0.as_deref().unwrap_or_default()
     }
 
-    /// Whether `presented` is this token. The time it takes tells nothing but the length.
+    /// Whether `presented` matches, or no token is required. The timing reveals only the length.
     pub fn admits(&self, presented: &str) -> bool {
         let Some(secret) = &self.0 else { return true };
         secret.as_bytes().ct_eq(presented.as_bytes()).into()

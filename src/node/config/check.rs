@@ -1,4 +1,4 @@
-//! Whether settings make sense together and on this machine.
+//! Checks that the settings are consistent and usable on this machine.
 
 use std::fmt;
 use std::net::ToSocketAddrs;
@@ -12,27 +12,27 @@ use super::Config;
 use crate::types::limits;
 use crate::wire::{PROTOCOL_VERSION, PROTOCOL_VERSION_MIN};
 
-/// Shortest token that is not called guessable, in bytes.
+/// Tokens shorter than this many bytes get a warning.
 const TOKEN_BYTES_MIN: usize = 16;
-/// Snapshots more often than this many log bytes cost more than they save.
+/// Lowest `snapshot_log_bytes`: more frequent snapshots cost more than they save.
 const SNAPSHOT_BYTES_MIN: u64 = 1 << 20;
 
-/// How much a finding matters.
+/// The severity of a [`Finding`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Level {
     Ok,
-    /// The node starts; think again.
+    /// The node starts, but the setting is probably a mistake.
     Warn,
     /// The node does not start.
     Error,
 }
 
-/// One thing to know about the settings.
+/// The result of one check of the settings.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Finding {
     pub level: Level,
-    /// The setting it is about.
+    /// The setting that was checked.
     pub key: String,
     pub message: String,
 }
@@ -43,8 +43,8 @@ impl fmt::Display for Finding {
     }
 }
 
-/// Judges `config`, looking at (never changing) the file system. One finding at least per area,
-/// worst first.
+/// Checks `config`, reading but never changing the file system. Returns the findings, most severe
+/// first; checks of addresses and files also report success.
 pub fn check(config: &Config) -> Vec<Finding> {
     let mut findings = Findings(Vec::new());
     check_listeners(config, &mut findings);
@@ -100,17 +100,17 @@ fn check_listeners(config: &Config, findings: &mut Findings) {
     }
 }
 
-/// Whether every address that `address` stands for lies on this machine only.
+/// Whether `address` resolves to loopback addresses only.
 fn is_loopback(address: &str) -> bool {
     address.to_socket_addrs().is_ok_and(|mut all| all.all(|a| a.ip().is_loopback()))
 }
 
-/// Whether an address is known to be one of another machine.
+/// Whether `address` resolves to any address other than loopback.
 fn is_remote(address: &str) -> bool {
     address.to_socket_addrs().is_ok_and(|mut all| all.any(|a| !a.ip().is_loopback()))
 }
 
-/// A listener that the network can reach needs a secret, unless somebody insists.
+/// A listener that other machines can reach needs a token, unless `insecure_bind` is set.
 fn check_exposure(config: &Config, findings: &mut Findings) {
     let needs = [
         ("listen", &config.listen, "client_token_file", config.client_token_file.is_some()),
@@ -125,7 +125,7 @@ fn check_exposure(config: &Config, findings: &mut Findings) {
         if config.insecure_bind {
             findings.warn(key, format!("{message}; allowed by insecure_bind"));
         } else {
-            findings.error(key, format!("{message}: set {secret}, or say --insecure-bind"));
+            findings.error(key, format!("{message}: set {secret}, or pass --insecure-bind"));
         }
     }
     if !is_loopback(&config.http) && config.http.to_socket_addrs().is_ok() {
@@ -133,7 +133,7 @@ fn check_exposure(config: &Config, findings: &mut Findings) {
     }
 }
 
-/// An address such as 0.0.0.0 is no place to call.
+/// A wildcard address such as 0.0.0.0 cannot be dialled, so it needs an advertised address.
 fn check_advertised(config: &Config, findings: &mut Findings) {
     for (key, address, own) in [
         ("advertise_listen", &config.listen, &config.advertise_listen),
@@ -145,7 +145,7 @@ fn check_advertised(config: &Config, findings: &mut Findings) {
         if unspecified && own.is_none() {
             findings.error(
                 key,
-                format!("{address} is not an address others can call: set {key} = \"HOST:PORT\""),
+                format!("{address} is not an address that others can connect to: set {key} = \"HOST:PORT\""),
             );
         }
         if own.as_ref().is_some_and(|a| !a.contains(':')) {
@@ -173,7 +173,7 @@ fn check_token(findings: &mut Findings, key: &str, file: Option<&Path>) {
 fn check_data_dir(dir: &Path, findings: &mut Findings) {
     let key = "data_dir";
     let shown = dir.display();
-    // A relative path such as "data" has the empty path as its parent: the directory we are in.
+    // The parent of a relative path such as "data" is the empty path: the working directory.
     let here =
         |p: &Path| if p.as_os_str().is_empty() { Path::new(".").into() } else { p.to_owned() };
     let existing = dir.ancestors().map(here).find(|p| p.exists());
@@ -207,7 +207,7 @@ fn check_sizes(config: &Config, findings: &mut Findings) {
     }
     let tail = config.log_tail_bytes;
     if tail.0 < event {
-        findings.error("log_tail_bytes", format!("{tail} does not hold one largest event"));
+        findings.error("log_tail_bytes", format!("{tail} is less than event_bytes_max"));
     }
     let ballast = config.ballast;
     let (least, most) = (limits::ROOM_TO_OPEN_BYTES, limits::BALLAST_BYTES_MAX);
@@ -240,11 +240,11 @@ fn check_start(config: &Config, findings: &mut Findings) {
         );
     }
     if config.bootstrap && !config.join.is_empty() {
-        findings.error("bootstrap", "a node founds a cluster or joins one: set one of them");
+        findings.error("bootstrap", "bootstrap and join exclude each other: set only one of them");
     }
     let called = config.advertise_peer.as_ref().unwrap_or(&config.peer);
     if is_loopback(called) && config.join.iter().any(|address| is_remote(address)) {
-        let text = format!("other machines cannot call {called}: set peer or advertise_peer");
+        let text = format!("other machines cannot connect to {called}: set peer or advertise_peer");
         findings.warn("peer", text);
     }
     for address in &config.join {
@@ -264,7 +264,7 @@ mod tests {
         config
     }
 
-    /// What is said of `key` at `level`.
+    /// The messages about `key` at `level`.
     fn said(findings: &[Finding], level: Level, key: &str) -> Vec<String> {
         let wanted = |f: &&Finding| f.level == level && f.key == key;
         findings.iter().filter(wanted).map(|f| f.message.clone()).collect()

@@ -1,4 +1,4 @@
-//! Layers of settings, folded into one [`Config`].
+//! Merges the defaults, the file, the environment and the flags into one [`Config`].
 
 use std::path::{Path, PathBuf};
 
@@ -10,14 +10,14 @@ use super::Config;
 use crate::types::parse;
 
 const ENV_PREFIX: &str = "AQUEDUCT_";
-/// Variables with our prefix that speak to other commands.
-const ENV_OF_OTHERS: &[&str] =
+/// Variables with our prefix that are not node settings; the command line reads them.
+const ENV_NOT_SETTINGS: &[&str] =
     &["AQUEDUCT_SERVERS", "AQUEDUCT_TOKEN_FILE", "AQUEDUCT_OUTPUT", "AQUEDUCT_CONFIG"];
 
 /// Settings whose value is one of a few words, in any letter case.
 const WORD_SETTINGS: &[&str] = &["busy_poll", "rejoin"];
 
-/// Settings, and what was odd about where they came from.
+/// The merged settings, with warnings about their sources.
 #[derive(Debug)]
 pub struct Loaded {
     pub config: Config,
@@ -39,7 +39,7 @@ pub enum ConfigError {
 }
 
 impl ConfigError {
-    /// The setting it is about, if it is about one.
+    /// The setting that the error concerns, if any.
     pub fn key(&self) -> Option<&str> {
         match self {
             ConfigError::UnknownKey { key, .. } | ConfigError::BadValue { key, .. } => Some(key),
@@ -48,17 +48,18 @@ impl ConfigError {
     }
 }
 
-/// The environment variables that set something for a node.
+/// The names of all environment variables that configure a node.
 pub fn variables() -> Vec<String> {
     let keys = Layers::new().defaults.into_iter().map(|(key, _)| key);
     let named = keys.map(|key| format!("{ENV_PREFIX}{}", key.to_ascii_uppercase()));
     named.chain(["AQUEDUCT_CONFIG".into()]).collect()
 }
 
-/// Folds defaults, `file`, the variables of `env` and `flags` (key and text) into one [`Config`].
+/// Merges the defaults, `file`, the variables of `env` and `flags` (key and text), in that order.
 ///
 /// # Errors
-/// An unreadable or malformed file, an unknown key, a value of the wrong kind; each names its origin.
+/// An unreadable or malformed file, an unknown key, or a value of the wrong type. Each error names
+/// its source.
 pub fn load(
     file: Option<&Path>,
     env: impl IntoIterator<Item = (String, String)>,
@@ -102,7 +103,7 @@ fn add_default_ports(config: &mut Config) {
 }
 
 struct Layers {
-    /// All keys, with values of the right kind.
+    /// Every known key with its default, which also gives the key's type.
     defaults: Table,
     config: Config,
 }
@@ -139,7 +140,7 @@ impl Layers {
             };
             if self.defaults.contains_key(&key) {
                 self.add_text(&format!("environment variable {variable}"), &key, &text)?;
-            } else if !ENV_OF_OTHERS.contains(&variable.as_str()) {
+            } else if !ENV_NOT_SETTINGS.contains(&variable.as_str()) {
                 let hint = self.nearest(&key);
                 warnings.push(format!("environment variable {variable} sets nothing{hint}"));
             }
@@ -148,7 +149,7 @@ impl Layers {
         Ok(warnings)
     }
 
-    /// A setting given as text takes the kind of its default.
+    /// Sets a key from text, which is parsed as the type of the key's default.
     fn add_text(&mut self, origin: &str, key: &str, text: &str) -> Result<(), ConfigError> {
         let bad = |reason: String| ConfigError::BadValue {
             origin: origin.into(),
@@ -173,7 +174,7 @@ impl Layers {
         self.add(origin, key, value)
     }
 
-    /// Sets one key, on its own, so that an error names key and origin.
+    /// Sets and validates a single key, so that an error can name the key and its source.
     fn add(&mut self, origin: &str, key: &str, value: Value) -> Result<(), ConfigError> {
         if !self.defaults.contains_key(key) {
             return Err(ConfigError::UnknownKey {

@@ -1,12 +1,12 @@
-//! What a node is told: one flat list of settings, read from a file, the environment and flags.
+//! A node's settings: one flat list of keys, read from a file, the environment and flags.
 //!
-//! A later layer wins: defaults < file < environment (`AQUEDUCT_` and the key in capitals) <
-//! flags. Every key is documented in `examples/node.toml`, whose values are the defaults (a test
-//! holds it). A key that nobody knows is an error in file and flags, with the nearest known one in
-//! the message; in the environment it is a warning, because service managers invent variables.
+//! Later sources override earlier ones: defaults < file < environment (`AQUEDUCT_` and the key in
+//! capitals) < flags. `examples/node.toml` documents every key with its default, which a test
+//! checks. An unknown key in the file or the flags is an error that suggests the nearest known key.
+//! In the environment it is only a warning, because service managers add variables of their own.
 //!
-//! Reading says whether the text makes sense ([`ConfigError`]); [`check()`] says whether the settings
-//! make sense on this machine ([`Finding`]).
+//! [`load()`] checks syntax and types ([`ConfigError`]); [`check()`] checks that the settings work
+//! together and on this machine ([`Finding`]).
 
 mod check;
 mod load;
@@ -31,30 +31,30 @@ use crate::wire::PROTOCOL_VERSION;
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Config {
-    /// Directory of everything that must survive a restart. One node each.
+    /// Directory for all persistent data. Each node needs its own.
     pub data_dir: PathBuf,
 
-    /// Address on which clients are accepted. Port 0 takes a free one, here and below.
+    /// Listen address for clients. In all four addresses, port 0 picks a free port.
     pub listen: String,
-    /// Address on which the other nodes of the cluster are accepted.
+    /// Listen address for the other nodes of the cluster.
     pub peer: String,
-    /// Address on which administrators are accepted.
+    /// Listen address for administrators.
     pub admin: String,
-    /// Address of health checks and metrics.
+    /// Listen address for health checks and metrics.
     pub http: String,
-    /// How clients reach `listen` from elsewhere, if it is not the address itself.
+    /// The address at which clients reach `listen`, if it differs.
     #[serde(with = "optional")]
     pub advertise_listen: Option<String>,
-    /// How other nodes reach `peer`.
+    /// The address at which other nodes reach `peer`, if it differs.
     #[serde(with = "optional")]
     pub advertise_peer: Option<String>,
-    /// How administrators and other nodes reach `admin`.
+    /// The address at which administrators and other nodes reach `admin`, if it differs.
     #[serde(with = "optional")]
     pub advertise_admin: Option<String>,
 
-    /// Found a cluster with this node as its first member, if the directory holds none yet.
+    /// Create a cluster with this node as its first member, if the data directory is empty.
     pub bootstrap: bool,
-    /// Peer addresses of members to join through, if the directory holds no cluster yet.
+    /// Peer addresses of members to join through, if the data directory is empty.
     pub join: Vec<String>,
 
     /// File with the secret that the nodes of the cluster share.
@@ -63,56 +63,58 @@ pub struct Config {
     /// File with the secret that clients and administrators present.
     #[serde(with = "optional")]
     pub client_token_file: Option<PathBuf>,
-    /// Listen beyond this machine although a token file is missing.
+    /// Allow listening on addresses other than loopback without a token file.
     pub insecure_bind: bool,
 
-    /// Log bytes written since the last snapshot that make the next one due.
+    /// A snapshot is taken when the log has grown by this much since the last one.
     pub snapshot_log_bytes: ByteSize,
-    /// Memory for the newest log entries; older ones are read back from disk. A leader takes up to eight times
-    /// as much while a follower lags.
+    /// Memory for the newest log entries; older ones are read from disk. A leader uses up to eight
+    /// times as much while a follower lags.
     pub log_tail_bytes: ByteSize,
     /// Free disk space below which publishes are refused.
     pub free_space_floor: ByteSize,
-    /// Space kept aside, to be given up when there is no other; 0: none.
+    /// Size of a reserve file that is deleted when the disk is full; 0 for none.
     pub ballast: ByteSize,
     /// Largest event, header and body.
     pub event_bytes_max: ByteSize,
 
-    /// Where to stay awake between the entries of a busy log.
+    /// When to poll instead of sleeping between the entries of a busy log. The default is never.
     pub busy_poll: Polling,
-    /// Milliseconds that a stopping node gives to what is under way.
+    /// Milliseconds that a stopping node waits for its client connections to end.
     pub shutdown_grace_ms: u64,
-    /// When the data directory turns out to be damaged: exit instead of staying up for questions.
+    /// Exit if the data directory is damaged, instead of staying up to report it.
     pub exit_if_quarantined: bool,
-    /// What a node does whose data directory turns out to be damaged.
+    /// Whether a quarantined node replaces itself.
     pub rejoin: Rejoin,
-    /// The newest protocol version to speak; lower it to be able to go back to an older build.
+    /// The newest protocol version to speak. Set it to an older build's version to keep a rollback
+    /// to that build possible.
     pub protocol_version_max: u16,
     /// What to log: a level, or `tracing` directives such as `info,aqueduct::consensus=debug`.
     pub log: String,
 }
 
-/// What becomes of a damaged node.
+/// What a quarantined node does about its damaged data.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Rejoin {
-    /// It stays as it is until somebody replaces it: whatever damaged it may be at work on the
-    /// others, too, and its data may be needed.
+    /// Wait for an operator to replace the node. The cause of the damage may affect other nodes
+    /// too, so its data may still be needed.
     Manual,
-    /// It asks its cluster to let it go, moves its data aside when that is committed, and joins
+    /// Ask the cluster to remove the node, move the data aside once that is committed, and join
     /// under a new id.
     Auto,
 }
 
-/// Where a node spends idle processor time on quicker acknowledgements; see [`BusyPoll`](crate::env::BusyPoll).
+/// When a node spends idle processor time to acknowledge sooner; see
+/// [`BusyPoll`](crate::env::BusyPoll).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Polling {
-    /// On a virtual machine whose host keeps processors waiting that wake up.
+    /// On a virtual machine whose host is slow to resume idle processors.
     Auto,
     /// On any machine with two processors or more.
     Always,
-    /// Nowhere.
+    /// Never; the default.
     Never,
 }
 
@@ -148,7 +150,7 @@ impl Default for Config {
 }
 
 impl Config {
-    /// The listeners by the key that sets them.
+    /// The four listen addresses, each with the key of its setting.
     pub fn listeners(&self) -> [(&'static str, &str); 4] {
         [
             ("listen", &self.listen),

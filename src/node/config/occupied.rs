@@ -1,4 +1,4 @@
-//! What a node with these settings would find taken if it started now.
+//! Finds the configured addresses and directory that are already in use.
 
 use std::io::ErrorKind;
 use std::net::TcpListener;
@@ -6,7 +6,8 @@ use std::net::TcpListener;
 use super::{Config, Finding, Level};
 use crate::storage;
 
-/// Addresses and directories that are in use: warnings, for it may be this very node.
+/// Reports listen addresses and a data directory that are in use. These are only warnings, because
+/// the user may be checking the settings of a running node.
 pub fn occupied(config: &Config) -> Vec<Finding> {
     let warn = |key: &str, what: String| Finding {
         level: Level::Warn,

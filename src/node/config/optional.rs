@@ -1,4 +1,5 @@
-//! Optional settings are written as empty text, so that every key can stand in the example file.
+//! Serializes an unset optional setting as an empty string, so that the example file can show every
+//! key.
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 

@@ -29,7 +29,7 @@ fn proxy_wish(text: &str, qos: &[(&str, &str)]) -> ProxySpec {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn quality_is_set_inherited_checked_and_refused() {
     let dir = tempfile::tempdir().unwrap();
-    let mut node = start(founder(&dir.path().join("1")));
+    let mut node = start(bootstrapping(&dir.path().join("1")));
     let ready = node.ready().await;
     let admin = admin(&ready.admin);
     let channel = name("orders");
