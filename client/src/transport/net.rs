@@ -10,8 +10,8 @@ use tokio::net::{TcpListener, TcpStream};
 
 use crate::types::limits;
 
-/// A silent connection is asked for a sign of life after so long, again and again. It is over when none
-/// has come for [`limits::SESSION_STALL_MS`], which leaves room for two that get lost.
+/// Idle time before the first keepalive probe, and the interval between probes. The connection
+/// fails after [`limits::SESSION_STALL_MS`] without an answer, so one lost probe is tolerated.
 const KEEPALIVE_AFTER: Duration = Duration::from_secs(5);
 
 /// A byte stream that tasks can own.
@@ -79,15 +79,29 @@ impl Listener for TcpListener {
     }
 }
 
-/// Small frames go at once; and a host that is gone without a word is noticed, whether anything is on
-/// its way to it or not.
+/// Disables Nagle's algorithm and enables detection of a peer host that disappears silently.
 fn prepare(stream: &TcpStream) -> io::Result<()> {
     stream.set_nodelay(true)?;
     sockopt::set_socket_keepalive(stream, true)?;
     sockopt::set_tcp_keepidle(stream, KEEPALIVE_AFTER)?;
     sockopt::set_tcp_keepintvl(stream, KEEPALIVE_AFTER)?;
-    sockopt::set_tcp_user_timeout(stream, limits::SESSION_STALL_MS as u32)?;
-    Ok(())
+    set_stall_timeout(stream)
+}
+
+/// Fails the connection when sent data or keepalive probes stay unacknowledged for
+/// [`limits::SESSION_STALL_MS`].
+#[cfg(any(target_os = "linux", target_os = "android"))]
+fn set_stall_timeout(stream: &TcpStream) -> io::Result<()> {
+    Ok(sockopt::set_tcp_user_timeout(stream, limits::SESSION_STALL_MS as u32)?)
+}
+
+/// Without `TCP_USER_TIMEOUT`, the probe count gives an idle connection the same timeout.
+/// Unacknowledged data is left to the system's retransmission limit and the protocol's own timers.
+#[cfg(not(any(target_os = "linux", target_os = "android")))]
+fn set_stall_timeout(stream: &TcpStream) -> io::Result<()> {
+    let intervals = limits::SESSION_STALL_MS / KEEPALIVE_AFTER.as_millis() as u64;
+    // The first interval passes before any probe is sent.
+    Ok(sockopt::set_tcp_keepcnt(stream, intervals as u32 - 1)?)
 }
 
 /// An error that names what was tried.
