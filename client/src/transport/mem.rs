@@ -8,7 +8,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite, DuplexStream, ReadBuf};
 use tokio::sync::mpsc;
 
@@ -46,11 +46,6 @@ fn host_of(addr: &str) -> &str {
     addr.split(':').next().unwrap_or(addr)
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    // Plain values; a panicking test must not hide behind a poisoned lock.
-    mutex.lock()
-}
-
 impl MemNet {
     /// A new network, seen by a host of this name.
     pub fn new(host: impl Into<String>) -> MemNet {
@@ -64,7 +59,7 @@ impl MemNet {
 
     /// Resets every link between two hosts, and refuses new ones until [`MemNet::heal`].
     pub fn cut(&self, a: &str, b: &str) {
-        let mut fabric = lock(&self.fabric);
+        let mut fabric = self.fabric.lock();
         fabric.cut.insert(pair(a, b));
         fabric.set_links(|p| *p == pair(a, b), LinkState::Cut);
     }
@@ -72,14 +67,14 @@ impl MemNet {
     /// Lets nothing through between two hosts, on present and new links, and fails nothing, until
     /// [`MemNet::heal`].
     pub fn hold(&self, a: &str, b: &str) {
-        let mut fabric = lock(&self.fabric);
+        let mut fabric = self.fabric.lock();
         fabric.held.insert(pair(a, b));
         fabric.set_links(|p| *p == pair(a, b), LinkState::Held);
     }
 
     /// Ends cuts and holds between two hosts. Links that were cut stay dead.
     pub fn heal(&self, a: &str, b: &str) {
-        let mut fabric = lock(&self.fabric);
+        let mut fabric = self.fabric.lock();
         fabric.cut.remove(&pair(a, b));
         fabric.held.remove(&pair(a, b));
         fabric.set_links(|p| *p == pair(a, b), LinkState::Open);
@@ -88,7 +83,7 @@ impl MemNet {
     /// What the network sees of the death of a host: its links reset, its listeners gone. It may
     /// dial and listen again at once.
     pub fn crash(&self, host: &str) {
-        let mut fabric = lock(&self.fabric);
+        let mut fabric = self.fabric.lock();
         fabric.listeners.retain(|addr, _| host_of(addr) != host);
         fabric.set_links(|p| p.0 == host || p.1 == host, LinkState::Cut);
     }
@@ -123,7 +118,7 @@ impl Net for MemNet {
 
     async fn dial(&self, addr: &str) -> io::Result<MemStream> {
         let refused = || named(io::ErrorKind::ConnectionRefused.into(), "connect to", addr);
-        let mut fabric = lock(&self.fabric);
+        let mut fabric = self.fabric.lock();
         let to = host_of(addr);
         if fabric.cut.contains(&pair(&self.host, to)) {
             return Err(named(io::ErrorKind::HostUnreachable.into(), "connect to", addr));
@@ -135,7 +130,7 @@ impl Net for MemNet {
     }
 
     async fn listen(&self, addr: &str) -> io::Result<MemListener> {
-        let mut fabric = lock(&self.fabric);
+        let mut fabric = self.fabric.lock();
         let addr = match addr.strip_suffix(":0") {
             Some(host) => {
                 fabric.port_next += 1;
@@ -196,7 +191,7 @@ struct LinkInner {
 impl Link {
     /// Changes the state and wakes whoever waits. A cut is final.
     fn set(&self, state: LinkState) {
-        let mut inner = lock(&self.0);
+        let mut inner = self.0.lock();
         if inner.state == LinkState::Cut {
             return;
         }
@@ -208,7 +203,7 @@ impl Link {
 
     /// Registers interest in a change, and says whether bytes may pass now.
     fn poll_open(&self, slot: usize, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let mut inner = lock(&self.0);
+        let mut inner = self.0.lock();
         if inner.state == LinkState::Cut {
             return Poll::Ready(Err(io::ErrorKind::ConnectionReset.into()));
         }
