@@ -1,9 +1,10 @@
-//! Where one administrator is answered: who asks, and who has to answer.
+//! Handles the requests of one admin connection: checks the caller, forwards a request to the leader
+//! if necessary, and otherwise executes it.
 
 use std::future::Future;
 use std::time::Instant;
 
-use tarpc::client::RpcError;
+use futures::future::{self, BoxFuture};
 use tarpc::context::Context;
 
 use super::context::{AdminContext, after_change};
@@ -12,99 +13,229 @@ use super::report;
 use crate::consensus::ClientRoute;
 use crate::machine::Command;
 use crate::transport::Net;
-use crate::types::{
-    BridgeSpec, Code, Name, NodeId, Rejection, Seq, SeqRanges, Side, Subscription, TokenDigest,
-    TypePattern,
-};
+use crate::types::{Code, Name, Rejection, TokenDigest};
 use crate::wire::admin::{
-    AdminChanged, AdminList, AdminService, AdminServiceClient, Answer, Audit, BackupBegun,
-    BackupPiece, BackupPlan, BridgeChange, BridgeList, BridgeRemoved, BridgeReport, ChannelList,
-    ChannelReport, ClusterChange, ClusterInfo, ClusterList, ClusterReport, ClusterStatus,
-    DeadLetterDetail, DeadLetterList, DeadLettersDone, Joined, Member, Members, NodeAudit,
-    NodeReport, OfferedTypes, ProxyCreated, ProxySpec, QosReport, QosSet, QosSpec, QosValidation,
-    Subscribed, Suspension, Target, Transferred,
+    AdminServiceClient, AdminServiceRequest as Request, AdminServiceResponse as Response, Answer,
+    BackupBegun, ChannelList, ChannelReport, Members, RequestHandler, mismatched_response,
 };
 
-/// Who asks.
+/// Who is at the other end of an admin connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Caller {
     /// An administrator with the client token.
     Client,
-    /// A node with the cluster token, which wants to join.
+    /// A node with the cluster token that wants to join.
     Node,
-    /// A member that passes a question on; it must be answered here or refused.
+    /// A member that forwards a request. The request is never forwarded again.
     Member,
-    /// A member cluster, known by its token: it may say how it is.
+    /// A member cluster, identified by its token. It may only report its own status.
     Cluster(TokenDigest),
 }
 
-/// One connection's answers.
+/// The admin request handler of one connection.
 pub struct AdminHandler<N> {
-    office: AdminContext<N>,
+    admin: AdminContext<N>,
     caller: Caller,
 }
 
 impl<N> Clone for AdminHandler<N> {
     fn clone(&self) -> Self {
-        AdminHandler { office: self.office.clone(), caller: self.caller }
+        AdminHandler { admin: self.admin.clone(), caller: self.caller }
     }
 }
 
 type Answered<T> = Result<Answer<T>, Rejection>;
 
-impl<N: Net> AdminHandler<N> {
-    /// A desk for one caller.
-    pub fn new(office: AdminContext<N>, caller: Caller) -> AdminHandler<N> {
-        AdminHandler { office, caller }
-    }
-
-    /// Answers here if this node leads, else asks the leader.
-    async fn at_leader<T, Asked>(
+impl<N: Net> RequestHandler for AdminHandler<N> {
+    fn handle(
         &self,
         context: Context,
-        here: impl Future<Output = Result<T, Rejection>>,
-        ask: impl FnOnce(AdminServiceClient, Context) -> Asked,
-    ) -> Result<T, Rejection>
-    where
-        Asked: Future<Output = Result<Result<T, Rejection>, RpcError>>,
-    {
-        // The caller must hear that there is no leader before its deadline.
-        let left = context.deadline.saturating_duration_since(Instant::now());
-        match self.office.route_within(left / 2).await? {
-            ClientRoute::Here => here.await,
-            ClientRoute::Elsewhere(leader) if self.caller == Caller::Member => Err(Rejection::new(
-                Code::NoLeader,
-                format!("this node does not lead, {leader} does"),
-            )
-            .hint("try again")),
-            ClientRoute::Elsewhere(leader) => self.office.ask(&leader, context.deadline, ask).await,
+        mut request: Request,
+    ) -> BoxFuture<'_, Result<Response, Rejection>> {
+        Box::pin(async move {
+            self.prepare(&mut request).await?;
+            if !request.needs_leader() {
+                return Ok(self.execute(context, request).await);
+            }
+            // The caller must learn that there is no leader before its deadline.
+            let left = context.deadline.saturating_duration_since(Instant::now());
+            match self.admin.route_within(left / 2).await? {
+                ClientRoute::Here => Ok(self.execute(context, request).await),
+                ClientRoute::Elsewhere(leader) if self.caller == Caller::Member => {
+                    let message = format!("this node does not lead, {leader} does");
+                    Err(Rejection::new(Code::NoLeader, message).hint("try again"))
+                }
+                ClientRoute::Elsewhere(leader) => {
+                    let forward = |client: AdminServiceClient, context| async move {
+                        client.send(context, request).await.map(Ok)
+                    };
+                    self.admin.ask(&leader, context.deadline, forward).await
+                }
+            }
+        })
+    }
+}
+
+impl<N: Net> AdminHandler<N> {
+    /// Creates the handler for one caller.
+    pub fn new(admin: AdminContext<N>, caller: Caller) -> AdminHandler<N> {
+        AdminHandler { admin, caller }
+    }
+
+    /// The steps that the receiving node takes before it executes or forwards a request.
+    async fn prepare(&self, request: &mut Request) -> Result<(), Rejection> {
+        let admin = &self.admin;
+        match request {
+            Request::Join { member } => {
+                self.require_cluster_token()?;
+                admin.hear(member);
+            }
+            Request::Promote { .. } => self.require_cluster_token()?,
+            // A leader does not remove itself: it transfers leadership first, so that the node
+            // that commits the removal is still there to confirm it. If the transfer fails, nothing
+            // was removed.
+            Request::Remove { node }
+                if *node == admin.me() && admin.leadership().tenure.is_some() =>
+            {
+                admin.replica().transfer(None).await?;
+            }
+            Request::ReportCluster { member, .. } => match self.caller {
+                Caller::Member => {}
+                Caller::Cluster(token) => *member = Some(token),
+                Caller::Client | Caller::Node => *member = None,
+            },
+            _ => {}
+        }
+        Ok(())
+    }
+
+    /// Executes a request on this node, which is the leader if the request needs one.
+    async fn execute(&self, context: Context, request: Request) -> Response {
+        let admin = &self.admin;
+        match request {
+            Request::Status { stale } => Response::Status(match stale {
+                true => Ok(admin.answer(None, admin.cluster_status().await)),
+                false => self.read(async { Ok(admin.cluster_status().await) }).await,
+            }),
+            Request::NodeStatus {} => Response::NodeStatus(Ok(admin.node_report())),
+            Request::Audit {} => Response::Audit(self.changed(admin.audit().await)),
+            Request::Checkpoint {} => Response::Checkpoint(admin.checkpoint().await),
+            Request::NodeAudit { index } => Response::NodeAudit(admin.node_audit(index).await),
+
+            Request::Cluster {} => {
+                Response::Cluster(self.read(async { Ok(admin.members()) }).await)
+            }
+            Request::ClusterInfo {} => Response::ClusterInfo(Ok(admin.cluster_info())),
+            Request::Join { member } => Response::Join(admin.join(member).await),
+            Request::Promote { node } => Response::Promote(self.changed(admin.promote(node).await)),
+            Request::Remove { node } => Response::Remove(self.changed(admin.remove(node).await)),
+            Request::Leave {} => Response::Leave(self.remove_self(context).await),
+            Request::Transfer { to } => Response::Transfer(self.changed(admin.transfer(to).await)),
+
+            Request::Channels {} => {
+                let list = || ChannelList { channels: admin.look(|state| report::entries(&state)) };
+                Response::Channels(self.read(async { Ok(list()) }).await)
+            }
+            Request::Channel { name } => Response::Channel(self.read(admin.channel(&name)).await),
+            Request::CreateChannel { name, qos } => {
+                Response::CreateChannel(self.changed(admin.create_channel(&name, &qos).await))
+            }
+            Request::RemoveChannel { name } => {
+                Response::RemoveChannel(self.changed(self.delete_channel(&name).await))
+            }
+            Request::OfferedTypes { channel } => {
+                Response::OfferedTypes(self.read(admin.offered_types(&channel)).await)
+            }
+
+            Request::Qos { target } => Response::Qos(self.read(admin.qos(&target)).await),
+            Request::SetQos { target, wish: spec } => {
+                Response::SetQos(self.changed(admin.set_qos(&target, &spec).await))
+            }
+            Request::ValidateQos { target, wish: spec } => {
+                Response::ValidateQos(self.read(admin.validate_qos(&target, &spec)).await)
+            }
+            Request::Admins { channel } => {
+                Response::Admins(self.read(admin.admins(&channel)).await)
+            }
+            Request::CreateAdmin { channel, side, name, qos, types } => {
+                let created = admin.create_admin(&channel, side, &name, &qos, types).await;
+                Response::CreateAdmin(self.changed(created))
+            }
+            Request::RemoveAdmin { channel, side, name } => {
+                Response::RemoveAdmin(self.changed(admin.remove_admin(&channel, side, &name).await))
+            }
+            Request::CreateProxy { channel, wish: spec } => {
+                Response::CreateProxy(self.changed(admin.create_proxy(&channel, spec).await))
+            }
+            Request::RemoveProxy { channel, proxy } => {
+                Response::RemoveProxy(self.changed(self.delete_proxy(&channel, &proxy).await))
+            }
+            Request::Suspend { target, suspended } => {
+                Response::Suspend(self.changed(admin.suspend(&target, suspended).await))
+            }
+            Request::Subscribe { target, add, remove } => {
+                Response::Subscribe(self.changed(admin.subscribe(&target, add, remove).await))
+            }
+
+            Request::BackupBegin {} => Response::BackupBegin(self.begin_backup(context).await),
+            Request::BackupPlan { backup } => Response::BackupPlan(admin.backup_plan(backup).await),
+            Request::BackupPiece { backup, file, offset } => {
+                Response::BackupPiece(admin.backup_piece(backup, file, offset).await)
+            }
+            Request::BackupEnd { backup } => Response::BackupEnd(admin.backup_end(backup)),
+
+            Request::DeadLetters { channel, from, limit } => {
+                Response::DeadLetters(self.read(admin.letters(&channel, from, limit)).await)
+            }
+            Request::DeadLetter { channel, seq } => {
+                Response::DeadLetter(self.read(admin.letter(&channel, seq)).await)
+            }
+            Request::ReplayLetters { channel, sequences, to_all } => {
+                let replayed = admin.replay_letters(&channel, sequences, to_all).await;
+                Response::ReplayLetters(self.changed(replayed))
+            }
+            Request::DropLetters { channel, sequences } => {
+                Response::DropLetters(self.changed(admin.drop_letters(&channel, sequences).await))
+            }
+
+            Request::Bridges {} => {
+                Response::Bridges(self.read(async { Ok(admin.bridges()) }).await)
+            }
+            Request::DefineBridge { name, wish: spec } => {
+                Response::DefineBridge(self.changed(admin.define_bridge(&name, spec).await))
+            }
+            Request::ChangeBridge { name, change } => {
+                Response::ChangeBridge(self.changed(admin.change_bridge(&name, change).await))
+            }
+            Request::RemoveBridge { name } => {
+                Response::RemoveBridge(self.changed(admin.remove_bridge(&name).await))
+            }
+
+            Request::Clusters {} => {
+                Response::Clusters(self.read(async { Ok(admin.clusters().await) }).await)
+            }
+            Request::ChangeClusters { change } => {
+                Response::ChangeClusters(self.changed(admin.change_clusters(change).await))
+            }
+            Request::ReportCluster { report, member } => {
+                Response::ReportCluster(admin.hear_cluster(report, member).await)
+            }
         }
     }
 
-    /// A linearizable read of this node, which leads.
-    async fn read<T>(&self, look: impl Future<Output = Result<T, Rejection>>) -> Answered<T> {
-        let reached = self.office.linearize().await?;
-        Ok(self.office.answer(Some(reached), look.await?))
+    /// Confirms leadership with a majority, then runs `read`, which makes it linearizable.
+    async fn read<T>(&self, read: impl Future<Output = Result<T, Rejection>>) -> Answered<T> {
+        let index = self.admin.linearize().await?;
+        Ok(self.admin.answer(Some(index), read.await?))
     }
 
-    /// A change made by this node, which leads: as fresh as can be.
-    async fn change<T>(&self, made: impl Future<Output = Result<T, Rejection>>) -> Answered<T> {
-        let value = made.await?;
-        let applied = self.office.replica().status().applied;
-        Ok(self.office.answer(Some(applied), value))
+    /// Wraps the result of a change that this node has just committed, and is thus linearizable.
+    fn changed<T>(&self, result: Result<T, Rejection>) -> Answered<T> {
+        let value = result?;
+        Ok(self.admin.answer(Some(self.admin.replica().status().applied), value))
     }
 
-    /// Removes a member. A leader is not removed by itself: it hands over first, so that whoever
-    /// confirms the removal is there to say so.
-    async fn take_out(&self, context: Context, node: NodeId) -> Answered<Members> {
-        if node == self.office.me() && self.office.leadership().tenure.is_some() {
-            self.office.transfer(None).await?;
-        }
-        let here = self.change(self.office.remove(node));
-        self.at_leader(context, here, |s, c| async move { s.remove(c, node).await }).await
-    }
-
-    fn needs_cluster_token(&self) -> Result<(), Rejection> {
+    fn require_cluster_token(&self) -> Result<(), Rejection> {
         match self.caller {
             Caller::Node | Caller::Member => Ok(()),
             Caller::Client | Caller::Cluster(_) => {
@@ -114,360 +245,56 @@ impl<N: Net> AdminHandler<N> {
         }
     }
 
-    async fn delete(&self, name: Name) -> Result<ChannelReport, Rejection> {
-        let report = self.office.channel(&name).await?;
-        self.office.propose(Command::DeleteChannel { channel: report.id }).await?;
+    /// Has the leader remove this node, then lets the node stop.
+    async fn remove_self(&self, context: Context) -> Answered<Members> {
+        let request = Request::Remove { node: self.admin.me() };
+        let Response::Remove(removed) = self.handle(context, request).await? else {
+            return Err(mismatched_response());
+        };
+        removed.inspect(|_| self.admin.has_left())
+    }
+
+    async fn begin_backup(&self, context: Context) -> Answered<BackupBegun> {
+        // Any linearizable read returns an index that covers everything acknowledged so far.
+        let Response::Cluster(read) = self.handle(context, Request::Cluster {}).await? else {
+            return Err(mismatched_response());
+        };
+        let index = read?.applied;
+        let backup = self.admin.backup_begin(index)?;
+        Ok(self.admin.answer(Some(index), BackupBegun { backup, index }))
+    }
+
+    async fn delete_channel(&self, name: &Name) -> Result<ChannelReport, Rejection> {
+        let report = self.admin.channel(name).await?;
+        self.admin.propose(Command::DeleteChannel { channel: report.id }).await?;
         Ok(report)
     }
 
-    async fn delete_proxy(&self, channel: Name, proxy: Name) -> Result<ChannelReport, Rejection> {
-        let report = self.office.channel(&channel).await?;
-        let Some(found) = report.proxies.iter().find(|known| known.name == proxy) else {
-            return Err(unknown_proxy(&channel, &proxy));
+    async fn delete_proxy(&self, channel: &Name, proxy: &Name) -> Result<ChannelReport, Rejection> {
+        let report = self.admin.channel(channel).await?;
+        let Some(found) = report.proxies.iter().find(|known| known.name == *proxy) else {
+            return Err(unknown_proxy(channel, proxy));
         };
-        self.office.propose(Command::DeleteProxy { proxy: found.id }).await?;
-        self.office.channel(&channel).await.map_err(after_change)
+        self.admin.propose(Command::DeleteProxy { proxy: found.id }).await?;
+        self.admin.channel(channel).await.map_err(after_change)
     }
 }
 
-impl<N: Net> AdminService for AdminHandler<N> {
-    async fn status(self, c: Context, stale: bool) -> Answered<ClusterStatus> {
-        let office = &self.office;
-        let look = async { Ok(office.cluster_status().await) };
-        if stale {
-            return Ok(office.answer(None, look.await?));
+/// The handler of a member cluster's connection: accepts its reports and rejects everything else.
+pub(super) struct MemberHandler<N>(pub AdminHandler<N>);
+
+impl<N: Net> RequestHandler for MemberHandler<N> {
+    fn handle(
+        &self,
+        context: Context,
+        request: Request,
+    ) -> BoxFuture<'_, Result<Response, Rejection>> {
+        if matches!(request, Request::ReportCluster { .. }) {
+            return self.0.handle(context, request);
         }
-        self.at_leader(c, self.read(look), |s, c| async move { s.status(c, false).await }).await
-    }
-
-    async fn node_status(self, _: Context) -> Result<NodeReport, Rejection> {
-        Ok(self.office.node_report())
-    }
-
-    async fn audit(self, c: Context) -> Answered<Audit> {
-        let here = self.change(self.office.audit());
-        self.at_leader(c, here, |s, c| async move { s.audit(c).await }).await
-    }
-
-    async fn checkpoint(self, c: Context) -> Result<u64, Rejection> {
-        let here = self.office.checkpoint();
-        self.at_leader(c, here, |s, c| async move { s.checkpoint(c).await }).await
-    }
-
-    async fn node_audit(self, _: Context, index: u64) -> Result<NodeAudit, Rejection> {
-        self.office.node_audit(index).await
-    }
-
-    async fn cluster(self, c: Context) -> Answered<Members> {
-        let here = self.read(async { Ok(self.office.members()) });
-        self.at_leader(c, here, |s, c| async move { s.cluster(c).await }).await
-    }
-
-    async fn cluster_info(self, _: Context) -> Result<ClusterInfo, Rejection> {
-        Ok(self.office.cluster_info())
-    }
-
-    async fn join(self, c: Context, member: Member) -> Result<Joined, Rejection> {
-        self.needs_cluster_token()?;
-        self.office.hear(&member);
-        let here = self.office.join(member.clone());
-        self.at_leader(c, here, |s, c| async move { s.join(c, member).await }).await
-    }
-
-    async fn promote(self, c: Context, node: NodeId) -> Answered<Members> {
-        self.needs_cluster_token()?;
-        let here = self.change(self.office.promote(node));
-        self.at_leader(c, here, |s, c| async move { s.promote(c, node).await }).await
-    }
-
-    async fn remove(self, c: Context, node: NodeId) -> Answered<Members> {
-        self.take_out(c, node).await
-    }
-
-    async fn leave(self, c: Context) -> Answered<Members> {
-        let answer = self.take_out(c, self.office.me()).await?;
-        self.office.has_left();
-        Ok(answer)
-    }
-
-    async fn transfer(self, c: Context, to: Option<NodeId>) -> Answered<Transferred> {
-        let here = self.change(self.office.transfer(to));
-        self.at_leader(c, here, |s, c| async move { s.transfer(c, to).await }).await
-    }
-
-    async fn channels(self, c: Context) -> Answered<ChannelList> {
-        let look = async {
-            Ok(ChannelList { channels: self.office.look(|world| report::entries(&world)) })
-        };
-        self.at_leader(c, self.read(look), |s, c| async move { s.channels(c).await }).await
-    }
-
-    async fn channel(self, c: Context, name: Name) -> Answered<ChannelReport> {
-        let here = self.read(self.office.channel(&name));
-        let asked = name.clone();
-        self.at_leader(c, here, |s, c| async move { s.channel(c, asked).await }).await
-    }
-
-    async fn create_channel(self, c: Context, name: Name, qos: QosSpec) -> Answered<ChannelReport> {
-        let here = self.change(self.office.create_channel(&name, &qos));
-        let asked = (name.clone(), qos.clone());
-        let ask =
-            |s: AdminServiceClient, c| async move { s.create_channel(c, asked.0, asked.1).await };
-        self.at_leader(c, here, ask).await
-    }
-
-    async fn remove_channel(self, c: Context, name: Name) -> Answered<ChannelReport> {
-        let here = self.change(self.delete(name.clone()));
-        self.at_leader(c, here, |s, c| async move { s.remove_channel(c, name).await }).await
-    }
-
-    async fn remove_proxy(self, c: Context, channel: Name, proxy: Name) -> Answered<ChannelReport> {
-        let here = self.change(self.delete_proxy(channel.clone(), proxy.clone()));
-        let ask = |s: AdminServiceClient, c| async move { s.remove_proxy(c, channel, proxy).await };
-        self.at_leader(c, here, ask).await
-    }
-
-    async fn qos(self, c: Context, target: Target) -> Answered<QosReport> {
-        let here = self.read(self.office.qos(&target));
-        let asked = target.clone();
-        self.at_leader(c, here, |s, c| async move { s.qos(c, asked).await }).await
-    }
-
-    async fn set_qos(self, c: Context, target: Target, wish: QosSpec) -> Answered<QosSet> {
-        let here = self.change(self.office.set_qos(&target, &wish));
-        let asked = (target.clone(), wish.clone());
-        let ask = |s: AdminServiceClient, c| async move { s.set_qos(c, asked.0, asked.1).await };
-        self.at_leader(c, here, ask).await
-    }
-
-    async fn validate_qos(
-        self,
-        c: Context,
-        target: Target,
-        wish: QosSpec,
-    ) -> Answered<QosValidation> {
-        let here = self.read(self.office.validate_qos(&target, &wish));
-        let asked = (target.clone(), wish.clone());
-        let ask =
-            |s: AdminServiceClient, c| async move { s.validate_qos(c, asked.0, asked.1).await };
-        self.at_leader(c, here, ask).await
-    }
-
-    async fn admins(self, c: Context, channel: Name) -> Answered<AdminList> {
-        let here = self.read(self.office.admins(&channel));
-        let asked = channel.clone();
-        self.at_leader(c, here, |s, c| async move { s.admins(c, asked).await }).await
-    }
-
-    async fn create_admin(
-        self,
-        c: Context,
-        channel: Name,
-        side: Side,
-        name: Name,
-        qos: QosSpec,
-        types: Subscription,
-    ) -> Answered<AdminChanged> {
-        let types = types.clone();
-        let here =
-            self.change(self.office.create_admin(&channel, side, &name, &qos, types.clone()));
-        let asked = (channel.clone(), name.clone(), qos.clone());
-        let ask = |s: AdminServiceClient, c| async move {
-            s.create_admin(c, asked.0, side, asked.1, asked.2, types).await
-        };
-        self.at_leader(c, here, ask).await
-    }
-
-    async fn remove_admin(
-        self,
-        c: Context,
-        channel: Name,
-        side: Side,
-        name: Name,
-    ) -> Answered<AdminChanged> {
-        let here = self.change(self.office.remove_admin(&channel, side, &name));
-        let asked = (channel.clone(), name.clone());
-        let ask = |s: AdminServiceClient, c| async move {
-            s.remove_admin(c, asked.0, side, asked.1).await
-        };
-        self.at_leader(c, here, ask).await
-    }
-
-    async fn create_proxy(
-        self,
-        c: Context,
-        channel: Name,
-        wish: ProxySpec,
-    ) -> Answered<ProxyCreated> {
-        let here = self.change(self.office.create_proxy(&channel, wish.clone()));
-        let asked = (channel.clone(), wish.clone());
-        let ask =
-            |s: AdminServiceClient, c| async move { s.create_proxy(c, asked.0, asked.1).await };
-        self.at_leader(c, here, ask).await
-    }
-
-    async fn suspend(self, c: Context, target: Target, suspended: bool) -> Answered<Suspension> {
-        let here = self.change(self.office.suspend(&target, suspended));
-        let asked = target.clone();
-        let ask = |s: AdminServiceClient, c| async move { s.suspend(c, asked, suspended).await };
-        self.at_leader(c, here, ask).await
-    }
-
-    async fn subscribe(
-        self,
-        c: Context,
-        target: Target,
-        add: Vec<TypePattern>,
-        remove: Vec<TypePattern>,
-    ) -> Answered<Subscribed> {
-        let here = self.change(self.office.subscribe(&target, add.clone(), remove.clone()));
-        let asked = (target.clone(), add.clone(), remove.clone());
-        let ask = |s: AdminServiceClient, c| async move {
-            s.subscribe(c, asked.0, asked.1, asked.2).await
-        };
-        self.at_leader(c, here, ask).await
-    }
-
-    async fn offered_types(self, c: Context, channel: Name) -> Answered<OfferedTypes> {
-        let here = self.read(self.office.offered_types(&channel));
-        let asked = channel.clone();
-        let ask = |s: AdminServiceClient, c| async move { s.offered_types(c, asked).await };
-        self.at_leader(c, here, ask).await
-    }
-
-    async fn backup_begin(self, c: Context) -> Answered<BackupBegun> {
-        // How far the leader is, once it has made sure that it still leads.
-        let index = self.clone().cluster(c).await?.applied;
-        let backup = self.office.backup_begin(index)?;
-        Ok(self.office.answer(Some(index), BackupBegun { backup, index }))
-    }
-
-    async fn backup_plan(self, _: Context, backup: u64) -> Result<Option<BackupPlan>, Rejection> {
-        self.office.backup_plan(backup).await
-    }
-
-    async fn backup_piece(
-        self,
-        _: Context,
-        backup: u64,
-        file: String,
-        offset: u64,
-    ) -> Result<BackupPiece, Rejection> {
-        self.office.backup_piece(backup, file, offset).await
-    }
-
-    async fn backup_end(self, _: Context, backup: u64) -> Result<(), Rejection> {
-        self.office.backup_end(backup)
-    }
-
-    async fn dead_letters(
-        self,
-        c: Context,
-        channel: Name,
-        from: Seq,
-        limit: u32,
-    ) -> Answered<DeadLetterList> {
-        let here = self.read(self.office.letters(&channel, from, limit));
-        let asked = channel.clone();
-        let ask =
-            |s: AdminServiceClient, c| async move { s.dead_letters(c, asked, from, limit).await };
-        self.at_leader(c, here, ask).await
-    }
-
-    async fn dead_letter(self, c: Context, channel: Name, seq: Seq) -> Answered<DeadLetterDetail> {
-        let here = self.read(self.office.letter(&channel, seq));
-        let asked = channel.clone();
-        self.at_leader(c, here, |s, c| async move { s.dead_letter(c, asked, seq).await }).await
-    }
-
-    async fn replay_letters(
-        self,
-        c: Context,
-        channel: Name,
-        sequences: SeqRanges,
-        to_all: bool,
-    ) -> Answered<DeadLettersDone> {
-        let here = self.change(self.office.replay_letters(&channel, sequences.clone(), to_all));
-        let asked = (channel.clone(), sequences.clone());
-        let ask = |s: AdminServiceClient, c| async move {
-            s.replay_letters(c, asked.0, asked.1, to_all).await
-        };
-        self.at_leader(c, here, ask).await
-    }
-
-    async fn define_bridge(
-        self,
-        c: Context,
-        name: Name,
-        wish: BridgeSpec,
-    ) -> Answered<BridgeReport> {
-        let here = self.change(self.office.define_bridge(&name, wish.clone()));
-        let asked = (name.clone(), wish.clone());
-        let ask =
-            |s: AdminServiceClient, c| async move { s.define_bridge(c, asked.0, asked.1).await };
-        self.at_leader(c, here, ask).await
-    }
-
-    async fn bridges(self, c: Context) -> Answered<BridgeList> {
-        let here = self.read(async { Ok(self.office.bridges()) });
-        self.at_leader(c, here, |s, c| async move { s.bridges(c).await }).await
-    }
-
-    async fn change_bridge(
-        self,
-        c: Context,
-        name: Name,
-        change: BridgeChange,
-    ) -> Answered<BridgeReport> {
-        let here = self.change(self.office.change_bridge(&name, change));
-        let asked = name.clone();
-        let ask = |s: AdminServiceClient, c| async move { s.change_bridge(c, asked, change).await };
-        self.at_leader(c, here, ask).await
-    }
-
-    async fn remove_bridge(self, c: Context, name: Name) -> Answered<BridgeRemoved> {
-        let here = self.change(self.office.remove_bridge(&name));
-        let asked = name.clone();
-        self.at_leader(c, here, |s, c| async move { s.remove_bridge(c, asked).await }).await
-    }
-
-    async fn drop_letters(
-        self,
-        c: Context,
-        channel: Name,
-        sequences: SeqRanges,
-    ) -> Answered<DeadLettersDone> {
-        let here = self.change(self.office.drop_letters(&channel, sequences.clone()));
-        let asked = (channel.clone(), sequences.clone());
-        let ask =
-            |s: AdminServiceClient, c| async move { s.drop_letters(c, asked.0, asked.1).await };
-        self.at_leader(c, here, ask).await
-    }
-
-    async fn clusters(self, c: Context) -> Answered<ClusterList> {
-        let here = self.read(async { Ok(self.office.clusters().await) });
-        self.at_leader(c, here, |s, c| async move { s.clusters(c).await }).await
-    }
-
-    async fn change_clusters(self, c: Context, change: ClusterChange) -> Answered<ClusterList> {
-        let here = self.change(self.office.change_clusters(change.clone()));
-        self.at_leader(c, here, |s, c| async move { s.change_clusters(c, change).await }).await
-    }
-
-    async fn report_cluster(
-        self,
-        c: Context,
-        report: ClusterReport,
-        member: Option<TokenDigest>,
-    ) -> Result<(), Rejection> {
-        let member = match self.caller {
-            Caller::Member => member,
-            Caller::Cluster(token) => Some(token),
-            Caller::Client | Caller::Node => None,
-        };
-        let here = self.office.hear_cluster(report.clone(), member);
-        let ask =
-            |s: AdminServiceClient, c| async move { s.report_cluster(c, report, member).await };
-        self.at_leader(c, here, ask).await
+        let message = "a member cluster's token allows no administration here";
+        let rejection = Rejection::new(Code::Unauthorized, message)
+            .hint("it may report its own cluster; use the client token for anything else");
+        Box::pin(future::ready(Err(rejection)))
     }
 }

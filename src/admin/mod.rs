@@ -27,81 +27,43 @@ mod qos;
 mod report;
 mod unavailable;
 
+use std::sync::Arc;
+
 use futures::StreamExt;
-use tarpc::ServerError;
-use tarpc::context::Context;
-use tarpc::server::{BaseChannel, Channel, Serve};
+use tarpc::server::{BaseChannel, Channel};
 
 pub use context::{AdminContext, LocalNode, Options};
 pub use handler::{AdminHandler, Caller};
 pub use unavailable::UnavailableHandler;
 
+use self::handler::MemberHandler;
 use crate::transport::{ByteStream, Net};
-use crate::types::{Code, Rejection, TokenDigest, limits};
-use crate::wire::admin::{
-    AdminService, AdminServiceRequest, AdminServiceResponse, server_transport,
-};
+use crate::types::{TokenDigest, limits};
+use crate::wire::admin::{AdminService, server_transport};
+pub use crate::wire::admin::{RequestHandler, serve_requests};
 
 // Former names, for programs that use them.
 #[doc(hidden)]
 pub use self::{
     AdminContext as Office, AdminHandler as Desk, LocalNode as Local, UnavailableHandler as Closed,
+    serve_member_cluster as hear_member,
 };
 
-/// Answers one administrator, whose handshake is done, until they leave. Requests are answered as
-/// they finish, a bounded number at a time.
-pub async fn serve<S: ByteStream>(stream: S, desk: impl AdminService + Clone) {
+/// Like [`serve_requests`], for any implementation of [`AdminService`]. Each use compiles tarpc's
+/// server and the JSON codec again, so the node does not call this.
+pub async fn serve<S: ByteStream>(stream: S, service: impl AdminService + Clone) {
     let channel = BaseChannel::with_defaults(server_transport(stream));
-    let answers = channel.execute(desk.serve());
+    let answers = channel.execute(service.serve());
     answers.for_each_concurrent(limits::ADMIN_REQUESTS_MAX, |answer| answer).await;
 }
 
-/// Hears a member cluster, whose handshake is done, until it leaves.
-pub async fn hear_member<S: ByteStream, N: Net>(
+/// Serves a member cluster's connection, whose handshake is done, until it closes. Only
+/// `report_cluster` is allowed on it.
+pub async fn serve_member_cluster<S: ByteStream, N: Net>(
     stream: S,
-    office: AdminContext<N>,
+    admin: AdminContext<N>,
     token: TokenDigest,
 ) {
-    let message = "a member cluster's token allows no administration here";
-    let reason = Rejection::new(Code::Unauthorized, message)
-        .hint("it may report its own cluster; use the client token for anything else");
-    let closed = UnavailableHandler { report: office.node_report(), reason };
-    let desk = AdminHandler::new(office, Caller::Cluster(token));
-    let channel = BaseChannel::with_defaults(server_transport(stream));
-    let answers = channel.execute(MemberHandler { desk, closed });
-    answers.for_each_concurrent(limits::ADMIN_REQUESTS_MAX, |answer| answer).await;
-}
-
-/// Takes reports, and refuses everything else.
-struct MemberHandler<N> {
-    desk: AdminHandler<N>,
-    closed: UnavailableHandler,
-}
-
-impl<N> Clone for MemberHandler<N> {
-    fn clone(&self) -> Self {
-        MemberHandler { desk: self.desk.clone(), closed: self.closed.clone() }
-    }
-}
-
-impl<N: Net> Serve for MemberHandler<N> {
-    type Req = AdminServiceRequest;
-    type Resp = AdminServiceResponse;
-
-    async fn serve(
-        self,
-        context: Context,
-        request: AdminServiceRequest,
-    ) -> Result<AdminServiceResponse, ServerError> {
-        match request {
-            AdminServiceRequest::ReportCluster { report, member } => {
-                let heard = Box::pin(self.desk.report_cluster(context, report, member)).await;
-                Ok(AdminServiceResponse::ReportCluster(heard))
-            }
-            AdminServiceRequest::NodeStatus { .. } => {
-                Ok(AdminServiceResponse::NodeStatus(Err(self.closed.reason)))
-            }
-            _ => Box::pin(AdminService::serve(self.closed).serve(context, request)).await,
-        }
-    }
+    let handler = Arc::new(MemberHandler(AdminHandler::new(admin, Caller::Cluster(token))));
+    serve_requests(Box::new(stream), handler).await;
 }

@@ -1,29 +1,24 @@
 //! Bridges to other clusters.
 
-use super::{AdminClient, AdminError, Kind};
+use super::call::request;
+use super::{AdminClient, AdminError};
 use crate::transport::Net;
 use crate::types::{BridgeSpec, Name};
-use crate::wire::admin::{
-    AdminServiceClient, Answer, BridgeChange, BridgeList, BridgeRemoved, BridgeReport,
-};
+use crate::wire::admin::{Answer, BridgeChange, BridgeList, BridgeRemoved, BridgeReport};
 
 impl<N: Net> AdminClient<N> {
     /// Defines a bridge.
     pub async fn define_bridge(
         &self,
         name: &Name,
-        wish: &BridgeSpec,
+        spec: &BridgeSpec,
     ) -> Result<Answer<BridgeReport>, AdminError> {
-        let ask = |s: AdminServiceClient, c| {
-            let (name, wish) = (name.clone(), wish.clone());
-            async move { s.define_bridge(c, name, wish).await }
-        };
-        self.call(Kind::Change, ask).await
+        request!(self, DefineBridge { name: name.clone(), wish: spec.clone() })
     }
 
     /// All bridges, by name.
     pub async fn bridges(&self) -> Result<Answer<BridgeList>, AdminError> {
-        self.call(Kind::Question, |s, c| async move { s.bridges(c).await }).await
+        request!(self, Bridges {})
     }
 
     /// Pauses a bridge, resumes it, or lets it begin anew.
@@ -32,21 +27,11 @@ impl<N: Net> AdminClient<N> {
         name: &Name,
         change: BridgeChange,
     ) -> Result<Answer<BridgeReport>, AdminError> {
-        let ask = |s: AdminServiceClient, c| {
-            let name = name.clone();
-            async move { s.change_bridge(c, name, change).await }
-        };
-        // A second reseed would undo the first contact after the first one.
-        let kind = if change == BridgeChange::Reseed { Kind::Change } else { Kind::Idempotent };
-        self.call(kind, ask).await
+        request!(self, ChangeBridge { name: name.clone(), change })
     }
 
     /// Removes a bridge with its proxies.
     pub async fn remove_bridge(&self, name: &Name) -> Result<Answer<BridgeRemoved>, AdminError> {
-        let ask = |s: AdminServiceClient, c| {
-            let name = name.clone();
-            async move { s.remove_bridge(c, name).await }
-        };
-        self.call(Kind::Change, ask).await
+        request!(self, RemoveBridge { name: name.clone() })
     }
 }

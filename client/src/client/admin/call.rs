@@ -1,8 +1,8 @@
 //! One request: which server gets it, when it is repeated, and what a lost answer means.
 
-use std::future::Future;
 use std::time::{Duration, Instant};
 
+use futures::future::BoxFuture;
 use parking_lot::MutexGuard;
 use tarpc::client::RpcError;
 use tarpc::context::Context;
@@ -10,7 +10,9 @@ use tarpc::context::Context;
 use super::{AdminClient, AdminError, DialError, dial_admin};
 use crate::transport::Net;
 use crate::types::{Code, Rejection, limits};
-use crate::wire::admin::AdminServiceClient;
+use crate::wire::admin::{
+    AdminServiceClient, AdminServiceRequest, AdminServiceResponse, Kind, mismatched_response,
+};
 use crate::wire::{Hello, Service, newest_version};
 
 /// Time for one attempt to reach one of several servers, twice as long each round, …
@@ -26,24 +28,31 @@ const CHANGE_TIME_MIN: Duration = Duration::from_millis(250);
 /// Stands for any longer patience, which the clock could not represent.
 const PATIENCE_MAX: Duration = Duration::from_secs(100 * 365 * 24 * 3600);
 
-/// Whether a request may be made again when its answer got lost.
-#[derive(Clone, Copy, PartialEq)]
-pub(super) enum Kind {
-    /// Changes nothing, so it is repeated.
-    Question,
-    /// A question that only the server of the one before can answer: its refusal stands.
-    FollowUp,
-    /// A change that has no further effect when it is repeated. After a lost answer it ends as done
-    /// or unknown.
-    Idempotent,
-    /// Not repeated once it may have arrived.
-    Change,
+/// Sends the request `Variant { fields }` through an [`AdminClient`] and evaluates to the value in
+/// the response of the same variant.
+macro_rules! request {
+    ($client:expr, $variant:ident { $($fields:tt)* }) => {{
+        use $crate::wire::admin::{AdminServiceRequest, AdminServiceResponse};
+        let request = AdminServiceRequest::$variant { $($fields)* };
+        match $client.call(request).await?.response {
+            AdminServiceResponse::$variant(Ok(value)) => Ok(value),
+            _ => Err($crate::client::admin::call::mismatched()),
+        }
+    }};
 }
 
-impl Kind {
-    fn changes(self) -> bool {
-        matches!(self, Kind::Idempotent | Kind::Change)
-    }
+pub(super) use request;
+
+/// The error for a response that belongs to another operation than its request.
+pub(super) fn mismatched() -> AdminError {
+    AdminError::Unknown { reason: mismatched_response().message }
+}
+
+/// A request that succeeded.
+pub(super) struct Completed {
+    pub response: AdminServiceResponse,
+    /// Why the answer to an earlier attempt of this change was lost, if one was.
+    pub lost: Option<String>,
 }
 
 #[derive(Debug, Default)]
@@ -66,33 +75,30 @@ enum Failed {
 }
 
 impl<N: Net> AdminClient<N> {
-    /// Makes one request, at other servers or again where that is safe and promises anything.
-    pub(super) async fn call<T, F, Asked>(&self, kind: Kind, ask: F) -> Result<T, AdminError>
-    where
-        F: Fn(AdminServiceClient, Context) -> Asked,
-        Asked: Future<Output = Result<Result<T, Rejection>, RpcError>>,
-    {
-        self.call_noting_loss(kind, ask).await.map(|(answer, _)| answer)
+    /// Sends one request, and retries it on other servers where that is safe and may succeed. The
+    /// future is boxed, so that the methods of all operations share its code.
+    pub(super) fn call(
+        &self,
+        request: AdminServiceRequest,
+    ) -> BoxFuture<'_, Result<Completed, AdminError>> {
+        Box::pin(self.call_with_retries(request))
     }
 
-    /// The same; also says why the answer to an earlier attempt of a change was lost, if one was.
-    pub(super) async fn call_noting_loss<T, F, Asked>(
+    async fn call_with_retries(
         &self,
-        kind: Kind,
-        ask: F,
-    ) -> Result<(T, Option<String>), AdminError>
-    where
-        F: Fn(AdminServiceClient, Context) -> Asked,
-        Asked: Future<Output = Result<Result<T, Rejection>, RpcError>>,
-    {
+        request: AdminServiceRequest,
+    ) -> Result<Completed, AdminError> {
+        let kind = request.kind();
         let deadline = Instant::now() + self.options.patience.min(PATIENCE_MAX);
         let reserve = if kind.changes() { CHANGE_TIME_MIN } else { Duration::ZERO };
         let (mut pause, mut leaderless, mut lost) = (PAUSE_MIN, None, None);
         let error = loop {
             let failed = match self.service(kind, deadline).await {
-                Ok(service) => match ask(service, context(deadline)).await {
-                    Ok(Ok(answer)) => return Ok((answer, lost)),
-                    Ok(Err(rejection)) => self.refused(kind, rejection),
+                Ok(service) => match service.send(context(deadline), request.clone()).await {
+                    Ok(response) => match response.rejection().cloned() {
+                        Some(rejection) => self.refused(kind, rejection),
+                        None => return Ok(Completed { response, lost }),
+                    },
                     Err(error) => self.broken(error),
                 },
                 Err(failed) => failed,
@@ -133,7 +139,8 @@ impl<N: Net> AdminClient<N> {
             // that closed after it, so a question goes first. Any answer will do.
             let left = deadline.saturating_duration_since(Instant::now());
             let probe = context(Instant::now() + DIAL_MAX.min(left / 2));
-            if !kind.changes() || service.cluster_info(probe).await.is_ok() {
+            let read = AdminServiceRequest::ClusterInfo {};
+            if !kind.changes() || service.send(probe, read).await.is_ok() {
                 return Ok(service);
             }
             self.lock().service = None;

@@ -1,14 +1,15 @@
 //! Member clusters.
 
-use super::{AdminClient, AdminError, Kind};
+use super::call::request;
+use super::{AdminClient, AdminError};
 use crate::transport::Net;
 use crate::types::{ChannelSet, MemberCluster, Name};
-use crate::wire::admin::{AdminServiceClient, Answer, ClusterChange, ClusterList, ClusterReport};
+use crate::wire::admin::{Answer, ClusterChange, ClusterList, ClusterReport};
 
 impl<N: Net> AdminClient<N> {
     /// The clusters that exchange events through this one.
     pub async fn clusters(&self) -> Result<Answer<ClusterList>, AdminError> {
-        self.call(Kind::Question, |s, c| async move { s.clusters(c).await }).await
+        request!(self, Clusters {})
     }
 
     /// Lets a cluster connect with a token of its own, of which only the digest is sent.
@@ -43,20 +44,12 @@ impl<N: Net> AdminClient<N> {
         &self,
         change: ClusterChange,
     ) -> Result<Answer<ClusterList>, AdminError> {
-        let ask = |s: AdminServiceClient, c| {
-            let change = change.clone();
-            async move { s.change_clusters(c, change).await }
-        };
-        self.call(Kind::Change, ask).await
+        request!(self, ChangeClusters { change })
     }
 
     /// Describes the asker's own cluster: all that a member cluster's token allows here. To be repeated
     /// every few seconds: else it counts as silent.
     pub async fn report_cluster(&self, report: &ClusterReport) -> Result<(), AdminError> {
-        let ask = |s: AdminServiceClient, c| {
-            let report = report.clone();
-            async move { s.report_cluster(c, report, None).await }
-        };
-        self.call(Kind::Question, ask).await
+        request!(self, ReportCluster { report: report.clone(), member: None })
     }
 }

@@ -1,10 +1,12 @@
 //! Dead letters.
 
-use super::{AdminClient, AdminError, Kind};
+use super::call::{Completed, mismatched, request};
+use super::{AdminClient, AdminError};
 use crate::transport::Net;
 use crate::types::{Name, Seq, SeqRanges};
 use crate::wire::admin::{
-    AdminServiceClient, Answer, DeadLetterDetail, DeadLetterList, DeadLettersDone,
+    AdminServiceRequest as Request, AdminServiceResponse as Response, Answer, DeadLetterDetail,
+    DeadLetterList, DeadLettersDone,
 };
 
 impl<N: Net> AdminClient<N> {
@@ -17,11 +19,7 @@ impl<N: Net> AdminClient<N> {
         from: Seq,
         limit: u32,
     ) -> Result<Answer<DeadLetterList>, AdminError> {
-        let ask = |s: AdminServiceClient, c| {
-            let channel = channel.clone();
-            async move { s.dead_letters(c, channel, from, limit).await }
-        };
-        self.call(Kind::Question, ask).await
+        request!(self, DeadLetters { channel: channel.clone(), from, limit })
     }
 
     /// A dead letter with its event.
@@ -30,11 +28,7 @@ impl<N: Net> AdminClient<N> {
         channel: &Name,
         seq: Seq,
     ) -> Result<Answer<DeadLetterDetail>, AdminError> {
-        let ask = |s: AdminServiceClient, c| {
-            let channel = channel.clone();
-            async move { s.dead_letter(c, channel, seq).await }
-        };
-        self.call(Kind::Question, ask).await
+        request!(self, DeadLetter { channel: channel.clone(), seq })
     }
 
     /// Gives dead letters back to the consumers that gave them up, or `to_all` of the channel.
@@ -44,11 +38,8 @@ impl<N: Net> AdminClient<N> {
         sequences: &SeqRanges,
         to_all: bool,
     ) -> Result<Answer<DeadLettersDone>, AdminError> {
-        let ask = |s: AdminServiceClient, c| {
-            let (channel, sequences) = (channel.clone(), sequences.clone());
-            async move { s.replay_letters(c, channel, sequences, to_all).await }
-        };
-        known(self.call_noting_loss(Kind::Idempotent, ask).await?)
+        let (channel, sequences) = (channel.clone(), sequences.clone());
+        known(self.call(Request::ReplayLetters { channel, sequences, to_all }).await?)
     }
 
     /// Gives dead letters up for good.
@@ -57,19 +48,17 @@ impl<N: Net> AdminClient<N> {
         channel: &Name,
         sequences: &SeqRanges,
     ) -> Result<Answer<DeadLettersDone>, AdminError> {
-        let ask = |s: AdminServiceClient, c| {
-            let (channel, sequences) = (channel.clone(), sequences.clone());
-            async move { s.drop_letters(c, channel, sequences).await }
-        };
-        known(self.call_noting_loss(Kind::Idempotent, ask).await?)
+        let (channel, sequences) = (channel.clone(), sequences.clone());
+        known(self.call(Request::DropLetters { channel, sequences }).await?)
     }
 }
 
 /// A letter that was replayed or dropped is a letter no more, so a repeat is harmless. But it cannot
 /// tell whether the letters that it misses were taken by the attempt whose answer was lost.
-fn known(
-    (answer, lost): (Answer<DeadLettersDone>, Option<String>),
-) -> Result<Answer<DeadLettersDone>, AdminError> {
+fn known(Completed { response, lost }: Completed) -> Result<Answer<DeadLettersDone>, AdminError> {
+    let (Response::ReplayLetters(Ok(answer)) | Response::DropLetters(Ok(answer))) = response else {
+        return Err(mismatched());
+    };
     match (lost, answer.value.unknown) {
         (Some(lost), missing @ 1..) => Err(AdminError::Unknown {
             reason: format!("{lost}; {missing} of the letters were gone when it was repeated"),

@@ -2,12 +2,11 @@
 
 use std::time::Duration;
 
-use tarpc::client::Config;
 use thiserror::Error;
 
 use crate::transport::{FrameError, Net, exchange, reunite};
 use crate::types::{Rejection, limits};
-use crate::wire::admin::{AdminServiceClient, client_transport};
+use crate::wire::admin::AdminServiceClient;
 use crate::wire::{Greeting, Hello, Welcome, WireError};
 
 /// Why there is no admin connection.
@@ -40,8 +39,7 @@ pub async fn dial_admin<N: Net>(
             .into_result()
             .map_err(|rejection| DialError::Refused { addr: addr.into(), rejection })?;
         let stream = reunite(reader, writer).map_err(|e| unreachable(e.to_string()))?;
-        let service = AdminServiceClient::new(Config::default(), client_transport(stream)).spawn();
-        Ok((service, welcome))
+        Ok((AdminServiceClient::start(Box::new(stream)), welcome))
     };
     tokio::time::timeout(patience, dialled)
         .await

@@ -31,13 +31,12 @@ use thiserror::Error;
 
 pub use dial::{DialError, dial_admin};
 
-use self::call::{Kind, Link};
+use self::call::{Link, request};
 use crate::transport::{Net, TcpNet};
 use crate::types::{ClusterId, Name, NodeId, Rejection, debug_without_token};
 use crate::wire::admin::{
-    AdminServiceClient, Answer, Audit, BackupBegun, BackupPiece, BackupPlan, ChannelList,
-    ChannelReport, ClusterInfo, ClusterStatus, Joined, Member, Members, NodeAudit, NodeReport,
-    Transferred,
+    Answer, Audit, BackupBegun, BackupPiece, BackupPlan, ChannelList, ChannelReport, ClusterInfo,
+    ClusterStatus, Joined, Member, Members, NodeAudit, NodeReport, Transferred,
 };
 
 /// How to reach a cluster, and how patient to be.
@@ -116,91 +115,79 @@ impl<N: Net> AdminClient<N> {
 
     /// The cluster: nodes, channels, ledgers. `stale`: as the answering node knows it.
     pub async fn status(&self, stale: bool) -> Result<Answer<ClusterStatus>, AdminError> {
-        self.call(Kind::Question, |s, c| async move { s.status(c, stale).await }).await
+        request!(self, Status { stale })
     }
 
     /// The answering node alone.
     pub async fn node_status(&self) -> Result<NodeReport, AdminError> {
-        self.call(Kind::Question, |s, c| async move { s.node_status(c).await }).await
+        request!(self, NodeStatus {})
     }
 
     /// Whether all nodes have the same state at one place of the log.
     pub async fn audit(&self) -> Result<Answer<Audit>, AdminError> {
-        self.call(Kind::Question, |s, c| async move { s.audit(c).await }).await
+        request!(self, Audit {})
     }
 
     /// Commits a checkpoint; its log index.
     pub async fn checkpoint(&self) -> Result<u64, AdminError> {
-        self.call(Kind::Question, |s, c| async move { s.checkpoint(c).await }).await
+        request!(self, Checkpoint {})
     }
 
     /// The answering node's part of an audit at a checkpoint.
     pub async fn node_audit(&self, index: u64) -> Result<NodeAudit, AdminError> {
-        self.call(Kind::Question, |s, c| async move { s.node_audit(c, index).await }).await
+        request!(self, NodeAudit { index })
     }
 
     /// The members and their parts.
     pub async fn cluster(&self) -> Result<Answer<Members>, AdminError> {
-        self.call(Kind::Question, |s, c| async move { s.cluster(c).await }).await
+        request!(self, Cluster {})
     }
 
     /// Identity and members, as the answering node knows them.
     pub async fn cluster_info(&self) -> Result<ClusterInfo, AdminError> {
-        self.call(Kind::Question, |s, c| async move { s.cluster_info(c).await }).await
+        request!(self, ClusterInfo {})
     }
 
     /// Asks for an id (`member.id` 0), or to be taken in under a promised one. Repeating either is
     /// harmless. Needs the cluster token and peer addresses.
     pub async fn join(&self, member: Member) -> Result<Joined, AdminError> {
-        let ask = |s: AdminServiceClient, c| {
-            let member = member.clone();
-            async move { s.join(c, member).await }
-        };
-        self.call(Kind::Idempotent, ask).await
+        request!(self, Join { member })
     }
 
     /// Makes a learner that has caught up a voter; harmless to repeat. Needs the cluster token and
     /// peer addresses.
     pub async fn promote(&self, node: NodeId) -> Result<Answer<Members>, AdminError> {
-        self.call(Kind::Idempotent, |s, c| async move { s.promote(c, node).await }).await
+        request!(self, Promote { node })
     }
 
     /// Takes a member out for good.
     pub async fn remove(&self, node: NodeId) -> Result<Answer<Members>, AdminError> {
-        self.call(Kind::Change, |s, c| async move { s.remove(c, node).await }).await
+        request!(self, Remove { node })
     }
 
     /// Asks the answering node to leave the cluster and stop.
     pub async fn leave(&self) -> Result<Answer<Members>, AdminError> {
-        self.call(Kind::Change, |s, c| async move { s.leave(c).await }).await
+        request!(self, Leave {})
     }
 
     /// Hands leadership to `to`, or to the voter best suited.
     pub async fn transfer(&self, to: Option<NodeId>) -> Result<Answer<Transferred>, AdminError> {
-        self.call(Kind::Change, |s, c| async move { s.transfer(c, to).await }).await
+        request!(self, Transfer { to })
     }
 
     /// All channels, by name.
     pub async fn channels(&self) -> Result<Answer<ChannelList>, AdminError> {
-        self.call(Kind::Question, |s, c| async move { s.channels(c).await }).await
+        request!(self, Channels {})
     }
 
     /// One channel with its ledger and proxies.
     pub async fn channel(&self, name: &Name) -> Result<Answer<ChannelReport>, AdminError> {
-        let ask = |s: AdminServiceClient, c| {
-            let name = name.clone();
-            async move { s.channel(c, name).await }
-        };
-        self.call(Kind::Question, ask).await
+        request!(self, Channel { name: name.clone() })
     }
 
     /// Removes a channel with all its events and proxies; what it was.
     pub async fn remove_channel(&self, name: &Name) -> Result<Answer<ChannelReport>, AdminError> {
-        let ask = |s: AdminServiceClient, c| {
-            let name = name.clone();
-            async move { s.remove_channel(c, name).await }
-        };
-        self.call(Kind::Change, ask).await
+        request!(self, RemoveChannel { name: name.clone() })
     }
 
     /// Removes a durable proxy of a channel.
@@ -209,21 +196,17 @@ impl<N: Net> AdminClient<N> {
         channel: &Name,
         proxy: &Name,
     ) -> Result<Answer<ChannelReport>, AdminError> {
-        let ask = |s: AdminServiceClient, c| {
-            let (channel, proxy) = (channel.clone(), proxy.clone());
-            async move { s.remove_proxy(c, channel, proxy).await }
-        };
-        self.call(Kind::Change, ask).await
+        request!(self, RemoveProxy { channel: channel.clone(), proxy: proxy.clone() })
     }
 
     /// Begins a backup on the node that answers; it goes on over the same connection.
     pub async fn backup_begin(&self) -> Result<Answer<BackupBegun>, AdminError> {
-        self.call(Kind::Question, |s, c| async move { s.backup_begin(c).await }).await
+        request!(self, BackupBegin {})
     }
 
     /// What the backup consists of; `None`: ask again.
     pub async fn backup_plan(&self, backup: u64) -> Result<Option<BackupPlan>, AdminError> {
-        self.call(Kind::FollowUp, |s, c| async move { s.backup_plan(c, backup).await }).await
+        request!(self, BackupPlan { backup })
     }
 
     /// A piece of a file of the backup.
@@ -233,15 +216,11 @@ impl<N: Net> AdminClient<N> {
         file: &str,
         offset: u64,
     ) -> Result<BackupPiece, AdminError> {
-        let ask = |s: AdminServiceClient, c| {
-            let file = file.to_string();
-            async move { s.backup_piece(c, backup, file, offset).await }
-        };
-        self.call(Kind::FollowUp, ask).await
+        request!(self, BackupPiece { backup, file: file.to_string(), offset })
     }
 
     /// Lets go of the backup.
     pub async fn backup_end(&self, backup: u64) -> Result<(), AdminError> {
-        self.call(Kind::FollowUp, |s, c| async move { s.backup_end(c, backup).await }).await
+        request!(self, BackupEnd { backup })
     }
 }

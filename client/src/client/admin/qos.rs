@@ -1,11 +1,12 @@
 //! Quality of service, admins and proxies.
 
-use super::{AdminClient, AdminError, Kind};
+use super::call::request;
+use super::{AdminClient, AdminError};
 use crate::transport::Net;
 use crate::types::{Name, QosChange, Side, Subscription, TypePattern};
 use crate::wire::admin::{
-    AdminChanged, AdminList, AdminServiceClient, Answer, ChannelReport, OfferedTypes, ProxyCreated,
-    ProxySpec, QosReport, QosSet, QosSpec, QosValidation, Subscribed, Suspension, Target, qos_wish,
+    AdminChanged, AdminList, Answer, ChannelReport, OfferedTypes, ProxyCreated, ProxySpec,
+    QosReport, QosSet, QosSpec, QosValidation, Subscribed, Suspension, Target, qos_wish,
 };
 
 impl<N: Net> AdminClient<N> {
@@ -15,20 +16,12 @@ impl<N: Net> AdminClient<N> {
         name: &Name,
         qos: &[QosChange],
     ) -> Result<Answer<ChannelReport>, AdminError> {
-        let ask = |s: AdminServiceClient, c| {
-            let (name, qos) = (name.clone(), qos_wish(qos));
-            async move { s.create_channel(c, name, qos).await }
-        };
-        self.call(Kind::Change, ask).await
+        request!(self, CreateChannel { name: name.clone(), qos: qos_wish(qos) })
     }
 
     /// What is set for a channel, an admin, a proxy or a lane, and what it inherits.
     pub async fn qos(&self, target: &Target) -> Result<Answer<QosReport>, AdminError> {
-        let ask = |s: AdminServiceClient, c| {
-            let target = target.clone();
-            async move { s.qos(c, target).await }
-        };
-        self.call(Kind::Question, ask).await
+        request!(self, Qos { target: target.clone() })
     }
 
     /// Sets properties, or inherits them again: all of it, or nothing.
@@ -37,33 +30,21 @@ impl<N: Net> AdminClient<N> {
         target: &Target,
         changes: &[QosChange],
     ) -> Result<Answer<QosSet>, AdminError> {
-        let ask = |s: AdminServiceClient, c| {
-            let (target, wish) = (target.clone(), qos_wish(changes));
-            async move { s.set_qos(c, target, wish).await }
-        };
-        self.call(Kind::Change, ask).await
+        request!(self, SetQos { target: target.clone(), wish: qos_wish(changes) })
     }
 
     /// Whether properties could be set so; changes nothing.
     pub async fn validate_qos(
         &self,
         target: &Target,
-        wish: &QosSpec,
+        spec: &QosSpec,
     ) -> Result<Answer<QosValidation>, AdminError> {
-        let ask = |s: AdminServiceClient, c| {
-            let (target, wish) = (target.clone(), wish.clone());
-            async move { s.validate_qos(c, target, wish).await }
-        };
-        self.call(Kind::Question, ask).await
+        request!(self, ValidateQos { target: target.clone(), wish: spec.clone() })
     }
 
     /// The admins of a channel, of both sides.
     pub async fn admins(&self, channel: &Name) -> Result<Answer<AdminList>, AdminError> {
-        let ask = |s: AdminServiceClient, c| {
-            let channel = channel.clone();
-            async move { s.admins(c, channel).await }
-        };
-        self.call(Kind::Question, ask).await
+        request!(self, Admins { channel: channel.clone() })
     }
 
     /// Creates an admin.
@@ -75,12 +56,8 @@ impl<N: Net> AdminClient<N> {
         qos: &[QosChange],
         types: &Subscription,
     ) -> Result<Answer<AdminChanged>, AdminError> {
-        let ask = |s: AdminServiceClient, c| {
-            let (channel, name, qos) = (channel.clone(), name.clone(), qos_wish(qos));
-            let types = types.clone();
-            async move { s.create_admin(c, channel, side, name, qos, types).await }
-        };
-        self.call(Kind::Change, ask).await
+        let (channel, name, types) = (channel.clone(), name.clone(), types.clone());
+        request!(self, CreateAdmin { channel, side, name, qos: qos_wish(qos), types })
     }
 
     /// Removes an admin with its proxies or lanes; what it was.
@@ -90,24 +67,16 @@ impl<N: Net> AdminClient<N> {
         side: Side,
         name: &Name,
     ) -> Result<Answer<AdminChanged>, AdminError> {
-        let ask = |s: AdminServiceClient, c| {
-            let (channel, name) = (channel.clone(), name.clone());
-            async move { s.remove_admin(c, channel, side, name).await }
-        };
-        self.call(Kind::Change, ask).await
+        request!(self, RemoveAdmin { channel: channel.clone(), side, name: name.clone() })
     }
 
     /// Creates a durable proxy, or finds the one that is as asked for: harmless to repeat.
     pub async fn create_proxy(
         &self,
         channel: &Name,
-        wish: &ProxySpec,
+        spec: &ProxySpec,
     ) -> Result<Answer<ProxyCreated>, AdminError> {
-        let ask = |s: AdminServiceClient, c| {
-            let (channel, wish) = (channel.clone(), wish.clone());
-            async move { s.create_proxy(c, channel, wish).await }
-        };
-        self.call(Kind::Idempotent, ask).await
+        request!(self, CreateProxy { channel: channel.clone(), wish: spec.clone() })
     }
 
     /// Changes which types of events an admin or a proxy wants: harmless to repeat.
@@ -117,20 +86,15 @@ impl<N: Net> AdminClient<N> {
         add: &[TypePattern],
         remove: &[TypePattern],
     ) -> Result<Answer<Subscribed>, AdminError> {
-        let ask = |s: AdminServiceClient, c| {
-            let (target, add, remove) = (target.clone(), add.to_vec(), remove.to_vec());
-            async move { s.subscribe(c, target, add, remove).await }
-        };
-        self.call(Kind::Idempotent, ask).await
+        request!(
+            self,
+            Subscribe { target: target.clone(), add: add.to_vec(), remove: remove.to_vec() }
+        )
     }
 
     /// The types of a channel's retained events.
     pub async fn offered_types(&self, channel: &Name) -> Result<Answer<OfferedTypes>, AdminError> {
-        let ask = |s: AdminServiceClient, c| {
-            let channel = channel.clone();
-            async move { s.offered_types(c, channel).await }
-        };
-        self.call(Kind::Question, ask).await
+        request!(self, OfferedTypes { channel: channel.clone() })
     }
 
     /// Suspends an admin, a proxy or a lane, or ends that.
@@ -139,10 +103,6 @@ impl<N: Net> AdminClient<N> {
         target: &Target,
         suspended: bool,
     ) -> Result<Answer<Suspension>, AdminError> {
-        let ask = |s: AdminServiceClient, c| {
-            let target = target.clone();
-            async move { s.suspend(c, target, suspended).await }
-        };
-        self.call(Kind::Change, ask).await
+        request!(self, Suspend { target: target.clone(), suspended })
     }
 }

@@ -12,7 +12,9 @@
 mod bridges;
 mod clusters;
 mod dead_letters;
+mod operation;
 mod qos;
+mod server;
 mod service;
 mod transport;
 mod values;
@@ -25,11 +27,14 @@ pub use dead_letters::{
     DeadLetterDetail, DeadLetterLedger, DeadLetterList, DeadLetterOutcome, DeadLetterReport,
     DeadLetterResult, DeadLettersDone,
 };
+pub(crate) use operation::Kind;
 pub use qos::{
     AdminChanged, AdminList, AdminReport, Cut, OfferedType, OfferedTypes, PropertyRange,
     PropertyReport, PropertyValue, ProxyCreated, ProxySpec, QosFault, QosReport, QosSet, QosSource,
     QosSpec, QosValidation, Subscribed, Suspension, Target, qos_wish, read_wish, unit,
 };
+#[doc(hidden)]
+pub use server::{AdminStream, RequestHandler, mismatched_response, serve_requests};
 pub use service::{AdminService, AdminServiceClient, AdminServiceRequest, AdminServiceResponse};
 pub use transport::{client_transport, server_transport};
 pub use values::{

@@ -1,12 +1,22 @@
-//! The service trait.
+//! The table of admin operations: name, arguments, result, retry rule and executing node.
+//!
+//! A new operation needs an entry here, an arm in the server's `AdminHandler::execute`, and a method
+//! of `AdminClient`. Operation and argument names are part of the wire format.
+
+use futures::future::BoxFuture;
+use tarpc::client::{Config, RpcError};
+use tarpc::context::Context;
 
 use super::bridges::{BridgeChange, BridgeList, BridgeRemoved, BridgeReport};
 use super::clusters::{ClusterChange, ClusterList, ClusterReport};
 use super::dead_letters::{DeadLetterDetail, DeadLetterList, DeadLettersDone};
+use super::operation::{Kind, RunsOn, operations};
 use super::qos::{
     AdminChanged, AdminList, OfferedTypes, ProxyCreated, ProxySpec, QosReport, QosSet, QosSpec,
     QosValidation, Subscribed, Suspension, Target,
 };
+use super::server::{AdminStream, RequestHandler, mismatched_response};
+use super::transport::client_transport;
 use super::values::{
     Answer, Audit, BackupBegun, BackupPiece, BackupPlan, ChannelList, ChannelReport, ClusterInfo,
     ClusterStatus, Joined, Member, Members, NodeAudit, NodeReport, Transferred,
@@ -16,184 +26,195 @@ use crate::types::{
     TypePattern,
 };
 
-/// What can be asked of any node. Unless said otherwise a node that does not lead passes the
-/// question on, or refuses with `no_leader`, retryable.
-#[tarpc::service]
-pub trait AdminService {
-    /// The cluster: nodes, channels, ledgers. `stale`: from this node's own state, whoever leads.
-    async fn status(stale: bool) -> Result<Answer<ClusterStatus>, Rejection>;
+operations! {
+    /// Reports the nodes, channels, ledgers and bridges. With `stale`, the receiving node answers
+    /// from its own state, even without a leader.
+    fn status(stale: bool) -> Answer<ClusterStatus> = Status(Read, Leader);
 
-    /// This node alone, as the leader asks for it. Never passed on.
-    async fn node_status() -> Result<NodeReport, Rejection>;
+    /// Reports the receiving node alone. Never forwarded.
+    fn node_status() -> NodeReport = NodeStatus(Read, Receiver);
 
-    /// Commits a checkpoint, then compares the state of all nodes at it.
-    async fn audit() -> Result<Answer<Audit>, Rejection>;
+    /// Commits a checkpoint and compares the state of all nodes at it.
+    fn audit() -> Answer<Audit> = Audit(Read, Leader);
 
-    /// Commits a checkpoint and answers its log index.
-    async fn checkpoint() -> Result<u64, Rejection>;
+    /// Commits a checkpoint and returns its log index.
+    fn checkpoint() -> u64 = Checkpoint(Read, Leader);
 
-    /// This node's part of an audit at the checkpoint of this log index, once applied. Never
-    /// passed on.
-    async fn node_audit(index: u64) -> Result<NodeAudit, Rejection>;
+    /// Returns the receiving node's audit result for the checkpoint at log index `index`, once it
+    /// has applied that entry. Never forwarded.
+    fn node_audit(index: u64) -> NodeAudit = NodeAudit(Read, Receiver);
 
-    /// The members and their parts.
-    async fn cluster() -> Result<Answer<Members>, Rejection>;
+    /// Lists the members and their roles.
+    fn cluster() -> Answer<Members> = Cluster(Read, Leader);
 
-    /// Identity and members, from this node's own state. Never passed on.
-    async fn cluster_info() -> Result<ClusterInfo, Rejection>;
+    /// Returns the cluster's id and members from the receiving node's own state. Never forwarded.
+    fn cluster_info() -> ClusterInfo = ClusterInfo(Read, Receiver);
 
-    /// Takes a node in, as a learner at first. The `id` in `member` counts only if the node was
-    /// promised it by an earlier join that it did not hear the end of; otherwise it is 0 and the
-    /// answer has a new one. Only on connections that proved the cluster token.
-    async fn join(member: Member) -> Result<Joined, Rejection>;
-
-    /// Makes a learner that has caught up a voter. Only on connections that proved the cluster
+    /// Adds a node as a learner. If `member.id` is 0 the answer has a new id; otherwise it must be
+    /// the id from an earlier join, and the member's addresses are updated. Requires the cluster
     /// token.
-    async fn promote(node: NodeId) -> Result<Answer<Members>, Rejection>;
+    fn join(member: Member) -> Joined = Join(Idempotent, Leader);
 
-    /// Takes a member out for good; its id is never used again.
-    async fn remove(node: NodeId) -> Result<Answer<Members>, Rejection>;
+    /// Promotes a learner that has caught up to voter. Requires the cluster token.
+    fn promote(node: NodeId) -> Answer<Members> = Promote(Idempotent, Leader);
 
-    /// Asks this node to leave the cluster and stop. Never passed on.
-    async fn leave() -> Result<Answer<Members>, Rejection>;
+    /// Removes a member. Its id is never used again.
+    fn remove(node: NodeId) -> Answer<Members> = Remove(Change, Leader);
 
-    /// Hands leadership to this voter, or to the one best suited.
-    async fn transfer(to: Option<NodeId>) -> Result<Answer<Transferred>, Rejection>;
+    /// Makes the receiving node leave the cluster and stop. Never forwarded.
+    fn leave() -> Answer<Members> = Leave(Change, Receiver);
 
-    /// All channels, by name.
-    async fn channels() -> Result<Answer<ChannelList>, Rejection>;
+    /// Transfers leadership to the voter `to`, or to the most up-to-date one.
+    fn transfer(to: Option<NodeId>) -> Answer<Transferred> = Transfer(Change, Leader);
 
-    /// One channel with its ledger and proxies.
-    async fn channel(name: Name) -> Result<Answer<ChannelReport>, Rejection>;
+    /// Lists all channels, sorted by name.
+    fn channels() -> Answer<ChannelList> = Channels(Read, Leader);
 
-    /// Creates a channel, and sets this for it.
-    async fn create_channel(name: Name, qos: QosSpec) -> Result<Answer<ChannelReport>, Rejection>;
+    /// Reports one channel with its ledger and proxies.
+    fn channel(name: Name) -> Answer<ChannelReport> = Channel(Read, Leader);
 
-    /// Removes a channel with all its events and proxies; answers what it was.
-    async fn remove_channel(name: Name) -> Result<Answer<ChannelReport>, Rejection>;
+    /// Creates a channel with the given QoS properties.
+    fn create_channel(name: Name, qos: QosSpec) -> Answer<ChannelReport>
+        = CreateChannel(Change, Leader);
 
-    /// Removes a durable proxy; what it has not settled is no longer kept for it.
-    async fn remove_proxy(channel: Name, proxy: Name) -> Result<Answer<ChannelReport>, Rejection>;
+    /// Removes a channel with all its events and proxies, and returns its last report.
+    fn remove_channel(name: Name) -> Answer<ChannelReport> = RemoveChannel(Change, Leader);
 
-    /// The quality of service of a channel, an admin, a proxy or a lane: what is set, what is
-    /// inherited.
-    async fn qos(target: Target) -> Result<Answer<QosReport>, Rejection>;
+    /// Removes a durable proxy. Its unsettled events are no longer kept for it.
+    fn remove_proxy(channel: Name, proxy: Name) -> Answer<ChannelReport>
+        = RemoveProxy(Change, Leader);
 
-    /// Sets properties, or inherits them again; all of it, or nothing if a part of it cannot be.
-    async fn set_qos(target: Target, wish: QosSpec) -> Result<Answer<QosSet>, Rejection>;
+    /// Reports the own and inherited QoS properties of a channel, an admin, a proxy or a lane.
+    fn qos(target: Target) -> Answer<QosReport> = Qos(Read, Leader);
 
-    /// Whether [`set_qos`](AdminService::set_qos) would be accepted. Changes nothing.
-    async fn validate_qos(
-        target: Target,
-        wish: QosSpec,
-    ) -> Result<Answer<QosValidation>, Rejection>;
+    /// Sets or unsets QoS properties. If one change is invalid, none is applied.
+    fn set_qos(target: Target, wish: QosSpec) -> Answer<QosSet> = SetQos(Change, Leader);
 
-    /// The admins of a channel, of both sides.
-    async fn admins(channel: Name) -> Result<Answer<AdminList>, Rejection>;
+    /// Checks whether [`set_qos`](AdminService::set_qos) would succeed, and changes nothing.
+    fn validate_qos(target: Target, wish: QosSpec) -> Answer<QosValidation>
+        = ValidateQos(Read, Leader);
 
-    /// Creates an admin.
-    async fn create_admin(
-        channel: Name,
-        side: Side,
-        name: Name,
-        qos: QosSpec,
-        types: Subscription,
-    ) -> Result<Answer<AdminChanged>, Rejection>;
+    /// Lists the consumer and supplier admins of a channel.
+    fn admins(channel: Name) -> Answer<AdminList> = Admins(Read, Leader);
 
-    /// Removes an admin with its proxies or lanes; answers what it was.
-    async fn remove_admin(
-        channel: Name,
-        side: Side,
-        name: Name,
-    ) -> Result<Answer<AdminChanged>, Rejection>;
+    /// Creates a consumer or supplier admin.
+    fn create_admin(channel: Name, side: Side, name: Name, qos: QosSpec, types: Subscription)
+        -> Answer<AdminChanged> = CreateAdmin(Change, Leader);
 
-    /// Creates a durable proxy; one that exists as asked for is answered as it is.
-    async fn create_proxy(
-        channel: Name,
-        wish: ProxySpec,
-    ) -> Result<Answer<ProxyCreated>, Rejection>;
+    /// Removes an admin with its proxies or lanes, and returns its last report.
+    fn remove_admin(channel: Name, side: Side, name: Name) -> Answer<AdminChanged>
+        = RemoveAdmin(Change, Leader);
 
-    /// Suspends an admin, a proxy or a lane, or ends that: what is suspended delivers nothing, or
-    /// takes nothing.
-    async fn suspend(target: Target, suspended: bool) -> Result<Answer<Suspension>, Rejection>;
+    /// Creates a durable proxy, or returns the existing one if it matches the request.
+    fn create_proxy(channel: Name, wish: ProxySpec) -> Answer<ProxyCreated>
+        = CreateProxy(Idempotent, Leader);
 
-    /// Changes which types of events an admin or a proxy wants (OMG `subscription_change`).
-    async fn subscribe(
-        target: Target,
-        add: Vec<TypePattern>,
-        remove: Vec<TypePattern>,
-    ) -> Result<Answer<Subscribed>, Rejection>;
+    /// Suspends or resumes an admin, a proxy or a lane. A suspended proxy delivers nothing, and a
+    /// suspended lane accepts nothing.
+    fn suspend(target: Target, suspended: bool) -> Answer<Suspension> = Suspend(Change, Leader);
 
-    /// The types of a channel's retained events (OMG `obtain_offered_types`).
-    async fn offered_types(channel: Name) -> Result<Answer<OfferedTypes>, Rejection>;
+    /// Changes the event types that an admin or a proxy receives (OMG `subscription_change`).
+    fn subscribe(target: Target, add: Vec<TypePattern>, remove: Vec<TypePattern>)
+        -> Answer<Subscribed> = Subscribe(Idempotent, Leader);
 
-    /// Begins a backup of everything acknowledged before the question was asked. The node that
-    /// answers takes it, leading or not, after it has asked the leader how far that is; what follows
-    /// is asked of this node.
-    async fn backup_begin() -> Result<Answer<BackupBegun>, Rejection>;
+    /// Lists the types of a channel's retained events (OMG `obtain_offered_types`).
+    fn offered_types(channel: Name) -> Answer<OfferedTypes> = OfferedTypes(Read, Leader);
 
-    /// What the backup consists of; none, after a while, if its snapshot is still being built.
-    async fn backup_plan(backup: u64) -> Result<Option<BackupPlan>, Rejection>;
+    /// Begins a backup of everything acknowledged before this request. The receiving node asks the
+    /// leader for its applied index and takes the backup itself, so the other backup requests must
+    /// go to the same node.
+    fn backup_begin() -> Answer<BackupBegun> = BackupBegin(Read, Receiver);
 
-    /// A piece of one of its files, from this offset on.
-    async fn backup_piece(backup: u64, file: String, offset: u64)
-    -> Result<BackupPiece, Rejection>;
+    /// Lists the files of a backup. Returns `None` after a short wait if its snapshot is still
+    /// being built.
+    fn backup_plan(backup: u64) -> Option<BackupPlan> = BackupPlan(FollowUp, Receiver);
 
-    /// Lets go of it.
-    async fn backup_end(backup: u64) -> Result<(), Rejection>;
+    /// Reads a piece of a backup's file, starting at `offset`.
+    fn backup_piece(backup: u64, file: String, offset: u64) -> BackupPiece
+        = BackupPiece(FollowUp, Receiver);
 
-    /// Dead letters from sequence `from` on, oldest first, at most `limit` and
-    /// [`crate::types::limits::LETTERS_PER_COMMAND_MAX`]. Here and below `channel` is the one that they come from or
-    /// the dead-letter channel itself.
-    async fn dead_letters(
-        channel: Name,
-        from: Seq,
-        limit: u32,
-    ) -> Result<Answer<DeadLetterList>, Rejection>;
+    /// Ends a backup and releases its snapshot.
+    fn backup_end(backup: u64) -> () = BackupEnd(FollowUp, Receiver);
 
-    /// A dead letter with its event.
-    async fn dead_letter(channel: Name, seq: Seq) -> Result<Answer<DeadLetterDetail>, Rejection>;
+    /// Lists dead letters from sequence `from` on, oldest first: at most `limit`, and at most
+    /// [`crate::types::limits::LETTERS_PER_COMMAND_MAX`]. In all dead-letter operations, `channel`
+    /// names the original channel or its dead-letter channel.
+    fn dead_letters(channel: Name, from: Seq, limit: u32) -> Answer<DeadLetterList>
+        = DeadLetters(Read, Leader);
 
-    /// Makes dead letters events of the channel they come from again, for the proxy that gave them
-    /// up or for all. Harmless to repeat.
-    async fn replay_letters(
-        channel: Name,
-        sequences: SeqRanges,
-        to_all: bool,
-    ) -> Result<Answer<DeadLettersDone>, Rejection>;
+    /// Returns a dead letter with its event.
+    fn dead_letter(channel: Name, seq: Seq) -> Answer<DeadLetterDetail> = DeadLetter(Read, Leader);
+
+    /// Republishes dead letters on their original channel, for the proxy that dead-lettered them
+    /// or, with `to_all`, for all proxies.
+    fn replay_letters(channel: Name, sequences: SeqRanges, to_all: bool) -> Answer<DeadLettersDone>
+        = ReplayLetters(Idempotent, Leader);
 
     /// Defines a bridge to another cluster.
-    async fn define_bridge(name: Name, wish: BridgeSpec)
-    -> Result<Answer<BridgeReport>, Rejection>;
+    fn define_bridge(name: Name, wish: BridgeSpec) -> Answer<BridgeReport>
+        = DefineBridge(Change, Leader);
 
-    /// All bridges, by name.
-    async fn bridges() -> Result<Answer<BridgeList>, Rejection>;
+    /// Lists all bridges, sorted by name.
+    fn bridges() -> Answer<BridgeList> = Bridges(Read, Leader);
 
-    /// Pauses a bridge, resumes it, or lets it begin anew. Harmless to repeat.
-    async fn change_bridge(
-        name: Name,
-        change: BridgeChange,
-    ) -> Result<Answer<BridgeReport>, Rejection>;
+    /// Pauses, resumes or reseeds a bridge. Pausing and resuming are idempotent.
+    fn change_bridge(name: Name, change: BridgeChange) -> Answer<BridgeReport>
+        = ChangeBridge(Idempotent, Leader);
 
-    /// Removes a bridge with its proxies; with those at the peer, if it is reached.
-    async fn remove_bridge(name: Name) -> Result<Answer<BridgeRemoved>, Rejection>;
+    /// Removes a bridge and its proxies, including those at the peer if it can be reached.
+    fn remove_bridge(name: Name) -> Answer<BridgeRemoved> = RemoveBridge(Change, Leader);
 
-    /// Gives dead letters up. Harmless to repeat.
-    async fn drop_letters(
-        channel: Name,
-        sequences: SeqRanges,
-    ) -> Result<Answer<DeadLettersDone>, Rejection>;
+    /// Deletes dead letters.
+    fn drop_letters(channel: Name, sequences: SeqRanges) -> Answer<DeadLettersDone>
+        = DropLetters(Idempotent, Leader);
 
-    /// The clusters that exchange events through this one.
-    async fn clusters() -> Result<Answer<ClusterList>, Rejection>;
+    /// Lists the clusters that exchange events through this one.
+    fn clusters() -> Answer<ClusterList> = Clusters(Read, Leader);
 
-    /// Changes who may do so with a token of its own; how they are then.
-    async fn change_clusters(change: ClusterChange) -> Result<Answer<ClusterList>, Rejection>;
+    /// Adds, changes or removes a member cluster, and returns the new list.
+    fn change_clusters(change: ClusterChange) -> Answer<ClusterList>
+        = ChangeClusters(Change, Leader);
 
-    /// The asker's cluster describes itself. `member` counts only where a node passes it on: elsewhere
-    /// the token of the connection says who asks.
-    async fn report_cluster(
-        report: ClusterReport,
-        member: Option<TokenDigest>,
-    ) -> Result<(), Rejection>;
+    /// Records the status report of the caller's cluster. `member` is trusted only in a request
+    /// that another node forwards; otherwise the connection's token identifies the caller.
+    fn report_cluster(report: ClusterReport, member: Option<TokenDigest>) -> ()
+        = ReportCluster(Read, Leader);
+}
+
+impl AdminServiceRequest {
+    /// Whether the client may repeat this request.
+    pub(crate) fn kind(&self) -> Kind {
+        match self {
+            // A second reseed would undo the first contact that followed the first reseed.
+            Self::ChangeBridge { change: BridgeChange::Reseed, .. } => Kind::Change,
+            other => other.operation().kind(),
+        }
+    }
+
+    /// Whether only the leader can execute this request.
+    #[doc(hidden)]
+    pub fn needs_leader(&self) -> bool {
+        match self {
+            Self::Status { stale: true } => false,
+            other => other.operation().runs_on() == RunsOn::Leader,
+        }
+    }
+}
+
+impl AdminServiceClient {
+    /// Starts a client on a stream whose handshake is done. Not generic, so that tarpc's client and
+    /// the JSON codec are compiled once.
+    pub(crate) fn start(stream: Box<dyn AdminStream>) -> AdminServiceClient {
+        AdminServiceClient::new(Config::default(), client_transport(stream)).spawn()
+    }
+
+    /// Sends a request of any operation.
+    #[doc(hidden)]
+    pub fn send(
+        &self,
+        context: Context,
+        request: AdminServiceRequest,
+    ) -> BoxFuture<'_, Result<AdminServiceResponse, RpcError>> {
+        Box::pin(self.0.call(context, request))
+    }
 }

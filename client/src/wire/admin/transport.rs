@@ -158,16 +158,17 @@ async fn write_reply(
     pages: bool,
 ) -> io::Result<()> {
     let text = match encode_reply(&reply, limits::ADMIN_PAGE_BYTES as u64) {
-        Ok(text) => text,
-        Err(_) => {
+        Some(text) => text,
+        None => {
             let max = match pages {
                 true => limits::ADMIN_PAGED_BYTES_MAX,
                 false => limits::ADMIN_BYTES_MAX as u64,
             };
-            let encode = move || {
-                encode_reply(&reply, max).unwrap_or_else(|start| too_large(&reply, &start, pages))
+            let encode = move || match encode_reply(&reply, max) {
+                Some(text) => Ok(text),
+                None => too_large(reply, pages),
             };
-            off_runtime(encode).await?
+            off_runtime(encode).await??
         }
     };
     if !pages || text.len() <= limits::ADMIN_PAGE_BYTES {
@@ -181,8 +182,8 @@ async fn write_reply(
     Ok(())
 }
 
-/// The JSON of a reply, or its beginning as the error if it has more than `max` bytes.
-fn encode_reply(reply: &Reply, max: u64) -> Result<Vec<u8>, Vec<u8>> {
+/// The JSON of a reply, or `None` if it has more than `max` bytes.
+fn encode_reply(reply: &Reply, max: u64) -> Option<Vec<u8>> {
     struct Bounded(Vec<u8>, u64);
     impl io::Write for Bounded {
         fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
@@ -198,15 +199,12 @@ fn encode_reply(reply: &Reply, max: u64) -> Result<Vec<u8>, Vec<u8>> {
         }
     }
     let mut text = Bounded(Vec::new(), max);
-    match serde_json::to_writer(&mut text, reply) {
-        Ok(()) => Ok(text.0),
-        Err(_) => Err(text.0),
-    }
+    serde_json::to_writer(&mut text, reply).ok()?;
+    Some(text.0)
 }
 
-/// The rejection that is sent in place of a reply whose JSON begins with `start`.
-fn too_large(reply: &Reply, start: &[u8], pages: bool) -> Vec<u8> {
-    use AdminServiceResponse::*;
+/// The JSON of the rejection that replaces a reply which is too large for the client.
+fn too_large(mut reply: Reply, pages: bool) -> io::Result<Vec<u8>> {
     let (code, size, hint) = match pages {
         true => (Code::NotAllowed, limits::ADMIN_PAGED_BYTES_MAX, "ask for one channel at a time"),
         false => (
@@ -217,19 +215,16 @@ fn too_large(reply: &Reply, start: &[u8], pages: bool) -> Vec<u8> {
     };
     let why =
         format!("the answer has more than {} MiB, the most that this client takes", size >> 20);
-    let rejection = match &reply.message {
-        Ok(
-            Status(_) | Channels(_) | Channel(_) | Admins(_) | OfferedTypes(_) | Bridges(_)
-            | Clusters(_) | DeadLetters(_) | DeadLetter(_) | BackupPlan(_),
-        ) => Rejection::new(code, why),
-        // Any other code would tell the client that nothing was changed.
-        _ => Rejection::new(Code::TenureLost, format!("the change was made, but {why}")),
-    };
-    // The text begins with `{"request_id":1,"message":{"Ok":{"OPERATION":`.
-    let operation = start.split(|byte| *byte == b'"').nth(7).unwrap_or_default();
-    let operation = String::from_utf8_lossy(operation).into_owned();
-    let message = serde_json::json!({"Ok": {operation: {"Err": rejection.hint(hint)}}});
-    serde_json::json!({"request_id": reply.request_id, "message": message}).to_string().into()
+    reply.message = reply.message.map(|response| {
+        let operation = response.operation();
+        let rejection = match operation.kind().changes() {
+            // Any other code would tell the client that nothing was changed.
+            true => Rejection::new(Code::TenureLost, format!("the change was made, but {why}")),
+            false => Rejection::new(code, why),
+        };
+        operation.reject(rejection.hint(hint))
+    });
+    encode_reply(&reply, u64::MAX).ok_or_else(|| io::Error::other("a reply cannot be encoded"))
 }
 
 /// The next reply, joined from its pages; `None` if the connection ends between replies.

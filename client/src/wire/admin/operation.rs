@@ -1,0 +1,124 @@
+//! The macro that declares the admin operations, and the properties that each one has.
+
+/// Whether the client may send a request again after its answer was lost.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Kind {
+    /// Safe to repeat on any server, and its outcome is never reported as unknown.
+    Read,
+    /// A read that only the server of the previous request can answer, so a rejection is final.
+    FollowUp,
+    /// A change that has no further effect when repeated. After a lost answer it ends as done or as
+    /// unknown.
+    Idempotent,
+    /// A change that is not repeated once it may have arrived.
+    Change,
+}
+
+impl Kind {
+    /// Whether the request changes the cluster.
+    pub(crate) fn changes(self) -> bool {
+        matches!(self, Kind::Idempotent | Kind::Change)
+    }
+}
+
+/// Which node executes a request.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum RunsOn {
+    /// The leader; any other node forwards the request.
+    Leader,
+    /// The node that received the request.
+    Receiver,
+}
+
+/// Declares the admin operations, each as `fn name(arguments) -> Value = Variant(Kind, RunsOn);`.
+/// `Variant` is `name` in camel case, which is how tarpc names its request and response.
+///
+/// Expands to the tarpc service `AdminService`, the enum `Operation`, and an implementation of
+/// `AdminService` for every `RequestHandler`.
+macro_rules! operations {
+    ($(
+        $(#[$doc:meta])*
+        fn $name:ident($($arg:ident: $type:ty),* $(,)?) -> $value:ty
+            = $variant:ident($kind:ident, $runs_on:ident);
+    )*) => {
+        /// The admin RPC service, which every node offers. Unless an operation says otherwise, a
+        /// node that is not the leader forwards the request to the leader, or rejects it with the
+        /// retryable code `no_leader`.
+        #[tarpc::service(derive = [Clone, serde::Serialize, serde::Deserialize])]
+        pub trait AdminService {
+            $(
+                $(#[$doc])*
+                async fn $name($($arg: $type),*) -> Result<$value, Rejection>;
+            )*
+        }
+
+        /// An admin operation without its arguments or result.
+        #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+        pub(super) enum Operation {
+            $($variant,)*
+        }
+
+        impl Operation {
+            pub(super) fn kind(self) -> Kind {
+                match self {
+                    $(Operation::$variant => Kind::$kind,)*
+                }
+            }
+
+            fn runs_on(self) -> RunsOn {
+                match self {
+                    $(Operation::$variant => RunsOn::$runs_on,)*
+                }
+            }
+
+            /// The response that rejects a request for this operation.
+            pub(super) fn reject(self, rejection: Rejection) -> AdminServiceResponse {
+                match self {
+                    $(Operation::$variant => AdminServiceResponse::$variant(Err(rejection)),)*
+                }
+            }
+        }
+
+        impl AdminServiceRequest {
+            pub(super) fn operation(&self) -> Operation {
+                match self {
+                    $(AdminServiceRequest::$variant { .. } => Operation::$variant,)*
+                }
+            }
+        }
+
+        impl AdminServiceResponse {
+            pub(super) fn operation(&self) -> Operation {
+                match self {
+                    $(AdminServiceResponse::$variant(_) => Operation::$variant,)*
+                }
+            }
+
+            /// The rejection in this response, if the request was rejected.
+            pub(crate) fn rejection(&self) -> Option<&Rejection> {
+                match self {
+                    $(AdminServiceResponse::$variant(result) => result.as_ref().err(),)*
+                }
+            }
+        }
+
+        #[doc(hidden)]
+        impl<H: RequestHandler> AdminService for H {
+            $(
+                async fn $name(
+                    self,
+                    context: Context,
+                    $($arg: $type),*
+                ) -> Result<$value, Rejection> {
+                    let request = AdminServiceRequest::$variant { $($arg),* };
+                    match self.handle(context, request).await? {
+                        AdminServiceResponse::$variant(result) => result,
+                        _ => Err(mismatched_response()),
+                    }
+                }
+            )*
+        }
+    };
+}
+
+pub(super) use operations;

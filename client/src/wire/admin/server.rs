@@ -1,0 +1,63 @@
+//! The server's end of an admin connection. The stream and the handler are trait objects, so that
+//! tarpc's server and the JSON codec are compiled once.
+
+use std::sync::Arc;
+
+use futures::StreamExt;
+use futures::future::BoxFuture;
+use tarpc::ServerError;
+use tarpc::context::Context;
+use tarpc::server::{BaseChannel, Channel, Serve};
+
+use super::{AdminServiceRequest, AdminServiceResponse, server_transport};
+use crate::types::{Code, Rejection, limits};
+
+/// Answers admin requests of any operation. Every handler is also an
+/// [`AdminService`](super::AdminService).
+pub trait RequestHandler: Send + Sync + 'static {
+    /// Answers one request. An error is sent as the rejection of that request.
+    fn handle(
+        &self,
+        context: Context,
+        request: AdminServiceRequest,
+    ) -> BoxFuture<'_, Result<AdminServiceResponse, Rejection>>;
+}
+
+/// A byte stream of any type.
+pub trait AdminStream: tokio::io::AsyncRead + tokio::io::AsyncWrite + Send + Unpin {}
+
+impl<S: tokio::io::AsyncRead + tokio::io::AsyncWrite + Send + Unpin> AdminStream for S {}
+
+/// Serves a connection whose handshake is done, until it closes. Up to
+/// [`limits::ADMIN_REQUESTS_MAX`] requests run at a time, and each is answered when it finishes.
+pub fn serve_requests(
+    stream: Box<dyn AdminStream>,
+    handler: Arc<dyn RequestHandler>,
+) -> BoxFuture<'static, ()> {
+    let requests = BaseChannel::with_defaults(server_transport(stream)).execute(Server(handler));
+    Box::pin(requests.for_each_concurrent(limits::ADMIN_REQUESTS_MAX, std::convert::identity))
+}
+
+/// The error for a response that belongs to another operation than its request. The request may
+/// have taken effect.
+pub fn mismatched_response() -> Rejection {
+    Rejection::new(Code::TenureLost, "the response belongs to another operation than the request")
+}
+
+#[derive(Clone)]
+struct Server(Arc<dyn RequestHandler>);
+
+impl Serve for Server {
+    type Req = AdminServiceRequest;
+    type Resp = AdminServiceResponse;
+
+    async fn serve(
+        self,
+        context: Context,
+        request: AdminServiceRequest,
+    ) -> Result<AdminServiceResponse, ServerError> {
+        let operation = request.operation();
+        let response = self.0.handle(context, request).await;
+        Ok(response.unwrap_or_else(|rejection| operation.reject(rejection)))
+    }
+}
