@@ -8,6 +8,7 @@ use tarpc::client::RpcError;
 use tarpc::context::Context;
 
 use super::{AdminClient, AdminError, DialError, dial_admin};
+use crate::client::Backoff;
 use crate::transport::Net;
 use crate::types::{Code, Rejection, limits};
 use crate::wire::admin::{
@@ -19,9 +20,9 @@ use crate::wire::{Hello, Service, newest_version};
 const DIAL_FIRST: Duration = Duration::from_millis(300);
 /// … and the longest.
 const DIAL_MAX: Duration = Duration::from_secs(3);
-/// Pauses between rounds of attempts; the actual one is random between half and all of it.
-const PAUSE_MIN: Duration = Duration::from_millis(40);
-const PAUSE_MAX: Duration = Duration::from_millis(500);
+/// The pauses between rounds of attempts.
+const BACKOFF: Backoff =
+    Backoff { initial: Duration::from_millis(40), max: Duration::from_millis(500) };
 /// A change is not sent again with less time left: a late answer would turn a known outcome into
 /// an unknown one.
 const CHANGE_TIME_MIN: Duration = Duration::from_millis(250);
@@ -91,7 +92,7 @@ impl<N: Net> AdminClient<N> {
         let kind = request.kind();
         let deadline = Instant::now() + self.options.patience.min(PATIENCE_MAX);
         let reserve = if kind.changes() { CHANGE_TIME_MIN } else { Duration::ZERO };
-        let (mut pause, mut leaderless, mut lost) = (PAUSE_MIN, None, None);
+        let (mut attempt, mut leaderless, mut lost) = (0, None, None);
         let error = loop {
             let failed = match self.service(kind, deadline).await {
                 Ok(service) => match service.send(context(deadline), request.clone()).await {
@@ -114,7 +115,8 @@ impl<N: Net> AdminClient<N> {
                     self.unreachable(reason)
                 }
             };
-            if Instant::now() + pause + reserve >= deadline {
+            let longest_pause = BACKOFF.pause(attempt, 0);
+            if Instant::now() + longest_pause + reserve >= deadline {
                 // That there is no leader says more than that the last attempt was cut short.
                 break leaderless.map_or(error, AdminError::Refused);
             }
@@ -122,8 +124,8 @@ impl<N: Net> AdminClient<N> {
                 AdminError::Refused(refusal) if refusal.code == Code::NoLeader => Some(refusal),
                 _ => None,
             };
-            tokio::time::sleep(pause.mul_f64(0.5 + fastrand::f64() / 2.0)).await;
-            pause = (pause * 2).min(PAUSE_MAX);
+            tokio::time::sleep(BACKOFF.pause(attempt, fastrand::u64(..))).await;
+            attempt = attempt.saturating_add(1);
         };
         Err(match lost {
             Some(lost) => AdminError::Unknown { reason: format!("{lost}; then: {error}") },
