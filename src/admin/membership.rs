@@ -84,10 +84,22 @@ impl<N: Net> AdminContext<N> {
         Ok(Members { members })
     }
 
-    /// Hands leadership over.
+    /// Transfers leadership. If that times out, the outcome is unknown.
     pub async fn transfer(&self, to: Option<NodeId>) -> Result<Transferred, Rejection> {
-        let leader = self.replica().transfer(to).await?;
+        let leader = self.replica().transfer(to).await.map_err(transfer_failed)?;
         Ok(Transferred { leader, term: self.leadership().term })
+    }
+}
+
+/// A transfer that timed out was started and may still succeed, so it must not look refused.
+fn transfer_failed(error: MembershipError) -> Rejection {
+    match error {
+        MembershipError::Behind { node, seconds } => {
+            let message =
+                format!("node {node} has not become leader within {seconds} s, but still may");
+            Rejection::new(Code::TenureLost, message).hint("`aqueduct cluster` shows the leader")
+        }
+        other => other.into(),
     }
 }
 
@@ -101,4 +113,17 @@ fn check_addresses(member: &Member) -> Result<(), Rejection> {
         }
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_transfer_that_times_out_has_an_unknown_outcome() {
+        let timed_out = MembershipError::Behind { node: NodeId(2), seconds: 5 };
+        assert_eq!(transfer_failed(timed_out).code, Code::TenureLost);
+        let never_started = MembershipError::Unknown(NodeId(9));
+        assert_eq!(transfer_failed(never_started).code, Code::MembershipRefused);
+    }
 }
