@@ -324,12 +324,15 @@ impl<N: Net, E: Runtime, C: Cluster> BridgeConnection<N, E, C> {
     }
 
     fn source(&self, leg: &Leg, peer: ClusterId) -> SourceProxy<C> {
-        let options = SubscribeOptions {
+        let mut options = SubscribeOptions {
             name: Some(self.bridge.proxy_name(leg)),
             qos: self.bridge.wish().proxy_qos(),
-            types: if planted(Bug::WantsAll) { Subscription::default() } else { leg.types.clone() },
+            types: leg.types.clone(),
             ..consuming(leg.way)
         };
+        if planted(Bug::WantsAll) {
+            options.types = Subscription::default();
+        }
         let (facts, bridge) = (self.home.facts.clone(), self.bridge.id());
         SourceProxy { facts, bridge, peer, leg: leg.clone(), options }
     }
