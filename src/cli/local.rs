@@ -94,7 +94,7 @@ impl LocalCluster {
         // A node that is gone has left its directory behind.
         let mut free =
             (self.nodes.len() + 1..).map(|number| self.dir.join(format!("node{number}")));
-        let data_dir = free.find(|dir| !dir.exists()).context("find a name for a directory")?;
+        let data_dir = free.find(|dir| !dir.exists()).context("find an unused directory name")?;
         let mut arguments = self.extra.clone();
         if self.nodes.is_empty() {
             arguments.push("--bootstrap".into());
@@ -250,7 +250,7 @@ async fn launch(
     match tokio::time::timeout(READY_WITHIN, spoken).await {
         Ok(Ok(Some(line))) => {
             let ready = serde_json::from_str(&line)
-                .with_context(|| format!("understand the node's ready line {line:?}"))?;
+                .with_context(|| format!("parse the node's ready line {line:?}"))?;
             Ok((child, ready))
         }
         outcome => {

@@ -112,5 +112,5 @@ fn channel(text: &str) -> Result<(Name, Option<TypePattern>), String> {
 fn priorities(text: &str) -> Result<(i16, i16), String> {
     let number = |text: &str| text.trim().parse().ok();
     let pair = item(text)?.split_once('=').and_then(|(from, to)| number(from).zip(number(to)));
-    pair.ok_or_else(|| format!("'{text}' names no priorities: write FROM=TO, as in 5=0"))
+    pair.ok_or_else(|| format!("'{text}' is not a priority mapping: write FROM=TO, as in 5=0"))
 }

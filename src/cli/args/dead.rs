@@ -72,5 +72,5 @@ fn range(text: &str) -> Result<SeqRange, String> {
     let range = range.map(|(first, last)| SeqRange { first, last });
     range
         .filter(|range| !range.is_empty())
-        .ok_or_else(|| format!("'{text}' is no sequence: write 17, or 20..25 for all of these"))
+        .ok_or_else(|| format!("'{text}' is not a sequence: write 17, or a range such as 20..25"))
 }

@@ -122,7 +122,7 @@ fn assignment(text: &str) -> Result<(String, Value), String> {
     let (name, value) = text
         .split_once('=')
         .filter(|(name, _)| !name.is_empty())
-        .ok_or_else(|| format!("'{text}' names no value: write NAME=VALUE"))?;
+        .ok_or_else(|| format!("'{text}' has no value: write NAME=VALUE"))?;
     let quoted = value.strip_prefix('"').and_then(|rest| rest.strip_suffix('"'));
     let value = match (quoted, value) {
         (Some(text), _) => Value::Text(text.into()),

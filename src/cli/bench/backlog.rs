@@ -32,7 +32,7 @@ const HELD_MS: i64 = 86_400_000;
 pub async fn run(common: &Common, flags: &BenchBacklog) -> Result<Figures, Failure> {
     if flags.target.spawn.is_none() && !common.servers.is_empty() {
         return Err(Failure::usage(
-            "bench backlog kills a node, and only of a cluster it started: use --spawn 3",
+            "bench backlog kills a node, so it needs its own cluster: use --spawn 3",
         ));
     }
     let nodes = flags.target.spawn.unwrap_or(NODES);
@@ -81,7 +81,7 @@ fn consumer(flags: &BenchBacklog) -> Result<SubscribeOptions, Failure> {
         let fit = credit_bytes / event(flags.target.size)?.len() as u64;
         let (left, most) = (flags.count / every, fit.min(credit_events.into()) - 1);
         if left > most {
-            let message = format!("{left} events would be left over; a consumer holds {most}");
+            let message = format!("{left} events would stay unsettled; the limit is {most}");
             return Err(Failure::usage(message).hint("raise --leave-one-in, or lower --count"));
         }
         qos.set(Property::MaxInFlight, Some(credit_events.into()));
@@ -100,7 +100,7 @@ async fn restart_leader(
 ) -> Result<(), Failure> {
     let leader = whole(bed, nodes).await?;
     let Some(node) = bed.cluster.as_mut().and_then(|cluster| cluster.node(leader)) else {
-        return Err(anyhow::anyhow!("node {leader} leads, but is not of this cluster").into());
+        return Err(anyhow::anyhow!("node {leader} leads, but was not started here").into());
     };
     node.kill().await?;
     let started = Instant::now();

@@ -36,12 +36,12 @@ const SETTLED_WITHIN: Duration = Duration::from_secs(30);
 pub async fn run(common: &Common, flags: &BenchCatchUp) -> Result<Figures, Failure> {
     if flags.target.spawn.is_none() && !common.servers.is_empty() {
         return Err(Failure::usage(
-            "bench catch-up kills a node, and only of a cluster it started: use --spawn 3",
+            "bench catch-up kills a node, so it needs its own cluster: use --spawn 3",
         ));
     }
     let nodes = flags.target.spawn.unwrap_or(NODES);
     if nodes < 3 {
-        return Err(Failure::usage("catch-up needs --spawn 3 or more: it goes on without one"));
+        return Err(Failure::usage("catch-up needs --spawn 3 or more, to lose one node"));
     }
     let target = BenchTarget { spawn: Some(nodes), ..flags.target.clone() };
     let mut bed = BenchCluster::new(common, &target).await?;
@@ -107,7 +107,7 @@ async fn take_away(bed: &mut BenchCluster, leader: u64) -> Result<u64, Failure> 
 
 async fn bring_back(bed: &mut BenchCluster, away: u64) -> Result<(), Failure> {
     let node = bed.cluster.as_mut().and_then(|cluster| cluster.node(away));
-    Ok(node.ok_or_else(|| anyhow::anyhow!("node {away} is not of this cluster"))?.restart().await?)
+    Ok(node.ok_or_else(|| anyhow::anyhow!("node {away} was not started here"))?.restart().await?)
 }
 
 /// Looks at the cluster until the node has received a snapshot and what came since.

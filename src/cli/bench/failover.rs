@@ -23,12 +23,12 @@ const NODES: u64 = 3;
 pub async fn run(common: &Common, flags: &BenchFailover) -> Result<Figures, Failure> {
     if flags.target.spawn.is_none() && !common.servers.is_empty() {
         return Err(Failure::usage(
-            "bench failover kills leaders, and only of a cluster it started: use --spawn 3",
+            "bench failover kills leaders, so it needs its own cluster: use --spawn 3",
         ));
     }
     let nodes = flags.target.spawn.unwrap_or(NODES);
     if nodes < 3 {
-        return Err(Failure::usage("failover needs --spawn 3 or more: fewer nodes have none"));
+        return Err(Failure::usage("failover needs --spawn 3 or more, to lose one node"));
     }
     let target = BenchTarget { spawn: Some(nodes), ..flags.target.clone() };
     let mut bed = BenchCluster::new(common, &target).await?;
@@ -137,7 +137,7 @@ async fn bring_back(bed: &mut BenchCluster, node: u64, by: LossBy) -> Result<(),
 
 fn node(bed: &mut BenchCluster, id: u64) -> Result<&mut LocalNode, Failure> {
     let node = bed.cluster.as_mut().and_then(|cluster| cluster.node(id));
-    Ok(node.ok_or_else(|| anyhow::anyhow!("node {id} leads, but is not of this cluster"))?)
+    Ok(node.ok_or_else(|| anyhow::anyhow!("node {id} leads, but was not started here"))?)
 }
 
 /// A few publishes, so that the connection is in use when the leader dies.

@@ -82,7 +82,7 @@ pub async fn whole(bed: &BenchCluster, nodes: usize) -> Result<u64, Failure> {
         }
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
-    Err(anyhow::anyhow!("the cluster was not whole again within {WHOLE_WITHIN:?}").into())
+    Err(anyhow::anyhow!("not all nodes were healthy voters within {WHOLE_WITHIN:?}").into())
 }
 
 /// So long a consumer of a benchmark stays when nobody uses it any more, in milliseconds.

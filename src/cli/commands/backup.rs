@@ -20,9 +20,8 @@ use crate::wire::admin::{BackupFile, BackupPlan};
 /// Runs `backup`.
 pub async fn backup(common: &Common, flags: &Backup) -> Result<Exit, Failure> {
     if flags.file.exists() && !flags.file.is_dir() {
-        return Err(Failure::usage(format!("{} exists already", flags.file.display())).hint(
-            "name another file, or a directory, in which each backup gets a name of its own",
-        ));
+        return Err(Failure::usage(format!("{} exists already", flags.file.display()))
+            .hint("name another file, or a directory, where each backup gets its own file name"));
     }
     if !flags.file.exists() && flags.file.to_string_lossy().ends_with('/') {
         let message = format!("there is no directory {}", flags.file.display());
@@ -83,7 +82,7 @@ async fn carry(
         let piece = admin.backup_piece(id, &file.name, offset).await?;
         let bytes = BASE64_STANDARD.decode(&piece.base64).map_err(anyhow::Error::from)?;
         writer.add(&bytes).map_err(|error| {
-            Failure::from(error).hint("back up from another node, and look at this one's disk")
+            Failure::from(error).hint("back up from another node, and check this node's disk")
         })?;
         bar.inc(bytes.len() as u64);
     }

@@ -83,10 +83,10 @@ fn token_in(path: &Path) -> Result<String, Failure> {
     let fault = match token.lines().count() {
         0 => "is empty",
         1 => return Ok(token.to_string()),
-        _ => "has more in it than a token",
+        _ => "has more than one line",
     };
     Err(Failure::usage(format!("{} {fault}", path.display()))
-        .hint("put the token into it, in one line and alone"))
+        .hint("the file must contain only the token, on one line"))
 }
 
 /// One leg for each channel, with all types that are named for it.
@@ -101,7 +101,8 @@ fn legs(
         match legs.iter_mut().find(|leg| leg.source() == name) {
             Some(leg) if leg.types.is_empty() || pattern.is_none() => {
                 let message = format!("channel '{name}' is given with and without a type");
-                return Err(Failure::usage(message).hint("without one all its events travel"));
+                return Err(Failure::usage(message)
+                    .hint("a channel without a type already includes all types"));
             }
             Some(leg) => leg.types.change(&types.collect::<Vec<_>>(), &[]),
             None => {
@@ -112,8 +113,8 @@ fn legs(
     }
     if let Some(renamed) = renamed {
         let [leg] = legs.as_mut_slice() else {
-            return Err(Failure::usage(format!("another name is for one {way}, not for several"))
-                .hint("define a bridge for each channel that is to have another name"));
+            return Err(Failure::usage(format!("only a single {way} can be renamed, not several"))
+                .hint("add a separate bridge for each channel that you rename"));
         };
         match way {
             Direction::Export => leg.remote = renamed.clone(),

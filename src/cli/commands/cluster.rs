@@ -10,9 +10,9 @@ use crate::types::NodeId;
 use crate::wire::admin::{Answer, MemberEntry, Members, Transferred};
 
 const INIT: &str = "\
-A cluster is founded once, by starting its first node with --bootstrap:
+To create a cluster, start its first node with --bootstrap:
   aqueduct node --data-dir DIR --bootstrap
-Starting that node again on the same directory founds nothing new.";
+Restarting that node on the same directory does not create another cluster.";
 
 const JOIN: &str = "\
 A node joins when it is started with the peer address of any member:
@@ -35,7 +35,7 @@ pub async fn run(common: &Common, action: &ClusterAction) -> Result<Exit, Failur
             // Asked again elsewhere, another one would leave.
             let servers: Vec<String> = common.servers.iter().take(1).cloned().collect();
             if let (Some(first), 2..) = (servers.first(), common.servers.len()) {
-                eprintln!("note: of these servers the first is to leave, {first}");
+                eprintln!("note: only the first of --servers leaves the cluster: {first}");
             }
             let first = Common { servers, ..common.clone() };
             let answer = connect::admin(&first)?.leave().await?;

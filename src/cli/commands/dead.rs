@@ -190,8 +190,8 @@ async fn end_named(
 ) -> Result<DeadLettersDone, Failure> {
     let named: SeqRanges = letters.iter().copied().collect();
     if named.count() > limits::DEAD_LETTERS_MAX {
-        let message = format!("{} letters are more than a channel can have", named.count());
-        return Err(Failure::usage(message).hint("--all takes those that are there"));
+        let message = format!("{} dead letters are more than a channel can hold", named.count());
+        return Err(Failure::usage(message).hint("use --all to select every dead letter"));
     }
     let mut done: Option<DeadLettersDone> = None;
     let mut part = SeqRanges::new();

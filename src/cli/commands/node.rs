@@ -50,7 +50,9 @@ fn environment() -> Result<Vec<(String, String)>, Failure> {
             (Ok(name), Ok(value)) => variables.push((name, value)),
             (Ok(name), Err(_)) if is_ours => {
                 let message = format!("the environment variable {name} is not UTF-8");
-                return Err(Failure::usage(message).hint("set it anew, or give the flag instead"));
+                return Err(
+                    Failure::usage(message).hint("set it to UTF-8 text, or use the flag instead")
+                );
             }
             _ => {}
         }
@@ -63,7 +65,7 @@ fn lift_descriptors() {
     let limit = getrlimit(Resource::Nofile);
     let lifted = Rlimit { current: limit.maximum, ..limit };
     if let Err(error) = setrlimit(Resource::Nofile, lifted) {
-        tracing::warn!(%error, "the limit of open files stays as it is");
+        tracing::warn!(%error, "cannot raise the limit on open files");
     }
 }
 

@@ -46,7 +46,7 @@ pub async fn run(common: &Common, flags: &Publish) -> Result<Exit, Failure> {
     };
     if let Some(ms @ 1..1000) = flags.event_timeout {
         eprintln!(
-            "note: these events end {ms} ms after they were accepted; for seconds write {ms}s"
+            "note: these events expire {ms} ms after they are accepted; for seconds write {ms}s"
         );
     }
     let mut source = supply.start(input::event_bytes_max(&client));
@@ -64,8 +64,8 @@ pub async fn run(common: &Common, flags: &Publish) -> Result<Exit, Failure> {
     }
     if !publisher.channel_interest() {
         eprintln!(
-            "warning: nobody is interested in channel '{0}' now; events stay only while its \
-             history lasts (see `aqueduct channel show {0}`)",
+            "warning: channel '{0}' has no consumers; events are kept only within its \
+            history limits (see `aqueduct channel show {0}`)",
             flags.channel
         );
     }
@@ -83,8 +83,8 @@ pub async fn run(common: &Common, flags: &Publish) -> Result<Exit, Failure> {
 pub fn tell_of_effort(publisher: &Publisher) {
     if publisher.is_best_effort() {
         eprintln!(
-            "note: channel '{}' is best effort: acknowledged events are in the leader's memory \
-             alone, and lost with it",
+            "note: channel '{}' is best effort: acknowledged events are only in the leader's \
+            memory, and are lost if the leader fails or changes",
             publisher.channel()
         );
     }

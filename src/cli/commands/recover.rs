@@ -29,7 +29,8 @@ pub fn run(common: &Common, flags: &Recover) -> Result<Exit, Failure> {
 
 fn unconfirmed(flags: &Recover) -> Failure {
     Failure::usage(format!(
-        "this gives up the cluster that {} belongs to, and whatever only its other members have",
+        "recovery abandons the cluster that {} belongs to, and loses any data that only its other \
+            members have",
         flags.dir.display()
     ))
     .hint(

@@ -40,7 +40,7 @@ pub async fn run(common: &Common, flags: &Serve) -> Result<Exit, Failure> {
         if let (true, Ok(Record { place, is_unterminated: true, .. })) = (resumes, record) {
             eprintln!(
                 "note: {place} has no line end and is served as it is; if it grows, the next run \
-                 publishes it again, whole"
+            publishes the complete line again"
             );
         }
     });

@@ -157,7 +157,7 @@ async fn begin(
     let deadline = Instant::now() + DRAIN_WITHIN;
     while admin.bridges().await?.value.bridges.iter().any(|bridge| bridge.state != "running") {
         if Instant::now() > deadline {
-            return Err(anyhow::anyhow!("the bridge of {name} does not run").into());
+            return Err(anyhow::anyhow!("the bridge of {name} did not start").into());
         }
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
@@ -242,7 +242,7 @@ async fn kill_leader(cluster: &mut LocalCluster, outage: Option<Outage>) -> Resu
         crate::client::AdminClient::new(crate::client::AdminOptions::new(cluster.servers()));
     let leader = admin.status(false).await?.value.leader;
     let node = leader.and_then(|id| cluster.node(id.0));
-    let node = node.ok_or_else(|| anyhow::anyhow!("no node of the cluster leads"))?;
+    let node = node.ok_or_else(|| anyhow::anyhow!("the cluster has no leader"))?;
     let killed = node.kill().await?;
     if let Some(outage) = outage {
         *outage.lock() = Some(killed);

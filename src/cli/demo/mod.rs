@@ -155,7 +155,7 @@ impl DemoContext<'_> {
         let answer = connect::admin(self.common)?.status(false).await?;
         let leader = answer.value.leader.map(|id| id.0);
         let node = leader.and_then(|id| cluster.node(id));
-        let node = node.ok_or_else(|| anyhow::anyhow!("no node of the demo leads"))?;
+        let node = node.ok_or_else(|| anyhow::anyhow!("the demo cluster has no leader"))?;
         let killed = node.kill().await?;
         let id = node.ready.node_id;
         *self.outage.lock() = Some(killed);

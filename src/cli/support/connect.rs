@@ -60,9 +60,9 @@ fn mind_silence(common: &Common) {
             let servers = servers.join(", ");
             let how_long = match patience < values::FOREVER_SECS {
                 true => format!("for {patience} s"),
-                false => "for ever".into(),
+                false => "indefinitely".into(),
             };
-            eprintln!("note: no connection to {servers} ({why}); trying {how_long}");
+            eprintln!("note: no connection to {servers} ({why}); retrying {how_long}");
         });
     });
 }
@@ -80,7 +80,7 @@ pub fn mind_losses(client: &Client) {
             if tokio::time::timeout(SILENCE, until_back(&mut events)).await.is_ok() {
                 continue;
             }
-            eprintln!("note: the connection is gone ({reason}); trying on");
+            eprintln!("note: connection lost ({reason}); reconnecting");
             if until_back(&mut events).await.is_some() {
                 eprintln!("note: connected again");
             }

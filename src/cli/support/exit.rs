@@ -60,7 +60,7 @@ impl Failure {
             exit: Exit::Usage,
             code: code.unwrap_or("usage").into(),
             message,
-            hint: "`--help` after the command says what it takes".into(),
+            hint: "add `--help` to the command to see its arguments".into(),
             retryable: false,
         }
     }
@@ -85,7 +85,7 @@ impl Failure {
             message: message.into(),
             hint: "check --servers (or AQUEDUCT_SERVERS) and that a majority of the nodes runs; \
                    `aqueduct status --stale` needs no majority, and \
-                   `aqueduct demo --keep` starts a cluster to try things on"
+                   `aqueduct demo --keep` starts a local cluster to experiment with"
                 .into(),
             retryable: true,
         }
@@ -133,7 +133,7 @@ impl From<AdminError> for Failure {
                 exit: Exit::Unknown,
                 code: "unknown".into(),
                 message: error.to_string(),
-                hint: "ask `aqueduct status` what is there".into(),
+                hint: "check with `aqueduct status` whether the change took effect".into(),
                 retryable: false,
             },
         }

@@ -19,7 +19,7 @@ impl Interrupts {
     /// Catches them from now on.
     pub fn catch() -> Result<Interrupts, Failure> {
         let [Ok(interrupt), Ok(terminate), Ok(hangup)] = SIGNALS.map(signal) else {
-            return Err(anyhow::anyhow!("signals cannot be caught here").into());
+            return Err(anyhow::anyhow!("cannot install signal handlers").into());
         };
         Ok(Interrupts([interrupt, terminate, hangup]))
     }

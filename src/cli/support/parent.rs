@@ -21,6 +21,6 @@ pub fn end_with(parent: u32) -> Result<()> {
 fn still(parent: u32) -> Result<()> {
     let now = getppid().map(Pid::as_raw_pid);
     let same = now.is_some_and(|pid| pid.unsigned_abs() == parent);
-    ensure!(same, "process {parent}, which started this node, is not its parent (any more)");
+    ensure!(same, "process {parent} (--end-with-parent) has exited or is not its parent");
     Ok(())
 }

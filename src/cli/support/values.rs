@@ -20,7 +20,7 @@ const LIST: &str = "`aqueduct qos properties` lists names, levels and values";
 pub fn property_change(text: &str) -> Result<QosChange, String> {
     let (name, value) = item(text)?
         .split_once('=')
-        .ok_or_else(|| format!("'{text}' names no value: write PROPERTY=VALUE; {LIST}"))?;
+        .ok_or_else(|| format!("'{text}' has no value: write PROPERTY=VALUE; {LIST}"))?;
     let read = || -> Result<QosChange, QosError> {
         let property: Property = name.trim().parse()?;
         Ok((property, Qos::parse(property, value.trim())?))
@@ -41,7 +41,7 @@ pub fn property_words(text: &str) -> Result<(String, String), String> {
     let words = item(text)?.split_once('=').map(|(name, value)| (name.trim(), value.trim()));
     words
         .map(|(name, value)| (name.into(), value.into()))
-        .ok_or_else(|| format!("'{text}' names no value: write PROPERTY=VALUE"))
+        .ok_or_else(|| format!("'{text}' has no value: write PROPERTY=VALUE"))
 }
 
 /// Refuses changes that this level cannot have, with everything that is wrong, and repeats.
@@ -90,7 +90,7 @@ pub fn with_flags<const N: usize>(
 fn number(property: Property, text: &str) -> Result<i64, String> {
     match Qos::parse(property, text) {
         Ok(Some(value)) => Ok(value),
-        Ok(None) => Err(format!("an event has nothing to inherit again: leave {property} out")),
+        Ok(None) => Err(format!("`inherit` does not apply to an event: leave {property} out")),
         Err(error) => Err(error.to_string()),
     }
 }
@@ -134,7 +134,7 @@ pub fn moment(text: &str) -> Result<u64, ParseError> {
 
 /// Where a consumer starts, from the words `new`, `all`, `seq:N` or `time:T`.
 pub fn start(text: &str) -> Result<Start, String> {
-    let wrong = || format!("'{text}' is not a start: use new, all, seq:N or time:T");
+    let wrong = || format!("'{text}' is not a start position: use new, all, seq:N or time:T");
     let (kind, value) = text.split_once(':').map_or((text, None), |(k, v)| (k, Some(v.trim())));
     match (kind.trim().to_ascii_lowercase().as_str(), value) {
         ("new", None) => Ok(Start::New),

@@ -36,7 +36,7 @@ impl Form {
         let (start_ms, stop_ms) = (flags.start_time.unwrap_or(0), flags.stop_time.unwrap_or(0));
         times::check_flags(start_ms, stop_ms)?;
         if flags.id.is_some() && flags.body.is_none() && flags.file.is_none() {
-            return Err(Failure::usage("--id is the id of one event: give its body, or --file"));
+            return Err(Failure::usage("--id identifies one event: give its body, or --file"));
         }
         if !flags.domain.is_empty() && flags.kind.contains("::") {
             let full = format!("{}::{}", flags.domain, flags.kind);

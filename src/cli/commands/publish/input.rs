@@ -55,7 +55,7 @@ impl Input {
                     let permit = room.clone().acquire_many_owned(bytes).await.ok()?;
                     items.send((item, permit)).await.ok()
                 });
-                queued.ok_or_else(|| Failure::from(anyhow::anyhow!("the input is not taken")))
+                queued.ok_or_else(|| Failure::from(anyhow::anyhow!("publishing has stopped")))
             });
             // Before the queue closes, so that `outcome` finds it.
             let _ = tell.send(read);

@@ -111,7 +111,7 @@ impl Records {
             return Err(too_large(place, self.event_bytes_max));
         }
         if let Some(doubt) = (self.line == 1).then(|| doubt(&bytes, is_unterminated)).flatten() {
-            eprintln!("warning: {doubt}; as it is, it is split at LF and published as bytes");
+            eprintln!("warning: {doubt}; unconverted, it is split at LF and published as bytes");
         }
         self.line += 1;
         Ok(Some(Record { place, bytes, is_unterminated }))

@@ -18,8 +18,9 @@ const LOOKUP_MAX: Duration = Duration::from_secs(1);
 pub fn check_flags(start_ms: u64, stop_ms: u64) -> Result<(), Failure> {
     if UNIX_SECONDS.contains(&stop_ms) {
         let message = format!("stop_time {stop_ms} is in 1970: the event would expire at once");
-        return Err(Failure::usage(message)
-            .hint(format!("a number counts milliseconds; for Unix seconds write {stop_ms}000")));
+        return Err(Failure::usage(message).hint(format!(
+            "a bare number is Unix milliseconds; for Unix seconds write {stop_ms}000"
+        )));
     }
     if stop_ms > 0 && stop_ms <= start_ms {
         let message = format!("stop_time {stop_ms} is not after start_time {start_ms}");
@@ -57,7 +58,7 @@ pub fn warning(qos: EventQos, inherited_timeout_ms: u64, now_ms: u64) -> Option<
     let EventQos { start_ms, stop_ms, .. } = qos;
     let timeout_ms = if qos.timeout_ms > 0 { qos.timeout_ms.into() } else { inherited_timeout_ms };
     if UNIX_SECONDS.contains(&stop_ms) {
-        Some("the stop time is in 1970, so the event expires undelivered; it counts milliseconds")
+        Some("the stop time is in 1970, so the event expires undelivered; the unit is milliseconds")
     } else if stop_ms > 0 && stop_ms <= now_ms {
         Some("the stop time has passed, so the event expires undelivered")
     } else if stop_ms > 0 && stop_ms <= start_ms {
@@ -68,7 +69,7 @@ pub fn warning(qos: EventQos, inherited_timeout_ms: u64, now_ms: u64) -> Option<
              expires undelivered; give it a longer timeout",
         )
     } else if UNIX_SECONDS.contains(&start_ms) {
-        Some("the start time is in 1970, so the event is not delayed; it counts milliseconds")
+        Some("the start time is in 1970, so the event is not delayed; the unit is milliseconds")
     } else {
         None
     }

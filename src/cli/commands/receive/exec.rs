@@ -46,7 +46,7 @@ fn spawn(script: &str, channel: &Name, delivery: &Delivery) -> io::Result<Child>
     if let Some(first) = environment.omitted.first() {
         notes::say(format_args!(
             "warning: event {}: {} attributes are not passed to the command, the first is {first:.80}: \
-             a value has a NUL, two names are alike, or there is no room",
+             a value contains NUL, two names collide, or the environment is too large",
             delivery.seq,
             environment.omitted.len(),
         ));

@@ -45,9 +45,9 @@ impl Plan<'_> {
         let message = if self.handling.exec.is_some() && self.ack != SubAck::Auto {
             "--exec settles each event by the command's exit status, so it takes no --ack"
         } else if is_manual && self.cloud_events {
-            "--cloud-events has no place for the tokens of --ack manual"
+            "--cloud-events cannot print the tokens of --ack manual"
         } else if is_manual && self.handling.raw {
-            "--raw has no place for the tokens of --ack manual"
+            "--raw cannot print the tokens of --ack manual"
         } else {
             return Ok(());
         };
@@ -80,7 +80,7 @@ impl Handler {
         if let Action::Print { form: Form::CloudEvents { source }, .. } = &self.action
             && *source != default_source(common, client, &self.channel).await?
         {
-            let message = format!("channel '{}' was deleted, and is another one now", self.channel);
+            let message = format!("channel '{}' was deleted and created again", self.channel);
             return Err(Rejection::new(Code::UnknownChannel, message)
                 .hint("run this again")
                 .into());
@@ -129,7 +129,7 @@ impl Handler {
                     settler.nack(&[seq], Duration::ZERO).await?;
                     let fate = match settler.proxy() {
                         Some(_) => "that counts as a failed delivery",
-                        None => "without --name it does not come again",
+                        None => "without --name it is not redelivered",
                     };
                     notes::say(format_args!(
                         "warning: the command failed for event {seq} ({status}); {fate}"

@@ -32,13 +32,13 @@ pub async fn say_why_nothing(common: &Common, channel: &Name, name: &Name) {
         let holder = proxy.holder.clone().filter(|_| !proxy.standby.is_empty());
         (holder, proxy.in_flight, proxy.pending)
     }) {
-        Some((Some(holder), ..)) => format!("{holder} holds it, which is exclusive"),
-        Some((_, 1.., _)) => "what waits is at its consumers, and not acknowledged yet".into(),
-        Some((_, _, 1..)) => "what waits may not go yet".into(),
-        _ => "nothing waits".into(),
+        Some((Some(holder), ..)) => format!("the consumer is exclusive, and {holder} holds it"),
+        Some((_, 1.., _)) => "pending events are in flight to its clients, unacknowledged".into(),
+        Some((_, _, 1..)) => "pending events are not due for delivery yet".into(),
+        _ => "no events are pending".into(),
     };
     let why = rests.map_or(why, |rests| format!("it is {rests}"));
-    say(format_args!("note: nothing for '{name}' now: {why}"));
+    say(format_args!("note: no events for '{name}': {why}"));
 }
 
 /// A durable consumer that is about to be made, perhaps because its name was mistyped; and where it starts.
@@ -62,7 +62,7 @@ impl Newcomer {
         let is_new = answer.value.proxies.iter().all(|proxy| proxy.name != *name);
         if !is_new && asked.is_some() {
             say(format_args!(
-                "note: '{name}' is there already and goes on where it is: --from is for new consumers"
+                "note: '{name}' already exists and keeps its position; --from is for new consumers"
             ));
         }
         Newcomer(is_new.then(|| name.clone()), start)
@@ -71,9 +71,11 @@ impl Newcomer {
     pub fn tell(self, channel: &Name, best_effort: bool) {
         if let Some(name) = self.0 {
             let begins = match self.1 {
-                Start::New => "from new events on",
-                Start::All => "from the first event on",
-                Start::Seq(_) | Start::Time(_) => "from the first event there is from there on",
+                Start::New => "starting with new events",
+                Start::All => "starting with the oldest retained event",
+                Start::Seq(_) | Start::Time(_) => {
+                    "starting with the first event at or after --from"
+                }
             };
             let kept = if best_effort { "kept in its leader's memory" } else { "kept" };
             say(format_args!(
@@ -83,8 +85,8 @@ impl Newcomer {
         }
         if best_effort {
             say(format_args!(
-                "note: channel '{channel}' is best effort: what its leader has not delivered is lost \
-                 with it"
+                "note: channel '{channel}' is best effort: undelivered events are lost if the leader \
+            fails or changes"
             ));
         }
     }

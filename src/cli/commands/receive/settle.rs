@@ -14,7 +14,7 @@ pub fn unconfirmed() -> Failure {
     Failure {
         exit: Exit::Unknown,
         code: "unconfirmed".into(),
-        message: "no confirmation of the acknowledgements came in time".into(),
+        message: "the cluster did not confirm the acknowledgements in time".into(),
         hint: "whether they took effect is unknown; events may be delivered again".into(),
         retryable: true,
     }
@@ -55,12 +55,12 @@ async fn belongs(
         return Ok(());
     }
     let message = format!(
-        "token {} is not one of consumer '{}' of channel '{}'",
+        "token {} does not belong to consumer '{}' of channel '{}'",
         flags.token, flags.name, flags.channel
     );
     let rejection = Rejection::new(Code::UnknownProxy, message);
     let hint = "give the channel and the --name that it was received with; a token from before a \
-                restore or recovery settles nothing";
+                restore or recovery is invalid";
     Err(rejection.hint(hint).into())
 }
 

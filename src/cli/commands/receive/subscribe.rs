@@ -107,7 +107,7 @@ impl Run<'_> {
             };
             for SeqRange { first, last } in source.missed() {
                 notes::say(format_args!(
-                    "warning: events {first} to {last} are gone: not retained any more"
+                    "warning: missed events {first} to {last}: they are no longer retained"
                 ));
             }
             let Ok(batch) = batch else {

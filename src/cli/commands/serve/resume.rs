@@ -41,9 +41,9 @@ pub async fn skip(
     let why_unchecked =
         match tokio::time::timeout(Duration::from_millis(limits::RESUME_CHECK_MS), reading).await {
             _ if !published.samples.is_empty() => None,
-            Ok(Ok(())) => Some("the channel's latest events include none of the lane".into()),
+            Ok(Ok(())) => Some("none of the channel's latest events is from this lane".into()),
             Ok(Err(failure)) => Some(failure.message),
-            Err(_) => Some("reading the channel takes too long".into()),
+            Err(_) => Some("reading the channel timed out".into()),
         };
     let comparing = tokio::task::spawn_blocking(move || (published.compare(&mut records), records));
     let (grown, records) = comparing.await.map_err(anyhow::Error::from)?;
@@ -51,13 +51,13 @@ pub async fn skip(
     if let Some(why) = why_unchecked {
         eprintln!(
             "warning: skipping the first {taken} events of the file, without a check that they \
-             are those that the lane has taken ({why}); serve a new file on a new --lane"
+            match the events that the lane accepted ({why}); serve a new file on a new --lane"
         );
     }
     report.skipped = taken - u64::from(grown.is_some());
     if let Some((record, key)) = grown {
         let place = record.place;
-        eprintln!("warning: {place} was published when it was half written; publishing it whole");
+        eprintln!("warning: {place} was incomplete when published; publishing it again in full");
         // Its sequence on the lane is used up, so it goes by another lane.
         let options = PublishOptions {
             admin: flags.admin.clone(),
