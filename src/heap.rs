@@ -1,9 +1,9 @@
-//! glibc's allocator, set up to use memory again instead of asking for new.
+//! Tunes glibc's allocator to reuse memory instead of mapping new pages.
 //!
-//! Each byte of an event passes through buffers of all sizes that live for a moment: frame, entry,
-//! record, sled's copy and sled's segment. A page that is touched for the first time costs several
-//! times what filling it does, and an acknowledgement waits for that. A heap that joins free
-//! neighbours serves them all from the same pages (`docs/BENCHMARKS.md`).
+//! Each event passes through short-lived buffers of all sizes: frame, entry, record, sled's copy
+//! and sled's segment. The first touch of a page costs several times as much as filling it, and
+//! delays the acknowledgement. A heap that coalesces free blocks serves all these buffers from the
+//! same pages (`docs/BENCHMARKS.md`).
 
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::ffi::c_int;
@@ -12,29 +12,29 @@ use std::thread;
 use std::time::Duration;
 
 const HUGE_PAGE_BYTES: usize = 2 << 20;
-/// Blocks of this size are mapped by themselves: sled's page tables, which stay nearly empty, then take
-/// nearly nothing.
+/// Blocks of at least this size get their own mapping, so sled's nearly empty page tables use
+/// almost no memory.
 const MAPPED_BYTES_MIN: c_int = 2_000_000;
-/// So much may lie free at the end of a heap …
+/// Free memory at the top of a heap that glibc keeps instead of returning it.
 const FREE_BYTES_MAX: c_int = 128 << 20;
-/// … and so often all that is free goes back to the system.
+/// Interval at which all free memory is returned to the system.
 const TRIM_EVERY: Duration = Duration::from_secs(10);
 
-/// The system's allocator; large buffers that are to be filled get huge pages.
+/// The system allocator, with huge pages for large blocks that are not zeroed.
 struct Heap;
 
 #[global_allocator]
 static HEAP: Heap = Heap;
 
-// SAFETY: each call goes to the system's allocator as it came. The advice is about whole pages within
-// the new block, and changes no contents.
+// SAFETY: every call is passed to the system allocator unchanged. The advice covers only whole
+// pages within the new block, and does not change their contents.
 unsafe impl GlobalAlloc for Heap {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         let block = unsafe { System.alloc(layout) };
         if layout.size() >= 2 * HUGE_PAGE_BYTES && !block.is_null() {
             let before = block.addr().next_multiple_of(HUGE_PAGE_BYTES) - block.addr();
             let whole = (layout.size() - before) / HUGE_PAGE_BYTES * HUGE_PAGE_BYTES;
-            // A kernel without them refuses, and small pages do.
+            // Fails on a kernel without huge pages, where small pages work as well.
             unsafe { libc::madvise(block.add(before).cast(), whole, libc::MADV_HUGEPAGE) };
         }
         block
@@ -53,8 +53,8 @@ unsafe impl GlobalAlloc for Heap {
     }
 }
 
-/// To be called first in `main`. There are as many heaps as threads work on tasks, unless
-/// `MALLOC_ARENA_MAX` says otherwise: what is free in one is of no use to the others.
+/// Configures the allocator; call it first in `main`. Uses one arena per worker thread unless
+/// `MALLOC_ARENA_MAX` is set, because arenas cannot share free memory.
 pub fn tune() {
     let heaps = thread::available_parallelism().map_or(1, NonZero::get).div_ceil(2);
     // SAFETY: stores numbers that the allocator reads; no other thread runs yet.
@@ -65,7 +65,7 @@ pub fn tune() {
             libc::mallopt(libc::M_ARENA_MAX, heaps as c_int);
         }
     }
-    // Without the thread free memory stays with the process.
+    // If the thread cannot start, the process merely keeps its free memory.
     let _ = thread::Builder::new().name("heap-trim".into()).spawn(|| {
         loop {
             thread::sleep(TRIM_EVERY);

@@ -22,7 +22,9 @@ pub use self::bench::{
 };
 pub use self::bridge::{Bridge, BridgeAdd};
 pub use self::clusters::{ClusterAdd, Clusters};
-pub use self::dead::{Dead, Letters};
+#[doc(hidden)]
+pub use self::dead::DeadLetterSelection as Letters;
+pub use self::dead::{Dead, DeadLetterSelection};
 pub use self::offline::{Backup, Log, LogDump, Recover, Restore, Snapshot, SnapshotDump};
 pub use self::publish::*;
 pub use self::receive::*;

@@ -1,4 +1,4 @@
-//! A way to a cluster that can be cut, for `demo --global` and the cluster tests.
+//! A TCP forwarder whose link can be cut, for `demo --global` and the cluster tests.
 
 use tokio::io::copy_bidirectional;
 use tokio::net::{TcpListener, TcpStream};
@@ -6,74 +6,74 @@ use tokio::task::JoinHandle;
 
 use crate::env::{Watch, WatchSender, watch};
 
-/// Passes connections on to one of several addresses. Ends when dropped.
+/// Forwards each connection to one of several addresses, in turn. Stops when dropped.
 pub struct Forwarder {
     addr: String,
     targets: Vec<String>,
-    /// Where connections go now; nowhere while it is cut.
-    way: WatchSender<Vec<String>>,
+    /// The current targets; empty while the link is cut.
+    route: WatchSender<Vec<String>>,
     task: JoinHandle<()>,
 }
 
 impl Forwarder {
-    /// Listens on a port of the system's choice.
+    /// Listens on a free loopback port.
     pub async fn start(targets: Vec<String>) -> std::io::Result<Forwarder> {
         let listener = TcpListener::bind("127.0.0.1:0").await?;
         let addr = listener.local_addr()?.to_string();
-        let (way, leads) = watch(targets.clone());
-        let task = tokio::spawn(forward(listener, leads));
-        Ok(Forwarder { addr, targets, way, task })
+        let (route, routes) = watch(targets.clone());
+        let task = tokio::spawn(forward(listener, routes));
+        Ok(Forwarder { addr, targets, route, task })
     }
 
-    /// Where it listens.
+    /// The address that it listens on.
     pub fn addr(&self) -> &str {
         &self.addr
     }
 
-    /// Ends all connections, and every new one at once.
+    /// Closes all connections, and closes new ones at once.
     pub fn cut(&self) {
         self.lead_to(Vec::new());
     }
 
-    /// Lets connections through again.
+    /// Forwards to the original targets again.
     pub fn mend(&self) {
         self.lead_to(self.targets.clone());
     }
 
-    /// Ends all connections; new ones go to these addresses.
+    /// Closes all connections, and forwards new ones to these addresses.
     pub fn lead_to(&self, targets: Vec<String>) {
-        self.way.set(targets);
+        self.route.set(targets);
     }
 }
 
 impl Drop for Forwarder {
     fn drop(&mut self) {
-        // The connections end with the writer of the way.
+        // Open connections close when `route` is dropped.
         self.task.abort();
     }
 }
 
-async fn forward(listener: TcpListener, mut way: Watch<Vec<String>>) {
+async fn forward(listener: TcpListener, mut route: Watch<Vec<String>>) {
     let mut turn = 0;
     while let Ok((stream, _)) = listener.accept().await {
-        let targets = way.get();
-        let mut changes = way.clone();
+        let targets = route.get();
+        let mut changes = route.clone();
         turn += 1;
         tokio::spawn(async move {
             tokio::select! { biased;
                 _ = changes.changed() => {}
-                () = pass_on(stream, &targets, turn) => {}
+                () = relay(stream, &targets, turn) => {}
             }
         });
     }
 }
 
-/// Joins the stream to the next target that answers.
-async fn pass_on(mut stream: TcpStream, targets: &[String], turn: usize) {
-    for place in turn..turn + targets.len() {
-        if let Ok(mut there) = TcpStream::connect(&targets[place % targets.len()]).await {
-            // Either end may break off.
-            let _ = copy_bidirectional(&mut stream, &mut there).await;
+/// Relays the stream to the next target that accepts a connection.
+async fn relay(mut stream: TcpStream, targets: &[String], turn: usize) {
+    for index in turn..turn + targets.len() {
+        if let Ok(mut upstream) = TcpStream::connect(&targets[index % targets.len()]).await {
+            // Either side may close the connection.
+            let _ = copy_bidirectional(&mut stream, &mut upstream).await;
             return;
         }
     }

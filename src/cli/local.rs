@@ -1,4 +1,4 @@
-//! A cluster of real processes on this machine: for `demo`, `bench --spawn` and the cluster tests.
+//! A cluster of node processes on this machine, for `demo`, `bench --spawn` and the cluster tests.
 
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
@@ -12,12 +12,12 @@ use tokio::process::{Child, Command};
 
 use crate::node::config;
 
-/// What nodes log is everybody's wish.
+/// The only setting that the nodes inherit from the environment.
 const LOG_FILTER: &str = "AQUEDUCT_LOG";
 /// How long a node may take from its start to its ready line.
 const READY_WITHIN: Duration = Duration::from_secs(30);
 
-/// The line that a node prints on stdout when it serves.
+/// The JSON line that a node prints on stdout once it is serving.
 #[derive(Debug, Clone, Deserialize)]
 pub struct Ready {
     pub node_id: u64,
@@ -33,14 +33,14 @@ pub struct Ready {
 pub struct LocalNode {
     binary: PathBuf,
     pub data_dir: PathBuf,
-    /// What the node said when it was last ready.
+    /// The node's latest ready line.
     pub ready: Ready,
     child: Option<Child>,
-    /// Flags that it is started with.
+    /// Extra flags that the node is started with.
     pub extra: Vec<String>,
 }
 
-/// Nodes on loopback with ports of the system's choice.
+/// Node processes on free loopback ports.
 pub struct LocalCluster {
     pub dir: PathBuf,
     pub nodes: Vec<LocalNode>,
@@ -49,7 +49,7 @@ pub struct LocalCluster {
     remove: bool,
 }
 
-/// Whether nodes may go on when the process that started them is gone.
+/// Whether nodes keep running after the process that started them has exited.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Outlives {
     Yes,
@@ -79,7 +79,7 @@ impl LocalCluster {
         Ok(cluster)
     }
 
-    /// Starts `count` nodes of this very program in a fresh temporary directory.
+    /// Starts `count` nodes of the running executable in a new temporary directory.
     pub async fn of_this_binary(count: usize, outlives: Outlives) -> Result<LocalCluster> {
         let binary = std::env::current_exe().context("find this program's own path")?;
         let dir = std::env::temp_dir().join(format!("aqueduct-{:016x}", fastrand::u64(..)));
@@ -91,7 +91,7 @@ impl LocalCluster {
 
     /// Adds a node: bootstrapped if it is the first, joined to the others otherwise.
     pub async fn grow(&mut self) -> Result<&mut LocalNode> {
-        // A node that is gone has left its directory behind.
+        // Skip directories that removed nodes left behind.
         let mut free =
             (self.nodes.len() + 1..).map(|number| self.dir.join(format!("node{number}")));
         let data_dir = free.find(|dir| !dir.exists()).context("find an unused directory name")?;
@@ -120,7 +120,7 @@ impl LocalCluster {
         self.nodes.iter().map(|n| n.ready.client_addr.clone()).collect()
     }
 
-    /// The node of this id.
+    /// The node with this id.
     pub fn node(&mut self, id: u64) -> Option<&mut LocalNode> {
         self.nodes.iter_mut().find(|n| n.ready.node_id == id)
     }
@@ -148,7 +148,7 @@ impl Drop for LocalCluster {
 }
 
 impl LocalNode {
-    /// Whether its process runs.
+    /// Whether the node's process is running.
     pub fn running(&mut self) -> bool {
         self.child.as_mut().is_some_and(|c| matches!(c.try_wait(), Ok(None)))
     }
@@ -165,7 +165,7 @@ impl LocalNode {
         kill_process(pid, signal).with_context(|| format!("signal process {pid:?}"))
     }
 
-    /// SIGKILL, and waits until the process is gone. Returns when the signal was sent.
+    /// Sends SIGKILL and waits for the process to exit. Returns the time of the signal.
     pub async fn kill(&mut self) -> Result<Instant> {
         let at = Instant::now();
         self.signal(Signal::KILL)?;
@@ -173,7 +173,7 @@ impl LocalNode {
         Ok(at)
     }
 
-    /// SIGTERM, and waits for the end; the exit code if there is one.
+    /// Sends SIGTERM and waits for the process to exit. Returns its exit code, if it has one.
     pub async fn terminate(&mut self) -> Result<Option<i32>> {
         self.signal(Signal::TERM)?;
         self.wait().await
@@ -200,13 +200,13 @@ impl LocalNode {
     }
 }
 
-/// Whether a node says with this line that its disk is full, and will say more.
-fn waits_for_room(line: &str) -> bool {
-    let said: serde_json::Value = serde_json::from_str(line).unwrap_or_default();
-    said["event"] == "disk_full"
+/// Whether this line reports a full disk, in which case the ready line comes later.
+fn is_disk_full_line(line: &str) -> bool {
+    let message: serde_json::Value = serde_json::from_str(line).unwrap_or_default();
+    message["event"] == "disk_full"
 }
 
-/// Starts a node process and waits for its ready line. Its log goes to `node.log` beside its data.
+/// Starts a node process and waits for its ready line. Its log goes to `DATA_DIR.log`.
 async fn launch(
     binary: &Path,
     data_dir: &Path,
@@ -221,7 +221,7 @@ async fn launch(
         .open(&log_path)
         .with_context(|| format!("open {}", log_path.display()))?;
     let mut command = Command::new(binary);
-    // Settings of another node, in whose environment this was called, are not for these.
+    // The environment may hold settings that are meant for another node.
     for foreign in config::variables().iter().filter(|name| *name != LOG_FILTER) {
         command.env_remove(foreign);
     }
@@ -239,15 +239,15 @@ async fn launch(
     let mut child = command.spawn().with_context(|| format!("start {}", binary.display()))?;
     let stdout = child.stdout.take().context("the node's stdout is not piped")?;
     let mut lines = BufReader::new(stdout).lines();
-    let spoken = async {
+    let ready_line = async {
         loop {
             match lines.next_line().await {
-                Ok(Some(line)) if waits_for_room(&line) => {}
+                Ok(Some(line)) if is_disk_full_line(&line) => {}
                 other => return other,
             }
         }
     };
-    match tokio::time::timeout(READY_WITHIN, spoken).await {
+    match tokio::time::timeout(READY_WITHIN, ready_line).await {
         Ok(Ok(Some(line))) => {
             let ready = serde_json::from_str(&line)
                 .with_context(|| format!("parse the node's ready line {line:?}"))?;

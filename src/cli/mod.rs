@@ -1,8 +1,9 @@
-//! People: the command line, its tables and JSON, the demo and the benchmarks.
+//! The `aqueduct` command line: its commands, the demo and the benchmarks.
 //!
-//! Layer 7. Raw words (`args`) become connections (`connect`) and calls of the client library or
-//! the admin client; nothing here has a private door into a node. `local` starts clusters of real
-//! processes, for `demo`, `bench --spawn` and the tests.
+//! This is the top layer. `args` defines the syntax and the help texts, `commands` implements each
+//! command, and `support` has the code they share. Commands reach a running cluster only through
+//! the public client and admin client. `local` starts clusters of real processes for `demo`, `bench
+//! --spawn` and the tests.
 
 pub mod args;
 mod bench;
@@ -28,18 +29,18 @@ use self::commands::{
 use self::support::exit::{Exit, Failure};
 use self::support::interrupt::unless_interrupted;
 
-/// Runs the program with these words (the first is its name) and says how it ended.
-pub fn run(words: impl IntoIterator<Item = OsString>) -> ExitCode {
-    run_words(words.into_iter().collect())
+/// Runs the program with these arguments, of which the first is its name.
+pub fn run(args: impl IntoIterator<Item = OsString>) -> ExitCode {
+    run_args(args.into_iter().collect())
 }
 
-/// Not generic, or each caller would compile all commands again.
-fn run_words(words: Vec<OsString>) -> ExitCode {
-    let wants_json = wants_json(&words);
-    let cli = match Cli::try_parse_from(words) {
+/// Not generic, or each caller of [`run`] would compile all commands again.
+fn run_args(args: Vec<OsString>) -> ExitCode {
+    let wants_json = wants_json(&args);
+    let cli = match Cli::try_parse_from(args) {
         Ok(cli) => cli,
         Err(error) => {
-            // Help and version come this way too, and are no errors.
+            // clap also reports `--help` and `--version` as errors.
             if !error.use_stderr() {
                 let _ = error.print();
                 return Exit::Ok.into();
@@ -59,7 +60,7 @@ fn run_words(words: Vec<OsString>) -> ExitCode {
         }
     };
     let outcome = runtime.block_on(dispatch(&cli.common, &cli.command));
-    // Reads of stdin block a thread that nothing can wake: do not wait for it.
+    // A read of stdin blocks a thread that cannot be woken, so do not wait for it.
     runtime.shutdown_background();
     match outcome {
         Ok(exit) => exit.into(),
@@ -70,9 +71,10 @@ fn run_words(words: Vec<OsString>) -> ExitCode {
     }
 }
 
-/// Half the processors work on tasks: most of what a node does is handing one event from task to
-/// task, which costs more the more threads are woken for it, and log, snapshots and the kernel's
-/// own work want the other half. `TOKIO_WORKER_THREADS` says otherwise.
+/// Builds a runtime with one worker per two CPUs, unless `TOKIO_WORKER_THREADS` is set.
+///
+/// A node mostly hands events from task to task, which costs more the more threads are woken. The
+/// other CPUs are left to the log, snapshots and the kernel.
 fn runtime() -> std::io::Result<Runtime> {
     let mut builder = tokio::runtime::Builder::new_multi_thread();
     if std::env::var_os("TOKIO_WORKER_THREADS").is_none() {
@@ -82,16 +84,16 @@ fn runtime() -> std::io::Result<Runtime> {
     builder.enable_all().build()
 }
 
-/// Whether the words ask for JSON, as far as words that do not parse can tell.
-fn wants_json(words: &[OsString]) -> bool {
-    let words: Vec<_> = words.iter().filter_map(|word| word.to_str()).collect();
-    let json = |word: &str| matches!(word.to_ascii_lowercase().as_str(), "json" | "jsonl");
-    let joined = |word: &str| {
-        let value = word.strip_prefix("--output=").or_else(|| word.strip_prefix("-o"));
+/// Whether the arguments select JSON output. A best guess, for command lines that do not parse.
+fn wants_json(args: &[OsString]) -> bool {
+    let args: Vec<_> = args.iter().filter_map(|arg| arg.to_str()).collect();
+    let json = |arg: &str| matches!(arg.to_ascii_lowercase().as_str(), "json" | "jsonl");
+    let joined = |arg: &str| {
+        let value = arg.strip_prefix("--output=").or_else(|| arg.strip_prefix("-o"));
         value.is_some_and(|value| json(value.trim_start_matches('=')))
     };
-    words.windows(2).any(|pair| matches!(pair[0], "-o" | "--output") && json(pair[1]))
-        || words.iter().any(|word| joined(word))
+    args.windows(2).any(|pair| matches!(pair[0], "-o" | "--output") && json(pair[1]))
+        || args.iter().any(|arg| joined(arg))
 }
 
 /// Runs a command. Each future is boxed: inlined, they would make one huge state machine that is
@@ -168,7 +170,7 @@ mod tests {
             let entries =
                 text.lines().filter(|line| line.starts_with("  -") || line.starts_with("      --"));
             let long = entries
-                .filter_map(|line| line.split_whitespace().find(|word| word.starts_with("--")));
+                .filter_map(|line| line.split_whitespace().find(|arg| arg.starts_with("--")));
             long.map(String::from).collect()
         };
         let global = ["--servers", "--token-file", "--output", "--timeout", "--log"];
@@ -176,6 +178,7 @@ mod tests {
             for args in [[&["help"], path].concat(), [path, &["--help"]].concat()] {
                 let text = help(&args);
                 let (own, rest) = text.split_once("\nGlobal options:\n").expect("the heading");
+                let rest = rest.split("\nExample").next().unwrap();
                 assert_eq!(options(rest), global, "{args:?}");
                 assert!(!options(own).iter().any(|own| global.contains(&own.as_str())), "{args:?}");
             }
@@ -194,7 +197,7 @@ mod tests {
 
     #[test]
     fn json_is_asked_for_in_several_ways() {
-        for (words, wanted) in [
+        for (args, wanted) in [
             (&["sub", "--output", "json"][..], true),
             (&["sub", "--output=jsonl"], true),
             (&["sub", "-o", "jsonl"], true),
@@ -203,15 +206,15 @@ mod tests {
             (&["sub", "-o", "table"], false),
             (&["pub", "json"], false),
         ] {
-            let words: Vec<OsString> = words.iter().map(OsString::from).collect();
-            assert_eq!(wants_json(&words), wanted, "{words:?}");
+            let args: Vec<OsString> = args.iter().map(OsString::from).collect();
+            assert_eq!(wants_json(&args), wanted, "{args:?}");
         }
     }
 
     #[test]
     fn priorities_of_a_bridge_may_be_negative() {
-        let words = "aqueduct bridge add b --to h:1 --export c --priority -5=0,7=-3";
-        let Command::Bridge(args::Bridge::Add(add)) = Cli::parse_from(words.split(' ')).command
+        let args = "aqueduct bridge add b --to h:1 --export c --priority -5=0,7=-3";
+        let Command::Bridge(args::Bridge::Add(add)) = Cli::parse_from(args.split(' ')).command
         else {
             panic!("it is understood otherwise")
         };

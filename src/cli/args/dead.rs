@@ -40,7 +40,7 @@ Examples:
     )]
     Replay {
         #[command(flatten)]
-        letters: Letters,
+        letters: DeadLetterSelection,
         /// Redeliver to all durable consumers of the channel.
         #[arg(long)]
         to_all: bool,
@@ -48,12 +48,12 @@ Examples:
     /// Delete dead letters permanently
     #[command(after_help = "Example:
   aqueduct dead drop orders 17 20..25")]
-    Drop(Letters),
+    Drop(DeadLetterSelection),
 }
 
 /// The dead letters that a command applies to.
 #[derive(Debug, Args)]
-pub struct Letters {
+pub struct DeadLetterSelection {
     /// The original channel, or its dead-letter channel CHANNEL.dead.
     pub channel: Name,
     /// Sequences as shown by `dead ls`: single (17) or inclusive ranges (20..25).

@@ -2,7 +2,7 @@
 
 use clap::{Args, Subcommand};
 
-use crate::cli::support::values::{property_change, property_value, property_words, start};
+use crate::cli::support::values::{property_change, property_text, property_value, start};
 use crate::types::parse::millis;
 use crate::types::{Name, QosChange, Side, Start, TypePattern};
 use crate::wire::admin::Target;
@@ -41,7 +41,7 @@ pub enum Qos {
         #[command(flatten)]
         target: QosTarget,
         /// Property and its value; the value `inherit` unsets the property at this level.
-        #[arg(value_name = "PROPERTY=VALUE", value_delimiter = ',', value_parser = property_words)]
+        #[arg(value_name = "PROPERTY=VALUE", value_delimiter = ',', value_parser = property_text)]
         wish: Vec<(String, String)>,
     },
 }

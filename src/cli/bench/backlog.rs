@@ -1,5 +1,5 @@
-//! A backlog larger than memory: an idle durable consumer, a node that dies with it on its disk,
-//! then draining it, in order, perhaps but for some events, and the disk afterwards.
+//! `bench backlog`: builds a backlog larger than memory for an idle durable consumer, kills and
+//! restarts the leader, drains the backlog in order, and waits for disk space to be reclaimed.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -10,22 +10,22 @@ use std::time::{Duration, Instant};
 use super::consume::fill;
 use super::details::{Backlog, RECLAIMED_BYTES};
 use super::figures::Figures;
-use super::harness::{BenchCluster, event, progress, whole};
+use super::harness::{BenchCluster, event, progress, wait_until_healthy};
 use crate::cli::args::{BenchBacklog, BenchTarget, Common};
 use crate::cli::support::exit::Failure;
 use crate::client::{SubscribeOptions, Subscriber};
 use crate::storage::BALLAST;
 use crate::types::{Name, Property, Qos, Start, limits};
 
-/// Nodes if nothing is said.
+/// The default number of nodes.
 const NODES: u64 = 3;
-/// Publishing is timed in so many parts, to see whether it slows down.
+/// Number of parts that publishing is timed in, to reveal a slowdown.
 const PARTS: u64 = 10;
-/// A consumer that gets nothing for so long will get nothing more.
+/// Time without a delivery after which draining is abandoned.
 const STALLED: Duration = Duration::from_secs(30);
-/// … and has so long to get there.
+/// How long to wait for disk space to be reclaimed.
 const RECLAIMED_WITHIN: Duration = Duration::from_secs(120);
-/// The lease of what the consumer holds on to, in milliseconds: longer than the run.
+/// Lease of the events left unsettled, in milliseconds; longer than any run.
 const HELD_MS: i64 = 86_400_000;
 
 /// Builds up a backlog and drains it, on a cluster of its own.
@@ -38,11 +38,11 @@ pub async fn run(common: &Common, flags: &BenchBacklog) -> Result<Figures, Failu
     let nodes = flags.target.spawn.unwrap_or(NODES);
     let target = BenchTarget { spawn: Some(nodes), ..flags.target.clone() };
     let options = consumer(flags)?;
-    let mut bed = BenchCluster::new(common, &target).await?;
-    let client = bed.client().await?;
+    let mut bench = BenchCluster::new(common, &target).await?;
+    let client = bench.client().await?;
     drop(client.puller(target.channel.clone(), options.clone()).await?);
 
-    let meter = bed.meter();
+    let meter = bench.meter();
     let mut backlog = Backlog::default();
     let (started, bar) = (Instant::now(), progress(Some(flags.count)));
     for part in 0..PARTS {
@@ -54,15 +54,15 @@ pub async fn run(common: &Common, flags: &BenchBacklog) -> Result<Figures, Failu
     }
     bar.finish_and_clear();
     let elapsed = started.elapsed();
-    backlog.disk_full_bytes = disk_used(&bed)?;
+    backlog.disk_full_bytes = disk_used(&bench)?;
     let mut used = meter.map(|meter| meter.stop());
 
-    restart_leader(&mut bed, nodes as usize, &mut backlog).await?;
+    restart_leader(&mut bench, nodes as usize, &mut backlog).await?;
 
-    let meter = bed.meter();
-    let mut subscriber = bed.client().await?.subscribe(target.channel.clone(), options).await?;
+    let meter = bench.meter();
+    let mut subscriber = bench.client().await?.subscribe(target.channel.clone(), options).await?;
     let errors = drain(&mut subscriber, flags, &mut backlog).await?;
-    reclaim(&bed, &mut backlog).await?;
+    reclaim(&bench, &mut backlog).await?;
     for (node, peak) in meter.map(|meter| meter.stop().rss_peak_bytes).unwrap_or_default() {
         let known = used.as_mut().and_then(|used| used.rss_peak_bytes.get_mut(&node));
         known.into_iter().for_each(|known| *known = peak.max(*known));
@@ -73,7 +73,7 @@ pub async fn run(common: &Common, flags: &BenchBacklog) -> Result<Figures, Failu
     Ok(figures)
 }
 
-/// What it leaves over stays in flight, and there has to be room for the others beside it.
+/// The consumer's options. Unsettled events stay in flight, so the credit must exceed them.
 fn consumer(flags: &BenchBacklog) -> Result<SubscribeOptions, Failure> {
     let (credit_events, credit_bytes) = (limits::CREDIT_EVENTS_MAX, limits::CREDIT_BYTES_MAX);
     let mut qos = Qos::default();
@@ -92,26 +92,26 @@ fn consumer(flags: &BenchBacklog) -> Result<SubscribeOptions, Failure> {
     Ok(SubscribeOptions { from: Start::New, credit_events, credit_bytes, qos, ..durable })
 }
 
-/// SIGKILL and start; how long until it served, and until the cluster was whole.
+/// Kills and restarts the leader, and records when it was ready and when all nodes were healthy.
 async fn restart_leader(
-    bed: &mut BenchCluster,
+    bench: &mut BenchCluster,
     nodes: usize,
     backlog: &mut Backlog,
 ) -> Result<(), Failure> {
-    let leader = whole(bed, nodes).await?;
-    let Some(node) = bed.cluster.as_mut().and_then(|cluster| cluster.node(leader)) else {
+    let leader = wait_until_healthy(bench, nodes).await?;
+    let Some(node) = bench.cluster.as_mut().and_then(|cluster| cluster.node(leader)) else {
         return Err(anyhow::anyhow!("node {leader} leads, but was not started here").into());
     };
     node.kill().await?;
     let started = Instant::now();
     node.restart().await?;
     backlog.ready_ms = started.elapsed().as_millis() as u64;
-    whole(bed, nodes).await?;
+    wait_until_healthy(bench, nodes).await?;
     backlog.caught_up_ms = started.elapsed().as_millis() as u64;
     Ok(())
 }
 
-/// Consumes everything; how many events were missing or out of order.
+/// Consumes the backlog. Returns the number of events that were missing or out of order.
 async fn drain(
     subscriber: &mut Subscriber,
     flags: &BenchBacklog,
@@ -147,11 +147,11 @@ async fn drain(
     Ok(count - got + disorder)
 }
 
-/// Waits until the disks are free again.
-async fn reclaim(bed: &BenchCluster, backlog: &mut Backlog) -> Result<(), Failure> {
+/// Waits until disk space is reclaimed, or for [`RECLAIMED_WITHIN`].
+async fn reclaim(bench: &BenchCluster, backlog: &mut Backlog) -> Result<(), Failure> {
     let started = Instant::now();
     loop {
-        backlog.disk_left_bytes = disk_used(bed)?;
+        backlog.disk_left_bytes = disk_used(bench)?;
         if backlog.disk_left_bytes.values().all(|used| *used < RECLAIMED_BYTES) {
             backlog.reclaim_s = Some(started.elapsed().as_secs_f64());
             return Ok(());
@@ -163,13 +163,13 @@ async fn reclaim(bed: &BenchCluster, backlog: &mut Backlog) -> Result<(), Failur
     }
 }
 
-fn disk_used(bed: &BenchCluster) -> Result<BTreeMap<u64, u64>, Failure> {
-    let nodes = bed.cluster.iter().flat_map(|cluster| &cluster.nodes);
+fn disk_used(bench: &BenchCluster) -> Result<BTreeMap<u64, u64>, Failure> {
+    let nodes = bench.cluster.iter().flat_map(|cluster| &cluster.nodes);
     let used = |dir: &Path| used_below(dir).map_err(anyhow::Error::from);
     nodes.map(|node| Ok((node.ready.node_id, used(&node.data_dir)?))).collect()
 }
 
-/// Bytes that a directory takes on the disk, but for the ballast.
+/// Disk usage of a directory in bytes, without the ballast.
 fn used_below(dir: &Path) -> io::Result<u64> {
     let mut total = 0;
     for entry in std::fs::read_dir(dir)? {
@@ -177,7 +177,7 @@ fn used_below(dir: &Path) -> io::Result<u64> {
         if entry.file_name() == BALLAST {
             continue;
         }
-        // Nodes remove files while we look.
+        // Nodes may delete files during the scan.
         let Ok(metadata) = entry.metadata() else { continue };
         total += metadata.blocks() * 512;
         if metadata.is_dir() {

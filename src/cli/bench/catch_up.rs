@@ -1,5 +1,5 @@
-//! A node that was away longer than the log reaches gets a snapshot, while events are published at
-//! a steady rate: how long it takes, what is sent, and what it does to the publishers.
+//! `bench catch-up`: a follower that was down until the log was purged receives a snapshot under
+//! steady load. Measures the time, the bytes sent, and the effect on publish latency.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -10,8 +10,8 @@ use parking_lot::Mutex;
 
 use super::consume::fill;
 use super::details::CatchUp;
-use super::figures::{Figures, histogram, note};
-use super::harness::{BenchCluster, event, progress, whole};
+use super::figures::{Figures, histogram, record};
+use super::harness::{BenchCluster, event, progress, wait_until_healthy};
 use super::publish::open;
 use crate::cli::args::{BenchCatchUp, BenchTarget, Common};
 use crate::cli::support::connect;
@@ -20,17 +20,17 @@ use crate::client::{AdminClient, PublishOutcome, Publisher, SubscribeOptions};
 use crate::types::{EventBytes, Name, Start, limits};
 use crate::wire::admin::{ClusterStatus, NodeReport};
 
-/// Nodes if nothing is said.
+/// The default number of nodes.
 const NODES: u64 = 3;
 /// How long the node may take to catch up.
 const CAUGHT_UP_WITHIN: Duration = Duration::from_secs(600);
-/// It has caught up when it is no more entries behind than this.
+/// The follower has caught up when it is at most this many entries behind.
 const BEHIND_MAX: u64 = 100;
-const LOOK_EVERY: Duration = Duration::from_millis(50);
-/// The cluster is at rest when it has built no snapshot for so long, or …
-const SETTLED_FOR: Duration = Duration::from_secs(6);
-/// … counts as such after this.
-const SETTLED_WITHIN: Duration = Duration::from_secs(30);
+const POLL_EVERY: Duration = Duration::from_millis(50);
+/// The cluster is quiet when it has built no snapshot for this long.
+const QUIET_FOR: Duration = Duration::from_secs(6);
+/// The longest wait for the cluster to become quiet.
+const QUIET_WITHIN: Duration = Duration::from_secs(30);
 
 /// Measures a catch-up on a cluster of its own.
 pub async fn run(common: &Common, flags: &BenchCatchUp) -> Result<Figures, Failure> {
@@ -44,28 +44,28 @@ pub async fn run(common: &Common, flags: &BenchCatchUp) -> Result<Figures, Failu
         return Err(Failure::usage("catch-up needs --spawn 3 or more, to lose one node"));
     }
     let target = BenchTarget { spawn: Some(nodes), ..flags.target.clone() };
-    let mut bed = BenchCluster::new(common, &target).await?;
-    let client = bed.client().await?;
+    let mut bench = BenchCluster::new(common, &target).await?;
+    let client = bench.client().await?;
     let idle = Name::new("idle").map_err(|e| Failure::usage(e.to_string()))?;
     let options = SubscribeOptions { from: Start::New, ..SubscribeOptions::durable(idle) };
     drop(client.puller(target.channel.clone(), options).await?);
 
-    let leader = whole(&bed, nodes as usize).await?;
-    let away = take_away(&mut bed, leader).await?;
+    let leader = wait_until_healthy(&bench, nodes as usize).await?;
+    let follower = kill_follower(&mut bench, leader).await?;
     let bar = progress(None);
     fill(&client, &target, flags.pending).await?;
-    settled(&bed, leader).await?;
+    wait_for_snapshots(&bench, leader).await?;
     let lane = open(&client, &target.channel, limits::LANE_IN_FLIGHT_MAX).await?;
-    let steady = Steady::start(lane, flags.rate.max(1), event(target.size)?);
+    let steady = SteadyLoad::start(lane, flags.rate.max(1), event(target.size)?);
     let part = Duration::from_secs_f64(flags.seconds.clamp(0.1, 3600.0));
     let before = steady.over(part).await;
 
     let began = Instant::now();
-    let meter = bed.meter();
-    bring_back(&mut bed, away).await?;
+    let meter = bench.meter();
+    restart(&mut bench, follower).await?;
     let mut catch_up =
         CatchUp { pending: flags.pending, publish_rate: flags.rate, ..CatchUp::default() };
-    until_caught_up(&bed, away, began, &mut catch_up).await?;
+    until_caught_up(&bench, follower, began, &mut catch_up).await?;
     let during = steady.take();
     let elapsed = began.elapsed();
     let used = meter.map(|meter| meter.stop());
@@ -82,44 +82,47 @@ pub async fn run(common: &Common, flags: &BenchCatchUp) -> Result<Figures, Failu
     Ok(figures)
 }
 
-/// Waits until no more snapshots come of what was published.
-async fn settled(bed: &BenchCluster, leader: u64) -> Result<(), Failure> {
-    let admin = connect::admin(&bed.common)?;
+/// Waits until the leader has stopped taking snapshots.
+async fn wait_for_snapshots(bench: &BenchCluster, leader: u64) -> Result<(), Failure> {
+    let admin = connect::admin(&bench.common)?;
     let (began, mut last, mut since) = (Instant::now(), None, Instant::now());
-    while since.elapsed() < SETTLED_FOR && began.elapsed() < SETTLED_WITHIN {
-        let seen = look(&admin, leader).await.map(|(node, _)| node.snapshot_index);
+    while since.elapsed() < QUIET_FOR && began.elapsed() < QUIET_WITHIN {
+        let seen = node_and_leader(&admin, leader).await.map(|(node, _)| node.snapshot_index);
         if seen != last {
             (last, since) = (seen, Instant::now());
         }
-        tokio::time::sleep(LOOK_EVERY).await;
+        tokio::time::sleep(POLL_EVERY).await;
     }
     Ok(())
 }
 
-/// SIGKILL for a node that does not lead; which.
-async fn take_away(bed: &mut BenchCluster, leader: u64) -> Result<u64, Failure> {
-    let nodes = bed.cluster.iter_mut().flat_map(|cluster| &mut cluster.nodes);
+/// Kills a follower and returns its id.
+async fn kill_follower(bench: &mut BenchCluster, leader: u64) -> Result<u64, Failure> {
+    let nodes = bench.cluster.iter_mut().flat_map(|cluster| &mut cluster.nodes);
     let follower = nodes.into_iter().find(|node| node.ready.node_id != leader);
     let Some(node) = follower else { return Err(anyhow::anyhow!("there is no follower").into()) };
     node.kill().await?;
     Ok(node.ready.node_id)
 }
 
-async fn bring_back(bed: &mut BenchCluster, away: u64) -> Result<(), Failure> {
-    let node = bed.cluster.as_mut().and_then(|cluster| cluster.node(away));
-    Ok(node.ok_or_else(|| anyhow::anyhow!("node {away} was not started here"))?.restart().await?)
+async fn restart(bench: &mut BenchCluster, follower: u64) -> Result<(), Failure> {
+    let node = bench.cluster.as_mut().and_then(|cluster| cluster.node(follower));
+    Ok(node
+        .ok_or_else(|| anyhow::anyhow!("node {follower} was not started here"))?
+        .restart()
+        .await?)
 }
 
-/// Looks at the cluster until the node has received a snapshot and what came since.
+/// Polls until the follower has installed a snapshot and applied the entries after it.
 async fn until_caught_up(
-    bed: &BenchCluster,
-    away: u64,
+    bench: &BenchCluster,
+    follower: u64,
     began: Instant,
     catch_up: &mut CatchUp,
 ) -> Result<(), Failure> {
-    let admin = connect::admin(&bed.common)?;
+    let admin = connect::admin(&bench.common)?;
     while began.elapsed() < CAUGHT_UP_WITHIN {
-        if let Some((node, leader)) = look(&admin, away).await
+        if let Some((node, leader)) = node_and_leader(&admin, follower).await
             && node.snapshots.received > 0
         {
             let now = began.elapsed().as_secs_f64();
@@ -133,92 +136,88 @@ async fn until_caught_up(
                 return Ok(());
             }
         }
-        tokio::time::sleep(LOOK_EVERY).await;
+        tokio::time::sleep(POLL_EVERY).await;
     }
     let what = match catch_up.snapshots {
         0 => "needed no snapshot, or got none: use more --pending",
         _ => "did not catch up",
     };
-    Err(anyhow::anyhow!("node {away} {what} ({CAUGHT_UP_WITHIN:?})").into())
+    Err(anyhow::anyhow!("node {follower} {what} ({CAUGHT_UP_WITHIN:?})").into())
 }
 
-/// The node and the leader, as they are now.
-async fn look(admin: &AdminClient, away: u64) -> Option<(NodeReport, NodeReport)> {
+/// The current reports of a node and of the leader.
+async fn node_and_leader(admin: &AdminClient, follower: u64) -> Option<(NodeReport, NodeReport)> {
     let ClusterStatus { leader, nodes, .. } = admin.status(false).await.ok()?.value;
     let find = |id: u64| nodes.iter().find(|node| node.id.0 == id).cloned();
-    Some((find(away)?, find(leader?.0)?))
+    Some((find(follower)?, find(leader?.0)?))
 }
 
 /// Publishes at a steady rate, and times the answers.
-struct Steady {
-    seen: Arc<Mutex<Seen>>,
+struct SteadyLoad {
+    seen: Arc<Mutex<Samples>>,
     task: tokio::task::JoinHandle<()>,
 }
 
-struct Seen {
-    /// When events were sent that have no answer yet.
+struct Samples {
+    /// Due times of the unanswered events.
     sent: VecDeque<Instant>,
     latencies: Histogram<u64>,
     errors: u64,
 }
 
-impl Steady {
-    fn start(lane: Publisher, rate: u64, event: EventBytes) -> Steady {
-        let seen = Seen { sent: VecDeque::new(), latencies: histogram(), errors: 0 };
+impl SteadyLoad {
+    fn start(lane: Publisher, rate: u64, event: EventBytes) -> SteadyLoad {
+        let seen = Samples { sent: VecDeque::new(), latencies: histogram(), errors: 0 };
         let seen = Arc::new(Mutex::new(seen));
         let supplied = seen.clone();
         let task = tokio::spawn(async move {
             tokio::join!(supply(&lane, rate, event, &supplied), answers(&lane, &supplied));
         });
-        Steady { seen, task }
+        SteadyLoad { seen, task }
     }
 
-    /// What is seen in the time to come.
+    /// Collects latencies for the given time.
     async fn over(&self, time: Duration) -> Histogram<u64> {
         self.take();
         tokio::time::sleep(time).await;
         self.take()
     }
 
-    /// What was seen since it was last asked.
+    /// Takes the latencies collected since the last call.
     fn take(&self) -> Histogram<u64> {
-        std::mem::replace(&mut lock(&self.seen).latencies, histogram())
+        std::mem::replace(&mut self.seen.lock().latencies, histogram())
     }
 
-    /// Ends it; how many events were refused or not answered.
+    /// Stops publishing. Returns the number of events that failed.
     fn stop(self) -> u64 {
         self.task.abort();
-        lock(&self.seen).errors
+        self.seen.lock().errors
     }
 }
 
-fn lock(seen: &Mutex<Seen>) -> parking_lot::MutexGuard<'_, Seen> {
-    seen.lock()
-}
-
-/// Publishes without end. An event that had to wait for its turn counts from when it was due.
-async fn supply(lane: &Publisher, rate: u64, event: EventBytes, seen: &Mutex<Seen>) {
+/// Publishes until aborted. Latency counts from when an event was due, even if it was sent late.
+async fn supply(lane: &Publisher, rate: u64, event: EventBytes, seen: &Mutex<Samples>) {
     let base = Instant::now();
     for n in 0u64.. {
         let due = base + Duration::from_nanos(n.saturating_mul(1_000_000_000 / rate));
         tokio::time::sleep_until(due.into()).await;
-        lock(seen).sent.push_back(due);
+        seen.lock().sent.push_back(due);
         if lane.publish_many([event.clone()]).await.is_err() {
-            lock(seen).errors += 1;
+            seen.lock().errors += 1;
             return;
         }
     }
 }
 
-async fn answers(lane: &Publisher, seen: &Mutex<Seen>) {
+async fn answers(lane: &Publisher, seen: &Mutex<Samples>) {
     while let Some(ranges) = lane.acks().await {
-        let mut seen = lock(seen);
+        let mut seen = seen.lock();
         for range in ranges {
             let accepted = matches!(range.fate, PublishOutcome::Accepted { .. });
             for _ in 0..range.count {
                 let Some(due) = seen.sent.pop_front() else { return };
                 match accepted {
-                    true => note(&mut seen.latencies, due.elapsed(), 1),
+                    true => record(&mut seen.latencies, due.elapsed(), 1),
                     false => seen.errors += 1,
                 }
             }

@@ -1,5 +1,5 @@
-//! Consume throughput, of a backlog or of what is being published: an event counts when its ack is
-//! confirmed.
+//! `bench consume`: throughput of consuming a backlog or live events. An event counts once its ack
+//! is confirmed.
 
 use std::time::{Duration, Instant};
 
@@ -14,15 +14,15 @@ use crate::cli::support::{connect, values};
 use crate::client::{Client, Settler, SubscribeOptions, Subscriber};
 use crate::types::{Level, Name, Property, Rejection, Start, limits};
 
-/// A puller that finds nothing for so long has drained its share.
+/// How long one fetch waits for events.
 const PULL_WAIT: Duration = Duration::from_millis(500);
 
 /// Measures consuming.
 pub async fn run(common: &Common, flags: &BenchConsume) -> Result<Figures, Failure> {
-    let bed = BenchCluster::new(common, &flags.target).await?;
+    let bench = BenchCluster::new(common, &flags.target).await?;
     let in_flight = flags.inflight.map(|most| u64::from(most.clamp(1, limits::CREDIT_EVENTS_MAX)));
-    let wishes = values::with_flags(&flags.order.qos, [(Property::MaxInFlight, in_flight)]);
-    let patience = match flags.seconds {
+    let changes = values::with_flags(&flags.order.qos, [(Property::MaxInFlight, in_flight)]);
+    let time_limit = match flags.seconds {
         Some(value) => connect::seconds("--seconds", value)?,
         None => Duration::MAX,
     };
@@ -30,9 +30,9 @@ pub async fn run(common: &Common, flags: &BenchConsume) -> Result<Figures, Failu
         from: Start::New,
         credit_events: limits::CREDIT_EVENTS_MAX,
         credit_bytes: limits::CREDIT_BYTES_MAX,
-        ..consumer(values::qos(Level::Proxy, &wishes)?)?
+        ..consumer(values::qos(Level::Proxy, &changes)?)?
     };
-    let client = bed.client().await?;
+    let client = bench.client().await?;
     // Created before the events, so that it is offered each of them.
     drop(client.puller(flags.target.channel.clone(), options.clone()).await?);
     let fill = || fill_with(&client, &flags.target, flags.count, &flags.order);
@@ -41,11 +41,11 @@ pub async fn run(common: &Common, flags: &BenchConsume) -> Result<Figures, Failu
     }
 
     let bar = progress(Some(flags.count));
-    let meter = bed.meter();
+    let meter = bench.meter();
     let started = Instant::now();
     let mut tasks = Vec::new();
     for _ in 0..flags.connections.max(1) {
-        let (client, channel) = (bed.client().await?, flags.target.channel.clone());
+        let (client, channel) = (bench.client().await?, flags.target.channel.clone());
         let (options, bar) = (options.clone(), bar.clone());
         let (mode, batch) = (flags.mode, flags.batch);
         tasks.push(tokio::spawn(async move {
@@ -58,7 +58,7 @@ pub async fn run(common: &Common, flags: &BenchConsume) -> Result<Figures, Failu
     let filled = async { if flags.live { fill().await } else { Ok(()) } };
     let consumed = async { Ok(until_confirmed(&bar, flags.count, &tasks).await) };
     let drained = async { tokio::try_join!(filled, consumed).map(|((), confirmed)| confirmed) };
-    let drained = tokio::time::timeout(patience, drained).await;
+    let drained = tokio::time::timeout(time_limit, drained).await;
     let in_time = drained.is_ok();
     let confirmed = drained.unwrap_or_else(|_| Ok(bar.position().min(flags.count)))?;
     let elapsed = started.elapsed();
@@ -74,7 +74,7 @@ pub async fn fill(client: &Client, target: &BenchTarget, count: u64) -> Result<(
     fill_with(client, target, count, &BenchOrder::default()).await
 }
 
-/// The same, of different priorities and deadlines.
+/// Like [`fill`], with mixed priorities and timeouts.
 pub async fn fill_with(
     client: &Client,
     target: &BenchTarget,
@@ -96,7 +96,7 @@ pub async fn fill_with(
     Ok(())
 }
 
-/// Waits until `count` acks are confirmed, or all consumers have ended, or nothing happens.
+/// Waits until `count` acks are confirmed, all consumers have ended, or progress stalls.
 pub async fn until_confirmed<T>(
     bar: &ProgressBar,
     count: u64,
@@ -128,7 +128,7 @@ fn count_confirmed(settler: Settler, bar: ProgressBar) {
     });
 }
 
-/// Acks whatever comes; the bar counts what is confirmed.
+/// Acknowledges every event; the bar counts the confirmations.
 pub async fn push(mut subscriber: Subscriber, bar: ProgressBar) -> Result<(), Rejection> {
     count_confirmed(subscriber.settler(), bar);
     loop {

@@ -6,10 +6,10 @@ use serde::Serialize;
 
 use crate::cli::support::output;
 
-/// The disk counts as free again when each node uses less than this …
+/// Disk space counts as reclaimed when every node uses less than this.
 pub const RECLAIMED_BYTES: u64 = 200_000_000;
 
-/// What is reported beside the common figures.
+/// The figures of `bench backlog`.
 #[derive(Debug, Default, Serialize)]
 pub struct Backlog {
     /// Events per second published while each tenth of the backlog was built.
@@ -21,7 +21,7 @@ pub struct Backlog {
     pub drain_rate: f64,
     /// Events that the consumer has not settled, on purpose.
     pub left_over: u64,
-    /// Used by the data directories, by node: with the whole backlog, and in the end.
+    /// Size of each node's data directory, with the full backlog and at the end.
     pub disk_full_bytes: BTreeMap<u64, u64>,
     pub disk_left_bytes: BTreeMap<u64, u64>,
     /// From the last settlement until every node used less than 200 MB; absent if it never did.
@@ -29,7 +29,7 @@ pub struct Backlog {
 }
 
 impl Backlog {
-    /// For people.
+    /// The figures as lines of text.
     pub fn lines(&self) -> Vec<String> {
         let rates: Vec<_> = self.publish_rates.iter().map(|r| output::count(*r as u64)).collect();
         let sizes = |sizes: &BTreeMap<u64, u64>| {
@@ -60,10 +60,10 @@ impl Backlog {
     }
 }
 
-/// What is reported beside the common figures, whose latencies are those during the catch-up.
+/// The figures of `bench catch-up`. The common latencies are those during the catch-up.
 #[derive(Debug, Default, Serialize)]
 pub struct CatchUp {
-    /// Events pending, most of which the node that comes back does not have.
+    /// Pending events, most of which the returning node lacks.
     pub pending: u64,
     /// Events per second published meanwhile.
     pub publish_rate: u64,
@@ -82,7 +82,7 @@ pub struct CatchUp {
 }
 
 impl CatchUp {
-    /// For people.
+    /// The figures as lines of text.
     pub fn lines(&self) -> Vec<String> {
         vec![
             format!(
@@ -106,17 +106,17 @@ impl CatchUp {
     }
 }
 
-/// What is reported beside the common figures.
+/// The figures of `bench channels`.
 #[derive(Debug, Default, Serialize)]
 pub struct Idle {
-    /// Resident memory that a channel added, in bytes, on the node where it was most.
+    /// Resident bytes per channel, on the node that grew most.
     pub channel_bytes: u64,
     /// Processor time of the busiest node while nothing happened, in percent of one processor.
     pub idle_cpu_pct: f64,
 }
 
 impl Idle {
-    /// For people.
+    /// The figures as lines of text.
     pub fn lines(&self) -> Vec<String> {
         vec![
             format!("memory    {} for each channel and node", output::bytes(self.channel_bytes)),

@@ -1,14 +1,14 @@
-//! Failover: the leader is lost, until a publish sent after it is acknowledged, and a consumer that
-//! waits gets its next event.
+//! `bench failover`: time from losing the leader until a publish sent afterwards is acknowledged,
+//! and until waiting consumers get their next event.
 
 use std::time::{Duration, Instant};
 
 use rustix::process::Signal;
 
-use super::figures::{Figures, histogram, note};
-use super::harness::{BenchCluster, event, progress, whole};
+use super::figures::{Figures, histogram, record};
+use super::harness::{BenchCluster, event, progress, wait_until_healthy};
 use super::publish::Load;
-use super::waiting::Waiting;
+use super::waiting::WaitingConsumers;
 use crate::cli::args::{BenchFailover, BenchTarget, Common, LossBy};
 use crate::cli::local::LocalNode;
 use crate::cli::support::connect;
@@ -16,10 +16,10 @@ use crate::cli::support::exit::Failure;
 use crate::client::{LaneChoice, Publisher};
 use crate::types::EventBytes;
 
-/// Nodes if nothing is said.
+/// The default number of nodes.
 const NODES: u64 = 3;
 
-/// Measures failover on a cluster of its own: a stranger's leader is not ours to kill.
+/// Measures failover, always on a spawned cluster, since it kills leaders.
 pub async fn run(common: &Common, flags: &BenchFailover) -> Result<Figures, Failure> {
     if flags.target.spawn.is_none() && !common.servers.is_empty() {
         return Err(Failure::usage(
@@ -31,41 +31,41 @@ pub async fn run(common: &Common, flags: &BenchFailover) -> Result<Figures, Fail
         return Err(Failure::usage("failover needs --spawn 3 or more, to lose one node"));
     }
     let target = BenchTarget { spawn: Some(nodes), ..flags.target.clone() };
-    let mut bed = BenchCluster::new(common, &target).await?;
-    let client = bed.client().await?;
-    let mut waiting = Waiting::start(&bed, &target, flags).await?;
+    let mut bench = BenchCluster::new(common, &target).await?;
+    let client = bench.client().await?;
+    let mut waiting = WaitingConsumers::start(&bench, &target, flags).await?;
     let lane = client.publisher(target.channel.clone(), LaneChoice::Fresh).await?;
     let event = event(target.size)?;
     let (mut failovers, mut deliveries) = (Vec::new(), Vec::new());
     let (mut latencies, mut events) = (histogram(), 0);
-    let load = Load::start(&bed, &target, (flags.inflight, flags.connections)).await?;
-    let mut meter = bed.meter();
+    let load = Load::start(&bench, &target, (flags.inflight, flags.connections)).await?;
+    let mut meter = bench.meter();
     let started = Instant::now();
     let bar = progress(Some(flags.runs));
     for _ in 0..flags.runs {
-        let leader = whole(&bed, nodes as usize).await?;
+        let leader = wait_until_healthy(&bench, nodes as usize).await?;
         events += warm_up(&lane, &event).await?;
         if let Some(waiting) = &mut waiting {
             waiting.take_each().await?;
         }
-        // What a node used is known as long as it lives.
-        meter.iter_mut().for_each(|meter| meter.lap(bed.processes()));
+        // A process's usage can only be read while it exists.
+        meter.iter_mut().for_each(|meter| meter.lap(bench.processes()));
         let (gone, took) = match flags.by {
-            LossBy::Transfer => hand_over(&bed, &lane, &event).await?,
+            LossBy::Transfer => transfer(&bench, &lane, &event).await?,
             by => {
-                let gone = lose(&mut bed, leader, by).await?;
+                let gone = disable_leader(&mut bench, leader, by).await?;
                 publish(&lane, &event).await?;
                 (gone, gone.elapsed())
             }
         };
         failovers.push(took.as_millis() as u64);
-        note(&mut latencies, took, 1);
+        record(&mut latencies, took, 1);
         if let Some(waiting) = &mut waiting {
             waiting.next_each().await?;
             deliveries.push(gone.elapsed().as_millis() as u64);
         }
-        bring_back(&mut bed, leader, flags.by).await?;
-        meter.iter_mut().for_each(|meter| meter.lap(bed.processes()));
+        restore_node(&mut bench, leader, flags.by).await?;
+        meter.iter_mut().for_each(|meter| meter.lap(bench.processes()));
         bar.inc(1);
         events += 1;
     }
@@ -80,9 +80,13 @@ pub async fn run(common: &Common, flags: &BenchFailover) -> Result<Figures, Fail
     Ok(figures)
 }
 
-/// Takes a node's life, or its attention. Returns since when.
-async fn lose(bed: &mut BenchCluster, leader: u64, by: LossBy) -> Result<Instant, Failure> {
-    let node = node(bed, leader)?;
+/// Kills or freezes the leader. Returns the time of the signal.
+async fn disable_leader(
+    bench: &mut BenchCluster,
+    leader: u64,
+    by: LossBy,
+) -> Result<Instant, Failure> {
+    let node = node(bench, leader)?;
     if by == LossBy::Pause {
         node.signal(Signal::STOP)?;
         return Ok(Instant::now());
@@ -90,14 +94,14 @@ async fn lose(bed: &mut BenchCluster, leader: u64, by: LossBy) -> Result<Instant
     Ok(node.kill().await?)
 }
 
-/// Has the leader hand over while events go on being published. Returns when that was asked, and
-/// the longest wait for an answer to one of them.
-async fn hand_over(
-    bed: &BenchCluster,
+/// Transfers leadership while publishing. Returns the time of the request and the longest wait for
+/// an acknowledgement.
+async fn transfer(
+    bench: &BenchCluster,
     lane: &Publisher,
     event: &EventBytes,
 ) -> Result<(Instant, Duration), Failure> {
-    let admin = connect::admin(&bed.common)?;
+    let admin = connect::admin(&bench.common)?;
     let (asked, mut longest) = (Instant::now(), Duration::ZERO);
     let mut moved = std::pin::pin!(admin.transfer(None));
     let mut over = false;
@@ -125,18 +129,18 @@ async fn publish(lane: &Publisher, event: &EventBytes) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Has the node take part again.
-async fn bring_back(bed: &mut BenchCluster, node: u64, by: LossBy) -> Result<(), Failure> {
+/// Restarts or continues the former leader.
+async fn restore_node(bench: &mut BenchCluster, node: u64, by: LossBy) -> Result<(), Failure> {
     match by {
-        LossBy::Kill => self::node(bed, node)?.restart().await?,
-        LossBy::Pause => self::node(bed, node)?.signal(Signal::CONT)?,
+        LossBy::Kill => self::node(bench, node)?.restart().await?,
+        LossBy::Pause => self::node(bench, node)?.signal(Signal::CONT)?,
         LossBy::Transfer => {}
     }
     Ok(())
 }
 
-fn node(bed: &mut BenchCluster, id: u64) -> Result<&mut LocalNode, Failure> {
-    let node = bed.cluster.as_mut().and_then(|cluster| cluster.node(id));
+fn node(bench: &mut BenchCluster, id: u64) -> Result<&mut LocalNode, Failure> {
+    let node = bench.cluster.as_mut().and_then(|cluster| cluster.node(id));
     Ok(node.ok_or_else(|| anyhow::anyhow!("node {id} leads, but was not started here"))?)
 }
 

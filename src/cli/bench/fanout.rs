@@ -1,4 +1,4 @@
-//! Fan-out: one channel, many durable consumers, each of which gets and settles every event.
+//! `bench fanout`: many durable consumers of one channel each receive and settle every event.
 
 use std::time::Instant;
 
@@ -11,11 +11,11 @@ use crate::types::Qos;
 
 /// Measures deliveries: they count when their acks are confirmed.
 pub async fn run(common: &Common, flags: &BenchFanout) -> Result<Figures, Failure> {
-    let bed = BenchCluster::new(common, &flags.target).await?;
+    let bench = BenchCluster::new(common, &flags.target).await?;
     let channel = &flags.target.channel;
     let mut clients = Vec::new();
     for _ in 0..flags.connections {
-        clients.push(bed.client().await?);
+        clients.push(bench.client().await?);
     }
     let total = flags.count.saturating_mul(flags.consumers);
     let bar = progress(Some(total));
@@ -25,9 +25,9 @@ pub async fn run(common: &Common, flags: &BenchFanout) -> Result<Figures, Failur
         tasks.push(tokio::spawn(push(subscriber, bar.clone())));
     }
 
-    let meter = bed.meter();
+    let meter = bench.meter();
     let started = Instant::now();
-    fill(&bed.client().await?, &flags.target, flags.count).await?;
+    fill(&bench.client().await?, &flags.target, flags.count).await?;
     let confirmed = until_confirmed(&bar, total, &tasks).await;
     let elapsed = started.elapsed();
     tasks.iter().for_each(|task| task.abort());

@@ -1,4 +1,4 @@
-//! What a benchmark reports; its JSON is part of the contract.
+//! The figures that a benchmark reports. Their JSON is a stable interface.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -10,17 +10,17 @@ use super::details::{Backlog, CatchUp, Idle};
 use super::meter::Used;
 use crate::cli::support::output;
 
-/// From so much steal on, in percent, people are told of it.
-const CROWDED_PERCENT: f64 = 3.0;
+/// CPU steal, in percent, from which the text output mentions it.
+const STEAL_NOTE_PERCENT: f64 = 3.0;
 
 /// The result of one benchmark.
 #[derive(Debug, Default, Serialize)]
 pub struct Figures {
     pub kind: String,
-    /// How many of what the benchmark counts: events, deliveries, channels.
+    /// The number of events, deliveries or channels, depending on the benchmark.
     pub events: u64,
     pub seconds: f64,
-    /// Of these per second.
+    /// `events` per second.
     pub rate: f64,
     pub p50_ms: Option<f64>,
     pub p99_ms: Option<f64>,
@@ -54,8 +54,8 @@ pub fn histogram() -> Histogram<u64> {
     Histogram::new_with_bounds(1, 60_000_000, 3).expect("constant bounds are valid")
 }
 
-/// Notes a duration; one beyond the histogram's range counts as the longest.
-pub fn note(histogram: &mut Histogram<u64>, duration: Duration, count: u64) {
+/// Records a duration `count` times, saturating at the histogram's maximum.
+pub fn record(histogram: &mut Histogram<u64>, duration: Duration, count: u64) {
     let micros = (duration.as_micros() as u64).max(1);
     histogram.saturating_record_n(micros, count);
 }
@@ -79,7 +79,7 @@ impl Figures {
         self
     }
 
-    /// Adds what the cluster of this benchmark used, if it was ours.
+    /// Adds the resource use of a spawned cluster.
     pub fn costs(mut self, used: Option<Used>) -> Figures {
         let Some(used) = used else { return self };
         let events = self.events.max(1) as f64;
@@ -98,7 +98,7 @@ impl Figures {
         }
     }
 
-    /// For people.
+    /// The figures as text.
     pub fn table(&self) -> String {
         let what = self.counted();
         let mut lines = vec![format!(
@@ -129,7 +129,7 @@ impl Figures {
             lines.push(format!("memory    {} (peak by node)", rss.join(", ")));
             lines.push(format!("disk      {disk:.0} bytes written by a node for each of them"));
         }
-        if let Some(steal) = self.steal_percent.filter(|steal| *steal >= CROWDED_PERCENT) {
+        if let Some(steal) = self.steal_percent.filter(|steal| *steal >= STEAL_NOTE_PERCENT) {
             lines.push(format!(
                 "host      crowded: it took {steal:.0} % of the processors' time (steal); a quiet one is quicker"
             ));

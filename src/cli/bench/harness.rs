@@ -13,8 +13,8 @@ use crate::client::{AdminError, Client, SubscribeOptions};
 use crate::types::{Code, Event, EventBytes, Name, Property, Qos};
 use crate::wire::admin::Role;
 
-/// How long the cluster may take to be whole again between runs.
-const WHOLE_WITHIN: Duration = Duration::from_secs(60);
+/// How long all nodes may take to become healthy again.
+const HEALTHY_WITHIN: Duration = Duration::from_secs(60);
 
 /// The cluster under measurement.
 pub struct BenchCluster {
@@ -42,34 +42,34 @@ impl BenchCluster {
         Ok(BenchCluster { common, cluster })
     }
 
-    /// A connection of its own.
+    /// Opens a new connection.
     pub async fn client(&self) -> Result<Client, Failure> {
         connect::client(&self.common).await
     }
 
-    /// Starts measuring what our own cluster uses.
+    /// Starts measuring resource use, if the cluster was spawned.
     pub fn meter(&self) -> Option<Meter> {
         self.cluster.as_ref().map(|_| Meter::start(self.processes()))
     }
 
-    /// The nodes of our own cluster that run, with their process ids.
+    /// Node ids and process ids of the spawned nodes that are running.
     pub fn processes(&self) -> impl Iterator<Item = (u64, u32)> {
         let nodes = self.cluster.iter().flat_map(|cluster| &cluster.nodes);
         nodes.filter_map(|node| Some((node.ready.node_id, node.pid()?)))
     }
 
-    /// Resident memory of each node of our own cluster, in bytes.
+    /// Resident memory of each spawned node, in bytes.
     pub fn resident(&self) -> Vec<u64> {
         let nodes = self.cluster.iter().flat_map(|cluster| &cluster.nodes);
         nodes.filter_map(|n| Usage::of(n.pid()?)).map(|usage| usage.rss_bytes).collect()
     }
 }
 
-/// Waits until all nodes vote and one leads; returns which.
-pub async fn whole(bed: &BenchCluster, nodes: usize) -> Result<u64, Failure> {
-    let deadline = Instant::now() + WHOLE_WITHIN;
+/// Waits until all nodes are healthy voters. Returns the leader's id.
+pub async fn wait_until_healthy(bench: &BenchCluster, nodes: usize) -> Result<u64, Failure> {
+    let deadline = Instant::now() + HEALTHY_WITHIN;
     while Instant::now() < deadline {
-        if let Ok(admin) = connect::admin(&bed.common)
+        if let Ok(admin) = connect::admin(&bench.common)
             && let Ok(answer) = admin.status(false).await
         {
             let status = answer.value;
@@ -82,21 +82,21 @@ pub async fn whole(bed: &BenchCluster, nodes: usize) -> Result<u64, Failure> {
         }
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
-    Err(anyhow::anyhow!("not all nodes were healthy voters within {WHOLE_WITHIN:?}").into())
+    Err(anyhow::anyhow!("not all nodes were healthy voters within {HEALTHY_WITHIN:?}").into())
 }
 
-/// So long a consumer of a benchmark stays when nobody uses it any more, in milliseconds.
-pub const LEFT_FOR_MS: i64 = 600_000;
+/// Idle time in milliseconds after which a benchmark's consumer is deleted.
+pub const CONSUMER_EXPIRY_MS: i64 = 600_000;
 
-/// A durable consumer of a benchmark, with a name that nobody else has.
+/// Options for a durable consumer with a unique name.
 pub fn consumer(mut qos: Qos) -> Result<SubscribeOptions, Failure> {
-    qos.set(Property::InactivityExpiry, Some(LEFT_FOR_MS));
+    qos.set(Property::InactivityExpiry, Some(CONSUMER_EXPIRY_MS));
     let name = Name::new(format!("bench-{:016x}", fastrand::u64(..)));
     let name = name.map_err(|e| Failure::usage(e.to_string()))?;
     Ok(SubscribeOptions { qos, ..SubscribeOptions::durable(name) })
 }
 
-/// An event with a body of so many bytes.
+/// An event with a body of `size` bytes.
 pub fn event(size: usize) -> Result<EventBytes, Failure> {
     encoded(Event::of_body(vec![b'x'; size]))
 }
@@ -105,7 +105,7 @@ fn encoded(event: Event) -> Result<EventBytes, Failure> {
     event.encode().map_err(|error| Failure::usage(error.to_string()))
 }
 
-/// Events to be published one after the other.
+/// Events to cycle through, with the priorities and timeouts that `order` asks for.
 pub fn mixed(size: usize, order: &BenchOrder) -> Result<Vec<EventBytes>, Failure> {
     const HOUR_MS: u32 = 3_600_000;
     let (priorities, timeouts) = (order.priorities.max(1), order.timeouts);

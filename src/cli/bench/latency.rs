@@ -1,11 +1,11 @@
-//! Time from publish to push delivery at a steady rate, on one clock: both ends are here, even where
-//! the event crosses from one cluster to another.
+//! `bench latency`: time from publish to push delivery at a steady rate. Supplier and consumer
+//! share this process and its clock, even when events cross a bridge.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
-use super::figures::{Figures, histogram, note};
+use super::figures::{Figures, histogram, record};
 use super::harness::{BenchCluster, consumer, progress};
 use super::publish::open;
 use crate::cli::args::{BenchLatency, Common};
@@ -16,18 +16,18 @@ use crate::types::{Event, Qos, limits};
 
 /// How long an event may take to arrive.
 const TAIL: Duration = Duration::from_secs(10);
-/// How often it is looked whether there is more to come.
-const LOOK_EVERY: Duration = Duration::from_millis(100);
+/// How often the consumer checks whether more events are to come.
+const POLL_EVERY: Duration = Duration::from_millis(100);
 const FOR_EVER: Duration = Duration::from_secs(86_400);
-/// Events that carry the time of their publish in the first bytes of the body.
+/// Length of the publish timestamp at the start of each body.
 const STAMP_BYTES: usize = 8;
 
 /// Measures latency.
 pub async fn run(common: &Common, flags: &BenchLatency) -> Result<Figures, Failure> {
-    let bed = BenchCluster::new(common, &flags.target).await?;
-    let sender = bed.client().await?;
+    let bench = BenchCluster::new(common, &flags.target).await?;
+    let sender = bench.client().await?;
     let receiver = match &flags.across[..] {
-        [] => bed.client().await?,
+        [] => bench.client().await?,
         far => connect::client(&Common { servers: far.to_vec(), ..common.clone() }).await?,
     };
     let options = consumer(Qos::default())?;
@@ -35,7 +35,7 @@ pub async fn run(common: &Common, flags: &BenchLatency) -> Result<Figures, Failu
     let window = (flags.inflight / flags.connections as usize).clamp(1, limits::LANE_IN_FLIGHT_MAX);
     let mut lanes = vec![open(&sender, &flags.target.channel, window).await?];
     for _ in 1..flags.connections {
-        lanes.push(open(&bed.client().await?, &flags.target.channel, window).await?);
+        lanes.push(open(&bench.client().await?, &flags.target.channel, window).await?);
     }
 
     let rate = flags.rate.max(1);
@@ -43,12 +43,12 @@ pub async fn run(common: &Common, flags: &BenchLatency) -> Result<Figures, Failu
     let seconds = seconds.clamp(0.1, 86_400.0);
     let total = flags.count.unwrap_or((seconds * rate as f64) as u64).max(1);
     let bar = progress(Some(total));
-    let meter = bed.meter();
+    let meter = bench.meter();
     let base = Instant::now();
     let size = flags.target.size.max(STAMP_BYTES);
     let supply =
         Arc::new(Supply { given: AtomicU64::new(0), open: AtomicU64::new(flags.connections) });
-    // Where too few may be in flight, some are late, and some not sent at all.
+    // With too small a window, events are late, and those still unsent at the end are skipped.
     let until = base + flags.count.map_or(Duration::from_secs_f64(seconds), |_| FOR_EVER);
     let supplies: Vec<_> = (0..)
         .zip(lanes)
@@ -70,16 +70,15 @@ pub async fn run(common: &Common, flags: &BenchLatency) -> Result<Figures, Failu
     Ok(figures)
 }
 
-/// What is published, by all connections together.
+/// Publishing progress over all connections.
 struct Supply {
     given: AtomicU64,
-    /// Connections that have not given all of theirs.
+    /// Connections that are still publishing.
     open: AtomicU64,
 }
 
 impl Supply {
-    /// Publishes an event at each of these times, but none after the last one; each carries the time when it
-    /// went.
+    /// Publishes an event at each of `times`, but none after `until`. Each carries its send time.
     async fn run(
         self: Arc<Supply>,
         lane: Publisher,
@@ -105,7 +104,7 @@ impl Supply {
         tokio::join!(answers, events);
     }
 
-    /// Whether this is all that there will be.
+    /// Whether publishing has ended and every event has arrived.
     fn is_over(&self, arrived: u64) -> bool {
         self.open.load(Relaxed) == 0 && arrived >= self.given.load(Relaxed)
     }
@@ -120,14 +119,14 @@ async fn arrivals(
 ) -> Result<hdrhistogram::Histogram<u64>, Failure> {
     let (mut latencies, mut last) = (histogram(), Instant::now());
     while !supply.is_over(latencies.len()) && last.elapsed() < TAIL {
-        let batch = tokio::time::timeout(LOOK_EVERY, subscriber.next_batch()).await;
+        let batch = tokio::time::timeout(POLL_EVERY, subscriber.next_batch()).await;
         let Ok(batch) = batch else { continue };
         let (batch, now) = (batch?, base.elapsed().as_nanos() as u64);
         for delivery in batch.iter().filter(|d| d.delivery == 1) {
             let body = delivery.event.body();
             let Some(stamp) = body.first_chunk::<STAMP_BYTES>() else { continue };
             let took = now.saturating_sub(u64::from_le_bytes(*stamp));
-            note(&mut latencies, Duration::from_nanos(took), 1);
+            record(&mut latencies, Duration::from_nanos(took), 1);
         }
         last = Instant::now();
         bar.set_position(latencies.len());

@@ -1,5 +1,5 @@
-//! What processes cost, read from `/proc`: CPU time, peak memory, bytes written to disk; and what the
-//! host of a virtual machine kept from them.
+//! Measures resource use from `/proc`: CPU time, peak memory, bytes written, and the CPU time
+//! stolen by a virtual machine's host. Without `/proc` there are no figures.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -17,7 +17,7 @@ pub struct Usage {
 }
 
 impl Usage {
-    /// Of this process now. `None` if it is gone or this system has no `/proc`.
+    /// The current usage of process `pid`. `None` if it has exited or there is no `/proc`.
     pub fn of(pid: u32) -> Option<Usage> {
         let file = |name: &str| std::fs::read_to_string(format!("/proc/{pid}/{name}")).ok();
         let status = file("status")?;
@@ -62,7 +62,7 @@ pub struct Used {
     pub rss_peak_bytes: BTreeMap<u64, u64>,
     /// Written per node, on average.
     pub written_bytes: u64,
-    /// Percent of the time of all processors in which the host had given them to others.
+    /// CPU steal, in percent of the time of all CPUs.
     pub steal_percent: Option<f64>,
 }
 
@@ -74,7 +74,7 @@ impl Meter {
         Meter { nodes: nodes.collect(), own, began: Ticks::now(), before: Used::default() }
     }
 
-    /// Goes on measuring these nodes, of which some are other processes than before.
+    /// Adds up the usage so far and continues with these processes, for when nodes are restarted.
     pub fn lap(&mut self, nodes: impl IntoIterator<Item = (u64, u32)>) {
         *self = Meter { before: self.sum(), began: self.began, ..Meter::start(nodes) };
     }
@@ -87,7 +87,7 @@ impl Meter {
         used
     }
 
-    /// The same, with what all nodes have written.
+    /// Like [`Meter::stop`], but with bytes written as the total of all nodes.
     fn sum(&self) -> Used {
         let own = Usage::of(std::process::id()).unwrap_or_default();
         let mut used = self.before.clone();

@@ -1,7 +1,7 @@
-//! `bench`: throughput, latency and failover, as a user's client sees them.
+//! `bench`: measures throughput, latency and failover through the public client.
 //!
-//! With `--spawn N` a cluster of N processes is started for the measurement, and what it used is
-//! reported too; otherwise the cluster of `--servers` is measured.
+//! With `--spawn N` it starts a cluster of N processes and also reports their resource use.
+//! Otherwise it measures the cluster at `--servers`.
 
 mod backlog;
 mod catch_up;

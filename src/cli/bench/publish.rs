@@ -1,4 +1,5 @@
-//! Publish throughput in a closed loop: so many events in flight, each answer lets one more go.
+//! `bench publish`: closed-loop throughput. A fixed number of events is in flight, and each
+//! acknowledgement releases the next.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -8,8 +9,8 @@ use std::time::{Duration, Instant};
 use hdrhistogram::Histogram;
 use indicatif::ProgressBar;
 
-use super::figures::{Figures, histogram, note};
-use super::harness::{BenchCluster, LEFT_FOR_MS, event, progress};
+use super::figures::{Figures, histogram, record};
+use super::harness::{BenchCluster, CONSUMER_EXPIRY_MS, event, progress};
 use crate::cli::args::{BenchPublish, BenchTarget, Common};
 use crate::cli::support::connect;
 use crate::cli::support::exit::Failure;
@@ -19,9 +20,9 @@ use crate::client::{
 use crate::types::{Event, EventBytes, Header, Name, Property, Start, TypePattern, limits};
 use crate::wire::admin::{ProxySpec, qos_wish};
 
-/// Of the events that have a type.
+/// The domain of typed events.
 const DOMAIN: &str = "bench";
-/// How long a benchmark runs if nothing is said.
+/// The default duration.
 const SECONDS: f64 = 10.0;
 
 /// When to stop.
@@ -32,7 +33,7 @@ struct Goal {
 }
 
 impl Goal {
-    /// Takes up to `wanted` events; 0: enough is sent.
+    /// Reserves up to `wanted` events; 0 once the goal is reached.
     fn take(&self, wanted: u64) -> u64 {
         if self.deadline.is_some_and(|deadline| Instant::now() >= deadline) {
             return 0;
@@ -49,19 +50,19 @@ const RUN_SECONDS_MAX: f64 = 86_400.0;
 
 /// Measures publishing.
 pub async fn run(common: &Common, flags: &BenchPublish) -> Result<Figures, Failure> {
-    let bed = BenchCluster::new(common, &flags.target).await?;
+    let bench = BenchCluster::new(common, &flags.target).await?;
     let connections = flags.connections.max(1);
     let window = (flags.inflight / connections).clamp(1, limits::LANE_IN_FLIGHT_MAX);
     let mut lanes = Vec::new();
     for _ in 0..connections {
-        lanes.push(open(&bed.client().await?, &flags.target.channel, window).await?);
+        lanes.push(open(&bench.client().await?, &flags.target.channel, window).await?);
     }
     let events = events(flags)?;
     let seconds = flags.length.seconds.or(flags.length.count.is_none().then_some(SECONDS));
-    let admin = connect::admin(&bed.common)?;
+    let admin = connect::admin(&bench.common)?;
     let proxies = create_proxies(&admin, flags).await?;
     let bar = progress(flags.length.count);
-    let meter = bed.meter();
+    let meter = bench.meter();
     let started = Instant::now();
     let goal = Arc::new(Goal {
         left: AtomicU64::new(flags.length.count.unwrap_or(u64::MAX)),
@@ -91,7 +92,7 @@ pub async fn run(common: &Common, flags: &BenchPublish) -> Result<Figures, Failu
     Ok(figures)
 }
 
-/// What is published, one after the other.
+/// The events to cycle through.
 fn events(flags: &BenchPublish) -> Result<Arc<[EventBytes]>, Failure> {
     let plain = event(flags.target.size)?;
     if flags.types == 0 {
@@ -106,24 +107,24 @@ fn events(flags: &BenchPublish) -> Result<Arc<[EventBytes]>, Failure> {
     Ok(events.map_err(anyhow::Error::from)?.into())
 }
 
-/// Durable proxies, which nobody is attached to.
+/// Creates the `--proxies` durable proxies, without clients.
 async fn create_proxies(admin: &AdminClient, flags: &BenchPublish) -> Result<Vec<Name>, Failure> {
     let (run, mut names) = (fastrand::u32(..), Vec::new());
-    // Should this run be broken off.
-    let expiry = LEFT_FOR_MS + RUN_SECONDS_MAX as i64 * 1000;
+    // The proxies expire by themselves if this run is interrupted.
+    let expiry = CONSUMER_EXPIRY_MS + RUN_SECONDS_MAX as i64 * 1000;
     for number in 0..flags.proxies {
         let name = Name::new(format!("bench-{run:08x}-{number}")).map_err(anyhow::Error::from)?;
         let pattern = format!("{DOMAIN}::type-{}", number % flags.types.max(1));
         let wanted: Option<TypePattern> =
             flags.pick.then(|| pattern.parse()).transpose().map_err(anyhow::Error::from)?;
-        let wish = ProxySpec {
+        let spec = ProxySpec {
             name: name.clone(),
             start: Start::New,
             admin: None,
             qos: qos_wish(&[(Property::InactivityExpiry, Some(expiry))]),
             types: wanted.into_iter().collect(),
         };
-        admin.create_proxy(&flags.target.channel, &wish).await?;
+        admin.create_proxy(&flags.target.channel, &spec).await?;
         names.push(name);
     }
     Ok(names)
@@ -139,16 +140,16 @@ pub async fn open(client: &Client, channel: &Name, window: usize) -> Result<Publ
     Ok(client.publisher(channel.clone(), options).await?)
 }
 
-/// Publishes beside what is measured, until it is dropped.
+/// Background publishing that runs until it is dropped.
 pub struct Load {
     tasks: Vec<tokio::task::JoinHandle<Outcome>>,
     answered: ProgressBar,
 }
 
 impl Load {
-    /// Keeps `in_flight` events on their way over so many connections; none if it is 0.
+    /// Keeps `in_flight` events in flight over `connections` connections; does nothing if it is 0.
     pub async fn start(
-        bed: &BenchCluster,
+        bench: &BenchCluster,
         target: &BenchTarget,
         (in_flight, connections): (usize, usize),
     ) -> Result<Load, Failure> {
@@ -158,7 +159,7 @@ impl Load {
         let goal = Arc::new(Goal { left: AtomicU64::new(u64::MAX), deadline: None });
         for _ in 0..if in_flight > 0 { connections } else { 0 } {
             let window = (in_flight / connections).clamp(1, limits::LANE_IN_FLIGHT_MAX);
-            let lane = open(&bed.client().await?, &target.channel, window).await?;
+            let lane = open(&bench.client().await?, &target.channel, window).await?;
             let (events, goal) = (events.clone(), goal.clone());
             tasks.push(tokio::spawn(closed_loop(lane, events, window, goal, answered.clone())));
         }
@@ -219,7 +220,7 @@ async fn closed_loop(
     }
 }
 
-/// Notes how long the events of a range took.
+/// Records the latency of each event in a range.
 fn answered(range: &AckRange, sent: &mut VecDeque<(u64, Instant)>, outcome: &mut Outcome) {
     let accepted = matches!(range.fate, PublishOutcome::Accepted { .. });
     let mut left = u64::from(range.count);
@@ -227,7 +228,7 @@ fn answered(range: &AckRange, sent: &mut VecDeque<(u64, Instant)>, outcome: &mut
         let Some((count, at)) = sent.front_mut() else { return };
         let taken = left.min(*count);
         match accepted {
-            true => note(&mut outcome.latencies, at.elapsed(), taken),
+            true => record(&mut outcome.latencies, at.elapsed(), taken),
             false => outcome.errors += taken,
         }
         *count -= taken;

@@ -1,5 +1,5 @@
-//! Consumers that each have a backlog and take one event at a time: who is served again, and how
-//! soon, after a failover.
+//! Consumers for `bench failover` that each have a backlog and take one event at a time, to measure
+//! how soon delivery resumes.
 
 use std::time::{Duration, Instant};
 
@@ -19,19 +19,19 @@ const CONNECTIONS: u64 = 8;
 const AT_ONCE: usize = 100;
 
 /// Durable consumers of one channel, each with all of the backlog.
-pub struct Waiting {
+pub struct WaitingConsumers {
     subscribers: Vec<Subscriber>,
     /// From the first attach until each had its first event.
     pub attached_in: Duration,
 }
 
-impl Waiting {
-    /// Makes the consumers, then the backlog, and attaches them. `None`: no backlog is asked for.
+impl WaitingConsumers {
+    /// Creates the consumers and their backlog, then attaches them. `None` without `--pending`.
     pub async fn start(
-        bed: &BenchCluster,
+        bench: &BenchCluster,
         target: &BenchTarget,
         flags: &BenchFailover,
-    ) -> Result<Option<Waiting>, Failure> {
+    ) -> Result<Option<WaitingConsumers>, Failure> {
         if flags.pending == 0 {
             return Ok(None);
         }
@@ -40,7 +40,7 @@ impl Waiting {
         let asked = asked?;
         let mut clients = Vec::new();
         for _ in 0..flags.consumers.min(CONNECTIONS) {
-            clients.push(bed.client().await?);
+            clients.push(bench.client().await?);
         }
         let pairs: Vec<(&Client, &SubscribeOptions)> = clients.iter().cycle().zip(&asked).collect();
         for some in pairs.chunks(AT_ONCE) {
@@ -50,7 +50,7 @@ impl Waiting {
             try_join_all(made).await?;
         }
         let pending = flags.pending + 2 * flags.runs;
-        fill_with(&bed.client().await?, target, pending, &flags.order).await?;
+        fill_with(&bench.client().await?, target, pending, &flags.order).await?;
 
         let began = Instant::now();
         let mut subscribers = Vec::new();
@@ -60,14 +60,14 @@ impl Waiting {
             });
             subscribers.extend(try_join_all(attached).await?);
         }
-        let mut waiting = Waiting { subscribers, attached_in: Duration::ZERO };
+        let mut waiting = WaitingConsumers { subscribers, attached_in: Duration::ZERO };
         waiting.next_each().await?;
         waiting.attached_in = began.elapsed();
         Ok(Some(waiting))
     }
 
-    /// Has each of them take an event and keep it: what is not settled comes again from whoever
-    /// leads next, and nothing else comes before.
+    /// Lets each consumer take an event without settling it. Its credit is then used up, so its
+    /// next delivery is the redelivery by the next leader.
     pub async fn take_each(&mut self) -> Result<(), Rejection> {
         try_join_all(self.subscribers.iter_mut().map(Subscriber::next)).await.map(drop)
     }
@@ -82,7 +82,7 @@ impl Waiting {
     }
 }
 
-/// One consumer has what was asked for; many are of all kinds besides.
+/// The options of consumer `number`: `--qos`, on top of a mix of policies for all but the first.
 fn options(number: u64, order: &BenchOrder) -> Result<SubscribeOptions, Failure> {
     let name = Name::new(format!("waiting-{number}")).map_err(|e| Failure::usage(e.to_string()))?;
     let mut qos = if number > 0 { kind(number) } else { Qos::default() };

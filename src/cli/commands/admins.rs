@@ -1,4 +1,4 @@
-//! `admin`: groups of proxies, of either side.
+//! `admin`: manages consumer admins (groups of proxies) and supplier admins (groups of lanes).
 
 use serde::Serialize;
 
@@ -20,8 +20,8 @@ pub async fn run(common: &Common, command: &Admin) -> Result<Exit, Failure> {
             values::check(side.admin_level(), &flags.qos)?;
             let AdminName { channel, name, .. } = &flags.of;
             let types = flags.types.iter().cloned().collect();
-            let asker = connect::admin(common)?;
-            let answer = asker.create_admin(channel, side, name, &flags.qos, &types).await?;
+            let admin_client = connect::admin(common)?;
+            let answer = admin_client.create_admin(channel, side, name, &flags.qos, &types).await?;
             output::result(common.output, &answer, |a| {
                 let (what, set) = (level(side), brief(&a.value.admin.qos));
                 format!("created {what} {name} of channel {channel}: {set}")
@@ -81,7 +81,7 @@ async fn suspend(common: &Common, of: &AdminName, suspended: bool) -> Result<(),
     Ok(())
 }
 
-/// What an admin or a proxy wants now.
+/// Describes the subscription of an admin or proxy after a change.
 pub fn subscribed(answer: &Answer<Subscribed>) -> String {
     let Subscribed { channel, level, name, types, cut } = &answer.value;
     let types = output::escape(&types.to_string()).into_owned();
@@ -97,7 +97,7 @@ fn list(answer: &Answer<AdminList>) -> String {
     table(&answer.value.admins)
 }
 
-/// The admins of a channel.
+/// Formats a channel's admins as a table.
 pub fn table(admins: &[AdminReport]) -> String {
     let mut table = output::table(&["side", "admin", "proxies", "state", "types", "set for it"]);
     for admin in admins {
@@ -116,21 +116,21 @@ pub fn table(admins: &[AdminReport]) -> String {
     table.to_string()
 }
 
-/// An admin with what holds for it, and its proxies or lanes.
+/// The output of `admin show`: the admin, its effective QoS, and its proxies or lanes.
 #[derive(Serialize)]
-struct Shown {
+struct AdminDetail {
     #[serde(flatten)]
     admin: AdminReport,
     properties: Vec<PropertyReport>,
     members: Vec<ProxyReport>,
-    /// Of a supplier admin.
+    /// Empty for a consumer admin.
     lanes: Vec<LaneReport>,
 }
 
 async fn show(common: &Common, of: &AdminName) -> Result<(), Failure> {
-    let asker = connect::admin(common)?;
-    let properties = asker.qos(&target(of)).await?.value.properties;
-    let answer = asker.channel(&of.channel).await?;
+    let admin_client = connect::admin(common)?;
+    let properties = admin_client.qos(&target(of)).await?.value.properties;
+    let answer = admin_client.channel(&of.channel).await?;
     let channel = &answer.value;
     let Some(admin) = channel.admin(of.side(), &of.name).cloned() else {
         let what = level(of.side());
@@ -142,14 +142,14 @@ async fn show(common: &Common, of: &AdminName) -> Result<(), Failure> {
         Side::Consumer => (proxies.filter(|p| p.admin == of.name).cloned().collect(), Vec::new()),
         Side::Supplier => (Vec::new(), lanes.filter(|l| l.admin == of.name).cloned().collect()),
     };
-    let shown = Shown { admin, properties, members: proxies, lanes };
-    output::result(common.output, &shown, |shown| {
-        let proxies = shown.members.iter().map(|proxy| proxy.name.to_string());
-        let names: Vec<_> = proxies.chain(shown.lanes.iter().map(lane_name)).collect();
-        let admin = table(std::slice::from_ref(&shown.admin));
+    let detail = AdminDetail { admin, properties, members: proxies, lanes };
+    output::result(common.output, &detail, |detail| {
+        let proxies = detail.members.iter().map(|proxy| proxy.name.to_string());
+        let names: Vec<_> = proxies.chain(detail.lanes.iter().map(lane_name)).collect();
+        let admin = table(std::slice::from_ref(&detail.admin));
         let names = if names.is_empty() { "none".into() } else { names.join(", ") };
         let members = members(of.side());
-        format!("{admin}\n\n{members}: {names}\n\n{}", values(&shown.properties))
+        format!("{admin}\n\n{members}: {names}\n\n{}", values(&detail.properties))
     });
     Ok(())
 }

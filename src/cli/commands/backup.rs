@@ -1,4 +1,4 @@
-//! `backup` and `restore`: a cluster in a file, and a new one out of it.
+//! `backup` writes a cluster's state to a file; `restore` creates a new cluster from that file.
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -31,7 +31,7 @@ pub async fn backup(common: &Common, flags: &Backup) -> Result<Exit, Failure> {
     let begun = admin.backup_begin().await?;
     let id = begun.value.backup;
     let saved = save(&admin, id, &flags.file).await;
-    // It would end by itself, but keep the next ones out until then.
+    // The backup would time out by itself, but block other backups until then.
     let _ = admin.backup_end(id).await;
     let (path, head) = saved?;
     let bytes = head.bytes();
@@ -52,7 +52,7 @@ pub async fn backup(common: &Common, flags: &Backup) -> Result<Exit, Failure> {
     Ok(Exit::Ok)
 }
 
-/// Writes a backup that was begun to a file, or into a directory; where it is, and what.
+/// Downloads a started backup to a file, or into a directory. Returns its path and header.
 async fn save(admin: &AdminClient, id: u64, to: &Path) -> Result<(PathBuf, BackupHead), Failure> {
     let plan = loop {
         if let Some(plan) = admin.backup_plan(id).await? {
@@ -66,13 +66,13 @@ async fn save(admin: &AdminClient, id: u64, to: &Path) -> Result<(PathBuf, Backu
     };
     let bar = progress(head.bytes());
     let mut writer = BackupWriter::create(&path, &head)?;
-    carry(admin, id, &mut writer, &bar).await?;
+    download(admin, id, &mut writer, &bar).await?;
     writer.finish()?;
     bar.finish_and_clear();
     Ok((path, head))
 }
 
-async fn carry(
+async fn download(
     admin: &AdminClient,
     id: u64,
     writer: &mut BackupWriter,
@@ -116,14 +116,14 @@ fn progress(total: u64) -> ProgressBar {
 
 /// Runs `restore`.
 pub fn restore(common: &Common, flags: &Restore) -> Result<Exit, Failure> {
-    // Zero would look like "no cluster" to people.
+    // An id of zero would read as "no cluster".
     let cluster = ClusterId(fastrand::u64(1..));
     let restored = offline::restore(&flags.file, &flags.data_dir, cluster)?;
-    output::result(common.output, &restored, people);
+    output::result(common.output, &restored, restored_text);
     Ok(Exit::Ok)
 }
 
-fn people(restored: &Restored) -> String {
+fn restored_text(restored: &Restored) -> String {
     let Restored { backup, data_dir, .. } = restored;
     let mut lines = vec![format!(
         "backup    of cluster {} up to log entry {}, taken from node {} by release {}",

@@ -1,4 +1,4 @@
-//! `bridge`: events between clusters.
+//! `bridge`: manages the bridges that transfer events between clusters.
 
 use std::path::Path;
 
@@ -22,7 +22,7 @@ pub async fn run(common: &Common, command: &Bridge) -> Result<Exit, Failure> {
     };
     match command {
         Bridge::Add(flags) => {
-            let answer = admin.define_bridge(&flags.name, &wish(flags)?).await?;
+            let answer = admin.define_bridge(&flags.name, &bridge_spec(flags)?).await?;
             output::result(common.output, &answer, |a| {
                 format!("bridge {} begins; `aqueduct bridge ls` shows how it fares", a.value.name)
             });
@@ -50,7 +50,7 @@ pub async fn run(common: &Common, command: &Bridge) -> Result<Exit, Failure> {
             let bridge = bridge.map(|bridge| BridgeReport { state: "removed".into(), ..bridge });
             let Answer { answered_by, role, tenure, applied, linearizable, stale_ms, value } =
                 admin.remove_bridge(name).await?;
-            let value = Gone { bridge, left_at_peer: value.left_at_peer };
+            let value = RemovedBridge { bridge, left_at_peer: value.left_at_peer };
             let answer =
                 Answer { answered_by, role, tenure, applied, linearizable, stale_ms, value };
             output::result(common.output, &answer, |a| removed(name, &a.value.left_at_peer));
@@ -59,10 +59,10 @@ pub async fn run(common: &Common, command: &Bridge) -> Result<Exit, Failure> {
     Ok(Exit::Ok)
 }
 
-fn wish(flags: &BridgeAdd) -> Result<BridgeSpec, Failure> {
+fn bridge_spec(flags: &BridgeAdd) -> Result<BridgeSpec, Failure> {
     let mut legs = legs(Direction::Export, &flags.export, flags.export_as.as_ref())?;
     legs.extend(self::legs(Direction::Import, &flags.import, flags.import_as.as_ref())?);
-    let token = flags.peer_token_file.as_ref().map(|path| token_in(path));
+    let token = flags.peer_token_file.as_ref().map(|path| read_token(path));
     let own = [(Property::RateLimit, flags.rate), (Property::MaximumBatchSize, flags.batch)];
     Ok(BridgeSpec {
         tag: 0,
@@ -76,8 +76,8 @@ fn wish(flags: &BridgeAdd) -> Result<BridgeSpec, Failure> {
     })
 }
 
-/// The token that a file consists of.
-fn token_in(path: &Path) -> Result<String, Failure> {
+/// Reads a file that holds only a token.
+fn read_token(path: &Path) -> Result<String, Failure> {
     let text = std::fs::read_to_string(path).map_err(|error| Failure::unreadable(path, &error))?;
     let token = text.trim();
     let fault = match token.lines().count() {
@@ -89,14 +89,14 @@ fn token_in(path: &Path) -> Result<String, Failure> {
         .hint("the file must contain only the token, on one line"))
 }
 
-/// One leg for each channel, with all types that are named for it.
+/// Builds one leg per channel, with all type patterns given for that channel.
 fn legs(
     way: Direction,
-    asked: &[(Name, Option<TypePattern>)],
+    channels: &[(Name, Option<TypePattern>)],
     renamed: Option<&Name>,
 ) -> Result<Vec<Leg>, Failure> {
     let mut legs: Vec<Leg> = Vec::new();
-    for (name, pattern) in asked {
+    for (name, pattern) in channels {
         let types = pattern.clone().into_iter();
         match legs.iter_mut().find(|leg| leg.source() == name) {
             Some(leg) if leg.types.is_empty() || pattern.is_none() => {
@@ -124,7 +124,7 @@ fn legs(
     Ok(legs)
 }
 
-/// Bridges, a line each.
+/// Formats bridges as a table.
 pub fn table(bridges: &[BridgeReport]) -> String {
     let mut table = output::table(&[
         "bridge",
@@ -199,12 +199,12 @@ fn show(bridge: &BridgeReport) -> String {
     )
 }
 
-/// How a bridge was when it was removed.
+/// The output of `bridge rm`: the bridge's last report.
 #[derive(Serialize)]
-struct Gone {
+struct RemovedBridge {
     #[serde(flatten)]
     bridge: Option<BridgeReport>,
-    /// Proxies that may still be there, as `CHANNEL/PROXY`.
+    /// Proxies that may remain in the remote cluster, as `CHANNEL/PROXY`.
     left_at_peer: Vec<String>,
 }
 

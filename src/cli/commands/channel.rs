@@ -1,4 +1,4 @@
-//! `channel`: create, list, show, remove.
+//! `channel`: creates, lists, shows and removes channels.
 
 use std::io::IsTerminal;
 use std::time::Duration;
@@ -39,7 +39,7 @@ pub async fn run(common: &Common, command: &Channel) -> Result<Exit, Failure> {
     Ok(Exit::Ok)
 }
 
-/// Asks on the terminal before events are removed that a consumer has not settled.
+/// Asks for confirmation on the terminal if the channel has pending events or dead letters.
 async fn confirm_removal(channel: &ChannelReport) -> Result<(), Failure> {
     let pending = channel.proxies.iter().map(|proxy| proxy.pending).filter(|events| *events > 0);
     let (consumers, name) = (pending.clone().count(), &channel.name);
@@ -49,8 +49,8 @@ async fn confirm_removal(channel: &ChannelReport) -> Result<(), Failure> {
             format!("pending events for {consumers} consumers, up to {}", output::count(most))
         }
         None => match &channel.dead_letters {
-            Some(letters) if letters.dead_channel == *name && letters.kept > 0 => {
-                format!("{} dead letters", output::count(letters.kept))
+            Some(ledger) if ledger.dead_channel == *name && ledger.kept > 0 => {
+                format!("{} dead letters", output::count(ledger.kept))
             }
             _ => return Ok(()),
         },
@@ -65,7 +65,7 @@ async fn confirm_removal(channel: &ChannelReport) -> Result<(), Failure> {
     Err(kept.hint("answer y, or pass --yes"))
 }
 
-/// What is to be set: flags of their own are short for properties.
+/// The properties from `--qos` and from the shorthand flags.
 fn changes(flags: &ChannelCreate) -> Vec<QosChange> {
     let own = [
         (Property::MaxQueueBytes, flags.max_bytes.map(|size| size.0)),
@@ -104,19 +104,18 @@ fn age(millis: u64) -> String {
     if millis == 0 { String::new() } else { format!(", and nothing older than {age}") }
 }
 
-/// What its consumers gave up, if they ever did.
-fn letters(channel: &ChannelReport) -> String {
-    let Some(letters) = &channel.dead_letters else { return String::new() };
+/// The line about the channel's dead letters; empty if it never had any.
+fn dead_letters_text(channel: &ChannelReport) -> String {
+    let Some(ledger) = &channel.dead_letters else { return String::new() };
     let mut text = format!(
         "dead         {} letters in {}, {}; {} replayed, {} dropped",
-        output::count(letters.kept),
-        letters.dead_channel,
-        output::bytes(letters.kept_bytes),
-        output::count(letters.replayed),
-        output::count(letters.dropped),
+        output::count(ledger.kept),
+        ledger.dead_channel,
+        output::bytes(ledger.kept_bytes),
+        output::count(ledger.replayed),
+        output::count(ledger.dropped),
     );
-    for (count, what) in [(letters.pushed_out, "pushed out by later ones"), (letters.lost, "lost")]
-    {
+    for (count, what) in [(ledger.pushed_out, "pushed out by later ones"), (ledger.lost, "lost")] {
         if count > 0 {
             text.push_str(&format!(", {} {what}", output::count(count)));
         }
@@ -152,7 +151,7 @@ fn show(answer: &Answer<ChannelReport>) -> String {
         brief(&channel.qos),
         output::count(channel.subscribers),
     );
-    text.push_str(&letters(channel));
+    text.push_str(&dead_letters_text(channel));
     if channel.admins.len() > 2 || channel.admins.iter().any(|a| a.suspended || !a.qos.is_empty()) {
         text.push_str(&format!("\n{}\n", admins::table(&channel.admins)));
     }

@@ -1,4 +1,4 @@
-//! `cluster`: members, leave, remove, transfer.
+//! `cluster`: lists and removes members, and transfers leadership.
 
 use serde::Serialize;
 
@@ -19,20 +19,20 @@ A node joins when it is started with the peer address of any member:
   aqueduct node --data-dir DIR --join HOST:PEER_PORT
 It receives the log as a learner and becomes a voter when it has caught up.";
 
-/// How long `init` and `join` look for a cluster that is there already.
-const FOUNDED_WITHIN_S: f64 = 2.0;
+/// How long `init` and `join` try to reach an existing cluster, in seconds.
+const PROBE_TIMEOUT_S: f64 = 2.0;
 
 /// Runs a `cluster` command.
 pub async fn run(common: &Common, action: &ClusterAction) -> Result<Exit, Failure> {
     match action {
-        ClusterAction::Init => founded(common, INIT).await?,
-        ClusterAction::Join => founded(common, JOIN).await?,
+        ClusterAction::Init => explain(common, INIT).await?,
+        ClusterAction::Join => explain(common, JOIN).await?,
         ClusterAction::Ls => {
             let answer = connect::admin(common)?.cluster().await?;
             output::result(common.output, &answer, members);
         }
         ClusterAction::Leave => {
-            // Asked again elsewhere, another one would leave.
+            // Use one server only: a retry on another would make that node leave too.
             let servers: Vec<String> = common.servers.iter().take(1).cloned().collect();
             if let (Some(first), 2..) = (servers.first(), common.servers.len()) {
                 eprintln!("note: only the first of --servers leaves the cluster: {first}");
@@ -46,29 +46,30 @@ pub async fn run(common: &Common, action: &ClusterAction) -> Result<Exit, Failur
             output::result(common.output, &answer, members);
         }
         ClusterAction::Transfer { id } => {
-            let asker = connect::admin(common)?;
-            let answer = asker.transfer(id.map(NodeId)).await?;
+            let admin_client = connect::admin(common)?;
+            let answer = admin_client.transfer(id.map(NodeId)).await?;
             let leader = answer.value.leader;
-            // It has taken place, whether or not they can be told.
-            let members = asker.cluster().await.map(|a| a.value.members).unwrap_or_default();
-            let moved = Moved { answer, members };
-            output::result(common.output, &moved, |_| format!("node {leader} leads"));
+            // The transfer succeeded even if the member list is unavailable.
+            let members = admin_client.cluster().await.map(|a| a.value.members).unwrap_or_default();
+            let result = TransferResult { answer, members };
+            output::result(common.output, &result, |_| format!("node {leader} leads"));
         }
     }
     Ok(Exit::Ok)
 }
 
-/// A transfer of leadership, and the members as they are after it.
+/// The output of `cluster transfer`: the new leader and the members afterwards.
 #[derive(Serialize)]
-struct Moved {
+struct TransferResult {
     #[serde(flatten)]
     answer: Answer<Transferred>,
     members: Vec<MemberEntry>,
 }
 
-/// Nodes found a cluster or join one when they start: who is in it by now, or how that is done.
-async fn founded(common: &Common, how: &str) -> Result<(), Failure> {
-    let common = Common { timeout: common.timeout.min(FOUNDED_WITHIN_S), ..common.clone() };
+/// Prints the instructions `how`, and the members if a cluster answers. Nodes create or join a
+/// cluster only at startup, so these commands change nothing.
+async fn explain(common: &Common, how: &str) -> Result<(), Failure> {
+    let common = Common { timeout: common.timeout.min(PROBE_TIMEOUT_S), ..common.clone() };
     match connect::admin(&common)?.cluster().await {
         Ok(answer) => {
             output::result(common.output, &answer, |answer| {

@@ -1,4 +1,4 @@
-//! `clusters`: those that exchange events through this one.
+//! `clusters`: manages the member clusters, whose bridges connect to this cluster.
 
 use std::collections::BTreeSet;
 use std::io::{Read, Write};
@@ -24,7 +24,9 @@ pub async fn run(common: &Common, command: &Clusters) -> Result<Exit, Failure> {
             let answer = admin.permit_cluster(name, publish.clone(), consume.clone()).await?;
             output::result(common.output, &answer, |answer| {
                 let known = answer.value.clusters.iter().find(|known| known.name == *name);
-                known.map_or_else(String::new, |known| may(name, &known.publish, &known.consume))
+                known.map_or_else(String::new, |known| {
+                    permissions_text(name, &known.publish, &known.consume)
+                })
             });
         }
         Clusters::Rm { name } => {
@@ -46,7 +48,7 @@ pub async fn run(common: &Common, command: &Clusters) -> Result<Exit, Failure> {
     Ok(Exit::Ok)
 }
 
-/// Adds a member. Whenever the member may exist afterwards, its token has been shown.
+/// Adds a member cluster. Prints its token in every case where it may have been added.
 async fn add(admin: &AdminClient, format: Format, flags: &ClusterAdd) -> Result<Exit, Failure> {
     let (token, member) = new_member(flags)?;
     let mut interrupts = Interrupts::catch()?;
@@ -107,14 +109,14 @@ fn show_unconfirmed(format: Format, Added { name, token, .. }: &Added, error: Ad
     }
 }
 
-/// Prints a line that must not get lost unnoticed.
+/// Prints a line and reports any write error.
 fn write_line(text: &str) -> std::io::Result<()> {
     // Not through `Stdout`, which ignores some errors and would write its buffer again at exit.
     let stdout = std::io::stdout().as_fd().try_clone_to_owned()?;
     std::fs::File::from(stdout).write_all(format!("{text}\n").as_bytes())
 }
 
-/// Said once: the token is nowhere else.
+/// The output of `clusters add`, which is the only copy of the token.
 #[derive(Serialize)]
 struct Added {
     name: Name,
@@ -123,7 +125,7 @@ struct Added {
     token: String,
 }
 
-/// The cluster learns no more of the token than its digest.
+/// Generates a token and the member's record. The cluster receives only the token's digest.
 fn new_member(flags: &ClusterAdd) -> Result<(String, MemberCluster), Failure> {
     let mut random = [0; 32];
     std::fs::File::open("/dev/urandom")?.read_exact(&mut random)?;
@@ -136,16 +138,16 @@ fn added(Added { name, publish, consume, token }: &Added) -> String {
     format!(
         "{}\n\n\
          Its token, which is shown only now, goes into a file for `bridge add --peer-token-file` there:\n{token}",
-        may(name, publish, consume)
+        permissions_text(name, publish, consume)
     )
 }
 
-fn may(name: &Name, publish: &ChannelSet, consume: &ChannelSet) -> String {
+fn permissions_text(name: &Name, publish: &ChannelSet, consume: &ChannelSet) -> String {
     let text = format!("{name} may publish to {publish}; consume from {consume}");
     output::escape(&text).into_owned()
 }
 
-/// What a cluster said of itself so long ago, in milliseconds, need not be true any more.
+/// Age in milliseconds after which a cluster's last report is shown as stale.
 const SILENT_AFTER_MS: u64 = 20_000;
 
 fn table(answer: &Answer<ClusterList>) -> String {
@@ -166,11 +168,11 @@ fn table(answer: &Answer<ClusterList>) -> String {
     format!("{table}{}", refusals.collect::<String>())
 }
 
-/// The releases that run there: several during an upgrade.
+/// The releases that the cluster's nodes run; several during an upgrade.
 fn versions(report: &ClusterReport) -> String {
-    let said = report.nodes.iter().map(|node| node.version.as_str());
+    let versions = report.nodes.iter().map(|node| node.version.as_str());
     let known: BTreeSet<&str> =
-        said.chain([report.version.as_str()]).filter(|version| !version.is_empty()).collect();
+        versions.chain([report.version.as_str()]).filter(|version| !version.is_empty()).collect();
     known.into_iter().collect::<Vec<_>>().join(", ")
 }
 
@@ -183,12 +185,13 @@ fn row(cluster: &ClusterEntry) -> Vec<String> {
     let report = cluster.report.as_ref();
     let nodes = report.map(|report| {
         let healthy = report.nodes.iter().filter(|node| node.state == "healthy").count();
-        let ill = report.nodes.iter().filter(|node| node.state != "healthy");
-        let ill: String = ill.map(|node| format!(", node {} {}", node.id, node.state)).collect();
+        let unhealthy = report.nodes.iter().filter(|node| node.state != "healthy");
+        let unhealthy: String =
+            unhealthy.map(|node| format!(", node {} {}", node.id, node.state)).collect();
         // Bridges report every few seconds.
         let silent = cluster.last_seen_ms.is_none_or(|ms| ms > SILENT_AFTER_MS);
         let was = if silent { "silent; was " } else { "" };
-        format!("{was}{healthy} of {} healthy{ill}", report.nodes.len())
+        format!("{was}{healthy} of {} healthy{unhealthy}", report.nodes.len())
     });
     let bridges = report.map(|report| {
         let lag = |b: &crate::wire::admin::BridgeLag| {

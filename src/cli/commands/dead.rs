@@ -1,4 +1,4 @@
-//! `dead`: what consumers gave up.
+//! `dead`: lists, shows, replays and drops dead letters.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use base64::prelude::BASE64_STANDARD;
 use serde_json::{Value, json};
 
 use super::receive::{add_event, body_lines, rfc3339};
-use crate::cli::args::{Common, Dead, Letters};
+use crate::cli::args::{Common, Dead, DeadLetterSelection};
 use crate::cli::support::exit::{Exit, Failure};
 use crate::cli::support::{connect, output};
 use crate::client::AdminClient;
@@ -27,19 +27,19 @@ pub async fn run(common: &Common, command: &Dead) -> Result<Exit, Failure> {
         }
         Dead::Show { channel, seq } => {
             let answer = admin.dead_letter(channel, *seq).await?;
-            let (shown, people) = show(&answer.value)?;
-            output::result(common.output, &shown, |_| people);
+            let (shown, readable) = show(&answer.value)?;
+            output::result(common.output, &shown, |_| readable);
         }
         Dead::Replay { letters, to_all } => {
-            let end = End::Replay { to_all: *to_all };
-            return finish(common, &admin, letters, end).await;
+            let action = Action::Replay { to_all: *to_all };
+            return apply(common, &admin, letters, action).await;
         }
-        Dead::Drop(letters) => return finish(common, &admin, letters, End::Drop).await,
+        Dead::Drop(letters) => return apply(common, &admin, letters, Action::Drop).await,
     }
     Ok(Exit::Ok)
 }
 
-/// As many as asked for, in as many questions as that takes.
+/// Fetches up to `limit` dead letters, page by page.
 async fn list(
     admin: &AdminClient,
     channel: &Name,
@@ -65,7 +65,7 @@ async fn list(
 fn table(answer: &Answer<DeadLetterList>) -> String {
     let DeadLetterList { ledger, letters } = &answer.value;
     if ledger.kept == 0 {
-        return format!("no dead letters in {}{}", ledger.dead_channel, ended(answer));
+        return format!("no dead letters in {}{}", ledger.dead_channel, removed_text(answer));
     }
     let mut table = output::table(&[
         "seq",
@@ -91,11 +91,11 @@ fn table(answer: &Answer<DeadLetterList>) -> String {
     }
     let (shown, kept) = (output::count(letters.len() as u64), output::count(ledger.kept));
     let dead = &ledger.dead_channel;
-    format!("{table}\n{shown} of {kept} dead letters in {dead}{}", ended(answer))
+    format!("{table}\n{shown} of {kept} dead letters in {dead}{}", removed_text(answer))
 }
 
-/// What became of those that are not there any more, where there are such.
-fn ended(answer: &Answer<DeadLetterList>) -> String {
+/// The nonzero counts of dead letters that were replayed, dropped, pushed out or lost.
+fn removed_text(answer: &Answer<DeadLetterList>) -> String {
     let ledger = &answer.value.ledger;
     let counts = [
         (ledger.replayed, "replayed"),
@@ -120,7 +120,7 @@ fn age(letter: &DeadLetterReport) -> String {
     humantime::format_duration(Duration::from_secs(letter.age_ms / 1000)).to_string()
 }
 
-/// A letter as JSON, like an event that was received, and for people.
+/// Formats a dead letter as JSON, in the shape of a received event, and as text.
 fn show(shown: &DeadLetterDetail) -> Result<(Value, String), Failure> {
     let DeadLetterDetail { letter, lane, sequence, event_base64 } = shown;
     let bytes = BASE64_STANDARD.decode(event_base64).map_err(anyhow::Error::from)?;
@@ -131,7 +131,7 @@ fn show(shown: &DeadLetterDetail) -> Result<(Value, String), Failure> {
     document["sequence"] = json!(sequence);
     document["given_up"] = json!(rfc3339(letter.given_up_us));
     add_event(&mut document, &event);
-    let mut people = format!(
+    let mut readable = format!(
         "letter     {}\nfrom       {}, sequence {} (lane {lane}, sequence {sequence})\n\
          consumer   {}, after {} deliveries on record\nreason     {}\ngiven up   {}, {} ago\n\
          size       {}\n",
@@ -147,46 +147,46 @@ fn show(shown: &DeadLetterDetail) -> Result<(Value, String), Failure> {
     );
     for key in ["domain", "type", "name", "header", "fields", "priority", "timeout_ms"] {
         if let Some(value) = document.get(key).filter(|value| !is_empty(value)) {
-            people.push_str(&format!("{key:<11}{}\n", output::escape(&value.to_string())));
+            readable.push_str(&format!("{key:<11}{}\n", output::escape(&value.to_string())));
         }
     }
-    people.push_str(&format!("\n{}", body_lines(&event)));
-    Ok((document, people))
+    readable.push_str(&format!("\n{}", body_lines(&event)));
+    Ok((document, readable))
 }
 
 fn is_empty(value: &Value) -> bool {
     value.as_str() == Some("") || value.as_object().is_some_and(serde_json::Map::is_empty)
 }
 
-/// How letters end.
+/// What to do with the selected dead letters.
 #[derive(Clone, Copy)]
-enum End {
+enum Action {
     Replay { to_all: bool },
     Drop,
 }
 
-async fn finish(
+async fn apply(
     common: &Common,
     admin: &AdminClient,
-    asked: &Letters,
-    end: End,
+    selection: &DeadLetterSelection,
+    action: Action,
 ) -> Result<Exit, Failure> {
-    let channel = &asked.channel;
-    let done = match asked.all {
-        true => end_all(admin, channel, end).await?,
-        false => end_named(admin, channel, &asked.letters, end).await?,
+    let channel = &selection.channel;
+    let done = match selection.all {
+        true => apply_to_all(admin, channel, action).await?,
+        false => apply_to_named(admin, channel, &selection.letters, action).await?,
     };
-    let people = said(&done);
-    output::result(common.output, &done, |_| people);
+    let readable = done_text(&done);
+    output::result(common.output, &done, |_| readable);
     Ok(if done.refused + done.unknown > 0 { Exit::Refused } else { Exit::Ok })
 }
 
-/// Those that were named, as many in one command as there may be.
-async fn end_named(
+/// Applies the action to the named dead letters, in batches of the largest allowed size.
+async fn apply_to_named(
     admin: &AdminClient,
     channel: &Name,
     letters: &[SeqRange],
-    end: End,
+    action: Action,
 ) -> Result<DeadLettersDone, Failure> {
     let named: SeqRanges = letters.iter().copied().collect();
     if named.count() > limits::DEAD_LETTERS_MAX {
@@ -198,20 +198,23 @@ async fn end_named(
     for seq in named.iter().flat_map(|range| range.first..=range.last) {
         part.insert(seq);
         if part.count() == limits::LETTERS_PER_COMMAND_MAX {
-            add(&mut done, end_some(admin, channel, &std::mem::take(&mut part), end).await?);
+            add(
+                &mut done,
+                apply_to_batch(admin, channel, &std::mem::take(&mut part), action).await?,
+            );
         }
     }
     if !part.is_empty() || done.is_none() {
-        add(&mut done, end_some(admin, channel, &part, end).await?);
+        add(&mut done, apply_to_batch(admin, channel, &part, action).await?);
     }
     Ok(done.unwrap_or_else(|| DeadLettersDone::new(channel.clone())))
 }
 
-/// All that are there now; not those that come meanwhile.
-async fn end_all(
+/// Applies the action to as many dead letters as exist now, not to those that arrive meanwhile.
+async fn apply_to_all(
     admin: &AdminClient,
     channel: &Name,
-    end: End,
+    action: Action,
 ) -> Result<DeadLettersDone, Failure> {
     let page = limits::LETTERS_PER_COMMAND_MAX as u32;
     let first = admin.dead_letters(channel, 0, page).await?.value;
@@ -223,7 +226,7 @@ async fn end_all(
         letters.truncate(usize::try_from(left).unwrap_or(usize::MAX));
         left -= letters.len() as u64;
         let part: SeqRanges = letters.iter().map(|letter| letter.seq).collect();
-        let some = end_some(admin, channel, &part, end).await?;
+        let some = apply_to_batch(admin, channel, &part, action).await?;
         let full = some
             .outcomes
             .iter()
@@ -237,15 +240,15 @@ async fn end_all(
     Ok(done.unwrap_or_else(|| DeadLettersDone::new(channel.clone())))
 }
 
-async fn end_some(
+async fn apply_to_batch(
     admin: &AdminClient,
     channel: &Name,
     letters: &SeqRanges,
-    end: End,
+    action: Action,
 ) -> Result<DeadLettersDone, Failure> {
-    Ok(match end {
-        End::Replay { to_all } => admin.replay_letters(channel, letters, to_all).await?.value,
-        End::Drop => admin.drop_letters(channel, letters).await?.value,
+    Ok(match action {
+        Action::Replay { to_all } => admin.replay_letters(channel, letters, to_all).await?.value,
+        Action::Drop => admin.drop_letters(channel, letters).await?.value,
     })
 }
 
@@ -256,7 +259,7 @@ fn add(done: &mut Option<DeadLettersDone>, more: DeadLettersDone) {
     }
 }
 
-fn said(done: &DeadLettersDone) -> String {
+fn done_text(done: &DeadLettersDone) -> String {
     let mut text = String::new();
     for outcome in &done.outcomes {
         text.push_str(&format!("{}\n", line(outcome)));

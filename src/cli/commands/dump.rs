@@ -1,4 +1,4 @@
-//! `log dump` and `snapshot dump`: what is inside a stopped node's directory.
+//! `log dump` and `snapshot dump`: print the contents of a stopped node's data directory.
 
 use std::ops::ControlFlow;
 
@@ -35,9 +35,9 @@ pub fn log(common: &Common, flags: &LogDump) -> Result<Exit, Failure> {
 
 /// Runs `snapshot dump`. Exits with 1 if something is damaged.
 pub fn snapshot(common: &Common, flags: &SnapshotDump) -> Result<Exit, Failure> {
-    let inside = dump_store(&flags.dir)?;
-    output::result(common.output, &inside, store_text);
-    Ok(if inside.findings.is_empty() { Exit::Ok } else { Exit::CheckFailed })
+    let store = dump_store(&flags.dir)?;
+    output::result(common.output, &store, store_text);
+    Ok(if store.findings.is_empty() { Exit::Ok } else { Exit::CheckFailed })
 }
 
 fn registers_text(registers: &DumpedRegisters) -> String {
@@ -55,21 +55,21 @@ fn item_text(item: &LogItem) -> String {
 fn entry_text(entry: &DumpedEntry) -> String {
     let DumpedEntry { index, term, node, purged, bytes, content } = entry;
     let purged = if *purged { " purged" } else { "" };
-    let place = format!("{index:<9} term {term} node {node}{purged}");
+    let position = format!("{index:<9} term {term} node {node}{purged}");
     match content {
-        Content::Blank => format!("{place}: blank"),
+        Content::Blank => format!("{position}: blank"),
         Content::Membership { voters, members } => {
             let members: Vec<_> = members.iter().map(ToString::to_string).collect();
-            format!("{place}: voters {voters:?}, {}", members.join(", "))
+            format!("{position}: voters {voters:?}, {}", members.join(", "))
         }
         Content::Batch { tenure, stamp, commands } => {
             let lines = commands.iter().map(command_text).map(|text| format!("\n          {text}"));
             format!(
-                "{place}: batch of tenure {tenure} at {stamp}, {bytes} bytes{}",
+                "{position}: batch of tenure {tenure} at {stamp}, {bytes} bytes{}",
                 lines.collect::<String>()
             )
         }
-        Content::Unreadable { reason } => format!("{place}: UNREADABLE, {reason}"),
+        Content::Unreadable { reason } => format!("{position}: UNREADABLE, {reason}"),
     }
 }
 
@@ -92,10 +92,10 @@ fn command_text(command: &DumpedCommand) -> String {
     }
 }
 
-fn store_text(inside: &DumpedStore) -> String {
-    let mut lines = vec![registers_text(&inside.registers)];
-    inside.snapshots.iter().for_each(|snapshot| lines.extend(snapshot_text(snapshot)));
-    for segment in &inside.segments {
+fn store_text(store: &DumpedStore) -> String {
+    let mut lines = vec![registers_text(&store.registers)];
+    store.snapshots.iter().for_each(|snapshot| lines.extend(snapshot_text(snapshot)));
+    for segment in &store.segments {
         let edge = |key: &Option<String>| key.clone().unwrap_or_else(|| "-".into());
         lines.push(format!(
             "segment   {}: {} events in {}, keys {} to {}",
@@ -106,7 +106,7 @@ fn store_text(inside: &DumpedStore) -> String {
             edge(&segment.last)
         ));
     }
-    lines.extend(inside.findings.iter().map(|finding| format!("DAMAGED   {finding}")));
+    lines.extend(store.findings.iter().map(|finding| format!("DAMAGED   {finding}")));
     lines.join("\n")
 }
 

@@ -1,4 +1,5 @@
-//! `node` and `config check`: from flags, environment and file to a running node.
+//! `node` and `config check`: load the configuration from file, environment and flags, then run a
+//! node or report problems.
 
 use std::ffi::OsString;
 use std::path::Path;
@@ -17,11 +18,11 @@ pub async fn run(common: &Common, flags: &Node) -> Result<Exit, Failure> {
     if let Some(parent) = flags.end_with_parent {
         parent::end_with(parent)?;
     }
-    let mut overrides = texts(&flags.overrides);
+    let mut overrides = override_settings(&flags.overrides);
     overrides.extend(common.log.iter().map(|filter| ("log", filter.clone())));
     let config = load(flags.config.as_deref(), &overrides)?;
     node::telemetry::start(&config.log).map_err(Failure::usage)?;
-    lift_descriptors();
+    raise_open_file_limit();
     // sled creates its files with the default mode.
     umask(Mode::RWXG | Mode::RWXO);
     node::run(config).await.map_err(|error| {
@@ -40,7 +41,7 @@ fn exit_of(error: &NodeError) -> Exit {
     }
 }
 
-/// The environment as far as it is text. What is not is no setting, or one that says so.
+/// The environment variables that are UTF-8. Fails if the value of an `AQUEDUCT_` variable is not.
 fn environment() -> Result<Vec<(String, String)>, Failure> {
     let ours = |name: &OsString| name.to_string_lossy().starts_with("AQUEDUCT_");
     let mut variables = Vec::new();
@@ -60,16 +61,16 @@ fn environment() -> Result<Vec<(String, String)>, Failure> {
     Ok(variables)
 }
 
-/// A shell leaves a process 1,024 files and connections unless it asks for what it may have.
-fn lift_descriptors() {
+/// Raises the soft limit on open files, usually 1,024, to the hard limit.
+fn raise_open_file_limit() {
     let limit = getrlimit(Resource::Nofile);
-    let lifted = Rlimit { current: limit.maximum, ..limit };
-    if let Err(error) = setrlimit(Resource::Nofile, lifted) {
+    let raised = Rlimit { current: limit.maximum, ..limit };
+    if let Err(error) = setrlimit(Resource::Nofile, raised) {
         tracing::warn!(%error, "cannot raise the limit on open files");
     }
 }
 
-/// Reads a file as `node` would, and reports what is wrong with it.
+/// Runs `config check`: loads a file as `node` would, and reports problems.
 pub fn config(common: &Common, command: &ConfigCommand) -> Result<Exit, Failure> {
     let ConfigCommand::Check { file } = command;
     let findings = match node::config::load(Some(file), environment()?, &[]) {
@@ -111,8 +112,8 @@ fn load(file: Option<&Path>, overrides: &[(&str, String)]) -> Result<Config, Fai
     Ok(loaded.config)
 }
 
-/// The flags that were given, as settings.
-fn texts(flags: &NodeOverrides) -> Vec<(&'static str, String)> {
+/// The given flags as pairs of setting name and value.
+fn override_settings(flags: &NodeOverrides) -> Vec<(&'static str, String)> {
     let path = |path: &Option<std::path::PathBuf>| path.as_ref().map(|p| p.display().to_string());
     let truth = |given: bool| given.then(|| "true".to_string());
     let given = [

@@ -1,4 +1,4 @@
-//! `proxy`: what consumers, and suppliers, are connected to.
+//! `proxy`: manages a channel's durable proxies, and lists and suspends its lanes.
 
 use serde::Serialize;
 
@@ -42,7 +42,7 @@ fn target(of: &ProxyName) -> Target {
     Target::Proxy { channel: of.channel.clone(), proxy: of.name.clone() }
 }
 
-/// What is to be set: flags of their own are short for properties.
+/// The properties from `--qos` and from the shorthand flags.
 fn changes(flags: &ProxyCreate) -> Vec<QosChange> {
     let own = [
         (Property::AckWait, flags.ack_wait_ms),
@@ -55,14 +55,14 @@ fn changes(flags: &ProxyCreate) -> Vec<QosChange> {
 async fn create(common: &Common, flags: &ProxyCreate) -> Result<(), Failure> {
     let changes = changes(flags);
     values::check(Level::Proxy, &changes)?;
-    let wish = ProxySpec {
+    let spec = ProxySpec {
         name: flags.of.name.clone(),
         start: flags.from,
         admin: flags.admin.clone(),
         qos: qos_wish(&changes),
         types: flags.types.iter().cloned().collect(),
     };
-    let answer = connect::admin(common)?.create_proxy(&flags.of.channel, &wish).await?;
+    let answer = connect::admin(common)?.create_proxy(&flags.of.channel, &spec).await?;
     output::result(common.output, &answer, |a| {
         let made = &a.value;
         let (name, channel, admin) = (&made.proxy.name, &made.channel, &made.proxy.admin);
@@ -96,27 +96,27 @@ async fn suspend(common: &Common, flags: &ProxyOrLane, suspended: bool) -> Resul
     Ok(())
 }
 
-/// What is connected to a channel in JSON: a line for each proxy, of which the default ones, that
-/// clients content with the defaults share, come last.
+/// The JSON of `proxy ls`. Each list ends with the default proxy, which clients with default
+/// settings share.
 #[derive(Serialize)]
-struct Listed {
+struct ProxyList {
     channel: Name,
-    /// What waits here is in the leader's memory alone.
+    /// Whether the channel's events are only in the leader's memory.
     best_effort: bool,
-    /// Towards consumers.
-    proxies: Vec<Line>,
-    /// Towards suppliers.
+    /// The consumer side.
+    proxies: Vec<ProxyLine>,
+    /// The supplier side.
     lanes: Vec<LaneLine>,
 }
 
 #[derive(Serialize)]
 #[serde(untagged)]
-enum Line {
+enum ProxyLine {
     Durable {
         durable: bool,
-        /// Why it is not the default one.
+        /// Why this proxy is separate from the default proxy.
         why: &'static str,
-        /// By itself or by its admin.
+        /// Active, suspended, or suspended by its admin.
         state: &'static str,
         #[serde(flatten)]
         proxy: Box<ProxyReport>,
@@ -130,30 +130,30 @@ enum Line {
 enum LaneLine {
     Own {
         why: String,
-        /// By itself or by its admin.
+        /// Active, suspended, or suspended by its admin.
         state: &'static str,
         #[serde(flatten)]
         lane: Box<LaneReport>,
     },
-    /// Suppliers content with the defaults.
+    /// Suppliers with default settings.
     Shared { why: &'static str, name: Option<Name>, lanes: u64, clients: u64 },
 }
 
-/// Why clients are on a default proxy.
+/// The `why` column of a default proxy.
 const SHARED: &str = "shared: push, default QoS";
 
 async fn list(common: &Common, channel: &Name) -> Result<(), Failure> {
     let report = connect::admin(common)?.channel(channel).await?.value;
     let head = match report.best_effort {
-        true => format!("channel {channel}{}\n\n", output::effort(true)),
+        true => format!("channel {channel}{}\n\n", output::best_effort_note(true)),
         false => String::new(),
     };
-    let people = format!("{head}{}\n\n{}", consumers(&report), suppliers(&report));
+    let text = format!("{head}{}\n\n{}", consumers(&report), suppliers(&report));
     let clients = report.subscribers;
-    let shared = Line::Shared { durable: false, why: SHARED, name: None, clients };
+    let shared = ProxyLine::Shared { durable: false, why: SHARED, name: None, clients };
     let durable = |proxy: &ProxyReport| {
         let (why, state) = (own(proxy), state(&report, proxy));
-        Line::Durable { durable: true, why, state, proxy: Box::new(proxy.clone()) }
+        ProxyLine::Durable { durable: true, why, state, proxy: Box::new(proxy.clone()) }
     };
     let proxies = report.proxies.iter().map(durable).chain([shared]).collect();
     let (lanes, clients) = (report.suppliers.shared_lanes, report.suppliers.clients);
@@ -164,17 +164,17 @@ async fn list(common: &Common, channel: &Name) -> Result<(), Failure> {
     };
     let lanes = report.suppliers.lanes.iter().map(own).chain([shared]).collect();
     let best_effort = report.best_effort;
-    let listed = Listed { channel: channel.clone(), best_effort, proxies, lanes };
-    output::result(common.output, &listed, |_| people);
+    let listed = ProxyList { channel: channel.clone(), best_effort, proxies, lanes };
+    output::result(common.output, &listed, |_| text);
     Ok(())
 }
 
-/// Why a proxy is not the default one.
+/// Why a proxy is separate from the default proxy.
 fn own(proxy: &ProxyReport) -> &'static str {
     if proxy.name.is_own() { "own: QoS or admin" } else { "own: named" }
 }
 
-/// Why a lane is not part of the default one.
+/// Why a lane is separate from the default proxy.
 fn why(lane: &LaneReport) -> String {
     let pulled = lane.pulled.then(|| "pull".to_string());
     let named = lane.name.as_ref().map(|_| "named".to_string());
@@ -186,12 +186,12 @@ fn why(lane: &LaneReport) -> String {
     format!("own: {}", reasons.join(", "))
 }
 
-/// What people call a lane.
+/// A lane's name, or its id if it has none.
 pub fn lane_name(lane: &LaneReport) -> String {
     lane.name.as_ref().map_or_else(|| lane.lane.clone(), Name::to_string)
 }
 
-fn told(itself: bool, admin: bool) -> &'static str {
+fn state_text(itself: bool, admin: bool) -> &'static str {
     match (itself, admin) {
         (true, _) => "suspended",
         (false, true) => "suspended by admin",
@@ -199,18 +199,18 @@ fn told(itself: bool, admin: bool) -> &'static str {
     }
 }
 
-fn rests(channel: &ChannelReport, side: Side, admin: &Name) -> bool {
+fn admin_suspended(channel: &ChannelReport, side: Side, admin: &Name) -> bool {
     channel.admin(side, admin).is_some_and(|admin| admin.suspended)
 }
 
-/// Whether a proxy delivers, and if not, whose doing that is.
+/// Whether a proxy is active, suspended, or suspended by its admin.
 pub fn state(channel: &ChannelReport, proxy: &ProxyReport) -> &'static str {
-    told(proxy.suspended, rests(channel, Side::Consumer, &proxy.admin))
+    state_text(proxy.suspended, admin_suspended(channel, Side::Consumer, &proxy.admin))
 }
 
-/// Whether a lane takes events, and if not, whose doing that is.
+/// Whether a lane is active, suspended, or suspended by its admin.
 fn lane_state(channel: &ChannelReport, lane: &LaneReport) -> &'static str {
-    told(lane.suspended, rests(channel, Side::Supplier, &lane.admin))
+    state_text(lane.suspended, admin_suspended(channel, Side::Supplier, &lane.admin))
 }
 
 fn consumers(channel: &ChannelReport) -> String {
@@ -231,7 +231,7 @@ fn consumers(channel: &ChannelReport) -> String {
             proxy.name.to_string(),
             own(proxy).into(),
             proxy.admin.to_string(),
-            lasts(proxy),
+            durability_text(proxy),
             output::count(proxy.clients),
             output::count(proxy.pending),
             output::count(proxy.in_flight),
@@ -241,7 +241,7 @@ fn consumers(channel: &ChannelReport) -> String {
         ]);
     }
     let none = || "-".to_string();
-    let rests = rests(channel, Side::Consumer, &Name::default_admin());
+    let suspended = admin_suspended(channel, Side::Consumer, &Name::default_admin());
     table.add_row(vec![
         "default".into(),
         SHARED.into(),
@@ -250,7 +250,7 @@ fn consumers(channel: &ChannelReport) -> String {
         output::count(channel.subscribers),
         none(),
         none(),
-        told(false, rests).into(),
+        state_text(false, suspended).into(),
         none(),
         none(),
     ]);
@@ -283,7 +283,7 @@ fn suppliers(channel: &ChannelReport) -> String {
             brief(&lane.qos),
         ]);
     }
-    let rests = rests(channel, Side::Supplier, &Name::default_admin());
+    let suspended = admin_suspended(channel, Side::Supplier, &Name::default_admin());
     table.add_row(vec![
         "default".into(),
         SHARED.into(),
@@ -292,31 +292,31 @@ fn suppliers(channel: &ChannelReport) -> String {
         output::count(channel.suppliers.clients),
         none(),
         none(),
-        told(false, rests).into(),
+        state_text(false, suspended).into(),
         none(),
     ]);
     table.to_string()
 }
 
-/// A proxy with what holds for it.
+/// The output of `proxy show`: the proxy and its effective QoS.
 #[derive(Serialize)]
-struct Shown {
+struct ProxyDetail {
     channel: Name,
-    /// What waits here is in the leader's memory alone.
+    /// Whether the channel's events are only in the leader's memory.
     best_effort: bool,
     #[serde(flatten)]
     proxy: ProxyReport,
-    /// By itself or by its admin.
+    /// Active, suspended, or suspended by its admin.
     state: &'static str,
-    /// What its admin wants for its proxies.
+    /// The subscription of the proxy's admin.
     admin_types: Subscription,
     properties: Vec<PropertyReport>,
 }
 
 async fn show(common: &Common, of: &ProxyName) -> Result<(), Failure> {
-    let asker = connect::admin(common)?;
-    let properties = asker.qos(&target(of)).await?.value.properties;
-    let channel = asker.channel(&of.channel).await?.value;
+    let admin_client = connect::admin(common)?;
+    let properties = admin_client.qos(&target(of)).await?.value.properties;
+    let channel = admin_client.channel(&of.channel).await?.value;
     let Some(proxy) = channel.proxies.iter().find(|proxy| proxy.name == of.name).cloned() else {
         let message = format!("channel '{}' has no proxy '{}' any more", of.channel, of.name);
         return Err(Rejection::new(Code::UnknownProxy, message).into());
@@ -325,13 +325,13 @@ async fn show(common: &Common, of: &ProxyName) -> Result<(), Failure> {
     let admin = channel.admins.iter().find(|admin| admin.name == proxy.admin);
     let admin_types = admin.map(|admin| admin.types.clone()).unwrap_or_default();
     let (name, best_effort) = (of.channel.clone(), channel.best_effort);
-    let shown = Shown { channel: name, best_effort, proxy, state, admin_types, properties };
-    output::result(common.output, &shown, people);
+    let shown = ProxyDetail { channel: name, best_effort, proxy, state, admin_types, properties };
+    output::result(common.output, &shown, detail_text);
     Ok(())
 }
 
-/// Who consumes from an exclusive proxy, and who would.
-fn holding(proxy: &ProxyReport) -> String {
+/// The line about an exclusive proxy's holder and standby clients.
+fn holder_text(proxy: &ProxyReport) -> String {
     if !proxy.exclusive {
         return String::new();
     }
@@ -345,19 +345,19 @@ fn holding(proxy: &ProxyReport) -> String {
     format!("held by    {holder}, fencing token {token}; {standby}\n")
 }
 
-fn span(millis: u64) -> String {
+fn duration_text(millis: u64) -> String {
     humantime::format_duration(std::time::Duration::from_millis(millis)).to_string()
 }
 
-/// Whether it stays whoever consumes from it.
-fn lasts(proxy: &ProxyReport) -> String {
+/// Whether the proxy is permanent or expires when idle.
+fn durability_text(proxy: &ProxyReport) -> String {
     match proxy.inactivity_expiry_ms {
         0 => "yes".into(),
-        idle => format!("until idle {}", span(idle)),
+        idle => format!("until idle {}", duration_text(idle)),
     }
 }
 
-/// How it delivers, in a line.
+/// The proxy's delivery settings on one line.
 fn delivery(proxy: &ProxyReport) -> String {
     let ProxyReport { ack_wait_ms, max_in_flight, max_deliveries, .. } = proxy;
     let limit = match max_deliveries {
@@ -366,12 +366,12 @@ fn delivery(proxy: &ProxyReport) -> String {
     };
     let end = match proxy.inactivity_expiry_ms {
         0 => String::new(),
-        idle => format!(", deleted after {} without a client", span(idle)),
+        idle => format!(", deleted after {} without a client", duration_text(idle)),
     };
     format!("ack wait {ack_wait_ms} ms, {max_in_flight} in flight, {limit}{end}")
 }
 
-fn people(shown: &Shown) -> String {
+fn detail_text(shown: &ProxyDetail) -> String {
     let proxy = &shown.proxy;
     let count = output::count;
     format!(
@@ -381,7 +381,7 @@ fn people(shown: &Shown) -> String {
          clients    {}\n{}\n{}",
         proxy.name,
         shown.channel,
-        output::effort(shown.best_effort),
+        output::best_effort_note(shown.best_effort),
         proxy.admin,
         shown.state,
         delivery(proxy),
@@ -403,7 +403,7 @@ fn people(shown: &Shown) -> String {
         count(proxy.dead_lettered),
         count(proxy.skipped),
         count(proxy.clients),
-        holding(proxy),
+        holder_text(proxy),
         values(&shown.properties),
     )
 }

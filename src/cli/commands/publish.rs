@@ -1,4 +1,4 @@
-//! `pub`: events from an argument, a file, stdin, or made up.
+//! `pub`: publishes events from an argument, a file or stdin, or generates them.
 
 pub mod form;
 pub mod input;
@@ -14,33 +14,33 @@ use base64::prelude::*;
 use futures::FutureExt;
 use futures::future::{Fuse, FusedFuture};
 
-use self::form::Form;
+use self::form::EventFormat;
 use self::input::Input;
 use self::records::{Records, too_large};
 use self::report::Report;
-use self::waiting::Waiting;
+use self::waiting::WaitNotes;
 use crate::cli::args::{Common, Publish};
 use crate::cli::support::connect;
 use crate::cli::support::exit::{Exit, Failure};
 use crate::client::{LaneChoice, PublishError, PublishOptions, PublishOutcome, Publisher};
 use crate::types::{EventBytes, limits};
 
-/// Events given to the lane in one go.
+/// Maximum number of events passed to the lane in one call.
 const CHUNK: usize = 512;
 /// Size of generated bodies unless `--size` says otherwise.
 const GENERATED_BYTES: usize = 64;
 
-/// Publishes, and prints what became of each event.
+/// Runs `pub`: publishes, and prints each event's outcome.
 pub async fn run(common: &Common, flags: &Publish) -> Result<Exit, Failure> {
     let supply = Supply::of(flags)?;
     let client = connect::client(common).await?;
-    // Made-up events need no order and no resuming, unless their lane has a name.
+    // Events repeated by --count need neither order nor resumption, unless the lane is named.
     let skips_nothing = flags.count.is_none() || flags.lane.is_some();
     let options = PublishOptions {
         lane: flags.lane.clone().map_or(LaneChoice::Fresh, LaneChoice::Named),
         admin: flags.admin.clone(),
         first_sequence: flags.sequence,
-        deadline: connect::patience(common)?,
+        deadline: connect::timeout(common)?,
         ends_at_deadline: skips_nothing,
         ..PublishOptions::default()
     };
@@ -50,7 +50,7 @@ pub async fn run(common: &Common, flags: &Publish) -> Result<Exit, Failure> {
         );
     }
     let mut source = supply.start(input::event_bytes_max(&client));
-    let mut waiting = Waiting::new(&client, options.deadline);
+    let mut waiting = WaitNotes::new(&client, options.deadline);
     let mut opening = pin!(client.publisher(flags.channel.clone(), options));
     let publisher = loop {
         match tokio::time::timeout(waiting::TICK, &mut opening).await {
@@ -69,7 +69,7 @@ pub async fn run(common: &Common, flags: &Publish) -> Result<Exit, Failure> {
             flags.channel
         );
     }
-    tell_of_effort(&publisher);
+    note_best_effort(&publisher);
     let mut report = Report::new(common.output, flags.quiet, &publisher);
     report.inherited_timeout_ms = times::inherited_timeout_ms(common, flags).await;
     let pumped = pump(&publisher, &mut source, &mut report, &mut waiting).await;
@@ -79,8 +79,8 @@ pub async fn run(common: &Common, flags: &Publish) -> Result<Exit, Failure> {
     })))
 }
 
-/// Says so if an acknowledgement promises little.
-pub fn tell_of_effort(publisher: &Publisher) {
+/// Prints a note if the channel is best effort, where an acknowledgement is not durable.
+pub fn note_best_effort(publisher: &Publisher) {
     if publisher.is_best_effort() {
         eprintln!(
             "note: channel '{}' is best effort: acknowledged events are only in the leader's \
@@ -98,26 +98,26 @@ fn as_usage(failure: Failure) -> Failure {
     }
 }
 
-/// Gives events to the lane and reads answers, at the same time. Whatever ends the input, the
-/// events before it are answered first.
+/// Sends events and reads their outcomes concurrently. However the input ends, this waits for the
+/// outcomes of all events sent before.
 async fn pump(
     publisher: &Publisher,
     source: &mut Source,
     report: &mut Report,
-    waiting: &mut Waiting,
+    waiting: &mut WaitNotes,
 ) -> Result<(), Failure> {
     let first = publisher.next_sequence();
-    let is_owed = |report: &Report| first + report.answered() < publisher.next_sequence();
-    let mut giving = pin!(Fuse::terminated());
+    let has_unanswered = |report: &Report| first + report.answered() < publisher.next_sequence();
+    let mut sending = pin!(Fuse::terminated());
     let mut ticks = tokio::time::interval(waiting::TICK);
     let mut end = None;
     loop {
-        if let Some(outcome) = end.take_if(|_| !is_owed(report)) {
+        if let Some(outcome) = end.take_if(|_| !has_unanswered(report)) {
             return outcome;
         }
         tokio::select! { biased;
             acks = publisher.acks() => {
-                // Also if nothing was on its way: what follows would be lost.
+                // Fail even with nothing in flight: later events would be lost.
                 let ranges = acks.ok_or_else(|| publisher.failure())?;
                 if ranges.iter().any(|range| matches!(range.fate, PublishOutcome::Accepted { .. })) {
                     waiting.progressed();
@@ -126,33 +126,33 @@ async fn pump(
                 report.add(&ranges);
             }
             _ = ticks.tick() => match report.awaited() {
-                _ if !is_owed(report) => waiting.idle(),
-                Some(place) => waiting.remind(&format!("{place} to be accepted"), Some(publisher)),
+                _ if !has_unanswered(report) => waiting.idle(),
+                Some(position) => waiting.remind(&format!("{position} to be accepted"), Some(publisher)),
                 None => waiting.remind("events to be accepted", Some(publisher)),
             },
-            given = &mut giving, if !giving.is_terminated() => {
-                let given: Result<u64, PublishError> = given;
-                end = given.err().map(|error| Err(error.rejection().clone().into()));
+            sent = &mut sending, if !sending.is_terminated() => {
+                let sent: Result<u64, PublishError> = sent;
+                end = sent.err().map(|error| Err(error.rejection().clone().into()));
             }
-            next = source.next(report), if end.is_none() && giving.is_terminated() => match next {
-                Ok(Some(events)) => giving.set(publisher.publish_many(events).fuse()),
+            next = source.next(report), if end.is_none() && sending.is_terminated() => match next {
+                Ok(Some(events)) => sending.set(publisher.publish_many(events).fuse()),
                 ended => end = Some(ended.map(drop)),
             },
         }
     }
 }
 
-/// What is to be published, checked as far as that is possible without a cluster.
+/// The events to publish, validated as far as possible without a cluster.
 enum Supply {
     Repeat { event: EventBytes, times: u64 },
-    Stream { input: Box<dyn BufRead + Send>, form: Form },
+    Stream { input: Box<dyn BufRead + Send>, form: EventFormat },
 }
 
 impl Supply {
     fn of(flags: &Publish) -> Result<Supply, Failure> {
         // The cluster's own limit is not known yet. It is never above this one.
         let max = limits::EVENT_BYTES_CEILING;
-        let form = Form::of(flags)?;
+        let form = EventFormat::of(flags)?;
         let open = || match &flags.body {
             Some(body) => Ok(Box::new(Cursor::new(body.clone())) as Box<dyn BufRead + Send>),
             None => input::open(flags.file.as_deref()),
@@ -199,7 +199,7 @@ impl Supply {
 
 /// Where events come from.
 enum Source {
-    /// The same event so many times.
+    /// One event, repeated.
     Repeat {
         event: EventBytes,
         left: u64,
@@ -226,7 +226,7 @@ impl Source {
     }
 }
 
-/// The body of an event as JSON shows it.
+/// An event's body in base64, for JSON output.
 pub fn body_base64(event: &EventBytes) -> String {
     BASE64_STANDARD.encode(event.body())
 }

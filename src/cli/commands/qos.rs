@@ -1,4 +1,4 @@
-//! `qos`: the properties, what holds for whom and why, and changes.
+//! `qos`: lists the QoS properties, and shows, sets and validates their values.
 
 use serde::Serialize;
 
@@ -25,9 +25,9 @@ pub async fn run(common: &Common, command: &Qos) -> Result<Exit, Failure> {
             output::result(common.output, &answer, |a| changed(a, changes));
         }
         Qos::Validate { target, wish } => {
-            let wish: QosSpec = wish.iter().cloned().collect();
-            let answer = connect::admin(common)?.validate_qos(&target.target(), &wish).await?;
-            output::result(common.output, &answer, |a| verdict(&a.value));
+            let spec: QosSpec = wish.iter().cloned().collect();
+            let answer = connect::admin(common)?.validate_qos(&target.target(), &spec).await?;
+            output::result(common.output, &answer, |a| validation_text(&a.value));
             return Ok(if answer.value.ok { Exit::Ok } else { Exit::CheckFailed });
         }
     }
@@ -47,7 +47,7 @@ struct PropertyLine {
     omg: &'static str,
     levels: &'static [Level],
     allowed: String,
-    /// The words that it can be.
+    /// The allowed values of an enumeration.
     #[serde(skip_serializing_if = "Option::is_none")]
     words: Option<&'static [&'static str]>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -99,7 +99,7 @@ fn properties(all: &Properties) -> String {
     format!("{table}\n\nA property holds for everything below the level where it is set.")
 }
 
-/// Whose it is, and all properties.
+/// Formats the target and a table of its properties.
 fn report(report: &QosReport) -> String {
     let supplies = matches!(report.level, Level::SupplierAdmin | Level::Lane);
     let admin = if supplies { Level::SupplierAdmin } else { Level::Admin };
@@ -107,11 +107,11 @@ fn report(report: &QosReport) -> String {
         [(admin, &report.admin), (Level::Proxy, &report.proxy), (Level::Lane, &report.lane)];
     let named = |(level, name): (Level, &Option<_>)| Some(format!(", {level} {}", name.as_ref()?));
     let of: String = parts.into_iter().filter_map(named).collect();
-    let effort = output::effort(report.best_effort);
+    let effort = output::best_effort_note(report.best_effort);
     format!("channel {}{of}{effort}\n\n{}", report.channel, values(&report.properties))
 }
 
-/// Properties: what holds, and where it comes from.
+/// Formats properties as a table of effective values and their sources.
 pub fn values(properties: &[PropertyReport]) -> String {
     let mut table =
         output::table(&["property", "value", "from", "if not set here", "default", "values"]);
@@ -141,7 +141,7 @@ fn changed(answer: &Answer<QosSet>, changes: &[QosChange]) -> String {
     )
 }
 
-fn verdict(validation: &QosValidation) -> String {
+fn validation_text(validation: &QosValidation) -> String {
     if validation.ok {
         return format!("can be set on {} level; nothing was changed", validation.level);
     }
@@ -158,7 +158,7 @@ fn verdict(validation: &QosValidation) -> String {
     format!("{text}\nwhat can be set on {} level:\n\n{table}", validation.level)
 }
 
-/// What is set, in a line; `-` if nothing is.
+/// The explicitly set properties on one line; `-` if there are none.
 pub fn brief(qos: &types::Qos) -> String {
     let set = qos
         .iter()

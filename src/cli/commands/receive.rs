@@ -1,8 +1,8 @@
-//! `sub`, `pull`, `ack`, `nack` and `touch`: the consumer's side.
+//! `sub`, `pull`, `ack`, `nack` and `touch`: the consumer commands.
 //!
-//! `sub` and `pull` take events from a [`source`] and give them to a [`handler`], which prints them or
-//! runs a command. Leases are renewed meanwhile. However the command ends, events that were not handled
-//! go back without a failed attempt.
+//! `sub` and `pull` take events from a [`source`] and pass them to a [`handler`], which prints them
+//! or runs a command while their leases are renewed. However the command ends, unhandled events are
+//! released without counting as a failed delivery.
 
 mod environment;
 mod exec;

@@ -1,4 +1,4 @@
-//! `recover`: the last node of a lost cluster begins a new one.
+//! `recover`: creates a new cluster from a surviving node of a cluster that lost its majority.
 
 use serde_json::json;
 
@@ -18,12 +18,12 @@ pub fn run(common: &Common, flags: &Recover) -> Result<Exit, Failure> {
         (Some(new), false) => Destination::Into(new.clone()),
         (None, false) => Destination::InPlace,
     };
-    // Zero would look like "no cluster" to people.
+    // An id of zero would read as "no cluster".
     let cluster = ClusterId(fastrand::u64(1..));
     let recovery = recover(&flags.dir, &target, cluster)?;
     let mut document = json!(recovery);
     document["dry_run"] = json!(flags.dry_run);
-    output::result(common.output, &document, |_| people(&recovery));
+    output::result(common.output, &document, |_| recovery_text(&recovery));
     Ok(Exit::Ok)
 }
 
@@ -49,7 +49,7 @@ impl From<OfflineError> for Failure {
     }
 }
 
-fn people(recovery: &Recovery) -> String {
+fn recovery_text(recovery: &Recovery) -> String {
     let Recovery { from, known, .. } = recovery;
     let or_unknown = |text: Option<String>| text.unwrap_or_else(|| "unknown".into());
     let mut lines = vec![format!(
@@ -76,7 +76,7 @@ fn people(recovery: &Recovery) -> String {
     lines.join("\n")
 }
 
-/// A line on a channel of a new incarnation.
+/// One line about a recovered or restored channel.
 pub fn channel(channel: &RecoveredChannel) -> String {
     format!(
         "channel   {}: {} events accepted, {} pending for {} durable consumers",
@@ -88,7 +88,7 @@ pub fn channel(channel: &RecoveredChannel) -> String {
 }
 
 fn lost(lost: &LostEvents) -> String {
-    let stretches = lost.sequences.iter().map(|(first, last)| match first == last {
+    let ranges = lost.sequences.iter().map(|(first, last)| match first == last {
         true => first.to_string(),
         false => format!("{first}-{last}"),
     });
@@ -97,7 +97,7 @@ fn lost(lost: &LostEvents) -> String {
         "LOST      {} events of channel {} ({}); counted as discarded: {}",
         lost.events,
         lost.channel,
-        stretches.collect::<Vec<_>>().join(", "),
+        ranges.collect::<Vec<_>>().join(", "),
         consumers.collect::<Vec<_>>().join(", ")
     )
 }

@@ -1,4 +1,4 @@
-//! `scheduler`: whose turn it is in a channel, on either side, and how long each waits for its own.
+//! `scheduler`: shows a channel's scheduling policies and the wait times of its proxies and lanes.
 
 use serde::Serialize;
 
@@ -13,28 +13,28 @@ use crate::wire::admin::{ChannelReport, LaneReport, Turns};
 pub async fn run(common: &Common, command: &Scheduler) -> Result<Exit, Failure> {
     let Scheduler::Show { channel } = command;
     let report = connect::admin(common)?.channel(channel).await?.value;
-    let people = people(&report);
-    output::result(common.output, &shown(&report), |_| people);
+    let text = render(&report);
+    output::result(common.output, &shown(&report), |_| text);
     Ok(Exit::Ok)
 }
 
-/// How the scheduler of a channel works, and how its proxies fare.
+/// The output of `scheduler show`. The top-level fields describe the consumer side.
 #[derive(Serialize)]
-struct Shown {
+struct SchedulerReport {
     channel: Name,
     policy: String,
-    /// Under `priority`: milliseconds waited that lift a proxy by 1; 0: none do.
+    /// Under the `priority` policy, milliseconds of waiting that raise a priority by 1; 0 is off.
     aging_ms: i64,
-    /// What the policy promises to those who wait.
+    /// The policy's bound on waiting.
     bound: &'static str,
     proxies: Vec<Contender>,
-    /// The side of suppliers: which lane is next.
-    suppliers: Supplying,
+    /// The supplier side.
+    suppliers: SupplierReport,
 }
 
-/// The same for lanes, which wait to go into the log.
+/// The scheduling of lanes, which compete for space in the log.
 #[derive(Serialize)]
-struct Supplying {
+struct SupplierReport {
     policy: String,
     aging_ms: i64,
     bound: &'static str,
@@ -43,23 +43,23 @@ struct Supplying {
 
 #[derive(Serialize)]
 struct Contender {
-    /// Of a lane without a name its id; `default`: all that share the default proxy, as plain
-    /// subscribers do.
+    /// The name, or the id of an unnamed lane. `default` stands for all clients of the default
+    /// proxy, such as plain subscribers.
     name: String,
     weight: i64,
     priority: i64,
-    /// Turns it had in the tenure of this leader.
+    /// Turns during the current leader's tenure.
     turns: u64,
     waiting_ms: u64,
     longest_wait_ms: u64,
-    /// Of a lane that is polled: how often, unless its supplier gives as much as asked for.
+    /// The poll interval of a pull supplier's lane. A full batch is followed by a poll at once.
     #[serde(skip_serializing_if = "Option::is_none")]
     poll_interval_ms: Option<i64>,
 }
 
-fn shown(report: &ChannelReport) -> Shown {
+fn shown(report: &ChannelReport) -> SchedulerReport {
     let of_channel = |property| Qos::resolve(&[&report.qos], property);
-    let place = of_channel(Property::SchedulingPolicy);
+    let policy = of_channel(Property::SchedulingPolicy);
     let contender = |proxy: &crate::wire::admin::ProxyReport| {
         let admin = report.admin(Side::Consumer, &proxy.admin);
         let admin = admin.map(|admin| admin.qos.clone()).unwrap_or_default();
@@ -84,11 +84,11 @@ fn shown(report: &ChannelReport) -> Shown {
         longest_wait_ms,
         poll_interval_ms: None,
     };
-    Shown {
+    SchedulerReport {
         channel: report.name.clone(),
-        policy: Property::SchedulingPolicy.spec().domain.show(place),
+        policy: Property::SchedulingPolicy.spec().domain.show(policy),
         aging_ms: of_channel(Property::SchedulingAging),
-        bound: match place {
+        bound: match policy {
             1 => {
                 "while a proxy of weight w waits, another of weight v takes at most a turn * v/w + a turn"
             }
@@ -101,13 +101,13 @@ fn shown(report: &ChannelReport) -> Shown {
             _ => "a turn of each other proxy",
         },
         proxies: report.proxies.iter().map(contender).chain([subscribers]).collect(),
-        suppliers: supplying(report),
+        suppliers: supplier_report(report),
     }
 }
 
-fn supplying(report: &ChannelReport) -> Supplying {
+fn supplier_report(report: &ChannelReport) -> SupplierReport {
     let of_channel = |property| Qos::resolve(&[&report.qos], property);
-    let place = of_channel(Property::SupplierSchedulingPolicy);
+    let policy = of_channel(Property::SupplierSchedulingPolicy);
     let of_admin = |name: &Name| {
         let admin = report.admin(Side::Supplier, name);
         admin.map(|admin| admin.qos.clone()).unwrap_or_default()
@@ -138,10 +138,10 @@ fn supplying(report: &ChannelReport) -> Supplying {
         longest_wait_ms: all.longest_wait_ms,
         poll_interval_ms: None,
     };
-    Supplying {
-        policy: Property::SupplierSchedulingPolicy.spec().domain.show(place),
+    SupplierReport {
+        policy: Property::SupplierSchedulingPolicy.spec().domain.show(policy),
         aging_ms: of_channel(Property::SupplierSchedulingAging),
-        bound: match place {
+        bound: match policy {
             _ if report.best_effort => "none: what is published here does not go into the log",
             1 => {
                 "while a lane of weight w waits, another of weight v takes at most a turn * v/w + a turn"
@@ -158,14 +158,14 @@ fn supplying(report: &ChannelReport) -> Supplying {
     }
 }
 
-fn people(report: &ChannelReport) -> String {
+fn render(report: &ChannelReport) -> String {
     let shown = shown(report);
     let lanes = &shown.suppliers;
     format!(
         "channel {}{}\n\nscheduling of proxies {}, aging {} ms\nlongest wait of a proxy: {}\n\n{}\n\n\
          scheduling of suppliers {}, aging {} ms\nlongest wait of a lane: {}\n\n{}",
         shown.channel,
-        output::effort(report.best_effort),
+        output::best_effort_note(report.best_effort),
         shown.policy,
         shown.aging_ms,
         shown.bound,

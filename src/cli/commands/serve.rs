@@ -1,12 +1,12 @@
-//! `serve`: a source of events that the cluster polls.
+//! `serve`: a pull supplier, which the cluster polls for events.
 
 mod resume;
 
-use super::publish::form::Form;
+use super::publish::form::EventFormat;
 use super::publish::input::{self, Input};
+use super::publish::note_best_effort;
 use super::publish::records::{Record, Records};
 use super::publish::report::Report;
-use super::publish::tell_of_effort;
 use crate::cli::args::{Common, Serve};
 use crate::cli::support::connect;
 use crate::cli::support::exit::{Exit, Failure};
@@ -15,21 +15,21 @@ use crate::types::EventBytes;
 
 /// Serves the lines of a file or of stdin; ends when all of them are answered.
 pub async fn run(common: &Common, flags: &Serve) -> Result<Exit, Failure> {
-    let form = if flags.cloud_event { Form::CloudEvent } else { Form::plain() };
+    let form = if flags.cloud_event { EventFormat::CloudEvent } else { EventFormat::plain() };
     let input = input::open(flags.file.as_deref())?;
     let client = connect::client(common).await?;
     let max = input::event_bytes_max(&client);
-    connect::mind_losses(&client);
+    connect::note_reconnects(&client);
     let options = PublishOptions {
         lane: flags.lane.clone().map_or(LaneChoice::Fresh, LaneChoice::Named),
         admin: flags.admin.clone(),
-        deadline: connect::patience(common)?,
+        deadline: connect::timeout(common)?,
         ..PublishOptions::default()
     };
     let supplier = client.pull_supplier(flags.channel.clone(), options).await?;
     let publisher = supplier.publisher();
     publisher.end_at_refusal();
-    tell_of_effort(publisher);
+    note_best_effort(publisher);
     let mut report = Report::new(common.output, flags.quiet, publisher);
     let mut records = Records::new(input, form.framing(), max);
     let resumes = flags.file.is_some() && flags.lane.is_some();
@@ -37,9 +37,9 @@ pub async fn run(common: &Common, flags: &Serve) -> Result<Exit, Failure> {
         records = resume::skip(common, flags, &client, publisher, records, &mut report).await?;
     }
     let records = records.inspect(move |record| {
-        if let (true, Ok(Record { place, is_unterminated: true, .. })) = (resumes, record) {
+        if let (true, Ok(Record { position, is_unterminated: true, .. })) = (resumes, record) {
             eprintln!(
-                "note: {place} has no line end and is served as it is; if it grows, the next run \
+                "note: {position} has no line end and is served as it is; if it grows, the next run \
             publishes the complete line again"
             );
         }
@@ -52,7 +52,7 @@ pub async fn run(common: &Common, flags: &Serve) -> Result<Exit, Failure> {
     Ok(source.report.end(ended))
 }
 
-/// Lines that were read, and what became of them.
+/// Supplies the input's events and reports their outcomes.
 struct Lines {
     input: Input,
     report: Report,

@@ -1,4 +1,4 @@
-//! `status` and `audit`: what the cluster looks like, and whether its nodes agree.
+//! `status` shows the cluster's state; `audit` checks that its nodes agree.
 
 use super::bridge;
 use super::proxies::state;
@@ -7,10 +7,10 @@ use crate::cli::support::exit::{Exit, Failure};
 use crate::cli::support::{connect, output};
 use crate::wire::admin::{Answer, Audit, ClusterStatus};
 
-/// Time between two pictures of `--watch`.
+/// Refresh interval of `--watch`.
 const WATCH_EVERY: std::time::Duration = std::time::Duration::from_secs(1);
 
-/// Shows nodes, channels and their ledgers, once or again and again.
+/// Runs `status`: shows nodes, channels and ledgers, once or repeatedly.
 pub async fn status(common: &Common, flags: &Status) -> Result<Exit, Failure> {
     loop {
         let answer = connect::admin(common)?.status(flags.stale).await?;
@@ -18,7 +18,7 @@ pub async fn status(common: &Common, flags: &Status) -> Result<Exit, Failure> {
             // Clear the screen and go to its top left corner.
             print!("\x1b[2J\x1b[H");
         }
-        output::result(common.output, &answer, picture);
+        output::result(common.output, &answer, status_text);
         if !flags.watch {
             return Ok(Exit::Ok);
         }
@@ -26,15 +26,15 @@ pub async fn status(common: &Common, flags: &Status) -> Result<Exit, Failure> {
     }
 }
 
-fn picture(answer: &Answer<ClusterStatus>) -> String {
+fn status_text(answer: &Answer<ClusterStatus>) -> String {
     let status = &answer.value;
     let leader = status.leader.map_or("none".into(), |id| format!("node {id}"));
-    let trust = match answer.linearizable {
+    let freshness = match answer.linearizable {
         true => "linearizable".into(),
         false => format!("stale by {} ms or more", answer.stale_ms),
     };
     let head = format!(
-        "cluster {}   leader {leader}   term {}   tenure {}   (answered by node {}, {trust})",
+        "cluster {}   leader {leader}   term {}   tenure {}   (answered by node {}, {freshness})",
         status.cluster_id, status.term, answer.tenure, answer.answered_by
     );
     let bridges = match status.bridges.as_slice() {
@@ -116,14 +116,14 @@ fn channels(status: &ClusterStatus) -> String {
     table.to_string()
 }
 
-/// Compares the nodes at one place of the log; exits 1 if they differ.
+/// Runs `audit`: compares the nodes at one log index, and exits with 1 unless all agree.
 pub async fn audit(common: &Common) -> Result<Exit, Failure> {
     let answer = connect::admin(common)?.audit().await?;
-    output::result(common.output, &answer, verdict);
+    output::result(common.output, &answer, audit_text);
     Ok(if answer.value.equal { Exit::Ok } else { Exit::CheckFailed })
 }
 
-fn in_words(audit: &Audit) -> String {
+fn audit_summary(audit: &Audit) -> String {
     let answers: Vec<_> = audit.nodes.iter().filter(|node| node.hash.is_some()).collect();
     let same = answers.windows(2).all(|pair| pair[0].hash == pair[1].hash);
     match same && answers.iter().all(|node| node.ledger_ok) {
@@ -137,7 +137,7 @@ fn in_words(audit: &Audit) -> String {
     }
 }
 
-fn verdict(answer: &Answer<Audit>) -> String {
+fn audit_text(answer: &Answer<Audit>) -> String {
     let audit = &answer.value;
     let mut table = output::table(&["node", "state hash", "ledger"]);
     for node in &audit.nodes {
@@ -148,5 +148,5 @@ fn verdict(answer: &Answer<Audit>) -> String {
         };
         table.add_row(vec![node.id.to_string(), hash, ledger.into()]);
     }
-    format!("at log index {}: {}\n\n{table}", audit.index, in_words(audit))
+    format!("at log index {}: {}\n\n{table}", audit.index, audit_summary(audit))
 }

@@ -1,8 +1,8 @@
-//! The demo's second channel: alerts of different urgency, one of them beyond anybody's power.
+//! The demo's second channel: alerts with different priorities, one of which cannot be processed.
 //!
-//! They are published before the first kill and consumed after the last, by a consumer whose order
-//! is that of priorities: what waits is in its order under whichever leader. The poisonous one
-//! fails each time, and becomes a dead letter.
+//! They are published before the first kill and consumed after the last, by a consumer with
+//! `order_policy=priority`, which shows that the order survives failover. The poison alert fails
+//! every delivery and becomes a dead letter.
 
 use std::time::{Duration, Instant};
 
@@ -16,10 +16,11 @@ use crate::types::{Event, EventBytes, Name, Property, Qos, Rejection, Start};
 
 const CHANNEL: &str = "alerts";
 /// Name of the consumer.
-const DESK: &str = "desk";
+const CONSUMER: &str = "desk";
 const ALERTS: u16 = 20;
-/// Which of them nobody can process, and how often it is tried.
+/// The index of the poison alert.
 const POISON: u16 = 7;
+/// Deliveries before it becomes a dead letter.
 const TRIES: u32 = 2;
 const WAIT: Duration = Duration::from_secs(1);
 const DONE_WITHIN: Duration = Duration::from_secs(20);
@@ -27,13 +28,13 @@ const DONE_WITHIN: Duration = Duration::from_secs(20);
 /// What became of the alerts; part of the closing report.
 #[derive(Debug, Clone, Default, Serialize)]
 pub struct AlertReport {
-    /// The order in which the consumer had them for the first time, by their priorities.
+    /// The priorities of the alerts, in order of first delivery.
     pub priorities: Vec<i16>,
     /// Whether no priority was greater than one before it.
     pub in_order: bool,
     /// Alerts processed, each once.
     pub processed: u64,
-    /// What the dead letter says of itself; `None`: there is none.
+    /// The dead letter's consumer, attempts and reason; `None` if there is none.
     pub dead_letter: Option<String>,
 }
 
@@ -49,21 +50,21 @@ fn name(text: &str) -> Result<Name, Failure> {
     Name::new(text).map_err(|error| Failure::usage(error.to_string()))
 }
 
-fn desk() -> Result<SubscribeOptions, Failure> {
+fn consumer_options() -> Result<SubscribeOptions, Failure> {
     let mut qos = Qos::default();
     if let Ok(order) = Qos::parse(Property::OrderPolicy, "priority") {
         qos.set(Property::OrderPolicy, order);
     }
     qos.set(Property::MaxDeliveries, Some(TRIES.into()));
-    Ok(SubscribeOptions { qos, from: Start::All, ..SubscribeOptions::durable(name(DESK)?) })
+    Ok(SubscribeOptions { qos, from: Start::All, ..SubscribeOptions::durable(name(CONSUMER)?) })
 }
 
 /// Creates channel and consumer, and publishes the alerts.
 pub async fn publish(common: &Common, client: &Client) -> Result<(), Failure> {
     let channel = name(CHANNEL)?;
     connect::admin(common)?.create_channel(&channel, &[]).await?;
-    // It is there from the start, and takes nothing before the end.
-    drop(client.puller(channel.clone(), desk()?).await?);
+    // Create the consumer now; it fetches nothing until the end.
+    drop(client.puller(channel.clone(), consumer_options()?).await?);
     let lane = client.publisher(channel, LaneChoice::Fresh).await?;
     for n in 0..ALERTS {
         let priority = (n * 7 % 5) as i16;
@@ -74,11 +75,11 @@ pub async fn publish(common: &Common, client: &Client) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Consumes them, one after the other, and looks for the dead letter.
+/// Consumes the alerts one at a time, then reads the dead letter.
 pub async fn consume(client: &Client) -> Result<AlertReport, Failure> {
     let deadline = Instant::now() + DONE_WITHIN;
     let mut report = AlertReport::default();
-    let mut puller = client.puller(name(CHANNEL)?, desk()?).await?;
+    let mut puller = client.puller(name(CHANNEL)?, consumer_options()?).await?;
     let mut first = std::collections::BTreeSet::new();
     while report.processed + 1 < u64::from(ALERTS) && Instant::now() < deadline {
         // A fetch that finds no leader is made again.
@@ -108,9 +109,9 @@ fn is_poison(event: &EventBytes) -> bool {
 async fn dead_letter(client: &Client, deadline: Instant) -> Result<Option<String>, Failure> {
     let options = SubscribeOptions { from: Start::All, ..SubscribeOptions::default() };
     while Instant::now() < deadline {
-        let letters = name(CHANNEL)?.dead_letter();
-        // There is no such channel before the first letter.
-        let Ok(mut subscriber) = client.subscribe(letters, options.clone()).await else {
+        let dead_channel = name(CHANNEL)?.dead_letter();
+        // The channel does not exist before the first dead letter.
+        let Ok(mut subscriber) = client.subscribe(dead_channel, options.clone()).await else {
             tokio::time::sleep(Duration::from_millis(50)).await;
             continue;
         };

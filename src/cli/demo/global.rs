@@ -6,7 +6,7 @@
 //! ```
 //!
 //! Each bridge dials out, through a forwarder that can be cut. Both consumers must receive every
-//! acknowledged event of both suppliers, and each must lie in each channel once.
+//! acknowledged event of both suppliers, and each channel must hold each event once.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,7 +19,7 @@ use tokio::task::JoinHandle;
 
 use super::tally::{Received, Tally};
 use super::traffic::{self, Outage, Plan, SharedTally};
-use super::{AWAY, seconds};
+use super::{DOWNTIME, seconds};
 use crate::cli::args::{Common, Demo, Format};
 use crate::cli::forwarder::Forwarder;
 use crate::cli::local::{LocalCluster, Outlives};
@@ -37,7 +37,7 @@ const CUT: Duration = Duration::from_secs(2);
 /// How long everything may take to arrive, and the nodes of each cluster to agree.
 const DRAIN_WITHIN: Duration = Duration::from_secs(60);
 
-/// The closing report; its JSON begins as that of the demo of one cluster.
+/// The closing report. Its JSON shares most fields with that of the single-cluster demo.
 #[derive(Debug, Serialize)]
 struct Report {
     acked: u64,
@@ -47,7 +47,7 @@ struct Report {
     delivered: BTreeMap<String, u64>,
     /// Acknowledged but not delivered, summed over consumers.
     lost: u64,
-    /// Events that lie in a channel twice, summed over the clusters.
+    /// Events stored twice in a channel, summed over the clusters.
     doubled: u64,
     duplicates: u64,
     unmarked_duplicates: u64,
@@ -77,24 +77,24 @@ struct DemoCluster {
     cluster: LocalCluster,
     client: Client,
     outage: Outage,
-    /// Where each event lies in the channel here.
-    places: EventPositions,
+    /// The sequence of each event in this cluster's channel.
+    positions: EventPositions,
 }
 
-/// Which event lies where, and how many lie at more places than one.
+/// The sequence of each order number, and the count of deliveries under a second sequence.
 type EventPositions = Arc<Mutex<(BTreeMap<u64, Seq>, u64)>>;
 
 /// Runs the demo.
 pub async fn run(common: &Common, flags: &Demo) -> Result<Exit, Failure> {
     eprintln!("starting three clusters of {} nodes on this machine ...", flags.nodes);
     let mut middle = LocalCluster::of_this_binary(flags.nodes as usize, Outlives::No).await?;
-    let board = SharedTally::default();
-    let (mut sides, mut ways, mut tasks) = (Vec::new(), Vec::new(), Vec::new());
+    let tally = SharedTally::default();
+    let (mut sides, mut forwarders, mut tasks) = (Vec::new(), Vec::new(), Vec::new());
     for name in SIDES {
         let way = Forwarder::start(middle.servers()).await?;
-        let (side, consumer) = begin(name, flags, way.addr(), &board).await?;
+        let (side, consumer) = start_side(name, flags, way.addr(), &tally).await?;
         sides.push(side);
-        ways.push(way);
+        forwarders.push(way);
         tasks.push(consumer);
     }
     let (stop, stopped) = watch::channel(false);
@@ -103,24 +103,24 @@ pub async fn run(common: &Common, flags: &Demo) -> Result<Exit, Failure> {
         let lane = side.client.publisher(Name::default_channel(), LaneChoice::Fresh).await?;
         let plan = Plan { rate: flags.rate.div_ceil(2), side: Some(number as u64) };
         let supply =
-            traffic::supply(lane, plan, board.clone(), side.outage.clone(), stopped.clone());
+            traffic::supply(lane, plan, tally.clone(), side.outage.clone(), stopped.clone());
         suppliers.push(tokio::spawn(supply));
     }
 
-    let cuts = act(flags, &mut sides, &mut middle, &ways, &board).await?;
+    let cuts = inject_faults(flags, &mut sides, &mut middle, &forwarders, &tally).await?;
     eprintln!("\nstopping the suppliers; the rest crosses the bridges ...");
     stop.send_replace(true);
     for supplier in suppliers {
         supplier.await.map_err(anyhow::Error::from)?;
     }
-    let audit_equal = settle(common, &sides, &middle, &board).await;
+    let audit_equal = drain_and_audit(common, &sides, &middle, &tally).await;
     tasks.iter().for_each(JoinHandle::abort);
     let mut bridges = BTreeMap::new();
     for (name, side) in SIDES.iter().zip(&sides) {
         let list = connect::admin(&common_of(common, &side.cluster))?.bridges().await?;
         bridges.extend(list.value.bridges.into_iter().map(|bridge| (name.to_string(), bridge)));
     }
-    let report = report(&board.lock(), &sides, cuts, audit_equal, bridges);
+    let report = report(&tally.lock(), &sides, cuts, audit_equal, bridges);
     let passed = report.passed(flags.kills * 3);
     print(common, &report, passed);
     Ok(if passed { Exit::Ok } else { Exit::CheckFailed })
@@ -131,11 +131,11 @@ fn common_of(common: &Common, cluster: &LocalCluster) -> Common {
 }
 
 /// Starts a cluster with a bridge and a consumer.
-async fn begin(
+async fn start_side(
     name: &str,
     flags: &Demo,
     way: &str,
-    board: &SharedTally,
+    tally: &SharedTally,
 ) -> Result<(DemoCluster, JoinHandle<()>), Failure> {
     let cluster = LocalCluster::of_this_binary(flags.nodes as usize, Outlives::No).await?;
     let client = Client::connect(Options::new(cluster.servers()).name("demo")).await?;
@@ -147,13 +147,13 @@ async fn begin(
         types: Default::default(),
     };
     let legs = vec![leg(Direction::Export), leg(Direction::Import)];
-    let wish = BridgeSpec { servers: vec![way.into()], legs, ..BridgeSpec::default() };
+    let spec = BridgeSpec { servers: vec![way.into()], legs, ..BridgeSpec::default() };
     let bridge = Name::new(MIDDLE).map_err(|error| Failure::usage(error.to_string()))?;
     let mut options = crate::client::AdminOptions::new(cluster.servers());
     options.name = "demo".into();
     let admin = crate::client::AdminClient::new(options);
-    admin.define_bridge(&bridge, &wish).await?;
-    // Nothing is published before both imports have their proxies at the middle.
+    admin.define_bridge(&bridge, &spec).await?;
+    // Publish nothing until both imports have their proxies in the middle cluster.
     let deadline = Instant::now() + DRAIN_WITHIN;
     while admin.bridges().await?.value.bridges.iter().any(|bridge| bridge.state != "running") {
         if Instant::now() > deadline {
@@ -164,18 +164,19 @@ async fn begin(
     let consumer = Name::new(name).map_err(|error| Failure::usage(error.to_string()))?;
     let options = SubscribeOptions::durable(consumer).from(Start::All);
     let subscriber = client.subscribe(channel, options).await?;
-    board.lock().received.insert(name.into(), Received::default());
-    let places = EventPositions::default();
-    let task = tokio::spawn(consume(subscriber, name.to_string(), board.clone(), places.clone()));
-    Ok((DemoCluster { cluster, client, outage: Outage::default(), places }, task))
+    tally.lock().received.insert(name.into(), Received::default());
+    let positions = EventPositions::default();
+    let task =
+        tokio::spawn(consume(subscriber, name.to_string(), tally.clone(), positions.clone()));
+    Ok((DemoCluster { cluster, client, outage: Outage::default(), positions }, task))
 }
 
 /// Receives events for ever, and notes which orders they are.
 async fn consume(
     mut subscriber: Subscriber,
     name: String,
-    board: SharedTally,
-    places: EventPositions,
+    tally: SharedTally,
+    positions: EventPositions,
 ) {
     while let Ok(batch) = subscriber.next_batch().await {
         for delivery in &batch {
@@ -183,12 +184,12 @@ async fn consume(
             let Some(order) = order.ok().and_then(|order| order["order"].as_u64()) else {
                 continue;
             };
-            let (known, doubled) = &mut *places.lock();
+            let (known, doubled) = &mut *positions.lock();
             if *known.entry(order).or_insert(delivery.seq) != delivery.seq {
                 *doubled += 1;
             }
             let marked = delivery.delivery > 1 || delivery.maybe_redelivered;
-            if let Some(received) = board.lock().received.get_mut(&name) {
+            if let Some(received) = tally.lock().received.get_mut(&name) {
                 received.note(order, marked);
             }
         }
@@ -199,26 +200,27 @@ async fn consume(
     }
 }
 
-/// Kills the leaders of all clusters in turn, and cuts a link, at even intervals. How often it cut.
-async fn act(
+/// Kills each cluster's leader in turn, then cuts a link, at even intervals. Returns the number of
+/// cuts.
+async fn inject_faults(
     flags: &Demo,
     sides: &mut [DemoCluster],
     middle: &mut LocalCluster,
-    ways: &[Forwarder],
-    board: &SharedTally,
+    forwarders: &[Forwarder],
+    tally: &SharedTally,
 ) -> Result<u64, Failure> {
     let started = Instant::now();
-    let acts = 3 * flags.kills + 1;
-    let interval = seconds(flags.seconds / (acts + 1) as f64);
-    for number in 0..acts {
-        watch_until(started, started + interval * (number + 1) as u32, board).await;
+    let faults = 3 * flags.kills + 1;
+    let interval = seconds(flags.seconds / (faults + 1) as f64);
+    for number in 0..faults {
+        watch_until(started, started + interval * (number + 1) as u32, tally).await;
         let elapsed = started.elapsed().as_secs_f64();
         let side = number as usize % 3;
-        if number + 1 == acts {
+        if number + 1 == faults {
             eprintln!("{elapsed:5.1} s  the link between {} and {MIDDLE} is cut", SIDES[0]);
-            ways[0].cut();
-            watch_until(started, Instant::now() + CUT, board).await;
-            ways[0].mend();
+            forwarders[0].cut();
+            watch_until(started, Instant::now() + CUT, tally).await;
+            forwarders[0].mend();
             eprintln!("{:5.1} s  the link is back", started.elapsed().as_secs_f64());
             continue;
         }
@@ -226,14 +228,14 @@ async fn act(
         let outage = sides.get(side).map(|side| side.outage.clone());
         let cluster = sides.get_mut(side).map_or(&mut *middle, |side| &mut side.cluster);
         let id = kill_leader(cluster, outage).await?;
-        board.lock().kills += 1;
+        tally.lock().kills += 1;
         eprintln!("{elapsed:5.1} s  node {id}, the leader of {name}, was killed (SIGKILL)");
-        watch_until(started, Instant::now() + AWAY, board).await;
+        watch_until(started, Instant::now() + DOWNTIME, tally).await;
         let node = cluster.node(id).ok_or_else(|| anyhow::anyhow!("node {id} is gone"))?;
         node.restart().await?;
         eprintln!("{:5.1} s  node {id} of {name} is back", started.elapsed().as_secs_f64());
     }
-    watch_until(started, started + seconds(flags.seconds), board).await;
+    watch_until(started, started + seconds(flags.seconds), tally).await;
     Ok(1)
 }
 
@@ -250,12 +252,12 @@ async fn kill_leader(cluster: &mut LocalCluster, outage: Option<Outage>) -> Resu
     Ok(node.ready.node_id)
 }
 
-/// Says every second or so how things are.
-async fn watch_until(started: Instant, until: Instant, board: &SharedTally) {
+/// Prints a progress line every second until `until`.
+async fn watch_until(started: Instant, until: Instant, tally: &SharedTally) {
     while Instant::now() < until {
-        let pause = (until - Instant::now()).min(super::PICTURE_EVERY);
+        let pause = (until - Instant::now()).min(super::REFRESH_EVERY);
         tokio::time::sleep(pause).await;
-        let tally = board.lock();
+        let tally = tally.lock();
         let received: Vec<_> = tally
             .received
             .iter()
@@ -266,16 +268,16 @@ async fn watch_until(started: Instant, until: Instant, board: &SharedTally) {
     }
 }
 
-/// Waits until everything acknowledged has arrived and the nodes of each cluster agree; whether
-/// they do.
-async fn settle(
+/// Waits until all acknowledged events have arrived and the nodes of each cluster agree. Returns
+/// whether they agree.
+async fn drain_and_audit(
     common: &Common,
     sides: &[DemoCluster],
     middle: &LocalCluster,
-    board: &SharedTally,
+    tally: &SharedTally,
 ) -> bool {
     let deadline = Instant::now() + DRAIN_WITHIN;
-    while board.lock().missing() > 0 && Instant::now() < deadline {
+    while tally.lock().missing() > 0 && Instant::now() < deadline {
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
     for cluster in sides.iter().map(|side| &side.cluster).chain([middle]) {
@@ -302,7 +304,7 @@ fn report(
     bridges: BTreeMap<String, BridgeReport>,
 ) -> Report {
     let received = || tally.received.values();
-    let doubled = |side: &DemoCluster| side.places.lock().1;
+    let doubled = |side: &DemoCluster| side.positions.lock().1;
     Report {
         acked: tally.acked(),
         unknown: tally.unknown,

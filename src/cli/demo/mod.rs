@@ -1,9 +1,9 @@
-//! `demo`: the main job in a quarter of a minute, with a leader killed on the way.
+//! `demo`: publishes and consumes on a local cluster while its leader is killed.
 //!
-//! Three node processes, a supplier at a steady rate, a push and a pull consumer, both durable.
-//! Leaders are killed with SIGKILL and started again. At the end every acknowledged event must
-//! have reached both consumers, and the nodes' states must be equal. Beside it alerts wait for a
-//! consumer that takes the urgent ones first, and one of them becomes a dead letter.
+//! By default it runs three node processes, a supplier at a steady rate, and two durable consumers,
+//! one push and one pull. Leaders are killed with SIGKILL and restarted. At the end, every
+//! acknowledged event must have reached both consumers and the nodes' states must be equal. A
+//! second channel shows priority order and dead letters (`alerts`).
 
 mod alerts;
 mod global;
@@ -27,10 +27,10 @@ use super::support::output;
 use crate::client::{Client, LaneChoice, Options, SubscribeOptions};
 use crate::types::{Name, Start};
 
-/// Time between two pictures of the view.
-const PICTURE_EVERY: Duration = Duration::from_secs(1);
-/// How long a killed node stays away.
-const AWAY: Duration = Duration::from_secs(2);
+/// Refresh interval of the view.
+const REFRESH_EVERY: Duration = Duration::from_secs(1);
+/// How long a killed node stays down.
+const DOWNTIME: Duration = Duration::from_secs(2);
 /// How long consumers may take to receive the rest, and nodes to agree.
 const DRAIN_WITHIN: Duration = Duration::from_secs(30);
 
@@ -49,7 +49,7 @@ pub async fn run(common: &Common, flags: &Demo) -> Result<Exit, Failure> {
     let outlives_us = if flags.keep { Outlives::Yes } else { Outlives::No };
     let mut cluster = LocalCluster::of_this_binary(flags.nodes as usize, outlives_us).await?;
     let common = Common { servers: cluster.servers(), ..common.clone() };
-    let report = play(&common, flags, &mut cluster, &mut view).await?;
+    let report = run_scenario(&common, flags, &mut cluster, &mut view).await?;
     let passed = report.passed(flags.kills);
     print(&common, &report, passed);
     if flags.keep {
@@ -59,14 +59,14 @@ pub async fn run(common: &Common, flags: &Demo) -> Result<Exit, Failure> {
     Ok(if passed { Exit::Ok } else { Exit::CheckFailed })
 }
 
-/// Traffic, kills, drain: everything between the start of the cluster and the report.
-async fn play(
+/// Starts the traffic, kills leaders, drains the consumers, and builds the report.
+async fn run_scenario(
     common: &Common,
     flags: &Demo,
     cluster: &mut LocalCluster,
     view: &mut View,
 ) -> Result<Report, Failure> {
-    let (board, outage) = (SharedTally::new(), Outage::default());
+    let (tally, outage) = (SharedTally::new(), Outage::default());
     let client = Client::connect(Options::new(common.servers.clone()).name("demo")).await?;
     let channel = Name::default_channel();
     let consumer = |name: &str| -> Result<SubscribeOptions, Failure> {
@@ -79,45 +79,45 @@ async fn play(
     alerts::publish(common, &client).await?;
 
     let (stop, stopped) = watch::channel(false);
-    let pushed = tokio::spawn(traffic::consume_pushed(subscriber, board.clone()));
-    let pulled = tokio::spawn(traffic::consume_pulled(puller, board.clone()));
+    let pushed = tokio::spawn(traffic::consume_pushed(subscriber, tally.clone()));
+    let pulled = tokio::spawn(traffic::consume_pulled(puller, tally.clone()));
     let plan = Plan { rate: flags.rate, side: None };
-    let supply = traffic::supply(lane, plan, board.clone(), outage.clone(), stopped);
+    let supply = traffic::supply(lane, plan, tally.clone(), outage.clone(), stopped);
     let supply = tokio::spawn(supply);
 
-    let mut stage = DemoContext {
+    let mut context = DemoContext {
         common,
-        board: &board,
+        tally: &tally,
         outage: &outage,
         view,
-        scene: ViewState::default(),
+        state: ViewState::default(),
         acked: 0,
     };
-    stage.show_and_kill(flags, cluster, &client).await?;
-    stage.view.say("\nstopping the supplier; consumers receive the rest ...");
+    context.show_and_kill(flags, cluster, &client).await?;
+    context.view.say("\nstopping the supplier; consumers receive the rest ...");
     stop.send_replace(true);
     supply.await.map_err(anyhow::Error::from)?;
-    let audit_equal = stage.settle().await;
+    let audit_equal = context.drain_and_audit().await;
     pushed.abort();
     pulled.abort();
     let alerts = alerts::consume(&client).await?;
-    let report = board.lock().report(audit_equal, alerts, cluster.servers());
+    let report = tally.lock().report(audit_equal, alerts, cluster.servers());
     Ok(report)
 }
 
-/// What the choreography needs at hand.
+/// The state of a running demo.
 struct DemoContext<'a> {
     common: &'a Common,
-    board: &'a SharedTally,
+    tally: &'a SharedTally,
     outage: &'a Outage,
     view: &'a mut View,
-    scene: ViewState,
-    /// Acknowledged at the last picture.
+    state: ViewState,
+    /// Events acknowledged at the last refresh.
     acked: u64,
 }
 
 impl DemoContext<'_> {
-    /// Shows a picture a second, kills the leader at even intervals, restarts it later.
+    /// Refreshes the view, kills the leader at even intervals, and restarts it after each kill.
     async fn show_and_kill(
         &mut self,
         flags: &Demo,
@@ -128,26 +128,26 @@ impl DemoContext<'_> {
         let end = started + seconds(flags.seconds);
         let interval = seconds(flags.seconds / (flags.kills + 1) as f64);
         let mut next_kill = (flags.kills > 0).then(|| started + interval);
-        let mut away: Option<(u64, Instant)> = None;
+        let mut down: Option<(u64, Instant)> = None;
         loop {
             let now = Instant::now();
-            if let Some((id, since)) = away
-                && (now >= since + AWAY || now >= end)
+            if let Some((id, since)) = down
+                && (now >= since + DOWNTIME || now >= end)
             {
-                self.bring_back(cluster, id).await?;
-                away = None;
+                self.restart(cluster, id).await?;
+                down = None;
             }
-            let kills = self.board.lock().kills;
-            if now >= end && kills >= flags.kills && away.is_none() {
+            let kills = self.tally.lock().kills;
+            if now >= end && kills >= flags.kills && down.is_none() {
                 return Ok(());
             }
-            if away.is_none() && next_kill.is_some_and(|at| now >= at) {
-                away = Some((self.kill_leader(cluster).await?, Instant::now()));
-                let kills = self.board.lock().kills;
+            if down.is_none() && next_kill.is_some_and(|at| now >= at) {
+                down = Some((self.kill_leader(cluster).await?, Instant::now()));
+                let kills = self.tally.lock().kills;
                 next_kill = (kills < flags.kills).then(|| started + interval * (kills + 1) as u32);
             }
-            self.picture(started, client).await;
-            tokio::time::sleep(PICTURE_EVERY).await;
+            self.refresh(started, client).await;
+            tokio::time::sleep(REFRESH_EVERY).await;
         }
     }
 
@@ -159,40 +159,41 @@ impl DemoContext<'_> {
         let killed = node.kill().await?;
         let id = node.ready.node_id;
         *self.outage.lock() = Some(killed);
-        self.board.lock().kills += 1;
-        self.scene.news = format!("node {id}, the leader, was killed (SIGKILL)");
+        self.tally.lock().kills += 1;
+        self.state.news = format!("node {id}, the leader, was killed (SIGKILL)");
         Ok(id)
     }
 
-    async fn bring_back(&mut self, cluster: &mut LocalCluster, id: u64) -> Result<(), Failure> {
+    async fn restart(&mut self, cluster: &mut LocalCluster, id: u64) -> Result<(), Failure> {
         if let Some(node) = cluster.node(id) {
             node.restart().await?;
-            self.scene.news = format!("node {id} is back");
+            self.state.news = format!("node {id} is back");
         }
         Ok(())
     }
 
-    async fn picture(&mut self, started: Instant, client: &Client) {
+    async fn refresh(&mut self, started: Instant, client: &Client) {
         let elapsed = started.elapsed().as_secs_f64();
         let quick = Common { timeout: 0.3, ..self.common.clone() };
         if let Ok(admin) = connect::admin(&quick)
             && let Ok(answer) = admin.status(true).await
         {
-            // Whoever answers may not have heard of the latest.
-            self.scene.term = self.scene.term.max(answer.value.term);
+            // The answering node may be behind.
+            self.state.term = self.state.term.max(answer.value.term);
         }
-        self.scene.leader = traffic::connected_to(client);
-        let acked = self.board.lock().acked();
-        let passed = (elapsed - self.scene.elapsed_s).max(0.001);
-        self.scene.rate = (acked - self.acked) as f64 / passed;
-        (self.acked, self.scene.elapsed_s) = (acked, elapsed);
-        self.view.show(&self.scene, &self.board.lock());
+        self.state.leader = traffic::connected_to(client);
+        let acked = self.tally.lock().acked();
+        let passed = (elapsed - self.state.elapsed_s).max(0.001);
+        self.state.rate = (acked - self.acked) as f64 / passed;
+        (self.acked, self.state.elapsed_s) = (acked, elapsed);
+        self.view.show(&self.state, &self.tally.lock());
     }
 
-    /// Waits until everything acknowledged has arrived and the nodes agree; whether they do.
-    async fn settle(&mut self) -> bool {
+    /// Waits until all acknowledged events have arrived and the nodes agree. Returns whether they
+    /// agree.
+    async fn drain_and_audit(&mut self) -> bool {
         let deadline = Instant::now() + DRAIN_WITHIN;
-        while self.board.lock().missing() > 0 && Instant::now() < deadline {
+        while self.tally.lock().missing() > 0 && Instant::now() < deadline {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
         while Instant::now() < deadline {

@@ -1,4 +1,4 @@
-//! What the demo counts: which events were acknowledged, and which reached whom how often.
+//! Counts the demo's acknowledged events and their deliveries to each consumer.
 
 use std::collections::BTreeMap;
 
@@ -31,7 +31,7 @@ impl Received {
         self.duplicates
     }
 
-    /// Of these, those that did not say so.
+    /// Duplicates that were not marked as possible redeliveries.
     pub fn unmarked_duplicates(&self) -> u64 {
         self.unmarked_duplicates
     }
@@ -42,7 +42,7 @@ impl Received {
     }
 }
 
-/// Everything the run knows, for all its participants.
+/// The counts of the whole run.
 #[derive(Debug, Default)]
 pub struct Tally {
     acked: RoaringTreemap,
@@ -53,7 +53,7 @@ pub struct Tally {
     pub failover_ms: Vec<u64>,
 }
 
-/// The closing report; its JSON is part of the contract.
+/// The closing report. Its JSON is a stable interface.
 #[derive(Debug, Serialize)]
 pub struct Report {
     pub acked: u64,
@@ -109,7 +109,8 @@ impl Tally {
 }
 
 impl Report {
-    /// Whether the run kept the promises: nothing lost, every asked kill done, nodes equal.
+    /// Whether nothing was lost, all requested kills happened, duplicates were marked, the nodes
+    /// agree and the alerts passed.
     pub fn passed(&self, kills_asked: u64) -> bool {
         self.lost == 0
             && self.acked > 0

@@ -10,36 +10,36 @@ use super::tally::{Received, Tally};
 use crate::client::{Client, Delivery, PublishError, Publisher, Puller, Receipt, Subscriber};
 use crate::types::Event;
 
-/// Name of the consumer that is sent events.
+/// Name of the push consumer.
 pub const PUSH: &str = "billing";
-/// Name of the consumer that asks for events.
+/// Name of the pull consumer.
 pub const PULL: &str = "archive";
 
 /// Events per fetch, and the longest wait for the first.
 const FETCH: u32 = 256;
 const FETCH_WAIT: Duration = Duration::from_secs(1);
 
-/// The tally, shared by all who count.
+/// The tally, shared by the supplier and consumer tasks.
 #[derive(Clone, Default)]
 pub struct SharedTally(Arc<Mutex<Tally>>);
 
 impl SharedTally {
-    /// With a place for each consumer.
+    /// Creates a tally with an entry for each consumer.
     pub fn new() -> SharedTally {
-        let board = SharedTally::default();
+        let tally = SharedTally::default();
         for name in [PUSH, PULL] {
-            board.lock().received.insert(name.into(), Received::default());
+            tally.lock().received.insert(name.into(), Received::default());
         }
-        board
+        tally
     }
 
-    /// The tally, for a moment: never across an await.
+    /// Locks the tally. Never hold the guard across an await.
     pub fn lock(&self) -> MutexGuard<'_, Tally> {
         self.0.lock()
     }
 }
 
-/// The SIGKILL whose recovery is being waited for.
+/// The time of the last kill, until a later publish is acknowledged.
 pub type Outage = Arc<Mutex<Option<Instant>>>;
 
 /// What a supplier publishes.
@@ -47,8 +47,8 @@ pub type Outage = Arc<Mutex<Option<Instant>>>;
 pub struct Plan {
     /// Events per second.
     pub rate: u64,
-    /// `Some`: one of two suppliers, 0 or 1, whose orders have numbers of their own; events are told by
-    /// them, since each has a place in several channels.
+    /// In the global demo, which of the two suppliers this is (0 or 1). Their order numbers are
+    /// disjoint and identify events, whose sequences differ from cluster to cluster.
     pub side: Option<u64>,
 }
 
@@ -63,7 +63,7 @@ impl Plan {
 pub async fn supply(
     lane: Publisher,
     plan: Plan,
-    board: SharedTally,
+    tally: SharedTally,
     outage: Outage,
     stop: watch::Receiver<bool>,
 ) {
@@ -82,9 +82,9 @@ pub async fn supply(
         match lane.send(event).await {
             Ok(receipt) => {
                 let known = plan.side.map(|_| order);
-                answers.spawn(answer(receipt, known, sent, board.clone(), outage.clone()));
+                answers.spawn(answer(receipt, known, sent, tally.clone(), outage.clone()));
             }
-            Err(error) => count_error(&board, &error),
+            Err(error) => count_error(&tally, &error),
         }
         while answers.try_join_next().is_some() {}
     }
@@ -95,36 +95,36 @@ async fn answer(
     receipt: Receipt,
     order: Option<u64>,
     sent: Instant,
-    board: SharedTally,
+    tally: SharedTally,
     outage: Outage,
 ) {
     match receipt.await {
         Ok(ack) => {
-            board.lock().ack(order.unwrap_or(ack.seq));
-            recovered(sent, &board, &outage);
+            tally.lock().ack(order.unwrap_or(ack.seq));
+            recovered(sent, &tally, &outage);
         }
-        Err(error) => count_error(&board, &error),
+        Err(error) => count_error(&tally, &error),
     }
 }
 
 /// An event sent after the SIGKILL was acknowledged: the outage is over.
-fn recovered(sent: Instant, board: &SharedTally, outage: &Outage) {
+fn recovered(sent: Instant, tally: &SharedTally, outage: &Outage) {
     let mut outage = outage.lock();
     if let Some(killed) = outage.filter(|killed| sent >= *killed) {
-        board.lock().failover_ms.push(killed.elapsed().as_millis() as u64);
+        tally.lock().failover_ms.push(killed.elapsed().as_millis() as u64);
         *outage = None;
     }
 }
 
-fn count_error(board: &SharedTally, error: &PublishError) {
+fn count_error(tally: &SharedTally, error: &PublishError) {
     match error {
-        PublishError::Refused(_) => board.lock().refused += 1,
-        PublishError::Unknown(_) => board.lock().unknown += 1,
+        PublishError::Refused(_) => tally.lock().refused += 1,
+        PublishError::Unknown(_) => tally.lock().unknown += 1,
     }
 }
 
-fn note(board: &SharedTally, name: &str, batch: &[Delivery]) {
-    if let Some(received) = board.lock().received.get_mut(name) {
+fn note(tally: &SharedTally, name: &str, batch: &[Delivery]) {
+    if let Some(received) = tally.lock().received.get_mut(name) {
         for delivery in batch {
             received.note(delivery.seq, delivery.delivery > 1 || delivery.maybe_redelivered);
         }
@@ -132,9 +132,9 @@ fn note(board: &SharedTally, name: &str, batch: &[Delivery]) {
 }
 
 /// Receives pushed events for ever.
-pub async fn consume_pushed(mut subscriber: Subscriber, board: SharedTally) {
+pub async fn consume_pushed(mut subscriber: Subscriber, tally: SharedTally) {
     while let Ok(batch) = subscriber.next_batch().await {
-        note(&board, PUSH, &batch);
+        note(&tally, PUSH, &batch);
         let seqs: Vec<_> = batch.iter().map(|d| d.seq).collect();
         if subscriber.ack(&seqs).await.is_err() {
             return;
@@ -143,13 +143,13 @@ pub async fn consume_pushed(mut subscriber: Subscriber, board: SharedTally) {
 }
 
 /// Fetches events for ever. A fetch that finds no leader is made again.
-pub async fn consume_pulled(mut puller: Puller, board: SharedTally) {
+pub async fn consume_pulled(mut puller: Puller, tally: SharedTally) {
     loop {
         let Ok(batch) = puller.fetch(FETCH, FETCH_WAIT).await else {
             tokio::time::sleep(Duration::from_millis(50)).await;
             continue;
         };
-        note(&board, PULL, &batch);
+        note(&tally, PULL, &batch);
         let seqs: Vec<_> = batch.iter().map(|d| d.seq).collect();
         if puller.ack(&seqs).await.is_err() {
             return;
@@ -157,7 +157,7 @@ pub async fn consume_pulled(mut puller: Puller, board: SharedTally) {
     }
 }
 
-/// Where the client is connected, for the view.
+/// The id of the node that the client is connected to.
 pub fn connected_to(client: &Client) -> Option<u64> {
     client.server().map(|welcome| welcome.node.0)
 }

@@ -5,13 +5,13 @@ use std::io::{IsTerminal, Write};
 use super::tally::Tally;
 use crate::cli::support::output;
 
-/// What the view knows besides the tally.
+/// The values shown besides the tally.
 #[derive(Debug, Default, Clone)]
 pub struct ViewState {
     pub elapsed_s: f64,
     pub leader: Option<u64>,
     pub term: u64,
-    /// Acknowledged events per second since the last picture.
+    /// Acknowledged events per second since the last refresh.
     pub rate: f64,
     /// The last thing that happened.
     pub news: String,
@@ -28,12 +28,12 @@ impl View {
         View { terminal: std::io::stderr().is_terminal(), drawn: 0 }
     }
 
-    /// Shows the state now.
-    pub fn show(&mut self, scene: &ViewState, tally: &Tally) {
-        let lines = if self.terminal { block(scene, tally) } else { vec![line(scene, tally)] };
+    /// Draws the current state.
+    pub fn show(&mut self, state: &ViewState, tally: &Tally) {
+        let lines = if self.terminal { block(state, tally) } else { vec![line(state, tally)] };
         let mut err = std::io::stderr().lock();
         if self.terminal && self.drawn > 0 {
-            // Up over the last picture; each line below clears its rest.
+            // Move the cursor up over the previous block; each line then clears its remainder.
             let _ = write!(err, "\x1b[{}A", self.drawn);
         }
         for line in &lines {
@@ -43,18 +43,18 @@ impl View {
         self.drawn = lines.len();
     }
 
-    /// Says something that stays.
+    /// Prints a line that is not overwritten.
     pub fn say(&mut self, text: &str) {
         self.drawn = 0;
         eprintln!("{text}");
     }
 }
 
-fn leader(scene: &ViewState) -> String {
-    scene.leader.map_or("electing".into(), |id| format!("node {id}"))
+fn leader(state: &ViewState) -> String {
+    state.leader.map_or("electing".into(), |id| format!("node {id}"))
 }
 
-fn line(scene: &ViewState, tally: &Tally) -> String {
+fn line(state: &ViewState, tally: &Tally) -> String {
     let delivered: Vec<_> = tally
         .received
         .iter()
@@ -62,26 +62,26 @@ fn line(scene: &ViewState, tally: &Tally) -> String {
         .collect();
     format!(
         "{:5.1} s  leader {}  term {}  acked {} ({:.0}/s)  {}  {}",
-        scene.elapsed_s,
-        leader(scene),
-        scene.term,
+        state.elapsed_s,
+        leader(state),
+        state.term,
         output::count(tally.acked()),
-        scene.rate,
+        state.rate,
         delivered.join("  "),
-        scene.news
+        state.news
     )
 }
 
-fn block(scene: &ViewState, tally: &Tally) -> Vec<String> {
+fn block(state: &ViewState, tally: &Tally) -> Vec<String> {
     let mut lines = vec![
         String::new(),
-        format!("  time       {:.1} s", scene.elapsed_s),
-        format!("  leader     {} (term {})", leader(scene), scene.term),
-        format!("  accepted   {} events, {:.0}/s", output::count(tally.acked()), scene.rate),
+        format!("  time       {:.1} s", state.elapsed_s),
+        format!("  leader     {} (term {})", leader(state), state.term),
+        format!("  accepted   {} events, {:.0}/s", output::count(tally.acked()), state.rate),
     ];
     for (name, received) in &tally.received {
         lines.push(format!("  {name:<10} {} events", output::count(received.distinct())));
     }
-    lines.push(format!("  news       {}", scene.news));
+    lines.push(format!("  news       {}", state.news));
     lines
 }

@@ -1,4 +1,4 @@
-//! How a command ends: exit codes and errors that scripts can rely on.
+//! Exit codes and error output, both of which scripts rely on.
 
 use std::path::Path;
 use std::process::ExitCode;
@@ -9,15 +9,15 @@ use super::output::{Format, escape};
 use crate::client::AdminError;
 use crate::types::{Code, QosError, Rejection};
 
-/// What a command came to. The numbers are part of the contract.
+/// A command's exit code. The numbers are a stable interface.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Exit {
     Ok = 0,
-    /// It ran, and what it checked does not hold.
+    /// A check did not hold, or the command failed for a reason without its own code.
     CheckFailed = 1,
-    /// Whether it took effect is unknown.
+    /// The request may or may not have taken effect.
     Unknown = 2,
-    /// The cluster refused it.
+    /// The cluster refused the request.
     Refused = 3,
     /// No node, or no leader, could be reached.
     Unreachable = 4,
@@ -31,7 +31,7 @@ impl From<Exit> for ExitCode {
     }
 }
 
-/// The exit code that a refusal deserves.
+/// The exit code for a rejection.
 pub fn of_rejection(rejection: &Rejection) -> Exit {
     match rejection.code {
         Code::TenureLost => Exit::Unknown,
@@ -40,7 +40,7 @@ pub fn of_rejection(rejection: &Rejection) -> Exit {
     }
 }
 
-/// A failure on its way to the terminal: what to print and how to exit.
+/// A command's error: the text to print and the exit code.
 #[derive(Debug)]
 pub struct Failure {
     pub exit: Exit,
@@ -51,8 +51,8 @@ pub struct Failure {
 }
 
 impl Failure {
-    /// The command line asks for something that makes no sense. What is wrong with a property has the
-    /// code that its message begins with, also when the parser of the command line quotes that.
+    /// A usage error. If the message contains the code of a QoS error, even quoted by clap, that
+    /// becomes the failure's code.
     pub fn usage(message: impl Into<String>) -> Failure {
         let message = message.into();
         let code = QosError::CODES.into_iter().find(|code| message.contains(&format!("{code}: ")));
@@ -71,13 +71,13 @@ impl Failure {
             .hint("check the path and its permissions")
     }
 
-    /// The same with better advice.
+    /// Replaces the hint.
     pub fn hint(mut self, hint: impl Into<String>) -> Failure {
         self.hint = hint.into();
         self
     }
 
-    /// Nobody answers.
+    /// No node or no leader can be reached.
     pub fn unreachable(message: impl Into<String>) -> Failure {
         Failure {
             exit: Exit::Unreachable,
@@ -91,12 +91,13 @@ impl Failure {
         }
     }
 
-    /// Prints it, to stdout as JSON if JSON was asked for, to stderr for people.
+    /// Prints the failure: as JSON on stdout if JSON was selected, otherwise as text on stderr.
     pub fn print(&self, format: Format) {
         if format == Format::Table {
             eprintln!("error: {}", escape(&self.message));
             if !self.hint.is_empty() {
-                // Our own hints may have several lines; a peer's cannot pose as other output.
+                // Hints may have several lines. Indenting keeps a server's hint from passing for
+                // other output.
                 let lines: Vec<_> = self.hint.lines().map(escape).collect();
                 eprintln!("  try: {}", lines.join("\n       "));
             }
@@ -105,7 +106,7 @@ impl Failure {
         super::output::say(self.to_json());
     }
 
-    /// The document that scripts get.
+    /// The failure as a JSON document.
     pub fn to_json(&self) -> serde_json::Value {
         json!({"error": {"code": self.code, "message": self.message,
             "hint": self.hint, "retryable": self.retryable}})

@@ -1,4 +1,4 @@
-//! SIGINT, SIGTERM and SIGHUP: whoever runs a command wants it to end.
+//! Handles SIGINT, SIGTERM and SIGHUP, each of which asks a command to stop.
 
 use std::pin::pin;
 use std::time::Duration;
@@ -12,11 +12,11 @@ use super::exit::{Exit, Failure};
 const SIGNALS: [SignalKind; 3] =
     [SignalKind::interrupt(), SignalKind::terminate(), SignalKind::hangup()];
 
-/// The signals that end a command; what comes after this was made is not missed.
+/// Listens for the three signals. None that arrives after its creation is missed.
 pub struct Interrupts([Signal; 3]);
 
 impl Interrupts {
-    /// Catches them from now on.
+    /// Installs the signal handlers.
     pub fn catch() -> Result<Interrupts, Failure> {
         let [Ok(interrupt), Ok(terminate), Ok(hangup)] = SIGNALS.map(signal) else {
             return Err(anyhow::anyhow!("cannot install signal handlers").into());
@@ -24,7 +24,7 @@ impl Interrupts {
         Ok(Interrupts([interrupt, terminate, hangup]))
     }
 
-    /// Completes at the first of them.
+    /// Waits for any of the signals.
     pub async fn any(&mut self) {
         let [interrupt, terminate, hangup] = &mut self.0;
         tokio::select! { biased;
@@ -35,7 +35,7 @@ impl Interrupts {
     }
 }
 
-/// The process ends this long after a signal at the latest. Longer than an orderly end can take.
+/// Time from a signal until the process exits regardless. Longer than any orderly shutdown.
 const SHUTDOWN_MAX: Duration = Duration::from_secs(10);
 
 /// A request to stop, for commands that clean up first. It stays set after the first signal.
@@ -45,8 +45,8 @@ pub struct Shutdown {
 }
 
 impl Shutdown {
-    /// Catches the signals from now on. A thread of its own ends the process after [`SHUTDOWN_MAX`],
-    /// because any other may be blocked in a write to a full stdout or stderr.
+    /// Installs the signal handlers. A dedicated thread enforces [`SHUTDOWN_MAX`], because any
+    /// other thread may be blocked writing to a full stdout or stderr.
     pub fn catch() -> Result<Shutdown, Failure> {
         let interrupts = Interrupts::catch()?;
         std::thread::Builder::new().name("shutdown".into()).spawn(enforce_shutdown)?;
@@ -66,7 +66,7 @@ impl Shutdown {
         self.requested().now_or_never().is_some()
     }
 
-    /// Does the work, or drops it `grace` after a signal.
+    /// Runs `work`, but drops it and returns `None` if it is still running `grace` after a signal.
     pub async fn allow<T>(&mut self, grace: Duration, work: impl Future<Output = T>) -> Option<T> {
         let mut work = pin!(work);
         tokio::select! { biased;
@@ -85,7 +85,7 @@ fn enforce_shutdown() -> Result<(), Failure> {
     std::process::exit(Exit::Unknown as i32)
 }
 
-/// Does the work, or drops it at the first signal: what it started is cleaned up as it is dropped.
+/// Runs `work`, or drops it at the first signal. Its destructors do the cleanup.
 pub async fn unless_interrupted(
     work: LocalBoxFuture<'_, Result<Exit, Failure>>,
 ) -> Result<Exit, Failure> {

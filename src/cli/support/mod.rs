@@ -1,4 +1,5 @@
-//! Code that commands share: value parsers, connections, output, exit codes and signals.
+//! Code that commands share: global options, value parsers, connections, output, exit codes and
+//! signals.
 
 pub mod connect;
 pub mod exit;

@@ -1,4 +1,4 @@
-//! Tables for people, JSON for programs.
+//! Prints results as tables or JSON, and formats numbers and untrusted text.
 
 use std::borrow::Cow;
 use std::fmt::Display;
@@ -42,9 +42,9 @@ impl Display for Table {
     }
 }
 
-/// Prints one result: the document, or what `people` makes of it.
-pub fn result<T: Serialize>(format: Format, value: &T, people: impl FnOnce(&T) -> String) {
-    let text = if format == Format::Table { people(value) } else { to_json(value, false) };
+/// Prints one result: `value` as JSON, or the text that `render` makes of it.
+pub fn result<T: Serialize>(format: Format, value: &T, render: impl FnOnce(&T) -> String) {
+    let text = if format == Format::Table { render(value) } else { to_json(value, false) };
     print_result(format, &text);
 }
 
@@ -57,16 +57,16 @@ fn print_result(format: Format, text: &str) {
     }
 }
 
-/// What is to be said of a channel beside its name, wherever people see what waits in it.
-pub fn effort(best_effort: bool) -> &'static str {
+/// The remark to print after a channel's name if it is best effort; otherwise empty.
+pub fn best_effort_note(best_effort: bool) -> &'static str {
     match best_effort {
         true => " (best effort: its events are in the leader's memory alone, and lost with it)",
         false => "",
     }
 }
 
-/// A user's text as one line that cannot control a terminal: control characters, line ends and
-/// the marks that reorder text are written as escapes (`\n`, `\u{1b}`).
+/// Makes untrusted text one line that cannot control a terminal. Control characters, line ends and
+/// bidirectional marks become escapes (`\n`, `\u{1b}`).
 pub fn escape(text: &str) -> Cow<'_, str> {
     let is_unsafe =
         |c: char| c.is_control() || matches!(c, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
@@ -83,12 +83,12 @@ pub fn escape(text: &str) -> Cow<'_, str> {
     Cow::Owned(escaped)
 }
 
-/// Prints a line. Whoever closed stdout (`| head`) does not want it.
+/// Prints a line on stdout. Errors are ignored, since the reader may have closed it (`| head`).
 pub fn say(line: impl Display) {
     let _ = writeln!(std::io::stdout(), "{line}");
 }
 
-/// The JSON text of a value of ours; such values always serialize.
+/// Serializes a value as JSON. An error, which our types never cause, becomes an error document.
 pub fn to_json<T: Serialize>(value: &T, pretty: bool) -> String {
     finish_json(serde_json::to_string(value), pretty)
 }
@@ -130,7 +130,7 @@ fn indent(compact: &str) -> String {
     text
 }
 
-/// A byte count for people: `17 B`, `4.2 KiB`, `1.3 GiB`.
+/// Formats a byte count: `17 B`, `4.2 KiB`, `1.3 GiB`.
 pub fn bytes(count: u64) -> String {
     bytesize::ByteSize(count).display().iec().to_string()
 }
@@ -141,7 +141,7 @@ pub fn millis(times: &[u64]) -> String {
     format!("{} ms", times.join(", "))
 }
 
-/// A count for people: digits in groups of three.
+/// Formats a count with thousands separators.
 pub fn count(n: u64) -> String {
     let digits = n.to_string();
     let mut grouped = String::new();

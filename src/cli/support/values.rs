@@ -1,4 +1,5 @@
-//! Properties, durations and moments as people write them, read before anybody is asked.
+//! Parses and checks argument values without contacting a cluster: QoS properties, durations,
+//! times, sizes and addresses.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -10,17 +11,17 @@ use crate::types::{Level, Property, Qos, QosChange, QosError, Start, limits};
 /// The longest wait that a flag can ask for: ten years.
 pub const FOREVER_SECS: f64 = 315_360_000.0;
 
-/// The port of a server that is named without one.
+/// The default port of a server address.
 const CLIENT_PORT: u16 = 7400;
 
-/// What to say to somebody who does not know the properties.
-const LIST: &str = "`aqueduct qos properties` lists names, levels and values";
+/// The hint for errors about properties.
+const PROPERTIES_HINT: &str = "`aqueduct qos properties` lists names, levels and values";
 
-/// A property and its value in the form `PROPERTY=VALUE`; `inherit` takes away what is set.
+/// Parses `PROPERTY=VALUE`; the value `inherit` unsets the property.
 pub fn property_change(text: &str) -> Result<QosChange, String> {
     let (name, value) = item(text)?
         .split_once('=')
-        .ok_or_else(|| format!("'{text}' has no value: write PROPERTY=VALUE; {LIST}"))?;
+        .ok_or_else(|| format!("'{text}' has no value: write PROPERTY=VALUE; {PROPERTIES_HINT}"))?;
     let read = || -> Result<QosChange, QosError> {
         let property: Property = name.trim().parse()?;
         Ok((property, Qos::parse(property, value.trim())?))
@@ -28,7 +29,7 @@ pub fn property_change(text: &str) -> Result<QosChange, String> {
     read().map_err(|error| error.to_string())
 }
 
-/// The same for something new, which has nothing to inherit again.
+/// Parses `PROPERTY=VALUE` for a new object, where `inherit` is an error.
 pub fn property_value(text: &str) -> Result<QosChange, String> {
     match property_change(text)? {
         (property, None) => Err(format!("leave {property} out to have it inherited")),
@@ -36,37 +37,37 @@ pub fn property_value(text: &str) -> Result<QosChange, String> {
     }
 }
 
-/// `PROPERTY=VALUE`, whatever it says: for those who want to hear from the cluster.
-pub fn property_words(text: &str) -> Result<(String, String), String> {
+/// Splits `PROPERTY=VALUE` without checking it, so that the cluster can validate it.
+pub fn property_text(text: &str) -> Result<(String, String), String> {
     let words = item(text)?.split_once('=').map(|(name, value)| (name.trim(), value.trim()));
     words
         .map(|(name, value)| (name.into(), value.into()))
         .ok_or_else(|| format!("'{text}' has no value: write PROPERTY=VALUE"))
 }
 
-/// Refuses changes that this level cannot have, with everything that is wrong, and repeats.
+/// Checks that each change is valid at this level and given only once. Reports all errors.
 pub fn check(level: Level, changes: &[QosChange]) -> Result<(), Failure> {
-    let mut wrong = Vec::new();
-    for (place, (property, value)) in changes.iter().enumerate() {
+    let mut errors = Vec::new();
+    for (index, (property, value)) in changes.iter().enumerate() {
         if !property.spec().levels.contains(&level) {
-            wrong.push(QosError::Unavailable { property: *property, level }.to_string());
+            errors.push(QosError::Unavailable { property: *property, level }.to_string());
         }
         if let Some(value) = value.filter(|value| !property.spec().domain.holds(*value)) {
-            wrong.push(
+            errors.push(
                 QosError::BadValue { property: *property, value: value.to_string() }.to_string(),
             );
         }
-        if changes[..place].iter().any(|(before, _)| before == property) {
-            wrong.push(format!("{property} is given twice; give it once"));
+        if changes[..index].iter().any(|(before, _)| before == property) {
+            errors.push(format!("{property} is given twice; give it once"));
         }
     }
-    match wrong.is_empty() {
+    match errors.is_empty() {
         true => Ok(()),
-        false => Err(Failure::usage(wrong.join("; ")).hint(LIST)),
+        false => Err(Failure::usage(errors.join("; ")).hint(PROPERTIES_HINT)),
     }
 }
 
-/// What is to be set for something new at this level.
+/// The checked QoS of a new object at this level.
 pub fn qos(level: Level, changes: &[QosChange]) -> Result<Qos, Failure> {
     check(level, changes)?;
     let mut qos = Qos::default();
@@ -74,19 +75,19 @@ pub fn qos(level: Level, changes: &[QosChange]) -> Result<Qos, Failure> {
     Ok(qos)
 }
 
-/// What is asked for: properties by name, and those that flags of their own stand for.
+/// Combines `--qos` properties with the flags that are shorthand for a property.
 pub fn with_flags<const N: usize>(
     named: &[QosChange],
     flags: [(Property, Option<u64>); N],
 ) -> Vec<QosChange> {
-    // Beyond what the property's range can hold: refused with the range.
+    // Saturate, so that the range check reports a value that is too large.
     let change = |(property, value): (Property, Option<u64>)| {
         Some((property, Some(i64::try_from(value?).unwrap_or(i64::MAX))))
     };
     named.iter().copied().chain(flags.into_iter().filter_map(change)).collect()
 }
 
-/// A number for a property of events, within its range.
+/// Parses the value of an event property, and checks its range.
 fn number(property: Property, text: &str) -> Result<i64, String> {
     match Qos::parse(property, text) {
         Ok(Some(value)) => Ok(value),
@@ -95,23 +96,23 @@ fn number(property: Property, text: &str) -> Result<i64, String> {
     }
 }
 
-/// The priority of events.
+/// Parses an event priority.
 pub fn priority(text: &str) -> Result<i16, String> {
     number(Property::Priority, text)
         .and_then(|value| i16::try_from(value).map_err(|why| why.to_string()))
 }
 
-/// The timeout of events in milliseconds: a number of them, or as in `90s`.
+/// Parses an event timeout into milliseconds. A bare number is milliseconds.
 pub fn event_timeout(text: &str) -> Result<u32, String> {
     u32::try_from(number(Property::Timeout, text)?).map_err(|why| why.to_string())
 }
 
-/// When events may be delivered, in milliseconds since the Unix epoch.
+/// Parses a start time into Unix milliseconds.
 pub fn start_time(text: &str) -> Result<u64, String> {
     time_of(Property::StartTime, text)
 }
 
-/// When events expire, in milliseconds since the Unix epoch.
+/// Parses a stop time into Unix milliseconds.
 pub fn stop_time(text: &str) -> Result<u64, String> {
     time_of(Property::StopTime, text)
 }
@@ -121,7 +122,7 @@ fn time_of(property: Property, text: &str) -> Result<u64, String> {
     number(property, &moment.to_string()).map(i64::unsigned_abs)
 }
 
-/// A point in time in milliseconds since the Unix epoch. Notes on stderr when UTC is assumed.
+/// Parses a time into Unix milliseconds. Prints a note if it has no zone and is read as UTC.
 pub fn moment(text: &str) -> Result<u64, ParseError> {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     let moment = parse::moment(text, now.as_millis() as u64)?;
@@ -132,27 +133,27 @@ pub fn moment(text: &str) -> Result<u64, ParseError> {
     Ok(moment.millis)
 }
 
-/// Where a consumer starts, from the words `new`, `all`, `seq:N` or `time:T`.
+/// Parses a consumer's start position: `new`, `all`, `seq:N` or `time:T`.
 pub fn start(text: &str) -> Result<Start, String> {
-    let wrong = || format!("'{text}' is not a start position: use new, all, seq:N or time:T");
+    let invalid = || format!("'{text}' is not a start position: use new, all, seq:N or time:T");
     let (kind, value) = text.split_once(':').map_or((text, None), |(k, v)| (k, Some(v.trim())));
     match (kind.trim().to_ascii_lowercase().as_str(), value) {
         ("new", None) => Ok(Start::New),
         ("all", None) => Ok(Start::All),
-        ("seq", Some(seq)) => seq.parse().map(Start::Seq).map_err(|_| wrong()),
+        ("seq", Some(seq)) => seq.parse().map(Start::Seq).map_err(|_| invalid()),
         ("time", Some(time)) => {
-            // Ten digits are today's dates in seconds, and the first months of 1970 in milliseconds.
+            // Ten digits are a current date in seconds, but early 1970 in milliseconds.
             if time.len() == 10 && time.bytes().all(|byte| byte.is_ascii_digit()) {
                 eprintln!("warning: time:{time} is in 1970; for Unix seconds write time:{time}000");
             }
             moment(time).map(Start::Time).map_err(|why| why.to_string())
         }
-        _ => Err(wrong()),
+        _ => Err(invalid()),
     }
 }
 
-/// A duration in seconds: a number of them, a duration with units, or `forever`. Anything longer
-/// than [`FOREVER_SECS`] counts as that, so that no deadline overflows.
+/// Parses a bare number of seconds, a duration with units, or `forever`. The result is capped at
+/// [`FOREVER_SECS`], so that no deadline overflows.
 pub fn seconds(text: &str) -> Result<f64, ParseError> {
     let seconds = match text.trim().parse::<f64>() {
         Ok(seconds) if seconds >= 0.0 => seconds.abs(),
@@ -162,7 +163,7 @@ pub fn seconds(text: &str) -> Result<f64, ParseError> {
     Ok(seconds.min(FOREVER_SECS))
 }
 
-/// The size of an event's body in bytes.
+/// Parses the size of an event body into bytes.
 pub fn body_size(text: &str) -> Result<usize, String> {
     let bytes = parse::size(text).map_err(|why| why.to_string())?;
     let most = limits::EVENT_BYTES_CEILING;
@@ -170,12 +171,12 @@ pub fn body_size(text: &str) -> Result<usize, String> {
     fits.ok_or_else(|| format!("no event can be larger than {}", output::bytes(most as u64)))
 }
 
-/// The client address of a node, as an item of a list.
+/// Parses one client address of a list, and adds the default port.
 pub fn server(text: &str) -> Result<String, String> {
     parse::address(item(text)?, CLIENT_PORT).map_err(|why| why.to_string())
 }
 
-/// An item of a list with commas. An empty one usually means that the shell has split the list.
+/// Trims an item of a comma-separated list. An empty item usually means the shell split the list.
 pub fn item(text: &str) -> Result<&str, String> {
     match text.trim() {
         "" => Err("an item is empty: remove a stray comma, or quote a list that has spaces".into()),

@@ -1,37 +1,37 @@
-//! How a body or a record of input becomes an event.
+//! Turns a body or an input record into an event.
 
-use super::records::{Framing, Place, Record, too_large};
+use super::records::{Framing, InputPosition, Record, too_large};
 use super::times;
 use crate::cli::args::Publish;
 use crate::cli::support::exit::Failure;
 use crate::cli::support::output;
 use crate::types::{DedupKey, Event, EventBytes, Header, Name, OrderKey, Recipients, Value};
 
-/// An event, and where it was in the input.
+/// An event and its position in the input.
 pub struct Item {
-    pub place: Place,
+    pub position: InputPosition,
     pub event: EventBytes,
 }
 
-/// How a body becomes an event.
+/// How input bytes become an event.
 #[derive(Clone)]
-pub enum Form {
-    /// It is the body of events like this one.
+pub enum EventFormat {
+    /// The bytes are the body of a copy of this template.
     Body(Box<Event>),
-    /// It is a CloudEvent.
+    /// The bytes are a CloudEvent in JSON.
     CloudEvent,
 }
 
-impl Form {
-    /// It is the body of an event that says nothing else.
-    pub fn plain() -> Form {
-        Form::Body(Box::default())
+impl EventFormat {
+    /// The bytes are the body of an event without headers.
+    pub fn plain() -> EventFormat {
+        EventFormat::Body(Box::default())
     }
 
-    /// The form that the flags of `pub` describe.
-    pub fn of(flags: &Publish) -> Result<Form, Failure> {
+    /// The format that the flags of `pub` describe.
+    pub fn of(flags: &Publish) -> Result<EventFormat, Failure> {
         if flags.cloud_event {
-            return Ok(Form::CloudEvent);
+            return Ok(EventFormat::CloudEvent);
         }
         let (start_ms, stop_ms) = (flags.start_time.unwrap_or(0), flags.stop_time.unwrap_or(0));
         times::check_flags(start_ms, stop_ms)?;
@@ -58,7 +58,7 @@ impl Form {
             variable: named.chain(flags.header.iter().cloned()).collect(),
             fields: flags.field.clone(),
         };
-        Ok(Form::Body(Box::new(Event {
+        Ok(EventFormat::Body(Box::new(Event {
             priority: flags.priority.unwrap_or(0),
             timeout_ms: flags.event_timeout.unwrap_or(0),
             start_ms,
@@ -69,30 +69,34 @@ impl Form {
         })))
     }
 
-    /// What separates events of this form in a stream.
+    /// The framing of a stream in this format.
     pub fn framing(&self) -> Framing {
         match self {
-            Form::Body(_) => Framing::Lines,
-            Form::CloudEvent => Framing::Json,
+            EventFormat::Body(_) => Framing::Lines,
+            EventFormat::CloudEvent => Framing::Json,
         }
     }
 
-    /// The event of a body, or why it is none.
+    /// Encodes the bytes as an event, or says why they are invalid.
     pub fn event(&self, body: Vec<u8>) -> Result<EventBytes, String> {
         let event = match self {
-            Form::Body(like) => Event { body: body.into(), ..(**like).clone() },
-            Form::CloudEvent => Event::from_cloud_event(&body)
+            EventFormat::Body(like) => Event { body: body.into(), ..(**like).clone() },
+            EventFormat::CloudEvent => Event::from_cloud_event(&body)
                 .map_err(|why| format!("this is no CloudEvent 1.0: {why}"))?,
         };
         event.encode().map_err(|why| why.to_string())
     }
 
-    /// The event of a record, if it has at most `max` bytes.
-    pub fn item(&self, Record { place, bytes, .. }: Record, max: usize) -> Result<Item, Failure> {
-        let event = self.event(bytes).map_err(|why| place.invalid(why))?;
+    /// Encodes a record as an event of at most `max` bytes.
+    pub fn item(
+        &self,
+        Record { position, bytes, .. }: Record,
+        max: usize,
+    ) -> Result<Item, Failure> {
+        let event = self.event(bytes).map_err(|why| position.invalid(why))?;
         if event.len() > max {
-            return Err(too_large(place, max));
+            return Err(too_large(position, max));
         }
-        Ok(Item { place, event })
+        Ok(Item { position, event })
     }
 }

@@ -1,4 +1,4 @@
-//! Reads a file or stdin ahead of the lane, on a thread of its own.
+//! Reads a file or stdin ahead of the lane, on a dedicated thread.
 
 use std::fs::File;
 use std::io::{self, BufRead, BufReader};
@@ -8,7 +8,7 @@ use std::sync::Arc;
 use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 
-use super::form::{Form, Item};
+use super::form::{EventFormat, Item};
 use super::records::Record;
 use crate::cli::support::exit::Failure;
 use crate::client::Client;
@@ -24,41 +24,41 @@ pub fn open(file: Option<&Path>) -> Result<Box<dyn BufRead + Send>, Failure> {
     Ok(Box::new(BufReader::new(opened.map_err(|error| Failure::unreadable(path, &error))?)))
 }
 
-/// The size of the largest event that the cluster takes.
+/// The size of the largest event that the cluster accepts.
 pub fn event_bytes_max(client: &Client) -> usize {
     client.server().map_or(limits::EVENT_BYTES_CEILING, |server| server.event_bytes_max as usize)
 }
 
-/// Events that were read and not taken yet.
+/// A bounded queue of events that were read ahead.
 pub struct Input {
     queue: mpsc::Receiver<(Item, OwnedSemaphorePermit)>,
     outcome: oneshot::Receiver<Result<(), Failure>>,
 }
 
 impl Input {
-    /// Starts to make events of at most `max` bytes of the records, up to the first failure.
+    /// Starts turning records into events of at most `max` bytes, up to the first error.
     pub fn read(
         mut records: impl Iterator<Item = Result<Record, Failure>> + Send + 'static,
-        form: Form,
+        form: EventFormat,
         max: usize,
     ) -> Input {
         let (items, queue) = mpsc::channel(limits::FRAME_EVENTS_MAX);
-        let (tell, outcome) = oneshot::channel();
-        let room = Arc::new(Semaphore::new(limits::READ_AHEAD_BYTES_MAX));
+        let (report_outcome, outcome) = oneshot::channel();
+        let budget = Arc::new(Semaphore::new(limits::READ_AHEAD_BYTES_MAX));
         let runtime = Handle::current();
-        // Not a task: it may wait for stdin for ever, and nothing waits for it at the end.
+        // A thread, not a task: it may block on stdin indefinitely, and is never joined.
         std::thread::spawn(move || {
             let read = records.try_for_each(|record| {
                 let item = form.item(record?, max)?;
                 let bytes = item.event.len().min(limits::READ_AHEAD_BYTES_MAX) as u32;
                 let queued = runtime.block_on(async {
-                    let permit = room.clone().acquire_many_owned(bytes).await.ok()?;
+                    let permit = budget.clone().acquire_many_owned(bytes).await.ok()?;
                     items.send((item, permit)).await.ok()
                 });
                 queued.ok_or_else(|| Failure::from(anyhow::anyhow!("publishing has stopped")))
             });
             // Before the queue closes, so that `outcome` finds it.
-            let _ = tell.send(read);
+            let _ = report_outcome.send(read);
         });
         Input { queue, outcome }
     }
@@ -70,7 +70,7 @@ impl Input {
         (!queued.is_empty()).then(|| queued.into_iter().map(|(item, _)| item).collect())
     }
 
-    /// Up to `most` events that are there now; `None` at the end.
+    /// Up to `most` events without waiting; `None` at the end.
     pub fn ready(&mut self, most: usize) -> Option<Vec<Item>> {
         let mut items = Vec::new();
         while items.len() < most {

@@ -11,27 +11,27 @@ use crate::types::{Code, Rejection, limits};
 
 /// Where a record begins in the input.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Place {
+pub struct InputPosition {
     pub line: u64,
-    /// Its number in a batch of CloudEvents, from 1.
+    /// The record's number in a batch of CloudEvents, from 1.
     in_batch: Option<u64>,
 }
 
-impl fmt::Display for Place {
+impl fmt::Display for InputPosition {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "line {}", self.line)?;
         self.in_batch.map_or(Ok(()), |number| write!(f, " (event {number} of its batch)"))
     }
 }
 
-impl Place {
-    /// The failure of input that is not valid here.
+impl InputPosition {
+    /// The error for invalid input at this position.
     pub fn invalid(self, why: impl fmt::Display) -> Failure {
         anyhow::anyhow!("{self}: {why}").into()
     }
 }
 
-/// The failure of something that does not fit into an event of `max` bytes.
+/// The error for input that exceeds the event size limit of `max` bytes.
 pub fn too_large(what: impl fmt::Display, max: usize) -> Failure {
     let message = format!("{what} does not fit into an event: at most {max} bytes are allowed");
     let hint = "split it, or store it elsewhere and publish a reference to it";
@@ -41,9 +41,9 @@ pub fn too_large(what: impl fmt::Display, max: usize) -> Failure {
 /// The input of one event.
 #[derive(Debug)]
 pub struct Record {
-    pub place: Place,
+    pub position: InputPosition,
     pub bytes: Vec<u8>,
-    /// It is a line that ends with the input, without a line end.
+    /// Whether this is a last line without a line end.
     pub is_unterminated: bool,
 }
 
@@ -63,8 +63,8 @@ struct Batch {
     after_event: bool,
 }
 
-/// The records of an input, up to its end or the first failure. Never reads beyond a record, nor
-/// more of one than an event can hold.
+/// Iterates over an input's records, up to its end or the first error. Never reads past a record,
+/// nor more of one than an event can hold.
 pub struct Records {
     input: Box<dyn BufRead + Send>,
     framing: Framing,
@@ -95,26 +95,30 @@ impl Records {
         Records { input, framing, event_bytes_max, line: 1, batch: None, ended: false }
     }
 
-    fn here(&self) -> Place {
-        Place { line: self.line, in_batch: None }
+    fn here(&self) -> InputPosition {
+        InputPosition { line: self.line, in_batch: None }
     }
 
     fn next_line(&mut self) -> Result<Option<Record>, Failure> {
-        let (place, mut bytes) = (self.here(), Vec::new());
+        let (position, mut bytes) = (self.here(), Vec::new());
         let mut bounded = (&mut self.input).take((self.event_bytes_max + "\r\n".len()) as u64);
-        if bounded.read_until(b'\n', &mut bytes).map_err(|error| place.invalid(error))? == 0 {
+        if bounded.read_until(b'\n', &mut bytes).map_err(|error| position.invalid(error))? == 0 {
             return Ok(None);
         }
         let is_unterminated = bytes.pop_if(|byte| *byte == b'\n').is_none();
         bytes.pop_if(|byte| *byte == b'\r' && !is_unterminated);
         if bytes.len() > self.event_bytes_max {
-            return Err(too_large(place, self.event_bytes_max));
+            return Err(too_large(position, self.event_bytes_max));
         }
-        if let Some(doubt) = (self.line == 1).then(|| doubt(&bytes, is_unterminated)).flatten() {
-            eprintln!("warning: {doubt}; unconverted, it is split at LF and published as bytes");
+        if let Some(encoding_warning) =
+            (self.line == 1).then(|| encoding_warning(&bytes, is_unterminated)).flatten()
+        {
+            eprintln!(
+                "warning: {encoding_warning}; unconverted, it is split at LF and published as bytes"
+            );
         }
         self.line += 1;
-        Ok(Some(Record { place, bytes, is_unterminated }))
+        Ok(Some(Record { position, bytes, is_unterminated }))
     }
 
     fn next_json(&mut self) -> Result<Option<Record>, Failure> {
@@ -147,9 +151,9 @@ impl Records {
                         (batch.events, batch.after_event) = (batch.events + 1, true);
                         batch.events
                     });
-                    return self.object(Place { in_batch, ..here }).map(Some);
+                    return self.object(InputPosition { in_batch, ..here }).map(Some);
                 }
-                // Files that were joined have a byte order mark each.
+                // Concatenated files may each start with a byte order mark.
                 (Some(0xef), None) => {
                     let mut mark = [0; 3];
                     if self.input.read_exact(&mut mark).is_err() || mark != "\u{feff}".as_bytes() {
@@ -166,23 +170,24 @@ impl Records {
 
     /// Reads the JSON object that begins here. Parsing it finds a syntax error at once, where
     /// counting brackets would wait for more input.
-    fn object(&mut self, place: Place) -> Result<Record, Failure> {
+    fn object(&mut self, position: InputPosition) -> Result<Record, Failure> {
         let text_max = self.event_bytes_max * limits::CLOUD_EVENT_TEXT_FACTOR;
         let mut tee = Tee { input: (&mut self.input).take(text_max as u64), copy: Vec::new() };
         let parsed = IgnoredAny::deserialize(&mut serde_json::Deserializer::from_reader(&mut tee));
         let bytes = tee.copy;
-        let line_after =
-            |bytes: &[u8]| place.line + bytes.iter().filter(|byte| **byte == b'\n').count() as u64;
+        let line_after = |bytes: &[u8]| {
+            position.line + bytes.iter().filter(|byte| **byte == b'\n').count() as u64
+        };
         let (why, read) = match (parsed, std::str::from_utf8(&bytes)) {
             (Ok(_), Ok(_)) => {
                 self.line = line_after(&bytes);
-                return Ok(Record { place, bytes, is_unterminated: false });
+                return Ok(Record { position, bytes, is_unterminated: false });
             }
             (Err(error), _) if error.is_eof() && bytes.len() == text_max => {
-                return Err(too_large(place, self.event_bytes_max));
+                return Err(too_large(position, self.event_bytes_max));
             }
             (Err(error), _) if error.is_eof() => {
-                return Err(place.invalid("the input ends within this CloudEvent"));
+                return Err(position.invalid("the input ends within this CloudEvent"));
             }
             (Err(error), _) => {
                 // The parser's own position counts from the beginning of the object.
@@ -193,13 +198,14 @@ impl Records {
             (Ok(_), Err(error)) => ("JSON must be UTF-8: convert it".into(), error.valid_up_to()),
         };
         let line = line_after(&bytes[..read]);
-        let found = if line == place.line { String::new() } else { format!(" (in line {line})") };
-        Err(place.invalid(format!("this is no CloudEvent 1.0: {why}{found}")))
+        let found =
+            if line == position.line { String::new() } else { format!(" (in line {line})") };
+        Err(position.invalid(format!("this is no CloudEvent 1.0: {why}{found}")))
     }
 }
 
 /// What the first line suggests if the input is text in another form than lines that end in LF.
-fn doubt(line: &[u8], is_unterminated: bool) -> Option<&'static str> {
+fn encoding_warning(line: &[u8], is_unterminated: bool) -> Option<&'static str> {
     match line {
         [0xff, 0xfe, ..] | [0xfe, 0xff, ..] => Some(UTF_16),
         [inner @ .., _] if is_unterminated && inner.contains(&b'\r') => {
@@ -237,7 +243,7 @@ mod tests {
     /// Each record as `place=bytes`, and the message of the failure.
     fn split(input: impl Read + Send + 'static, framing: Framing) -> Vec<String> {
         let records = Records::new(Box::new(BufReader::with_capacity(2, input)), framing, 8);
-        let shown = |record: Record| format!("{}={}", record.place, record.bytes.escape_ascii());
+        let shown = |record: Record| format!("{}={}", record.position, record.bytes.escape_ascii());
         records.map(|record| record.map_or_else(|failure| failure.message, shown)).collect()
     }
 
@@ -257,9 +263,19 @@ mod tests {
 
     #[test]
     fn text_in_another_form_is_doubted() {
-        assert!(doubt(b"a\rb\r", true).is_some_and(|doubt| doubt.contains("CR but no LF")));
-        assert_eq!(doubt(b"\xff\xfea\0", false), Some(UTF_16));
-        assert_eq!([doubt(b"a\rb", false), doubt(b"a\r", true), doubt(b"", false)], [None; 3]);
+        assert!(
+            encoding_warning(b"a\rb\r", true)
+                .is_some_and(|encoding_warning| encoding_warning.contains("CR but no LF"))
+        );
+        assert_eq!(encoding_warning(b"\xff\xfea\0", false), Some(UTF_16));
+        assert_eq!(
+            [
+                encoding_warning(b"a\rb", false),
+                encoding_warning(b"a\r", true),
+                encoding_warning(b"", false)
+            ],
+            [None; 3]
+        );
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! Prints and counts what became of published events.
+//! Prints and counts the outcomes of published events.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::io::Write;
@@ -7,7 +7,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use serde_json::json;
 
 use super::form::Item;
-use super::records::Place;
+use super::records::InputPosition;
 use super::times;
 use crate::cli::args::Format;
 use crate::cli::support::exit::{Exit, Failure};
@@ -15,7 +15,7 @@ use crate::cli::support::output;
 use crate::client::{Ack, AckRange, PublishOutcome, Publisher};
 use crate::types::{Code, EventBytes, EventQos, LaneId, Rejection};
 
-/// Prints answers and counts them.
+/// The outcomes of one run of `pub` or `serve`.
 pub struct Report {
     format: Format,
     quiet: bool,
@@ -28,18 +28,19 @@ pub struct Report {
     pub skipped: u64,
     /// The timeout of events that have none of their own, if it is known.
     pub inherited_timeout_ms: u64,
-    /// Why there is no connection, while there is none.
+    /// The reason for the current outage, if there is one.
     pub outage: Option<String>,
-    /// Where the events without an answer were in the input, in lane order.
-    places: VecDeque<Place>,
-    /// Why events were not accepted: the first of the input for each reason, or else the last.
+    /// Input positions of the unanswered events, in lane order.
+    positions: VecDeque<InputPosition>,
+    /// Why events were not accepted: the first failure per error code, or only the latest if the
+    /// events have no input position.
     failures: Vec<Failure>,
     first_failed_line: Option<u64>,
     warned: BTreeSet<&'static str>,
 }
 
 impl Report {
-    /// Nothing was answered yet.
+    /// Creates an empty report.
     pub fn new(format: Format, quiet: bool, publisher: &Publisher) -> Report {
         Report {
             format,
@@ -52,7 +53,7 @@ impl Report {
             skipped: 0,
             inherited_timeout_ms: 0,
             outage: None,
-            places: VecDeque::new(),
+            positions: VecDeque::new(),
             failures: Vec::new(),
             first_failed_line: None,
             warned: BTreeSet::new(),
@@ -64,49 +65,49 @@ impl Report {
         self.acked + self.refused + self.unknown
     }
 
-    /// Where the oldest event without an answer was in the input.
-    pub fn awaited(&self) -> Option<Place> {
-        self.places.front().copied()
+    /// The input position of the oldest unanswered event.
+    pub fn awaited(&self) -> Option<InputPosition> {
+        self.positions.front().copied()
     }
 
-    /// Notes the places of events that go to the lane next, and returns the events.
+    /// Records the positions of the events that are sent next, and returns the events.
     pub fn expect(&mut self, items: Vec<Item>) -> Vec<EventBytes> {
-        let note = |Item { place, event }| {
-            self.check_times(&event, Some(place));
-            self.places.push_back(place);
+        let note = |Item { position, event }| {
+            self.check_times(&event, Some(position));
+            self.positions.push_back(position);
             event
         };
         items.into_iter().map(note).collect()
     }
 
-    /// Warns of times that cannot work, once for each cause.
-    pub fn check_times(&mut self, event: &EventBytes, place: Option<Place>) {
+    /// Warns about start and stop times that cannot work, once per cause.
+    pub fn check_times(&mut self, event: &EventBytes, position: Option<InputPosition>) {
         let qos = event.qos();
         if matches!(qos, EventQos { start_ms: 0, stop_ms: 0, .. }) {
             return;
         }
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         let warning = times::warning(qos, self.inherited_timeout_ms, now.as_millis() as u64);
-        match (warning.filter(|warning| self.warned.insert(warning)), place) {
-            (Some(warning), Some(place)) => {
-                eprintln!("warning: {place} (and later events like it): {warning}")
+        match (warning.filter(|warning| self.warned.insert(warning)), position) {
+            (Some(warning), Some(position)) => {
+                eprintln!("warning: {position} (and later events like it): {warning}")
             }
             (Some(warning), None) => eprintln!("warning: {warning}"),
             (None, _) => {}
         }
     }
 
-    /// Prints answers.
+    /// Prints and counts outcomes.
     pub fn add(&mut self, ranges: &[AckRange]) {
         let mut out = std::io::stdout().lock();
         for range in ranges {
-            let (count, place) = (u64::from(range.count), self.awaited());
-            self.places.drain(..self.places.len().min(range.count as usize));
+            let (count, position) = (u64::from(range.count), self.awaited());
+            self.positions.drain(..self.positions.len().min(range.count as usize));
             match &range.fate {
                 PublishOutcome::Accepted { first_seq, duplicate } => {
                     self.acked += count;
                     for i in (0..count).filter(|_| !self.quiet) {
-                        // A place that is forgotten is 0 for all of them.
+                        // If the original sequence is no longer known, it is 0 for the whole range.
                         let seq = if *first_seq == 0 { 0 } else { first_seq + i };
                         let (lane, sequence) = (self.lane, range.first_sequence + i);
                         self.print(&mut out, Ack { lane, sequence, seq, duplicate: *duplicate });
@@ -114,17 +115,17 @@ impl Report {
                 }
                 PublishOutcome::Refused(rejection) => {
                     self.refused += count;
-                    self.note_failure(place, "was not published", rejection);
+                    self.note_failure(position, "was not published", rejection);
                 }
                 PublishOutcome::Unknown(rejection) => {
                     self.unknown += count;
-                    self.note_failure(place, "may or may not have been published", rejection);
+                    self.note_failure(position, "may or may not have been published", rejection);
                 }
             }
         }
     }
 
-    /// Prints the answer to an event that went by another lane.
+    /// Prints and counts the acknowledgement of an event that was sent on another lane.
     pub fn add_ack(&mut self, ack: Ack) {
         self.acked += 1;
         if !self.quiet {
@@ -132,20 +133,20 @@ impl Report {
         }
     }
 
-    fn note_failure(&mut self, place: Option<Place>, fate: &str, rejection: &Rejection) {
+    fn note_failure(&mut self, position: Option<InputPosition>, fate: &str, rejection: &Rejection) {
         let mut failure = Failure::from(rejection.clone());
         if let (Code::NoLeader, Some(outage)) = (rejection.code, &self.outage) {
             failure.message = format!("{} ({outage})", failure.message);
         }
-        match place {
+        match position {
             None => self.failures = vec![failure],
             Some(_) if self.has_failure_like(&failure) => {}
-            Some(place) => {
-                // Only a gap that an earlier run left in the lane does not end this one.
+            Some(position) => {
+                // Every failure ends the run, except a gap that an earlier run left in the lane.
                 let ends = rejection.code != Code::OutOfSequence;
                 let end = if ends { ", which ends the run" } else { "" };
-                failure.message = format!("{place} {fate}{end}: {}", failure.message);
-                self.first_failed_line.get_or_insert(place.line);
+                failure.message = format!("{position} {fate}{end}: {}", failure.message);
+                self.first_failed_line.get_or_insert(position.line);
                 self.failures.push(failure);
             }
         }
@@ -171,7 +172,7 @@ impl Report {
         };
     }
 
-    /// Prints why events were not accepted or the run ended early, and then the closing line.
+    /// Prints the failures and the summary line, and returns the exit code.
     pub fn end(mut self, outcome: Result<(), Failure>) -> Exit {
         // The failure of a lane is usually also the answer to its last events.
         if let Some(failure) = outcome.err().filter(|failure| !self.has_failure_like(failure)) {

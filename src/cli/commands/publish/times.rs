@@ -1,4 +1,4 @@
-//! Start times, stop times and timeouts with which an event cannot arrive as it was meant to.
+//! Detects start times, stop times and timeouts that would keep an event from arriving as intended.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use crate::wire::admin::{PropertyValue, Target};
 
 /// Unix times in seconds of the years 2001 to 2286. As milliseconds they are in early 1970.
 const UNIX_SECONDS: Range<u64> = 1_000_000_000..10_000_000_000;
-/// How long a warning is worth waiting for.
+/// Time limit for the lookup, which only serves a warning.
 const LOOKUP_MAX: Duration = Duration::from_secs(1);
 
 /// Refuses `--start-time` and `--stop-time` that are wrong whatever the clock says.
@@ -29,8 +29,8 @@ pub fn check_flags(start_ms: u64, stop_ms: u64) -> Result<(), Failure> {
     Ok(())
 }
 
-/// The timeout that events with `--start-time` get from their lane, supplier admin or channel; 0
-/// if there is none, or the cluster does not say at once.
+/// The timeout that events with `--start-time` inherit from their lane, supplier admin or channel;
+/// 0 if there is none or the lookup fails.
 pub async fn inherited_timeout_ms(common: &Common, flags: &Publish) -> u64 {
     let channel = flags.channel.clone();
     let target = match (flags.lane.clone(), flags.admin.clone()) {

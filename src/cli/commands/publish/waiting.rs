@@ -1,4 +1,4 @@
-//! Says on stderr, in every output format, that the cluster keeps `pub` waiting.
+//! Prints notes on stderr, in every output format, while `pub` waits for the cluster.
 
 use std::time::{Duration, Instant};
 
@@ -7,31 +7,31 @@ use tokio::sync::mpsc;
 use crate::cli::support::values::FOREVER_SECS;
 use crate::client::{Client, ConnectionEvent, Publisher};
 
-/// How often to call [`Waiting::remind`] or [`Waiting::idle`].
+/// How often to call [`WaitNotes::remind`] or [`WaitNotes::idle`].
 pub const TICK: Duration = Duration::from_millis(250);
-/// The first note comes after this long without progress, …
-const SILENCE: Duration = Duration::from_secs(1);
-/// … and another one after this long.
+/// Time without progress before the first note.
+const FIRST_NOTE_AFTER: Duration = Duration::from_secs(1);
+/// Time between later notes.
 const REMINDER: Duration = Duration::from_secs(30);
 
 /// How long `pub` has waited, and why.
-pub struct Waiting {
-    patience: Duration,
+pub struct WaitNotes {
+    timeout: Duration,
     connection: mpsc::Receiver<ConnectionEvent>,
     outage: Option<String>,
-    /// The last progress or note.
+    /// The time of the last progress or note.
     since: Instant,
-    told: bool,
+    noted: bool,
 }
 
-impl Waiting {
-    /// Watches a client whose requests are given up after `patience`.
-    pub fn new(client: &Client, patience: Duration) -> Waiting {
+impl WaitNotes {
+    /// Watches a client whose requests time out after `timeout`.
+    pub fn new(client: &Client, timeout: Duration) -> WaitNotes {
         let connection = client.observe();
-        Waiting { patience, connection, outage: None, since: Instant::now(), told: false }
+        WaitNotes { timeout, connection, outage: None, since: Instant::now(), noted: false }
     }
 
-    /// Why there is no connection, while there is none.
+    /// The reason for the current outage, if there is one.
     pub fn outage(&mut self) -> Option<&str> {
         while let Ok(event) = self.connection.try_recv() {
             match event {
@@ -43,36 +43,36 @@ impl Waiting {
         self.outage.as_deref()
     }
 
-    /// Says what is waited for and why, if it is time to.
+    /// Prints what `pub` is waiting for and why, if a note is due.
     pub fn remind(&mut self, what: &str, publisher: Option<&Publisher>) {
         let outage = self.outage().map(str::to_string);
-        let pause = if self.told { REMINDER } else { SILENCE };
+        let pause = if self.noted { REMINDER } else { FIRST_NOTE_AFTER };
         if self.since.elapsed() < pause {
             return;
         }
-        (self.since, self.told) = (Instant::now(), true);
+        (self.since, self.noted) = (Instant::now(), true);
         let refusal = || Some(publisher?.hindrance()?.to_string());
         let why = outage.or_else(refusal).unwrap_or_else(|| "no answer yet".into());
-        let limit = match self.patience.as_secs_f64() < FOREVER_SECS {
+        let limit = match self.timeout.as_secs_f64() < FOREVER_SECS {
             true => {
-                format!("; the limit is {:?} (--timeout, which takes 'forever')", self.patience)
+                format!("; the limit is {:?} (--timeout, which takes 'forever')", self.timeout)
             }
             false => String::new(),
         };
         eprintln!("note: waiting for {what}: {why}{limit}");
     }
 
-    /// Nothing is waited for.
+    /// Records that nothing is outstanding.
     pub fn idle(&mut self) {
         // Keeps the queue of connection events from filling up.
         self.outage();
         self.since = Instant::now();
     }
 
-    /// What was waited for has happened.
+    /// Records progress, and says so if a note was printed before.
     pub fn progressed(&mut self) {
         self.since = Instant::now();
-        if std::mem::take(&mut self.told) {
+        if std::mem::take(&mut self.noted) {
             eprintln!("note: publishing continues");
         }
     }

@@ -16,16 +16,16 @@ const OVERHEAD_BYTES: usize = 10;
 #[derive(Debug, Default)]
 pub struct Environment {
     pub variables: BTreeMap<String, String>,
-    /// Variables whose value has a NUL or does not fit, or whose name an earlier attribute has.
+    /// Variables that were left out: the value has a NUL or does not fit, or the name is taken.
     pub omitted: Vec<String>,
     bytes: usize,
 }
 
 impl Environment {
-    /// Attributes that the event does not have are empty.
+    /// The variables for a delivery. Those for absent attributes are empty.
     pub fn of(channel: &Name, delivery: &Delivery) -> Environment {
         let header = delivery.event.header().unwrap_or_default();
-        let reason = delivery.dead_letter.as_ref().map(|letter| letter.reason.clone());
+        let reason = delivery.dead_letter.as_ref().map(|dead| dead.reason.clone());
         let fencing = (delivery.fencing > 0).then(|| delivery.fencing.to_string());
         let mut environment = Environment::default();
         for (name, value) in [

@@ -1,4 +1,4 @@
-//! `--exec`: one run of a shell command for one event.
+//! `--exec`: runs a shell command for one event.
 
 use std::io;
 use std::process::{ExitStatus, Stdio};
@@ -17,7 +17,7 @@ use crate::types::Name;
 /// How long the command has between SIGTERM and SIGKILL.
 const TERM_GRACE: Duration = Duration::from_secs(2);
 
-/// Runs the command to its end. `None`: we were told to stop, and it did not succeed by then.
+/// Runs the command and waits for it. Returns `None` if a signal stopped it before it succeeded.
 pub async fn run(
     script: &str,
     channel: &Name,
@@ -31,7 +31,7 @@ pub async fn run(
     if let Some(status) = shutdown.allow(Duration::ZERO, &mut running).await {
         return status.map(Some);
     }
-    // The shell has not been reaped at either signal, so the group is still its own.
+    // The shell is not reaped before either signal, so the group id cannot have been reused.
     let signal = |signal| group.map(|group| kill_process_group(group, signal));
     signal(Signal::TERM);
     let Ok(status) = tokio::time::timeout(TERM_GRACE, running).await else {
@@ -58,8 +58,8 @@ fn spawn(script: &str, channel: &Name, delivery: &Delivery) -> io::Result<Child>
         }
     }
     command.arg("-c").arg(script).envs(&environment.variables).stdin(Stdio::piped());
-    // In its own group the command can be ended with all its children, and a Ctrl-C that reaches it
-    // first does not look like a failure.
+    // In its own process group, the command can be killed with all its children, and Ctrl-C does
+    // not reach it first and look like a failure.
     command.process_group(0).spawn()
 }
 

@@ -1,4 +1,4 @@
-//! Events as lines for people, as JSON, as CloudEvents, and raw.
+//! Formats events as text lines, JSON, CloudEvents or raw bodies.
 
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -12,10 +12,10 @@ use crate::types::{self, CloudDefaults, EventBytes, EventQos, Name, Route};
 
 /// How events are printed.
 #[derive(Debug)]
-pub enum Form {
-    People,
+pub enum OutputFormat {
+    Text,
     Json,
-    /// `source` is that of events that have none.
+    /// `source` is the default for events without one.
     CloudEvents {
         source: String,
     },
@@ -25,7 +25,7 @@ pub enum Form {
     },
 }
 
-impl Form {
+impl OutputFormat {
     /// The output for one event.
     pub fn render(
         &self,
@@ -34,23 +34,23 @@ impl Form {
         token: Option<String>,
     ) -> Result<Vec<u8>, Failure> {
         let mut bytes: Vec<u8> = match self {
-            Form::People => for_people(delivery, token.as_deref()).into(),
-            Form::Json => to_json(channel, delivery, token).to_string().into(),
-            Form::CloudEvents { source } => {
+            OutputFormat::Text => to_text(delivery, token.as_deref()).into(),
+            OutputFormat::Json => to_json(channel, delivery, token).to_string().into(),
+            OutputFormat::CloudEvents { source } => {
                 let event = delivery.event.decode().map_err(anyhow::Error::from)?;
                 let (id, source) = (delivery.seq.to_string(), source.clone());
                 event.to_cloud_event_json(CloudDefaults { id, source, kind: "event".into() }).into()
             }
-            Form::Raw { .. } => delivery.event.body().to_vec(),
+            OutputFormat::Raw { .. } => delivery.event.body().to_vec(),
         };
-        if !matches!(self, Form::Raw { line_end: false }) {
+        if !matches!(self, OutputFormat::Raw { line_end: false }) {
             bytes.push(b'\n');
         }
         Ok(bytes)
     }
 }
 
-/// The body as text, or else its size in words.
+/// The body as text, or else a placeholder with its size.
 fn as_text(body: &[u8]) -> Result<&str, String> {
     let text = std::str::from_utf8(body).ok().filter(|text| !text.contains('\0'));
     text.ok_or_else(|| format!("({} bytes, not text)", body.len()))
@@ -71,7 +71,7 @@ pub fn body_lines(event: &EventBytes) -> String {
     as_text(&event.body()).map_or_else(|size| size, lines)
 }
 
-fn for_people(delivery: &Delivery, token: Option<&str>) -> String {
+fn to_text(delivery: &Delivery, token: Option<&str>) -> String {
     let mut line = format!("{:>8}  {}", delivery.seq, body_line(&delivery.event));
     if let Some(header) = header_text(&delivery.event) {
         line.push_str(&format!("  [{header}]"));
@@ -79,9 +79,9 @@ fn for_people(delivery: &Delivery, token: Option<&str>) -> String {
     if delivery.delivery > 1 {
         line.push_str(&format!("  [delivery {}]", delivery.delivery));
     }
-    if let Some(letter) = &delivery.dead_letter {
-        let reason = escape(&letter.reason);
-        line.push_str(&format!("  [from {} {}: {reason}]", letter.channel, letter.seq));
+    if let Some(dead) = &delivery.dead_letter {
+        let reason = escape(&dead.reason);
+        line.push_str(&format!("  [from {} {}: {reason}]", dead.channel, dead.seq));
     }
     if let Some(token) = token {
         line.push_str(&format!("  token {token}"));
@@ -116,9 +116,9 @@ fn by_name(values: Vec<(String, types::Value)>) -> Value {
     values.into_iter().map(|(name, value)| (name, plain(&value))).collect()
 }
 
-/// Microseconds since the Unix epoch as a date and time.
+/// Formats Unix microseconds as an RFC 3339 time.
 pub fn rfc3339(micros: u64) -> String {
-    // Nobody accepts events after the year 9999, which cannot be written so.
+    // RFC 3339 cannot express years after 9999.
     let time = UNIX_EPOCH + Duration::from_micros(micros.min(253_402_300_799_999_999));
     humantime::format_rfc3339_micros(time).to_string()
 }
@@ -135,9 +135,9 @@ fn to_json(channel: &Name, delivery: &Delivery, token: Option<String>) -> Value 
         "accepted": rfc3339(delivery.accepted.0),
     });
     add_event(&mut line, &delivery.event);
-    if let Some(letter) = &delivery.dead_letter {
-        line["dead_letter"] = json!({"channel": letter.channel, "consumer": letter.proxy,
-            "seq": letter.seq, "attempts": letter.attempts, "reason": letter.reason});
+    if let Some(dead) = &delivery.dead_letter {
+        line["dead_letter"] = json!({"channel": dead.channel, "consumer": dead.proxy,
+            "seq": dead.seq, "attempts": dead.attempts, "reason": dead.reason});
     }
     if let Some(token) = token {
         line["token"] = json!(token);
@@ -148,7 +148,7 @@ fn to_json(channel: &Name, delivery: &Delivery, token: Option<String>) -> Value 
     line
 }
 
-/// Adds what the event says itself.
+/// Adds the event's own attributes and body to a JSON object.
 pub fn add_event(line: &mut Value, event: &EventBytes) {
     line["body_base64"] = json!(body_base64(event));
     let EventQos { priority, timeout_ms, start_ms, stop_ms } = event.qos();

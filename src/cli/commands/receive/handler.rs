@@ -1,9 +1,9 @@
-//! What is done with received events: printing them or running a command, and settling them.
+//! Handles received events: prints them or runs a command for each, then settles them.
 
 use std::time::Duration;
 
 use super::exec;
-use super::format::Form;
+use super::format::OutputFormat;
 use super::notes;
 use super::stdout::Stdout;
 use crate::cli::args::{Common, Format, Handling, SubAck};
@@ -22,17 +22,17 @@ pub struct Handler {
 }
 
 enum Action {
-    Print { stdout: Stdout, form: Form, ack: SubAck, tokens: bool },
+    Print { stdout: Stdout, form: OutputFormat, ack: SubAck, tokens: bool },
     Exec(String),
 }
 
-/// What a command asks of its handler.
+/// The options from which a [`Handler`] is built.
 pub struct Plan<'a> {
     pub channel: &'a Name,
     pub handling: &'a Handling,
     pub cloud_events: bool,
     pub ack: SubAck,
-    /// JSON has the tokens even if nobody needs them.
+    /// Include tokens in JSON output even without `--ack manual`.
     pub tokens_in_json: bool,
     /// At most one event will be printed.
     pub single: bool,
@@ -56,18 +56,19 @@ impl Plan<'_> {
 }
 
 impl Handler {
-    /// To be made before the consumer attaches; [`Handler::check_channel`] follows after that.
+    /// Call this before the consumer attaches, and [`Handler::check_channel`] afterwards.
     pub async fn new(common: &Common, client: &Client, plan: Plan<'_>) -> Result<Handler, Failure> {
         let Plan { channel, handling, ack, .. } = plan;
         let form = match common.output {
-            _ if handling.raw => Form::Raw { line_end: !plan.single },
+            _ if handling.raw => OutputFormat::Raw { line_end: !plan.single },
             _ if plan.cloud_events => {
-                Form::CloudEvents { source: default_source(common, client, channel).await? }
+                OutputFormat::CloudEvents { source: default_source(common, client, channel).await? }
             }
-            Format::Table => Form::People,
-            Format::Json | Format::Jsonl => Form::Json,
+            Format::Table => OutputFormat::Text,
+            Format::Json | Format::Jsonl => OutputFormat::Json,
         };
-        let tokens = ack == SubAck::Manual || (plan.tokens_in_json && matches!(form, Form::Json));
+        let tokens =
+            ack == SubAck::Manual || (plan.tokens_in_json && matches!(form, OutputFormat::Json));
         let action = match &handling.exec {
             Some(script) => Action::Exec(script.clone()),
             None => Action::Print { stdout: Stdout::open()?, form, ack, tokens },
@@ -77,7 +78,7 @@ impl Handler {
 
     /// Makes sure that the CloudEvents source names the channel that was attached to.
     pub async fn check_channel(&self, common: &Common, client: &Client) -> Result<(), Failure> {
-        if let Action::Print { form: Form::CloudEvents { source }, .. } = &self.action
+        if let Action::Print { form: OutputFormat::CloudEvents { source }, .. } = &self.action
             && *source != default_source(common, client, &self.channel).await?
         {
             let message = format!("channel '{}' was deleted and created again", self.channel);
@@ -127,12 +128,12 @@ impl Handler {
                         continue;
                     }
                     settler.nack(&[seq], Duration::ZERO).await?;
-                    let fate = match settler.proxy() {
+                    let consequence = match settler.proxy() {
                         Some(_) => "that counts as a failed delivery",
                         None => "without --name it is not redelivered",
                     };
                     notes::say(format_args!(
-                        "warning: the command failed for event {seq} ({status}); {fate}"
+                        "warning: the command failed for event {seq} ({status}); {consequence}"
                     ));
                 }
                 Ok(())
@@ -145,8 +146,8 @@ fn failure(what: &str, error: &std::io::Error) -> Failure {
     anyhow::anyhow!("{what}: {error}").into()
 }
 
-/// The CloudEvents `source` of events that have none. With the sequence as `id` it names one event for
-/// ever: a re-created channel has another id, and so has a restored cluster.
+/// The default CloudEvents `source`. Together with the sequence as `id` it is unique for all time,
+/// because a re-created channel and a restored cluster get new ids.
 async fn default_source(
     common: &Common,
     client: &Client,

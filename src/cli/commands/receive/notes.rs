@@ -1,4 +1,4 @@
-//! What `sub` and `pull` say on stderr.
+//! The notes that `sub` and `pull` print on stderr.
 
 use std::fmt::Display;
 use std::io::Write;
@@ -10,25 +10,25 @@ use crate::cli::support::connect;
 use crate::client::SubscribeOptions;
 use crate::types::{Name, Start};
 
-/// How long the cluster may take to answer a question that only serves a note.
-const LOOK_MAX: Duration = Duration::from_secs(1);
+/// Time limit for a lookup that only serves a note.
+const LOOKUP_MAX: Duration = Duration::from_secs(1);
 
-/// Writes a line to stderr. `eprintln!` panics if stderr is closed, and events would not be given back.
+/// Writes a line to stderr. `eprintln!` would panic on a closed stderr, before events are released.
 pub fn say(line: impl Display) {
     let _ = writeln!(std::io::stderr(), "{line}");
 }
 
-/// Says why a consumer got nothing, as far as the cluster knows at once.
-pub async fn say_why_nothing(common: &Common, channel: &Name, name: &Name) {
+/// Explains why a fetch returned no events, if the cluster answers promptly.
+pub async fn explain_empty_fetch(common: &Common, channel: &Name, name: &Name) {
     let Ok(admin) = connect::admin(common) else { return };
-    let Ok(Ok(answer)) = tokio::time::timeout(LOOK_MAX, admin.channel(channel)).await else {
+    let Ok(Ok(answer)) = tokio::time::timeout(LOOKUP_MAX, admin.channel(channel)).await else {
         return;
     };
     let channel = answer.value;
     let proxy = channel.proxies.iter().find(|proxy| proxy.name == *name);
-    let rests = proxy.map(|proxy| state(&channel, proxy)).filter(|state| *state != "active");
+    let suspension = proxy.map(|proxy| state(&channel, proxy)).filter(|state| *state != "active");
     let why = match proxy.map(|proxy| {
-        // Whoever stands by is not the holder.
+        // Name the holder only if some client is on standby.
         let holder = proxy.holder.clone().filter(|_| !proxy.standby.is_empty());
         (holder, proxy.in_flight, proxy.pending)
     }) {
@@ -37,27 +37,28 @@ pub async fn say_why_nothing(common: &Common, channel: &Name, name: &Name) {
         Some((_, _, 1..)) => "pending events are not due for delivery yet".into(),
         _ => "no events are pending".into(),
     };
-    let why = rests.map_or(why, |rests| format!("it is {rests}"));
+    let why = suspension.map_or(why, |suspension| format!("it is {suspension}"));
     say(format_args!("note: no events for '{name}': {why}"));
 }
 
-/// A durable consumer that is about to be made, perhaps because its name was mistyped; and where it starts.
-pub struct Newcomer(Option<Name>, Start);
+/// The note that a durable consumer was created, which reveals a mistyped name. Holds its name, if
+/// it is new, and its start position.
+pub struct NewConsumerNote(Option<Name>, Start);
 
-impl Newcomer {
-    /// Looks whether there is one already, which does not begin where it is `asked` to. If nobody says,
-    /// there is nothing to tell.
-    pub async fn look(
+impl NewConsumerNote {
+    /// Checks, before attaching, whether the consumer exists, and notes if `--from` (`asked`) is
+    /// therefore ignored. Stays silent if the lookup fails.
+    pub async fn prepare(
         common: &Common,
         channel: &Name,
         options: &SubscribeOptions,
         asked: Option<Start>,
-    ) -> Newcomer {
+    ) -> NewConsumerNote {
         let start = options.from;
-        let Some(name) = &options.name else { return Newcomer(None, start) };
-        let Ok(admin) = connect::admin(common) else { return Newcomer(None, start) };
-        let Ok(Ok(answer)) = tokio::time::timeout(LOOK_MAX, admin.channel(channel)).await else {
-            return Newcomer(None, start);
+        let Some(name) = &options.name else { return NewConsumerNote(None, start) };
+        let Ok(admin) = connect::admin(common) else { return NewConsumerNote(None, start) };
+        let Ok(Ok(answer)) = tokio::time::timeout(LOOKUP_MAX, admin.channel(channel)).await else {
+            return NewConsumerNote(None, start);
         };
         let is_new = answer.value.proxies.iter().all(|proxy| proxy.name != *name);
         if !is_new && asked.is_some() {
@@ -65,10 +66,11 @@ impl Newcomer {
                 "note: '{name}' already exists and keeps its position; --from is for new consumers"
             ));
         }
-        Newcomer(is_new.then(|| name.clone()), start)
+        NewConsumerNote(is_new.then(|| name.clone()), start)
     }
 
-    pub fn tell(self, channel: &Name, best_effort: bool) {
+    /// Prints the note after attaching, and a warning if the channel is best effort.
+    pub fn print(self, channel: &Name, best_effort: bool) {
         if let Some(name) = self.0 {
             let begins = match self.1 {
                 Start::New => "starting with new events",

@@ -1,9 +1,9 @@
-//! `pull`: fetches once.
+//! `pull`: fetches and handles one batch of events.
 
 use std::time::Duration;
 
 use super::handler::{Handler, Plan};
-use super::notes::{self, Newcomer, say_why_nothing};
+use super::notes::{self, NewConsumerNote, explain_empty_fetch};
 use super::source::{Source, consumer_qos};
 use crate::cli::args::{Common, Pull, PullAck, SubAck};
 use crate::cli::support::connect;
@@ -38,10 +38,10 @@ pub async fn pull(common: &Common, flags: &Pull) -> Result<Exit, Failure> {
     plan.check()?;
     let client = connect::client(common).await?;
     let mut handler = Handler::new(common, &client, plan).await?;
-    let news = Newcomer::look(common, channel, &options, flags.from).await;
+    let note = NewConsumerNote::prepare(common, channel, &options, flags.from).await;
     let mut puller = client.puller(channel.clone(), options).await?;
     let settler = puller.settler();
-    news.tell(channel, settler.is_best_effort());
+    note.print(channel, settler.is_best_effort());
     handler.check_channel(common, &client).await?;
 
     let mut shutdown = Shutdown::catch()?;
@@ -50,7 +50,7 @@ pub async fn pull(common: &Common, flags: &Pull) -> Result<Exit, Failure> {
         None => Ok(()),
         Some(Err(rejection)) => Err(rejection.clone().into()),
         Some(Ok(batch)) if batch.is_empty() => {
-            say_why_nothing(common, channel, &flags.name).await;
+            explain_empty_fetch(common, channel, &flags.name).await;
             Ok(())
         }
         Some(Ok(batch)) => handler.handle(batch, &settler, &mut shutdown).await,

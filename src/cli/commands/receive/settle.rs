@@ -1,4 +1,4 @@
-//! `ack`, `nack` and `touch`: settling a delivery by its token.
+//! `ack`, `nack` and `touch`: settle or renew a delivery by its token.
 
 use serde_json::json;
 
@@ -20,12 +20,12 @@ pub fn unconfirmed() -> Failure {
     }
 }
 
-/// Confirms a pulled event.
+/// Runs `ack`.
 pub async fn ack(common: &Common, flags: &Token) -> Result<Exit, Failure> {
     settle(common, flags, Verdict::Ack, "acknowledged").await
 }
 
-/// Gives a pulled event back.
+/// Runs `nack`.
 pub async fn nack(common: &Common, flags: &Nack) -> Result<Exit, Failure> {
     if let Some(reason) = flags.give_up.clone() {
         return settle(common, &flags.token, Verdict::Terminate { reason }, "given up").await;
@@ -38,13 +38,13 @@ pub async fn nack(common: &Common, flags: &Nack) -> Result<Exit, Failure> {
     settle(common, &flags.token, Verdict::Nack { delay_ms }, "given back").await
 }
 
-/// Begins the lease of a pulled event again.
+/// Runs `touch`.
 pub async fn touch(common: &Common, flags: &Token) -> Result<Exit, Failure> {
     settle(common, flags, Verdict::Touch, "has a new lease").await
 }
 
-/// Checks that the token is one of the consumer named.
-async fn belongs(
+/// Checks that the token belongs to the named consumer.
+async fn check_token_owner(
     common: &Common,
     flags: &Token,
     token: client::DeliveryToken,
@@ -74,16 +74,17 @@ async fn settle(
         Failure::usage(output::escape(&e.to_string()))
             .hint("copy it from what `aqueduct pull CHANNEL --name NAME --ack manual` prints")
     })?;
-    belongs(common, flags, token).await?;
+    check_token_owner(common, flags, token).await?;
     let client: Client = connect::client(common).await?;
     let settles = matches!(verdict, Verdict::Ack | Verdict::Terminate { .. });
     let settling = client.settle_token(token, verdict);
-    let outcome = tokio::time::timeout(connect::patience(common)?, settling).await;
+    let outcome = tokio::time::timeout(connect::timeout(common)?, settling).await;
     let totals = outcome.map_err(|_| unconfirmed())??;
-    // What came too late to change anything was refused, but by a cluster or for a token of before.
-    let told = token.lease.is_some()
+    // A late nack or touch is refused, so success means that it took effect. That does not hold for
+    // older clusters or for tokens without a lease.
+    let is_checked = token.lease.is_some()
         && client.server().is_none_or(|server| server.version >= LEASES_SINCE);
-    let changed = if settles { Some(totals.settled > 0) } else { told.then_some(true) };
+    let changed = if settles { Some(totals.settled > 0) } else { is_checked.then_some(true) };
     let line = json!({"token": flags.token, "confirmed": totals.confirmed,
         "settled": totals.settled, "already": totals.already, "changed": changed});
     let token = &flags.token;

@@ -1,4 +1,4 @@
-//! Where `sub` and `pull` get events from, and how they leave.
+//! The consumer that `sub` and `pull` read from: its QoS, receiving, and detaching.
 
 use std::time::Duration;
 
@@ -10,18 +10,18 @@ use crate::cli::support::{connect, values};
 use crate::client::{Delivery, Puller, Settler, Subscriber};
 use crate::types::{Code, Level, Property, Qos, Rejection, Seq, SeqRange};
 
-/// How long a goodbye may take. A cluster that is away sees the end of the connection instead.
-pub const GOODBYE_MAX: Duration = Duration::from_secs(2);
+/// Time limit for detaching. After it, the cluster sees the connection close instead.
+pub const DETACH_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long the confirmation of settlements may still take after a signal.
 const CONFIRM_GRACE: Duration = Duration::from_secs(3);
-/// How long one request of a consumer that pulls without end waits for events.
+/// How long each fetch of a continuously pulling consumer waits for events.
 const FETCH_WAIT: Duration = Duration::from_secs(20);
 
 /// An attached consumer.
 pub enum Source {
-    /// Whatever it has not settled goes back when it leaves.
+    /// Its unsettled events are released when it detaches.
     Push(Subscriber),
-    /// What it has handled stays leased when it leaves, for tokens to settle.
+    /// Its handled events stay leased when it detaches, to be settled by token.
     Pull(Puller),
 }
 
@@ -48,7 +48,7 @@ impl Source {
         }
     }
 
-    /// Events that were not retained any more when their turn came.
+    /// Events that were no longer retained when they were due for delivery.
     pub fn missed(&self) -> Vec<SeqRange> {
         match self {
             Source::Push(subscriber) => subscriber.missed(),
@@ -56,7 +56,7 @@ impl Source {
         }
     }
 
-    /// Waits until settlements are committed, then gives back everything that was not handled.
+    /// Waits until settlements are committed, then detaches and releases all unhandled events.
     pub async fn close(
         self,
         common: &Common,
@@ -64,22 +64,22 @@ impl Source {
         shutdown: &mut Shutdown,
     ) -> Result<(), Failure> {
         let settler = self.settler();
-        let flush = tokio::time::timeout(connect::patience(common)?, settler.flush());
+        let flush = tokio::time::timeout(connect::timeout(common)?, settler.flush());
         let flushed = shutdown.allow(CONFIRM_GRACE, flush).await.and_then(Result::ok);
-        let goodbye = async {
+        let detach = async {
             match self {
                 Source::Push(subscriber) => subscriber.leave().await,
-                // If this is refused, the events go again when their leases end.
+                // If this fails, the events are redelivered when their leases expire.
                 Source::Pull(puller) => drop(puller.leave(unhandled).await),
             }
         };
-        let _ = tokio::time::timeout(GOODBYE_MAX, goodbye).await;
+        let _ = tokio::time::timeout(DETACH_TIMEOUT, detach).await;
         flushed.ok_or_else(unconfirmed)??;
         Ok(())
     }
 }
 
-/// What is to be set for a durable consumer: flags of their own are short for properties.
+/// The QoS of a durable consumer, from `--qos` and from the shorthand flags.
 pub fn consumer_qos(flags: &ConsumerSettings) -> Result<Qos, Failure> {
     let wait = flags.ack_wait.map(|wait| connect::seconds("--ack-wait", wait)).transpose()?;
     let own = [

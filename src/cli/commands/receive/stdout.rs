@@ -1,4 +1,4 @@
-//! Writing events to a stdout that may block or fail, and knowing how many were written.
+//! Writes events to a stdout that may block or fail, and counts those written completely.
 
 use std::fs::File;
 use std::io::{self, Write};
@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use crate::cli::support::interrupt::Shutdown;
 
-/// A pipe takes a write of this size whole or not at all, so a reader sees no part of a small event.
+/// Pipe writes up to this size are atomic, so a reader never sees part of a small event.
 const ATOMIC_BYTES: usize = libc::PIPE_BUF;
 /// How long a write that is under way may still take after a signal.
 const WRITE_GRACE: Duration = Duration::from_millis(100);
@@ -72,9 +72,9 @@ mod tests {
     #[test]
     fn only_records_that_were_written_whole_are_counted() {
         let records = vec![vec![b'x'; ATOMIC_BYTES / 2]; 5];
-        for (room, written) in [(0, 0), (ATOMIC_BYTES + 1, 2), (3 * ATOMIC_BYTES, 5)] {
+        for (capacity, written) in [(0, 0), (ATOMIC_BYTES + 1, 2), (3 * ATOMIC_BYTES, 5)] {
             let progress = Progress::default();
-            let result = write_all(&mut vec![0; room][..], &records, &progress);
+            let result = write_all(&mut vec![0; capacity][..], &records, &progress);
             assert_eq!((progress.written.into_inner(), result.is_ok()), (written, written == 5));
         }
     }

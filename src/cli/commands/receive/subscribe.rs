@@ -1,10 +1,10 @@
-//! `sub`: receives until a count, silence or a signal ends it.
+//! `sub`: receives events until `--max`, `--idle-exit` or a signal stops it.
 
 use std::time::Duration;
 
 use super::handler::{Handler, Plan};
-use super::notes::{self, Newcomer};
-use super::source::{GOODBYE_MAX, Source, consumer_qos};
+use super::notes::{self, NewConsumerNote};
+use super::source::{DETACH_TIMEOUT, Source, consumer_qos};
 use crate::cli::args::{Common, SubAck, Subscribe};
 use crate::cli::support::connect;
 use crate::cli::support::exit::{Exit, Failure};
@@ -12,11 +12,11 @@ use crate::cli::support::interrupt::Shutdown;
 use crate::client::{AdminError, Client, SubscribeOptions};
 use crate::types::{Name, SeqRange, Start};
 
-/// Without --idle-exit: as good as for ever.
+/// The idle timeout without `--idle-exit`: effectively infinite.
 const NO_IDLE_EXIT: Duration = Duration::from_secs(u32::MAX as u64);
 
 /// Events that are printed before they are acknowledged together.
-const SHOWN_AT_ONCE: u32 = 64;
+const PRINT_BATCH: u32 = 64;
 
 /// Runs `sub`.
 pub async fn subscribe(common: &Common, flags: &Subscribe) -> Result<Exit, Failure> {
@@ -28,7 +28,7 @@ pub async fn subscribe(common: &Common, flags: &Subscribe) -> Result<Exit, Failu
         types: flags.types.iter().cloned().collect(),
         ..SubscribeOptions::default()
     };
-    // No more than asked for is taken from others who share the consumer.
+    // Do not take more than --max events away from other clients of the consumer.
     let wanted = flags.max.and_then(|max| u32::try_from(max).ok()).unwrap_or(u32::MAX);
     options.credit_events = flags.prefetch.min(wanted.max(1));
     let idle = match flags.idle_exit {
@@ -46,9 +46,9 @@ pub async fn subscribe(common: &Common, flags: &Subscribe) -> Result<Exit, Failu
     };
     plan.check()?;
     let client = connect::client(common).await?;
-    connect::mind_losses(&client);
+    connect::note_reconnects(&client);
     let mut handler = Handler::new(common, &client, plan).await?;
-    let news = Newcomer::look(common, channel, &options, flags.from).await;
+    let note = NewConsumerNote::prepare(common, channel, &options, flags.from).await;
     let mut shutdown = Shutdown::catch()?;
     let attach = async {
         match flags.ack {
@@ -56,23 +56,23 @@ pub async fn subscribe(common: &Common, flags: &Subscribe) -> Result<Exit, Failu
             _ => client.subscribe(channel.clone(), options).await.map(Source::Push),
         }
     };
-    // The server may have sent events already, and those are to be given back.
-    let Some(source) = shutdown.allow(GOODBYE_MAX, attach).await else { return Ok(Exit::Ok) };
+    // Let the attach finish after a signal: events may have been sent, and must be released.
+    let Some(source) = shutdown.allow(DETACH_TIMEOUT, attach).await else { return Ok(Exit::Ok) };
     let mut source = source?;
     let settler = source.settler();
-    news.tell(channel, settler.is_best_effort());
+    note.print(channel, settler.is_best_effort());
 
     let run = Run { common, flags, client: &client, idle };
     let received = run.receive(&mut source, &mut handler, &mut shutdown).await;
     let closed = source.close(common, &handler.unhandled, &mut shutdown).await;
     if let (Some(own), Ok(admin)) = (settler.own_proxy(), connect::admin(common)) {
-        // Else it expires.
-        let _ = tokio::time::timeout(GOODBYE_MAX, admin.remove_proxy(channel, &own)).await;
+        // If this fails, the private proxy expires later.
+        let _ = tokio::time::timeout(DETACH_TIMEOUT, admin.remove_proxy(channel, &own)).await;
     }
     received.and(closed).map(|()| Exit::Ok)
 }
 
-/// What stays the same while events are received.
+/// The fixed context of the receive loop.
 struct Run<'a> {
     common: &'a Common,
     flags: &'a Subscribe,
@@ -94,14 +94,14 @@ impl Run<'_> {
         let settler = source.settler();
         let at_once = match flags.handling.exec {
             Some(_) => 1,
-            None => SHOWN_AT_ONCE.min(flags.prefetch),
+            None => PRINT_BATCH.min(flags.prefetch),
         };
         let mut left = flags.max.unwrap_or(u64::MAX);
         while left > 0 {
             let most = left.min(at_once.into()) as u32;
             let batch = tokio::select! { biased;
                 () = shutdown.requested() => break,
-                // Nothing can come without a connection: what that took is no silence.
+                // Restart the idle timer: time without a connection does not count.
                 Some(_) = connection.recv() => continue,
                 batch = tokio::time::timeout(idle, source.next(most)) => batch,
             };
@@ -125,12 +125,12 @@ impl Run<'_> {
     }
 }
 
-/// Whether the client is connected to the leader, so that silence means that there is nothing. Without a
-/// leader an answer takes until there is one, or fails.
+/// Whether the client is connected to the leader, so that silence means there are no events.
+/// Without a leader, this waits for one or fails.
 async fn is_served(common: &Common, channel: &Name, client: &Client) -> Result<bool, Failure> {
     let leader = match connect::admin(common)?.channel(channel).await {
         Ok(answer) => answer.answered_by,
-        // Whoever may not ask, or asks for what is gone, is served all the same.
+        // A permanent refusal (not authorised, channel deleted) is no outage.
         Err(AdminError::Refused(rejection)) if !rejection.code.retryable() => return Ok(true),
         Err(error) => return Err(error.into()),
     };

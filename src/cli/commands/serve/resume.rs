@@ -1,8 +1,8 @@
-//! Where `serve` resumes in a file, and whether it is still the same file.
+//! Finds where `serve` resumes in a file, and checks that it is still the same file.
 //!
-//! Record N of the file is sequence N of the lane, so the lane says how many records to skip. The
-//! lane's latest events are read back from the channel and compared with those records. That needs
-//! no state beside the file, and works from any host.
+//! Record N of the file is sequence N of the lane, so the lane's position is the number of records
+//! to skip. The lane's latest events are read back from the channel and compared with those
+//! records. This needs no local state, and works from any host.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -17,13 +17,13 @@ use crate::cli::support::exit::Failure;
 use crate::client::{Client, PublishOptions, Publisher, SubscribeOptions};
 use crate::types::{DedupKey, Event, EventBytes, LaneId, Name, Start, limits};
 
-/// Latest events of the channel that are read first; usually the lane's are among them.
+/// Number of the channel's latest events to read first; they usually include some of the lane's.
 const FIRST_WINDOW: u64 = 256;
-/// Reading back ends after this long without an event: those that expired do not come.
+/// Reading back stops after this long without an event, because expired events never arrive.
 const IDLE: Duration = Duration::from_secs(1);
 
-/// Skips the records that the lane has taken, and refuses a file that does not begin with them. A
-/// line that was published while it was half written is published again, whole.
+/// Skips the records that the lane has accepted, and refuses a file that does not start with them.
+/// A line that was incomplete when it was published is published again in full.
 pub async fn skip(
     common: &Common,
     flags: &Serve,
@@ -56,12 +56,12 @@ pub async fn skip(
     }
     report.skipped = taken - u64::from(grown.is_some());
     if let Some((record, key)) = grown {
-        let place = record.place;
-        eprintln!("warning: {place} was incomplete when published; publishing it again in full");
-        // Its sequence on the lane is used up, so it goes by another lane.
+        let position = record.position;
+        eprintln!("warning: {position} was incomplete when published; publishing it again in full");
+        // The line's sequence on this lane is used up, so publish it on a new lane.
         let options = PublishOptions {
             admin: flags.admin.clone(),
-            deadline: connect::patience(common)?,
+            deadline: connect::timeout(common)?,
             ..PublishOptions::default()
         };
         let event = Event { dedup: Some(key), ..Event::of_body(record.bytes) };
@@ -71,7 +71,7 @@ pub async fn skip(
     Ok(records)
 }
 
-/// What is known of the events that a lane has taken.
+/// A sample of the events that a lane has accepted.
 struct Published {
     lane: LaneId,
     taken: u64,
@@ -94,7 +94,7 @@ impl Published {
         Published { lane, taken, cloud_events, samples: BTreeMap::new(), keys: BTreeSet::new() }
     }
 
-    /// Reads the channel's latest events, and more if none is of the lane.
+    /// Reads the channel's latest events, and a larger window if none is from the lane.
     async fn read_back(
         &mut self,
         common: &Common,
@@ -133,8 +133,8 @@ impl Published {
         }
     }
 
-    /// Reads the records that the lane has taken. Returns a line that has grown since and was not
-    /// published whole yet, with the key that marks it when it is.
+    /// Consumes and checks the records that the lane has accepted. Returns a line that has grown
+    /// since and is not yet republished, with the dedup key that will mark it as republished.
     fn compare(&self, records: &mut Records) -> Result<Option<(Record, DedupKey)>, Failure> {
         let mut grown = None;
         for sequence in 1..=self.taken {
@@ -157,7 +157,7 @@ impl Published {
             }
             // A run ends in one half-written line at most.
             if self.cloud_events || grown.is_some() || !sample.begins(&record.bytes) {
-                return Err(replaced(format!("{} is not what the lane took", record.place)));
+                return Err(replaced(format!("{} is not what the lane took", record.position)));
             }
             grown = Some((record, key));
         }
@@ -175,7 +175,7 @@ impl Sample {
         bytes.len() == self.body_len && xxh3_64(bytes) == self.body_digest
     }
 
-    /// Also if the file ended between the CR and the LF of the line.
+    /// Whether the body is this line, even if the file then ended between the line's CR and LF.
     fn is_line(&self, line: &[u8]) -> bool {
         self.has_body(line) || self.has_body(&[line, b"\r"].concat())
     }
@@ -185,7 +185,8 @@ impl Sample {
         line.get(..self.body_len).is_some_and(|start| !start.is_empty() && self.has_body(start))
     }
 
-    /// Earlier builds checked less, and stored JSON data parsed and printed again, `null` as nothing.
+    /// Whether the event came from this CloudEvent. Earlier builds validated less, and stored JSON
+    /// data re-serialized, with `null` as an empty body.
     fn is_cloud_event(&self, json: &[u8]) -> bool {
         let Ok(event) = Event::from_cloud_event(json) else { return self.key.is_some() };
         let is_reprinted = || match serde_json::from_slice(&event.body) {
