@@ -15,6 +15,7 @@ use crate::types::{ClusterId, EntryId, Event, LaneId, NodeId, Payload, PayloadKe
 mod crashes;
 mod damage;
 mod place;
+mod reused;
 mod script;
 mod versions;
 
