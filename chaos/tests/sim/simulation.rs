@@ -50,7 +50,7 @@ fn run_all(plans: &[impl Playable]) -> Found {
             });
         }
     });
-    found.into_inner().unwrap()
+    found.into_inner()
 }
 
 #[test]
