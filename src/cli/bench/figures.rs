@@ -33,7 +33,7 @@ pub struct Figures {
     pub rss_peak_bytes: BTreeMap<u64, u64>,
     /// Bytes written to disk by a node for one event, on average over nodes (with --spawn).
     pub disk_bytes_per_event: Option<f64>,
-    /// Percent of the processors' time that the host of this virtual machine gave to others (with --spawn).
+    /// CPU steal by the virtual machine's host, in percent (with --spawn).
     pub steal_percent: Option<f64>,
     pub failover_ms: Vec<u64>,
     /// From the loss of a leader to the next delivery, where a consumer waited.
