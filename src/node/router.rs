@@ -17,7 +17,7 @@ use crate::session;
 use crate::storage::Identity;
 use crate::transport::{ByteStream, Net, reunite};
 use crate::types::{ClusterId, Code, NodeId, Rejection, TokenDigest, limits};
-use crate::wire::admin::{AdminService, NodeReport, Role, SnapshotReport};
+use crate::wire::admin::{NodeReport, Role, SnapshotReport};
 use crate::wire::{Greeting, Hello, Service, Welcome};
 
 /// How long admin requests in progress may continue when the node stops.
@@ -214,7 +214,9 @@ impl<N: Net> Services<N> {
         }
         let Some(connection) = self.welcome(connection).await else { return };
         match reunite(connection.reader, connection.writer) {
-            Ok(stream) => admin::hear_member(stream, self.admin_context.clone(), token).await,
+            Ok(stream) => {
+                admin::serve_member_cluster(stream, self.admin_context.clone(), token).await
+            }
             Err(error) => {
                 debug!(from = connection.from, %error, "a member cluster's connection was lost")
             }
@@ -278,10 +280,10 @@ fn welcome(
 
 async fn run_admin_rpc<S: ByteStream>(
     connection: Connection<S>,
-    handler: impl AdminService + Clone,
+    handler: impl admin::RequestHandler,
 ) {
     match reunite(connection.reader, connection.writer) {
-        Ok(stream) => admin::serve(stream, handler).await,
+        Ok(stream) => admin::serve_requests(Box::new(stream), Arc::new(handler)).await,
         Err(error) => debug!(from = connection.from, %error, "an admin connection was lost"),
     }
 }
