@@ -9,9 +9,9 @@ use parking_lot::Mutex;
 use tokio::task::JoinHandle;
 
 use super::*;
+use crate::client::admin::{DialError, dial_admin};
 use crate::client::{
-    AdminClient, AdminError, AdminOptions, Client, DialError, LaneChoice, Options,
-    SubscribeOptions, dial_admin,
+    AdminClient, AdminError, AdminOptions, Client, LaneChoice, Options, SubscribeOptions,
 };
 use crate::env::{WatchSender, watch};
 use crate::transport::TcpNet;
