@@ -1,4 +1,4 @@
-//! Who wants to know which channels have new facts.
+//! Notifies subscribers of the channels whose replicated state has changed.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Weak};
@@ -8,7 +8,7 @@ use tokio::sync::Notify;
 
 use crate::types::ChannelId;
 
-/// A coalesced stream of channels whose facts changed. Bounded by the number of channels, however
+/// A coalesced stream of changed channels. Its size is bounded by the number of channels, however
 /// slowly it is read.
 pub struct Changes(Arc<Shared>);
 
@@ -25,8 +25,8 @@ struct Dirty {
 }
 
 impl Changes {
-    /// The channels changed since the last call, waiting until there is one. Empty: the replica
-    /// has stopped. Cancel-safe.
+    /// Waits for a change and returns the channels changed since the last call. An empty set means
+    /// that the replica has stopped. Cancel-safe.
     pub async fn next(&mut self) -> BTreeSet<ChannelId> {
         loop {
             {
@@ -40,12 +40,12 @@ impl Changes {
     }
 }
 
-/// The writing end.
+/// The sending side of all [`Changes`] streams.
 #[derive(Default)]
 pub(super) struct ChangeHub(Mutex<Vec<Weak<Shared>>>);
 
 impl ChangeHub {
-    /// A new reader, which sees what is marked from now on.
+    /// Creates a stream that sees the channels marked from now on.
     pub fn subscribe(&self) -> Changes {
         let shared = Arc::new(Shared::default());
         let mut readers = self.0.lock();
@@ -54,14 +54,14 @@ impl ChangeHub {
         Changes(shared)
     }
 
-    /// Tells every reader.
+    /// Marks `channels` as changed in every stream.
     pub fn mark(&self, channels: &BTreeSet<ChannelId>) {
         if !channels.is_empty() {
             self.tell(|dirty| dirty.channels.extend(channels));
         }
     }
 
-    /// Ends every reader.
+    /// Ends every stream.
     pub fn close(&self) {
         self.tell(|dirty| dirty.closed = true);
     }

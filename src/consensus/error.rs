@@ -1,4 +1,4 @@
-//! What can go wrong, by what the caller can do about it.
+//! Errors of proposals, membership changes and startup, and their rejections for clients.
 
 use thiserror::Error;
 
@@ -10,25 +10,25 @@ use super::member::Member;
 /// Why a command has no reply.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum ProposeError {
-    /// It never entered the log: this node does not lead, or has not enough peers to.
+    /// The command never entered the log: this node is not the leader, or has no quorum.
     #[error("this node does not lead")]
     NotLeader {
-        /// Who does, if known.
+        /// The leader, if known.
         leader: Option<Member>,
     },
-    /// Leadership was lost while it was on its way: whether it took effect is unknown.
+    /// Leadership was lost while the command was in flight; it may or may not have taken effect.
     #[error("leadership was lost on the way; whether the command took effect is unknown")]
     TenureLost,
-    /// The queue has no room for it; the text says why.
+    /// The proposal queue is full; the text names the limit.
     #[error("{0}")]
     Overloaded(String),
-    /// It never entered the log: the node is stopping.
+    /// The command never entered the log: the node is stopping.
     #[error("the node is stopping")]
     ShuttingDown,
-    /// It never entered the log: an acknowledgement would take disks that have no room.
+    /// The command never entered the log: too few disks have free space.
     #[error("there is not enough room on the disks: {0}")]
     NoRoom(String),
-    /// The node's storage failed, and its consensus has ended.
+    /// The node's storage failed, which stopped its replica.
     #[error("storage failed: {0}")]
     Storage(String),
 }
@@ -62,17 +62,22 @@ impl From<ProposeError> for Rejection {
 /// Why a change of the cluster's membership was not made.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum MembershipError {
+    /// This node is not the leader.
     #[error("this node does not lead")]
     NotLeader {
-        /// Who does, if known.
+        /// The leader, if known.
         leader: Option<Member>,
     },
+    /// The node is not in the configuration.
     #[error("node {0} is not a member of the cluster")]
     Unknown(NodeId),
+    /// The id is already a member's, with different addresses.
     #[error("node {0} is a member already, at other addresses")]
     Exists(NodeId),
+    /// The node is the only voter.
     #[error("node {0} is the last voter: a cluster needs one")]
     LastVoter(NodeId),
+    /// The remaining voters would have no responsive majority.
     #[error(
         "of the {left} voters that would be left only {answering} answer, which is no majority"
     )]
@@ -81,12 +86,16 @@ pub enum MembershipError {
         left: usize,
         answering: usize,
     },
+    /// Another change has not finished.
     #[error("another change of the membership is under way")]
     InProgress,
+    /// The node did not catch up, or did not take over, in time.
     #[error("node {node} has not caught up within {seconds} s")]
     Behind { node: NodeId, seconds: u64 },
+    /// Leadership was lost; the change may or may not have taken effect.
     #[error("leadership was lost on the way; look at the members before trying again")]
     TenureLost,
+    /// openraft refused the change for another reason.
     #[error("the change failed: {0}")]
     Failed(String),
 }
@@ -117,16 +126,19 @@ impl From<MembershipError> for Rejection {
     }
 }
 
-/// Why a node could not start its consensus.
+/// Why a replica could not start.
 #[derive(Debug, Clone, Error)]
 pub enum StartError {
+    /// The options are invalid or do not match the disk.
     #[error("the consensus configuration is invalid: {0}")]
     Config(String),
+    /// The stored state could not be loaded.
     #[error("the consensus could not start from what is on disk: {0}")]
     Storage(String),
-    /// There will be another life when there is room.
+    /// The disk is full; the node can start again once there is space.
     #[error("{0}")]
     Full(StorageError),
+    /// The first configuration could not be written.
     #[error("the cluster could not be bootstrapped: {0}")]
     Bootstrap(String),
 }

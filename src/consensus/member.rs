@@ -1,4 +1,4 @@
-//! Who takes part, in which role, and what a node says of itself.
+//! Cluster members, their roles, and the status that a replica reports.
 
 use std::fmt;
 
@@ -9,8 +9,7 @@ use crate::types::{NodeId, Tenure};
 
 use super::disk::space::DiskSpace;
 
-/// A node of the cluster: who it is, and where it is found. An id is never used again for
-/// another disk; addresses may be moved by removing the node and adding it under a new id.
+/// A node of the cluster: its id and addresses. An id is never reused for another disk.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Member {
     pub id: NodeId,
@@ -28,7 +27,7 @@ impl fmt::Display for Member {
     }
 }
 
-/// What a node is in the consensus.
+/// A node's role in Raft.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Role {
@@ -51,34 +50,34 @@ pub struct MemberInfo {
     pub matched: Option<u64>,
 }
 
-/// Who leads, seen from here.
+/// This node's view of who leads.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Leadership {
     pub me: NodeId,
     /// The leader, if one is known.
     pub leader: Option<Member>,
     pub term: u64,
-    /// Set only while this node leads and has applied its own `BeginTenure`: serve.
+    /// Set while this node may serve clients: it leads and has applied its own `BeginTenure`.
     pub tenure: Option<Tenure>,
-    /// The leader before has handed over to this one, and did not fail.
+    /// This node became leader through a handover, not a failure.
     pub handed_over: bool,
     /// The cluster's committed configuration no longer has this node: it must stop.
     pub removed: bool,
 }
 
-/// Snapshots that a node has sent to others and received, since its process began.
+/// Snapshots that a node has sent and received since it started.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct SnapshotCounts {
     pub sent: u64,
-    /// Bytes of pieces that were stored at their receiver, of transfers that ended early, too.
+    /// Bytes that receivers have stored, including those of aborted transfers.
     pub sent_bytes: u64,
     pub received: u64,
     pub received_bytes: u64,
-    /// How much is here of the snapshot that is on its way in, in percent of its events.
+    /// Progress of the snapshot being received, in percent of its events.
     pub receiving: Option<u8>,
 }
 
-/// What a node knows of its own consensus.
+/// The state of this node's Raft replica and its storage.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ReplicaStatus {
     pub role: Role,
@@ -89,7 +88,7 @@ pub struct ReplicaStatus {
     pub applied: u64,
     /// Last log index here that is known to be on a majority's disks.
     pub committed: u64,
-    /// The same in the whole cluster, as far as the leader has told.
+    /// The cluster's commit index, as last reported by the leader.
     pub committed_anywhere: u64,
     /// Last log index in the log here.
     pub last_log: u64,
@@ -105,7 +104,7 @@ pub struct ReplicaStatus {
     pub scrubbed_bytes: u64,
     /// Damage found in the event store here.
     pub damage: Damage,
-    /// Room on the disk here.
+    /// Free space on this node's disk.
     pub room: DiskSpace,
     /// Snapshots sent and received.
     pub snapshots: SnapshotCounts,

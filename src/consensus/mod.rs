@@ -1,6 +1,6 @@
-//! One machine on many nodes: what is acknowledged is on a majority's disks.
+//! Replicates the state machine with Raft: an acknowledged command is on a majority's disks.
 //!
-//! The only place that knows openraft.
+//! This is the only module that uses openraft.
 //!
 //! ```text
 //! submit ─► Proposer (intake, batches) ─► openraft ─► RaftLog ─► disk
@@ -12,17 +12,17 @@
 //! ```
 //!
 //! Invariants
-//! - *Tenure.* A node serves only in a tenure that it began and applied; it is withdrawn at once
-//!   when leadership, or the majority behind it, is lost ([`Leadership`]).
+//! - *Tenure.* A node serves only in a tenure that it began and applied. The tenure ends as soon as
+//!   leadership or the quorum is lost ([`Leadership`]).
 //! - *One answer per command*: applied, definitely refused, or unknown ([`ProposeError`]).
-//! - *Apply never destroys* and never waits for the disk; the log is purged only up to the older
-//!   of two retained snapshots, and every event still needed was relocated before.
+//! - *Applying an entry deletes nothing* and never waits for the disk. The log is purged only up to
+//!   the older of two retained snapshots, after its live events were copied to the event store.
 //! - *Entries are encoded once*: the same bytes on disk, on the wire and in the payload cache.
 //! - *Ids are never reused*: the next one follows from the configurations in the log.
-//! - Nothing here uses a runtime, socket or disk directly: [`RaftRuntime`] ties ours and
-//!   openraft's view of a runtime together, streams come from a `Net`.
+//! - *No direct I/O*: tasks and time come from a [`RaftRuntime`], which pairs our runtime with
+//!   openraft's, and connections come from a `Net`.
 //!
-//! Left out: reads from a leader's lease (never trusted; [`Replica::linearize`] asks a majority).
+//! Reads never rely on the leader's lease: [`Replica::linearize`] asks a majority.
 
 mod changes;
 mod disk;

@@ -1,4 +1,4 @@
-//! The handle to this node's part in the cluster. Cheap to clone.
+//! [`Replica`], the handle to this node's Raft replica, and the startup of its background tasks.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -47,23 +47,23 @@ use super::snapshot::compaction::Compaction;
 use super::snapshot::receive::Inbox;
 use super::snapshot::send::SnapshotSender;
 
-/// What a replica needs to know.
+/// The settings of a replica.
 #[derive(Clone)]
 pub struct Options {
-    /// This node, as the cluster knows it; the id is that of its disk.
+    /// This node's id and addresses. The id must match the data directory.
     pub member: Member,
-    /// The token that members show each other; empty if the cluster has none.
+    /// The cluster token; empty if the cluster has none.
     pub token: String,
     pub timing: Timing,
     /// Bytes of entries applied after which the next snapshot is built.
     pub snapshot_log_bytes: u64,
-    /// Bytes of newest events found in memory.
+    /// Capacity of the payload cache in bytes.
     pub payload_cache_bytes: usize,
-    /// How fast and how often everything on the disk is read again.
+    /// The scrub's rate and interval.
     pub scrub: Pace,
-    /// What is to stay free on the disk.
+    /// How much disk space to keep free.
     pub space: SpaceOptions,
-    /// Bytes of a snapshot that are sent in a second, at most.
+    /// Rate limit for sending a snapshot.
     pub snapshot_bytes_per_s: u64,
 }
 
@@ -78,7 +78,7 @@ debug_without_token!(Options {
 });
 
 impl Options {
-    /// Defaults for everything that has one.
+    /// The default options for `member`.
     pub fn new(member: Member) -> Options {
         Options {
             member,
@@ -96,7 +96,8 @@ impl Options {
     }
 }
 
-/// This node's part in the cluster: proposes, reads, watches, administrates.
+/// This node's Raft replica: proposes commands, reads the machine and changes the membership. Cheap
+/// to clone.
 ///
 /// Dropping handles stops nothing; [`Replica::shutdown`] does.
 pub struct Replica<E: RaftRuntime>(Arc<Inner<E>>);
@@ -112,7 +113,7 @@ struct Inner<E: RaftRuntime> {
     clock: SoftClock<E>,
     leadership: Watch<Leadership>,
     room: Watch<DiskSpace>,
-    /// Why publishes are refused here for want of room, if they are.
+    /// The reason why publishes are blocked for lack of disk space, if they are.
     gate: Watch<Option<String>>,
     stop: WatchSender<bool>,
     stopped: Watch<bool>,
@@ -120,7 +121,7 @@ struct Inner<E: RaftRuntime> {
     changing: Arc<Mutex<()>>,
     inbox: Inbox,
     handover: Handover,
-    /// After so long without a sign of life a majority counts as gone.
+    /// See [`Timing::patience`].
     patience: Duration,
     /// Keeps the directory locked until the end.
     storage: parking_lot::Mutex<Option<Storage>>,
@@ -133,8 +134,8 @@ impl<E: RaftRuntime> Clone for Replica<E> {
     }
 }
 
-/// Starts this node's consensus over what is on its disk. A disk without a configuration waits to
-/// be told of one: by [`Replica::bootstrap`], or by a leader that adds this node.
+/// Starts the replica from its storage. A node with an empty disk waits for a configuration, from
+/// [`Replica::bootstrap`] or from a leader that adds it.
 pub async fn start<N: Net, E: RaftRuntime>(
     options: Options,
     storage: Storage,
@@ -317,7 +318,8 @@ impl<E: RaftRuntime> Replica<E> {
         told.await.unwrap_or(Err(ProposeError::TenureLost))
     }
 
-    /// The same with a callback, which must be quick and may be called before this returns.
+    /// Like [`Replica::propose`], with a callback that must be quick and may run before this
+    /// returns.
     pub fn submit(&self, source: u64, command: Command, done: Done) {
         let mut needs_space = matches!(command, Command::Publish(_));
         if planted(Bug::GateShutsAll) {
@@ -329,7 +331,7 @@ impl<E: RaftRuntime> Replica<E> {
         self.0.proposer.submit(source, command, done);
     }
 
-    /// How these lanes fared in waiting to go into the log.
+    /// Scheduling statistics of these lanes in the proposal queue.
     pub fn lane_turns(&self, lanes: &[(ChannelId, LaneId)]) -> Vec<LaneTurns> {
         self.0.proposer.fared(lanes)
     }
@@ -358,12 +360,12 @@ impl<E: RaftRuntime> Replica<E> {
         self.0.versions.common(self.membership().nodes().map(|(id, _)| NodeId(*id)))
     }
 
-    /// Looks at the machine. Keep it short: entries are not applied meanwhile.
+    /// Reads the machine. Keep the closure short: no entries are applied while it runs.
     pub fn read<T>(&self, look: impl FnOnce(&Machine) -> T) -> T {
         look(&self.0.facts.read())
     }
 
-    /// Which channels have new facts, from now on.
+    /// Subscribes to the channels whose state changes from now on.
     pub fn changes(&self) -> Changes {
         self.0.facts.changes.subscribe()
     }
@@ -373,8 +375,8 @@ impl<E: RaftRuntime> Replica<E> {
         self.0.facts.payloads.cache.get(key)
     }
 
-    /// Payloads from wherever they are, in the order of the keys; ascending keys are cheapest. Waits up to
-    /// [`limits::REPAIR_WAIT_MS`] for those that are damaged here to be fetched from a member.
+    /// Reads payloads from memory or disk, in the order of the keys; ascending keys are fastest.
+    /// Waits up to [`limits::REPAIR_WAIT_MS`] for corrupt ones to be fetched from another member.
     pub async fn payloads(&self, keys: Vec<PayloadKey>) -> Vec<Result<Payload, PayloadError>> {
         let found = self.own_payloads(keys.clone()).await;
         if !found.iter().any(|read| matches!(read, Err(PayloadError::Unreadable { .. }))) {
@@ -383,13 +385,14 @@ impl<E: RaftRuntime> Replica<E> {
         let mut damage = self.0.facts.payloads.store.damage();
         tokio::select! { biased;
             _ = damage.wait_for(|damage| !damage.is_healing()) => {}
-            // It may be another file that takes so long.
+            // The repair that takes so long may be of another file.
             () = self.0.env.sleep(Duration::from_millis(limits::REPAIR_WAIT_MS)) => {}
         }
         self.own_payloads(keys).await
     }
 
-    /// The same without waiting: members that wait for each other would repair nothing.
+    /// Like [`Replica::payloads`], but does not wait for repairs: two members that serve each
+    /// other's repair would deadlock.
     pub(super) async fn own_payloads(
         &self,
         keys: Vec<PayloadKey>,
@@ -426,7 +429,7 @@ impl<E: RaftRuntime> Replica<E> {
         }
     }
 
-    /// What the wall clock here says.
+    /// This node's wall-clock time.
     pub fn wall(&self) -> Timestamp {
         self.0.clock.wall()
     }
@@ -436,12 +439,12 @@ impl<E: RaftRuntime> Replica<E> {
         self.0.clock.now()
     }
 
-    /// What this node found at the checkpoint at `index`, once it has; the last few are kept.
+    /// This node's result for the checkpoint at `index`, once computed. Only the last few are kept.
     pub fn audit_local(&self, index: u64) -> Option<Audit> {
         self.0.facts.audit_at(index)
     }
 
-    /// What this node knows of its own consensus.
+    /// The current status of this replica.
     pub fn status(&self) -> ReplicaStatus {
         let metrics = self.0.raft.metrics();
         let metrics = metrics.borrow_watched();
@@ -477,17 +480,17 @@ impl<E: RaftRuntime> Replica<E> {
         }
     }
 
-    /// Room on this node's disk, as it was seen last.
+    /// The latest measurement of this node's free disk space.
     pub fn room(&self) -> DiskSpace {
         self.0.room.peek()
     }
 
-    /// Why publishes are refused here for want of room, if they are.
+    /// The reason why publishes are blocked for lack of disk space, if they are.
     pub fn lacks_room(&self) -> Option<String> {
         self.0.gate.peek()
     }
 
-    /// Why storage failed under this replica, if it did.
+    /// The storage error that stopped this replica, if any.
     pub fn failure(&self) -> Option<StorageError> {
         self.0.facts.failure()
     }
@@ -497,7 +500,7 @@ impl<E: RaftRuntime> Replica<E> {
         self.0.stopped.clone().wait_for(|stopped| *stopped).await;
     }
 
-    /// Stops: answers whoever waits, ends openraft, closes the log. Idempotent.
+    /// Fails pending proposals, stops openraft and closes the log. Idempotent.
     pub async fn shutdown(&self) {
         self.stop_now();
         if let Err(error) = self.0.raft.shutdown().await {

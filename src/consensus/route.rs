@@ -1,4 +1,4 @@
-//! Who serves clients now, seen from one node.
+//! Decides whether this node serves a client or another member does.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use crate::types::{Code, Rejection};
 
 use super::member::{Leadership, Member};
 
-/// How long a caller is kept waiting while nobody leads.
+/// How long a caller waits for a leader to be elected.
 pub const LEADER_WAIT: Duration = Duration::from_secs(2);
 
 /// Where clients are served.
@@ -19,7 +19,7 @@ pub enum ClientRoute {
     Elsewhere(Member),
 }
 
-/// Finds out who serves clients now, waiting up to `patience` for an election to end.
+/// Returns the node that serves clients, waiting up to `patience` for an election to end.
 ///
 /// # Errors
 /// `no_leader`, retryable, after that; `shutting_down` if the replica stops.

@@ -1,5 +1,5 @@
-//! What openraft's side writes and everybody else reads: the machine, payloads, who is a member,
-//! and the results of checkpoints.
+//! State shared by openraft's state machine and the rest of the replica: the machine, payloads,
+//! checkpoint results, and the counters that schedule snapshots.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -19,7 +19,7 @@ use super::payload::lookup::Payloads;
 use super::snapshot::marks::Marks;
 use super::snapshot::transfers::Transfers;
 
-/// Results of checkpoints that are remembered.
+/// How many checkpoint results are kept.
 const AUDITS_MAX: usize = 16;
 
 /// Shared by the state machine, the snapshot builder and the replica's handles.
@@ -30,29 +30,30 @@ pub(super) struct SharedState {
     audits: Mutex<BTreeMap<u64, Audit>>,
     /// Greatest node id that was ever a member.
     last_node: AtomicU64,
-    /// Bytes of entries applied since this process began, and what they were when the last
-    /// snapshot was begun.
+    /// Bytes of entries applied since the replica started.
     applied_bytes: AtomicU64,
+    /// `applied_bytes` when the last snapshot was begun.
     covered_bytes: AtomicU64,
-    /// The same for the last snapshot that was finished.
+    /// `applied_bytes` when the last finished snapshot was begun.
     stored_bytes: AtomicU64,
     growth_max: u64,
-    /// The disk is short: snapshots are to make room.
+    /// The disk is short, so snapshots are built early to free space.
     pressed: AtomicBool,
-    /// There was no room for the newest snapshot, …
+    /// The last snapshot failed for lack of disk space.
     roomless: AtomicBool,
-    /// … and until it is tried again none is due.
+    /// Snapshots are postponed until that one is retried.
     put_off: AtomicBool,
-    /// Why storage failed under the state machine.
+    /// The storage error that stopped the state machine.
     failure: Mutex<Option<StorageError>>,
-    /// How far it was when snapshots were begun.
+    /// The log index and `applied_bytes` at the start of recent snapshots.
     marks: Mutex<Marks>,
     /// Bytes of entries that the log keeps for a member that is behind.
     log_kept_max: u64,
     /// Bytes read by the scrub.
     pub scrubbed: AtomicU64,
     pub transfers: Transfers,
-    /// Where snapshots end that are being sent, and what was applied when that began, by number.
+    /// For each [`LogPin`], by number: the snapshot's last index, and `applied_bytes` when it
+    /// began.
     sending: Mutex<BTreeMap<u64, (u64, u64)>>,
     /// Enough was applied since the last snapshot.
     pub snapshot_due: Notify,
@@ -62,7 +63,7 @@ pub(super) struct SharedState {
     pub room_wanted: Notify,
 }
 
-/// What this node found at a checkpoint.
+/// This node's result for a checkpoint.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Audit {
     /// The machine's hash at the checkpoint.
@@ -108,8 +109,8 @@ impl SharedState {
         self.machine.write()
     }
 
-    /// Remembers the outcome of a checkpoint among `replies`. The ledger is walked in the
-    /// background, on a clone; apply does not wait.
+    /// Records the result of a checkpoint among `replies`. The ledger is checked in the background
+    /// on a clone of the machine, so applying does not wait.
     pub fn audit(self: &Arc<Self>, replies: &[Reply], env: &impl Runtime) {
         let found = replies.iter().find_map(|reply| match reply {
             Reply::Checkpoint { index, hash } => Some((*index, *hash)),
@@ -135,12 +136,12 @@ impl SharedState {
         });
     }
 
-    /// What was found at the checkpoint at `index`, if it is among the last ones.
+    /// The result for the checkpoint at `index`, if it is recent.
     pub fn audit_at(&self, index: u64) -> Option<Audit> {
         self.audits.lock().get(&index).copied()
     }
 
-    /// Takes note of who was ever a member.
+    /// Raises the greatest node id that was ever a member.
     pub fn members_seen(&self, last_node: u64) {
         self.last_node.fetch_max(last_node, Ordering::Relaxed);
     }
@@ -150,17 +151,18 @@ impl SharedState {
         self.last_node.load(Ordering::Relaxed)
     }
 
-    /// An entry of `bytes` was applied.
+    /// Counts an applied entry of `bytes`, and signals when a snapshot becomes due.
     pub fn grow(&self, bytes: usize) {
         let was_due = self.is_due();
         self.applied_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
-        // Said once: while a snapshot is built, openraft would be asked in vain at each entry.
+        // Signal only once; otherwise every entry would ask openraft again during the build.
         if !was_due && self.is_due() {
             self.snapshot_due.notify_one();
         }
     }
 
-    /// Has what leaves memory written where it is quickly read again, as far as somebody waits for it.
+    /// Evicts a batch from the payload cache. Events of channels whose backlog exceeds the cache
+    /// are spilled to segments, which are faster to read than the log.
     pub fn make_way(self: &Arc<Self>, env: &impl Runtime) {
         let Some(leaving) = self.payloads.cache.leaving() else { return };
         let most = self.payloads.cache.bytes_max();
@@ -187,8 +189,8 @@ impl SharedState {
         self.applied_bytes.load(Ordering::Relaxed)
     }
 
-    /// Bytes in log and event store that snapshots would make free, roughly: the log, and what the
-    /// event store holds beyond twice the retained events and what arrives of another snapshot.
+    /// Estimates the bytes that snapshots would free: the whole log, plus what the event store
+    /// holds beyond twice the retained events. A snapshot being received does not count.
     pub fn wasted_bytes(&self) -> u64 {
         let (needed, store) = (self.needed_bytes(), &self.payloads.store);
         let stored = store.bytes().saturating_sub(store.staged_bytes());
@@ -200,7 +202,7 @@ impl SharedState {
         self.read().channels().map(|channel| channel.retained().bytes).sum()
     }
 
-    /// At most so many bytes of events are in the log only, and needed.
+    /// An upper bound of the bytes of live events that are stored only in the log.
     pub fn unrelocated_bytes(&self) -> u64 {
         let fresh = self.applied_bytes() - self.stored_bytes.load(Ordering::Relaxed);
         fresh.min(self.needed_bytes())
@@ -213,8 +215,8 @@ impl SharedState {
         self.marks.lock().note(index, bytes);
     }
 
-    /// Holds on to the log after `index` while the value returned lives: a snapshot that ends there
-    /// is being sent.
+    /// Keeps the log after `index` from being purged until the pin is dropped, because a snapshot
+    /// that ends there is being sent.
     pub fn keep_log_after(self: &Arc<Self>, index: u64) -> LogPin {
         let mut sending = self.sending.lock();
         let number = sending.last_key_value().map_or(0, |(last, _)| last + 1);
@@ -222,8 +224,8 @@ impl SharedState {
         LogPin { facts: Arc::downgrade(self), number }
     }
 
-    /// What follows this entry in the log is needed by a member that is being sent a snapshot, which
-    /// began less than [`limits::SENDING_LOGS_MAX`] allows ago.
+    /// The lowest index that a [`LogPin`] holds. A pin stops counting once the log has grown by
+    /// [`limits::SENDING_LOGS_MAX`] snapshot intervals.
     pub fn log_kept_after(&self) -> Option<u64> {
         let now = self.applied_bytes();
         let sending = self.sending.lock();
@@ -232,9 +234,9 @@ impl SharedState {
         counts.map(|(index, _)| *index).min()
     }
 
-    /// Whether a follower that has confirmed everything up to `last` is better served by a snapshot:
-    /// what it lacks is kept for it alone, and there is much of it by now. openraft purges nothing
-    /// that it is sending, and a follower that is slow but answers would never let it stop.
+    /// Whether a follower that has confirmed `last` should get a snapshot instead of entries: a
+    /// large part of the log is kept for it alone. openraft never purges entries that it is
+    /// sending, so a slow follower that keeps answering would block purging for ever.
     pub fn is_left_behind(&self, last: u64) -> bool {
         let marks = self.marks.lock();
         let mark = marks.long_ago(self.applied_bytes());
@@ -242,8 +244,8 @@ impl SharedState {
             && self.payloads.store.previous().is_some_and(|oldest| last < oldest.last.index)
     }
 
-    /// There was no room for a snapshot: none is due until [`SharedState::snapshot_missing`], which is to
-    /// be called after a pause if this says so.
+    /// Postpones snapshots after one failed for lack of space. If this returns true, the caller
+    /// must call [`SharedState::snapshot_missing`] after a pause.
     pub fn put_off_snapshot(&self, error: &io::Error) -> bool {
         if self.roomless.swap(true, Ordering::Relaxed) {
             tracing::debug!(%error, "there is still no room for a snapshot");
@@ -253,17 +255,17 @@ impl SharedState {
         !self.put_off.swap(true, Ordering::Relaxed)
     }
 
-    /// Whether there was no room for a snapshot a moment ago.
+    /// Whether snapshots are postponed for lack of space.
     pub fn is_put_off(&self) -> bool {
         self.put_off.load(Ordering::Relaxed)
     }
 
-    /// Whether the newest snapshot could not be written for want of room.
+    /// Whether the last snapshot failed for lack of space.
     pub fn is_roomless(&self) -> bool {
         self.roomless.load(Ordering::Relaxed)
     }
 
-    /// A snapshot is on disk: the one begun last.
+    /// Records that the snapshot begun last is on disk.
     pub fn snapshot_stored(&self) {
         self.roomless.store(false, Ordering::Relaxed);
         self.put_off.store(false, Ordering::Relaxed);
@@ -271,7 +273,7 @@ impl SharedState {
         self.snapshot_done.notify_one();
     }
 
-    /// A snapshot that was put off, unless there is one by now, is as due as before.
+    /// Makes a postponed snapshot due again, unless one has been stored meanwhile.
     pub fn snapshot_missing(&self) {
         if self.put_off.swap(false, Ordering::Relaxed) {
             self.covered_bytes.store(self.stored_bytes.load(Ordering::Relaxed), Ordering::Relaxed);
@@ -284,7 +286,7 @@ impl SharedState {
         self.pressed.load(Ordering::Relaxed)
     }
 
-    /// The disk is short, or no longer.
+    /// Records whether the disk is short.
     pub fn set_pressed(&self, pressed: bool) {
         self.pressed.store(pressed, Ordering::Relaxed);
         if pressed {
@@ -292,7 +294,7 @@ impl SharedState {
         }
     }
 
-    /// Storage failed under the state machine, which ends consensus.
+    /// Records the storage error that stops the state machine.
     pub fn failed(&self, error: &StorageError) {
         let mut failure = self.failure.lock();
         failure.get_or_insert_with(|| error.clone());
@@ -305,9 +307,9 @@ impl SharedState {
     }
 }
 
-/// Keeps the log that follows a snapshot.
+/// Keeps the log after a snapshot from being purged, until dropped.
 pub(super) struct LogPin {
-    /// Does not keep the storage of a node that has stopped.
+    /// Weak, so that a pin does not keep a stopped node's storage open.
     facts: Weak<SharedState>,
     number: u64,
 }

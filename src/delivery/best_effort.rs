@@ -1,5 +1,5 @@
-//! The replicated core with best-effort channels beside it: what concerns their events stays in
-//! this node's memory, everything else goes through.
+//! Adds best-effort channels to a [`Cluster`]: commands about their events are applied in the
+//! leader's memory, and all other commands go to the log.
 
 use std::collections::BTreeSet;
 use std::future::Future;
@@ -10,7 +10,7 @@ use super::view::MachinePair;
 use crate::machine::{Command, Machine, Reply};
 use crate::types::{ChannelId, LaneId, Payload, PayloadKey, ProxyId, Rejection, Tenure, Timestamp};
 
-/// What memory asks of the log goes there in this name: that of no session and no proxy.
+/// The source id of this module's own commands; no session or proxy has it.
 const SOURCE: u64 = u64::MAX - 1;
 
 /// A cluster whose leader keeps the events of best-effort channels in its memory.
@@ -21,12 +21,12 @@ pub struct BestEffort<C> {
 }
 
 impl<C: Cluster> BestEffort<C> {
-    /// Nothing in memory yet.
+    /// Wraps `cluster`, with no events in memory.
     pub fn new(cluster: C) -> BestEffort<C> {
         BestEffort { cluster, transient: Transient::default() }
     }
 
-    /// What is in memory.
+    /// The in-memory state of the best-effort channels.
     pub fn transient(&self) -> Transient {
         self.transient.clone()
     }
@@ -40,21 +40,22 @@ impl<C: Cluster> BestEffort<C> {
         (self.cluster.tenure(), self.cluster.now())
     }
 
-    /// Has the log get an entry that changes nothing.
+    /// Proposes an empty command: every log entry raises the ceiling of best-effort sequences.
     fn lift_ceiling(&self) {
         let own = self.clone();
         let nothing = Command::TrimHistory { channels: Vec::new() };
         self.cluster.submit(SOURCE, nothing, Box::new(move |_| own.see(|_| ())));
     }
 
-    /// Memory knows who holds the proxy before anybody else does.
+    /// Copies a proxy's new holder to the in-memory machine, before the reply is passed on.
     fn held(&self, id: ProxyId) {
         self.cluster.read(|facts| {
             self.mirror(facts, |machine| machine.map(|machine| machine.mirror_proxy(facts, id)));
         });
     }
 
-    /// Memory knows the lane before its supplier does; how far it is, memory tells.
+    /// Copies a newly opened lane to the in-memory machine before its supplier hears of it, and
+    /// takes `last_sequence` from there.
     fn lane_opened(&self, id: LaneId, last_sequence: &mut u64) {
         self.cluster.read(|facts| {
             self.mirror(facts, |machine| {
@@ -156,7 +157,7 @@ impl<C: Cluster> Cluster for BestEffort<C> {
 
     async fn payloads(&self, keys: Vec<PayloadKey>) -> Vec<Result<Payload, String>> {
         if keys.iter().any(|key| Transient::holds(*key)) {
-            // Those of one delivery are of one channel.
+            // The keys of one delivery belong to one channel, so all of them are in memory or gone.
             let gone =
                 || "it is in memory no more: it was settled or expired meanwhile".to_string();
             return keys.iter().map(|key| self.cached_payload(*key).ok_or_else(gone)).collect();
@@ -165,7 +166,7 @@ impl<C: Cluster> Cluster for BestEffort<C> {
     }
 }
 
-/// Changes of facts and of what is in memory.
+/// The changes of both the replicated and the in-memory machine.
 pub struct AllChanges<C> {
     facts: C,
     transient: Transient,

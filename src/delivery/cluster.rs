@@ -1,5 +1,5 @@
-//! What sessions and delivery need of the replicated core: `consensus::Replica` in the product, a
-//! machine without a cluster around it in tests.
+//! The interface of sessions and delivery to replication. `consensus::Replica` implements it; tests
+//! use a single machine instead.
 
 use std::collections::BTreeSet;
 use std::future::Future;
@@ -8,27 +8,28 @@ use super::view::MachinePair;
 use crate::machine::{Command, Machine, Reply};
 use crate::types::{ChannelId, Payload, PayloadKey, Rejection, Tenure, Timestamp};
 
-/// Told how a command ended: applied, or why it was not or may not have been. Must be quick.
+/// Called with a command's reply, or with the reason why it was not or may not have been applied.
+/// Must be quick.
 pub type Done = Box<dyn FnOnce(Result<Reply, Rejection>) + Send>;
 
-/// The replicated core as seen from one node.
+/// The replicated state machine as seen from one node.
 pub trait Cluster: Clone + Send + Sync + 'static {
     type Changes: Changes;
 
-    /// Queues a command; `done` may be told before this returns. Commands of one source keep their
-    /// order, and sources get fair shares.
+    /// Queues a command; `done` may be called before this returns. Commands of one source keep
+    /// their order, and sources get fair shares.
     fn submit(&self, source: u64, command: Command, done: Done);
 
-    /// Whether so much is queued that nobody should be asked for more.
+    /// Whether the proposal queue is so long that pull suppliers should not be polled.
     fn is_congested(&self) -> bool;
 
     /// The newest protocol version that all members speak: commands of a later one are not submitted.
     fn common_version(&self) -> u16;
 
-    /// Looks at the machine. Must be short: it holds up apply.
+    /// Reads the replicated machine. Keep the closure short: it blocks applying.
     fn read<T>(&self, look: impl FnOnce(&Machine) -> T) -> T;
 
-    /// Looks at the machine, and at what this leader keeps beside it. As short.
+    /// Like [`Cluster::read`], together with the in-memory machine of best-effort channels.
     fn see<T>(&self, look: impl FnOnce(MachinePair<'_>) -> T) -> T {
         self.read(|facts| look(MachinePair::of_facts(facts)))
     }
@@ -39,29 +40,28 @@ pub trait Cluster: Clone + Send + Sync + 'static {
     /// The tenure this node serves, if it does.
     fn tenure(&self) -> Option<Tenure>;
 
-    /// Whether the leader before ended in order, and handed over to this node.
+    /// Whether this node became leader through a handover.
     fn was_handed_over(&self) -> bool;
 
-    /// Waits until the tenure served is another than `seen`, and returns it. `None` also when the
-    /// node stops.
+    /// Waits until the tenure served differs from `seen`, and returns it. Also returns `None` when
+    /// the node stops.
     fn tenure_after(&self, seen: Option<Tenure>) -> impl Future<Output = Option<Tenure>> + Send;
 
-    /// Makes sure, by asking a majority, that this node leads and knows everything that was
-    /// acknowledged anywhere before the call. A leader that was replaced without hearing of it
-    /// still believes for a moment that it serves; this tells it.
+    /// Confirms with a majority that this node leads and has applied everything acknowledged before
+    /// the call. This exposes a deposed leader that has not yet heard of its successor.
     fn confirm(&self) -> impl Future<Output = Result<(), Rejection>> + Send;
 
-    /// Why this node does not serve, and who might.
+    /// The rejection for clients while this node does not serve; it names the leader if known.
     fn not_serving(&self) -> Rejection;
 
-    /// Channels whose facts change from now on.
+    /// Subscribes to the channels whose state changes from now on.
     fn changes(&self) -> Self::Changes;
 
     /// A payload that is in memory.
     fn cached_payload(&self, key: PayloadKey) -> Option<Payload>;
 
-    /// Payloads from wherever they lie, in the order of the keys; an error says why one cannot be
-    /// read.
+    /// Reads payloads from memory or disk, in the order of the keys. An error is the reason why
+    /// that payload cannot be read.
     fn payloads(
         &self,
         keys: Vec<PayloadKey>,

@@ -1,4 +1,4 @@
-//! Who waits for which settlement to be committed.
+//! Tracks the sessions that wait for their settlements to commit.
 
 use std::collections::BTreeMap;
 
@@ -7,31 +7,31 @@ use crate::machine::Settled;
 use crate::types::{ProxyId, Rejection, SeqRanges};
 use crate::wire::SettleConfirmed;
 
-/// A session's settlement on its way.
+/// A session's settlement that awaits confirmation.
 #[derive(Debug)]
 pub(super) struct Waiter {
     pub session: SessionId,
     pub batch: u64,
-    /// What it settles.
+    /// The events that it settles.
     pub sequences: SeqRanges,
     /// How many of them the proxy was ever offered.
     pub offered: u64,
-    /// What it would have ended, and somebody else has now.
+    /// Events that it could not terminate, because another consumer has them now.
     pub late: SeqRanges,
 }
 
-/// A proposal of dispatch on its way.
+/// A proposal of the dispatcher that awaits its reply.
 #[derive(Debug)]
 pub(super) struct ProposalInFlight {
     pub proxy: ProxyId,
     /// The proxy's number for it.
     pub proposal: u64,
-    /// Who is to be told what became of it; nobody for attempts.
+    /// The settlements to confirm with its outcome; none if it only counts attempts.
     pub waiters: Vec<Waiter>,
 }
 
-/// Settlements not confirmed yet: first they wait for a command, then with it for its reply. If it
-/// is refused for now they wait for the next.
+/// Unconfirmed settlements. Each waits for its proxy's next proposal, then for that proposal's
+/// reply. After a temporary refusal it waits for the next proposal again.
 #[derive(Debug, Default)]
 pub(super) struct Confirmations {
     waiting: BTreeMap<ProxyId, Vec<Waiter>>,
@@ -39,17 +39,18 @@ pub(super) struct Confirmations {
 }
 
 impl Confirmations {
-    /// The next settlement of the proxy will carry this.
+    /// Queues a waiter for the proxy's next settlement.
     pub fn wait(&mut self, proxy: ProxyId, waiter: Waiter) {
         self.waiting.entry(proxy).or_default().push(waiter);
     }
 
-    /// Those who wait for the next settlement of the proxy, which is about to be proposed.
+    /// Takes the waiters for the settlement that is about to be proposed.
     pub fn take(&mut self, proxy: ProxyId) -> Vec<Waiter> {
         self.waiting.remove(&proxy).unwrap_or_default()
     }
 
-    /// Those among them who settle nothing: they wait for the delays that are proposed before.
+    /// Takes only the waiters that settle nothing: they wait for the delays, which are proposed
+    /// first.
     pub fn take_delayers(&mut self, proxy: ProxyId) -> Vec<Waiter> {
         let (delayers, others): (_, Vec<_>) =
             self.take(proxy).into_iter().partition(|waiter| waiter.offered == 0);
@@ -57,17 +58,17 @@ impl Confirmations {
         delayers
     }
 
-    /// A proposal is on its way, under this token.
+    /// Records a submitted proposal under its token.
     pub fn fly(&mut self, token: u64, flight: ProposalInFlight) {
         self.flights.insert(token, flight);
     }
 
-    /// The proposal of this token is over.
+    /// Removes the proposal with this token, whose reply has come.
     pub fn land(&mut self, token: u64) -> Option<ProposalInFlight> {
         self.flights.remove(&token)
     }
 
-    /// What it proposed will be proposed again: its waiters wait for that, before later ones.
+    /// Requeues the waiters of a proposal that will be retried, ahead of later ones.
     pub fn wait_again(&mut self, mut flight: ProposalInFlight) {
         if flight.waiters.is_empty() {
             return;
@@ -77,7 +78,7 @@ impl Confirmations {
         *waiting = flight.waiters;
     }
 
-    /// The session is gone: it need not be told. What it settled goes its way.
+    /// Drops the waiters of a session that has ended. Its settlements still commit.
     pub fn forget(&mut self, session: SessionId) {
         let flying = self.flights.values_mut().map(|flight| &mut flight.waiters);
         for waiters in self.waiting.values_mut().chain(flying) {
@@ -88,7 +89,7 @@ impl Confirmations {
 }
 
 impl ProposalInFlight {
-    /// The answers to all who waited for it.
+    /// The confirmations for all of its waiters.
     pub fn confirm(
         self,
         outcome: &Result<Settled, Rejection>,

@@ -18,7 +18,7 @@ use crate::types::{
 };
 use crate::wire::{self, Backlog, Closed, Failed, Gap, PullDone, ServerMessage, SettleConfirmed};
 
-/// What the task is to do, in this order.
+/// An action for the delivery task. Outputs must be carried out in order.
 #[derive(Debug, PartialEq)]
 pub enum Output {
     /// Put a message into the session's outbox.
@@ -30,7 +30,7 @@ pub enum Output {
     Propose { proxy: ProxyId, command: Command, token: u64 },
 }
 
-/// Delivery in one tenure. See the module.
+/// Connects sessions to the dispatcher for one tenure, without I/O.
 #[derive(Debug)]
 pub struct Driver {
     tenure: Tenure,
@@ -39,22 +39,22 @@ pub struct Driver {
     consumers: BTreeMap<ConsumerKey, AttachedConsumer>,
     next_key: u64,
     confirmations: Confirmations,
-    /// Holders proposed, by token.
+    /// The proxies of `Hold` proposals in flight, by token.
     holds: BTreeMap<u64, ProxyId>,
-    /// Proxies that somebody came to or left since it was last asked.
+    /// Proxies to which a consumer attached, or from which one detached, since `take_active`.
     visited: BTreeSet<ProxyId>,
     next_token: u64,
     outputs: Vec<Output>,
 }
 
-/// What a settlement comes to.
+/// The result of passing a settlement's acks and terminations to the dispatcher.
 #[derive(Debug, Default)]
 struct SettleResult {
     /// How many of its events the proxy was offered.
     offered: u64,
-    /// What it settles.
+    /// The events that it settles.
     sequences: SeqRanges,
-    /// What it would have ended, and somebody else has now.
+    /// Events that it could not terminate, because another consumer has them now.
     late: SeqRanges,
 }
 
@@ -68,9 +68,9 @@ struct AttachedConsumer {
 }
 
 impl Driver {
-    /// Nobody attached, nothing known. `first_token`: proposals are numbered from here; numbers
-    /// of earlier tenures must lie below, so that their late replies mean nothing. `handed_over`: the
-    /// leader before ended in order.
+    /// Creates a driver without consumers. Proposals are numbered from `first_token`, which must
+    /// exceed the tokens of earlier tenures so that their late replies are ignored. `handed_over`
+    /// tells whether the previous leader handed over instead of failing.
     pub fn new(tenure: Tenure, first_token: u64, handed_over: bool) -> Driver {
         Driver {
             tenure,
@@ -99,7 +99,7 @@ impl Driver {
         self.next_token
     }
 
-    /// A session asks for something.
+    /// Handles a session's request.
     pub fn request(&mut self, facts: &impl StateView, request: Request, now: Timestamp) {
         match request {
             Request::Attach { consumer, attachment, mode, member, dead_letters } => {
@@ -107,7 +107,7 @@ impl Driver {
             }
             Request::Credit { consumer, events, bytes } => {
                 if let Some(key) = self.bound.get(&consumer) {
-                    // Refused only for consumers that pull, and sessions see to that.
+                    // Fails only for pull consumers, whose credit the session rejects.
                     let _ = self.dispatcher.credit(*key, events, bytes);
                 }
             }
@@ -120,7 +120,7 @@ impl Driver {
                 self.settle(facts, session, (&settle, lease), now);
             }
             Request::Unreadable { consumer, proxy, sequences, bytes } => {
-                // One that has gone gave back what it had.
+                // A detached consumer has already returned its deliveries.
                 let Some(&key) = self.bound.get(&consumer) else { return };
                 let events = sequences.len() as u32;
                 if let Some(proxy) = proxy {
@@ -173,7 +173,8 @@ impl Driver {
         }
     }
 
-    /// Acks, terminations and delays are confirmed with their commit, a settlement without them at once.
+    /// Handles a settlement. Acks, terminations and delays are confirmed when they commit; anything
+    /// else is confirmed at once.
     fn settle(
         &mut self,
         facts: &impl StateView,
@@ -193,7 +194,7 @@ impl Driver {
             }
             return;
         }
-        // Whoever names the delivery need not be who got it.
+        // A settlement by lease may come from a client other than the one that got the delivery.
         let holders = match lease {
             Some(_) => vec![None],
             // An ack counts whoever has the event.
@@ -208,7 +209,7 @@ impl Driver {
             true => self.conclude(facts, settle, &holders),
             false => Ok(SettleResult::default()),
         };
-        // A batch that is refused comes again as a whole: each nack is to count once.
+        // A refused batch is sent again whole, so skip its nacks: each must count once.
         for from in holders.into_iter().filter(|_| concluded.is_ok()) {
             for nack in &settle.nacks {
                 match (nack.delay_ms, from) {
@@ -235,7 +236,8 @@ impl Driver {
         }
     }
 
-    /// Whether a delivery that is named is still the one that counts. A session names one event with it.
+    /// Checks that `lease` is still the event's current delivery. A settlement by lease names one
+    /// event.
     fn check_lease(
         &self,
         facts: &impl StateView,
@@ -254,9 +256,9 @@ impl Driver {
         }
     }
 
-    /// Whose deliveries a session may return or hold: those of its own consumers, so that a late
-    /// nack does not take an event from whoever has it now. Without any (it resumed, or settles
-    /// for somebody else) it speaks for those that have left, and of what waits.
+    /// The consumers whose deliveries a session may nack or extend. These are its own, so that a
+    /// late nack cannot take an event from its new holder. A session without consumers (it resumed,
+    /// or settles for another client) acts for departed consumers and for undelivered events.
     fn holders(&self, session: SessionId, proxy: ProxyId) -> Vec<Option<ConsumerKey>> {
         let attached = |key: &ConsumerKey| {
             let bound = self.consumers.get(key);
@@ -265,7 +267,7 @@ impl Driver {
         let own = self.of_session(session).map(|(_, key)| key).filter(|key| attached(key));
         let own: Vec<ConsumerKey> = own.collect();
         if !own.is_empty() {
-            // One that pulls left what it had there when its connection broke.
+            // A pull consumer keeps the leases of its earlier connections.
             let former = own.iter().flat_map(|key| self.dispatcher.former(proxy, *key));
             return own.iter().copied().chain(former).map(Some).collect();
         }
@@ -279,8 +281,8 @@ impl Driver {
         self.bound.range(first..=last).map(|(id, key)| (*id, *key))
     }
 
-    /// Passes acks and terminations on. An ack counts whoever has the event now; a termination takes it
-    /// from nobody else.
+    /// Passes acks and terminations to the dispatcher. An ack counts no matter who has the event
+    /// now; a termination does not apply to an event that another consumer has.
     fn conclude(
         &mut self,
         facts: &impl StateView,
@@ -306,7 +308,7 @@ impl Driver {
         let Some(key) = self.bound.remove(&consumer) else { return };
         let bound = self.consumers.remove(&key);
         if let Some(AttachedConsumer { attachment: Attachment::Durable(proxy), .. }) = bound {
-            // It was there until now.
+            // The proxy was in use until now.
             self.visited.insert(proxy);
         }
         // What was pulled may be settled by token, from another process.
@@ -317,21 +319,21 @@ impl Driver {
         self.dispatcher.detach(key, departure);
     }
 
-    /// A session is gone, with all its consumers. Settlements it passed on go through; nobody is
-    /// told.
+    /// Detaches all consumers of a session that has ended. Its settlements still commit,
+    /// unconfirmed.
     pub fn disconnect(&mut self, session: SessionId, departure: Departure) {
         let gone: Vec<ConsumerId> = self.of_session(session).map(|(id, _)| id).collect();
         gone.into_iter().for_each(|consumer| self.detach(consumer, departure));
         self.confirmations.forget(session);
     }
 
-    /// The facts of these channels changed.
+    /// Notes that the state of these channels has changed.
     pub fn changed(&mut self, channels: &BTreeSet<ChannelId>) {
         channels.iter().for_each(|channel| self.dispatcher.channel_touched(*channel));
     }
 
-    /// A proposal ended. Nobody is told of a refusal that is only for now: dispatch proposes the
-    /// same again, and what becomes of that is the answer.
+    /// Handles the outcome of a proposal. Sessions do not hear of a temporary refusal: the
+    /// dispatcher retries, and they get the outcome of the retry.
     pub fn completed(&mut self, token: u64, outcome: Result<Reply, Rejection>, now: Timestamp) {
         if let Some(proxy) = self.holds.remove(&token) {
             return self.dispatcher.held(proxy, matches!(outcome, Ok(Reply::Held { .. })), now);
@@ -340,7 +342,7 @@ impl Driver {
         let outcome: Result<Settled, Rejection> = match outcome {
             Ok(Reply::Settled(settled)) => Ok(settled),
             Ok(Reply::Rejected(rejection)) | Err(rejection) => Err(rejection),
-            // Not a settlement's reply; the facts tell what is still pending.
+            // Not a settlement's reply; the machine shows what is still pending.
             Ok(_) => Ok(Settled::default()),
         };
         let (proxy, proposal) = (flight.proxy, flight.proposal);
@@ -366,7 +368,7 @@ impl Driver {
         std::mem::take(&mut self.outputs)
     }
 
-    /// When to poll next although nothing happens; long past: at once.
+    /// When to poll next if no input arrives. A time in the past means at once.
     pub fn next_wakeup(&self) -> Option<Timestamp> {
         self.dispatcher.next_wakeup()
     }
@@ -470,7 +472,7 @@ impl Driver {
         self.outputs.push(Output::Send { session, message: message.into() });
     }
 
-    /// What goes on at these durable proxies.
+    /// Statistics of these durable proxies.
     pub fn stats(&self, proxies: &[ProxyId], now: Timestamp) -> BTreeMap<ProxyId, ProxyStats> {
         let of = |id: &ProxyId| {
             let TurnStats { turns, longest_wait_ms, waiting_since } =
@@ -493,7 +495,7 @@ impl Driver {
         stats
     }
 
-    /// How those without a durable proxy fare, by channel.
+    /// Statistics of the plain subscribers, summed by channel.
     pub fn subscriber_stats(&self, now: Timestamp) -> BTreeMap<ChannelId, ProxyStats> {
         let mut all = BTreeMap::<ChannelId, ProxyStats>::new();
         for (key, bound) in &self.consumers {
@@ -536,8 +538,8 @@ impl Driver {
     }
 }
 
-/// Whether a refused command is in no log, and may get into one while this tenure lasts. If it does
-/// not last, nothing of it is left here to be proposed.
+/// Whether a refusal is temporary: the command is in no log and may be retried in this tenure. If
+/// the tenure ends, the driver is dropped with its retries.
 fn is_for_now(rejection: &Rejection) -> bool {
     matches!(rejection.code, Code::Overloaded | Code::NoLeader)
 }

@@ -1,4 +1,4 @@
-//! How sessions and the node reach the delivery task.
+//! The handle through which sessions and the node reach the delivery task.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,7 +17,7 @@ use crate::types::{ChannelId, ConsumerIdentity, ProxyId};
 pub struct Handle {
     /// Bounded: sessions wait here when delivery cannot keep up.
     asks: mpsc::Sender<QueuedInput>,
-    /// What may not wait: bounded by the number of sessions.
+    /// Inputs that must not wait. Bounded by the number of sessions.
     notices: mpsc::UnboundedSender<UrgentInput>,
     shared: Arc<Shared>,
 }
@@ -28,38 +28,38 @@ pub(super) struct Shared {
     subscribers: Mutex<BTreeMap<ChannelId, usize>>,
 }
 
-/// What waits its turn.
+/// An input that is handled in order, through the bounded queue.
 pub(super) enum QueuedInput {
     Request(Request),
     Leave(SessionId, Departure),
     Stats(Vec<ProxyId>, oneshot::Sender<Stats>),
 }
 
-/// What goes first.
+/// An input that bypasses the queue.
 pub(super) enum UrgentInput {
     Connect(SessionId, Outbox),
-    /// A session ended without saying so: its task was dropped.
+    /// A session's task was dropped without calling [`Connection::leave`].
     Drop(SessionId),
 }
 
-/// What goes on at a durable proxy now; or at all plain subscribers of a channel together.
+/// Live statistics of a durable proxy, or of all plain subscribers of a channel together.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ProxyStats {
     /// Unsettled deliveries.
     pub in_flight: u64,
     /// Clients attached.
     pub clients: u64,
-    /// Turns to be served that it had.
+    /// How many scheduling turns the proxy has had.
     pub turns: u64,
-    /// How long it waits for its next turn, in milliseconds; 0: nothing is to be done for it.
+    /// How long the proxy has been waiting for its next turn, in milliseconds; 0 if it has no work.
     pub waiting_ms: u64,
-    /// The longest that it waited for one.
+    /// The longest wait for a turn, in milliseconds.
     pub longest_wait_ms: u64,
-    /// Of an exclusive proxy: who waits to hold it, first come first.
+    /// For an exclusive proxy: the consumers that wait to hold it, in order of arrival.
     pub standby: Vec<ConsumerIdentity>,
 }
 
-/// What delivery tells about now.
+/// Live statistics of delivery.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Stats {
     /// The proxies asked about.
@@ -79,10 +79,10 @@ impl Handle {
         Handle { asks, notices, shared }
     }
 
-    /// Introduces a session; what it is told goes into `outbox`.
+    /// Registers a session. Its messages and deliveries go to `outbox`.
     pub fn connect(&self, outbox: Outbox) -> Connection {
         let session = SessionId(self.shared.next_session.fetch_add(1, Ordering::Relaxed) + 1);
-        // A delivery task that is gone answers nobody; the session ends by its tenure.
+        // If the delivery task is gone, the session ends with its tenure.
         let _ = self.notices.send(UrgentInput::Connect(session, outbox));
         Connection { session, handle: self.clone(), left: false }
     }
@@ -92,7 +92,7 @@ impl Handle {
         let _ = self.asks.send(QueuedInput::Request(request)).await;
     }
 
-    /// Whether somebody subscribes to the channel now, without a durable proxy.
+    /// Whether the channel has a plain subscriber: one without a durable proxy.
     pub fn has_subscribers(&self, channel: ChannelId) -> bool {
         self.shared.subscribers().contains_key(&channel)
     }
@@ -116,7 +116,7 @@ impl Shared {
     }
 }
 
-/// A session known to delivery. Dropping it takes its consumers out.
+/// A session's registration with delivery. Dropping it detaches the session's consumers.
 pub struct Connection {
     session: SessionId,
     handle: Handle,
@@ -129,7 +129,7 @@ impl Connection {
         self.session
     }
 
-    /// Takes its consumers out, after everything it asked for before.
+    /// Detaches the session's consumers, after all of its earlier requests.
     pub async fn leave(mut self, departure: Departure) {
         let _ = self.handle.asks.send(QueuedInput::Leave(self.session, departure)).await;
         self.left = true;

@@ -1,5 +1,5 @@
-//! Drives dispatch on the leader: one task per node that turns what sessions ask and what the
-//! machine knows into deliveries, settlements and confirmations.
+//! Runs the dispatcher on the leader. One task per node turns session requests and state changes
+//! into deliveries, settlements and confirmations.
 //!
 //! ```text
 //! sessions ─► Handle ─► requests ─┐                  ┌─► outbox of each session
@@ -7,22 +7,22 @@
 //! replies of settlements ─────────┘                  └─► Settle, CountAttempts (replicated)
 //! ```
 //!
-//! [`Driver`] is sans-I/O: inputs in, outputs out, with the machine's facts read through
-//! [`MachinePair`]. The task around it takes everything that waits, then polls once: while a round
-//! is under way the next one fills, so settlements of many acks become one command.
+//! [`Driver`] does no I/O: it takes inputs, reads the state through [`MachinePair`] and returns
+//! outputs. The task around it drains its queues and then polls the driver once. Inputs accumulate
+//! during a round, so many acks become one settlement command.
 //!
 //! Invariants:
-//! - It is active only in a tenure this node serves. Everything it knows is dropped with the
-//!   tenure; late replies of an earlier one are ignored.
-//! - It never waits for a session or a payload: it hands heads to outboxes, which grow within the
-//!   consumers' credit.
-//! - Each settlement that a session passed on is confirmed once the log said what became of it, or
-//!   refused with the reason; unless the session ends first. While the log has no room it waits.
-//! - What happens to the events of best-effort channels happens in this node's memory alone
-//!   ([`BestEffort`]): the same machine, beside the replicated one, for as long as the tenure lasts.
-//! - It decides nothing about order, leases or retries: `dispatch` does.
+//! - Delivery is active only during this node's tenure. Its state is dropped with the tenure, and
+//!   late replies from an earlier tenure are ignored.
+//! - It never waits for a session or a payload. Outboxes receive deliveries without payloads, and
+//!   are bounded by the consumers' credit.
+//! - Each settlement is confirmed once its outcome is committed, or refused with a reason, unless
+//!   its session ends first. While the proposal queue is full, it waits.
+//! - Events of best-effort channels exist only in the leader's memory ([`BestEffort`]), in a second
+//!   machine that lasts as long as the tenure.
+//! - Order, leases and retries are decided by `dispatch`.
 //!
-//! Left out: payloads and frames (`session` loads and writes them).
+//! Loading payloads and writing frames is the job of `session`.
 
 mod best_effort;
 mod cluster;

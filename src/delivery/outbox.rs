@@ -1,10 +1,9 @@
-//! What waits to be written to one client: one queue, so that everything leaves in the order in
-//! which it was decided.
+//! The outgoing queue of one session. A single queue keeps messages and deliveries in order.
 //!
-//! Deliveries wait as heads without payloads and are bounded by the consumers' credit; consecutive
-//! ones of a consumer are joined. Messages are bounded by number: beyond `MESSAGES_MAX` the queue
-//! overflows, and the session ends. An honest client does not get there, because a session stops reading
-//! while [`Outbox::is_crowded`].
+//! Deliveries are queued without payloads and are bounded by the consumers' credit; consecutive
+//! ones for the same consumer are merged. Messages are bounded by count: beyond `MESSAGES_MAX` the
+//! queue overflows and the session ends. A well-behaved client never gets there, because the
+//! session stops reading while [`Outbox::is_crowded`].
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -16,7 +15,7 @@ use crate::dispatch::Delivery;
 use crate::types::{ChannelId, ProxyId, Tenure, limits};
 use crate::wire::ServerMessage;
 
-/// One log entry may have an answer for each lane, and one round of delivery a word for each consumer.
+/// Allows for one answer per lane from a log entry, and one message per consumer from a round.
 const MESSAGES_MAX: usize =
     limits::SESSION_FRAMES_MAX + limits::LANES_PER_SESSION_MAX + limits::CONSUMERS_PER_SESSION_MAX;
 
@@ -32,11 +31,11 @@ pub struct Heads {
     /// The channel holds dead letters.
     pub dead_letters: bool,
     pub events: Vec<Delivery>,
-    /// No more are to be handed over at once.
+    /// The most events to deliver in one batch.
     pub batch_max: usize,
 }
 
-/// One thing to be written.
+/// One item of the queue.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Outgoing {
     Message(ServerMessage),
@@ -60,7 +59,7 @@ struct Queue {
     messages: usize,
     /// Settlements passed to delivery and not confirmed yet.
     unconfirmed: usize,
-    /// Consumers that delivery closed of its own accord.
+    /// Consumers that the server closed, as opposed to the client.
     closed: Vec<u32>,
     overflowed: bool,
     finished: bool,
@@ -83,14 +82,15 @@ impl Outbox {
         let mut counts = true;
         if let ServerMessage::Gap(gap) = &message {
             match queue.items.back_mut() {
-                // Between them are events that the consumer does not want.
+                // Merge: the events between the two gaps are filtered out for this consumer.
                 Some(Outgoing::Message(ServerMessage::Gap(last)))
                     if last.consumer == gap.consumer =>
                 {
                     last.missed.last = gap.missed.last;
                     return;
                 }
-                // Between deliveries, and words of where the consumer is, gaps are bounded as they are.
+                // A gap after a delivery or backlog message is bounded by those, so it does not
+                // count.
                 Some(Outgoing::Deliver(_) | Outgoing::Message(ServerMessage::Backlog(_))) => {
                     counts = false;
                 }
@@ -104,7 +104,7 @@ impl Outbox {
             *last = *now;
             return;
         }
-        // So are these words themselves.
+        // Nor does a backlog message after a delivery or a gap.
         if let ServerMessage::Backlog(_) = &message
             && let Some(Outgoing::Deliver(_) | Outgoing::Message(ServerMessage::Gap(_))) =
                 queue.items.back()
@@ -138,7 +138,7 @@ impl Outbox {
         self.0.filled.notify_one();
     }
 
-    /// Takes note of a settlement that will be confirmed through this queue.
+    /// Counts a settlement whose confirmation will pass through this queue.
     pub fn expect_confirmation(&self) {
         self.lock().unconfirmed += 1;
     }
@@ -149,8 +149,7 @@ impl Outbox {
         self.0.filled.notify_one();
     }
 
-    /// Everything that waits, in order. Waits for something; empty once the queue is finished.
-    /// Cancel-safe.
+    /// Waits for items and takes them all, in order. Empty once the queue is finished. Cancel-safe.
     pub async fn take(&self) -> VecDeque<Outgoing> {
         loop {
             let items = self.take_now();
@@ -161,7 +160,7 @@ impl Outbox {
         }
     }
 
-    /// Everything that waits, in order.
+    /// Takes all queued items, in order, without waiting.
     pub fn take_now(&self) -> VecDeque<Outgoing> {
         let mut queue = self.lock();
         queue.messages = 0;
@@ -173,7 +172,7 @@ impl Outbox {
         items
     }
 
-    /// Consumers that delivery closed of its own accord since the last call.
+    /// Takes the consumers that the server has closed since the last call.
     pub fn take_closed(&self) -> Vec<u32> {
         std::mem::take(&mut self.lock().closed)
     }
@@ -183,13 +182,13 @@ impl Outbox {
         self.lock().overflowed
     }
 
-    /// Whether so much waits, written or expected, that no more should be asked for.
+    /// Whether so many messages are queued or expected that the session should stop reading.
     pub fn is_crowded(&self) -> bool {
         let queue = self.lock();
         queue.messages + queue.unconfirmed >= limits::SESSION_FRAMES_MAX / 2
     }
 
-    /// Waits until somebody took what waited.
+    /// Waits until the writer has taken the queued items.
     pub async fn emptied(&self) {
         self.0.emptied.notified().await;
     }

@@ -1,4 +1,4 @@
-//! The replica as sessions and delivery see it.
+//! Implements [`Cluster`] for the Raft replica.
 
 use std::collections::BTreeSet;
 use std::future::Future;

@@ -1,4 +1,4 @@
-//! What sessions ask of delivery.
+//! The requests that sessions send to delivery.
 
 use crate::dispatch::{Attachment, Mode};
 use crate::types::{ConsumerIdentity, Lease, ProxyId, Seq};
@@ -15,7 +15,7 @@ pub struct ConsumerId {
     pub handle: u32,
 }
 
-/// One thing asked. Answers come through the session's outbox.
+/// A request to delivery. Answers arrive through the session's outbox.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Request {
     /// Deliver to this consumer from now on.
@@ -23,23 +23,22 @@ pub enum Request {
         consumer: ConsumerId,
         attachment: Attachment,
         mode: Mode,
-        /// As what it is known over all its connections.
+        /// The consumer's identity across all its connections.
         member: ConsumerIdentity,
-        /// The channel holds dead letters: their origin is to be told with them.
+        /// The channel holds dead letters, which are delivered with their origin.
         dead_letters: bool,
     },
-    /// It may be sent that much more.
+    /// Grants a push consumer more credit.
     Credit { consumer: ConsumerId, events: u32, bytes: u64 },
-    /// It asks for events. Answered by `PullDone`.
+    /// Requests events for a pull consumer. Answered by `PullDone`.
     Pull { consumer: ConsumerId, request: u32, events_max: u32, bytes_max: u64, wait_ms: u64 },
-    /// What became of deliveries, of this tenure or an earlier one. Answered by
-    /// `SettleConfirmed`, unless it only extends leases. `lease`: it is about this delivery of one
-    /// event and no other, and is always answered.
+    /// Settles deliveries of this or an earlier tenure. Answered by `SettleConfirmed`, unless it
+    /// only extends leases. With `lease` it applies to that one delivery and is always answered.
     Settle { session: SessionId, settle: Settle, lease: Option<Lease> },
     /// Deliveries whose payloads could not be read. Those of a durable proxy are tried again
     /// later, which is no failed attempt; the credit they took (`bytes` in all) goes back.
     Unreadable { consumer: ConsumerId, proxy: Option<ProxyId>, sequences: Vec<Seq>, bytes: u64 },
-    /// The consumer ends, by its own wish. Answered by `Closed`.
+    /// The client detaches the consumer. Answered by `Closed`.
     Detach { consumer: ConsumerId },
 }
 
@@ -51,12 +50,12 @@ impl Request {
     }
 }
 
-/// Whether nothing but acks is said.
+/// Whether a settlement has nothing but acks.
 pub(super) fn is_ack(settle: &Settle) -> bool {
     settle.nacks.is_empty() && settle.terms.is_empty() && settle.touches.is_empty()
 }
 
-/// Whether a settlement says more than that somebody is still at work.
+/// Whether a settlement does more than extend leases.
 pub(super) fn has_verdict(settle: &Settle) -> bool {
     !(settle.acks.is_empty() && settle.nacks.is_empty() && settle.terms.is_empty())
 }

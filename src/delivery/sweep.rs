@@ -1,5 +1,5 @@
-//! Housekeeping by the leader: what ends because time passes, where nothing else happens, ends by a
-//! replicated fact. The machine judges each once more by the stamp of the batch.
+//! The leader's periodic housekeeping: proposes commands that expire idle lanes, inactive proxies
+//! and old history. The machine checks each item again against the timestamp of the batch.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,19 +7,19 @@ use super::view::MachinePair;
 use crate::machine::{Command, Lane, Machine, Proxy};
 use crate::types::{ChannelId, LaneId, ProxyId, Timestamp, limits};
 
-/// When to look for what.
+/// The schedule of sweeps, and the proxy activity seen in this tenure.
 #[derive(Debug)]
 pub(super) struct Sweep {
     lanes_due: Timestamp,
     channels_due: Timestamp,
-    /// When the tenure began: until then anybody may have been there.
+    /// The start of the tenure. Any proxy may have been in use until then.
     began: Timestamp,
-    /// Of those that may expire: when somebody was last seen to consume from them.
+    /// When each proxy that can expire was last seen with a consumer.
     seen: BTreeMap<ProxyId, Timestamp>,
 }
 
 impl Sweep {
-    /// A tenure begins now.
+    /// Starts the schedule for a tenure that begins at `now`.
     pub fn new(now: Timestamp) -> Sweep {
         Sweep {
             lanes_due: now.plus_millis(limits::LANE_SWEEP_MS),
@@ -29,13 +29,13 @@ impl Sweep {
         }
     }
 
-    /// When to look next.
+    /// The time of the next sweep.
     pub fn due(&self) -> Timestamp {
         self.lanes_due.min(self.channels_due)
     }
 
-    /// What is to be proposed now. `active`: tells which proxies somebody consumed from since it was
-    /// last asked. What is refused comes again with the next sweep.
+    /// The commands that are due. `active` returns the proxies that had a consumer since its last
+    /// call. A refused command is proposed again by the next sweep.
     pub fn commands(
         &mut self,
         world: &MachinePair,
@@ -62,7 +62,8 @@ impl Sweep {
         commands
     }
 
-    /// Proxies that may expire, where the record is old, or somebody has just gone.
+    /// Records activity for proxies whose replicated record is stale or whose consumer has just
+    /// left.
     fn mark_active(
         &self,
         facts: &Machine,
@@ -80,11 +81,11 @@ impl Sweep {
         (!proxies.is_empty()).then_some(Command::MarkActive { proxies })
     }
 
-    /// Proxies that nobody consumed from for as long as they may be, the whole of it seen by this
-    /// leader or on record.
+    /// Expires the proxies that have been inactive for their whole limit, both by the replicated
+    /// record and by this leader's own observation.
     fn expire_proxies(&self, facts: &Machine, now: Timestamp) -> Option<Command> {
         let unseen = |proxy: &&Proxy| {
-            // Whatever is on record: it may not have been written down.
+            // The record alone is not enough: the last activity may never have been replicated.
             let seen = self.seen.get(&proxy.id()).copied().unwrap_or(self.began);
             seen.plus_millis(proxy.service().inactivity_ms) <= now
         };
@@ -95,7 +96,7 @@ impl Sweep {
     }
 }
 
-/// Lanes that nobody uses. What is published on those of best-effort channels is no fact.
+/// Expires idle lanes. Publishes to best-effort channels show only in the in-memory machine.
 fn expire_lanes(world: &MachinePair, now: Timestamp) -> Option<Command> {
     let in_memory = |lane: &Lane| world.transient.and_then(|machine| machine.lane(lane.id()));
     let used = |lane: &Lane| in_memory(lane).is_some_and(|lane| !lane.is_idle(now));
@@ -104,7 +105,7 @@ fn expire_lanes(world: &MachinePair, now: Timestamp) -> Option<Command> {
     (!lanes.is_empty()).then_some(Command::ExpireLanes { lanes })
 }
 
-/// Channels with history that is too old: publishes trim it, and here nobody publishes.
+/// Trims expired history on idle channels; on the others, publishing trims it.
 fn trim_history(machine: &Machine, now: Timestamp) -> Option<Command> {
     let old = machine.channels().filter(|channel| channel.has_old_history(now));
     let channels: Vec<ChannelId> =

@@ -1,4 +1,4 @@
-//! The task around the driver.
+//! The delivery task: feeds inputs to the [`Driver`] and carries out its outputs.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -19,7 +19,7 @@ use crate::planted::{Bug, planted};
 use crate::types::{ChannelId, Rejection, Tenure, Timestamp, limits};
 use crate::wire::DELAYS_SINCE;
 
-/// Housekeeping commands go to the log in this name: that of no session and no proxy.
+/// The source id of housekeeping commands; no session or proxy has it.
 const SOURCE: u64 = u64::MAX;
 /// Requests taken before the next poll.
 const ROUND_REQUESTS: usize = 1024;
@@ -63,19 +63,19 @@ struct Task<C: Cluster, E> {
     asks: mpsc::Receiver<QueuedInput>,
     notices: mpsc::UnboundedReceiver<UrgentInput>,
     ends_in: mpsc::UnboundedSender<End>,
-    /// Ends of proposals; a proxy has few under way.
+    /// Outcomes of proposals. Bounded, because each proxy has only a few in flight.
     ends: mpsc::UnboundedReceiver<End>,
     shared: Arc<Shared>,
     outboxes: BTreeMap<SessionId, Outbox>,
     /// Set while this node serves.
     driver: Option<Driver>,
-    /// Its tenure is over, as the facts say already: another leader delivers their events.
+    /// The machine has applied a later tenure, so another leader delivers now.
     overtaken: bool,
     next_token: u64,
     sweep: Sweep,
 }
 
-/// What a round begins with.
+/// The input that starts a round.
 enum Wakeup {
     Tenure(Option<Tenure>),
     Notice(UrgentInput),
@@ -116,14 +116,14 @@ impl<C: Cluster, E: Runtime> Task<C, E> {
             tenure = self.cluster.tenure_after(served) => Wakeup::Tenure(tenure),
             notice = self.notices.recv() => notice.map_or(Wakeup::Stop, Wakeup::Notice),
             end = self.ends.recv() => end.map_or(Wakeup::Stop, Wakeup::End),
-            // Before requests: it is joined, so it cannot keep them from their turn.
+            // Ahead of requests: changes are coalesced, so they cannot starve requests.
             changed = self.changes.next() => changed.map_or(Wakeup::Stop, Wakeup::Changed),
             ask = self.asks.recv() => ask.map_or(Wakeup::Stop, Wakeup::Ask),
             () = sleep(&self.env, wait) => Wakeup::Time,
         }
     }
 
-    /// How long nothing is due. `None`: until something happens.
+    /// The time until the next timer, or `None` if only an input can cause work.
     fn wait(&self) -> Option<Duration> {
         let driver = self.driver.as_ref().filter(|_| !self.overtaken)?;
         let sweep = self.sweep.due();
@@ -134,7 +134,7 @@ impl<C: Cluster, E: Runtime> Task<C, E> {
         Some(Duration::from_micros(due.0.saturating_sub(self.cluster.now().0)))
     }
 
-    /// Everything that has come meanwhile belongs to this round.
+    /// Drains the queues into the current round.
     fn take_what_waits(&mut self) {
         while let Ok(notice) = self.notices.try_recv() {
             self.notice(notice);
@@ -155,7 +155,7 @@ impl<C: Cluster, E: Runtime> Task<C, E> {
         let handed_over = self.cluster.was_handed_over();
         self.driver = tenure.map(|tenure| Driver::new(tenure, self.next_token, handed_over));
         self.overtaken = false;
-        // What was in memory goes with its tenure.
+        // Reading the state drops the best-effort events of the previous tenure.
         self.cluster.see(|_| ());
         self.sweep = Sweep::new(self.cluster.now());
         self.shared.set_subscribers(BTreeMap::new());
@@ -191,7 +191,7 @@ impl<C: Cluster, E: Runtime> Task<C, E> {
     }
 
     fn ask(&mut self, ask: QueuedInput) {
-        // Whoever asks may know of a change of tenure that this round began without.
+        // The sender may already be in a tenure that began after this round did.
         let tenure = self.cluster.tenure();
         if tenure != self.driver.as_ref().map(Driver::tenure) {
             self.set_tenure(tenure);
@@ -265,7 +265,8 @@ impl<C: Cluster, E: Runtime> Task<C, E> {
                     let _ = ends.send((token, outcome));
                 };
                 match command {
-                    // Other nodes may not know it yet: it holds as long as this leader does.
+                    // Older nodes cannot read this command: the delay lasts only as long as this
+                    // leader.
                     Command::Delay { .. } if self.cluster.common_version() < DELAYS_SINCE => {
                         done(Ok(Reply::Done))
                     }
@@ -276,7 +277,7 @@ impl<C: Cluster, E: Runtime> Task<C, E> {
     }
 }
 
-/// Whoever looks for a proxy that is gone finds out why.
+/// Logs expired proxies, so that an operator can find out why one is gone.
 fn say_expired(outcome: Result<Reply, Rejection>) {
     let Ok(Reply::Expired(proxies)) = outcome else { return };
     for (proxy, channel, name) in proxies {

@@ -1,5 +1,5 @@
-//! What the leader keeps of best-effort channels: their machine, their payloads, who is told of
-//! changes. Begins and ends with a tenure; no disk has any of it.
+//! The leader's in-memory state of best-effort channels: a machine, its payloads, and change
+//! notifications. The state lasts for one tenure and is never written to disk.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -14,16 +14,16 @@ use crate::types::{
     ChannelId, Code, EventBytes, Payload, PayloadKey, Rejection, Seq, Tenure, Timestamp, limits,
 };
 
-/// Payload keys from this index on are of best-effort events. No log gets there.
+/// Payload keys from this index on belong to best-effort events. No log grows that long.
 const FIRST_INDEX: u64 = 1 << 63;
 
-/// A handle on it; clones are the same.
+/// A handle to the in-memory state. Clones share it.
 #[derive(Clone, Default)]
 pub struct Transient(Arc<Shared>);
 
 #[derive(Default)]
 struct Shared {
-    /// Of the tenure served, if any.
+    /// The state of the current tenure, if any.
     memory: Mutex<Option<Memory>>,
     dirty: Mutex<BTreeSet<ChannelId>>,
     changed: Notify,
@@ -32,30 +32,30 @@ struct Shared {
 struct Memory {
     machine: Machine,
     payloads: BTreeMap<PayloadKey, Payload>,
-    /// With what each costs besides its bytes.
+    /// Bytes of the payloads, including the overhead per event.
     payload_bytes: u64,
     next_index: u64,
-    /// No sequence above it was given.
+    /// An upper bound of the sequences assigned so far.
     highest: Seq,
-    /// No sequence from this one on may be given yet.
+    /// Sequences from this one on may not be assigned yet.
     ceiling: Seq,
-    /// An entry that lifts the ceiling is asked for.
+    /// A log entry to raise the ceiling has been requested.
     asked: bool,
 }
 
 impl Transient {
-    /// Whether it is for memory to say what lies under this key.
+    /// Whether the key belongs to a best-effort event.
     pub(super) fn holds(key: PayloadKey) -> bool {
         key.index >= FIRST_INDEX
     }
 
-    /// The payload under this key, while somebody may still ask for it.
+    /// The payload under this key, unless it has been freed.
     pub(super) fn payload(&self, key: PayloadKey) -> Option<Payload> {
         self.lock().as_ref()?.payloads.get(&key).cloned()
     }
 
-    /// Looks at `facts`, and beside them at the machine of this tenure. Which that is, and the time,
-    /// is asked only where there are best-effort channels.
+    /// Reads the replicated machine `facts` together with the in-memory one. `tenure` returns the
+    /// current tenure and time, and is called only if there are best-effort channels.
     pub fn see<T>(
         &self,
         facts: &Machine,
@@ -67,7 +67,8 @@ impl Transient {
         })
     }
 
-    /// Looks at the machine of this tenure, brought up to how `facts` define its channels.
+    /// Updates the in-memory machine with the definitions in `facts`, then passes it to the
+    /// closure.
     pub(super) fn mirror<T>(
         &self,
         facts: &Machine,
@@ -97,8 +98,8 @@ impl Transient {
         seen
     }
 
-    /// Applies a command that concerns best-effort events alone; hands back one that does not. True:
-    /// sequences run short, and another entry of the log would give more.
+    /// Applies a command that concerns only best-effort events, and returns any other as the error.
+    /// The flag is true if sequences are running out and a log entry should raise the ceiling.
     pub(super) fn apply(
         &self,
         command: Command,
@@ -179,14 +180,14 @@ impl Memory {
         }
     }
 
-    /// Sequences below this one may be given.
+    /// Allows sequences below `ceiling`.
     fn lift(&mut self, ceiling: Seq) {
         if ceiling > self.ceiling {
             (self.ceiling, self.asked) = (ceiling, false);
         }
     }
 
-    /// Whether an entry is to be asked for; once for each ceiling.
+    /// Whether to request a log entry that raises the ceiling. True once for each ceiling.
     fn is_short(&mut self) -> bool {
         let short = self.highest.saturating_add(SEQUENCE_BLOCK / 2) > self.ceiling;
         short && !std::mem::replace(&mut self.asked, true)
@@ -194,7 +195,7 @@ impl Memory {
 
     fn apply(&mut self, command: Command, stamp: Timestamp) -> Reply {
         if let Command::Publish(publish) = &command {
-            // Also if it is refused now: what follows it is not to be taken for the lane's beginning.
+            // Even if this publish is refused, so that the next is not taken for the lane's first.
             self.machine.begin_lane(publish);
             if let Err(refusal) = self.admit(publish) {
                 return Reply::Rejected(refusal);
@@ -217,13 +218,13 @@ impl Memory {
             Err(Rejection::new(Code::Overloaded, message).hint("send it again after a moment"))
         };
         if self.highest > self.ceiling {
-            // What was asked for may have been refused.
+            // The requested entry may have been refused, so allow another request.
             self.asked = false;
             return refuse("the sequences of a best-effort channel wait for the log");
         }
         let max = limits::BEST_EFFORT_MEMORY_BYTES;
         let is_full = |own: &Memory| own.payload_bytes + publish.events.len() as u64 > max;
-        // Looking through all of them pays where it lets go of enough for many more.
+        // A full scan is worthwhile only if it frees space for many more events.
         if is_full(self) && self.payload_bytes.saturating_sub(self.needed_bytes()) > max / 16 {
             self.let_go();
         }
@@ -233,7 +234,8 @@ impl Memory {
         Ok(())
     }
 
-    /// Each event by itself: what it came in is not held up by the last of them that is waited for.
+    /// Stores a copy of each event, so that one unsettled event does not keep its whole frame
+    /// alive.
     fn keep(&mut self, publish: &Publish, accepted: Timestamp) {
         for (position, bytes) in events(publish).enumerate() {
             let bytes = Bytes::copy_from_slice(&bytes);
@@ -246,14 +248,14 @@ impl Memory {
         }
     }
 
-    /// Lets payloads go that nobody can ask for, once they are as many as the others.
+    /// Frees unreferenced payloads once they take more memory than the live ones.
     fn clear(&mut self) {
         if self.payload_bytes > 2 * self.needed_bytes() + (1 << 20) {
             self.let_go();
         }
     }
 
-    /// What the payloads take that somebody can ask for.
+    /// Memory used by the live payloads.
     fn needed_bytes(&self) -> u64 {
         let retained = self.machine.channels().map(|channel| channel.retained());
         retained.map(|t| t.bytes + t.events * limits::BEST_EFFORT_EVENT_OVERHEAD).sum()
@@ -267,7 +269,7 @@ impl Memory {
     }
 }
 
-/// What a payload takes of memory.
+/// The memory that a payload uses.
 fn cost(event: &EventBytes) -> u64 {
     event.len() as u64 + limits::BEST_EFFORT_EVENT_OVERHEAD
 }

@@ -1,4 +1,4 @@
-//! The machine, or the two of them, as dispatch sees them.
+//! Implements the dispatcher's [`StateView`] over the replicated and the in-memory machine.
 
 use std::sync::Arc;
 
@@ -10,16 +10,17 @@ use crate::types::{
     Side, Timestamp, TypeId,
 };
 
-/// What is replicated, and what this leader alone has, neither of which changes meanwhile.
+/// A consistent view of the replicated machine and the leader's in-memory one.
 #[derive(Debug, Clone, Copy)]
 pub struct MachinePair<'a> {
+    /// The replicated machine.
     pub facts: &'a Machine,
-    /// Best-effort channels with their events; the facts have no more than their definitions.
+    /// Best-effort channels with their events. The replicated machine has only their definitions.
     pub transient: Option<&'a Machine>,
 }
 
 impl<'a> MachinePair<'a> {
-    /// Nothing but facts.
+    /// A view of the replicated machine alone.
     pub fn of_facts(facts: &'a Machine) -> MachinePair<'a> {
         MachinePair { facts, transient: None }
     }

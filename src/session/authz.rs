@@ -1,4 +1,5 @@
-//! Clients that are member clusters: what they may say, and how often they were refused.
+//! Authorization of clients that are member clusters. Each may use only the channels granted to it,
+//! and its lanes and proxies live in an admin of its own.
 
 use std::sync::Arc;
 
@@ -11,7 +12,7 @@ use crate::wire::{
 };
 
 impl Session {
-    /// Whether a member cluster may use other channels than when it said something first.
+    /// Whether the member cluster's permissions have changed since the session's first message.
     pub(super) fn may_other(&mut self, member: &Arc<MemberCluster>) -> bool {
         let before = self.guest.get_or_insert_with(|| member.clone());
         let rights = |member: &MemberCluster| (member.publish.clone(), member.consume.clone());
@@ -20,7 +21,8 @@ impl Session {
             && rights(before) != rights(member)
     }
 
-    /// Whether a member cluster may say this; else it is answered. Its publishes are looked at later.
+    /// Whether the member cluster may send this message. If not, the refusal is sent. Publishes are
+    /// checked later, event by event.
     pub(super) fn admits(
         &mut self,
         member: &MemberCluster,
@@ -69,7 +71,8 @@ impl Session {
         false
     }
 
-    /// A member's proxies are in an admin of its own, which is made with the first of them.
+    /// Puts a member cluster's proxy in its own consumer admin, which is created with the first
+    /// one.
     pub(super) fn lodge(&mut self, member: &MemberCluster, attach: &mut Attach, view: &impl View) {
         let AttachTarget::Durable { admin, .. } = &mut attach.target else { return };
         *admin = Some(member.admin());
@@ -78,7 +81,8 @@ impl Session {
         }
     }
 
-    /// So are its lanes, whose names are among its own: it takes over nobody else's.
+    /// Puts a member cluster's lane in its own supplier admin and prefixes the lane's name, so that
+    /// it cannot take over another client's lane.
     pub(super) fn berth(
         &mut self,
         member: &MemberCluster,
@@ -99,7 +103,7 @@ impl Session {
     fn found_admin(&mut self, member: &MemberCluster, side: Side, at: &Name, view: &impl View) {
         let Some(channel) = view.channel(at).map(|channel| channel.id) else { return };
         let (name, qos, types) = (member.admin(), Qos::default(), Subscription::default());
-        // Refused if it is there, which is as good.
+        // If the admin exists the command is refused, which is harmless.
         let create = Command::CreateAdmin { channel, side, name, qos, types };
         self.propose(create, Pending::Bind);
     }

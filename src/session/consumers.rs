@@ -1,4 +1,4 @@
-//! Consumers: attaching, credit, pulls and settlements.
+//! Handles consumer messages: attach, credit, pull, settle and detach.
 
 use super::protocol::{Effect, Pending, Session, unexpected, unknown_channel};
 use super::subscriber_limit::SubscriberPermit;
@@ -16,7 +16,7 @@ use crate::wire::{
 /// A consumer as its session sees it.
 #[derive(Debug)]
 pub(super) struct Consumer {
-    /// The request that attached it; tells it from a later one under the same handle.
+    /// The id of the attach request, which tells this consumer from a later one with its handle.
     request: u32,
     attached: bool,
     pulls: bool,
@@ -40,7 +40,8 @@ impl Session {
             AttachTarget::Volatile { start, resume_after, types } => {
                 let next = view.next_seq(channel.id);
                 let next_seq = match (resume_after, start) {
-                    // What an earlier leader had in memory is lost, and nobody knows how much.
+                    // Best-effort events of an earlier leader are lost, and their number is
+                    // unknown.
                     (Some(seen), _) => {
                         seen.saturating_add(1).max(view.first_seq(channel.id)).min(next)
                     }
@@ -57,7 +58,8 @@ impl Session {
                 let resumes = resume_after.map(|_| first);
                 let attachment =
                     Attachment::Volatile { channel: channel.id, next_seq, types, resumes };
-                // Of a channel that is made anew under its name the number is another.
+                // The channel id serves as revision: a channel recreated under its name has a new
+                // id.
                 let number = channel.id.0;
                 self.attached(&attach, channel, attachment, number, view);
             }
@@ -115,7 +117,8 @@ impl Session {
         Ok(channel)
     }
 
-    /// Holds a newcomer to `max_consumers`. Who comes back is let in: its last connection may still count.
+    /// Enforces `max_consumers`. A resuming subscriber is always admitted, because its previous
+    /// connection may still be counted.
     fn admit(
         &self,
         target: &AttachTarget,
@@ -128,12 +131,12 @@ impl Session {
                 self.audience.join(channel, places.filter(|_| resume_after.is_none())).map(Some)
             }
             AttachTarget::Durable { name, .. } if view.proxy(channel, name).is_some() => Ok(None),
-            // From here on its proxy counts.
+            // From here on the new proxy counts instead of the permit.
             AttachTarget::Durable { .. } => self.audience.join(channel, places).map(|_| None),
         }
     }
 
-    /// Takes the proxy that exists, or has one made.
+    /// Attaches to an existing proxy, or proposes to create it.
     fn attach_durable(&mut self, attach: Attach, channel: ChannelView, view: &impl View) {
         let AttachTarget::Durable { name, start, admin, qos, types } = attach.target.clone() else {
             return;
@@ -146,7 +149,7 @@ impl Session {
             let attachment = Attachment::Durable(proxy.id);
             return self.attached(&attach, channel, attachment, proxy.revision, view);
         }
-        // Whether one that exists is what is asked for, the machine says, in its words.
+        // If the proxy exists, the machine checks that its settings match the request.
         let channel_id = channel.id;
         let command = Command::CreateProxy { channel: channel_id, name, start, admin, qos, types };
         self.propose(command, Pending::Attach { attach: Box::new(attach), channel: channel.id });
@@ -181,7 +184,7 @@ impl Session {
         }
     }
 
-    /// Answers first, then asks for deliveries: both go through one queue, in this order.
+    /// Sends `Attached`, then starts deliveries. Both use the outbox, so the answer arrives first.
     fn attached(
         &mut self,
         attach: &Attach,
@@ -218,7 +221,7 @@ impl Session {
         ConsumerId { session: self.id, handle }
     }
 
-    /// Credit for a consumer that is gone was on its way when it went: ignored.
+    /// Passes credit on. Credit for an unknown consumer crossed with its closing and is ignored.
     pub(super) fn credit(&mut self, credit: Credit) {
         let Some(known) = self.consumers.get(&credit.consumer) else { return };
         if known.pulls {
@@ -278,7 +281,7 @@ impl Session {
         Ok(())
     }
 
-    /// `lease`: it speaks of this delivery of one event.
+    /// Checks a settlement and passes it on. With `lease` it applies to that one delivery.
     pub(super) fn settle(&mut self, settle: Settle, lease: Option<Lease>) {
         match check_settle(&settle, lease.is_some()) {
             Ok(()) => {
@@ -295,7 +298,7 @@ impl Session {
         }
     }
 
-    /// Detaching what is gone already needs no second answer.
+    /// Detaches a consumer. One that is already closed gets no second answer.
     pub(super) fn detach(&mut self, handle: u32) {
         match self.consumers.remove(&handle) {
             Some(consumer) if consumer.attached => {

@@ -36,26 +36,26 @@ impl Lane {
         self.in_flight + events <= limits::LANE_IN_FLIGHT_MAX
     }
 
-    /// Whether the client keeps sending although it was not answered: more refusals wait than
-    /// any client has reason to cause.
+    /// Whether the client ignores flow control: more answers are queued than a correct client can
+    /// cause.
     pub fn is_flooded(&self) -> bool {
         self.waiting.len() > 2 * limits::LANE_IN_FLIGHT_MAX
     }
 
-    /// Takes a place in the order of answers for a publish of `events`; hands back its ticket.
+    /// Reserves the next answer slot for a publish of `events`, and returns its ticket.
     pub fn admit(&mut self, events: usize) -> u64 {
         self.in_flight += events;
         self.waiting.push_back(Waiting { events, answer: None });
         self.head + self.waiting.len() as u64 - 1
     }
 
-    /// A refusal that was decided here; it waits for the answers before it.
+    /// Queues a refusal by the session behind the answers to earlier publishes.
     pub fn refuse(&mut self, rejection: Rejection) {
         let answer = Published { runs: Vec::new(), refused: Some(rejection) };
         self.waiting.push_back(Waiting { events: 0, answer: Some(answer) });
     }
 
-    /// The answer to the publish with this ticket. An unknown ticket is ignored.
+    /// Records the answer to the publish with this ticket. An unknown ticket is ignored.
     pub fn answer(&mut self, ticket: u64, answer: Published) {
         let place = ticket.checked_sub(self.head).and_then(|p| usize::try_from(p).ok());
         if let Some(waiting) = place.and_then(|p| self.waiting.get_mut(p)) {
@@ -63,8 +63,7 @@ impl Lane {
         }
     }
 
-    /// The answers that may leave now, as one: runs that continue each other are joined, and a
-    /// refusal ends it. Call until `None`.
+    /// Merges the answers that are ready, in order, up to the first refusal. Call until `None`.
     pub fn take_answer(&mut self) -> Option<Published> {
         let mut joined: Option<Published> = None;
         while let Some(answer) = self.waiting.front_mut().and_then(|w| w.answer.take()) {

@@ -1,4 +1,4 @@
-//! One client's conversation with the leader.
+//! Serves one client connection on the leader.
 //!
 //! ```text
 //!          frames ─► Session::on_message ─► effects: propose, ask delivery, send, close
@@ -6,23 +6,22 @@
 //!        delivery ─────────────────────────► outbox ─► payloads ─► frames
 //! ```
 //!
-//! [`Session`] is sans-I/O: it checks everything that a client says, keeps the open lanes and the
-//! attached consumers, and turns replies into answers. [`serve`] is its thin shell: one task per
-//! client that reads, proposes, loads payloads and writes.
+//! [`Session`] does no I/O: it validates every client message, tracks open lanes and attached
+//! consumers, and turns replies into answers. [`serve`] runs it as one task per client, which reads
+//! frames, proposes commands, loads payloads and writes frames.
 //!
 //! Invariants:
-//! - Nothing unchecked reaches a log entry: names, counts, lengths and sizes end here.
-//! - The answers of a lane leave in the order of its publishes, those refused here included. When
-//!   the lane is opened again, those of the epoch before end with the answer to the opening.
-//! - A session lives in one tenure. When the tenure ends it says goodbye, and the client resumes.
-//! - A client that does not read stops being read, and holds up nobody else: queues are per
-//!   session, and bounded by what the client itself has in flight.
-//! - A source that a client serves is polled when it is due, one poll at a time, and only while there
-//!   is room for what it may give: in its lane, its channel and the queue to the log.
-//! - An event whose payload cannot be read is offered again later; the events behind it go on.
+//! - Nothing reaches the log unvalidated: names, counts, lengths and sizes are checked here.
+//! - A lane's answers are sent in the order of its publishes, including refusals by the session.
+//!   When a lane is reopened, no answer of the old epoch follows `LaneOpened`.
+//! - A session lasts for at most one tenure. It then sends `Goodbye`, and the client resumes.
+//! - A client that stops reading is no longer read from, and blocks no other client. Queues are per
+//!   session and bounded by what that client has in flight.
+//! - A pull supplier is polled when due, one poll at a time, and only while its lane, its channel
+//!   and the proposal queue have space for a full batch.
+//! - An event whose payload cannot be read is offered again later; later events are not held up.
 //!
-//! Left out: the handshake (the node does it), which events go to whom (`dispatch`), and resuming
-//! after a break (the client).
+//! The handshake belongs to `node`, the choice of events to `dispatch`, and resuming to the client.
 
 mod authz;
 mod consumers;

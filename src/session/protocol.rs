@@ -1,4 +1,4 @@
-//! The sans-I/O core: what a client says in, effects out.
+//! The session's protocol state, without I/O: client messages in, effects out.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -18,7 +18,7 @@ use crate::types::{
 };
 use crate::wire::{Attach, ClientMessage, Failed, Goodbye, Pong, ServerMessage};
 
-/// What holds for a session from its handshake on.
+/// The parameters that the handshake fixes for a session.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SessionParams {
     /// The protocol version spoken.
@@ -27,11 +27,11 @@ pub struct SessionParams {
     pub home: ClusterId,
     /// Largest event taken, in bytes.
     pub event_bytes_max: usize,
-    /// The client is the member cluster with this token.
+    /// The token digest, if the client is a member cluster.
     pub member: Option<TokenDigest>,
 }
 
-/// One client's conversation. See the module.
+/// The protocol state of one client connection.
 #[derive(Debug)]
 pub struct Session {
     pub(super) id: SessionId,
@@ -45,31 +45,31 @@ pub struct Session {
     pub(super) suppliers: Suppliers,
     pub(super) audience: SubscriberCount,
     pub(super) refusals: Refusals,
-    /// The member cluster that the client is, as it was when it said something first.
+    /// The client's member cluster record, as of its first message.
     pub(super) guest: Option<Arc<MemberCluster>>,
     pub(super) consumers: BTreeMap<u32, Consumer>,
     /// Bytes of publishes that wait for their answer.
     pub(super) publish_bytes: usize,
-    /// Requests on their way through the log, publishes aside.
+    /// The number of proposals in flight, other than publishes.
     pub(super) requests: usize,
     effects: Vec<Effect>,
     closed: bool,
 }
 
-/// What the shell is to do, in this order.
+/// An action for the session's task. Effects must be carried out in order.
 #[derive(Debug, PartialEq)]
 pub enum Effect {
     /// Propose the command and hand its reply to [`Session::on_reply`] with `pending`.
     Propose { command: Command, pending: Pending },
-    /// Ask the delivery task.
+    /// Send a request to the delivery task.
     Ask(Request),
-    /// Tell the client.
+    /// Send a message to the client.
     Send(ServerMessage),
-    /// Tell the client why, and end the session. Nothing follows.
+    /// Send the reason to the client and end the session. No effect follows.
     Close(Rejection),
 }
 
-/// What a reply is the reply to.
+/// Identifies the request that a proposed command belongs to.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Pending {
     OpenLane {
@@ -86,7 +86,8 @@ pub enum Pending {
     Skip {
         request: u32,
     },
-    /// For which cluster a member speaks, or the admin of its proxies: what it says next will tell.
+    /// Binds a member to its cluster id, or creates its admin. The reply is ignored; a failure
+    /// shows in the client's next request.
     Bind,
     Attach {
         attach: Box<Attach>,
@@ -95,8 +96,8 @@ pub enum Pending {
 }
 
 impl Session {
-    /// A conversation that begins in this tenure. The registers are told which lanes it has open, and
-    /// what it refused to a member cluster.
+    /// Creates a session in `tenure`. The node-wide registries in the last argument track its
+    /// lanes, its subscribers and its refusals.
     pub fn new(
         id: SessionId,
         tenure: Tenure,
@@ -122,11 +123,11 @@ impl Session {
         }
     }
 
-    /// The client said something.
+    /// Handles a message from the client.
     pub fn on_message(&mut self, message: ClientMessage, view: &impl View) {
         let member = self.terms.member.map(|token| view.member_cluster(&token));
         match &member {
-            // Removed since.
+            // The member cluster was removed after the handshake.
             Some(None) => return self.close(unknown_guest()),
             Some(Some(member)) if self.may_other(member) => return self.close(begin_again(member)),
             Some(Some(member)) if !self.admits(member, &message, view) => return,
@@ -160,7 +161,7 @@ impl Session {
         }
     }
 
-    /// A proposed command came to its end: applied, or an error of the way there.
+    /// Handles the outcome of a proposed command.
     pub fn on_reply(
         &mut self,
         pending: Pending,
@@ -197,7 +198,7 @@ impl Session {
         self.consumers.remove(&consumer);
     }
 
-    /// Ends the session after what was said so far.
+    /// Ends the session after the answers that are ready.
     pub fn close(&mut self, reason: Rejection) {
         if !self.closed {
             self.collect_answers();
@@ -206,19 +207,18 @@ impl Session {
         }
     }
 
-    /// Everything to be done since the last call. The answers of a lane that came meanwhile are
-    /// joined.
+    /// Takes the effects since the last call. The pending answers of each lane are merged.
     pub fn take_effects(&mut self) -> Vec<Effect> {
         self.collect_answers();
         std::mem::take(&mut self.effects)
     }
 
-    /// Bytes of publishes on their way.
+    /// Bytes of publishes in flight.
     pub fn publish_bytes(&self) -> usize {
         self.publish_bytes
     }
 
-    /// Other requests on their way through the log.
+    /// The number of proposals in flight, other than publishes.
     pub fn requests(&self) -> usize {
         self.requests
     }
@@ -267,18 +267,18 @@ impl Drop for Session {
     }
 }
 
-/// The last words of a session.
+/// The final message of a session.
 pub(super) fn goodbye(reason: Rejection) -> ServerMessage {
     Goodbye { reason }.into()
 }
 
-/// Refusals after which the client must resume elsewhere: it cannot know what took effect, or
-/// nothing more can. Want of disk space is none: consumers on the same connection go on.
+/// Whether the client must resume elsewhere after this error: the outcome is unknown, or this node
+/// can commit nothing more. A full disk does not end the session, so its consumers continue.
 fn ends_session(code: Code) -> bool {
     matches!(code, Code::NoLeader | Code::TenureLost | Code::ShuttingDown | Code::Quarantined)
 }
 
-/// A reply of another kind than the command's: a fault of ours, answered rather than hidden.
+/// The rejection for a reply that does not match its command, which is a server bug.
 pub(super) fn unexpected(reply: &Reply) -> Rejection {
     Rejection::new(Code::BadRequest, format!("the command had an unexpected reply: {reply:?}"))
         .hint("this is a fault of the server; please report it")

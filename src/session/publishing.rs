@@ -1,4 +1,4 @@
-//! Lanes and publishes.
+//! Handles supplier messages: opening lanes, publishing and skipping sequences.
 
 use super::lane::Lane;
 use super::protocol::{Effect, Pending, Session, SessionParams, unexpected, unknown_channel};
@@ -54,7 +54,7 @@ impl Session {
         target: &LaneTarget,
     ) -> Result<(), Rejection> {
         let mut seats = self.suppliers.seats();
-        // Who lost its connection is let in again in any case: it must learn what became of its events.
+        // A reconnecting supplier is always admitted: it must learn the outcome of its publishes.
         if !matches!(target, LaneTarget::Reopened(_)) {
             seats.check(seat, seating)?;
         }
@@ -72,8 +72,8 @@ impl Session {
         let channel = seat.channel;
         match reply {
             Ok(Reply::LaneOpened { lane, epoch, held_since, last_sequence }) => {
-                // Another user of this client may have had the lane: what is known of its
-                // publishes it still hears, and nothing after it has lost the lane.
+                // Another supplier of this client may have had the lane. Send its ready answers
+                // now, because it gets none after the takeover.
                 self.collect_answers();
                 self.lanes.insert(lane, Lane::new(lane, channel, epoch));
                 self.sources.remove(&lane);
@@ -97,7 +97,7 @@ impl Session {
         }
     }
 
-    /// `member`: the client is this cluster.
+    /// Validates and proposes a publish. `member` is set if the client is a member cluster.
     pub(super) fn publish(&mut self, publish: wire::Publish, member: Option<&MemberCluster>) {
         let id = publish.lane;
         let terms = self.terms;
@@ -105,7 +105,7 @@ impl Session {
             return self.send(refusal(id, publish.epoch, lane_not_open(id)));
         };
         if publish.epoch != lane.epoch {
-            // Not in the order of the lane's answers: those go to another user.
+            // Sent directly: the lane's answer queue belongs to the supplier of the current epoch.
             let rejection = fenced(lane, publish.epoch);
             return self.send(refusal(id, publish.epoch, rejection));
         }
@@ -174,7 +174,7 @@ impl Session {
         }
     }
 
-    /// Refused unless the client has this lane open in this epoch.
+    /// Checks that the client has this lane open in this epoch.
     pub(super) fn user_of(&self, id: LaneId, epoch: u32) -> Result<(), Rejection> {
         let lane = self.lanes.get(&id).ok_or_else(|| lane_not_open(id))?;
         if lane.epoch == epoch { Ok(()) } else { Err(fenced(lane, epoch)) }
@@ -195,15 +195,15 @@ impl Session {
 
 /// Why a publish is not proposed.
 enum Fault {
-    /// The lane goes on.
+    /// The publish is refused; the session continues.
     Refused(Rejection),
-    /// For which cluster this member speaks must be a fact first.
+    /// The member's cluster id must be committed first.
     FirstContact(Name, ClusterId),
-    /// The client does not keep to the protocol.
+    /// The client violated the protocol; the session ends.
     Violation(Rejection),
 }
 
-/// What is to be proposed, and whether it came over a bridge.
+/// Validates a publish. Returns the command, and whether its events came over a bridge.
 fn check(
     publish: &wire::Publish,
     lane: &Lane,
@@ -241,7 +241,7 @@ fn check(
     Ok((Publish { channel, lane, epoch, first_sequence, count, events }, bridged))
 }
 
-/// Refuses what a member cluster does not send in its own name.
+/// Checks that a member cluster publishes only events that originated in that cluster.
 fn check_sender(block: &EventsBlock, member: &MemberCluster) -> Result<(), Fault> {
     for event in block.events() {
         let Some(route) = event.route() else {
@@ -259,7 +259,7 @@ fn check_sender(block: &EventsBlock, member: &MemberCluster) -> Result<(), Fault
                 let hint = "a member speaks for itself alone; use the client token to relay others";
                 return Err(Fault::Refused(Rejection::new(Code::NotAllowed, message).hint(hint)));
             }
-            // Others' keys would make repeats of what they send.
+            // A member could use other suppliers' keys to have their events dropped as duplicates.
             Some(known) if known == sender && event.dedup_key().is_some() => {
                 let message = format!("member cluster '{}' sent an event with a key", member.name);
                 let hint = "upgrade it: keys of suppliers stay in their cluster";
@@ -273,7 +273,8 @@ fn check_sender(block: &EventsBlock, member: &MemberCluster) -> Result<(), Fault
     Ok(())
 }
 
-/// Refuses what came over a bridge and must not come in. The lane goes on behind it.
+/// Refuses bridged events that need a newer protocol or have been in this cluster before. The lane
+/// stays open.
 fn check_routes(block: &EventsBlock, terms: SessionParams) -> Result<(), Rejection> {
     if terms.version < ROUTES_SINCE {
         let message = format!("an event with a route, in protocol version {}", terms.version);
@@ -293,7 +294,7 @@ fn check_routes(block: &EventsBlock, terms: SessionParams) -> Result<(), Rejecti
     Ok(())
 }
 
-/// All of these are accepted; where, is not known (yet).
+/// An answer that accepts the whole publish without channel sequences.
 fn somewhere(publish: &Publish) -> Published {
     let Publish { first_sequence, count, .. } = *publish;
     let run = PublishRun { first_sequence, count, first_seq: 0, duplicate: false };

@@ -7,20 +7,20 @@ use parking_lot::{Mutex, MutexGuard};
 
 use crate::types::{Code, MemberCluster, Rejection, TokenDigest};
 
-/// Refusals of member clusters by this node, by their tokens; cheap to clone, and shared.
+/// The requests that this node refused to each member cluster, by token. Clones share the counts.
 #[derive(Debug, Clone, Default)]
 pub struct Refusals(Arc<Mutex<BTreeMap<TokenDigest, Refused>>>);
 
-/// What was refused to one of them.
+/// The refusals of one member cluster.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Refused {
     pub count: u64,
-    /// Why the last time.
+    /// The reason for the latest refusal.
     pub last: String,
 }
 
 impl Refusals {
-    /// Another one.
+    /// Counts a refusal.
     pub fn count(&self, member: TokenDigest, why: &Rejection) {
         let mut known = self.lock();
         let refused = known.entry(member).or_default();
@@ -28,7 +28,7 @@ impl Refusals {
         refused.last = why.to_string();
     }
 
-    /// What was refused to this one.
+    /// The refusals of this member cluster so far.
     pub fn of(&self, member: &TokenDigest) -> Refused {
         self.lock().get(member).cloned().unwrap_or_default()
     }
@@ -38,14 +38,15 @@ impl Refusals {
     }
 }
 
-/// No member cluster has this token, or none any more.
+/// The rejection for a token that belongs to no member cluster, or to a removed one.
 pub fn unknown_guest() -> Rejection {
     Rejection::new(Code::UnknownCluster, "no member cluster has this token").hint(
         "it may have been removed: an operator here makes a new one with `aqueduct clusters add`",
     )
 }
 
-/// What it has open is asked for anew, and refused if it may not have it any more.
+/// Ends a session whose permissions have changed. The client reconnects, and its lanes and
+/// consumers are authorized again.
 pub fn begin_again(member: &MemberCluster) -> Rejection {
     let message = format!("what member cluster '{}' may use has changed", member.name);
     Rejection::new(Code::NotAllowed, message).hint("connect again")

@@ -1,4 +1,4 @@
-//! The shell around [`Session`]: one task per client.
+//! Runs a [`Session`] over a connection, as one task per client.
 
 use std::collections::BTreeSet;
 use std::pin::pin;
@@ -25,7 +25,7 @@ use crate::types::{
 };
 use crate::wire::{ClientMessage, Hello, OpenLane};
 
-/// Submissions of sessions are told from those of delivery, which go by proxy, by this bit.
+/// Set in the source ids of sessions, to keep them apart from delivery's, which are proxy ids.
 const SOURCE_BIT: u64 = 1 << 63;
 /// Frames taken from the read buffer before their effects are carried out.
 const BURST_FRAMES: usize = 64;
@@ -35,11 +35,11 @@ const BURST_FRAMES: usize = 64;
 pub struct Options<C, E> {
     pub cluster: C,
     pub delivery: Handle,
-    /// Told which lanes are open.
+    /// The registry of open lanes.
     pub suppliers: Suppliers,
     /// Counts plain subscribers.
     pub audience: SubscriberCount,
-    /// Told what was refused to member clusters.
+    /// Counts the refusals of member clusters.
     pub refusals: Refusals,
     pub env: E,
     /// The cluster of this node.
@@ -53,17 +53,17 @@ pub struct Options<C, E> {
 /// How a session ended.
 #[derive(Debug)]
 pub enum End {
-    /// The client went, or its connection broke.
+    /// The client disconnected, or its connection broke.
     PeerGone,
-    /// What came was no frame.
+    /// A frame was invalid.
     Broken(FrameError),
-    /// The client did not read, for too long or too much.
+    /// The client stopped reading for too long, or its outbox overflowed.
     Stalled,
-    /// This side ended it and told the client why.
+    /// The server ended the session and sent the reason.
     Closed(Rejection),
 }
 
-/// Serves one client, who said `hello`, until either side ends it.
+/// Serves a client whose handshake was `hello`, until either side ends the session.
 pub async fn serve<R, W, C, E>(
     reader: FrameReader<R>,
     frames: FrameWriter<W>,
@@ -131,7 +131,7 @@ where
         tokio::select! { biased; _ = write => {}, () = patience => {} }
     }
     let departure = match &end {
-        // It was the server that went: no consumer has failed.
+        // The server is stopping, so the open deliveries do not count as failed attempts.
         End::Closed(reason) if reason.code == Code::ShuttingDown => Departure::Returned,
         _ => Departure::Lost,
     };
@@ -139,7 +139,7 @@ where
     end
 }
 
-/// The listening half.
+/// The half of a session that reads client frames and the replies to its proposals.
 struct ReadLoop<R, C, E> {
     session: Session,
     reader: FrameReader<R>,
@@ -159,8 +159,8 @@ impl<R: AsyncRead + Unpin, C: Cluster, E: Runtime> ReadLoop<R, C, E> {
         let cluster = self.cluster.clone();
         let mut stopping = pin!(shutdown.wait_for(|stop| *stop));
         let mut tenure_over = pin!(cluster.tenure_after(Some(tenure)));
-        // Whoever comes here may have had acks confirmed elsewhere: a leader that was replaced
-        // without hearing of it would deliver those events again.
+        // The client may have had acks confirmed by a newer leader. A deposed leader that has not
+        // noticed yet would deliver those events again.
         let confirmed = tokio::select! { biased;
             _ = &mut tenure_over => Err(cluster.not_serving()),
             confirmed = cluster.confirm() => confirmed,
@@ -176,7 +176,7 @@ impl<R: AsyncRead + Unpin, C: Cluster, E: Runtime> ReadLoop<R, C, E> {
             let may_read = self.may_read();
             tokio::select! { biased;
                 stop = &mut stopping => {
-                    // The writer of the flag being gone is a stop, too.
+                    // A dropped sender also means shutdown.
                     let _ = stop;
                     self.session.close(shutting_down());
                 }
@@ -195,7 +195,7 @@ impl<R: AsyncRead + Unpin, C: Cluster, E: Runtime> ReadLoop<R, C, E> {
         }
     }
 
-    /// Polls the sources that are due; how long until the next one is.
+    /// Polls the sources that are due, and returns the time until the next one is.
     fn poll_sources(&mut self) -> Option<Duration> {
         self.session.next_poll()?;
         let now = self.env.monotonic();
@@ -208,7 +208,7 @@ impl<R: AsyncRead + Unpin, C: Cluster, E: Runtime> ReadLoop<R, C, E> {
         self.session.next_poll().map(pause)
     }
 
-    /// Whether the client may have more on its way.
+    /// Whether the session's limits allow reading more from the client.
     fn may_read(&self) -> bool {
         self.session.publish_bytes() < limits::SESSION_PUBLISH_BYTES_MAX
             && self.session.requests() < limits::SESSION_FRAMES_MAX / 2
@@ -224,7 +224,7 @@ impl<R: AsyncRead + Unpin, C: Cluster, E: Runtime> ReadLoop<R, C, E> {
         }
     }
 
-    /// Takes a frame, and those behind it that have arrived already.
+    /// Handles a frame, and the frames already buffered behind it.
     fn hear_frames(&mut self, first: Frame) {
         for consumer in self.outbox.take_closed() {
             self.session.on_consumer_closed(consumer);
@@ -284,7 +284,7 @@ fn bad_frame(error: &FrameError) -> Rejection {
     Rejection::new(Code::BadRequest, error.to_string())
 }
 
-/// Looks only when asked: most messages need nothing of the machine.
+/// A [`View`] that locks the machine only when queried; most messages do not need it.
 struct LazyView<'a, C> {
     cluster: &'a C,
     delivery: &'a Handle,

@@ -1,7 +1,8 @@
-//! Pull suppliers: sources that clients serve, polled here when the time has come.
+//! Polls pull suppliers, which clients serve as *sources*.
 //!
-//! A source is a lane like any other: what it gives is published on it, so nothing is lost or doubled
-//! when the client, the leader or the connection between them is. Polling is soft state of the session.
+//! A source publishes on an ordinary lane, so a failure of the client, the leader or the connection
+//! neither loses nor duplicates events. The polling schedule belongs to the session and is not
+//! replicated.
 
 use std::time::Duration;
 
@@ -14,7 +15,7 @@ use crate::wire::{self, Poll};
 #[derive(Debug)]
 pub(super) struct Source {
     epoch: u32,
-    /// Repeated when it ends.
+    /// The id of the `Serve` request, which a final `Failed` refers to.
     request: u32,
     /// Number of the latest poll.
     poll: u32,
@@ -23,9 +24,9 @@ pub(super) struct Source {
 
 #[derive(Debug)]
 enum State {
-    /// To be asked for events then.
+    /// To be polled at this monotonic time.
     Due(Duration),
-    /// Asked for so many at that time, under this interval.
+    /// A poll for up to `most` events was sent at `at` and is not answered yet.
     Asked { most: u32, at: Duration, interval: Duration },
 }
 
@@ -41,7 +42,7 @@ impl Session {
         self.sources.insert(lane, Source { epoch, request, poll: 0, state });
     }
 
-    /// The client has published what it had for a poll. An answer to any other is ignored.
+    /// Schedules the next poll once the client has answered the latest. Other answers are ignored.
     pub(super) fn polled(&mut self, polled: wire::Polled) {
         let Some(source) = self.sources.get_mut(&polled.lane) else { return };
         let State::Asked { most, at, interval } = source.state else { return };
@@ -51,7 +52,7 @@ impl Session {
         }
     }
 
-    /// Asks the sources whose time has come, as far as there is room for what they may give.
+    /// Polls the sources that are due, if there is space for a full batch from each.
     pub fn poll_sources(&mut self, now: Duration, view: &impl View) {
         let due = self.sources.iter().filter(|(_, source)| source.is_due(now));
         let due: Vec<LaneId> = due.map(|(lane, _)| *lane).collect();
@@ -86,7 +87,7 @@ impl Session {
         self.send(Poll { lane, epoch, poll, most });
     }
 
-    /// When a source is to be polled next, unless its answer comes before.
+    /// When the next source is due. Sources with an unanswered poll do not count.
     pub fn next_poll(&self) -> Option<Duration> {
         self.sources.values().filter_map(Source::due).min()
     }

@@ -1,7 +1,8 @@
 //! `MaxConsumers` (OMG 1.1, 2.5.7): how many consumers a channel may have at a time.
 //!
-//! A durable proxy is one consumer as long as it exists, however many clients share its events. So is each
-//! plain subscriber while it is connected; that is no fact, so the leader counts them here.
+//! A durable proxy counts as one consumer for as long as it exists, however many clients share it.
+//! A plain subscriber counts while it is connected. Connections are not replicated, so the leader
+//! counts subscribers here.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
@@ -22,7 +23,7 @@ pub(super) struct SubscriberPermit {
 }
 
 impl SubscriberCount {
-    /// Takes a place if one is free; `None`: there are any number.
+    /// Admits a subscriber if the limit allows it. `None` means no limit.
     pub(super) fn join(
         &self,
         channel: ChannelId,

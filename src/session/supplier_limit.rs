@@ -1,7 +1,8 @@
 //! `MaxSuppliers` (OMG 1.1, 2.5.7): how many suppliers may be connected at a time.
 //!
-//! Who is connected is no fact, so the leader counts. A client takes a *seat* in a supplier admin when
-//! it asks for a lane there, and leaves it with its connection, or when another takes the lane over.
+//! Connections are not replicated, so the leader counts them here. A client counts in a supplier
+//! admin from when it requests a lane there until it disconnects or another client takes the lane
+//! over.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,11 +15,11 @@ use crate::types::{ChannelId, Code, LaneId, Name, Rejection};
 pub struct SupplierKey {
     pub(super) channel: ChannelId,
     pub(super) admin: Name,
-    /// The same over all its connections, one of which may be dead and not missed yet.
+    /// Identifies the client across connections, so that a dead one does not count it twice.
     pub(super) client: u64,
 }
 
-/// Who has a lane open, or is about to.
+/// The suppliers that have a lane open or have requested one.
 #[derive(Debug, Default)]
 pub(super) struct ConnectedSuppliers {
     asked: BTreeMap<SessionId, Vec<SupplierKey>>,
@@ -26,7 +27,7 @@ pub(super) struct ConnectedSuppliers {
 }
 
 impl ConnectedSuppliers {
-    /// Refuses a client for whom there is no room. Who takes a lane over takes its seat.
+    /// Refuses a client that would exceed a limit. Taking over an open lane is always allowed.
     pub fn check(&self, seat: &SupplierKey, seating: &SupplierLimitView) -> Result<(), Rejection> {
         if seating.lane.is_some_and(|lane| self.open.contains_key(&lane)) {
             return Ok(());
@@ -53,12 +54,12 @@ impl ConnectedSuppliers {
         Ok(())
     }
 
-    /// A lane is asked for.
+    /// Counts a client that has requested a lane.
     pub fn take(&mut self, session: SessionId, seat: SupplierKey) {
         self.asked.entry(session).or_default().push(seat);
     }
 
-    /// It has this lane now, or was refused.
+    /// Completes a request: `lane` is the opened lane, or `None` after a refusal.
     pub fn answered(&mut self, session: SessionId, seat: SupplierKey, lane: Option<LaneId>) {
         if let Some(asked) = self.asked.get_mut(&session)
             && let Some(at) = asked.iter().position(|other| *other == seat)
@@ -68,7 +69,7 @@ impl ConnectedSuppliers {
         self.open.extend(lane.map(|lane| (lane, seat)));
     }
 
-    /// The session has ended, and had these lanes to the last.
+    /// Removes a session that has ended, with the lanes that it still had.
     pub fn leave(&mut self, session: SessionId, lanes: &[LaneId]) {
         self.asked.remove(&session);
         for lane in lanes {

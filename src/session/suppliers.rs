@@ -1,4 +1,4 @@
-//! What suppliers do on this node now: soft state of all its sessions, for whoever asks.
+//! The registry of the lanes open on this node, for status reports. It is not replicated.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use super::supplier_limit::{ConnectedSuppliers, SupplierKey};
 use crate::delivery::SessionId;
 use crate::types::LaneId;
 
-/// The lanes in use, and whether anybody publishes; cheap to clone, and shared.
+/// The open lanes of all sessions, and a count of publishes. Clones share them.
 #[derive(Debug, Clone, Default)]
 pub struct Suppliers(Arc<Shared>);
 
@@ -25,25 +25,25 @@ struct Shared {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Connected {
     session: SessionId,
-    /// It is polled: its supplier serves a source.
+    /// The lane belongs to a pull supplier.
     pub pulled: bool,
     /// How often it was polled on this connection.
     pub polls: u64,
 }
 
 impl Suppliers {
-    /// What is known of these lanes; nothing of those that nobody uses here.
+    /// The state of those of `lanes` that are open on this node.
     pub fn of(&self, lanes: impl IntoIterator<Item = LaneId>) -> BTreeMap<LaneId, Connected> {
         let known = self.lock();
         lanes.into_iter().filter_map(|lane| Some((lane, *known.get(&lane)?))).collect()
     }
 
-    /// How often suppliers of this cluster have published here. What bridges bring does not count.
+    /// The number of publishes by local suppliers, not counting those of bridges.
     pub fn published(&self) -> u64 {
         self.0.published.load(Ordering::Relaxed)
     }
 
-    /// One of them has published.
+    /// Counts a publish by a local supplier.
     pub(super) fn publish(&self) {
         self.0.published.fetch_add(1, Ordering::Relaxed);
     }
@@ -52,25 +52,25 @@ impl Suppliers {
     pub(super) fn connected(&self, lane: LaneId, session: SessionId, seat: SupplierKey) {
         let mut known = self.lock();
         known.insert(lane, Connected { session, pulled: false, polls: 0 });
-        // Under that lock, so that the seat is of the session that will give it up.
+        // Under the lock of the lanes, so that both maps agree on the lane's session.
         self.seats().answered(session, seat, Some(lane));
     }
 
-    /// Its client serves a source, unless another has taken the lane over.
+    /// Marks the lane as a pull supplier's, unless another session has taken it over.
     pub(super) fn pulled(&self, lane: LaneId, session: SessionId) {
         if let Some(user) = self.lock().get_mut(&lane).filter(|user| user.session == session) {
             *user = Connected { session, pulled: true, polls: 0 };
         }
     }
 
-    /// It was asked for events.
+    /// Counts a poll of the lane.
     pub(super) fn polled(&self, lane: LaneId) {
         if let Some(connected) = self.lock().get_mut(&lane) {
             connected.polls += 1;
         }
     }
 
-    /// The session has ended; lanes that another has taken over stay.
+    /// Removes the lanes of a session that has ended, except those taken over by another.
     pub(super) fn left<'a>(&self, session: SessionId, lanes: impl Iterator<Item = &'a LaneId>) {
         let mut known = self.lock();
         let is_own = |lane: &LaneId| known.get(lane).is_some_and(|user| user.session == session);
@@ -81,7 +81,7 @@ impl Suppliers {
         self.seats().leave(session, &own);
     }
 
-    /// Who counts for `max_suppliers`.
+    /// The suppliers that count towards `max_suppliers`.
     pub(super) fn seats(&self) -> MutexGuard<'_, ConnectedSuppliers> {
         self.0.seats.lock()
     }

@@ -1,4 +1,4 @@
-//! What a session must know of the replicated state.
+//! The queries that a session makes of the replicated state.
 
 use std::sync::Arc;
 
@@ -9,13 +9,12 @@ use crate::types::{
 };
 use crate::wire::{LaneTarget, OpenLane, PROTOCOL_VERSION};
 
-/// A short look at the replicated state.
+/// Read access to the replicated state.
 pub trait View {
     /// The channel of this name.
     fn channel(&self, name: &Name) -> Option<ChannelView>;
 
-    /// The sequence of the first event that it had; later ones of a best-effort channel are of this
-    /// tenure.
+    /// The channel's first sequence. For a best-effort channel it is the first of this tenure.
     fn first_seq(&self, channel: ChannelId) -> Seq;
 
     /// The sequence the channel will give to its next event; 0 if it is gone.
@@ -43,16 +42,16 @@ pub trait View {
     /// `None` if the channel takes any number of consumers.
     fn places(&self, channel: ChannelId) -> Option<ConsumerLimitView>;
 
-    /// Where a supplier would be that opens this lane; `None` if there is no such channel.
+    /// The admin and limits that apply to opening this lane; `None` if the channel does not exist.
     fn seating(&self, open: &OpenLane) -> Option<SupplierLimitView>;
 
-    /// How a lane is polled; refused while it should not be, and if there is no such lane.
+    /// The QoS for polling a lane. Fails if the lane should not be polled now, or does not exist.
     fn supply(&self, lane: LaneId) -> Result<LaneQos, Rejection>;
 
     /// The newest protocol version that all members speak.
     fn common_version(&self) -> u16;
 
-    /// Whether anybody waits for the channel's events: a durable proxy, or a subscriber now.
+    /// Whether the channel has a durable proxy or a connected subscriber.
     fn has_interest(&self, channel: ChannelId) -> bool;
 }
 
@@ -60,7 +59,7 @@ pub trait View {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ChannelView {
     pub id: ChannelId,
-    /// Only dead letters come here, by the machine's own hand.
+    /// A dead-letter channel: only the machine adds events to it.
     pub is_dead_letters: bool,
     /// Its events are in the leader's memory alone.
     pub best_effort: bool,
@@ -71,7 +70,7 @@ pub struct ChannelView {
 pub struct ProxyView {
     pub id: ProxyId,
     pub revision: u64,
-    /// What is set for it alone.
+    /// The QoS set on the proxy itself, without inherited values.
     pub qos: Qos,
 }
 
@@ -80,19 +79,19 @@ pub struct ProxyView {
 pub struct ConsumerLimitView {
     /// `max_consumers`.
     pub max: u64,
-    /// How many of the places its durable proxies take.
+    /// The number of durable proxies, which count towards the limit.
     pub proxies: u64,
 }
 
-/// Where a supplier would be, and how many may be there.
+/// The supplier admin of a lane to be opened, and the `max_suppliers` limits that apply.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SupplierLimitView {
-    /// Its lane, if that exists.
+    /// The lane, if it exists already.
     pub lane: Option<LaneId>,
     pub admin: Name,
     /// `max_suppliers` of the channel; 0: any number.
     pub channel_max: u64,
-    /// The same of the supplier admin.
+    /// `max_suppliers` of the supplier admin; 0 means no limit.
     pub admin_max: u64,
 }
 

@@ -1,4 +1,4 @@
-//! The outgoing half: heads become frames with their payloads, in the order of the outbox.
+//! The writing half of a session: loads payloads and writes the outbox's items as frames, in order.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::pin::pin;
@@ -19,11 +19,11 @@ use crate::wire::{
     Backlog, DATED_SINCE, DeadLetter, Deliver, Delivery, Gap, Pong, ROUTES_SINCE, ServerMessage,
 };
 
-/// Bytes of a delivery besides its event, about.
+/// Approximate bytes of a delivery, without its event.
 const HEAD_BYTES: usize = 48;
 /// Frames whose payloads are loaded at a time: one is read from the disk while another is written.
 const FRAMES_LOADING: usize = 2;
-/// Looks within [`limits::SESSION_STALL_MS`] at whether the client takes anything.
+/// The number of checks for write progress within [`limits::SESSION_STALL_MS`].
 const STALL_LOOKS: u32 = 5;
 
 /// Writes what waits in the outbox.
@@ -69,7 +69,7 @@ impl<W: AsyncWrite + Unpin, C: Cluster, E: Runtime> Writer<W, C, E> {
         }
     }
 
-    /// Puts a message behind the others; writes when enough waits for a good write.
+    /// Buffers a message, and flushes once the buffer reaches its target size.
     async fn feed(&mut self, message: &ServerMessage) -> Result<(), End> {
         self.frames.feed(message.encode().into()).map_err(End::Broken)?;
         match self.frames.pending_bytes() >= limits::FRAME_BYTES_TARGET {
@@ -78,8 +78,8 @@ impl<W: AsyncWrite + Unpin, C: Cluster, E: Runtime> Writer<W, C, E> {
         }
     }
 
-    /// Writes everything, as long as the client takes some of it now and then: a large event may be on a
-    /// slow way for minutes.
+    /// Writes the buffer for as long as the client makes any progress: a large event can take
+    /// minutes on a slow link.
     async fn flush(&mut self) -> Result<(), End> {
         let pause = Duration::from_millis(limits::SESSION_STALL_MS) / STALL_LOOKS;
         let mut still = 0;
@@ -130,8 +130,9 @@ impl<W: AsyncWrite + Unpin, C: Cluster, E: Runtime> Writer<W, C, E> {
         Ok(())
     }
 
-    /// Waits for a disk, or for a repair; what was fed before does not. The answers to pings wait, too, so the
-    /// client is told unasked that the server lives: it would leave, and all that it was sent would count as failed.
+    /// Waits for payloads from disk or from a repair, after flushing earlier frames. Answers to
+    /// pings are stuck behind the wait, so it sends unsolicited pongs. Otherwise the client would
+    /// disconnect, and all its deliveries would count as failed attempts.
     async fn next_loaded<T>(
         &mut self,
         loaded: &mut (impl Stream<Item = T> + Unpin),
@@ -149,7 +150,7 @@ impl<W: AsyncWrite + Unpin, C: Cluster, E: Runtime> Writer<W, C, E> {
         }
     }
 
-    /// Says how far a durable proxy is.
+    /// Sends the backlog of a durable proxy.
     async fn tell_backlog(&mut self, heads: &Heads) -> Result<(), End> {
         let Some(id) = heads.proxy.filter(|_| self.version >= ROUTES_SINCE) else { return Ok(()) };
         let (consumer, channel) = (heads.consumer, heads.channel);
@@ -179,7 +180,7 @@ impl<W: AsyncWrite + Unpin, C: Cluster, E: Runtime> Writer<W, C, E> {
                 machine.channel(heads.channel).is_some_and(|c| c.slot(delivery.seq).is_some())
             };
             if !self.cluster.read(retained) {
-                // Settled everywhere while it was on its way here, and gone with reason.
+                // The event was settled and freed after it was queued, which is no error.
                 continue;
             }
             if self.unreadable.len() >= limits::FRAME_EVENTS_MAX {
@@ -205,7 +206,7 @@ impl<W: AsyncWrite + Unpin, C: Cluster, E: Runtime> Writer<W, C, E> {
     }
 }
 
-/// A frame, and the payloads of it: from memory, or else from the disk, too.
+/// Loads the payloads of one frame, from the cache if all are there and otherwise from storage.
 async fn load(
     cluster: impl Cluster,
     frame: Vec<dispatch::Delivery>,
@@ -219,7 +220,7 @@ async fn load(
     (frame, payloads)
 }
 
-/// These events in the frames in which they go.
+/// Splits deliveries into frames.
 fn frames(events: Vec<dispatch::Delivery>) -> impl Iterator<Item = Vec<dispatch::Delivery>> {
     let mut events = events.into_iter();
     std::iter::from_fn(move || {
@@ -238,7 +239,7 @@ fn frame_events(events: &[dispatch::Delivery]) -> usize {
     fits.count().max(1).min(events.len())
 }
 
-/// The frame of those events that could be read, and the others.
+/// Builds the message from the readable events, and returns the unreadable ones separately.
 fn assemble(
     heads: &Heads,
     frame: &[dispatch::Delivery],
@@ -259,14 +260,14 @@ fn assemble(
                 fencing: head.fencing,
                 accepted: head.accepted,
                 dead_letter: letters.remove(&head.seq).map(Box::new),
-                // Told by a message of its own.
+                // These three are sent in a separate `Backlog` message.
                 settled_below: 0,
                 pending: 0,
                 now: Timestamp(0),
                 event: match (head.again, heads.dead_letters) {
-                    // Times that a replayed event asked for are over, whatever its bytes say.
+                    // A replayed event's start and stop times no longer apply.
                     (true, _) => event.untimed().undated(),
-                    // Each is an event of its own, and no copy of others that came the same way.
+                    // A dead letter is a new event, which a bridge must not drop as a duplicate.
                     (_, true) => event.undated(),
                     _ => event,
                 },
@@ -277,7 +278,7 @@ fn assemble(
     (Deliver { consumer: heads.consumer, tenure: heads.tenure, events }, missing)
 }
 
-/// Where these dead letters come from.
+/// The origin of each dead letter in the frame.
 fn letters(
     machine: &Machine,
     channel: ChannelId,
@@ -286,7 +287,7 @@ fn letters(
     let Some(channel) = machine.channel(channel) else { return BTreeMap::new() };
     let letter = |delivery: &dispatch::Delivery| {
         let letter = channel.dead_letter(delivery.seq)?;
-        // A channel deleted since has left its name only here.
+        // If the origin was deleted, fall back on the dead-letter channel's name.
         let origin = machine.channel(letter.channel).unwrap_or(channel);
         let letter = DeadLetter {
             channel: origin.name().clone(),

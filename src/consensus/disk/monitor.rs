@@ -1,8 +1,8 @@
-//! Looks after the room on this node's disk; as the leader, after that of all voters.
+//! Monitors free space on this node's disk and, on the leader, on the disks of all voters.
 //!
-//! Every node looks at its own disk, judges it ([`super::space`]), makes its ballast when there is
-//! plenty, and tells who asks. A leader asks the voters. If too few have room it closes the gate for
-//! publishes; if only its own disk is short, it has somebody else lead.
+//! Every node measures its own disk, classifies it ([`super::space`]) and creates its ballast file
+//! when space allows. The leader also polls the voters. It blocks publishes if no majority has
+//! enough space, and hands leadership over if only its own disk is short.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -31,27 +31,27 @@ use crate::consensus::raft::config::RaftRuntime;
 use crate::consensus::raft::instance::Raft;
 use crate::consensus::shared_state::SharedState;
 
-/// How often the disk is looked at, and a leader asks the others.
+/// Interval between checks of the local disk, and between polls of the voters.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
 /// Longest wait for a voter's answer.
 const ASK_MAX: Duration = Duration::from_millis(400);
-/// What a voter has said counts for so long.
+/// How long a voter's report stays valid.
 const NEWS_MAX: Duration = Duration::from_secs(3);
-/// A voter that lacks more entries takes too long to take over.
+/// A voter that lags by more entries is not chosen as successor: it would take over too slowly.
 const LAG_MAX: u64 = 256;
 
-/// What the disk of a node is to keep.
+/// How much disk space a node keeps free.
 #[derive(Debug, Clone, Copy)]
 pub struct SpaceOptions {
-    /// Bytes that are to be free whatever is in the log.
+    /// Minimum free bytes, whatever the log holds.
     pub floor: u64,
-    /// Bytes of the ballast; 0: none.
+    /// Size of the ballast file in bytes; 0 disables it.
     pub ballast: u64,
-    /// Bytes kept for the log itself.
+    /// Bytes reserved for the log's own writes.
     pub reserve: u64,
 }
 
-/// The task.
+/// The task that monitors free space.
 pub(crate) struct DiskMonitor<N, E: RaftRuntime> {
     pub raft: Raft<E>,
     pub facts: Arc<SharedState>,
@@ -59,26 +59,26 @@ pub(crate) struct DiskMonitor<N, E: RaftRuntime> {
     pub disk: Arc<dyn Disk>,
     pub options: SpaceOptions,
     pub room: WatchSender<DiskSpace>,
-    /// Why publishes are refused here, if they are.
+    /// The reason why publishes are blocked, if they are.
     pub gate: WatchSender<Option<String>>,
     pub env: E,
 }
 
-/// Pause after a ballast that could not be made: to try takes the room that others write in.
+/// Pause after a failure to create the ballast: each attempt takes space from other writers.
 const BALLAST_AGAIN: Duration = Duration::from_secs(60);
 
-/// Voters as a leader sees them.
+/// The leader's connections to the other voters, by node id.
 type VoterLinks<E> = BTreeMap<u64, (Member, Link<E>)>;
 
-/// What the task remembers.
+/// State that the monitor keeps between checks.
 struct MonitorState<E> {
     links: VoterLinks<E>,
-    /// What voters said, and when.
+    /// Each voter's latest report, and when it arrived.
     news: BTreeMap<u64, (VoterSpace, Duration)>,
     leaving: HandoverAttempts,
-    /// Said once, until it can be made.
+    /// Set after a failure, so that it is logged only once.
     ballast_failed: bool,
-    /// It is not tried before.
+    /// The earliest time for the next attempt to create the ballast.
     ballast_after: Duration,
 }
 
@@ -115,13 +115,13 @@ impl<N: Net, E: RaftRuntime> DiskMonitor<N, E> {
         self.dialer.identity.node.0
     }
 
-    /// Looks at this node's own disk.
+    /// Measures the local disk, publishes the result, and creates or releases the ballast.
     async fn look(&self, memory: &mut MonitorState<E>) {
         let (disk, facts, options) = (self.disk.clone(), self.facts.clone(), self.options);
         let ballast = Ballast::new(disk.clone(), options.ballast);
         let looked = self.env.blocking(move || {
             let free = disk.free_bytes().map_err(StorageError::io("asking for free space"))?;
-            // Without snapshots nothing gives space back, though the log may go on for long.
+            // Only snapshots free space, so release the ballast for one even if the log still fits.
             if facts.is_roomless() && ballast.give_up()? {
                 tracing::info!("the ballast is given up, for a snapshot to be written");
             }
@@ -152,7 +152,7 @@ impl<N: Net, E: RaftRuntime> DiskMonitor<N, E> {
             }
             self.facts.set_pressed(room.short);
         }
-        // Free space of the file system is none for who has a quota.
+        // Under a quota the file system reports free space that cannot be used.
         if lacks > 0 && room.is_plenty() && !self.facts.is_roomless() {
             self.make_ballast(memory).await;
         }
@@ -169,7 +169,7 @@ impl<N: Net, E: RaftRuntime> DiskMonitor<N, E> {
             if ballast.is_room_for(limits::ROOM_TO_OPEN_BYTES) {
                 return Ok(());
             }
-            // A quota, perhaps, which the free space of a file system does not tell.
+            // Possibly a quota, which the file system's free space does not show.
             ballast.give_up()?;
             Err(StorageError::Full { what: "making the ballast".into() })
         };
@@ -190,7 +190,7 @@ impl<N: Net, E: RaftRuntime> DiskMonitor<N, E> {
         }
     }
 
-    /// What a leader does.
+    /// On the leader: polls the voters, then blocks publishes or hands over as needed.
     async fn preside(&self, memory: &mut MonitorState<E>) {
         self.ask_around(memory).await;
         let (now, mine) = (self.env.monotonic(), self.room.get());
@@ -205,7 +205,7 @@ impl<N: Net, E: RaftRuntime> DiskMonitor<N, E> {
             hand_over = false;
         }
         if hand_over {
-            // Its own disk is to be spared, although there is a majority without it.
+            // A majority has space without this node: let one of them lead, to spare this disk.
             if let Some(to) = successor(self.me(), &census, &self.lags())
                 && memory.leaving.begins(now)
             {
@@ -223,7 +223,7 @@ impl<N: Net, E: RaftRuntime> DiskMonitor<N, E> {
         self.gate.set(lack);
     }
 
-    /// How many entries each other voter lacks that is near enough to take over.
+    /// The lag in entries of each voter that is close enough to take over.
     fn lags(&self) -> BTreeMap<u64, u64> {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
@@ -234,7 +234,7 @@ impl<N: Net, E: RaftRuntime> DiskMonitor<N, E> {
         voters.filter_map(lag).filter(|(_, lag)| *lag <= LAG_MAX).collect()
     }
 
-    /// Asks the other voters, all at once.
+    /// Polls the other voters concurrently.
     async fn ask_around(&self, memory: &mut MonitorState<E>) {
         let server = self.raft.server_metrics().borrow_watched().clone();
         let membership = server.membership_config.membership();

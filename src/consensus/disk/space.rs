@@ -1,4 +1,4 @@
-//! Room on the disks: how much a node must keep, and what follows from who has it.
+//! Rules for free disk space: how much a node must keep, and when publishes are refused.
 //!
 //! ```text
 //! enough ─► short: no publishes, another leads, snapshots early ─► full: this life of the node ends
@@ -6,11 +6,12 @@
 //!    └────────┘ with a margin above the floor
 //! ```
 //!
-//! What a short disk still has is the reserve of settlements, relocation and purge, which make room.
-//! An acknowledgement takes the disks of a majority; so publishes are refused when it is known that
-//! no majority has room. Nobody is held against the others for being silent alone.
+//! Below the floor publishes stop. The remaining space is kept for settlements, snapshots and log
+//! purging, so consuming events frees the disk again. An acknowledgement needs the disks of a
+//! majority, so publishes are refused when some voter is short and no majority is known to have
+//! space. Silence alone never blocks publishes.
 //!
-//! Pure. [`super::monitor`] looks at the disk and asks the others.
+//! This module does no I/O; [`super::monitor`] measures the disk and polls the voters.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -18,41 +19,41 @@ use std::time::Duration;
 use bytesize::ByteSize;
 use serde::{Deserialize, Serialize};
 
-/// Beyond this nobody needs to be above the floor to have room again.
+/// Upper bound of the hysteresis [`margin`].
 const MARGIN_MAX: u64 = 64 << 20;
-/// A leader that asked somebody to take over goes on taking publishes for so long …
+/// How long a leader keeps accepting publishes after it has started a handover.
 const LEAVING_MAX: Duration = Duration::from_secs(2);
-/// … and asks nobody again before this has passed.
+/// Minimum time between two handover attempts.
 const LEAVE_PAUSE: Duration = Duration::from_secs(10);
 
-/// What there is to write on, in bytes.
+/// Free space on a node's disk, in bytes.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DiskSpace {
-    /// Free on the disk.
+    /// Bytes free.
     pub free: u64,
-    /// What should be.
+    /// Bytes that must stay free.
     pub floor: u64,
-    /// There is less, or was and it is not much more by now.
+    /// Free space fell below the floor and has not yet risen a margin above it.
     pub short: bool,
 }
 
-/// What a node must be able to write so that it makes room again, in bytes.
+/// The bytes that a node must be able to write in order to free space again.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct SpaceNeeds {
-    /// What is to be free whatever is in the log.
+    /// The configured minimum.
     pub setting: u64,
-    /// Events that are in the log only, and needed.
+    /// Live events that are stored only in the log.
     pub unrelocated: u64,
-    /// The machine's part of the newest snapshot.
+    /// Size of the machine state in the newest snapshot.
     pub machine: u64,
-    /// For the log itself.
+    /// Reserved for the log's own writes.
     pub reserve: u64,
-    /// What the ballast lacks.
+    /// The part of the ballast that is not yet allocated.
     pub ballast: u64,
 }
 
 impl SpaceNeeds {
-    /// How much is to be free. The next snapshot may be larger than the one before.
+    /// The bytes to keep free. The machine counts twice, as the next snapshot may be larger.
     pub fn floor(&self) -> u64 {
         let snapshot = self.unrelocated.saturating_add(self.machine.saturating_mul(2));
         let computed = snapshot.saturating_add(self.reserve);
@@ -60,13 +61,13 @@ impl SpaceNeeds {
     }
 }
 
-/// How much more than the floor is to be free before a disk is no longer short.
+/// Hysteresis: how far free space must rise above the floor before a disk stops being short.
 pub(crate) fn margin(floor: u64) -> u64 {
     (floor / 8).min(MARGIN_MAX)
 }
 
 impl DiskSpace {
-    /// The room after another look at the disk.
+    /// The state after a new measurement.
     pub(crate) fn seen(self, free: u64, floor: u64) -> DiskSpace {
         let enough = match self.short {
             true => floor.saturating_add(margin(floor)),
@@ -75,7 +76,7 @@ impl DiskSpace {
         DiskSpace { free, floor, short: free < enough }
     }
 
-    /// Whether the ballast can be made of it, with room to spare.
+    /// Whether the ballast can be created with space to spare.
     pub(crate) fn is_plenty(&self) -> bool {
         !self.short && self.free >= self.floor.saturating_add(margin(self.floor))
     }
@@ -84,11 +85,11 @@ impl DiskSpace {
 /// What a leader knows of the disk of a voter.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum VoterSpace {
-    /// What it said.
+    /// The voter's latest report.
     Said(DiskSpace),
-    /// It speaks a version in which it cannot be asked.
+    /// The voter's protocol version has no request for free space.
     Mute,
-    /// It has not answered lately.
+    /// The voter has not answered recently.
     Silent,
 }
 
@@ -97,17 +98,16 @@ impl VoterSpace {
         matches!(self, VoterSpace::Said(DiskSpace { short: true, .. }))
     }
 
-    /// Whether it can be counted on where somebody is short.
+    /// Whether this voter counts towards a majority with space.
     fn has_room(&self) -> bool {
         matches!(self, VoterSpace::Said(DiskSpace { short: false, .. }) | VoterSpace::Mute)
     }
 }
 
-/// What is known of all voters, this node included, by id.
+/// The disk state of all voters, this node included, by node id.
 pub(crate) type ClusterSpace = BTreeMap<u64, VoterSpace>;
 
-/// Why publishes are refused, if they are: it is known that a set of voters has no majority with
-/// room.
+/// The reason to refuse publishes, if a voter set has a short disk and no majority with space.
 pub(crate) fn lack(voters: &[BTreeSet<u64>], census: &ClusterSpace) -> Option<String> {
     let known = |id: &u64| census.get(id).copied().unwrap_or(VoterSpace::Silent);
     let lacks = |set: &&BTreeSet<u64>| {
@@ -120,7 +120,7 @@ pub(crate) fn lack(voters: &[BTreeSet<u64>], census: &ClusterSpace) -> Option<St
     Some(told.join("; "))
 }
 
-/// A node without room, for people.
+/// Describes a voter without space, for an error message.
 fn describe(id: u64, known: VoterSpace) -> String {
     match known {
         VoterSpace::Said(DiskSpace { free, floor, .. }) => {
@@ -132,8 +132,8 @@ fn describe(id: u64, known: VoterSpace) -> String {
     }
 }
 
-/// Who of the voters should lead in the place of `me`, whose disk is short: has room, has said so,
-/// and most of the log. `matched`: how many entries each lacks.
+/// Chooses a successor for `me`, whose disk is short: the voter with the least lag among those that
+/// reported enough space. `lags` holds the number of entries that each voter lacks.
 pub(crate) fn successor(me: u64, census: &ClusterSpace, lags: &BTreeMap<u64, u64>) -> Option<u64> {
     let said =
         |id: &u64| matches!(census.get(id), Some(VoterSpace::Said(DiskSpace { short: false, .. })));
@@ -141,12 +141,12 @@ pub(crate) fn successor(me: u64, census: &ClusterSpace, lags: &BTreeMap<u64, u64
     others.min_by_key(|(_, lag)| **lag).map(|(id, _)| *id)
 }
 
-/// A leader's attempts to leave.
+/// Rate-limits a leader's handovers by the start time of the last one.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct HandoverAttempts(Option<Duration>);
 
 impl HandoverAttempts {
-    /// Whether somebody may be asked to take over now, and takes note that it is done.
+    /// Records an attempt and returns true, unless the last one was too recent.
     pub fn begins(&mut self, now: Duration) -> bool {
         let may = self.0.is_none_or(|at| now >= at + LEAVE_PAUSE);
         if may {

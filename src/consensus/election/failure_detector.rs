@@ -1,4 +1,4 @@
-//! Elections by evidence: a leader that died is replaced at once, not after a timeout.
+//! Fast failure detection: replaces a dead leader without waiting for the election timeout.
 //!
 //! ```text
 //! a connection from the leader ends ─► dial it back ─► alive: a false alarm, nothing happens
@@ -8,14 +8,14 @@
 //!            ask the other voters ─► a majority has evidence, too ─► elect, past the lease
 //! ```
 //!
-//! An election past the leader's lease deposes a live leader, so it takes a majority of nodes each
-//! of which has found out by itself that the leader's process is gone. Of those the one with the
-//! longest log goes first, so that they do not stand in each other's way. A host that vanishes
-//! without a word, a paused process, a cut link: these leave no evidence, and are noticed by
-//! timeouts. So is an election that fails: this is tried once for each leader.
+//! An election that bypasses the leader's lease would depose a live leader. It therefore needs a
+//! majority of voters, each of which has found out by itself that the leader's process is gone. The
+//! one with the longest log stands first, which avoids split votes. A vanished host, a paused
+//! process or a cut link leaves no such evidence and is detected by the normal timeouts. The fast
+//! path is tried once for each leader; if its election fails, the timeouts take over too.
 //!
-//! The address of a member must be its own: something that refuses connections in the place of a
-//! node that lives is taken for its death.
+//! A member's address must lead straight to its process: a proxy that refuses connections on behalf
+//! of a live node makes that node look dead.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -38,32 +38,32 @@ use crate::consensus::peer::rpc::{CandidateRank, Request, Response, VoterReport}
 use crate::consensus::raft::config::{RaftRuntime, RaftVote};
 use crate::consensus::raft::instance::Raft;
 
-/// Connections that ended and wait to be looked into. Only those of leaders count, so a full queue
-/// is full of the same news.
+/// Capacity of the queue of disconnects. Only a leader's connections are reported, so whatever a
+/// full queue drops is a duplicate.
 const ALARMS_MAX: usize = 64;
-/// A process that takes longer to answer may live.
+/// A leader that does not answer within this time is assumed to be alive.
 const DIAL_MAX: Duration = Duration::from_millis(500);
-/// A connection that is cut proves nothing: a dying listener does so, and a crowded one. It is made
-/// again after this pause.
+/// Pause before redialling after a reset. A reset proves nothing: both a dying listener and an
+/// overloaded one send it.
 const REDIAL_PAUSE: Duration = Duration::from_millis(5);
-/// Longest wait for a voter's word. The first time three round trips go into it, for a connection is made;
-/// where it is too short, only timeouts replace a leader.
+/// Longest wait for a voter's report. The first request includes connecting, three round trips in
+/// all. On links too slow for that, only the timeouts replace a leader.
 const ASK_MAX: Duration = Duration::from_millis(200);
-/// Pause before voters are asked again: they may still be finding out.
+/// Pause between polls of the voters, which may still be probing the leader.
 const ASK_PAUSE: Duration = Duration::from_millis(5);
-/// After so long timeouts have taken over.
+/// After this time the fast path gives up and leaves the election to the timeouts.
 const CAMPAIGN_MAX: Duration = Duration::from_millis(600);
 
-/// A leader's connection has ended.
+/// An inbound connection from a leader has ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct LeaderDisconnect {
-    /// Under which it led.
+    /// The vote under which the leader sent its entries.
     pub vote: RaftVote,
-    /// The life of its process. Another one does not lead under this vote.
+    /// The leader's incarnation. After a restart it no longer leads under this vote.
     pub incarnation: u64,
 }
 
-/// Against whom this node has evidence. Cheap to clone; clones share it.
+/// Records which leader this node has found dead. Clones share the state.
 #[derive(Clone)]
 pub(crate) struct FailureDetector {
     /// The vote of the leader whose process is gone.
@@ -73,14 +73,14 @@ pub(crate) struct FailureDetector {
 }
 
 impl FailureDetector {
-    /// None so far; what the other end receives is for [`DetectorTask::run`].
+    /// Creates a detector, and the queue of disconnects to pass to [`DetectorTask::run`].
     pub fn new() -> (FailureDetector, mpsc::Receiver<LeaderDisconnect>) {
         let (against, seen) = watch(None);
         let (alarms, heard) = mpsc::channel(ALARMS_MAX);
         (FailureDetector { against: Arc::new(against), seen, alarms }, heard)
     }
 
-    /// A connection by which a leader spoke has ended, whyever.
+    /// Reports that a connection from a leader has ended, for any reason.
     pub fn lost(&self, leader: LeaderDisconnect) {
         if planted(Bug::DeathUnnoticed) {
             return;
@@ -88,8 +88,8 @@ impl FailureDetector {
         let _ = self.alarms.try_send(leader);
     }
 
-    /// No longer holds anything against the leader of this vote: it was heard, or replacing it has
-    /// taken too long.
+    /// Stops treating the leader of `vote` as dead: it was heard again, or replacing it took too
+    /// long.
     pub fn withdraw(&self, vote: &RaftVote) {
         if self.is_against(vote) {
             self.against.modify(|against| *against = against.filter(|against| against != vote));
@@ -101,13 +101,14 @@ impl FailureDetector {
         self.seen.peek().as_ref() == Some(vote)
     }
 
-    /// Follows what becomes of it.
+    /// Watches the vote of the leader that is known to be gone.
     pub fn watch(&self) -> Watch<Option<RaftVote>> {
         self.seen.clone()
     }
 }
 
-/// What this node says: it follows `following`, and would make a leader of standing `mine`.
+/// This node's answer to an inquiry about `vote`. It follows the leader of `following` and has the
+/// rank `mine`; the caller has the rank `theirs`.
 pub(crate) fn finding(
     evidence: &FailureDetector,
     (following, mine): (&RaftVote, &CandidateRank),
@@ -120,18 +121,18 @@ pub(crate) fn finding(
     }
 }
 
-/// What asking around has led to.
+/// The result of polling the voters.
 #[derive(Debug, PartialEq, Eq)]
 enum ProbeOutcome {
-    /// Too few have evidence.
+    /// No majority has found the leader gone.
     Short,
-    /// Enough have; one of them is to go first.
+    /// A majority has, but another voter should stand first.
     Outranked,
     Elect,
 }
 
-/// Counts voices: a majority is needed of each set of voters, of which there are two while the
-/// membership changes. Who outranks has evidence, too. Who is no voter cannot be elected.
+/// Counts the reports. Each voter set needs a majority; a joint configuration has two sets. A voter
+/// that outranks this node counts towards the majority. A learner cannot be elected.
 fn count(voters: &[BTreeSet<u64>], me: u64, findings: &BTreeMap<u64, VoterReport>) -> ProbeOutcome {
     let aware = |id: &u64| match findings.get(id) {
         Some(finding) => *finding != VoterReport::Unaware,
@@ -146,7 +147,7 @@ fn count(voters: &[BTreeSet<u64>], me: u64, findings: &BTreeMap<u64, VoterReport
     }
 }
 
-/// The task that looks into alarms, one after the other.
+/// The task that investigates disconnects, one at a time.
 pub(crate) struct DetectorTask<N, E: RaftRuntime> {
     me: NodeId,
     raft: Raft<E>,
@@ -165,7 +166,7 @@ impl<N: Net, E: RaftRuntime> DetectorTask<N, E> {
         DetectorTask { me: dialer.identity.node, raft, evidence, dialer, env }
     }
 
-    /// Runs until openraft stops, or nobody can raise an alarm any more.
+    /// Runs until openraft stops or every [`FailureDetector`] is dropped.
     pub async fn run(self, mut alarms: mpsc::Receiver<LeaderDisconnect>) {
         while let Some(lost) = alarms.recv().await {
             if self.look_into(lost).await.is_none() {
@@ -174,7 +175,7 @@ impl<N: Net, E: RaftRuntime> DetectorTask<N, E> {
         }
     }
 
-    /// `None`: openraft has stopped.
+    /// Probes the leader and tries to replace it if it is gone. `None` if openraft has stopped.
     async fn look_into(&self, lost: LeaderDisconnect) -> Option<()> {
         let (following, _) = self.stand().await?;
         if following != lost.vote || self.evidence.is_against(&lost.vote) {
@@ -193,7 +194,7 @@ impl<N: Net, E: RaftRuntime> DetectorTask<N, E> {
         Some(())
     }
 
-    /// Dials the leader: whether nobody is there, or another life of it.
+    /// Dials the leader. It is gone if the connection is refused or a new incarnation answers.
     async fn is_gone(&self, leader: &Member, incarnation: u64) -> bool {
         if planted(Bug::AlarmTrusted) {
             return true;
@@ -212,8 +213,8 @@ impl<N: Net, E: RaftRuntime> DetectorTask<N, E> {
         }
     }
 
-    /// Asks around until there is another leader, this node may be it and calls an election, or
-    /// timeouts have taken over.
+    /// Polls the voters and calls an election when this node may stand. Ends when the vote changes,
+    /// the leader is heard again, or [`CAMPAIGN_MAX`] has passed.
     async fn replace(&self, vote: RaftVote) -> Option<()> {
         let until = self.env.monotonic() + CAMPAIGN_MAX;
         let mut links = self.links_to_voters(&vote);
@@ -223,7 +224,7 @@ impl<N: Net, E: RaftRuntime> DetectorTask<N, E> {
                 break;
             }
             let verdict = self.ask_around(&mut links, vote, standing).await;
-            // It may have been heard meanwhile.
+            // The leader may have been heard during the poll.
             if verdict == ProbeOutcome::Elect && self.evidence.is_against(&vote) {
                 tracing::info!(%vote, "a majority found the leader gone: calling an election");
                 let request = TransferLeaderRequest::new(vote, self.me.0, None);
@@ -236,7 +237,7 @@ impl<N: Net, E: RaftRuntime> DetectorTask<N, E> {
         Some(())
     }
 
-    /// Waits a little, but not after another vote was cast.
+    /// Waits for [`ASK_PAUSE`], or until openraft's state changes.
     async fn pause(&self, vote: RaftVote) -> Option<()> {
         let mut metrics = self.raft.server_metrics();
         if metrics.borrow_and_update().vote == vote {
@@ -248,7 +249,7 @@ impl<N: Net, E: RaftRuntime> DetectorTask<N, E> {
         Some(())
     }
 
-    /// Asks the other voters for their findings. One that gives no answer is not asked again.
+    /// Asks the other voters for their reports. A voter that does not answer is not asked again.
     async fn ask_around(
         &self,
         links: &mut BTreeMap<u64, Link<E>>,
@@ -270,7 +271,7 @@ impl<N: Net, E: RaftRuntime> DetectorTask<N, E> {
         count(server.membership_config.membership().get_joint_config(), self.me.0, &findings)
     }
 
-    /// Fresh connections: an idle one may have died without a word.
+    /// Opens new connections, because an idle one may have died unnoticed.
     fn links_to_voters(&self, vote: &RaftVote) -> BTreeMap<u64, Link<E>> {
         let server = self.raft.server_metrics().borrow_watched().clone();
         let membership = server.membership_config.membership();
@@ -292,7 +293,7 @@ impl<N: Net, E: RaftRuntime> DetectorTask<N, E> {
     }
 }
 
-/// Whom a node follows, and how good a leader it would make. `None`: openraft has stopped.
+/// The node's current vote and its rank as a candidate. `None` if openraft has stopped.
 pub(crate) async fn stand<E: RaftRuntime>(
     raft: &Raft<E>,
     me: NodeId,

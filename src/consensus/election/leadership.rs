@@ -1,9 +1,9 @@
-//! Taking and leaving office.
+//! Follows openraft's leadership, and begins and ends this node's tenures.
 //!
-//! Several leaders can share a term, and one leader can lose its quorum and find it again without
-//! an election. So a leader serves only in a *tenure*: it commits `BeginTenure`, and the index of
-//! that entry is the tenure. It is published after the entry is applied here, and withdrawn at
-//! once when leadership, or the majority behind it, is lost.
+//! Several leaders can share a term, and a leader can lose its quorum and regain it without an
+//! election. A leader therefore serves only within a *tenure*: it commits `BeginTenure`, and the
+//! index of that entry identifies the tenure. The tenure is published once the entry is applied
+//! locally, and withdrawn as soon as leadership or the quorum is lost.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -32,7 +32,7 @@ use crate::consensus::raft::instance::{Raft, RaftWriter};
 /// Pause before a leader tries again to begin its tenure.
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
 
-/// What openraft says of leadership at a moment.
+/// openraft's leadership state at one moment.
 #[derive(Clone, PartialEq)]
 struct RaftView {
     /// Set while this node leads with a majority behind it.
@@ -43,24 +43,24 @@ struct RaftView {
     joint: bool,
 }
 
-/// Who has asked this node to take over from it. Cheap to clone, and shared.
+/// The vote of the leader that last announced a handover to this node. Clones share it.
 #[derive(Clone, Default)]
 pub(crate) struct Handover(Arc<Mutex<Option<RaftVote>>>);
 
 impl Handover {
-    /// The leader with this vote has.
+    /// Records a handover by the leader of this vote.
     pub fn asked(&self, by: RaftVote) {
         *self.0.lock() = Some(by);
     }
 
-    /// Whether this vote was won in the election that it asked for.
+    /// Whether `vote` was won in the election that the handover started.
     fn led_to(&self, vote: &RaftVote) -> bool {
         let by = *self.0.lock();
         by.is_some_and(|by| by.leader_id.term + 1 == vote.leader_id.term)
     }
 }
 
-/// The task's state.
+/// The task that publishes [`Leadership`] and opens and closes the proposer.
 pub(crate) struct LeadershipMonitor<N, E: RaftRuntime> {
     pub me: NodeId,
     pub raft: Raft<E>,
@@ -124,12 +124,12 @@ impl<N: Net, E: RaftRuntime> LeadershipMonitor<N, E> {
                         self.proposer.open(tenure);
                         self.publish(&view, Some(tenure));
                     } else {
-                        // Should it be back at the next look, the tenure begins anew.
+                        // If the majority is back at the next check, a new tenure begins.
                         held = None;
                     }
                 }
                 _ = evidence.changed() => {}
-                // The loss of a majority is nothing that openraft tells.
+                // openraft does not report the loss of a majority, so poll for it.
                 () = self.env.sleep(pause) => {}
             }
         }
@@ -140,8 +140,8 @@ impl<N: Net, E: RaftRuntime> LeadershipMonitor<N, E> {
         });
     }
 
-    /// What openraft says now; `member` remembers whether this node was ever in a committed
-    /// configuration, without which absence means "not yet", not "removed".
+    /// Reads openraft's current state. `member` records whether this node was ever in a committed
+    /// configuration; until then, being absent means "not yet added", not "removed".
     fn view(&self, member: &mut bool, heard: bool) -> RaftView {
         let server = self.raft.server_metrics().borrow_watched().clone();
         let leads = server.state == ServerState::Leader
@@ -166,8 +166,8 @@ impl<N: Net, E: RaftRuntime> LeadershipMonitor<N, E> {
         }
     }
 
-    /// Whether the leader that this node follows was heard of lately. openraft goes on naming it
-    /// until there is another; asked only of a follower, because a leader's core may be busy.
+    /// Whether the leader was heard from recently. openraft keeps naming a silent leader until
+    /// another is elected. Only a follower's core is queried, because a leader's may be busy.
     async fn hears_leader(&self) -> bool {
         if self.raft.server_metrics().borrow_watched().state == ServerState::Leader {
             return true;
@@ -182,7 +182,7 @@ impl<N: Net, E: RaftRuntime> LeadershipMonitor<N, E> {
         }
     }
 
-    /// Whether a majority answered lately; a leader just elected is given the benefit of the doubt.
+    /// Whether a majority answered recently. A newly elected leader is assumed to have one.
     fn has_majority(&self) -> bool {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
@@ -215,7 +215,7 @@ impl<N: Net, E: RaftRuntime> LeadershipMonitor<N, E> {
         Tenure(last.map_or(0, |index| index + 1))
     }
 
-    /// Proposes `BeginTenure` until it is applied. Dropped when office is lost.
+    /// Proposes `BeginTenure` until it is applied. The future is dropped when leadership is lost.
     fn begin(&self) -> TenureStart {
         let (me, env, timekeeper) = (self.me, self.env.clone(), self.timekeeper.clone());
         let writer = RaftWriter(self.raft.clone());
@@ -242,8 +242,8 @@ impl<N: Net, E: RaftRuntime> LeadershipMonitor<N, E> {
         })
     }
 
-    /// A change of membership that was left half done, by an earlier leader or for want of a lease,
-    /// is completed; one under way has until `joint_until`.
+    /// Completes a joint configuration left behind by an earlier leader or an expired lease. A
+    /// change that is still in progress has until `joint_until` to finish by itself.
     fn finish_joint_change(&self, view: &RaftView, joint_until: &mut Duration) {
         let now = self.env.monotonic();
         let serves = self.publisher.get().tenure.is_some();

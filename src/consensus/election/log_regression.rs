@@ -1,10 +1,10 @@
-//! A follower that lost what it confirmed is found out by its leader.
+//! Detects a follower that has lost entries which it had confirmed.
 //!
-//! The log's high-water mark follows the log with a delay, so a damaged disk can lose the newest
-//! entries and look like one that was merely switched off. Its leader knows better: it sends along
-//! what the follower has confirmed to it, and a follower whose log ends before that quarantines
-//! itself. It must be found out before openraft is asked: a leader's openraft takes for granted
-//! that nobody's log goes back.
+//! The log's high-water mark trails the log, so a damaged disk can lose the newest entries and
+//! still look like one that was merely powered off. The leader therefore sends each follower the
+//! last entry that the follower confirmed, and a follower whose log ends earlier quarantines
+//! itself. The check runs before openraft sees the request, because openraft's leader assumes that
+//! no log ever shrinks.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use crate::consensus::raft::config::{RaftLogId, RaftVote};
 use crate::consensus::raft::entry::entry_id;
 use crate::storage::LogStore;
 
-/// What peers have confirmed to this node as the leader of one term. Clones share it.
+/// The last entry that each peer confirmed to this leader, and under which vote. Clones share it.
 #[derive(Clone, Default)]
 pub(crate) struct Confirmed(Arc<Mutex<BTreeMap<u64, (RaftVote, RaftLogId)>>>);
 
@@ -31,7 +31,7 @@ impl Confirmed {
         let Some(id) = id else { return };
         let mut known = self.0.lock();
         let last = known.entry(peer).or_insert((vote, id));
-        // An answer to the leader of an earlier vote may come late.
+        // A response to a request of an earlier vote may arrive late.
         if last.0 < vote || (last.0 == vote && last.1 < id) {
             *last = (vote, id);
         }

@@ -1,8 +1,8 @@
-//! Who takes part, and how that changes: learner first, then voter; one change at a time.
+//! Membership changes: a node joins as a learner and is then promoted, one change at a time.
 //!
-//! A node id is given out by the leader ([`Replica::admit`]): the successor of the greatest id
-//! that any configuration in the log ever held. That is a replicated fact, kept by the state
-//! machine and in its snapshots, so an id is never given to a second disk.
+//! The leader assigns node ids ([`Replica::admit`]): one more than the greatest id in any
+//! configuration so far. The state machine keeps that number and stores it in snapshots, so an id
+//! is never given to a second disk.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -19,14 +19,14 @@ use crate::consensus::member::{Member, MemberInfo};
 use crate::consensus::raft::config::{RaftMembership, RaftRuntime, Types};
 use crate::consensus::replica::Replica;
 
-/// Held by whoever changes the configuration.
+/// Held for the duration of a membership change.
 type ChangeGuard = OwnedMutexGuard<()>;
 
 /// A learner may become a voter when it lacks at most this many entries.
 const CAUGHT_UP_ENTRIES: u64 = 256;
 /// How long a promotion waits for its learner.
 const CATCH_UP_MAX: Duration = Duration::from_secs(120);
-/// A transfer of leadership is given this long.
+/// Longest wait for a leadership transfer.
 const TRANSFER_MAX: Duration = Duration::from_secs(5);
 
 impl<E: RaftRuntime> Replica<E> {
@@ -50,8 +50,8 @@ impl<E: RaftRuntime> Replica<E> {
         membership.nodes().map(info).collect()
     }
 
-    /// Takes a new node in as a learner and gives it an id; the one in `member` does not matter.
-    /// A learner left behind by an earlier attempt from the same address is dropped.
+    /// Adds a node as a learner and assigns its id; the id in `member` is ignored. A learner that
+    /// an earlier attempt left at the same peer address is removed first.
     pub async fn admit(&self, member: Member) -> Result<NodeId, MembershipError> {
         let mut alone = self.membership_lock().await;
         self.lead()?;
@@ -63,7 +63,7 @@ impl<E: RaftRuntime> Replica<E> {
             let ids = BTreeSet::from([stale.member.id.0]);
             alone = self.change(alone, ChangeMembers::RemoveNodes(ids)).await?;
         }
-        // One that was given out a moment ago may not be applied yet.
+        // An id assigned a moment ago may not be applied yet.
         let given_out = self.membership().nodes().map(|(id, _)| *id).max().unwrap_or(0);
         let id = NodeId(self.last_node().max(given_out) + 1);
         self.add_node(alone, Member { id, ..member }).await?;
@@ -81,13 +81,13 @@ impl<E: RaftRuntime> Replica<E> {
         }
     }
 
-    /// Dials a member where it says that it is, until the configuration changes.
+    /// Uses the peer address that a member announced, until the configuration changes its address.
     pub fn hear(&self, member: &Member) {
         self.addresses().hear(member);
     }
 
-    /// Records where a member is now. Idempotent. Its id, which the peer handshake checks, says
-    /// that it is the same node.
+    /// Records a member's new addresses in the configuration. Idempotent. The peer handshake checks
+    /// the id, which proves that it is the same node.
     pub async fn relocate(&self, member: Member) -> Result<(), MembershipError> {
         let alone = self.membership_lock().await;
         self.lead()?;
@@ -113,7 +113,7 @@ impl<E: RaftRuntime> Replica<E> {
         if membership.get_node(&node.0).is_none() {
             return Err(MembershipError::Unknown(node));
         }
-        // A change that was left half done has two sets of voters: that is not all yet.
+        // In a joint configuration the promotion is not complete yet.
         if let [voters] = &membership.get_joint_config()[..]
             && voters.contains(&node.0)
         {
@@ -155,9 +155,9 @@ impl<E: RaftRuntime> Replica<E> {
         self.change(alone, voter).await.map(drop)
     }
 
-    /// Hands leadership to `to`, or to the follower that has most of the log. Returns who leads
-    /// once it is another node: in a crowded moment it may be neither; ends with `PassedEvents` if that
-    /// takes too long.
+    /// Hands leadership to `to`, or to the responsive voter with the longest log. Returns the new
+    /// leader, which may be another node if elections race. Fails with [`MembershipError::Behind`]
+    /// if no other node leads in time.
     pub async fn transfer(&self, to: Option<NodeId>) -> Result<NodeId, MembershipError> {
         self.lead()?;
         let me = self.me();
@@ -220,7 +220,7 @@ impl<E: RaftRuntime> Replica<E> {
         }
     }
 
-    /// The members that have answered this leader within a time.
+    /// The members that have answered this leader within the last `time`.
     fn heard_within(&self, time: Duration) -> BTreeSet<u64> {
         let metrics = self.raft().metrics();
         let metrics = metrics.borrow_watched();
@@ -229,9 +229,9 @@ impl<E: RaftRuntime> Replica<E> {
         lately.map(|(id, _)| *id).collect()
     }
 
-    /// Waits until a majority of these voters has answered to this leader from now on. A
-    /// configuration without one would never be committed, and would keep everything after it from
-    /// being: it counts from when it is proposed.
+    /// Waits until a majority of `voters` has answered this leader since the call began. A
+    /// configuration takes effect when it is proposed, so one without a live majority would never
+    /// commit and would block every later entry.
     async fn wait_majority(&self, voters: BTreeSet<u64>) -> Result<(), MembershipError> {
         let mut metrics = self.raft().metrics();
         let began = self.env().monotonic();
@@ -281,8 +281,9 @@ impl<E: RaftRuntime> Replica<E> {
         }
     }
 
-    /// Changes the configuration, also if whoever asked is gone before it is done: openraft makes two
-    /// entries of a change of voters, and proposes the second on behalf of who asked for the first.
+    /// Changes the configuration in a task of its own, so that it completes even if the caller is
+    /// cancelled: a change of voters takes two entries, and openraft proposes the second from the
+    /// caller's future.
     async fn change(
         &self,
         alone: ChangeGuard,
@@ -295,7 +296,7 @@ impl<E: RaftRuntime> Replica<E> {
         });
         let (changed, alone) = told.await.map_err(|_| MembershipError::TenureLost)?;
         let changed = changed.map_err(explain)?;
-        // Whoever looks at the members next sees the change.
+        // Wait for the metrics, so that the next call of `members` shows the change.
         let mut metrics = self.raft().metrics();
         let at = Some(changed.log_id);
         while *metrics.borrow_and_update().membership_config.log_id() < at {

@@ -1,4 +1,4 @@
-//! Who leads and who votes: tenures, failure detection and membership changes.
+//! Leadership and membership: tenures, failure detection and changes of the voter set.
 
 pub mod failure_detector;
 pub mod leadership;

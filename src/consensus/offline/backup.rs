@@ -1,4 +1,4 @@
-//! The file of a backup: a snapshot of a cluster and the segments it needs.
+//! The backup file format: one snapshot and the segments that it needs.
 //!
 //! ```text
 //! 0   4   magic "AQBK"
@@ -9,7 +9,7 @@
 //!     4   magic "AQBE"
 //! ```
 //!
-//! The head has length and checksum of every file, so all of it is verified as it is read.
+//! The head lists the length and checksum of every file, so reading a backup verifies all of it.
 
 use std::fs::{self, File};
 use std::io::{self, BufWriter, Read, Write};
@@ -27,12 +27,12 @@ const MAGIC: &[u8; 4] = b"AQBK";
 const END_MAGIC: &[u8; 4] = b"AQBE";
 const VERSION: u16 = 1;
 const FIXED_BYTES: usize = 16;
-/// A head is smaller; a greater length is damage.
+/// Upper bound of the head's length; a greater value means corruption.
 const HEAD_BYTES_MAX: usize = 64 << 20;
 /// Bytes that are read at a time.
 const PIECE_BYTES: usize = 1 << 20;
 
-/// What a backup says of itself.
+/// The header of a backup: its origin and its files.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BackupHead {
     pub cluster_id: ClusterId,
@@ -56,7 +56,8 @@ impl BackupHead {
     }
 }
 
-/// A backup being written. It has its name when it is whole; dropped before, it leaves nothing.
+/// Writes a backup under a temporary name and renames it when complete. If dropped earlier, it
+/// removes the partial file.
 pub struct BackupWriter {
     path: PathBuf,
     part: PathBuf,
@@ -95,7 +96,7 @@ impl BackupWriter {
         Ok(writer)
     }
 
-    /// The file that comes next, and how much of it is there.
+    /// The file to be written next, and how many of its bytes are written.
     pub fn next(&self) -> Option<(&FileInfo, u64)> {
         self.files.last().map(|file| (file, self.written))
     }
@@ -122,7 +123,7 @@ impl BackupWriter {
         Ok(())
     }
 
-    /// Ends the file: it is whole, durable and has its name on return.
+    /// Writes the end marker, syncs the backup and gives it its final name.
     pub fn finish(mut self) -> Result<(), OfflineError> {
         if let Some((file, _)) = self.next() {
             return Err(OfflineError::Unsound(format!("file {} is missing", file.name)));
@@ -149,15 +150,15 @@ impl BackupWriter {
 
 impl Drop for BackupWriter {
     fn drop(&mut self) {
-        // Not there any more once it has its name.
+        // After `finish` the temporary file no longer exists.
         let _ = fs::remove_file(&self.part);
     }
 }
 
-/// Takes a piece: of which file, where in it, and its bytes.
+/// A callback for one piece of a backup: the file, the offset in it, and the bytes.
 pub type TakePiece<'a> = dyn FnMut(&FileInfo, u64, &[u8]) -> Result<(), StorageError> + 'a;
 
-/// A backup to be read. Its length was found right.
+/// Reads a backup whose header and total length have been verified.
 pub struct BackupReader {
     name: String,
     input: File,
@@ -208,8 +209,8 @@ impl BackupReader {
         Ok(BackupReader { name, input, head })
     }
 
-    /// Hands over all files, piece by piece, in order: the file, where in it, bytes. Each is
-    /// verified before its last piece is handed over.
+    /// Passes every file to `take`, piece by piece and in order. A file's checksum is verified
+    /// before its last piece is passed on.
     pub fn read(&mut self, take: &mut TakePiece<'_>) -> Result<(), OfflineError> {
         let mut buffer = vec![0; PIECE_BYTES];
         for file in self.head.files.clone() {

@@ -1,5 +1,4 @@
-//! What is inside a stopped node's directory, for people who must look. Nothing is changed; damage
-//! is shown in its place.
+//! Read-only dumps of a stopped node's log and event store. Corruption is reported where it occurs.
 
 use std::ops::{ControlFlow, RangeInclusive};
 use std::path::Path;
@@ -22,7 +21,7 @@ use crate::consensus::raft::config::{Proposal, RaftPayload, RaftVote};
 use crate::consensus::raft::entry::unpack;
 use crate::consensus::snapshot::build::live_keys;
 
-/// What the registers of a directory say.
+/// The registers of a data directory, as text.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct DumpedRegisters {
     pub identity: String,
@@ -33,12 +32,12 @@ pub struct DumpedRegisters {
     pub mark: String,
 }
 
-/// Something in a log.
+/// One item of a log dump.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum LogItem {
     Entry(DumpedEntry),
-    /// Between the entry before and the entry after something cannot be read.
+    /// An unreadable stretch between two entries.
     Damage(String),
 }
 
@@ -49,7 +48,7 @@ pub struct DumpedEntry {
     pub term: u64,
     /// The leader that proposed it.
     pub node: NodeId,
-    /// Purged, and still there.
+    /// The entry is purged but not yet deleted from disk.
     pub purged: bool,
     pub bytes: usize,
     #[serde(flatten)]
@@ -72,7 +71,7 @@ pub enum Content {
         stamp: u64,
         commands: Vec<DumpedCommand>,
     },
-    /// Its checksum fits, and it makes no sense to this build.
+    /// The checksum is valid, but this build cannot decode the entry.
     Unreadable {
         reason: String,
     },
@@ -86,7 +85,7 @@ pub enum DumpedCommand {
     Other(Command),
 }
 
-/// A publish without its bytes, unless they were asked for.
+/// A publish; event bodies are included only on request.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub struct DumpedPublish {
     pub channel: u64,
@@ -104,12 +103,12 @@ pub struct DumpedPublish {
 pub struct LogFilter {
     /// Indexes of entries.
     pub indexes: RangeInclusive<u64>,
-    /// The bodies of events, too.
+    /// Whether to include event bodies.
     pub bodies: bool,
 }
 
-/// Shows the log of a stopped node until the visitor breaks off; what its registers say is told
-/// first.
+/// Dumps the log of a stopped node: calls `registers` once, then `visit` for each item until it
+/// breaks.
 pub fn dump_log(
     dir: &Path,
     filter: &LogFilter,
@@ -147,7 +146,7 @@ pub(super) fn show_log(
         ended = flow.is_break();
         flow
     })?;
-    // sled cuts off what follows a damaged place, without a word.
+    // sled silently drops everything after a corrupt record.
     let durable = look.mark.value().map_or(0, |mark| mark.end);
     if durable > end && !ended {
         let what =
@@ -249,14 +248,14 @@ fn inside(command: Command, bodies: bool) -> DumpedCommand {
     }
 }
 
-/// What is in the event store of a directory.
+/// The contents of a directory's event store.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct DumpedStore {
     pub registers: DumpedRegisters,
     /// The newest first.
     pub snapshots: Vec<DumpedSnapshot>,
     pub segments: Vec<DumpedSegment>,
-    /// What is damaged.
+    /// Descriptions of the corruption found.
     pub findings: Vec<String>,
 }
 
@@ -283,7 +282,7 @@ pub struct DumpedState {
     /// The greatest node id ever given out.
     pub last_node: u64,
     pub lanes: usize,
-    /// Events whose bytes are needed.
+    /// Number of events whose payloads are still needed.
     pub live_events: u64,
     pub channels: Vec<DumpedChannel>,
 }
@@ -308,7 +307,7 @@ pub struct DumpedConsumer {
     pub start_seq: u64,
     pub floor: u64,
     pub pending: u64,
-    /// Outcome and how many events ended so.
+    /// The number of events settled with each outcome.
     pub outcomes: Vec<(String, u64)>,
 }
 
@@ -323,7 +322,7 @@ pub struct DumpedSegment {
     pub last: Option<String>,
 }
 
-/// Looks into the event store of a stopped node.
+/// Dumps the event store of a stopped node.
 pub fn dump_store(dir: &Path) -> Result<DumpedStore, OfflineError> {
     show_store(&Inspector::open(dir)?)
 }
@@ -355,7 +354,7 @@ pub(super) fn show_store(look: &Inspector) -> Result<DumpedStore, OfflineError> 
     Ok(DumpedStore { registers: DumpedRegisters::of(look), snapshots, segments, findings })
 }
 
-/// What is wrong with the events of a segment, all of which are read.
+/// Reads every event of a segment and describes the corrupt ones, if any.
 fn damage(salvaged: &Salvaged, inside: &SegmentSummary) -> Option<String> {
     let bad = |key: &&PayloadKey| !matches!(salvaged.read(**key), Ok(Some(_)));
     let mut damaged = inside.keys.iter().filter(bad);

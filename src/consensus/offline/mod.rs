@@ -1,5 +1,4 @@
-//! What can be done with the data of a node that does not run: begin a new incarnation of its
-//! cluster with it, and look inside.
+//! Offline tools for a stopped node's data: recovery, restore from a backup, and dumps.
 //!
 //! ```text
 //! recover   a data directory ─► survey (snapshot + log) ─┐
@@ -7,10 +6,11 @@
 //! restore   a backup ─► verify ──────────────────────────┘
 //! ```
 //!
-//! A new *incarnation* has a new cluster id and one member under a node id that the old cluster
-//! never gave out. Its state is one snapshot that ends with an entry of its own: a configuration of
-//! that member alone, one index and one term past everything that was found. So nothing of the old
-//! cluster can be mistaken for it, in a handshake or in a log.
+//! Recovery and restore create a new *incarnation* of the cluster, with a new cluster id and a
+//! single member whose node id the old cluster never assigned. Its state is one snapshot. That
+//! snapshot ends with a new entry: a configuration of that member alone, one index and one term
+//! past everything found. Handshakes and logs therefore cannot confuse the old cluster with the new
+//! one.
 
 mod backup;
 mod dump;
@@ -48,18 +48,18 @@ pub use self::{
     RecoveredChannel as ChannelLeft, SourceNode as Origin,
 };
 
-/// Why nothing was made of it.
+/// Why an offline operation failed.
 #[derive(Debug, Error)]
 pub enum OfflineError {
     #[error(transparent)]
     Storage(#[from] StorageError),
-    /// No state can be put together.
+    /// Neither a snapshot nor the log yields a state.
     #[error("nothing can be recovered from {dir}: {reason}")]
     Nothing { dir: String, reason: String },
-    /// A newer build wrote it.
+    /// A newer build wrote the data.
     #[error("{what}: a newer build wrote it; use that build")]
     Newer { what: String },
-    /// The state that was put together does not hold.
+    /// The data or the rebuilt state failed a consistency check.
     #[error("{0}; nothing was changed")]
     Unsound(String),
     /// The directories cannot be exchanged.

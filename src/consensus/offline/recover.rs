@@ -1,4 +1,4 @@
-//! A new incarnation of a cluster out of the data of one node of it.
+//! Disaster recovery: creates a new incarnation of a cluster from one node's data directory.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -20,11 +20,11 @@ use crate::consensus::raft::entry::entry_id;
 /// Where the new directory goes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Destination {
-    /// Nowhere: only say what would be.
+    /// A dry run: report only.
     Nowhere,
-    /// In the place of the old one, which is kept beside.
+    /// Replace the old directory, which is kept next to it.
     InPlace,
-    /// Where nothing is yet.
+    /// A path that is not in use yet.
     Into(PathBuf),
 }
 
@@ -36,20 +36,20 @@ pub struct Recovery {
     /// The new incarnation.
     pub cluster_id: ClusterId,
     pub node_id: NodeId,
-    /// Where its directory is; none if nothing was written.
+    /// The new data directory; `None` in a dry run.
     pub data_dir: Option<PathBuf>,
-    /// Where the old one is now, if it had to make room.
+    /// Where the old directory was moved, if it was replaced.
     pub kept: Option<PathBuf>,
     pub channels: Vec<RecoveredChannel>,
-    /// Events that the state knows and whose bytes are gone.
+    /// Events that the state refers to but whose payloads are gone.
     pub lost: Vec<LostEvents>,
-    /// What is damaged, and reasons to be quarantined that are overridden.
+    /// Corruption found, including any that would have quarantined the node.
     pub findings: Vec<String>,
-    /// What nobody can know here.
+    /// What this node's data cannot tell about the lost members.
     pub doubts: Vec<String>,
 }
 
-/// Whose data it is; what cannot be read any more is missing.
+/// The node that the data came from. An id that cannot be read is `None`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct SourceNode {
     pub cluster_id: Option<ClusterId>,
@@ -58,7 +58,7 @@ pub struct SourceNode {
     pub other_members: Vec<NodeId>,
 }
 
-/// How far the node knew what happened.
+/// How far the node's snapshot, log and vote reached.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct LogExtent {
     /// Everything up to here was committed: the last entry of its snapshot.
@@ -66,10 +66,10 @@ pub struct LogExtent {
     /// Last entry that is kept. Those after the snapshot may not have been committed.
     pub last_index: u64,
     pub last_term: u64,
-    /// The term of its vote, and for whom.
+    /// The term of the saved vote.
     pub vote_term: Option<u64>,
     pub vote_for: Option<NodeId>,
-    /// Whether that one led, as it knew.
+    /// Whether the node knew that its candidate had won.
     pub vote_led: Option<bool>,
     /// Entries up to here, exclusive, were durable here.
     pub durable_end: Option<u64>,
@@ -90,15 +90,15 @@ pub struct RecoveredChannel {
 pub struct LostEvents {
     pub channel: String,
     pub events: u64,
-    /// First and last sequence of each stretch.
+    /// First and last sequence of each range.
     pub sequences: Vec<(u64, u64)>,
     /// Durable consumers that waited for some of them, and for how many; they count as `discarded`.
     pub consumers: Vec<(String, u64)>,
 }
 
-/// Makes the node whose data are in `dir`, which must not run, the only member of a new incarnation
-/// of its cluster, with everything that can be read of its snapshot and log. The old directory is
-/// changed in no case, and moved aside if the new one takes its place.
+/// Turns the stopped node in `dir` into the only member of a new incarnation of its cluster, with
+/// everything readable in its snapshot and log. The old directory is never modified; it is moved
+/// aside if the new one replaces it.
 pub fn recover(
     dir: &Path,
     target: &Destination,
@@ -131,7 +131,7 @@ pub fn recover(
     Ok(recovery)
 }
 
-/// The same, from an open look to an empty disk, or to none.
+/// Like [`recover`], from an open directory to an empty disk. Without a disk it only reports.
 pub(super) fn recover_on(
     look: &Inspector,
     disk: Option<Arc<dyn Disk>>,
@@ -164,7 +164,7 @@ fn vote(look: &Inspector, findings: &mut Vec<String>) -> Option<RaftVote> {
     vote.map_err(|error| findings.push(format!("the saved vote does not parse: {error}"))).ok()
 }
 
-/// The node as its own configuration knew it.
+/// The node's own entry in its last configuration.
 fn old_self(survey: &ReplayedState, identity: Option<Identity>) -> Member {
     let membership = survey.image.membership.membership();
     let known = identity.and_then(|identity| membership.get_node(&identity.node.0));

@@ -1,4 +1,4 @@
-//! The first state of a new incarnation, written to a fresh directory.
+//! Writes the initial state of a new cluster incarnation to an empty data directory.
 
 use std::collections::BTreeMap;
 
@@ -12,20 +12,21 @@ use crate::consensus::raft::config::{RaftLeaderId, RaftMembership, RaftVote};
 use crate::consensus::raft::entry::log_id;
 use crate::consensus::snapshot::build::{SnapshotHeader, live_keys};
 
-/// The only member of a cluster to be.
+/// The only member of the new cluster.
 #[derive(Debug, Clone)]
 pub(super) struct FirstMember {
     pub cluster: ClusterId,
-    /// The successor of every id that was ever given out, as far as is known.
+    /// One more than the greatest node id known to have been assigned.
     pub node: NodeId,
-    /// Past every term that was found.
+    /// Greater than every term found.
     term: u64,
-    /// Where it was last; it says itself where it is when it starts.
+    /// The last known addresses; the node announces its current ones when it starts.
     addresses: Member,
 }
 
 impl FirstMember {
-    /// The founder that follows on a state, and on the greatest term known beside it.
+    /// The member that continues from this snapshot header. `term` is the greatest term known from
+    /// elsewhere, such as the saved vote.
     pub fn after(
         image: &SnapshotHeader,
         term: u64,
@@ -37,8 +38,8 @@ impl FirstMember {
         FirstMember { cluster, node, term: term.max(last).saturating_add(1), addresses }
     }
 
-    /// Enters its configuration after everything else, and writes all of it: the directory is that
-    /// of a node on return. Every payload that the machine needs is in `fresh` or in `writer`.
+    /// Appends the new configuration to the state and writes the snapshot, vote and identity. Every
+    /// payload that the machine needs must be in `fresh` or `writer`.
     pub fn found(
         &self,
         fresh: NewDataDir,
@@ -51,7 +52,7 @@ impl FirstMember {
         if let Some(key) = live.iter().find(|key| !writer.holds(*key)) {
             return Err(OfflineError::Unsound(format!("the payload of event {key} is missing")));
         }
-        // What the next start would refuse must not be written.
+        // Do not write a state that the next start could not decode.
         let encoded = machine.encode();
         Machine::decode(&encoded).map_err(|error| OfflineError::Unsound(error.to_string()))?;
         writer.finish(image.encode()?.into(), last, encoded.into(), &live)?;

@@ -1,8 +1,7 @@
-//! The state that a stopped node's data come to: its newest readable snapshot, and after it every
-//! entry of its log as far as the log is whole.
+//! Rebuilds a stopped node's state from its newest readable snapshot and the intact log after it.
 //!
-//! Entries that may never have been committed are applied, too: an acknowledged event may be in
-//! one of them and, now that the others are lost, nowhere else.
+//! Entries that may never have been committed are applied too: with the other nodes lost, one of
+//! them may hold the only copy of an acknowledged event.
 
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
@@ -18,25 +17,25 @@ use crate::consensus::raft::config::{Proposal, RaftPayload};
 use crate::consensus::raft::entry::{EntryError, entry_id, log_id, unpack};
 use crate::consensus::snapshot::build::{SnapshotHeader, live_keys};
 
-/// Findings that are told one by one; of the others only the number.
+/// Findings beyond this number are only counted.
 const FINDINGS_MAX: usize = 50;
 
-/// What was put together.
+/// The state rebuilt from a snapshot and the log.
 pub(super) struct ReplayedState {
     pub machine: Machine,
     pub image: SnapshotHeader,
-    /// The last entry of the snapshot it begins with.
+    /// The last entry of the snapshot that replay started from.
     pub snapshot: Option<EntryId>,
-    /// One more than the last index of the log, as far as it is whole.
+    /// The index after the last entry of the intact part of the log.
     pub log_end: u64,
     /// The greatest index seen in the log after the place where it breaks.
     pub beyond: Option<u64>,
     pub findings: Vec<String>,
-    /// The log holds the entry with which the snapshot ends, so it is the same log.
+    /// The log holds the last entry of the state so far, so both share one history.
     linked: bool,
 }
 
-/// Takes the whole of a directory in; payloads are looked for later.
+/// Rebuilds the state of a directory. [`ReplayedState::payloads`] finds the payloads afterwards.
 pub(super) fn survey(
     look: &Inspector,
     salvaged: &Salvaged,
@@ -82,7 +81,7 @@ pub(super) fn survey(
     Ok(survey)
 }
 
-/// The newest snapshot that can be read and whose facts add up.
+/// The newest snapshot that can be read and decoded.
 fn newest(
     salvaged: &Salvaged,
     findings: &mut Vec<String>,
@@ -97,7 +96,7 @@ fn newest(
     Ok(None)
 }
 
-/// The state in a snapshot.
+/// Decodes the state in a snapshot.
 pub(super) fn decode(
     salvaged: &Salvaged,
     snapshot: &SnapshotInfo,
@@ -106,7 +105,7 @@ pub(super) fn decode(
     Ok((machine, SnapshotHeader::decode(&snapshot.meta)?))
 }
 
-/// An image that does not decode.
+/// Converts an error from decoding a snapshot's machine state.
 pub(super) fn unsound(error: SnapshotError) -> OfflineError {
     match error {
         SnapshotError::Version(_) => OfflineError::Newer { what: error.to_string() },
@@ -117,7 +116,7 @@ pub(super) fn unsound(error: SnapshotError) -> OfflineError {
 /// Applies a log, entry by entry.
 struct Replay {
     survey: ReplayedState,
-    /// The log was purged up to the end of the snapshot: what follows the floor follows it.
+    /// The log was purged exactly up to the snapshot, so its first entry follows the snapshot.
     floor_fits: bool,
     /// Nothing more can be applied.
     broken: bool,
@@ -129,7 +128,7 @@ impl Replay {
         match piece {
             LogPiece::Damage(what) => {
                 self.survey.findings.push(format!("log: {what}"));
-                // Before that, it concerns what the snapshot covers.
+                // Corruption before the snapshot's last entry does not matter.
                 self.broken |= self.survey.linked;
             }
             LogPiece::Entry(entry) => self.enter(entry),
@@ -155,7 +154,8 @@ impl Replay {
             self.survey.beyond = Some(id.index);
             self.stop(format!("entries {next} to {} of the log are missing", id.index - 1));
         } else if id.index == next {
-            // Of a log that was to be discarded, no entry has a term as late as the snapshot's.
+            // A log that an installed snapshot made obsolete has only terms older than the
+            // snapshot's.
             let follows = self.survey.linked
                 || self.floor_fits
                 || last.is_none_or(|last| id.term >= last.term);
@@ -199,7 +199,7 @@ impl Replay {
         self.survey.linked = true;
     }
 
-    /// The checksums of an entry fit and yet it makes no sense.
+    /// Handles an entry whose checksum is valid but which does not decode.
     fn refuse(&mut self, id: EntryId, error: BatchError) {
         match error {
             BatchError::Version(_) | BatchError::Tag(..) => {
@@ -211,8 +211,7 @@ impl Replay {
 }
 
 impl ReplayedState {
-    /// Finds every payload that the machine needs and hands it to `keep`; those that are nowhere
-    /// are returned.
+    /// Passes every payload that the machine needs to `keep`, and returns the keys not found.
     pub fn payloads(
         &self,
         look: &Inspector,
@@ -255,7 +254,7 @@ impl ReplayedState {
     }
 }
 
-/// Keeps the payloads of an entry that are still looked for.
+/// Passes the `wanted` payloads of an entry to `keep` and removes them from `wanted`.
 fn take_from(
     entry: Entry,
     wanted: &mut BTreeSet<PayloadKey>,

@@ -1,4 +1,4 @@
-//! A new incarnation of a cluster out of a backup.
+//! Creates a new incarnation of a cluster from a backup.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -18,10 +18,10 @@ use super::reinit::FirstMember;
 use super::replay::unsound;
 use crate::consensus::snapshot::build::SnapshotHeader;
 
-/// What was restored.
+/// The result of a restore.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Restored {
-    /// What the backup says of itself.
+    /// The backup's header.
     pub backup: BackupHead,
     /// The new incarnation.
     pub cluster_id: ClusterId,
@@ -30,8 +30,8 @@ pub struct Restored {
     pub channels: Vec<RecoveredChannel>,
 }
 
-/// Makes a data directory at `dir`, where nothing is yet, out of a backup: that of the only member
-/// of a new incarnation of its cluster.
+/// Creates a data directory at the unused path `dir` from a backup. The directory belongs to the
+/// only member of a new incarnation of the cluster.
 pub fn restore(file: &Path, dir: &Path, cluster: ClusterId) -> Result<Restored, OfflineError> {
     let mut backup = BackupReader::open(file)?;
     StagingDir::check_free(dir)?;
@@ -49,7 +49,7 @@ pub fn restore(file: &Path, dir: &Path, cluster: ClusterId) -> Result<Restored, 
     })
 }
 
-/// The same on an empty disk.
+/// Like [`restore`], onto an empty disk.
 pub(super) fn restore_on(
     backup: &mut BackupReader,
     disk: Arc<dyn Disk>,

@@ -1,4 +1,4 @@
-//! The payloads in memory: those of the newest applied entries.
+//! An in-memory cache of the payloads of the most recently applied entries.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock};
@@ -9,7 +9,7 @@ use crate::machine::{Batch, Command, EVENT_PREFIX_BYTES, Publish, events};
 use crate::planted::{Bug, planted};
 use crate::types::{ChannelId, EventBytes, Payload, PayloadKey, limits};
 
-/// The newest applied entries with events, up to a number of bytes.
+/// The newest applied entries that carry events, bounded in bytes.
 pub(crate) struct PayloadCache {
     bytes_max: usize,
     inside: Mutex<Inner>,
@@ -18,8 +18,9 @@ pub(crate) struct PayloadCache {
 #[derive(Default)]
 struct Inner {
     newest: Entries,
-    /// Those before them, until enough have come together to be looked at, and while that happens.
+    /// Older entries, kept until a full batch has gathered and has been spilled to disk.
     leaving: Entries,
+    /// A batch is being spilled.
     looked_at: bool,
 }
 
@@ -44,7 +45,7 @@ impl Entries {
     }
 }
 
-/// Entries that leave memory.
+/// A batch of entries that is being evicted, by index.
 pub(crate) type Evicted = Vec<(u64, Arc<EntryEvents>)>;
 
 impl PayloadCache {
@@ -59,12 +60,12 @@ impl PayloadCache {
         self.inside.lock()
     }
 
-    /// A channel of which more waits has events that are not here.
+    /// The capacity. A channel with a larger backlog has events that are not cached.
     pub fn bytes_max(&self) -> u64 {
         self.bytes_max as u64
     }
 
-    /// Keeps an entry about to be applied, at the cost of the oldest, and hands it back.
+    /// Caches an entry that is about to be applied, evicting the oldest, and returns it.
     pub fn keep(&self, index: u64, batch: Batch) -> Arc<EntryEvents> {
         let entry = Arc::new(EntryEvents::new(batch));
         if entry.bytes == 0 {
@@ -76,20 +77,20 @@ impl PayloadCache {
         while newest.bytes > self.bytes_max && newest.list.len() > 1 {
             newest.pop_first().into_iter().for_each(|(index, entry)| leaving.insert(index, entry));
         }
-        // Whoever looks at them is slow.
+        // Spilling has fallen behind: drop the oldest entries, which the log still has.
         while leaving.bytes > 4 * self.portion() {
             leaving.pop_first();
         }
         entry
     }
 
-    /// Bytes of entries that leave together.
+    /// Bytes of entries that are evicted as one batch.
     fn portion(&self) -> usize {
         self.bytes_max.min(limits::LEAVING_BYTES)
     }
 
-    /// Entries that leave memory, if they are enough. They are found here until [`PayloadCache::left`]
-    /// is told of them, and no others leave meanwhile.
+    /// Starts evicting a batch, if a full one has gathered and no other is in progress. Its entries
+    /// stay readable until [`PayloadCache::left`] is called.
     pub fn leaving(&self) -> Option<Evicted> {
         let mut inside = self.lock();
         if inside.looked_at || inside.leaving.bytes < self.portion() {
@@ -99,7 +100,7 @@ impl PayloadCache {
         Some(inside.leaving.list.iter().map(|(index, entry)| (*index, entry.clone())).collect())
     }
 
-    /// These have left.
+    /// Drops a batch whose eviction is complete.
     pub fn left(&self, gone: &Evicted) {
         let Some((last, _)) = gone.last() else { return };
         let mut inside = self.lock();
@@ -120,21 +121,21 @@ impl PayloadCache {
     }
 }
 
-/// The events of one entry, found by their position without walking over the others.
+/// The events of one entry, indexed by position.
 pub(crate) struct EntryEvents {
     pub batch: Batch,
     bytes: usize,
-    /// Made when first asked for: followers hardly ever are.
+    /// Built on first use, because followers rarely read payloads.
     places: OnceLock<Vec<PublishOffsets>>,
 }
 
-/// Where the events of a publish are.
+/// The offsets of the events of one publish.
 struct PublishOffsets {
-    /// Position of the first of them in the entry.
+    /// Position of the first event within the entry.
     base: u32,
-    /// Place of the publish among the commands.
+    /// Index of the publish among the entry's commands.
     command: usize,
-    /// Where each begins in its block.
+    /// Byte offset of each event in the publish's block.
     starts: Vec<u32>,
 }
 

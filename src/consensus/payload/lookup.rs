@@ -1,5 +1,4 @@
-//! Where the bytes of an event are found: the newest entries in memory, then what has left it lately,
-//! then the event store and the log.
+//! Finds an event's payload by key: in the cache, the spill segments, the event store, or the log.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -12,19 +11,21 @@ use crate::types::{ChannelId, Payload, PayloadKey};
 
 use super::cache::{EntryEvents, Evicted, PayloadCache};
 
-/// Why a payload cannot be had.
+/// Why a payload cannot be read.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum PayloadError {
+    /// No event is stored under the key.
     #[error("no event is stored under {0}: it is settled, or never was")]
     Missing(PayloadKey),
+    /// The event is corrupt, or reading it failed.
     #[error("the event under {key} cannot be read: {reason}")]
     Unreadable { key: PayloadKey, reason: String },
-    /// The database that holds it cannot be opened.
+    /// The disk is full, so the log database that holds the event cannot be opened.
     #[error("the event under {0} cannot be read: the disk is full")]
     NoRoom(PayloadKey),
 }
 
-/// All places where payloads are, together. Cheap to clone.
+/// Every store that can hold a payload. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct Payloads {
     pub cache: Arc<PayloadCache>,
@@ -33,7 +34,7 @@ pub(crate) struct Payloads {
     pub store: EventStore,
 }
 
-/// Reads what was not found yet, at `places` of `keys`, in their order; those found are left out then.
+/// Reads the keys at the indexes `places` into `found`, and removes from `places` those found.
 fn fill(
     found: &mut [Option<Payload>],
     places: &mut Vec<usize>,
@@ -51,7 +52,7 @@ fn fill(
 }
 
 impl Payloads {
-    /// Payloads of this log and store, and up to so many bytes of them in memory.
+    /// Reads from `log` and `store`, with a cache of up to `cached_bytes_max` bytes.
     pub fn new(cached_bytes_max: usize, log: LogStore, store: EventStore) -> Payloads {
         let cache = Arc::new(PayloadCache::new(cached_bytes_max));
         let anteroom = Arc::new(SpillSegments::new(store.clone()));
@@ -62,24 +63,24 @@ impl Payloads {
     /// whatever the order of the keys.
     pub fn read(&self, keys: &[PayloadKey]) -> Vec<Result<Payload, PayloadError>> {
         let mut places: Vec<usize> = (0..keys.len()).collect();
-        // Mostly a few runs one after the other, which a stable sort makes use of.
+        // The keys are usually a few ascending runs, which a stable sort exploits.
         places.sort_by_key(|place| keys[*place]);
         let mut found: Vec<Option<Payload>> = vec![None; keys.len()];
         let in_memory = |key: &PayloadKey| self.cache.get(*key);
         let stored = |keys: &[PayloadKey]| {
             let found = self.store.read_all(keys).into_iter();
-            // What is damaged there may be whole elsewhere.
+            // An event that is corrupt in the store may be intact in the log.
             found.map(|found| found.ok().flatten()).collect()
         };
         fill(&mut found, &mut places, keys, |keys| keys.iter().map(in_memory).collect());
         fill(&mut found, &mut places, keys, |keys| self.anteroom.read_all(keys));
-        // Where it is in both, the event store is quicker than a database of the log.
+        // The event store is faster to read than a log database, so try it first.
         fill(&mut found, &mut places, keys, stored);
         let mut failed = BTreeMap::new();
         let (mut last, mut full) = (None, false);
         for place in places {
             let read = match full {
-                // Opening a database in vain takes a while: once is enough.
+                // Failing to open a database is slow, so do not try again.
                 true => Err(PayloadError::NoRoom(keys[place])),
                 false => self.read_logged(keys[place], &mut last),
             };
@@ -98,7 +99,7 @@ impl Payloads {
         found.into_iter().enumerate().map(result).collect()
     }
 
-    /// Writes events of these channels that leave memory into the anteroom. Blocks.
+    /// Writes the evicted events of `channels` to the spill segments. Blocks.
     pub fn set_aside(&self, leaving: Evicted, channels: &BTreeSet<ChannelId>) {
         let of = |(index, entry): &(u64, Arc<EntryEvents>)| {
             let index = *index;
@@ -112,7 +113,7 @@ impl Payloads {
         self.cache.left(&leaving);
     }
 
-    /// The same, but not from the event store: for what is damaged there.
+    /// Reads from the cache and the log only, to repair events that are corrupt in the event store.
     pub fn read_elsewhere(&self, keys: &[PayloadKey]) -> BTreeMap<PayloadKey, Payload> {
         let mut last = None;
         let one = |key: &PayloadKey| Some((*key, self.newer(*key, &mut last).ok()??));
@@ -127,7 +128,7 @@ impl Payloads {
         if let Some(payload) = self.newer(key, last)? {
             return Ok(payload);
         }
-        // Purged meanwhile, perhaps: then it is in the event store.
+        // The entry may have been purged meanwhile; then the event is in the event store.
         match self.store.read(key) {
             Ok(Some(payload)) => Ok(payload),
             Ok(None) => Err(PayloadError::Missing(key)),
@@ -169,7 +170,7 @@ impl Payloads {
             Err(error) if error.is_full() => return Err(PayloadError::NoRoom(key)),
             Err(error) => {
                 if error.is_corruption() {
-                    // With it this node has lost what it acknowledged.
+                    // This node has lost an entry that it acknowledged.
                     self.log.condemn(error.clone());
                 }
                 return Err(unreadable(error.to_string()));

@@ -1,4 +1,4 @@
-//! The bytes of events: the cache, lookup by key, scrubbing and repair.
+//! Event payloads: the cache, lookup by key, scrubbing and repair.
 
 pub mod cache;
 pub mod lookup;

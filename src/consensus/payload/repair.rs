@@ -1,15 +1,14 @@
-//! What is damaged in the event store is made whole again, from this node's own log or from other
-//! members.
+//! Repairs corrupt files of the event store from this node's log or from other members.
 //!
 //! ```text
 //! a read, a scrub, a refused snapshot ─► suspect ─► examine ─► fetch what is lost ─► heal
 //!                                                      └─ a snapshot: build another one
 //! ```
 //!
-//! A member answers only with what it has applied: a key says where an event lies in the committed
-//! log, and beyond that its log may hold another one there. What arrives must be whole (CRC) and be
-//! what the damaged segment's own index says of the event. What nobody has stays damaged: it is
-//! listed, its delivery is tried again, and so is this, every [`limits::REPAIR_RETRY_MS`].
+//! A member serves only events that it has applied: a key is a position in the committed log, and
+//! an uncommitted entry may hold a different event there. A fetched event must pass its CRC and
+//! match the corrupt segment's index. An event that no member has stays listed as damaged; its
+//! delivery is retried, and so is the repair, every [`limits::REPAIR_RETRY_MS`].
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -33,12 +32,12 @@ use crate::consensus::raft::config::RaftRuntime;
 use crate::consensus::raft::instance::Raft;
 use crate::consensus::shared_state::SharedState;
 
-/// Longest wait for an answer, which may have to be read from a busy disk and come the slowest way
-/// together with those of the other members.
+/// Longest wait for a fetch. It allows for a busy disk, and for the slowest supported link being
+/// shared with the answers of other members.
 const FETCH_MAX: Duration =
     Duration::from_secs(5 + (limits::FETCH_BYTES_MAX / limits::SLOWEST_SHARE_BYTES_PER_S) as u64);
 
-/// The task that repairs.
+/// The task that repairs the event store.
 pub(crate) struct Repairer<N, E: RaftRuntime> {
     pub raft: Raft<E>,
     pub facts: Arc<SharedState>,
@@ -63,7 +62,7 @@ impl<N: Net, E: RaftRuntime> Repairer<N, E> {
         }
     }
 
-    /// Looks at every suspect once.
+    /// Examines every suspect file once and repairs the corrupt ones.
     async fn round(&self) -> Result<(), StorageError> {
         let store = self.store().clone();
         for patient in self.blocking(move || store.examine()).await? {
@@ -93,8 +92,8 @@ impl<N: Net, E: RaftRuntime> Repairer<N, E> {
         Ok(())
     }
 
-    /// What can be had of the lost events. All members are asked at once: deliveries wait meanwhile, and one
-    /// may be silent.
+    /// Collects intact copies of the corrupt events. All members are asked concurrently, because
+    /// deliveries are waiting and one member may be down.
     async fn find(&self, wounded: &CorruptSegment) -> BTreeMap<PayloadKey, Payload> {
         let lost: BTreeMap<_, _> = wounded.lost.iter().map(|lost| (lost.key, *lost)).collect();
         let fits = |(key, payload): &(PayloadKey, Payload)| {
@@ -118,13 +117,13 @@ impl<N: Net, E: RaftRuntime> Repairer<N, E> {
         found
     }
 
-    /// What a member has of these events, ascending, for as long as it answers.
+    /// Fetches the ascending keys `wanted` from one member, until it stops answering.
     async fn fetch(&self, member: Member, mut wanted: &[PayloadKey]) -> Vec<(PayloadKey, Payload)> {
         let link = Link::new(member, self.dialer.clone(), self.env.clone());
         let mut fetched = Vec::new();
         while let Some(keys) = wanted.chunks(limits::FETCH_KEYS_MAX).next() {
             let Some(payloads) = self.ask(&link, keys.to_vec()).await else { break };
-            // An answer is limited; and a member may have given up some, and have others.
+            // An answer is limited in size and may skip events: continue after its last key.
             let came = keys.iter().rposition(|key| payloads.contains_key(key));
             wanted = &wanted[came.map_or(keys.len(), |at| at + 1)..];
             fetched.extend(payloads);
@@ -132,7 +131,7 @@ impl<N: Net, E: RaftRuntime> Repairer<N, E> {
         fetched
     }
 
-    /// Those of the events that a member has; `None`: it does not answer.
+    /// Requests one batch of events. `None` if the member does not answer.
     async fn ask(
         &self,
         link: &Link<E>,
@@ -148,7 +147,7 @@ impl<N: Net, E: RaftRuntime> Repairer<N, E> {
         None
     }
 
-    /// Voters and learners, but for this node.
+    /// All other members, voters and learners.
     fn others(&self) -> Vec<Member> {
         let metrics = self.raft.server_metrics();
         let metrics = metrics.borrow_watched();
@@ -169,7 +168,7 @@ impl<N: Net, E: RaftRuntime> Repairer<N, E> {
     }
 }
 
-/// Takes records apart; what is not whole is left out.
+/// Decodes fetched records and skips corrupt ones.
 fn decode(mut records: Bytes) -> BTreeMap<PayloadKey, Payload> {
     let next = || record::next(&mut records);
     std::iter::from_fn(next)

@@ -1,4 +1,4 @@
-//! Reads everything on this disk again, slowly, to find damage while others still have what is lost.
+//! The scrub: slowly rereads everything on disk, to find corruption while other nodes have copies.
 //!
 //! ```text
 //! segments, snapshots ─► suspects, which `repair` makes whole
@@ -6,9 +6,9 @@
 //! log, registers      ─► the node ends its part, and is quarantined when it opens its disk again
 //! ```
 //!
-//! What is read is paced; a round begins with a file chosen by lot, so that a node which restarts
-//! often gets everywhere. What the log damages is only believed after it was seen three times: a
-//! record is read while others are written.
+//! Reads are rate-limited. Each round starts at a random file, so that a node which restarts often
+//! still covers them all. Corruption of the log counts only after it was seen three times, because
+//! a read can race with a write.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -22,11 +22,11 @@ use crate::consensus::shared_state::SharedState;
 
 /// Bytes read at once.
 const PIECE_BYTES: u64 = 64 << 10;
-/// Damage to the log or a register must be seen so often, with this pause between.
+/// How often corruption of the log or a register must be seen in a row to count.
 const LOOKS: u32 = 3;
 const LOOK_PAUSE: Duration = Duration::from_millis(200);
 
-/// How fast and how often.
+/// The scrub's read rate, and the pause between its rounds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Pace {
     pub bytes_per_s: u64,
@@ -93,7 +93,7 @@ impl<E: RaftRuntime> Scrubber<E> {
         self.look_closely(check).await.map(drop)
     }
 
-    /// As far as it reaches now: a busy log grows faster than it is read, and the round must end.
+    /// Verifies the log up to its current end: a busy log grows faster than the scrub reads.
     async fn log(&self) -> Result<(), StorageError> {
         let Some(last) = self.facts.payloads.log.state().last else { return Ok(()) };
         let (mut from, mut upto) = (0, last.index);
@@ -109,7 +109,7 @@ impl<E: RaftRuntime> Scrubber<E> {
         Ok(())
     }
 
-    /// Believes in damage when it was seen often enough; then it ends the log.
+    /// Runs a check up to [`LOOKS`] times. If every run finds corruption, the log is failed.
     async fn look_closely<T: Send + 'static>(
         &self,
         look: impl Fn(&LogStore) -> Result<Option<T>, StorageError> + Clone + Send + 'static,

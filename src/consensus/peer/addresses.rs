@@ -1,8 +1,9 @@
-//! Where members are now. openraft tells a connection its member once; a member that moved is
-//! looked up here when it is dialled again.
+//! The current peer addresses of the members. openraft names a member's address only when it
+//! creates a connection, so every dial looks the address up here.
 //!
-//! A member that comes back elsewhere says so before the configuration can: recording it may need
-//! the very member that is not found. So what it says counts until the configuration changes.
+//! A member that restarts at a new address announces it before the configuration records it, since
+//! committing that change may need this very member. The announced address is used until the
+//! configured one changes.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,7 +13,7 @@ use parking_lot::{Mutex, MutexGuard};
 use crate::consensus::member::Member;
 use crate::types::NodeId;
 
-/// Peer addresses, shared.
+/// Peer addresses by node id. Clones share them.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Addresses(Arc<Mutex<BTreeMap<NodeId, AddressTable>>>);
 
@@ -20,12 +21,12 @@ pub(crate) struct Addresses(Arc<Mutex<BTreeMap<NodeId, AddressTable>>>);
 struct AddressTable {
     /// In the effective configuration.
     configured: String,
-    /// What the member said since.
+    /// The address that the member has announced since.
     said: Option<String>,
 }
 
 impl Addresses {
-    /// Takes over what the configuration says.
+    /// Records the addresses of the current configuration.
     pub fn learn<'a>(&self, members: impl Iterator<Item = &'a Member>) {
         let mut all = self.lock();
         for member in members {
@@ -37,7 +38,7 @@ impl Addresses {
         }
     }
 
-    /// Takes a member's own word.
+    /// Records the address that a member announced.
     pub fn hear(&self, member: &Member) {
         if let Some(known) = self.lock().get_mut(&member.id) {
             known.said = Some(member.peer_addr.clone());

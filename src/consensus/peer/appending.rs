@@ -1,14 +1,14 @@
-//! The stream of appends to one peer.
+//! The stream of AppendEntries requests to one peer.
 //!
-//! A request is sent when the one before it is answered: while it is on its way the next one fills.
-//! A request that brings nothing but a newer commit waits a moment for entries that may bring it
-//! along. Under load this saves half of the messages between members, and a follower that hears of
-//! a commit a little later loses nothing: it serves nobody, and heartbeats carry commits, too.
+//! One request is in flight at a time, and the next one fills meanwhile. A request that carries
+//! only a newer commit index waits briefly for entries to travel with. Under load this halves the
+//! messages between members. The delay is harmless: followers serve no clients, and heartbeats
+//! carry the commit index too.
 //!
-//! Nor does a follower whose answer changed nothing, because enough others had been faster, need the
-//! next entry at once: it gets what has come in the meantime in one request, and syncs it once. So
-//! the fastest majority goes on at its own pace, and the others cost a fraction. Who is needed shows
-//! with each answer, so one that is slow or gone is replaced within a pause.
+//! A follower whose last answer was not needed for the quorum also waits briefly, then receives
+//! everything new in one request and syncs once. The fastest majority thus sets the pace, and the
+//! other followers cost little. This is decided anew with each answer, so a slow or dead member of
+//! the majority is replaced within one pause.
 
 use std::time::Duration;
 
@@ -21,12 +21,12 @@ use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, StreamAppendRe
 use super::network::Peer;
 use crate::consensus::raft::config::{RaftLogId, RaftRuntime, Types};
 
-/// So long a commit waits for entries to go with.
+/// How long a request with only a commit index waits for entries.
 const COMMIT_PAUSE: Duration = Duration::from_millis(10);
-/// So long a follower that was not needed for the last entries waits for the next ones.
+/// Pause before the next request to a follower that was not needed for the last commit.
 const SPARE_PAUSE: Duration = Duration::from_millis(10);
 
-/// What became of one request.
+/// The result of one request.
 type Answer<E> = Result<StreamAppendResult<Types<E>>, RPCError<Types<E>>>;
 
 /// The answers to the requests of a stream, in their order. It ends with the first that is not a
@@ -61,9 +61,9 @@ struct AppendStream<'s, E, S> {
     option: RPCOption,
     /// How far the peer's log agrees with ours, once it has said so.
     matched: Option<RaftLogId>,
-    /// The last entries it confirmed had been committed and applied without it.
+    /// The entries that the peer confirmed last were already committed and applied without it.
     spare: bool,
-    /// No more requests come.
+    /// `input` has ended.
     drained: bool,
     ended: bool,
 }
@@ -94,7 +94,7 @@ where
         };
         let result = answer.into_stream_result(prev, last);
         if let Ok(matched) = &result {
-            // A stream's first request may be one of a new leader's guesses, which everybody waits for.
+            // A stream's first request may be a new leader's probe, which must not be delayed.
             let streams = std::mem::replace(&mut self.matched, *matched).is_some();
             self.ended = !whole;
             self.spare = streams && whole && last != prev && self.peer.is_applied(last);
@@ -113,7 +113,7 @@ where
         }
         tokio::select! { biased;
             next = self.input.next() => {
-                // A stream must not be asked again after its end.
+                // A stream must not be polled after its end.
                 self.drained = next.is_none();
                 next.or(Some(request))
             }

@@ -1,4 +1,4 @@
-//! Dialling a peer: who must answer, and what it means when nobody does.
+//! Dials a peer, verifies its identity in the handshake, and classifies failures.
 
 use std::io;
 use std::time::Duration;
@@ -14,14 +14,14 @@ use super::addresses::Addresses;
 use super::versions::Versions;
 use crate::consensus::member::Member;
 
-/// Who a node says it is when it dials its peers.
+/// The identity that a node presents to its peers.
 #[derive(Clone)]
 pub struct PeerIdentity {
     pub node: NodeId,
     pub cluster: ClusterId,
     /// The cluster token; empty if the cluster has none.
     pub token: String,
-    /// Which life of this process it is.
+    /// Distinguishes this run of the node from earlier ones.
     pub incarnation: u64,
 }
 
@@ -51,7 +51,7 @@ impl DialError {
         matches!(self, DialError::Unreachable(error) if error.kind() == refused)
     }
 
-    /// The connection was let in and then cut.
+    /// The connection was accepted and then reset or closed.
     pub fn is_cut(&self) -> bool {
         use io::ErrorKind::{BrokenPipe, ConnectionAborted, ConnectionReset};
         match self {
@@ -76,7 +76,7 @@ pub(crate) struct Dialer<N> {
 }
 
 impl<N: Net> Dialer<N> {
-    /// Connects to `target` and shakes hands, within the time given.
+    /// Connects to `target` and completes the handshake within the given time.
     pub async fn dial(
         &self,
         target: &Member,

@@ -1,11 +1,13 @@
-//! One outbound connection to a peer: dialled when needed, requests matched to answers by id.
+//! One outbound connection to a peer. It is dialled on demand and matches responses by request id.
 //!
-//! A link never retries a request: openraft does that. It notices a dead connection in four ways
-//! (the stream ends, a write fails, requests go unanswered for [`SILENCE_MAX`], or another link met
-//! another [`PeerRun`] of the peer), fails whatever waits on it, and dials again for the next request.
+//! A link never retries a request; openraft does. A connection counts as dead when the stream ends,
+//! a write fails, requests go unanswered for [`SILENCE_MAX`], or another link finds that the peer
+//! has restarted ([`PeerRun`]). The link then fails all pending requests and redials for the next
+//! one.
 //!
-//! A large request may need longer on a narrow way than anybody would wait for a dead peer. So it gets twice as
-//! long as the large one before it took, answered or not: repeating it gets it through in the end.
+//! On a slow network a large request can take longer than any sensible timeout for a dead peer. Its
+//! timeout is therefore twice the time that the previous large request took, answered or not, so
+//! that retries eventually succeed.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -49,7 +51,7 @@ pub(crate) enum CallError {
     Unspoken,
 }
 
-/// The handle: cheap to clone; the connection closes with the last one.
+/// A handle to the connection. Cheap to clone; the connection closes with the last clone.
 pub(crate) struct Link<E> {
     calls: mpsc::Sender<Call>,
     shared: Arc<Shared>,
@@ -58,7 +60,7 @@ pub(crate) struct Link<E> {
 
 struct Call {
     id: u64,
-    /// The protocol version that it takes.
+    /// The lowest protocol version that has this request.
     since: u16,
     frame: FrameOut,
 }
@@ -68,7 +70,7 @@ type Answer = Result<(Response, Bytes), CallError>;
 #[derive(Default)]
 struct Shared {
     inside: Mutex<Inner>,
-    /// Somebody found the connection silent for too long.
+    /// Notified by a caller that timed out on a silent connection.
     silent: Notify,
 }
 
@@ -126,7 +128,7 @@ impl<E: Runtime> Link<E> {
         Link::sharing(PeerRun::new(), target, dialer, env)
     }
 
-    /// A link that learns from the others with this `life` when the peer began another.
+    /// Like [`Link::new`], but shares `run` with other links to the peer to learn of its restarts.
     pub fn sharing<N: Net>(life: PeerRun, target: Member, dialer: Dialer<N>, env: E) -> Link<E> {
         let (calls, queue) = mpsc::channel(QUEUE_MAX);
         let shared = Arc::new(Shared::default());
@@ -135,8 +137,9 @@ impl<E: Runtime> Link<E> {
         Link { calls, shared, env }
     }
 
-    /// Asks and waits for the answer, at most `ttl`, and for a large bulk perhaps as much longer as it takes on
-    /// a share of the slowest way. The bulk follows the head in the frame, uncopied.
+    /// Sends a request and waits up to `ttl` for the response. A large `bulk` may extend the wait
+    /// by its transfer time on the slowest supported link. The bulk follows the head in the frame
+    /// and is not copied.
     pub async fn call(&self, request: &Request, bulk: Vec<Bytes>, ttl: Duration) -> Answer {
         let bytes: usize = bulk.iter().map(Bytes::len).sum();
         if bytes <= SMALL_MESSAGE_BYTES {
@@ -221,7 +224,7 @@ impl<N: Net, E: Runtime> Task<N, E> {
         }
     }
 
-    /// Speaks until the connection ends; says why it did.
+    /// Writes requests and reads responses until the connection ends, and returns the reason.
     async fn converse(
         &mut self,
         first: Call,
@@ -243,7 +246,7 @@ impl<N: Net, E: Runtime> Task<N, E> {
     }
 }
 
-/// Completes when the connection is silent for too long, and somebody noticed.
+/// Completes when a caller has timed out and the connection has been silent for too long.
 async fn silence(shared: &Shared, env: &impl Runtime) {
     loop {
         shared.silent.notified().await;

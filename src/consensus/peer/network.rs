@@ -1,12 +1,13 @@
-//! openraft's requests to other members.
+//! openraft's network: sends its requests to other members.
 //!
-//! Each peer has three connections, so that nothing small waits behind something large: one for
-//! log entries and votes, one for heartbeats and hand-overs, one for snapshots. They are kept between elections.
-//! A transport failure is always reported as `Unreachable`, which makes openraft wait a little
-//! before it tries again; it would retry any other failure hot.
+//! Each peer has three connections, so that small messages never wait behind large ones: one for
+//! log entries and votes, one for heartbeats and handovers, and one for snapshots. They outlive
+//! elections. Every transport failure is reported as `Unreachable`, because openraft backs off
+//! after that error and retries any other at once.
 //!
-//! A new leader finds out how far a peer's log agrees by halving its own, and openraft sends entries along
-//! with each guess. Those that would have to be read from the disk are left out until the peer lacks them.
+//! A new leader finds where a peer's log matches its own by binary search, and openraft attaches
+//! entries to each probe. Entries that would have to be read from disk are omitted until the peer
+//! is known to lack them.
 
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -53,7 +54,7 @@ enum LinkKind {
     Snapshot,
 }
 
-/// Hands out peers, and keeps their connections.
+/// Creates a [`Peer`] for each of openraft's clients, and caches the connections.
 pub(crate) struct Peers<N, E> {
     dialer: Dialer<N>,
     env: E,
@@ -131,8 +132,8 @@ impl<E: RaftRuntime> Peer<E> {
         }
     }
 
-    /// Refuses to send entries to a follower that is to get a snapshot. What counts is what it has
-    /// confirmed: a leader that does not know yet how far the logs agree asks further back.
+    /// Refuses to send entries to a follower that should get a snapshot instead. This goes by what
+    /// the follower has confirmed, because a leader's probes may reach further back.
     fn check_reach(&self, vote: &RaftVote) -> Result<(), RPCError<Types<E>>> {
         match self.confirmed.by(self.target, vote) {
             Some(last) if self.sender.has_left_behind(last.index) => {
@@ -144,7 +145,7 @@ impl<E: RaftRuntime> Peer<E> {
         }
     }
 
-    /// Whether this node has applied an entry, so that nobody waits for the peer to have it.
+    /// Whether this node has applied the entry, so that no commit depends on this peer having it.
     pub(crate) fn is_applied(&self, entry: Option<RaftLogId>) -> bool {
         entry.is_some_and(|entry| self.sender.has_applied(entry.index))
     }
@@ -236,7 +237,8 @@ impl<E: RaftRuntime> RaftNetworkV2<Types<E>> for Peer<E> {
         }
         let (from, last) = (*rpc.from_leader(), rpc.last_log_id().copied());
         let request = Request::Transfer { from, to: *rpc.to_node_id(), last };
-        // The peer answers when it has the last entry, so that must not queue up behind the question.
+        // The peer answers once it has the last entry, so this request must not block the log's
+        // link.
         let answer = self.heartbeats.call(&request, Vec::new(), option.soft_ttl()).await;
         match answer.map_err(unreachable_peer::<E>)?.0 {
             Response::Transferred(Ok(())) => Ok(Ok(())),
@@ -304,7 +306,8 @@ impl<E: RaftRuntime> Peer<E> {
         }
     }
 
-    /// The peer has everything up to this entry. The answer to a heartbeat may be overtaken.
+    /// Records that the peer has everything up to `upto`. Heartbeat responses may arrive out of
+    /// order.
     fn confirm(&self, vote: RaftVote, upto: Option<RaftLogId>) {
         self.confirmed.note(self.target, vote, upto);
         if let Some(last) = self.confirmed.by(self.target, &vote) {
@@ -312,8 +315,8 @@ impl<E: RaftRuntime> Peer<E> {
         }
     }
 
-    /// Asks without the entries first. They are read for a peer that answers, and of which it is no news
-    /// that it has all before them.
+    /// Sends the request without its entries first. They are read from disk only if the peer
+    /// answers and had already confirmed everything before them.
     async fn append_unread(
         &self,
         rpc: AppendEntriesRequest<Types<E>>,
@@ -335,8 +338,8 @@ impl<E: RaftRuntime> Peer<E> {
         })
     }
 
-    /// The first of these entries, as many as are read at once. Another leader's may be in their place by
-    /// now: those are left out.
+    /// Reads a prefix of the placeholder entries from disk, as much as fits in one append. It stops
+    /// at the first entry that another leader has overwritten.
     async fn read(&self, unread: &[RaftEntry]) -> Result<Vec<RaftEntry>, Unreachable<Types<E>>> {
         let log = self.sender.facts.upgrade().map(|facts| facts.payloads.log.clone());
         let log = log.ok_or_else(|| unreachable_peer("this node has stopped"))?;

@@ -1,12 +1,12 @@
-//! Which life of a peer's process its connections have met.
+//! Detects a peer's restart across all connections to that peer.
 
 use std::sync::Arc;
 
 use crate::env::{Watch, WatchSender, watch};
 
-/// What the connections to one peer know together: as soon as one of them meets another life of
-/// its process, the others speak to nobody, however patiently they wait. A host that lost its power
-/// closes no connection. Cheap to clone; clones share it.
+/// The peer's latest incarnation, shared by all links to it. When one link sees a new incarnation,
+/// the others know that their connections are dead. They could not tell otherwise, because a host
+/// that loses power closes no connections.
 #[derive(Clone)]
 pub(crate) struct PeerRun {
     /// The incarnation met last; 0: none so far.
@@ -20,15 +20,15 @@ impl PeerRun {
         PeerRun { met: Arc::new(met), seen }
     }
 
-    /// A connection was welcomed by this life.
+    /// Records the incarnation that a handshake reported.
     pub fn meet(&self, incarnation: u64) {
         self.met.set(incarnation);
     }
 
-    /// Completes when a connection has met another life than this one.
+    /// Completes when a handshake has reported a different incarnation.
     pub async fn ended(&self, incarnation: u64) {
         let mut seen = self.seen.clone();
-        // The writer lives as long as this.
+        // `self` holds the sender, so the watch cannot close.
         let _ = seen.wait_for(|met| *met != incarnation).await;
     }
 }

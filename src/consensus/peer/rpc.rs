@@ -1,4 +1,4 @@
-//! What members say to each other, and its bytes.
+//! The messages of the peer protocol and their encoding.
 //!
 //! Body of a frame, little endian:
 //!
@@ -30,7 +30,7 @@ const FIXED_BYTES: usize = 16;
 /// The only group of a cluster.
 pub(crate) const GROUP: GroupId = GroupId(0);
 
-/// What is asked of a peer.
+/// A request to a peer.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(crate) enum Request {
     Append(AppendHead),
@@ -61,7 +61,7 @@ pub(crate) enum Request {
     },
     /// Everything wanted was sent. Answered by [`Response::Installed`].
     Install,
-    /// Whether the peer, too, knows that the leader of this vote is gone; the caller would replace
+    /// Asks whether the peer also found the leader of this vote gone; the caller wants to replace
     /// it. Answered by [`Response::Found`].
     Inquiry {
         vote: RaftVote,
@@ -72,18 +72,17 @@ pub(crate) enum Request {
     Fetch {
         keys: Vec<PayloadKey>,
     },
-    /// Events of the offered snapshot; the bulk: their records, those of some of the keys that were
-    /// asked for last. Answered by [`Response::Missing`].
+    /// Events of the offered snapshot. The bulk holds records for some of the keys that the
+    /// receiver last asked for. Answered by [`Response::Missing`].
     Events,
-    /// Asks how much room the peer has on its disk. Answered by
-    /// [`Response::Room`].
+    /// Asks for the peer's free disk space. Answered by [`Response::Room`].
     Room,
-    /// Asks what the peer's wall clock says. Answered by [`Response::Time`].
+    /// Asks for the peer's wall-clock time. Answered by [`Response::Time`].
     Time,
 }
 
 impl Request {
-    /// The protocol version that brought it.
+    /// The protocol version that introduced this request.
     pub fn since(&self) -> u16 {
         // Older peers are not asked what they do not know.
         match self {
@@ -99,7 +98,7 @@ pub(crate) struct AppendHead {
     pub vote: RaftVote,
     pub prev: Option<RaftLogId>,
     pub commit: Option<RaftLogId>,
-    /// What the peer has confirmed to this leader: it must have it still.
+    /// The last entry that the peer confirmed to this leader, which it must still have.
     pub held: Option<RaftLogId>,
     pub entries: Vec<EntryHead>,
 }
@@ -133,7 +132,7 @@ pub(crate) enum Response {
     Installed {
         vote: RaftVote,
     },
-    /// The peer could not do it.
+    /// The request failed, with the reason.
     Failed(String),
     Found(VoterReport),
     /// The bulk: records of those events that the peer has, in the order of the question, until
@@ -148,11 +147,11 @@ pub(crate) enum Response {
     Time(Timestamp),
 }
 
-/// How good a leader a node would make.
+/// Orders candidates for leadership: the most recent log first.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct CandidateRank {
     last: Option<RaftLogId>,
-    /// Between equals the greater id goes first: its vote would win over the other's.
+    /// Breaks ties. The greater id ranks higher, because its vote would win.
     node: u64,
 }
 
@@ -162,14 +161,14 @@ impl CandidateRank {
     }
 }
 
-/// What a voter says to a node that would replace the leader.
+/// A voter's answer to a node that wants to replace the leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum VoterReport {
-    /// It has no evidence against that leader.
+    /// The voter has no evidence that the leader is gone.
     Unaware,
-    /// It has, and would make no better leader.
+    /// The voter found the leader gone and ranks below the caller.
     Agrees,
-    /// It has, and would make a better one.
+    /// The voter found the leader gone and ranks above the caller.
     Outranks,
 }
 
@@ -181,11 +180,11 @@ pub(crate) struct FileRequest {
     pub arrived: u64,
 }
 
-/// What became of an append.
+/// The result of an append.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(crate) enum Appended {
     Success,
-    /// Everything up to here.
+    /// The peer has the entries up to this one.
     Partial(Option<RaftLogId>),
     Conflict,
     HigherVote(RaftVote),

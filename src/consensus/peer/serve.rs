@@ -1,7 +1,7 @@
 //! The inbound half of the peer protocol.
 //!
-//! Requests of one connection are answered one after the other, in order: a peer keeps large and
-//! small ones apart by using several connections.
+//! The requests of one connection are answered in order, one at a time. A peer uses several
+//! connections to keep small requests from waiting behind large ones.
 
 use bytes::Bytes;
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
@@ -23,7 +23,7 @@ use crate::consensus::raft::entry::unpack;
 use crate::consensus::replica::Replica;
 use crate::consensus::snapshot::receive::SnapshotReceiver;
 
-/// Why a peer's connection was given up.
+/// Why an inbound peer connection was closed.
 #[derive(Debug, Error)]
 pub enum PeerError {
     #[error(transparent)]
@@ -40,8 +40,8 @@ impl From<RpcError> for PeerError {
     }
 }
 
-/// Answers a peer until it leaves or the replica stops. The handshake is over: the peer is a
-/// member's node, in this life of its process, that knows the cluster token.
+/// Serves a peer until it disconnects or the replica stops. The caller has completed the handshake
+/// and checked the cluster token; `hello` names the peer and its incarnation.
 pub async fn serve_peer<E: RaftRuntime, S: ByteStream>(
     replica: Replica<E>,
     hello: &Hello,
@@ -179,7 +179,7 @@ fn appended<E: RaftRuntime>(
     }
 }
 
-/// Answers a member's question for events.
+/// Serves the events that a peer needs for a repair, as far as this node has applied them.
 async fn answer_fetch<E: RaftRuntime>(
     replica: &Replica<E>,
     mut keys: Vec<PayloadKey>,

@@ -1,4 +1,4 @@
-//! Which protocol versions the other members speak: the log takes nothing that one of them cannot read.
+//! Tracks the members' protocol versions, so that the log gets no command that one cannot read.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -32,13 +32,13 @@ impl Versions {
         self.own
     }
 
-    /// A peer has called, or answered.
+    /// Records the version from a handshake with `peer`, inbound or outbound.
     pub fn note(&self, peer: NodeId, newest: u16) {
         self.peers.lock().insert(peer, newest);
     }
 
-    /// The newest that this node and these speak. One that was never met does not count: a leader has
-    /// heard from a majority.
+    /// The newest version that this node and all `members` speak. Members never contacted are
+    /// ignored; a leader has heard from a majority.
     pub fn common(&self, members: impl Iterator<Item = NodeId>) -> u16 {
         let known = self.peers.lock();
         members.filter_map(|id| known.get(&id).copied()).fold(self.own, u16::min)

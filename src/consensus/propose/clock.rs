@@ -1,9 +1,9 @@
 //! The soft clock that stamps log entries.
 //!
-//! Replicated time moves with this node's monotonic clock and leans toward wall time by at most a
-//! tenth. So it never runs backwards along the log, and a wrong wall clock does little harm. It jumps
-//! only if it is far behind and a majority's clocks say so ([`super::clock_sync`]). A machine that has no
-//! time yet takes wall time as it is.
+//! Replicated time advances with this node's monotonic clock and slews towards wall time by at most
+//! 10 %. It never runs backwards along the log, and a wrong wall clock does little harm. It jumps
+//! only when it is far behind and a majority's clocks agree ([`super::clock_sync`]). A new cluster
+//! starts at wall time.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,7 +16,7 @@ use crate::types::Timestamp;
 /// Slew: at most one part in this many.
 const SLEW_PARTS: u64 = 10;
 
-/// Sans-I/O: both clocks are told to it.
+/// The clock's logic without I/O: callers pass in monotonic and wall time.
 #[derive(Debug, Clone, Default)]
 pub struct Clock {
     stamp: Timestamp,
@@ -24,7 +24,7 @@ pub struct Clock {
 }
 
 impl Clock {
-    /// Takes notice of a stamp from the log: time is at least that.
+    /// Advances the clock to at least a timestamp from the log.
     pub fn observe(&mut self, stamp: Timestamp, monotonic: Duration) {
         if stamp > self.stamp {
             *self = Clock { stamp, at: monotonic };
@@ -42,14 +42,14 @@ impl Clock {
         let straight = self.stamp.0.saturating_add(elapsed);
         let lean = elapsed / SLEW_PARTS;
         let leaned = wall.clamp(straight - lean, straight.saturating_add(lean));
-        // Intervals too short to lean in are left to add up.
+        // Let intervals that are too short to slew accumulate.
         if lean > 0 {
             *self = Clock { stamp: Timestamp(leaned), at: self.at.max(monotonic) };
         }
         Timestamp(leaned)
     }
 
-    /// Goes on from this moment, if it is later than soft time.
+    /// Jumps forward to `time`, if that is later than soft time.
     pub fn catch_up(&mut self, time: Timestamp, monotonic: Duration, wall: Duration) {
         if time > self.now(monotonic, wall) {
             *self = Clock { stamp: time, at: monotonic };
@@ -57,7 +57,7 @@ impl Clock {
     }
 }
 
-/// The clock of a node, shared by those who read the log and those who stamp entries.
+/// A node's soft clock, shared by the state machine and the proposer.
 #[derive(Debug, Clone)]
 pub struct SoftClock<E> {
     clock: Arc<Mutex<Clock>>,
@@ -78,7 +78,7 @@ impl<E: Runtime> SoftClock<E> {
         self.lock().now(self.env.monotonic(), self.env.wall())
     }
 
-    /// What the wall clock here says.
+    /// This node's wall-clock time.
     pub fn wall(&self) -> Timestamp {
         Timestamp(micros(self.env.wall()))
     }
@@ -88,12 +88,12 @@ impl<E: Runtime> SoftClock<E> {
         Duration::from_micros(self.wall().0.saturating_sub(self.now().0))
     }
 
-    /// Goes on from this moment, if it is later than soft time.
+    /// Jumps forward to `time`, if that is later than soft time.
     pub fn catch_up(&self, time: Timestamp) {
         self.lock().catch_up(time, self.env.monotonic(), self.env.wall());
     }
 
-    /// Takes notice of a stamp from the log.
+    /// Advances the clock to at least a timestamp from the log.
     pub fn observe(&self, stamp: Timestamp) {
         self.lock().observe(stamp, self.env.monotonic());
     }

@@ -1,8 +1,8 @@
-//! Catching up after everybody was away.
+//! Moves a new leader's soft clock forward after the whole cluster was down.
 //!
-//! Soft time leans toward wall time by a tenth. After an outage, or on disks that were put back to an
-//! earlier state, it can be hours behind. Then a new leader asks the other voters what their clocks say,
-//! and goes on from the median: one clock that is wrong is not believed.
+//! Soft time slews towards wall time by only 10 %, and after an outage or a rollback of the disks
+//! it can be hours behind. A new leader then asks the voters for their wall clocks and jumps to the
+//! median, so that one wrong clock has no effect.
 
 use std::time::Duration;
 
@@ -20,12 +20,12 @@ use crate::consensus::peer::rpc::{Request, Response};
 use crate::consensus::raft::config::RaftRuntime;
 use crate::consensus::raft::instance::Raft;
 
-/// A soft clock that is no further behind catches up by itself.
+/// A lag up to this is left to slewing.
 const LAG_MAX: Duration = Duration::from_secs(1);
-/// Whoever takes longer to answer is not counted.
+/// Longest wait for a voter's time.
 const ASK_MAX: Duration = Duration::from_millis(300);
 
-/// Sets the soft clock of a new leader right.
+/// Corrects the soft clock of a new leader.
 #[derive(Clone)]
 pub(crate) struct ClockSync<N, E: RaftRuntime> {
     pub raft: Raft<E>,
@@ -35,8 +35,8 @@ pub(crate) struct ClockSync<N, E: RaftRuntime> {
 }
 
 impl<N: Net, E: RaftRuntime> ClockSync<N, E> {
-    /// Costs nothing as long as the clock here agrees with soft time. If a majority does not answer, soft
-    /// time stays as it is.
+    /// Jumps to the voters' median time. Sends nothing if soft time is close to the local wall
+    /// clock, and changes nothing unless a majority answers.
     pub async fn catch_up(&self) {
         if self.clock.lag() <= LAG_MAX {
             return;
@@ -61,7 +61,7 @@ impl<N: Net, E: RaftRuntime> ClockSync<N, E> {
     }
 }
 
-/// The median of what the clocks say, the lower of two; `None`: too few of so many say anything.
+/// The lower median of the reported times. `None` unless a majority of `voters` reported.
 fn agreed(mut said: Vec<Timestamp>, voters: usize) -> Option<Timestamp> {
     said.sort_unstable();
     said.get(said.len().saturating_sub(1) / 2).copied().filter(|_| said.len() > voters / 2)

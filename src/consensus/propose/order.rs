@@ -1,4 +1,4 @@
-//! Which lane goes into the log next, as the channels' definitions have it.
+//! Reads the channels' scheduling settings, which decide which lane enters the log next.
 
 use crate::machine::{Command, Machine, events};
 use crate::schedule::{Claim, Policy};
@@ -6,7 +6,7 @@ use crate::types::{ChannelId, EventQos, LaneId, Timestamp};
 
 use crate::consensus::shared_state::SharedState;
 
-/// A lane that waits: since when, and what its first event asks for.
+/// A lane with queued commands: since when it waits, and the QoS of its first event.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct WaitingLane {
     pub lane: LaneId,
@@ -15,7 +15,7 @@ pub(crate) struct WaitingLane {
 }
 
 impl WaitingLane {
-    /// A lane that waits with this command.
+    /// Describes a lane whose first queued command is `command`.
     pub fn new(lane: LaneId, since: Timestamp, command: &Command) -> WaitingLane {
         let first = match command {
             Command::Publish(publish) => events(publish).next().map(|event| EventQos::read(&event)),
@@ -25,12 +25,12 @@ impl WaitingLane {
     }
 }
 
-/// What the definitions say of those who wait. They may change at any time.
+/// The source of scheduling settings, which may change at any time.
 pub(crate) trait SchedulingRules: Send + Sync + 'static {
     /// The policy of each of these channels.
     fn policies(&self, channels: &[ChannelId]) -> Vec<Policy>;
 
-    /// What lanes bring before it.
+    /// The weight, priority and deadline of each waiting lane.
     fn claims(&self, waiting: &[WaitingLane]) -> Vec<(LaneId, Claim)>;
 }
 
@@ -50,9 +50,9 @@ impl SchedulingRules for std::sync::Arc<SharedState> {
     }
 }
 
-/// Its first event should be accepted before it ends.
+/// A lane's claim. Its deadline is the time at which its first event expires.
 fn claim(machine: &Machine, waiting: &WaitingLane) -> Claim {
-    // One that is suspended, full or gone will be refused, whenever that is.
+    // A lane that is suspended, full or deleted will be refused, so its order does not matter.
     let Ok(supply) = machine.supply(waiting.lane) else { return Claim::default() };
     let timeout = match waiting.first.timeout_ms {
         0 => supply.timeout_ms,

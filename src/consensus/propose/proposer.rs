@@ -1,21 +1,19 @@
-//! From commands of many sources to log entries, and from their answers back.
+//! Batches commands from many sources into log entries and routes the replies back.
 //!
-//! Commands wait in an [`Intake`], fair between those who wait and bounded in bytes. Where more than one
-//! lane of a channel waits, the channel's policy says which is next, as it is defined at that moment. Whenever fewer than
-//! [`limits::ENTRIES_IN_FLIGHT_MAX`] entries are on their way and something waits, the next entry
-//! is formed: while entries are on the way the next one fills, so batches grow with the load and
-//! no timer is needed. Only what nobody waits for, settlements, waits a moment while events are
-//! being published: the next entry of events takes them along.
+//! Commands wait in an [`Intake`], which is fair between submitters and bounded in bytes. If
+//! several lanes of a channel wait, the channel's current policy orders them. A new entry is formed
+//! whenever commands wait and fewer than [`limits::ENTRIES_IN_FLIGHT_MAX`] entries are in flight,
+//! so batches grow with the load and need no timer. Settlements are the exception: while events are
+//! being published, they wait briefly to share the next entry of events.
 //!
 //! Invariants:
-//! - Every command is answered exactly once, and nothing here ever waits for room: a full queue
-//!   refuses.
-//! - `NotLeader` and `ShuttingDown` are said only of commands that never entered the log; where
-//!   that is not certain it is `TenureLost`.
-//! - Entries are applied in the order in which they were formed, or refused: one that was refused
-//!   for want of a lease is not offered again after a later one has got in.
-//! - Commands enter the log only in a tenure that this node serves, and carry it: should another
-//!   leader come first, the machine refuses them.
+//! - Every command is answered exactly once. Submitting never blocks: a full queue refuses.
+//! - `NotLeader` and `ShuttingDown` mean that the command never entered the log. If that is
+//!   uncertain, the error is `TenureLost`.
+//! - Entries are applied in the order in which they were formed, or refused. An entry refused for
+//!   an expired lease is not retried once a later entry has been applied.
+//! - Commands enter the log only during this node's tenure, and carry that tenure. If another
+//!   leader's tenure has begun by then, the machine refuses them.
 
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -37,35 +35,35 @@ use super::order::{SchedulingRules, WaitingLane};
 use crate::consensus::error::ProposeError;
 use crate::consensus::member::Member;
 
-/// Told the outcome of a command. Must be quick: it runs on the proposer's task.
+/// Called with the outcome of a command. Must be quick: it runs on the proposer's task.
 pub type Done = Box<dyn FnOnce(Result<Reply, ProposeError>) + Send>;
 
-/// A leader whose lease has run out (also one just elected) refuses entries for a moment; they
-/// are offered again after this pause …
+/// Pause before retrying an entry that was refused because the leader had no lease. That also
+/// happens just after an election.
 const LEASE_PAUSE: Duration = Duration::from_millis(20);
-/// … and this often before the commands are refused.
+/// Retries of such an entry before its commands are refused.
 const LEASE_TRIES: u32 = 50;
 
-/// So long after an entry that somebody waited for, settlements wait for the next one. At a steady
-/// trickle of events this halves the number of entries; consumers get their next events all the
-/// same, and only hear of the commit a little later.
+/// For this long after an entry with other commands, settlements wait to share the next one. At a
+/// steady trickle of events this halves the number of entries. Deliveries are not delayed, only the
+/// confirmations of settlements.
 const RIDE_PAUSE: Duration = Duration::from_millis(5);
 
-/// What became of an entry.
+/// The outcome of a proposed entry.
 #[derive(Debug)]
 pub(crate) enum EntryOutcome {
     Applied(Vec<Reply>),
-    /// It never entered the log; somebody else leads.
+    /// The entry never entered the log: another node leads.
     Refused(Option<Member>),
-    /// It never entered the log; this leader has not heard from a majority for a while.
+    /// The entry never entered the log: this leader has not heard from a majority recently.
     NoLease,
-    /// It may or may not take effect.
+    /// The entry may or may not take effect.
     Unknown,
 }
 
 /// Where entries go: openraft, or a fake in tests.
 pub(crate) trait EntryWriter: Send + Sync + 'static {
-    /// Hands an entry over. `answer` is called once, or dropped when nobody knows.
+    /// Proposes an entry. `answer` is called once, or dropped if the outcome is unknown.
     fn write(
         &self,
         entry: Bytes,
@@ -73,7 +71,7 @@ pub(crate) trait EntryWriter: Send + Sync + 'static {
     ) -> impl Future<Output = ()> + Send;
 }
 
-/// The handle: cheap to clone.
+/// A handle to the proposer's task. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct Proposer {
     shared: Arc<Shared>,
@@ -89,7 +87,7 @@ struct Shared {
 struct Inner {
     gate: WriteState,
     intake: Intake<Submission>,
-    /// How many of those that wait are no settlements.
+    /// The number of queued commands other than settlements.
     urgent: usize,
 }
 
@@ -108,13 +106,13 @@ struct Submission {
 enum ProposerEvent {
     /// At most [`limits::ENTRIES_IN_FLIGHT_MAX`] of these are under way.
     Answered(u64, EntryOutcome),
-    /// The tenure ended: whatever is on its way is unknown.
+    /// The tenure ended: the outcome of the entries in flight is unknown.
     Lost,
     Stopped,
 }
 
 impl Proposer {
-    /// Starts the proposer, closed, and its task.
+    /// Spawns the proposer's task. It refuses commands until [`Proposer::open`].
     pub fn start<E: Runtime>(
         writer: impl EntryWriter,
         rules: impl SchedulingRules,
@@ -145,7 +143,7 @@ impl Proposer {
         Proposer { shared, events }
     }
 
-    /// Queues a command; `done` is told how it ended, possibly before this returns.
+    /// Queues a command. `done` is called with its outcome, possibly before this returns.
     pub fn submit(&self, source: u64, command: Command, done: Done) {
         let cost = command_bytes(&command);
         let urgent = !rides(&command);
@@ -177,26 +175,26 @@ impl Proposer {
         self.shared.lock().intake.bytes()
     }
 
-    /// How these lanes of a channel fared in waiting for their turns.
+    /// Scheduling statistics of these lanes.
     pub fn fared(&self, lanes: &[(ChannelId, LaneId)]) -> Vec<LaneTurns> {
         let now = (self.shared.now)();
         let inside = self.shared.lock();
         lanes.iter().map(|(channel, lane)| inside.intake.fared(*channel, *lane, now)).collect()
     }
 
-    /// Commands are taken from now on, for this tenure.
+    /// Starts accepting commands for `tenure`.
     pub fn open(&self, tenure: Tenure) {
         self.shared.lock().gate = WriteState::Open(tenure);
     }
 
-    /// The tenure is over. What has not entered the log is answered `NotLeader`, the rest
-    /// `TenureLost`, at once.
+    /// Ends the tenure at once: queued commands fail with `NotLeader`, those in flight with
+    /// `TenureLost`.
     pub fn close(&self, leader: Option<Member>) {
         let closed = WriteState::Closed { leader: leader.clone() };
         self.shut(closed, ProposerEvent::Lost, ProposeError::NotLeader { leader });
     }
 
-    /// Answers everybody and ends the task.
+    /// Fails all pending commands and ends the task.
     pub fn stop(&self) {
         self.shut(WriteState::Stopped, ProposerEvent::Stopped, ProposeError::ShuttingDown);
     }
@@ -236,7 +234,7 @@ impl Inner {
     }
 }
 
-/// An entry on its way.
+/// A formed entry, and the callbacks of its commands.
 struct EntryInFlight {
     entry: Bytes,
     dones: Vec<Done>,
@@ -251,14 +249,14 @@ struct Task<E, W, R> {
     clock: SoftClock<E>,
     env: E,
     next_ticket: u64,
-    /// Until this moment of the monotonic clock settlements wait for something to ride with.
+    /// Until this monotonic time, settlements wait to share an entry with other commands.
     rides_until: Duration,
-    /// The latest entry formed of those known to be applied.
+    /// The ticket of the newest entry known to be applied.
     applied: Option<u64>,
     flights: BTreeMap<u64, EntryInFlight>,
-    /// Refused for want of a lease, to be offered again in order, …
+    /// Entries refused for an expired lease, to be retried in order.
     held: BTreeMap<u64, EntryInFlight>,
-    /// … from this moment of the monotonic clock on.
+    /// The monotonic time from which held entries are retried.
     again_at: Duration,
 }
 
@@ -292,8 +290,7 @@ impl<E: Runtime, W: EntryWriter, R: SchedulingRules> Task<E, W, R> {
         }
     }
 
-    /// Completes when held entries should be offered again: after a pause, and when none is ahead
-    /// of them.
+    /// Completes when held entries are due for a retry and no other entry is in flight.
     fn lease_pause(&self) -> impl Future<Output = ()> + use<E, W, R> {
         let due = !self.held.is_empty() && self.flights.is_empty();
         let pause = self.again_at.saturating_sub(self.env.monotonic());
@@ -306,7 +303,7 @@ impl<E: Runtime, W: EntryWriter, R: SchedulingRules> Task<E, W, R> {
         }
     }
 
-    /// Completes when settlements that wait alone have waited long enough.
+    /// Completes when a queue of only settlements has waited long enough.
     fn ride_over(&self) -> impl Future<Output = ()> + use<E, W, R> {
         let waits = {
             let inside = self.shared.lock();
@@ -323,7 +320,7 @@ impl<E: Runtime, W: EntryWriter, R: SchedulingRules> Task<E, W, R> {
         }
     }
 
-    /// Makes an entry of what waits, if this node serves and anything does.
+    /// Forms an entry from the queued commands, if the tenure is open and any are due.
     fn form(&mut self) -> Option<EntryInFlight> {
         let now = self.env.monotonic();
         self.set_orders();
@@ -343,8 +340,8 @@ impl<E: Runtime, W: EntryWriter, R: SchedulingRules> Task<E, W, R> {
         Some(EntryInFlight { entry, dones, tries: 0 })
     }
 
-    /// Where several lanes of a channel wait, they go by its policy as it is now. Facts are looked at
-    /// without holding up those who submit.
+    /// Applies the current policy of each channel on which several lanes wait. The machine is read
+    /// outside the queue's lock, so that submitters are not blocked.
     fn set_orders(&self) {
         let contended = self.shared.lock().intake.contended();
         if contended.is_empty() {
@@ -375,7 +372,7 @@ impl<E: Runtime, W: EntryWriter, R: SchedulingRules> Task<E, W, R> {
     }
 
     fn answered(&mut self, ticket: u64, outcome: EntryOutcome) {
-        // Not there any more: the tenure ended meanwhile, and its commands were answered.
+        // An unknown ticket: its tenure has ended, and its commands were answered then.
         let Some(mut flight) = self.flights.remove(&ticket) else { return };
         match outcome {
             EntryOutcome::Applied(replies) if replies.len() == flight.dones.len() => {
@@ -397,8 +394,8 @@ impl<E: Runtime, W: EntryWriter, R: SchedulingRules> Task<E, W, R> {
         }
     }
 
-    /// Refuses what is held and was overtaken. It is in no log; offering it again would turn the
-    /// order of a supplier's events around.
+    /// Refuses held entries that a later entry has overtaken. They are in no log, and retrying them
+    /// would reorder a supplier's events.
     fn refuse_overtaken(&mut self) {
         let Some(applied) = self.applied else { return };
         let later = self.held.split_off(&applied);
@@ -408,7 +405,7 @@ impl<E: Runtime, W: EntryWriter, R: SchedulingRules> Task<E, W, R> {
     }
 
     fn lose(&mut self, error: &ProposeError) {
-        // What is held was refused: it is in no log.
+        // Held entries were refused, so they are in no log.
         for flight in std::mem::take(&mut self.held).into_values() {
             flight.fail(&ProposeError::NotLeader { leader: None });
         }
@@ -424,7 +421,7 @@ impl EntryInFlight {
     }
 }
 
-/// Who waits with a command.
+/// The queue in which a command waits.
 fn party(source: u64, command: &Command) -> Submitter {
     match command {
         Command::Publish(publish) => Submitter::Lane(publish.channel, publish.lane),
@@ -432,12 +429,12 @@ fn party(source: u64, command: &Command) -> Submitter {
     }
 }
 
-/// Whether nobody waits for this command, so that it can wait for another.
+/// Whether the command may be delayed to share an entry with others.
 fn rides(command: &Command) -> bool {
     matches!(command, Command::Settle(_))
 }
 
-/// What a command counts for in the queue: its bytes in the entry, nearly.
+/// The approximate encoded size of a command.
 fn command_bytes(command: &Command) -> usize {
     match command {
         Command::Publish(publish) => publish.events.len(),

@@ -1,4 +1,4 @@
-//! How openraft is set up: its types, generic over the runtime, and its timing.
+//! openraft's type configuration, generic over the runtime, and its timing.
 
 use std::fmt;
 use std::marker::PhantomData;
@@ -17,8 +17,7 @@ use crate::planted::{Bug, planted};
 use super::responder::Callback;
 use crate::consensus::member::Member;
 
-/// A runtime that can also carry openraft. The product's is [`env::TokioRuntime`]; a simulation
-/// brings its own pair.
+/// A runtime that can also run openraft: [`env::TokioRuntime`], or a simulated one.
 pub trait RaftRuntime: env::Runtime {
     /// openraft's view of the same runtime.
     type Raft: openraft::AsyncRuntime;
@@ -83,7 +82,7 @@ impl fmt::Display for Proposal {
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct Replies(pub Vec<Reply>);
 
-// openraft asks its marker type for a zoo of traits; deriving them would ask `E` for them too.
+// openraft requires these traits of its marker type; deriving them would require them of `E` too.
 impl<E> Clone for Types<E> {
     fn clone(&self) -> Self {
         *self
@@ -120,12 +119,12 @@ impl<E> Ord for Types<E> {
 /// Timing of the consensus, in milliseconds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Timing {
-    /// How often a leader shows that it lives.
+    /// Interval between a leader's heartbeats.
     pub heartbeat_ms: u64,
-    /// A follower waits between this …
+    /// Lower bound of the election timeout.
     pub election_min_ms: u64,
-    /// … and this long without a leader before it asks for votes. After a crash it may wait
-    /// twice as long, so keep it at or below 500.
+    /// Upper bound of the election timeout. After a crash a follower may wait twice as long, so
+    /// keep it at or below 500.
     pub election_max_ms: u64,
 }
 
@@ -141,7 +140,7 @@ const APPEND_ENTRIES_MAX: u64 = 1024;
 const SNAPSHOT_STEP_MS: u64 = 30_000;
 
 impl Timing {
-    /// After so long without a sign of life a leader, or the majority behind one, counts as gone.
+    /// How long a leader or a quorum may be silent before it counts as lost.
     pub fn patience(&self) -> Duration {
         Duration::from_millis(2 * self.election_max_ms)
     }

@@ -1,5 +1,5 @@
-//! A log entry as openraft sees it, and as disk and peers see it: an identity, a kind and bytes.
-//! The bytes of a batch pass through untouched.
+//! Converts log entries between openraft's form and the form on disk and on the wire: an id, a kind
+//! and a body. The bytes of a batch pass through unchanged.
 
 use bytes::Bytes;
 use thiserror::Error;
@@ -22,7 +22,7 @@ pub(crate) enum EntryError {
     Membership { id: EntryId, reason: String },
 }
 
-/// Takes an entry apart.
+/// Converts an openraft entry to its stored form.
 pub(crate) fn pack(entry: RaftEntry) -> Entry {
     let id = entry_id(&entry.log_id);
     let (kind, body) = match entry.payload {
@@ -36,7 +36,7 @@ pub(crate) fn pack(entry: RaftEntry) -> Entry {
     Entry { id, kind, body }
 }
 
-/// Puts an entry together again.
+/// Converts a stored entry to openraft's form.
 pub(crate) fn unpack(packed: Entry) -> Result<RaftEntry, EntryError> {
     let Entry { id, kind, body } = packed;
     let payload = match kind {
@@ -51,22 +51,23 @@ pub(crate) fn unpack(packed: Entry) -> Result<RaftEntry, EntryError> {
     Ok(RaftEntry { log_id: log_id(id), payload })
 }
 
-/// Stands for an entry that is on the disk only, until somebody needs it. No batch is empty.
+/// A placeholder for an entry that has not been read from disk. Its body is empty, which no real
+/// batch is.
 pub(crate) fn unread(id: EntryId) -> RaftEntry {
     RaftEntry { log_id: log_id(id), payload: RaftPayload::Normal(Proposal(Bytes::new())) }
 }
 
-/// Whether [`unread`] made it.
+/// Whether the entry is an [`unread`] placeholder.
 pub(crate) fn is_unread(entry: &RaftEntry) -> bool {
     matches!(&entry.payload, RaftPayload::Normal(Proposal(bytes)) if bytes.is_empty())
 }
 
-/// openraft's name of an entry.
+/// Converts our entry id to openraft's.
 pub(crate) fn log_id(id: EntryId) -> RaftLogId {
     RaftLogId { leader_id: RaftLeaderId { term: id.term, node_id: id.node.0 }, index: id.index }
 }
 
-/// Our name of an entry.
+/// Converts openraft's entry id to ours.
 pub(crate) fn entry_id(id: &RaftLogId) -> EntryId {
     EntryId { term: id.leader_id.term, node: NodeId(id.leader_id.node_id), index: id.index }
 }

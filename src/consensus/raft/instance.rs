@@ -17,7 +17,7 @@ pub(crate) struct RaftWriter<E: RaftRuntime>(pub Raft<E>);
 impl<E: RaftRuntime> EntryWriter for RaftWriter<E> {
     async fn write(&self, entry: Bytes, answer: impl FnOnce(EntryOutcome) + Send + 'static) {
         let callback = Callback::new(move |result| answer(outcome::<E>(result)));
-        // When it fails the callback was dropped, and so told that nobody knows.
+        // On failure openraft drops the callback, which reports an unknown outcome.
         let _ = self.0.client_write_ff(Proposal(entry), Some(callback)).await;
     }
 }

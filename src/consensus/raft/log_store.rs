@@ -1,4 +1,4 @@
-//! openraft's view of the log: [`crate::storage::LogStore`] in its words.
+//! Adapts [`crate::storage::LogStore`] to openraft's log storage traits.
 //!
 //! Appends return at once and complete in order, from the log writer's callback. Votes and
 //! truncations are durable on return; a purge is only queued (its floor becomes durable before
@@ -48,16 +48,17 @@ impl<E: RaftRuntime> RaftLog<E> {
         if let Err(error) = &entries
             && !matches!(error, StorageError::Absent { .. } | StorageError::Closed)
         {
-            // openraft ends with this, and whoever asks why must know if it was damage, or want of
-            // room: sled cannot open what it is to read on a full disk.
+            // openraft stops on this error. Record the cause, which may be corruption or a full
+            // disk: sled needs free space even to open a database for reading.
             self.log.condemn(error.clone());
         }
         let unpack = |entry: Entry| unpack(entry).map_err(io::Error::other);
         entries.map_err(io::Error::other)?.into_iter().map(unpack).collect()
     }
 
-    /// As many as go in an append. A single read ends where memory begins, which moves on while the append
-    /// is on its way: a follower that got no more would trail that edge for as long as anybody publishes.
+    /// Reads as many entries as fit in an append. A single read stops where the in-memory tail
+    /// begins, and that boundary advances during the append: a follower sent only that much would
+    /// never reach the tail while publishing continues.
     pub async fn read_append(&self, start: u64, end: u64) -> io::Result<Vec<RaftEntry>> {
         let (mut entries, mut bytes) = (Vec::new(), 0);
         while start + (entries.len() as u64) < end && bytes < READ_BYTES_MAX / 2 {
@@ -112,8 +113,9 @@ impl<E: RaftRuntime> RaftLogReader<Types<E>> for RaftLog<E> {
         Ok(entries)
     }
 
-    /// Only replication asks, and mostly to find out how far a peer's log agrees. So what begins on the disk
-    /// stays [`unread`]: the network reads it if the peer turns out to lack it.
+    /// Only replication calls this, mostly to probe where a peer's log matches. A range that starts
+    /// on disk is therefore returned as [`unread`] placeholders, which the network reads if the
+    /// peer lacks them.
     ///
     /// openraft does not wait for a deposed leader's replication before it truncates or purges, and stops
     /// the node on any error here. So a range that is gone reads as empty: openraft takes that as a
@@ -139,7 +141,7 @@ impl<E: RaftRuntime> RaftLogReader<Types<E>> for RaftLog<E> {
         }
     }
 
-    /// Piece by piece: a node that starts may have a gigabyte to apply.
+    /// Reads in pieces, because a starting node may have a gigabyte to apply.
     async fn entries_stream<RB>(
         &mut self,
         range: RB,

@@ -1,12 +1,12 @@
-//! How openraft answers a proposal: a closure, called exactly once.
+//! Delivers openraft's answer to a proposal to a closure, exactly once.
 
 use openraft::OptionalSend;
 use openraft::raft::responder::Responder;
 
 use super::config::{RaftRuntime, Types};
 
-/// Called with the outcome of a request, or with `None` when openraft dropped it unanswered
-/// (it stopped): then nobody knows whether it took effect.
+/// Called with the outcome of a request, or with `None` if openraft stopped and dropped the
+/// request. It may then have taken effect or not.
 pub struct Callback<T>(Option<Box<dyn FnOnce(Option<T>) + Send>>);
 
 impl<T> Callback<T> {

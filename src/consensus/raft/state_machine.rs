@@ -1,4 +1,4 @@
-//! openraft's view of the machine: entries in, replies out, snapshots of both kinds.
+//! Adapts the machine to openraft: applies entries, and builds and installs snapshots.
 //!
 //! - Apply never waits for the disk and never destroys anything; a committed entry that does not
 //!   decode stops the node.
@@ -63,7 +63,7 @@ impl<E: RaftRuntime> StateMachine<E> {
         Ok(Replies(replies))
     }
 
-    /// Makes `machine` the machine.
+    /// Replaces the machine with one loaded from a snapshot.
     fn replace(&mut self, mut machine: Machine, state: SnapshotHeader) {
         let channels = machine.channels().map(|channel| channel.id()).collect();
         self.observe(machine.stamp());
@@ -124,7 +124,7 @@ impl<E: RaftRuntime> RaftStateMachine<Types<E>> for StateMachine<E> {
         Ok(())
     }
 
-    /// Each attempt takes what room is left: so not more of them than were planned.
+    /// Declines while snapshots are postponed, because each failed attempt uses up the free space.
     async fn try_create_snapshot_builder(&mut self, force: bool) -> Option<Builder<E>> {
         match self.facts.is_put_off() && !force {
             true => None,

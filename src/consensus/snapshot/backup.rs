@@ -1,4 +1,4 @@
-//! A snapshot to be carried off: everything that was acknowledged before it was asked for.
+//! Provides the snapshot for a backup, which covers everything acknowledged before the request.
 
 use std::time::Duration;
 
@@ -10,13 +10,13 @@ use crate::consensus::error::ProposeError;
 use crate::consensus::raft::config::RaftRuntime;
 use crate::consensus::replica::Replica;
 
-/// How often it is looked whether the snapshot is there.
+/// How often to check whether the snapshot is ready.
 const LOOK_EVERY: Duration = Duration::from_millis(50);
 
 impl<E: RaftRuntime> Replica<E> {
-    /// The newest snapshot here once it covers the entry at `index`, pinned: its files stay while
-    /// they are carried off. One is built if need be. Goes on until it is there, or there is no room
-    /// for it; whoever asks gives up.
+    /// Returns the newest snapshot once it covers `index`, building one if needed. It is pinned, so
+    /// its files stay while they are copied. Fails if the disk is full or the node stops; the
+    /// caller sets any timeout.
     pub async fn snapshot_from(&self, index: u64) -> Result<Pinned, ProposeError> {
         let store = self.facts().payloads.store.clone();
         let is_enough = |last| {
@@ -36,7 +36,7 @@ impl<E: RaftRuntime> Replica<E> {
                     let lack = "there is no room for a snapshot on this node's disk";
                     return Err(ProposeError::NoRoom(lack.into()));
                 }
-                // One that is being built is not disturbed.
+                // Triggering has no effect on a build in progress.
                 if self.read(Machine::applied) >= index
                     && self.raft().trigger().snapshot().await.is_err()
                 {

@@ -1,8 +1,8 @@
-//! Snapshots: the machine's image with what openraft must know of it, and the payloads it needs.
+//! Builds and loads snapshots: the encoded machine, openraft's metadata, and the live payloads.
 //!
-//! Before a snapshot is written, every event still needed at its index and not yet in the event
-//! store is *relocated* there, so that the log below may go. The work happens on a clone of the
-//! machine, off the apply task.
+//! Before a snapshot is written, every event that is live at its index is *relocated*: copied to
+//! the event store, unless it is there already. The log up to that index can then be purged. The
+//! build works on a clone of the machine, off the apply task.
 
 use std::io;
 use std::sync::Arc;
@@ -28,7 +28,7 @@ use crate::consensus::shared_state::SharedState;
 
 /// Keys whose payloads are read together while relocating.
 const RELOCATE_KEYS: usize = 1024;
-/// A snapshot for which there was no room is tried again after this pause.
+/// Pause before retrying a snapshot that failed for lack of space.
 const RETRY_PAUSE: Duration = Duration::from_secs(5);
 
 /// A snapshot as openraft passes it around.
@@ -36,13 +36,13 @@ pub(crate) type RaftSnapshot = openraft::Snapshot<RaftLeaderId, u64, Member, Sna
 
 /// A snapshot's content: held on this disk, or received and not yet installed.
 pub(crate) enum SnapshotData {
-    /// That of a machine which has applied nothing.
+    /// The snapshot of a machine that has applied nothing.
     Empty,
     Held(Arc<Pinned>),
     Received(Box<ReceivedSnapshot>),
 }
 
-/// A snapshot that was received and found sound.
+/// A received snapshot that has been decoded and verified.
 pub(crate) struct ReceivedSnapshot {
     received: Received,
     store: EventStore,
@@ -59,7 +59,7 @@ impl ReceivedSnapshot {
         Ok(ReceivedSnapshot { received, store, image, machine })
     }
 
-    /// Whether it ends where it was said to.
+    /// Checks that the snapshot ends with the announced entry.
     pub fn check(&self, announced: Option<RaftLogId>) -> io::Result<()> {
         match self.image.last == announced {
             true => Ok(()),
@@ -70,7 +70,8 @@ impl ReceivedSnapshot {
         }
     }
 
-    /// Makes it current, unless the store has one as new by now: then it is that one. Blocks.
+    /// Installs the snapshot and returns its state, or the state of an equally new one that the
+    /// store has by now. Blocks.
     fn load(self) -> io::Result<(SnapshotHeader, Machine)> {
         let ReceivedSnapshot { received, store, image, machine } = self;
         let name = received.info().name.clone();
@@ -79,7 +80,7 @@ impl ReceivedSnapshot {
     }
 }
 
-/// What is written beside the machine's own bytes.
+/// The Raft metadata stored with the machine in a snapshot.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct SnapshotHeader {
     /// Last entry applied.
@@ -90,7 +91,7 @@ pub(crate) struct SnapshotHeader {
 }
 
 impl SnapshotHeader {
-    /// A configuration entry was applied.
+    /// Records an applied configuration entry.
     pub fn enter(&mut self, log_id: RaftLogId, membership: RaftMembership) {
         let greatest = membership.nodes().map(|(id, _)| *id).max().unwrap_or(0);
         self.last_node = self.last_node.max(greatest);
@@ -199,7 +200,7 @@ impl<E: RaftRuntime> RaftSnapshotBuilder<Types<E>> for Builder<E> {
                 if self.facts.put_off_snapshot(&error) {
                     self.try_again();
                 }
-                // openraft takes any error for its end; what it has already changes nothing.
+                // Any error would stop openraft. Returning the current snapshot changes nothing.
                 Ok(held_snapshot(&self.facts.payloads.store)?.unwrap_or_else(nothing))
             }
             Err(error) => {
@@ -227,15 +228,15 @@ fn nothing() -> RaftSnapshot {
     RaftSnapshot { meta: SnapshotMeta::default(), snapshot: SnapshotData::Empty }
 }
 
-/// Whether all that was wrong is that there was no room.
+/// Whether the error is due to a full disk.
 fn is_full(error: &io::Error) -> bool {
     let of_reading = || error.get_ref().and_then(|inner| inner.downcast_ref::<PayloadError>());
     StorageError::within(error).is_some_and(StorageError::is_full)
         || matches!(of_reading(), Some(PayloadError::NoRoom(_)))
 }
 
-/// Relocates what is needed, writes the snapshot, and hands it back pinned. If a newer one was
-/// installed meanwhile, that one.
+/// Relocates the live events, writes the snapshot and returns it pinned. If a newer snapshot was
+/// installed meanwhile, returns that one.
 fn build(
     machine: &Machine,
     image: &SnapshotHeader,

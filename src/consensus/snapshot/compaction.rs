@@ -1,16 +1,16 @@
-//! When to build a snapshot, and what may leave the log then.
+//! Decides when to build a snapshot and how far to purge the log.
 //!
 //! A snapshot is due when the entries applied since the last one exceed a number of bytes. The log
-//! is then purged up to the *older* of the two retained snapshots: should the newer one be lost,
-//! the older one and the log still make the whole state.
+//! is then purged up to the *older* of the two retained snapshots, so that the older snapshot and
+//! the log can rebuild the state if the newer one is lost.
 //!
-//! So what the older snapshot needs stays until two more are built, and after a large backlog has
-//! been consumed nothing may bring them about. Once it is quiet they are built all the same, if
-//! there is much to be gained; where no entry has come since the last one, it is copied. On a disk
-//! that is short this is done at once, and for less: an early snapshot is a small one.
+//! The older snapshot's data thus stays until two more snapshots are built, which may never happen
+//! after a large backlog was consumed. An idle node therefore builds them anyway if that frees
+//! enough space; with no new entries, it copies the last snapshot. A node whose disk is short does
+//! not wait to be idle and accepts a smaller gain, because an early snapshot is a small one.
 //!
-//! What follows a snapshot that is being sent stays, too, up to a limit: else the follower would
-//! need another snapshot when this one has arrived, and another one after that.
+//! The log after a snapshot that is being sent is also kept, up to a limit. Otherwise the follower
+//! would need another snapshot as soon as this one arrived.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,21 +24,20 @@ use crate::consensus::shared_state::SharedState;
 
 type Fatal<E> = RaftFatal<Types<E>>;
 
-/// How often is looked whether there is something to tidy up. After looks at which nothing was
-/// gained since the one before, twice as long each time, up to …
+/// Interval between checks for reclaimable space. It doubles after each attempt that freed nothing.
 const TIDY_EVERY: Duration = Duration::from_secs(5);
-/// … so long: what is left may be alive, only scattered.
+/// Upper bound of that interval: the remaining data may be live, only fragmented.
 const TIDY_EVERY_MAX: Duration = Duration::from_secs(600);
-/// The same on a disk that is short, …
+/// [`TIDY_EVERY`] for a disk that is short.
 const PRESSED_EVERY: Duration = Duration::from_secs(1);
-/// … up to …
+/// [`TIDY_EVERY_MAX`] for a disk that is short.
 const PRESSED_EVERY_MAX: Duration = Duration::from_secs(5);
-/// … where a smaller part of what is otherwise worth a snapshot is.
+/// On a disk that is short, the waste that justifies a snapshot is divided by this.
 const PRESSED_PART: u64 = 8;
-/// A snapshot that stays due is asked for again after this long: openraft takes no request while it
-/// has not heard that the one before is ready.
+/// Interval between requests for a snapshot that stays due. openraft ignores requests until it has
+/// seen the previous snapshot finish.
 const DUE_EVERY: Duration = Duration::from_millis(100);
-/// It is quiet if no more bytes a second than this were applied since the last look.
+/// A node is idle if it applied at most this many bytes a second since the last check.
 const QUIET_BYTES_PER_S: u64 = 16 << 10;
 
 /// Decides when snapshots are built and the log is purged.
@@ -50,7 +49,7 @@ pub(crate) struct Compaction<E: RaftRuntime> {
     pub env: E,
 }
 
-/// What was seen at the last look, and when to look again.
+/// The figures of the last check, and the time until the next.
 struct LastCheck {
     applied_bytes: u64,
     wasted_bytes: u64,
@@ -88,7 +87,7 @@ impl<E: RaftRuntime> Compaction<E> {
         self.raft.trigger().purge_log(kept.map_or(oldest, |kept| kept.min(oldest))).await
     }
 
-    /// Removes what was kept for somebody who took a snapshot away.
+    /// Deletes files that were kept only for a pinned snapshot.
     async fn clear(&self) -> Result<(), Fatal<E>> {
         let store = self.facts.payloads.store.clone();
         if let Some(Err(error)) = self.env.blocking(move || store.clear_leftovers()).await {
@@ -116,7 +115,7 @@ impl<E: RaftRuntime> Compaction<E> {
             return self.raft.trigger().snapshot().await;
         }
         if oldest_retained(&store) == Some(applied) {
-            // What a slow member needed of the log may have stayed.
+            // Entries may have been kept for a slow member.
             return self.purge().await;
         }
         if let Some(Err(error)) = self.env.blocking(move || store.double()).await {

@@ -1,24 +1,23 @@
-//! How far the log had got when so many bytes fewer had been applied.
+//! Remembers which log index was current a given number of applied bytes ago.
 
 use std::collections::VecDeque;
 
-/// Places of the log and the bytes of entries up to each, some way apart: not more of them than
-/// `2 * window / spacing + 2`.
+/// Samples of log index and applied bytes. Holds at most `2 * window / spacing + 2` of them.
 #[derive(Debug)]
 pub(crate) struct Marks {
-    /// Indexes, and bytes applied up to each. The first is the newest of those a window ago.
+    /// Pairs of index and applied bytes. Only the first may be a whole window old.
     marks: VecDeque<(u64, u64)>,
     spacing: u64,
     window: u64,
 }
 
 impl Marks {
-    /// None yet. Marks closer than `spacing` bytes are left out.
+    /// Creates an empty list. Samples less than `spacing` bytes apart are skipped.
     pub fn new(spacing: u64, window: u64) -> Marks {
         Marks { marks: VecDeque::new(), spacing, window }
     }
 
-    /// By the entry at `index` so many bytes had been applied.
+    /// Records that `bytes` had been applied at `index`.
     pub fn note(&mut self, index: u64, bytes: u64) {
         let near = |(_, last): &(u64, u64)| bytes < last.saturating_add(self.spacing);
         if self.marks.back().is_some_and(near) {
@@ -30,7 +29,7 @@ impl Marks {
         }
     }
 
-    /// An index that was passed at least a window of bytes ago, now that there are so many.
+    /// An index that was applied at least one window before the current total of `bytes`.
     pub fn long_ago(&self, bytes: u64) -> Option<u64> {
         let (index, before) = self.marks.front()?;
         self.is_long_ago(*before, bytes).then_some(*index)

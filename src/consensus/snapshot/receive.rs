@@ -1,5 +1,4 @@
-//! Receiving a snapshot: what the connections of peers do with it. [`super::send`] has the
-//! exchange, and the other end.
+//! Receives a snapshot from the leader. [`super::send`] describes the exchange.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -16,7 +15,7 @@ use crate::consensus::replica::Replica;
 
 const NOTHING: &str = "no snapshot is being received on this connection";
 
-/// The snapshot on its way in: one at a time, the one that was offered last.
+/// The one snapshot being received. A new offer replaces it.
 #[derive(Default)]
 pub(crate) struct Inbox {
     current: Mutex<Option<IncomingSnapshot>>,
@@ -24,14 +23,14 @@ pub(crate) struct Inbox {
 }
 
 struct IncomingSnapshot {
-    /// The number of the offer: what comes on the connection of an earlier one is refused.
+    /// Numbers the offer, so that data on the connection of an earlier offer is refused.
     offer: u64,
     vote: RaftVote,
     meta: SnapshotMeta,
     staging: Staging,
 }
 
-/// What a peer's connection does with the inbox.
+/// Handles the snapshot requests of one peer connection.
 pub(crate) struct SnapshotReceiver<'a, E: RaftRuntime> {
     replica: &'a Replica<E>,
     offer: Option<u64>,
@@ -108,8 +107,8 @@ impl<'a, E: RaftRuntime> SnapshotReceiver<'a, E> {
         Ok(Response::Missing { keys })
     }
 
-    /// Installs what was received; the vote is this node's. Whatever is wrong with it is found
-    /// before: openraft would end this node for it.
+    /// Installs the received snapshot and answers with this node's vote. The snapshot is verified
+    /// first, because openraft would stop the node on a bad one.
     pub async fn install(&self) -> Result<Response, String> {
         // Held to the end: the next offer would take the snapshot's file away.
         let mut current = self.mine().await?;
@@ -136,7 +135,7 @@ impl<'a, E: RaftRuntime> SnapshotReceiver<'a, E> {
         Ok(Response::Installed { vote })
     }
 
-    /// The connection is over: what has arrived stays for the next sender.
+    /// Called when the connection ends: keeps the received data for the next sender.
     pub async fn over(self) {
         if self.offer.is_some()
             && let Ok(mut mine) = self.mine().await
@@ -145,7 +144,7 @@ impl<'a, E: RaftRuntime> SnapshotReceiver<'a, E> {
         }
     }
 
-    /// Makes durable what was gathered.
+    /// Syncs the data received so far, so that a later transfer can resume.
     async fn put_aside(&self, reception: Option<IncomingSnapshot>) {
         let Some(IncomingSnapshot { mut staging, .. }) = reception else { return };
         self.transfers().none_receiving();
@@ -161,7 +160,8 @@ impl<'a, E: RaftRuntime> SnapshotReceiver<'a, E> {
         if mine { Ok(current) } else { Err(NOTHING.to_string()) }
     }
 
-    /// Works on what was received; if that fails it is given up, and what was whole is kept.
+    /// Runs `work` on the staged snapshot. On failure the transfer ends and its intact part is
+    /// kept.
     async fn work<T: Send + 'static>(
         &self,
         work: impl FnOnce(&mut Staging) -> Result<T, StorageError> + Send + 'static,

@@ -1,4 +1,4 @@
-//! Sending a snapshot to a follower; [`super::receive`] is the other end.
+//! Sends a snapshot to a follower; [`super::receive`] is the other end.
 //!
 //! ```text
 //! Offer  ─► Wanted         what is sent, and which files of it are wanted: the snapshot's own
@@ -8,10 +8,10 @@
 //! Install ─► Installed
 //! ```
 //!
-//! The sender pins its newest snapshot, and answers what it is asked. The receiver knows what it
-//! has, from wherever, so any other sender goes on where one has ended. One piece is on the way at
-//! a time, on a connection of its own, and paced, so that entries and heartbeats are not held up.
-//! To a member that speaks an older protocol whole segment files are sent, which are pieces, too.
+//! The sender pins its newest snapshot and sends what the receiver asks for. The receiver tracks
+//! what it already has, so any other sender can resume an interrupted transfer. One piece is in
+//! flight at a time, rate-limited and on its own connection, so that entries and heartbeats are not
+//! delayed. A member with an older protocol version is sent whole segment files, also in pieces.
 
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
@@ -29,16 +29,16 @@ use crate::consensus::peer::rpc::{FileRequest, Request, Response};
 use crate::consensus::raft::config::{RaftRuntime, RaftVote, SnapshotMeta};
 use crate::consensus::shared_state::SharedState;
 
-/// What follows a snapshot stays in the log so long after it was sent, or was not: the follower
-/// goes on from there, or the next attempt begins.
+/// How long the log after a snapshot is kept once a transfer has ended, so that the follower can
+/// continue from there or the transfer can be retried.
 const LOG_KEPT_FOR: Duration = Duration::from_secs(10);
 
-/// What sends this node's snapshots. Cheap to clone.
+/// Sends this node's snapshots. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct SnapshotSender {
-    /// Does not keep the storage of a node that has stopped.
+    /// Weak, so that the sender does not keep a stopped node's storage open.
     pub facts: Weak<SharedState>,
-    /// At most.
+    /// The rate limit.
     pub bytes_per_s: u64,
 }
 
@@ -48,7 +48,7 @@ impl SnapshotSender {
         self.facts.upgrade().is_some_and(|facts| facts.is_left_behind(last))
     }
 
-    /// A follower has confirmed everything up to `last`: what follows stays in memory for it.
+    /// Keeps the entries after `last`, which the follower has confirmed, in memory for it.
     pub fn keep_for(&self, follower: NodeId, last: u64) {
         if planted(Bug::TailLeavesFollower) {
             return;
@@ -103,7 +103,7 @@ impl<E: RaftRuntime> Sending<'_, E> {
         let files = self.pinned.files().to_vec();
         let wanted = match self.ask(&Request::Offer { vote, meta, files }, Vec::new()).await? {
             Response::Wanted { files } => files,
-            // It follows somebody else.
+            // The receiver has a later vote.
             Response::Installed { vote } => return Ok(vote),
             other => return Err(unexpected(&other)),
         };
@@ -118,14 +118,14 @@ impl<E: RaftRuntime> Sending<'_, E> {
             }
             Ok(other) => Err(unexpected(&other)),
             Err(reason) => {
-                // It may be this disk's fault: what is whole is cleared at once.
+                // The local file may be corrupt. If it is intact, the check clears it at once.
                 self.suspect_image();
                 Err(reason)
             }
         }
     }
 
-    /// Sends a file, from what has arrived of it.
+    /// Sends a file from `offset` on.
     async fn file(&self, file: String, mut offset: u64) -> Result<(), String> {
         loop {
             let name = file.clone();
@@ -191,14 +191,15 @@ impl<E: RaftRuntime> Sending<'_, E> {
         self.env.sleep(Duration::from_millis(millis)).await;
     }
 
-    /// Has the image, which is sent as it is, examined.
+    /// Marks the snapshot's own file, which is sent unverified, for a corruption check.
     fn suspect_image(&self) {
         self.pinned.files().first().into_iter().for_each(|file| self.pinned.suspect(&file.name));
     }
 }
 
-/// Each piece costs a round trip and a sync. Where the last one `took` long, the next brings what the pace
-/// would have allowed meanwhile: else a slow disk, or a distant one, might never catch up.
+/// The size of the next piece. Each piece costs a round trip and a sync, so after one that `took`
+/// long the next carries what the rate limit allowed meanwhile. Otherwise a slow or distant
+/// follower might never catch up.
 fn piece_bytes(took: Duration, bytes_per_s: u64) -> usize {
     let allowed = (took.as_secs_f64() * bytes_per_s as f64) as usize;
     allowed.clamp(limits::SNAPSHOT_PIECE_BYTES, limits::SNAPSHOT_PIECE_BYTES_MAX)

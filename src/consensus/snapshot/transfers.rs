@@ -12,12 +12,12 @@ pub(crate) struct Transfers {
     pub sent_bytes: AtomicU64,
     pub received: AtomicU64,
     pub received_bytes: AtomicU64,
-    /// One more than the percentage that is here of the snapshot on its way in; 0: none is.
+    /// Progress of the incoming snapshot in percent, plus one; 0 if there is none.
     receiving: AtomicU64,
 }
 
 impl Transfers {
-    /// What has been so far.
+    /// The current counts.
     pub fn counts(&self) -> SnapshotCounts {
         let count = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
         SnapshotCounts {
@@ -29,7 +29,7 @@ impl Transfers {
         }
     }
 
-    /// Takes note of how much is here of the snapshot that is on its way in.
+    /// Records the progress of the incoming snapshot.
     pub fn progress(&self, staging: &Staging) {
         let (needed, missing) = staging.events();
         let here = needed.saturating_sub(missing);
@@ -37,7 +37,7 @@ impl Transfers {
         self.receiving.store(percent + 1, Ordering::Relaxed);
     }
 
-    /// None is on its way in any more.
+    /// Records that no snapshot is being received.
     pub fn none_receiving(&self) {
         self.receiving.store(0, Ordering::Relaxed);
     }
