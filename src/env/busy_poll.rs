@@ -1,15 +1,15 @@
 //! Busy polling: threads stay awake between log entries that follow each other closely.
 //!
-//! An entry is handed from thread to thread a dozen times on its way to a majority. A processor that
-//! has gone to sleep in between takes longer to wake than the step takes, above all a virtual one, whose
-//! host has given it to somebody else. So a thread looks for the next entry instead of sleeping, if
+//! An entry passes between threads a dozen times on its way to a majority. Waking a sleeping CPU
+//! takes longer than such a step, especially a virtual CPU that its host has given to another
+//! guest. So a thread polls for the next entry instead of sleeping, if
 //!
-//! - the host was lately seen to keep processors waiting: on a quiet one polling gains little;
-//! - the entry came soon after the one before, and for no longer than it has earned by its bytes: a
-//!   trickle of events costs nothing;
-//! - it was small: large ones keep the processors awake by their work; and
-//! - nobody else wants the processor. It is offered at each look; whoever keeps it for long ends the
-//!   polling for a while, as a thread that sleeps would have got it back at once.
+//! - the host recently showed high steal time, since polling gains little on a quiet host;
+//! - the last entry came soon after the one before. Each entry earns polling time in proportion to
+//!   its size, so a trickle of events costs nothing;
+//! - that entry was small, since large entries keep the CPUs busy anyway; and
+//! - no other thread wants the CPU. Each poll yields, and a long yield suspends polling for a
+//!   while, because a sleeping thread would have been scheduled sooner.
 
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
@@ -20,29 +20,29 @@ use tokio::sync::Notify;
 
 use super::steal::Ticks;
 
-/// While the log is busy the host is watched, so long at a time.
+/// Length of one steal measurement while the log is busy.
 const WATCH: Duration = Duration::from_millis(200);
-/// It is crowded if it stole so many percent of the time in which there was work, …
+/// The host counts as crowded from this percentage of steal in non-idle time.
 const CROWDED_PERCENT: f64 = 8.0;
-/// … and counts as such for so long: polling hides what it is a remedy for.
+/// How long a host counts as crowded. Polling hides steal, so it cannot be measured meanwhile.
 const CROWDED_US: u64 = 30_000_000;
-/// A larger entry earns nothing.
+/// Larger entries earn no polling time.
 const SMALL_BYTES_MAX: u64 = 32 << 10;
-/// An entry earns a microsecond with so many bytes: a log that takes 5 MB/s is polled without a break.
+/// Bytes that earn one microsecond of polling: at 5 MB/s the log is polled continuously.
 const BYTES_PER_US: u64 = 5;
-/// No entry earns more.
+/// The most polling time that one entry earns.
 const POLL_US_MAX: u64 = 3_000;
-/// It came soon if within so many times that. Entries come later while nobody polls: with 1, polling
-/// that has ended once hardly begins again.
+/// An entry counts if the gap before it is at most this multiple of the time it earns. Gaps are
+/// longer without polling, so with a factor of 1 polling would rarely resume.
 const GAP_FACTOR: u64 = 3;
-/// A processor that was given away for longer than this is wanted, …
+/// A yield longer than this means that another thread wants the CPU.
 const YIELD_US_MAX: u64 = 1_500;
-/// … and is left alone so many times as long, …
+/// Polling then pauses for this multiple of the yield's duration.
 const REST_FACTOR: u64 = 10;
-/// … up to this.
+/// The longest such pause.
 const REST_US_MAX: u64 = 1_000_000;
 
-/// Says when to poll, to all threads of a node. Moments are microseconds since it was made.
+/// Decides for all threads of a node when to poll. Times are microseconds since its creation.
 #[derive(Debug)]
 pub struct BusyPoll {
     made: Instant,
@@ -55,7 +55,7 @@ pub struct BusyPoll {
 }
 
 impl Default for BusyPoll {
-    /// One that takes the host for quiet, until [`BusyPoll::watch_host`] finds otherwise.
+    /// Assumes a quiet host until [`BusyPoll::watch_host`] measures otherwise.
     fn default() -> BusyPoll {
         let (last_append, polls_until, rests_until, crowded_until, busy, begun) =
             Default::default();
@@ -72,12 +72,12 @@ impl Default for BusyPoll {
 }
 
 impl BusyPoll {
-    /// One that polls on any host.
+    /// Polls a busy log regardless of steal time.
     pub fn always() -> BusyPoll {
         BusyPoll { crowded_until: u64::MAX.into(), ..BusyPoll::default() }
     }
 
-    /// So many bytes are appended to the log now.
+    /// Reports an append of `bytes` to the log.
     pub fn appended(&self, bytes: usize) {
         let now = self.now();
         self.appended_at(now, bytes as u64);
@@ -88,7 +88,7 @@ impl BusyPoll {
         }
     }
 
-    /// Finds out whether the host is crowded while the log is busy and not polled, until it is dropped.
+    /// Measures steal time whenever the log is busy and not polled. Runs until it is dropped.
     pub async fn watch_host(&self) {
         loop {
             self.busy.notified().await;
@@ -100,8 +100,8 @@ impl BusyPoll {
         }
     }
 
-    /// Whether a thread that has found no work should look again; other threads have had their turn
-    /// then. If not, it should sleep.
+    /// Whether an idle thread should poll again instead of sleeping. Yields the CPU before it
+    /// returns true.
     pub fn again(&self) -> bool {
         let now = self.now();
         if !self.is_on(now) {
@@ -112,8 +112,9 @@ impl BusyPoll {
         true
     }
 
-    /// Has the runtime on which this is a task poll its sockets, until it is dropped. Ends at once if
-    /// the runtime has several workers: one of the others would sleep on the sockets all the same.
+    /// Makes the current runtime poll its sockets while polling is on. Runs until it is dropped.
+    /// Returns at once on a runtime with several workers, where another worker would block on the
+    /// sockets anyway.
     pub async fn poll_sockets(&self) {
         if tokio::runtime::Handle::current().metrics().num_workers() > 1 {
             return;

@@ -1,10 +1,9 @@
-//! One directory tree of files, behind a trait so that a test can lose power.
+//! A directory tree behind a trait, so that tests can simulate a power cut.
 //!
-//! Paths are relative to the root and use `/`. Nothing written is durable before [`Disk::sync`]
-//! of the file, and no name (created, renamed, removed) before [`Disk::sync_dir`] of its
-//! directory; [`MemDisk`] takes both away in a crash, [`RealDisk`] leaves it to the kernel.
-//! What [`RealDisk`] creates is private to its owner. Left out: links, and files held open to be
-//! written (each call opens its file).
+//! Paths are relative to the root and use `/`. File content is durable only after [`Disk::sync`],
+//! and a created, renamed or removed name only after [`Disk::sync_dir`]. [`MemDisk`] loses anything
+//! else in a simulated crash; [`RealDisk`] leaves it to the kernel. [`RealDisk`] creates files that
+//! only their owner can access. There are no links, and each write opens its file.
 
 use std::fs::{File, TryLockError};
 use std::io::{self, Write};
@@ -21,7 +20,7 @@ mod mem;
 
 pub use mem::{Keep, MemDisk};
 
-/// Bytes of a file that are written again at once.
+/// Size of the pieces in which [`Disk::renew`] rewrites a file.
 const RENEW_BYTES: usize = 256 << 10;
 
 /// A directory tree. All calls block; errors are the operating system's.
@@ -48,11 +47,11 @@ pub trait Disk: Send + Sync + 'static {
     fn make_dir(&self, dir: &str) -> io::Result<()>;
     /// Bytes that may still be written.
     fn free_bytes(&self) -> io::Result<u64>;
-    /// Makes a file of `len` zeros whose space is really taken, durable but for its name. What a
-    /// failure leaves of it is removed.
+    /// Creates a file of `len` zeros with its space allocated. The content is durable on return,
+    /// the name is not. A failure removes the file.
     fn allocate(&self, path: &str, len: u64) -> io::Result<()>;
 
-    /// Advises that a synced file will not be read soon: it need not stay in memory.
+    /// Advises the kernel to drop a synced file from the page cache.
     fn evict(&self, path: &str) {
         let _ = path;
     }
@@ -79,19 +78,20 @@ pub trait Disk: Send + Sync + 'static {
         }
     }
 
-    /// Writes again what is read of a file that somebody else may have written, to be synced then. It may
-    /// be in memory alone: where a sync has failed, the next one finds nothing to write and succeeds.
+    /// Rewrites a file with its own content, so that the caller's next sync makes it durable. After
+    /// an earlier process's failed sync, the content may exist only in clean cached pages, which a
+    /// plain sync would skip.
     fn renew(&self, path: &str) -> io::Result<()> {
         let (len, file) = (self.len(path)?, self.open_file(path)?);
         let mut piece = vec![0; RENEW_BYTES];
         for at in (0..len).step_by(RENEW_BYTES) {
             let piece = &mut piece[..(len - at).min(RENEW_BYTES as u64) as usize];
-            // What cannot be read is not in memory.
+            // An unreadable piece is not in the page cache.
             let is_there = file.read_into(at, piece).is_ok();
             if planted(Bug::SyncRepeated) {
                 continue;
             }
-            // Space that was only reserved stays so.
+            // Leave reserved but unwritten space as it is.
             if is_there && piece.iter().any(|byte| *byte != 0) {
                 self.write_at(path, at, piece)?;
             }
@@ -110,8 +110,8 @@ pub trait Disk: Send + Sync + 'static {
     }
 }
 
-/// A file that is open to be read. Take no longer than the reading does: the space of a file that was
-/// removed meanwhile is free only when it is dropped.
+/// A file that is open for reading. Drop it promptly: the space of a removed file is freed only
+/// when its last handle is closed.
 pub trait OpenFile {
     /// Fills `bytes` with what lies at `offset`; `UnexpectedEof` if the file ends before.
     fn read_into(&self, offset: u64, bytes: &mut [u8]) -> io::Result<()>;
@@ -141,8 +141,8 @@ impl RealDisk {
         &self.root
     }
 
-    /// Takes the exclusive advisory lock on a file of this tree; `None` if somebody holds it.
-    /// Held until the file returned is dropped.
+    /// Takes the exclusive advisory lock on a file; `None` if it is already locked. The lock is
+    /// held until the returned file is dropped.
     pub fn lock(&self, path: &str) -> io::Result<Option<File>> {
         let file = private::options().open(self.at(path))?;
         match file.try_lock() {
@@ -227,14 +227,14 @@ impl Disk for RealDisk {
 
     fn allocate(&self, path: &str, len: u64) -> io::Result<()> {
         let file = private::options().truncate(true).open(self.at(path))?;
-        let taken = take(&file, len).and_then(|()| file.sync_all());
+        let taken = allocate_zeros(&file, len).and_then(|()| file.sync_all());
         taken.inspect_err(|_| drop(self.remove(path)))
     }
 
     // macOS has no `posix_fadvise`.
     #[cfg(target_os = "linux")]
     fn evict(&self, path: &str) {
-        // Advice that is not taken costs memory, which the kernel takes back when it needs it.
+        // A failure only costs page cache, which the kernel reclaims when it needs to.
         if let Ok(file) = File::open(self.at(path)) {
             let _ = rustix::fs::fadvise(&file, 0, None, rustix::fs::Advice::DontNeed);
         }
@@ -247,9 +247,9 @@ pub fn free_bytes(path: &Path) -> io::Result<u64> {
     Ok(stat.f_bavail.saturating_mul(stat.f_frsize))
 }
 
-/// Takes `len` bytes of disk for an empty file. The last of them is written, too: a promise of the
-/// file system is not enough.
-fn take(file: &File, len: u64) -> io::Result<()> {
+/// Allocates `len` bytes for an empty file. It also writes the last byte, rather than rely on the
+/// file system's reservation alone.
+fn allocate_zeros(file: &File, len: u64) -> io::Result<()> {
     static PIECE: [u8; 64 << 10] = [0; 64 << 10];
     match rustix::fs::fallocate(file, FallocateFlags::empty(), 0, len) {
         Ok(()) if len > 0 => file.write_all_at(&[0], len - 1),

@@ -1,4 +1,5 @@
-//! The world, behind traits: time and tasks here, files in [`disk`]. A simulation brings its own.
+//! The environment behind traits, so that a simulation can replace it: time and tasks in
+//! [`Runtime`], files in [`disk`]. Also small helpers that depend on the host.
 
 mod busy_poll;
 pub mod disk;

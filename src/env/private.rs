@@ -28,10 +28,10 @@ pub fn options() -> OpenOptions {
     options
 }
 
-/// Takes all access to a directory away from the group and other users. Returns whether they had any.
+/// Removes the group's and other users' access to a directory. Returns whether they had any.
 ///
 /// # Errors
-/// Besides those of the system: the directory is shared between users, and is left as it is.
+/// Fails on a system error, or if the directory is shared between users; it is then unchanged.
 pub fn restrict(dir: &Path) -> io::Result<bool> {
     let mode = fs::metadata(dir)?.permissions().mode();
     if mode & OTHERS == 0 {

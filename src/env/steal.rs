@@ -1,6 +1,7 @@
-//! Steal: time in which a virtual processor had work, and its host ran somebody else (`proc_stat(5)`).
+//! CPU steal time: time in which a virtual CPU was runnable but its host ran another guest
+//! (`proc_stat(5)`).
 
-/// Time of all processors of this machine since it started, in ticks.
+/// CPU time counters since boot, summed over all CPUs, in ticks.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Ticks {
     all: u64,
@@ -9,12 +10,13 @@ pub struct Ticks {
 }
 
 impl Ticks {
-    /// As they are now; `None` where the system does not tell.
+    /// Reads the counters; `None` on systems without `/proc/stat`.
     pub fn now() -> Option<Ticks> {
         Ticks::of(&std::fs::read_to_string("/proc/stat").ok()?)
     }
 
-    /// From the first line of `/proc/stat`. What follows its eighth number is counted in the first two.
+    /// Parses the first line of `/proc/stat`. Fields after the eighth are included in the first
+    /// two.
     fn of(stat: &str) -> Option<Ticks> {
         let numbers = stat.strip_prefix("cpu ")?.split_whitespace().take(8).map(str::parse);
         let numbers: Vec<u64> = numbers.collect::<Result<_, _>>().ok()?;
@@ -22,13 +24,13 @@ impl Ticks {
         Some(Ticks { all: numbers.iter().sum(), idle: idle + io_wait, stolen })
     }
 
-    /// Percent of the time since `before` that was stolen, if any has passed.
+    /// Steal as a percentage of all CPU time since `before`; `None` if no time has passed.
     pub fn steal_since(self, before: Ticks) -> Option<f64> {
         let all = self.all.checked_sub(before.all).filter(|all| *all > 0)?;
         Some(100.0 * self.stolen.saturating_sub(before.stolen) as f64 / all as f64)
     }
 
-    /// The same of the time in which there was work, so that processors without any do not count.
+    /// Steal as a percentage of non-idle CPU time since `before`.
     pub fn steal_of_work_since(self, before: Ticks) -> Option<f64> {
         let working = |ticks: Ticks| Ticks { all: ticks.all - ticks.idle, idle: 0, ..ticks };
         working(self).steal_since(working(before))

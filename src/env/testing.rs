@@ -1,4 +1,4 @@
-//! Time that moves when told to.
+//! A manually advanced clock for tests.
 
 use std::future::Future;
 use std::sync::Arc;

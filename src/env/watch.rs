@@ -1,5 +1,5 @@
-//! A value that many may watch: deterministic, unlike tokio's `watch`, which wakes its waiters in
-//! random order.
+//! A watch channel that wakes its waiters in a deterministic order. tokio's `watch` uses a random
+//! order, which would make simulations unrepeatable.
 
 use std::sync::Arc;
 
@@ -35,7 +35,6 @@ pub fn watch<T: Clone>(value: T) -> (WatchSender<T>, Watch<T>) {
 
 impl<T> Shared<T> {
     fn lock(&self) -> MutexGuard<'_, State<T>> {
-        // A value of plain assignments cannot be half-written by a panicking holder.
         self.state.lock()
     }
 }

@@ -1,9 +1,9 @@
-//! Space that is kept aside for a disk that has none left.
+//! The ballast: disk space reserved for recovering from a full disk.
 //!
-//! A log database cannot even be opened on a full disk. So while there is plenty a node fills a file
-//! `ballast` with nothing, and gives it up when it has run out of space: what it gets back is enough
-//! to open, to have events settled, and to purge. The file is a convenience: nothing fails for want
-//! of it, and a damaged one, or one of another size, is just made again.
+//! A log database cannot even be opened on a full disk. So a node allocates the file `ballast`
+//! while space is plentiful, and deletes it when the disk is full. That frees enough to open the
+//! log, settle events and purge. The file is optional: nothing fails without it, its content is
+//! never read, and one that is too short is allocated again.
 
 use std::io;
 use std::path::Path;
@@ -12,9 +12,9 @@ use std::sync::Arc;
 use super::error::StorageError;
 use crate::env::disk::{Disk, RealDisk};
 
-/// Its name in the data directory.
+/// The ballast's file name in the data directory.
 pub const BALLAST: &str = "ballast";
-/// Taken for a moment to see whether there is room.
+/// A file that is allocated briefly to test for free space.
 const PROBE: &str = "ballast.probe";
 
 /// The ballast of one node.
@@ -25,28 +25,28 @@ pub struct Ballast {
 }
 
 impl Ballast {
-    /// That of the node on `disk`, `bytes` long; 0: it has none.
+    /// A ballast of `bytes` on `disk`; 0 disables it.
     pub fn new(disk: Arc<dyn Disk>, bytes: u64) -> Ballast {
         Ballast { disk, bytes }
     }
 
-    /// That of the node in `dir`.
+    /// A ballast of `bytes` in the data directory `dir`.
     pub fn of(dir: &Path, bytes: u64) -> Result<Ballast, StorageError> {
         let disk = RealDisk::open(dir);
         let disk = disk.map_err(StorageError::io(format!("opening {}", dir.display())))?;
         Ok(Ballast::new(Arc::new(disk), bytes))
     }
 
-    /// Bytes that are still to be put aside.
+    /// Bytes by which the file is shorter than configured.
     pub fn lacks(&self) -> Result<u64, StorageError> {
         let held = match self.disk.len(BALLAST) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => 0,
-            other => other.map_err(StorageError::io("looking at the ballast"))?,
+            other => other.map_err(StorageError::io("reading the size of the ballast file"))?,
         };
         Ok(self.bytes.saturating_sub(held))
     }
 
-    /// Puts the space aside, unless it is.
+    /// Allocates the file, unless it is large enough already.
     pub fn make(&self) -> Result<(), StorageError> {
         if self.lacks()? == 0 {
             return Ok(());
@@ -55,22 +55,22 @@ impl Ballast {
         made.and_then(|()| self.disk.sync_dir("")).map_err(StorageError::io("making the ballast"))
     }
 
-    /// Gives the space back; it is free on return. Whether there was any.
+    /// Deletes the file and returns whether it existed. The space is free on return.
     pub fn give_up(&self) -> Result<bool, StorageError> {
-        let failed = || StorageError::io("giving up the ballast");
+        let failed = || StorageError::io("deleting the ballast file");
         // A probe that a killed process left behind.
         self.disk.remove(PROBE).map_err(failed())?;
         if !self.disk.exists(BALLAST).map_err(failed())? {
             return Ok(false);
         }
         self.disk.remove(BALLAST).map_err(failed())?;
-        // On some file systems the space is free only then.
+        // Some file systems free the space only after this sync.
         self.disk.sync_dir("").map_err(failed())?;
         Ok(true)
     }
 
-    /// Whether there is room for so many bytes. It is tried: quotas and the like are not in the free
-    /// space that a file system tells.
+    /// Whether `bytes` can be allocated. This tries it, because the reported free space ignores
+    /// quotas and similar limits.
     pub fn is_room_for(&self, bytes: u64) -> bool {
         let free = self.disk.free_bytes();
         if !free.is_ok_and(|free| free >= bytes) {

@@ -1,13 +1,14 @@
-//! Clearing a directory whose node was let go, so that another may live in it.
+//! Clearing the directory of a node that was removed from its cluster, so that a new node can use
+//! it.
 //!
 //! ```text
-//! DIR/CLEARING       the clearing was begun: what else is here is still to be moved
-//! DIR/damaged/…      what lay here; of the last such node only
-//! DIR/members        stays: the addresses of the members
+//! DIR/CLEARING       marker: a clearing is in progress
+//! DIR/damaged/…      the files of the most recently removed node
+//! DIR/members        stays: the addresses of the cluster's members
 //! ```
 //!
-//! Nothing here asks whether the node was let go: who begins must know. A clearing that a crash
-//! interrupted is finished by the next start.
+//! The caller must know that the node was removed; this module does not check. The next start
+//! finishes a clearing that a crash interrupted.
 
 use std::fs::{self, File};
 use std::io;
@@ -19,12 +20,12 @@ use super::lock::LOCK;
 
 const MARKER: &str = "CLEARING";
 const KEPT: &str = "damaged";
-/// What stays in its place: also where the members are, so that whoever comes next joins them; and
-/// what the root of a volume has, which only root may move.
+/// Entries that are not moved. The next node needs `members` to join the cluster, and only root may
+/// move a volume's `lost+found`.
 const STAYS: [&str; 6] = [MARKER, KEPT, LOCK, "members", BALLAST, "lost+found"];
 
-/// Moves everything into `damaged` beside it, where it takes the place of what was kept before.
-/// The caller holds the lock of the directory. Returns where it is now.
+/// Moves the directory's content into its subdirectory `damaged`, replacing an earlier one, and
+/// returns that path. The caller holds the directory's lock.
 pub fn clear(dir: &Path) -> Result<PathBuf, StorageError> {
     let (marker, kept) = (dir.join(MARKER), dir.join(KEPT));
     let failed = || StorageError::io(format!("clearing {}", dir.display()));
@@ -49,7 +50,7 @@ pub fn clear(dir: &Path) -> Result<PathBuf, StorageError> {
     Ok(kept)
 }
 
-/// Goes on with a clearing that was interrupted; nothing happens if there was none.
+/// Finishes an interrupted clearing, if there is one.
 pub fn finish_clearing(dir: &Path) -> Result<(), StorageError> {
     if !dir.join(MARKER).exists() {
         return Ok(());

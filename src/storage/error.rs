@@ -1,4 +1,4 @@
-//! What can go wrong with the disk, by what the caller must do about it.
+//! Storage errors, distinguished by what the caller must do about them.
 
 use std::io;
 use std::sync::Arc;
@@ -7,14 +7,14 @@ use thiserror::Error;
 
 use crate::types::{ClusterId, NodeId, PayloadKey};
 
-/// Why storage refused or failed. Cheap to clone: a failure is told to everybody who waits.
+/// Why storage refused or failed. Cheap to clone, because every waiter receives a copy.
 #[derive(Debug, Clone, Error)]
 pub enum StorageError {
     /// The operating system refused. Nothing written afterwards is acknowledged.
     #[error("{what} failed: {error}; check the path, its permissions and the disk")]
     Io { what: String, error: Arc<io::Error> },
-    /// The disk has no room. Sticky like every failure of the log: the node's life ends, and another
-    /// one begins when there is.
+    /// The disk is full. Like every log failure this is permanent for the open log: the node stops,
+    /// and restarts when there is space.
     #[error("{what} failed: the disk is full; free some space")]
     Full { what: String },
     /// Bytes on disk are not what was written.
@@ -26,13 +26,13 @@ pub enum StorageError {
     /// Another process works on the directory.
     #[error("{dir} is in use by another node; stop that one first (no two share a directory)")]
     Locked { dir: String },
-    /// The directory was taken away from the node that works in it.
+    /// The directory was deleted, moved or replaced under the running node.
     #[error(
         "the data directory {dir} was deleted, moved or replaced while this node was running: nothing \
-         more is acknowledged; put back what was there and start again, or let another node join"
+         more is acknowledged; restore the directory and start the node again, or let another node join"
     )]
     Gone { dir: String },
-    /// The directory belongs to somebody else.
+    /// The directory belongs to another node or cluster.
     #[error(
         "{dir} belongs to node {found_node} of cluster {found_cluster}, not to node {node} of \
          cluster {cluster}; choose another directory"
@@ -44,13 +44,13 @@ pub enum StorageError {
         cluster: ClusterId,
         node: NodeId,
     },
-    /// A newer build wrote it. No damage: nothing may be taken away because of it.
+    /// A newer build wrote the data. This is not damage, and nothing may be deleted because of it.
     #[error(
         "{what} has format {found}, this build reads up to {known}: a newer build wrote it; use \
          that build, or a newer one"
     )]
     NewerFormat { what: String, found: u32, known: u32 },
-    /// A build wrote it whose formats are no longer read.
+    /// The directory has an old format that this build no longer reads.
     #[error(
         "{dir} has format {found}, this build reads {known} only; start with the build that wrote \
          it, or with an empty directory"
@@ -61,7 +61,7 @@ pub enum StorageError {
         "{dir} holds no node: name the data directory of one, or bootstrap a cluster or join one"
     )]
     Empty { dir: String },
-    /// Something is already where a new directory is to be.
+    /// The path for a new directory is not empty.
     #[error("{dir} is not empty; name a directory that does not exist yet")]
     Occupied { dir: String },
     /// The log does not hold these entries (purged, or never written).
@@ -93,8 +93,8 @@ impl StorageError {
         }
     }
 
-    /// A sync that failed while doing `what`, whyever: the kernel may have dropped what it could not
-    /// write, so that there is no going on from here even if all that it lacked was room.
+    /// A failed sync while doing `what`. Never [`StorageError::Full`], even for lack of space: the
+    /// kernel may have dropped the unwritten pages, so the caller must not continue.
     pub fn sync(what: impl Into<String>) -> impl FnOnce(io::Error) -> StorageError {
         let what = what.into();
         move |error| StorageError::Io { what, error: Arc::new(error) }
@@ -110,25 +110,25 @@ impl StorageError {
         StorageError::Corrupt { what: what.into(), detail: detail.into() }
     }
 
-    /// Whether all that is wrong is that there is no room.
+    /// Whether the error is only a lack of disk space.
     pub fn is_full(&self) -> bool {
         matches!(self, StorageError::Full { .. })
     }
 
-    /// Finds an error of storage in one of the operating system that was made of it.
+    /// Returns the storage error that an [`io::Error`] wraps, if any.
     pub fn within(error: &io::Error) -> Option<&StorageError> {
         error.get_ref().and_then(|inner| inner.downcast_ref())
     }
 
-    /// Whether the bytes on disk are to blame.
+    /// Whether data on disk is damaged.
     pub fn is_corruption(&self) -> bool {
         matches!(self, StorageError::Corrupt { .. } | StorageError::CorruptEvent { .. })
     }
 }
 
-/// Whether the device could not read: what is there is lost, like what it reads wrongly.
-pub(super) fn is_unread(error: &io::Error) -> bool {
-    /// Linux: the device failed.
+/// Whether the device failed to read. Unreadable data is treated like corrupt data.
+pub(super) fn is_unreadable(error: &io::Error) -> bool {
+    /// The same number on Linux and macOS.
     const EIO: i32 = 5;
     error.raw_os_error() == Some(EIO)
 }

@@ -1,6 +1,6 @@
-//! A data directory that begins with a snapshot: that of a new incarnation of a cluster.
+//! Creating a data directory from a snapshot, for a new incarnation of a cluster.
 //!
-//! The identity is written last, so what a crash leaves of it is no node's directory.
+//! The identity is written last, so a crash never leaves a directory that a node would start on.
 
 use std::sync::Arc;
 
@@ -12,10 +12,10 @@ use super::register::Register;
 use crate::env::disk::Disk;
 use crate::types::NodeId;
 
-/// A directory in the making.
+/// A data directory under construction.
 pub struct NewDataDir {
     disk: Arc<dyn Disk>,
-    /// Where the snapshot goes, with the payloads it needs.
+    /// Receives the snapshot and the payloads it needs.
     pub events: EventStore,
 }
 
@@ -23,13 +23,13 @@ impl NewDataDir {
     /// Begins on an empty disk.
     pub fn begin(disk: Arc<dyn Disk>) -> Result<NewDataDir, StorageError> {
         EventStore::create(&*disk)?;
-        // No node has this id, so the names of its files are no member's.
+        // No node has id 0, so these file names cannot collide with a member's.
         let events = EventStore::open(disk.clone(), NodeId(0), None)?;
         Ok(NewDataDir { disk, events })
     }
 
-    /// Makes it a directory that a node can be started on: its log is empty and continues after the
-    /// current snapshot, which there must be. Durable on return.
+    /// Completes the directory, with an empty log that continues after the current snapshot. Fails
+    /// without a snapshot. Durable on return.
     pub fn finish(self, owner: Owner, vote: &[u8]) -> Result<Identity, StorageError> {
         let snapshot = self.events.current();
         let last =

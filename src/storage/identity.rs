@@ -1,4 +1,4 @@
-//! Whose directory this is.
+//! The identity register: which node of which cluster owns the directory.
 
 use std::sync::Arc;
 
@@ -9,24 +9,24 @@ use super::register::Register;
 use crate::env::disk::Disk;
 use crate::types::{ClusterId, NodeId};
 
-/// Format of everything below the directory. A build reads this one only. (1 to 4 were those of builds
-/// before the first release.)
+/// Format version of the whole directory; a build reads only its own. Versions 1 to 4 were never
+/// released.
 const FORMAT: u32 = 5;
 const PATH: &str = "identity";
 
-/// Who is to live in a directory.
+/// The node that a directory is opened or created for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Owner {
     pub cluster: ClusterId,
     pub node: NodeId,
 }
 
-/// Who lives in a directory.
+/// The node that owns a directory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Identity {
     pub cluster: ClusterId,
     pub node: NodeId,
-    /// Grows with every start: peers tell a restarted node by it.
+    /// Increases with every start, so that peers can detect a restart.
     pub incarnation: u64,
 }
 
@@ -37,7 +37,7 @@ struct Stored {
     incarnation: u64,
 }
 
-/// The register of an identity, open.
+/// The open identity register.
 pub(super) struct IdentityRegister {
     register: Register,
     dir: String,
@@ -53,12 +53,12 @@ impl IdentityRegister {
         self.register.value().map(|value| decode(value, &self.dir)).transpose()
     }
 
-    /// The same of a directory that may be in use: nothing is changed.
+    /// Reads the identity without writing, so the directory may be in use.
     pub fn peek(disk: &dyn Disk, dir: &str) -> Result<Option<Identity>, StorageError> {
         Register::peek(disk, PATH)?.map(|value| decode(&value, dir)).transpose()
     }
 
-    /// Saves the identity of a start; durable on return.
+    /// Saves the identity. Durable on return.
     pub fn write(&mut self, identity: Identity) -> Result<(), StorageError> {
         let Identity { cluster, node, incarnation } = identity;
         let stored = Stored { cluster: cluster.0, node: node.0, incarnation };
@@ -69,7 +69,7 @@ impl IdentityRegister {
         self.register.write_both(&bytes)
     }
 
-    /// Refuses the directory of somebody else.
+    /// Fails if the directory belongs to another node or cluster.
     pub fn check(&self, found: Identity, owner: Owner) -> Result<(), StorageError> {
         if (found.cluster, found.node) == (owner.cluster, owner.node) {
             return Ok(());

@@ -1,8 +1,8 @@
-//! Looking at the data directory of a stopped node: whatever can be read, damage and all.
+//! Read-only access to the data directory of a stopped node, even a damaged one.
 //!
-//! Nothing is changed, so a look can be taken of a directory that is evidence. The directory is
-//! locked meanwhile. Only a newer format is an error: what this build does not understand it must
-//! not take for damage.
+//! Nothing is written, so the directory stays usable as evidence. It is locked while it is
+//! inspected. Damage is reported as a finding; a newer format is an error, so that it is not
+//! mistaken for damage.
 
 use std::fs::{File, TryLockError};
 use std::ops::ControlFlow;
@@ -19,7 +19,7 @@ use super::register;
 use crate::env::disk::{Disk, RealDisk};
 use crate::types::EntryId;
 
-/// A register as it was found.
+/// The state in which a register was found.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Register<T> {
     Held(T),
@@ -46,7 +46,7 @@ impl<T> Register<T> {
     }
 }
 
-/// A data directory, open to be looked at.
+/// A data directory that is open for inspection.
 pub struct Inspector {
     disk: Arc<dyn Disk>,
     log: LogInspector,
@@ -60,7 +60,7 @@ pub struct Inspector {
 }
 
 impl Inspector {
-    /// Opens the directory of a stopped node, and keeps others out of it.
+    /// Opens and locks the directory of a stopped node.
     pub fn open(dir: &Path) -> Result<Inspector, StorageError> {
         let name = dir.display().to_string();
         if !dir.is_dir() {
@@ -71,7 +71,7 @@ impl Inspector {
         Inspector::at(Arc::new(disk), LogInspector::Databases(dir.join("log")), &name, lock)
     }
 
-    /// The same of any disk, its log in plain files: for simulations and tests.
+    /// Opens any disk with a log in plain files: for simulations and tests.
     pub fn open_on(disk: Arc<dyn Disk>) -> Result<Inspector, StorageError> {
         Inspector::at(disk.clone(), LogInspector::Files(disk), "the simulated disk", None)
     }
@@ -91,7 +91,7 @@ impl Inspector {
         Ok(Inspector { disk, log, identity, vote, floor, mark, _lock: lock })
     }
 
-    /// Shows the log, entry by entry, until the visitor breaks off.
+    /// Visits the log entry by entry, until the visitor breaks.
     pub fn log(
         &self,
         visit: &mut dyn FnMut(LogPiece) -> ControlFlow<()>,
@@ -99,13 +99,13 @@ impl Inspector {
         self.log.pieces(visit)
     }
 
-    /// What can be read of snapshots and segments.
+    /// Opens the readable snapshots and segments.
     pub fn events(&self) -> Result<Salvaged, StorageError> {
         events::salvage(self.disk.clone())
     }
 }
 
-/// The lock that a node takes. A directory without the file has no node in it.
+/// Takes the node's lock. Without a lock file no node is running there.
 fn lock(dir: &Path, name: &str) -> Result<Option<File>, StorageError> {
     let failed = || StorageError::io(format!("locking {name}"));
     let file = match File::open(dir.join("LOCK")) {

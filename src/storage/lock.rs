@@ -1,4 +1,4 @@
-//! The hold on a data directory: one node at a time has it, and others may wait for its end.
+//! The lock that gives one node at a time a data directory, and a way to wait for its release.
 
 use std::fs::File;
 use std::io::ErrorKind;
@@ -11,33 +11,33 @@ use crate::env::{Watch, WatchSender, watch};
 /// The file that is locked.
 pub(super) const LOCK: &str = "LOCK";
 
-/// Keeps others out of a directory until it is dropped.
+/// An exclusive lock on a data directory, released on drop.
 pub struct DirLock {
-    // In this order: whoever hears of the end must find the directory free.
+    // Field order matters: the lock must be free before waiters are woken.
     lock: Option<File>,
     _released: WatchSender<()>,
 }
 
-/// Tells when nobody holds a directory any more.
+/// Signals when a directory's lock has been released.
 #[derive(Clone)]
 pub struct Released(Watch<()>);
 
 impl DirLock {
-    /// A hold by the lock file, if there is one: simulated directories have none.
-    pub fn by(lock: Option<File>) -> (DirLock, Released) {
-        let (publisher, watch) = watch(());
-        (DirLock { lock, _released: publisher }, Released(watch))
+    /// Wraps a locked file. Simulated directories have none.
+    pub fn new(lock: Option<File>) -> (DirLock, Released) {
+        let (sender, watch) = watch(());
+        (DirLock { lock, _released: sender }, Released(watch))
     }
 
-    /// Where the lock file is to stay; `None` if there is none.
-    pub fn place(&self, dir: &Path) -> Option<DirIdentity> {
+    /// Records which file is locked in `dir`; `None` without a lock file.
+    pub fn identity(&self, dir: &Path) -> Option<DirIdentity> {
         let held = self.lock.as_ref()?.metadata().ok()?;
         Some(DirIdentity { dir: dir.to_owned(), file: (held.dev(), held.ino()) })
     }
 }
 
-/// The place of a directory that is held: files that are open go on being written when their directory
-/// is deleted or another is put in its place, and nobody will find them again.
+/// Detects that a locked directory was deleted or replaced. Writes to open files would still
+/// succeed then, but the next start would not find them.
 #[derive(Debug)]
 pub struct DirIdentity {
     dir: PathBuf,
@@ -46,12 +46,12 @@ pub struct DirIdentity {
 }
 
 impl DirIdentity {
-    /// Fails if the directory is not there any more, or is another one. One look at the lock file: a
-    /// microsecond beside a sync of milliseconds.
+    /// Fails if the directory is gone or is a different one. Costs one `stat` of the lock file: a
+    /// microsecond, next to a sync of milliseconds.
     pub fn check(&self) -> Result<(), StorageError> {
         let is_held = match std::fs::metadata(self.dir.join(LOCK)) {
             Ok(found) => (found.dev(), found.ino()) == self.file,
-            // What else may fail says nothing of where it is.
+            // Other errors do not show that the directory has moved.
             Err(error) => !matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory),
         };
         match is_held {

@@ -1,35 +1,34 @@
-//! What a node keeps on its disk, and what it makes of it after a crash or damage.
+//! A node's data directory: its layout, and its recovery after a crash or damage.
 //!
 //! ```text
 //! LOCK                  advisory lock: one node per directory
-//! identity.{a,b}        registers (two checksummed slots each): whose directory this is,
+//! identity.{a,b}        registers (two checksummed slots each): the owning node and cluster,
 //! vote.{a,b}            the Raft vote,
 //! floor.{a,b}           the last log entry purged,
 //! mark.{a,b}            how far the log was durable (high-water mark)
-//! ballast               nothing: space to be given up when there is no other
+//! ballast               reserved space, freed when the disk is full
 //! log/                  the Raft log: sled databases (plain files in a simulation)
 //! events/               event store: segments, snapshots, manifest
 //! ```
 //!
 //! Invariants
-//! * What was acknowledged is there after a crash; what was not may be, or not.
-//! * Damage is harmless, repaired, or named; it never changes an answer. Damage to something
-//!   acknowledged that cannot be repaired is [`Opened::Quarantined`]: no log is handed out, so the
-//!   node can neither vote nor serve, and the files stay as they are for whoever investigates.
-//!   (sled itself may cut a damaged database when it opens it; the mark keeps that visible.)
-//! * One thread writes the log; everything else here blocks its caller.
+//! * Acknowledged data survives a crash; unacknowledged data may or may not.
+//! * Damage is harmless, repaired or reported; it never changes an answer. Unrepairable damage to
+//!   acknowledged data gives [`Opened::Quarantined`]: no log is returned, so the node can neither
+//!   vote nor serve, and the files are kept for investigation. (sled may truncate a damaged
+//!   database when it opens it; the high-water mark reveals that.)
+//! * One thread writes the log; every other call here blocks its caller.
 //!
-//! Exposure: the mark is raised at most 100 ms after the log's sync. Damage to the very last
-//! entries, acknowledged later than that before a crash, looks like an unfinished write.
+//! Known limit: the mark is raised up to 100 ms after the log's sync. Damage to entries
+//! acknowledged within that time before a crash looks like an unfinished write.
 //!
-//! Left out: asking peers (what is lost is named, and taken from whoever asks), the pace of a scrub,
-//! and the meaning of any bytes.
+//! Callers fetch damaged events from peers, pace the scrub, and interpret the stored bytes.
 
 mod ballast;
 mod clearing;
 mod error;
 pub mod events;
-mod fault;
+mod format;
 mod fresh;
 mod identity;
 mod inspect;

@@ -18,12 +18,12 @@ use crate::env::disk::{Disk, RealDisk};
 use crate::env::private;
 use crate::types::limits;
 
-/// Sizes; the defaults are those of [`limits`].
+/// Size settings of the log. The defaults come from [`limits`].
 #[derive(Debug, Clone, Copy)]
 pub struct Options {
     /// Bytes of newest log entries kept in memory.
     pub tail_bytes: usize,
-    /// Bytes after which the log goes on in a fresh database.
+    /// Size at which the log rolls over to a new database.
     pub database_bytes: u64,
 }
 
@@ -33,40 +33,40 @@ impl Default for Options {
     }
 }
 
-/// Everything a healthy node has on its disk. The directory stays locked until the last handle to
-/// the log or the event store is gone.
+/// The open storage of a healthy node. The directory stays locked until the last handle to the log
+/// or the event store is dropped.
 pub struct Storage {
     pub identity: Identity,
     pub log: LogStore,
     pub events: EventStore,
-    /// For whoever watches free space.
+    /// The data directory's disk, for monitoring free space.
     pub disk: Arc<dyn Disk>,
-    /// Tells when the directory can be opened again.
+    /// Signals when the directory can be opened again.
     pub released: Released,
 }
 
-/// What was found in a directory.
+/// The result of opening a data directory.
 pub enum Opened {
     Healthy(Storage),
-    /// Something acknowledged is damaged. The node must not vote, lead or serve.
+    /// Acknowledged data is damaged. The node must not vote, lead or serve.
     Quarantined {
         reason: String,
-        /// If it can still be read.
+        /// The node's identity, if it is still readable.
         identity: Option<Identity>,
-        /// Keeps others out of the directory.
+        /// The directory's lock, still held.
         lock: Option<File>,
     },
 }
 
 impl Storage {
-    /// A look at the registers.
+    /// Returns a read-only checker for the registers.
     pub fn registers(&self) -> NodeRegisters {
         NodeRegisters::new(self.disk.clone())
     }
 }
 
 impl Opened {
-    /// The storage of a healthy node; a quarantine as an error.
+    /// Returns the storage of a healthy node, or the quarantine as an error.
     pub fn healthy(self) -> Result<Storage, StorageError> {
         match self {
             Opened::Healthy(storage) => Ok(storage),
@@ -77,7 +77,7 @@ impl Opened {
     }
 }
 
-/// Who lives in a directory, without opening it; `None` if nobody does.
+/// Reads a directory's identity without locking or changing it; `None` if it has none.
 pub fn peek(dir: &Path) -> Result<Option<Identity>, StorageError> {
     if !dir.exists() {
         return Ok(None);
@@ -91,8 +91,8 @@ pub fn is_in_use(dir: &Path) -> bool {
     dir.join(LOCK).exists() && real_disk(dir).is_ok_and(|disk| matches!(disk.lock(LOCK), Ok(None)))
 }
 
-/// Opens the directory of a node. With an `owner` an empty directory is made its own, and one of
-/// somebody else is refused; without, it must have one.
+/// Opens a data directory. With an `owner`, an empty directory is initialized for that node and
+/// another node's directory is refused. Without one, the directory must already have an identity.
 pub fn open(dir: &Path, owner: Option<Owner>, options: Options) -> Result<Opened, StorageError> {
     let name = dir.display().to_string();
     let disk = real_disk(dir)?;
@@ -103,8 +103,8 @@ pub fn open(dir: &Path, owner: Option<Owner>, options: Options) -> Result<Opened
     let disk: Arc<dyn Disk> = Arc::new(disk);
     let sled = SledOptions { dir: dir.join("log"), database_bytes: options.database_bytes };
     let is_empty = || SledBackend::is_empty(&dir.join("log"));
-    let medium = || SledBackend::open(sled);
-    Opening { disk, name, lock, options, drive: WriterMode::Thread }.run(owner, is_empty, medium)
+    let backend = || SledBackend::open(sled);
+    Opening { disk, name, lock, options, mode: WriterMode::Thread }.run(owner, is_empty, backend)
 }
 
 /// Opens a node on any disk, its log in plain files: for simulations and tests.
@@ -112,17 +112,17 @@ pub fn open_on(
     disk: Arc<dyn Disk>,
     owner: Option<Owner>,
     options: Options,
-    drive: WriterMode,
+    mode: WriterMode,
 ) -> Result<Opened, StorageError> {
     let files = disk.clone();
-    let medium = || FileBackend::open(files.clone(), options.database_bytes);
+    let backend = || FileBackend::open(files.clone(), options.database_bytes);
     let is_empty = || FileBackend::is_empty(&*files);
     let name = "the simulated disk".to_owned();
-    Opening { disk, name, lock: None, options, drive }.run(owner, is_empty, medium)
+    Opening { disk, name, lock: None, options, mode }.run(owner, is_empty, backend)
 }
 
-/// For a directory that an operator or an earlier release created. A failure is only logged: the owner of
-/// a mounted volume may be another user.
+/// Restricts a directory that an operator or an earlier release created to its owner. A failure is
+/// only logged: a mounted volume may belong to another user.
 pub(super) fn make_private(path: &Path) {
     let dir = path.display();
     match private::restrict(path) {
@@ -144,15 +144,15 @@ struct Opening {
     name: String,
     lock: Option<File>,
     options: Options,
-    drive: WriterMode,
+    mode: WriterMode,
 }
 
 impl Opening {
-    fn run<M: Backend + 'static>(
+    fn run<B: Backend + 'static>(
         self,
         owner: Option<Owner>,
         is_empty: impl FnOnce() -> Result<bool, StorageError>,
-        medium: impl FnOnce() -> Result<M, StorageError>,
+        backend: impl FnOnce() -> Result<B, StorageError>,
     ) -> Result<Opened, StorageError> {
         let identity = IdentityRegister::open(self.disk.clone(), &self.name)
             .and_then(|register| register.read().map(|found| (register, found)));
@@ -174,15 +174,15 @@ impl Opening {
             (None, None) => return Err(StorageError::Empty { dir: self.name }),
             (None, Some(owner)) => self.create(owner)?,
         };
-        match self.open_healthy(identity, medium) {
+        match self.open_healthy(identity, backend) {
             Ok((log, events)) => {
                 let identity = Identity { incarnation: identity.incarnation + 1, ..identity };
                 register.write(identity)?;
-                events.settle()?;
-                let (hold, released) = DirLock::by(self.lock);
-                let hold = Arc::new(hold);
-                events.hold_directory(hold.clone());
-                log.hold(hold, Path::new(&self.name));
+                events.finish_open()?;
+                let (dir_lock, released) = DirLock::new(self.lock);
+                let dir_lock = Arc::new(dir_lock);
+                events.keep_lock(dir_lock.clone());
+                log.keep_lock(dir_lock, Path::new(&self.name));
                 Ok(Opened::Healthy(Storage { identity, log, events, disk: self.disk, released }))
             }
             Err(StorageError::Corrupt { what, detail }) => {
@@ -192,7 +192,8 @@ impl Opening {
         }
     }
 
-    /// Lays down everything but the identity, which says that the rest is there.
+    /// Creates everything except the identity. The identity is written last and marks the directory
+    /// as complete.
     fn create(&self, owner: Owner) -> Result<Identity, StorageError> {
         let mut registers = self.registers()?;
         registers.vote.write_both(&[])?;
@@ -207,10 +208,10 @@ impl Opening {
         Ok(Registers { vote: open("vote")?, floor: open("floor")?, mark: open("mark")? })
     }
 
-    fn open_healthy<M: Backend + 'static>(
+    fn open_healthy<B: Backend + 'static>(
         &self,
         identity: Identity,
-        medium: impl FnOnce() -> Result<M, StorageError>,
+        backend: impl FnOnce() -> Result<B, StorageError>,
     ) -> Result<(LogStore, EventStore), StorageError> {
         let registers = self.registers()?;
         for (name, register) in registers.named() {
@@ -221,7 +222,7 @@ impl Opening {
         let floor = registers.read_floor()?;
         let events = EventStore::open(self.disk.clone(), identity.node, floor)?;
         let snapshot = events.current().map(|snapshot| snapshot.last);
-        match recover(medium()?, registers, snapshot, self.options.tail_bytes, self.drive)? {
+        match recover(backend()?, registers, snapshot, self.options.tail_bytes, self.mode)? {
             Recovered::Healthy(log) => Ok((log, events)),
             Recovered::Damaged(detail) => Err(StorageError::corrupt("the log", detail)),
         }

@@ -1,4 +1,5 @@
-//! A small value in two checksummed slots: one bad slot is repaired, two are damage.
+//! A register: a small value stored in two checksummed slot files. One bad slot is repaired; two
+//! are damage.
 //!
 //! Slot file, little endian:
 //!
@@ -11,7 +12,7 @@
 //! 24  ..  payload; what follows it is a leftover of a longer one
 //! ```
 //!
-//! A slot file appears by rename, so a bad one is damage or a torn overwrite, never a torn
+//! A slot file is created by rename, so a bad slot means damage or a torn overwrite, never a torn
 //! creation.
 
 use std::io;
@@ -19,8 +20,8 @@ use std::sync::Arc;
 
 use bytes::{Buf, Bytes};
 
-use super::error::{StorageError, is_unread};
-use super::fault::FormatError;
+use super::error::{StorageError, is_unreadable};
+use super::format::FormatError;
 use crate::env::disk::Disk;
 use crate::types::limits::REGISTER_BYTES_MAX;
 
@@ -50,11 +51,11 @@ impl Register {
     /// Opens the register at `path`, repairing one bad slot. Both bad, or one bad and the other
     /// absent, is [`StorageError::Corrupt`]. Both slots hold the value, durably, on return.
     ///
-    /// What is read may never have reached the disk: its sync failed, or its writer was killed. So
-    /// of two good slots the newer is written again, as it is, and synced before the other one,
-    /// perhaps the only one on the disk, is touched.
+    /// The value read may exist only in the page cache, if its sync failed or its writer was
+    /// killed. So the newer of two good slots is rewritten and synced first: the other may be the
+    /// only one on disk.
     pub fn open(disk: Arc<dyn Disk>, path: &str) -> Result<Register, StorageError> {
-        let Some(Newest { place, other_is_good, generation, payload }) = newest(&*disk, path)?
+        let Some(Newest { position, other_is_good, generation, payload }) = newest(&*disk, path)?
         else {
             return Ok(Register {
                 disk,
@@ -64,14 +65,14 @@ impl Register {
                 value: None,
             });
         };
-        let next = if other_is_good { place } else { 1 - place };
+        let next = if other_is_good { position } else { 1 - position };
         let value = Some(payload.clone());
         let mut register = Register { disk, path: path.to_owned(), generation, next, value };
         register.write_slots(&payload)?;
         Ok(register)
     }
 
-    /// The value of the register at `path`, changing nothing: somebody else may have it open.
+    /// Reads the register at `path` without writing, so it may be open elsewhere.
     pub fn peek(disk: &dyn Disk, path: &str) -> Result<Option<Bytes>, StorageError> {
         Ok(newest(disk, path)?.map(|newest| newest.payload))
     }
@@ -87,8 +88,8 @@ impl Register {
         self.write_slots(payload)
     }
 
-    /// Writes and syncs the older slot only: one sync; a crash or damage may bring back the value
-    /// before.
+    /// Writes and syncs only the older slot. This saves a sync, but a crash or damage may bring
+    /// back the previous value.
     pub fn write_next(&mut self, payload: &[u8]) -> Result<(), StorageError> {
         self.generation += 1;
         self.write_slot(payload)
@@ -128,26 +129,27 @@ impl Register {
 
 /// The newer of the good slots.
 struct Newest {
-    place: usize,
+    position: usize,
     other_is_good: bool,
     generation: u64,
     payload: Bytes,
 }
 
-/// `None`: there never was a value. One bad slot and no good one is damage.
+/// Returns the newest good slot, or `None` if the register was never written. A bad slot without a
+/// good one is damage.
 fn newest(disk: &dyn Disk, path: &str) -> Result<Option<Newest>, StorageError> {
     let (mut newest, mut bad) = (None::<Newest>, None);
-    for (place, slot) in SLOTS.iter().enumerate() {
+    for (position, slot) in SLOTS.iter().enumerate() {
         match read_slot(disk, &format!("{path}.{slot}"))? {
             Slot::Absent => {}
             Slot::Bad(detail) => bad = Some(detail),
-            // The other slot may be whole and old: it must not win.
+            // The other slot may be intact but stale, and must not win.
             Slot::Newer(fault) => return Err(fault.of(format!("register {path}"))),
             Slot::Good { generation, payload } => match &mut newest {
                 Some(other) if other.generation >= generation => other.other_is_good = true,
                 other => {
                     let other_is_good = other.is_some();
-                    newest = Some(Newest { place, other_is_good, generation, payload });
+                    newest = Some(Newest { position, other_is_good, generation, payload });
                 }
             },
         }
@@ -165,7 +167,7 @@ fn read_slot(disk: &dyn Disk, path: &str) -> Result<Slot, StorageError> {
         other => usize::try_from(other.map_err(failed())?).unwrap_or(usize::MAX),
     };
     match disk.read(path, 0, len.min(FIXED_BYTES + REGISTER_BYTES_MAX)) {
-        Err(error) if is_unread(&error) => Ok(Slot::Bad(error.to_string())),
+        Err(error) if is_unreadable(&error) => Ok(Slot::Bad(error.to_string())),
         other => Ok(decode(other.map_err(failed())?.into())),
     }
 }

@@ -1,4 +1,4 @@
-//! The registers of a running node, for whoever looks whether they are still there.
+//! Checking that the registers of a running node are still readable.
 
 use std::sync::Arc;
 
@@ -9,7 +9,7 @@ use crate::env::disk::Disk;
 /// The names of all registers.
 const NAMES: [&str; 4] = ["identity", "vote", "floor", "mark"];
 
-/// A look at the registers on a disk. Cheap to clone.
+/// A read-only checker for the registers on a disk. Cheap to clone.
 #[derive(Clone)]
 pub struct Registers(Arc<dyn Disk>);
 
@@ -18,8 +18,8 @@ impl Registers {
         Registers(disk)
     }
 
-    /// Reads them all, changing nothing. One of which no slot is whole is damage; so is it, for a
-    /// moment, while it is being written.
+    /// Reads every register. One without an intact slot is reported as damaged, which can also
+    /// happen briefly while it is being written.
     pub fn check(&self) -> Result<(), StorageError> {
         for name in NAMES {
             if Register::peek(&*self.0, name)?.is_none() {

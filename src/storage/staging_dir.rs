@@ -1,13 +1,14 @@
-//! A directory that is prepared beside its place, and put there in one step.
+//! A directory that is built next to its destination and then renamed there atomically.
 //!
 //! ```text
-//! DIR.preparing      what is being prepared; with the file UNFINISHED until it is complete
-//! DIR                where it goes
-//! DIR.before-N       what was there, if it takes the place of something
+//! DIR.preparing      the staging directory; holds the file UNFINISHED until it is complete
+//! DIR                the destination
+//! DIR.before-N       the old directory, if one was replaced
 //! ```
 //!
-//! A crash leaves `DIR` as it was or as it will be. What it leaves beside is removed by the next
-//! attempt if it is unfinished, and otherwise kept under a name of its own: it may be the old one.
+//! After a crash `DIR` is either the old or the new directory. The next attempt removes an
+//! unfinished `DIR.preparing`. It keeps a finished one under a new name, because that may be the
+//! old directory.
 
 use std::fs::{self, File};
 use std::io;
@@ -22,14 +23,14 @@ use crate::env::private;
 
 const UNFINISHED: &str = "UNFINISHED";
 
-/// A directory in the making. Dropped before it is put in its place it is removed.
+/// A directory under construction. It is removed if dropped before it is moved into place.
 pub struct StagingDir {
     target: PathBuf,
     work: PathBuf,
 }
 
 impl StagingDir {
-    /// Begins to prepare what is to be at `target`.
+    /// Creates the staging directory for `target`.
     pub fn beside(target: &Path) -> Result<StagingDir, StorageError> {
         let target = absolute(target)?;
         let work = suffixed(&target, "preparing");
@@ -49,17 +50,17 @@ impl StagingDir {
         Ok(StagingDir { target, work })
     }
 
-    /// Where to write.
+    /// The directory to write into.
     pub fn dir(&self) -> &Path {
         &self.work
     }
 
-    /// Refuses a place where something is already.
+    /// Fails if `target` exists and is not an empty directory.
     pub fn check_free(target: &Path) -> Result<(), StorageError> {
         let occupied = match fs::read_dir(target) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => false,
             Err(error) => {
-                return Err(StorageError::io(format!("looking at {}", target.display()))(error));
+                return Err(StorageError::io(format!("listing {}", target.display()))(error));
             }
             Ok(mut entries) => entries.next().is_some(),
         };
@@ -69,14 +70,14 @@ impl StagingDir {
         Ok(())
     }
 
-    /// Puts it where nothing is, or an empty directory.
+    /// Moves the directory to its target, which must be absent or empty.
     pub fn place(self) -> Result<(), StorageError> {
         StagingDir::check_free(&self.target)?;
         self.complete()?;
         rename(&self.work, &self.target).inspect_err(|_| self.clear())
     }
 
-    /// Puts it in the place of the directory that is there; where that one is now.
+    /// Swaps the directory with the existing target, and returns the old directory's new path.
     pub fn replace(self) -> Result<PathBuf, StorageError> {
         self.take_owner()?;
         self.complete()?;
@@ -90,14 +91,14 @@ impl StagingDir {
         let kept = free_name(&self.target);
         match rename(&self.work, &kept) {
             Ok(()) => Ok(kept),
-            // It is done all the same; the next attempt finds a better name.
+            // The swap succeeded; the next attempt renames the old directory.
             Err(_) => Ok(self.work.clone()),
         }
     }
 
-    /// Gives everything to whom the directory belongs that is replaced: the node must read it.
+    /// Gives all files to the owner of the replaced directory, so that the node can read them.
     fn take_owner(&self) -> Result<(), StorageError> {
-        let failed = || StorageError::io(format!("handing over {}", self.work.display()));
+        let failed = || StorageError::io(format!("changing the owner of {}", self.work.display()));
         let old = fs::metadata(&self.target).map_err(failed())?;
         let new = fs::metadata(&self.work).map_err(failed())?;
         if (old.uid(), old.gid()) == (new.uid(), new.gid()) {
@@ -107,7 +108,7 @@ impl StagingDir {
     }
 
     fn clear(&self) {
-        // It is a nuisance if it stays, not a failure.
+        // A leftover is harmless.
         let _ = fs::remove_dir_all(&self.work);
     }
 
@@ -139,7 +140,7 @@ fn give(path: &Path, user: u32, group: u32) -> io::Result<()> {
 
 fn absolute(path: &Path) -> Result<PathBuf, StorageError> {
     let failed = StorageError::io(format!("finding {}", path.display()));
-    // A link stays where it is: what it leads to is replaced.
+    // Follow symbolic links: the link stays and its target is replaced.
     match path.canonicalize() {
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
             std::path::absolute(path).map_err(failed)

@@ -149,16 +149,16 @@ fn furnish(dir: &Path) {
 fn a_log_over_several_databases_comes_back() {
     let dir = tempfile::tempdir().unwrap();
     let mut expected = Vec::new();
-    for life in 0..4u64 {
+    for run in 0..4u64 {
         let storage = open_healthy(dir.path());
-        assert_eq!(storage.identity.incarnation, life + 1);
+        assert_eq!(storage.identity.incarnation, run + 1);
         assert!(entries(&storage.log) == expected);
-        for index in expected.len() as u64..(life + 1) * 80 {
+        for index in expected.len() as u64..(run + 1) * 80 {
             expected.push(entry(index, 7_000 * (index as usize % 3)));
             append(&storage.log, expected[index as usize..].to_vec());
         }
         assert!(entries(&storage.log) == expected, "tail and disk together");
-        let cut = expected.len() - 30 + life as usize;
+        let cut = expected.len() - 30 + run as usize;
         wait(|done| storage.log.truncate_after(Some(cut as u64 - 1), done));
         expected.truncate(cut);
         assert!(entries(&storage.log) == expected);

@@ -1,4 +1,4 @@
-//! A disk in memory that remembers what is durable, so that a test can cut the power.
+//! An in-memory disk that tracks which writes are durable, so that tests can simulate a power cut.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -9,18 +9,19 @@ use parking_lot::{Mutex, MutexGuard};
 
 use super::{Disk, OpenFile, directory_of};
 
-/// What a crash leaves of that which was written and not synced.
+/// Which unsynced changes survive a crash.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Keep {
     /// Only what was synced.
     Nothing,
-    /// All of it, as when a process is killed and the kernel lives; a later crash may still take it.
+    /// All changes, as when only the process is killed. A later crash may still lose them.
     Everything,
-    /// By chance: each unsynced write whole, torn or not at all; names up to some point.
+    /// Random: each unsynced write survives whole, torn or not at all, and a prefix of the
+    /// directory changes survives.
     Some,
 }
 
-/// A directory tree in memory. Clones share it; a crash leaves them behind with the old tree.
+/// An in-memory directory tree. Clones share it, and keep the old tree after [`MemDisk::crash`].
 #[derive(Debug, Clone, Default)]
 pub struct MemDisk(Arc<Mutex<Tree>>);
 
@@ -32,11 +33,11 @@ struct Tree {
     files: BTreeMap<u64, Content>,
     next_file: u64,
     fail_sync: bool,
-    /// What a sync of a file takes; it blocks the thread.
+    /// How long a file sync blocks its thread.
     sync_time: Duration,
     /// Bytes that all files together may have, if there is a limit.
     capacity: Option<u64>,
-    /// Bytes said to be free.
+    /// The free space that the disk reports.
     free: Option<u64>,
     syncs: u64,
     reads: u64,
@@ -50,7 +51,8 @@ struct Tree {
 struct Content {
     bytes: Vec<u8>,
     durable: Vec<u8>,
-    /// What a failed sync was to write: perhaps it did, in part, but no other one will.
+    /// Changes that a failed sync covered. They may be partly on disk, and no later sync writes
+    /// them.
     lost: Vec<Change>,
     unsynced: Vec<Change>,
 }
@@ -74,8 +76,8 @@ impl MemDisk {
         MemDisk::default()
     }
 
-    /// The disk as it is found after a power cut: a tree of its own, with all faults repaired.
-    /// Who still holds the old one writes into the void. `seed` decides for [`Keep::Some`].
+    /// Returns the disk as it is after a power cut: a separate tree with all injected faults
+    /// cleared. Writes to the old disk do not affect it. `seed` drives [`Keep::Some`].
     pub fn crash(&self, keep: Keep, seed: u64) -> MemDisk {
         let mut tree = self.tree().clone();
         let mut chance = fastrand::Rng::with_seed(seed);
@@ -88,12 +90,13 @@ impl MemDisk {
         self.tree().fail_sync = fail;
     }
 
-    /// Makes every sync of a file take so long.
+    /// Makes every file sync take `time`.
     pub fn slow_syncs(&self, time: Duration) {
         self.tree().sync_time = time;
     }
 
-    /// Leaves only `leave` bytes free; `None`: as many as anybody wants. What is removed makes room.
+    /// Limits the disk so that `leave` bytes are free; `None` removes the limit. Removing files
+    /// frees space.
     pub fn fill(&self, leave: Option<u64>) {
         let mut tree = self.tree();
         tree.capacity = leave.map(|leave| tree.used_bytes() + leave);
@@ -104,7 +107,7 @@ impl MemDisk {
         self.tree().used_bytes()
     }
 
-    /// Says that so many bytes are free; whether writes succeed is another matter.
+    /// Sets the reported free space, without limiting writes.
     pub fn leave_free(&self, bytes: u64) {
         self.tree().free = Some(bytes);
     }
@@ -115,8 +118,8 @@ impl MemDisk {
         self.tree().changes_left = Some(changes);
     }
 
-    /// Lets everything succeed up to the next removal of a file, and then `changes` more changes
-    /// and syncs: what is removed and what makes it superfluous must come in the right order.
+    /// Cuts the power `changes` changes and syncs after the next file removal. This tests that a
+    /// file is removed only after its replacement is durable.
     pub fn cut_power_after_removal(&self, changes: u64) {
         self.tree().changes_after_removal = Some(changes);
     }
@@ -206,8 +209,8 @@ impl Tree {
         }
     }
 
-    /// Whether the content of a file can be synced. If the device fails, the kernel takes what it could
-    /// not write for written.
+    /// Checks that a file can be synced. After a device failure the kernel treats the unwritten
+    /// pages as clean.
     fn check_file_sync(&mut self, path: &str) -> io::Result<()> {
         let checked = self.check_sync();
         if self.fail_sync {
@@ -315,7 +318,7 @@ impl Change {
     }
 }
 
-/// An open file; it goes with its name.
+/// An open file. Unlike a real one, it becomes unreadable when its name is removed.
 struct MemFile {
     disk: MemDisk,
     path: String,

@@ -1,8 +1,9 @@
-//! Giving back the space of events that no retained snapshot needs.
+//! Compaction: reclaims the space of events that no retained snapshot needs.
 //!
-//! A segment without any that is needed is left out. One of whose bytes less than half are needed is
-//! rewritten, so each copy frees more than it takes. But only its commit does: where room is short the work
-//! goes in passes, each with the room that the one before has made.
+//! A segment without needed events is dropped. A segment in which less than half of the bytes are
+//! needed is rewritten, so each copy frees more than it takes. The space is freed only at the
+//! commit, so on a nearly full disk compaction works in passes, each using the space that the
+//! previous one freed.
 
 use std::sync::Arc;
 
@@ -15,36 +16,36 @@ use crate::planted::{Bug, planted};
 use crate::storage::error::StorageError;
 use crate::types::limits::SNAPSHOT_FREE_BYTES_MIN;
 
-/// The compaction of a state that is about to count.
+/// Compacts a state and commits it.
 pub(super) struct Compaction<'a> {
     /// Names the new segments.
-    pub scraps: &'a Arc<OrphanFiles>,
-    /// What its snapshots need.
+    pub orphans: &'a Arc<OrphanFiles>,
+    /// The keys that the retained snapshots need.
     pub needed: &'a Keys,
-    /// Where the newer one ends. What was received of a snapshot beyond this entry stays: it is needed
-    /// when the rest has come.
+    /// The last index of the newer snapshot. Segments with later events belong to an incoming
+    /// snapshot, and are kept.
     pub last: u64,
 }
 
-/// What is left of segments.
+/// The result of one compaction pass.
 struct Pass {
     segments: Vec<Arc<Segment>>,
-    /// Some were rewritten, and there was no room to rewrite all.
-    goes_on: bool,
+    /// Whether the pass made progress but lacked the space to finish.
+    needs_another: bool,
 }
 
 impl Compaction<'_> {
-    /// Makes `state` current, with what is left of its segments. The caller holds the commit lock.
+    /// Compacts the segments of `state` and makes it current. The caller holds the commit lock.
     pub fn commit(&self, state: State) -> Result<(), StorageError> {
-        let (store, State { current, previous, mut segments }) = (self.scraps.store(), state);
+        let (store, State { current, previous, mut segments }) = (self.orphans.store(), state);
         loop {
-            let (free, kept) = (store.free_bytes()?, self.scraps.count());
-            // Half of what can be spared is left to whoever else writes meanwhile.
-            let room = free.saturating_sub(SNAPSHOT_FREE_BYTES_MIN) / 2;
-            let pass = match self.pass(&segments, room) {
+            let (free, kept) = (store.free_bytes()?, self.orphans.count());
+            // Leave half of the spare space to concurrent writers.
+            let budget = free.saturating_sub(SNAPSHOT_FREE_BYTES_MIN) / 2;
+            let pass = match self.pass(&segments, budget) {
                 Err(error) if error.is_full() => {
-                    tracing::info!(%error, "segments are left as they are");
-                    self.scraps.discard_after(kept)?;
+                    tracing::info!(%error, "not enough disk space to compact segments");
+                    self.orphans.discard_after(kept)?;
                     self.pass(&segments, 0)?
                 }
                 other => other?,
@@ -52,18 +53,18 @@ impl Compaction<'_> {
             segments = pass.segments;
             let (current, previous) = (current.clone(), previous.clone());
             store.commit(State { current, previous, segments: segments.clone() })?;
-            // Files that are pinned, for one, make no room.
-            if !pass.goes_on || store.free_bytes()? <= free {
+            // A pass may free nothing, for example if the old files are pinned.
+            if !pass.needs_another || store.free_bytes()? <= free {
                 return Ok(());
             }
         }
     }
 
-    /// Begins no further copy once they take `room` bytes.
-    fn pass(&self, segments: &[Arc<Segment>], room: u64) -> Result<Pass, StorageError> {
-        let disk = self.scraps.store().disk();
-        let mut rewriter = SegmentWriter::new(self.scraps.clone());
-        let (mut kept, mut copied, mut goes_on) = (Vec::new(), 0, false);
+    /// Runs one pass. It starts no further copy once `budget` bytes are copied.
+    fn pass(&self, segments: &[Arc<Segment>], budget: u64) -> Result<Pass, StorageError> {
+        let disk = self.orphans.store().disk();
+        let mut rewriter = SegmentWriter::new(self.orphans.clone());
+        let (mut kept, mut copied, mut needs_another) = (Vec::new(), 0, false);
         for segment in segments {
             let mut is_incoming = segment.is_beyond(self.last);
             if planted(Bug::TransferBeginsAnew) {
@@ -81,14 +82,14 @@ impl Compaction<'_> {
                 continue;
             }
             let is_sparse = segment.is_sparse(disk, &living);
-            if is_sparse && copied < room && rewriter.copy(segment, &living)? {
-                copied += segment.weigh(disk, &living);
+            if is_sparse && copied < budget && rewriter.copy(segment, &living)? {
+                copied += segment.live_bytes(disk, &living);
                 continue;
             }
-            goes_on |= is_sparse && copied >= room && copied > 0;
+            needs_another |= is_sparse && copied >= budget && copied > 0;
             kept.push(segment.clone());
         }
         kept.extend(rewriter.finish()?);
-        Ok(Pass { segments: kept, goes_on })
+        Ok(Pass { segments: kept, needs_another })
     }
 }

@@ -1,4 +1,4 @@
-//! What is known of damage in the event store.
+//! The record of damage found in the event store.
 
 use std::collections::BTreeMap;
 
@@ -8,40 +8,40 @@ use crate::types::PayloadKey;
 /// Damage found while the node runs.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Damage {
-    /// Files in which something is not as it was written, until they are examined, healed or gone.
+    /// Possibly damaged files. Each stays here until it is found intact, repaired or deleted.
     pub suspects: BTreeMap<String, SuspectFile>,
-    /// Events, and files damaged otherwise, that were found.
+    /// Number of damaged events found. A damaged file without any counts as one.
     pub found: u64,
-    /// Of those, how many were written anew or are needed no more.
+    /// How many of those were repaired or are no longer needed.
     pub repaired: u64,
 }
 
-/// A file under suspicion.
+/// A file that may be damaged.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct SuspectFile {
-    /// Events in it that are damaged and could be had from nowhere so far.
+    /// Number of damaged events in the file for which no copy has been found yet.
     pub lost: u64,
-    /// One of them.
+    /// The first of those events.
     pub first: Option<PayloadKey>,
     /// How much [`Damage::found`] counts for this file; 0 until it was examined.
     pub(super) found: u64,
-    /// A repair was tried, and some of it was nowhere to be had.
-    pub(super) is_incurable: bool,
+    /// Whether a repair failed because no copy of some event was available.
+    pub(super) repair_failed: bool,
 }
 
 impl Damage {
-    /// Events that cannot be read here.
+    /// Number of events that this node cannot read.
     pub fn lost(&self) -> u64 {
         self.suspects.values().map(|suspect| suspect.lost).sum()
     }
 
-    /// Whether events that cannot be read now may be whole again in a moment.
+    /// Whether a segment repair is pending, so that unreadable events may soon be readable.
     pub fn is_healing(&self) -> bool {
         let mut suspects = self.suspects.iter();
-        suspects.any(|(name, suspect)| !files::is_snapshot(name) && !suspect.is_incurable)
+        suspects.any(|(name, suspect)| !files::is_snapshot(name) && !suspect.repair_failed)
     }
 
-    /// One line for people; `None` if all is well.
+    /// A one-line description for operators; `None` if no damage is confirmed.
     pub fn describe(&self) -> Option<String> {
         let damaged = self.suspects.iter().filter(|(_, suspect)| suspect.found > 0);
         let (file, suspect) = damaged.max_by_key(|(_, suspect)| suspect.lost)?;

@@ -1,4 +1,4 @@
-//! Names of files, and reading them by pieces.
+//! The files of the event store: their names, and writing and verifying them in pieces.
 
 use std::io;
 
@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::env::disk::Disk;
 use crate::planted::{Bug, planted};
-use crate::storage::error::{StorageError, is_unread};
+use crate::storage::error::{StorageError, is_unreadable};
 use crate::types::NodeId;
 
 /// Directory of the event store.
@@ -35,12 +35,12 @@ pub fn snapshot_name(node: NodeId, number: u64) -> String {
     format!("snap-{:016x}-{number:010}", node.0)
 }
 
-/// The number in the name of a file, if one can count on from there.
+/// The sequence number in a file name, unless it is so large that counting on could overflow.
 pub fn number(name: &str) -> Option<u64> {
     name.rsplit_once('-')?.1.parse().ok().filter(|number| *number < u64::MAX / 2)
 }
 
-/// Whether a name, given by a peer, is one that this module makes.
+/// Whether a name from a peer has the form of a segment or snapshot name.
 pub fn is_name(name: &str) -> bool {
     let rest = name.strip_prefix("seg-").or_else(|| name.strip_prefix("snap-"));
     rest.is_some_and(|rest| {
@@ -64,7 +64,7 @@ pub fn path(name: &str) -> String {
     format!("{DIR}/{name}")
 }
 
-/// Writes a file and makes its content durable; its name becomes so with the manifest.
+/// Writes a file and syncs its content. Its name becomes durable with the next commit.
 pub fn write(disk: &dyn Disk, name: String, bytes: &[u8]) -> Result<FileInfo, StorageError> {
     create(disk, &name, &[])?;
     write_at(disk, &name, 0, bytes)?;
@@ -76,8 +76,7 @@ pub fn create(disk: &dyn Disk, name: &str, bytes: &[u8]) -> Result<(), StorageEr
     disk.create(&path(name), bytes).map_err(StorageError::io(format!("writing {name}")))
 }
 
-/// Writes some bytes to a file and makes its content durable: piece by piece, so that the log's syncs
-/// need not wait for all of it.
+/// Writes and syncs bytes piece by piece, so that the log's syncs never wait for all of them.
 pub fn write_at(
     disk: &dyn Disk,
     name: &str,
@@ -94,7 +93,7 @@ pub fn write_at(
     Ok(())
 }
 
-/// Writes bytes that a crash may take away before the file is synced.
+/// Writes bytes without syncing them.
 pub fn write_unsynced_at(
     disk: &dyn Disk,
     name: &str,
@@ -104,27 +103,27 @@ pub fn write_unsynced_at(
     disk.write_at(&path(name), offset, bytes).map_err(StorageError::io(format!("writing {name}")))
 }
 
-/// Path of a file on its way in.
+/// Path of a partly received file.
 pub fn part(name: &str) -> String {
     format!("{}.part", path(name))
 }
 
-/// Whether the name is that of a file on its way in.
+/// Whether the name is that of a partly received file.
 pub fn is_part(name: &str) -> bool {
     name.ends_with(".part")
 }
 
-/// Whether reading failed because of what is, or is not, on the disk.
+/// Whether a read error means damage: the file is missing, truncated or unreadable.
 pub fn is_damage(error: &io::Error) -> bool {
-    is_cut(error) || is_unread(error)
+    is_missing(error) || is_unreadable(error)
 }
 
-/// Whether the file, or a part of it, is not there.
-pub fn is_cut(error: &io::Error) -> bool {
+/// Whether the file is missing or truncated.
+pub fn is_missing(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::UnexpectedEof)
 }
 
-/// Describes a file as it lies on the disk.
+/// Computes the length and checksum of a file on disk.
 pub fn found(disk: &dyn Disk, name: &str) -> Result<FileInfo, StorageError> {
     let failed = || StorageError::io(format!("reading {name}"));
     let len = disk.len(&path(name)).map_err(failed())?;

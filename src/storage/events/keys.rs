@@ -1,4 +1,4 @@
-//! A set of payload keys, as runs: small where whole entries are held.
+//! A run-length encoded set of payload keys, compact when it holds whole log entries.
 
 use serde::{Deserialize, Serialize};
 
@@ -22,12 +22,12 @@ impl Run {
         self.first.saturating_add(self.len)
     }
 
-    /// The first key behind it.
+    /// The first key after the run.
     fn beyond(&self) -> PayloadKey {
         PayloadKey { index: self.index, position: self.end() }
     }
 
-    /// Whether the key lies behind it.
+    /// Whether the run ends before `key`.
     fn is_before(&self, key: PayloadKey) -> bool {
         self.beyond() <= key
     }
@@ -43,7 +43,7 @@ impl Keys {
         self.push_run(Run { index: key.index, first: key.position, len: 1 });
     }
 
-    /// Adds a run at the end, as part of the last one if it goes on from there.
+    /// Appends a run, merging it with the last one if they are adjacent.
     fn push_run(&mut self, run: Run) {
         match self.0.last_mut() {
             Some(last) if last.index == run.index && last.end() == run.first => last.len += run.len,
@@ -53,7 +53,7 @@ impl Keys {
 
     /// Whether the key is in the set.
     pub fn contains(&self, key: PayloadKey) -> bool {
-        // Most sets that are asked hold nothing near it.
+        // Fast path: the key usually lies outside the set's range.
         let beyond = |run: &Run| run.is_before(key);
         if self.0.last().is_none_or(beyond) || self.0.first().is_none_or(|run| run.start() > key) {
             return false;
@@ -61,14 +61,14 @@ impl Keys {
         self.0.get(self.0.partition_point(beyond)).is_some_and(|run| run.start() <= key)
     }
 
-    /// How many keys come before each run: what [`Keys::place`] needs.
+    /// The number of keys before each run, for [`Keys::place`].
     pub fn before_runs(&self) -> Vec<u32> {
         let add =
             |sum: &mut u32, run: &Run| Some(std::mem::replace(sum, sum.saturating_add(run.len)));
         self.0.iter().scan(0, add).collect()
     }
 
-    /// How many keys come before this one, if it is in the set.
+    /// The rank of `key` in the set, if it is a member.
     pub fn place(&self, key: PayloadKey, before_runs: &[u32]) -> Option<usize> {
         let at = self.0.partition_point(|run| run.is_before(key));
         let run = self.0.get(at).filter(|run| run.start() <= key)?;
@@ -103,7 +103,7 @@ impl Keys {
         self.0.iter().map(|run| u64::from(run.len)).sum()
     }
 
-    /// The keys in order, in sets of `most`, the last one with what is left.
+    /// Splits the keys, in order, into sets of at most `most`.
     pub fn portions(&self, most: u32) -> Vec<Keys> {
         let (mut portions, mut portion, mut room) = (Vec::new(), Keys::default(), most);
         for run in &self.0 {
@@ -129,7 +129,8 @@ impl Keys {
         Keys::of_runs(runs.map(|run| (run.start(), run.len)))
     }
 
-    /// The keys of runs, each a first key and how many positions of its entry: in any order, overlapping perhaps.
+    /// Builds a set from runs, each a first key and a number of positions in its entry. Runs may
+    /// overlap and come in any order.
     pub fn of_runs(runs: impl IntoIterator<Item = (PayloadKey, u32)>) -> Keys {
         let mut keys = Keys::default();
         for (PayloadKey { index, position }, len) in runs.into_iter().filter(|run| run.1 > 0) {
@@ -199,7 +200,7 @@ impl Keys {
         &self.0[self.0.partition_point(before)..]
     }
 
-    /// Adds `first..end` of a run, if that is anything.
+    /// Appends the positions `first..end` of a run's entry, unless that range is empty.
     fn push_part(&mut self, run: &Run, first: u32, end: u32) {
         if first < end {
             self.push_run(Run { index: run.index, first, len: end - first });

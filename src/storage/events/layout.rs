@@ -1,10 +1,10 @@
-//! Where the events of a segment lie in its file.
+//! The order and positions of events within a segment file.
 //!
-//! They lie in blocks, which are what is read, in the order of their keys. But a consumer may take them
-//! by priority or by when they end, and would read ten times what it wants if ten priorities were mixed.
-//! So where events themselves ask for a few different things, those that ask for one lie together within a
-//! shelf, as much as is read at once. In the order of keys whole shelves are read then, and in another
-//! order parts of them.
+//! Events are stored in blocks, the unit of reading, normally in key order. But a consumer may take
+//! events by priority or deadline, and with ten priorities mixed it would read ten times what it
+//! needs. So events are split into groups of the size of one read, and a group with only a few
+//! classes (priority, stop time, timeout) is sorted by class. Reading in key order then fetches
+//! whole groups, and reading in another order fetches parts of them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -16,10 +16,10 @@ use super::record;
 use crate::types::limits::{BLOCK_BYTES_MAX, BLOCKS_READ_BYTES};
 use crate::types::{Payload, PayloadKey};
 
-/// With more classes in a shelf than this, its events stay in the order of keys: blocks would be small.
+/// A group with more classes than this stays in key order, because its blocks would be small.
 const CLASSES_MAX: usize = 16;
 
-/// Events in the order in which they are written.
+/// The events of one group, in the order in which they are written.
 pub type BlockGroup<'a> = Vec<(PayloadKey, &'a Payload)>;
 
 /// A piece of a segment that is read at once. Within it keys ascend.
@@ -37,59 +37,59 @@ impl Block {
     }
 }
 
-/// Puts events on shelves, on each of them by class if there are a few.
-pub fn shelve(events: &BTreeMap<PayloadKey, Payload>) -> Vec<BlockGroup<'_>> {
-    let (mut shelves, mut room) = (Vec::<BlockGroup<'_>>::new(), 0);
+/// Splits events into groups, and sorts each group that has few classes by class.
+pub fn group_events(events: &BTreeMap<PayloadKey, Payload>) -> Vec<BlockGroup<'_>> {
+    let (mut groups, mut room) = (Vec::<BlockGroup<'_>>::new(), 0);
     for (key, payload) in events {
         let len = record::len(payload);
-        match shelves.last_mut().filter(|_| len <= room) {
-            Some(shelf) => shelf.push((*key, payload)),
+        match groups.last_mut().filter(|_| len <= room) {
+            Some(group) => group.push((*key, payload)),
             None => {
-                shelves.push(vec![(*key, payload)]);
+                groups.push(vec![(*key, payload)]);
                 room = BLOCKS_READ_BYTES;
             }
         }
         room = room.saturating_sub(len);
     }
-    shelves.iter_mut().for_each(sort);
-    shelves
+    groups.iter_mut().for_each(sort);
+    groups
 }
 
-fn sort(shelf: &mut BlockGroup<'_>) {
+fn sort(group: &mut BlockGroup<'_>) {
     let class = |(_, payload): &(PayloadKey, &Payload)| {
         let qos = payload.event.qos();
         (qos.priority, qos.stop_ms, qos.timeout_ms)
     };
     let mut classes = BTreeSet::new();
-    for event in shelf.iter() {
+    for event in group.iter() {
         classes.insert(class(event));
         if classes.len() > CLASSES_MAX {
             return;
         }
     }
     if classes.len() > 1 {
-        shelf.sort_by_cached_key(class);
+        group.sort_by_cached_key(class);
     }
 }
 
-/// What is noted of events while they are written, or found in a file.
+/// Builds the layout while events are written, or while a file is scanned.
 #[derive(Debug, Default)]
 pub struct LayoutBuilder {
     blocks: Vec<Block>,
-    /// Of each event the number of its block.
+    /// The block number of each event.
     places: Vec<(PayloadKey, u32)>,
-    /// Whether they do not lie in the order of keys.
+    /// Whether some events are out of key order.
     is_mixed: bool,
-    /// The first block of each shelf.
-    shelves: Vec<u32>,
+    /// The first block of each group.
+    groups: Vec<u32>,
 }
 
-/// Where events lie that are not in the order of keys; nothing if they are.
+/// The block numbers of events that are not stored in key order. Empty if they are.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EventOffsets {
-    /// Of each event, in the order of keys, the number of its block.
+    /// The block number of each event, in key order.
     blocks: Vec<u32>,
-    /// The first block of each shelf.
+    /// The first block of each group. The field keeps its serialized name.
     shelves: Vec<u32>,
 }
 
@@ -101,16 +101,16 @@ impl EventOffsets {
 }
 
 impl LayoutBuilder {
-    /// The next event is the first on a shelf.
-    pub fn begin_shelf(&mut self) {
-        self.shelves.push(self.blocks.len() as u32);
+    /// Starts a new group with the next event.
+    pub fn begin_group(&mut self) {
+        self.groups.push(self.blocks.len() as u32);
     }
 
-    /// An event lies here, behind all others.
+    /// Adds the event at `offset`, which follows all others in the file.
     pub fn add(&mut self, key: PayloadKey, offset: u64, len: u64) {
         let goes_on = self.places.last().is_none_or(|(last, _)| *last < key);
         self.is_mixed |= !goes_on;
-        let is_apart = self.shelves.last() == Some(&(self.blocks.len() as u32)) || !goes_on;
+        let is_apart = self.groups.last() == Some(&(self.blocks.len() as u32)) || !goes_on;
         let fits =
             |block: &&mut Block| !is_apart && u64::from(block.len) + len <= BLOCK_BYTES_MAX as u64;
         match self.blocks.last_mut().filter(fits) {
@@ -120,28 +120,28 @@ impl LayoutBuilder {
         self.places.push((key, self.blocks.len() as u32 - 1));
     }
 
-    /// All blocks, and where events lie in them.
+    /// Returns the blocks and the events' block numbers.
     pub fn finish(mut self) -> (Vec<Block>, EventOffsets) {
         if !self.is_mixed {
             return (self.blocks, EventOffsets::default());
         }
         self.places.sort_unstable();
         let blocks = self.places.into_iter().map(|(_, block)| block).collect();
-        (self.blocks, EventOffsets { blocks, shelves: self.shelves })
+        (self.blocks, EventOffsets { blocks, shelves: self.groups })
     }
 }
 
-/// What is kept in memory of that.
+/// The in-memory layout of a segment.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Layout {
     blocks: Vec<Block>,
     places: EventOffsets,
-    /// How many events come before each run of keys, if there are places.
+    /// The number of events before each run of keys. Empty for a segment in key order.
     before: Vec<u32>,
 }
 
 impl Layout {
-    /// Of a segment with these keys.
+    /// Creates the layout of a segment with these keys.
     pub fn new(blocks: Vec<Block>, places: EventOffsets, keys: &Keys) -> Layout {
         let before = if places.is_empty() { Vec::new() } else { keys.before_runs() };
         Layout { blocks, places, before }
@@ -160,24 +160,24 @@ impl Layout {
         self.blocks.get(self.number_of(key, keys)?).map(Block::range)
     }
 
-    /// The part of the file that holds the first of these `wanted`, ascending keys: whole blocks, as many
-    /// as `most` bytes allow, and that of the first key at least. Of a shelf where classes lie apart what is
-    /// wanted of it, and what lies between.
+    /// The range to read for `wanted[0]`, with read-ahead for the other ascending keys. It covers
+    /// whole blocks, at least that of the first key, and otherwise at most `most` bytes. In a group
+    /// sorted by class it spans the group's wanted blocks and those between them.
     pub fn blocks_of(&self, wanted: &[PayloadKey], most: u64, keys: &Keys) -> Option<Range<u64>> {
         let first = self.block_of(*wanted.first()?, keys)?;
         if !self.places.is_empty() {
-            let shelf_of = |block: &usize| {
+            let group_of = |block: &usize| {
                 self.places.shelves.partition_point(|first| *first as usize <= *block)
             };
-            let shelf = shelf_of(&self.number_of(*wanted.first()?, keys)?);
+            let group = group_of(&self.number_of(*wanted.first()?, keys)?);
             let blocks = wanted.iter().map_while(|key| self.number_of(*key, keys));
-            let blocks = blocks.take_while(|block| shelf_of(block) == shelf);
+            let blocks = blocks.take_while(|block| group_of(block) == group);
             let ranges = blocks.filter_map(|block| self.blocks.get(block)).map(Block::range);
             let all = ranges.fold(first.clone(), |all, block| {
                 all.start.min(block.start)..all.end.max(block.end)
             });
-            // An index that was made anew knows no shelves.
-            return Some(if shelf > 0 && all.end - all.start <= most { all } else { first });
+            // A rebuilt index has no groups.
+            return Some(if group > 0 && all.end - all.start <= most { all } else { first });
         }
         let near = self.blocks.partition_point(|block| block.range().end <= first.start + most);
         let (end, last) = (self.blocks.get(near).map(|block| block.first), keys.last());

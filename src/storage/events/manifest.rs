@@ -1,4 +1,4 @@
-//! The manifest: which files count.
+//! The manifest: the list of live snapshot and segment files.
 //!
 //! `events/MANIFEST`, little endian: magic "AQMF", u16 version (1), u16 zero, u32 length of the
 //! rest, u32 crc32 of bytes 0..12 and the rest: postcard of [`Manifest`].
@@ -10,8 +10,8 @@ use serde::{Deserialize, Serialize};
 
 use super::files::{DIR, FileInfo};
 use crate::env::disk::Disk;
-use crate::storage::error::{StorageError, is_unread};
-use crate::storage::fault::FormatError;
+use crate::storage::error::{StorageError, is_unreadable};
+use crate::storage::format::FormatError;
 
 const MAGIC: &[u8; 4] = b"AQMF";
 const VERSION: u16 = 1;
@@ -32,7 +32,7 @@ pub struct Manifest {
     pub next: u64,
     pub current: Option<FileInfo>,
     pub previous: Option<FileInfo>,
-    /// What the two snapshots need.
+    /// The segments that the two snapshots, or an incoming one, need.
     pub segments: Vec<SegmentInfo>,
 }
 
@@ -52,7 +52,7 @@ impl Manifest {
     pub fn read(disk: &dyn Disk) -> Result<Option<Manifest>, StorageError> {
         match disk.read_all(&path()) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-            Err(error) if is_unread(&error) => {
+            Err(error) if is_unreadable(&error) => {
                 Err(StorageError::corrupt("the manifest of the event store", error.to_string()))
             }
             Err(error) => Err(StorageError::io("reading the manifest")(error)),
@@ -62,7 +62,7 @@ impl Manifest {
         }
     }
 
-    /// Makes this the manifest, in one step; durable on return.
+    /// Replaces the manifest on disk atomically. Durable on return.
     pub fn write(&self, disk: &dyn Disk) -> Result<(), StorageError> {
         let failed = StorageError::io("writing the manifest");
         disk.replace(&path(), &self.encode()?).map_err(failed)

@@ -1,21 +1,21 @@
 //! The event store: payloads relocated out of the log, snapshots, and the manifest.
 //!
 //! ```text
-//! events/MANIFEST                     which of the files below count: replaced by one rename
+//! events/MANIFEST                     lists the live files; replaced by one rename
 //! events/snap-<node>-<number>         a snapshot: meta, machine, keys it needs from segments
 //! events/seg-<node>-<number>          a segment: immutable, events found by payload key
 //! ```
 //!
-//! * Files are written and synced before the manifest names them; what it does not name is
-//!   garbage, swept at open. So snapshot and segment list become current in one step.
-//! * A payload goes only when neither of the two retained snapshots needs it.
-//! * Names are unique in the whole cluster, keys of events are the same in all of it: of a snapshot
-//!   only those events travel that the receiver does not have.
-//! * A damaged event is an error of that event; a damaged snapshot falls back to the one before
-//!   while the log still reaches it. Either makes its file a suspect ([`Damage`]) until it is
-//!   written anew ([`EventStore::examine`], [`EventStore::heal`]).
+//! * A file is *live* if the manifest lists it. Files are synced before they are listed, and
+//!   unlisted files are deleted at open. So a snapshot and its segments become current atomically.
+//! * A payload is deleted only when neither of the two retained snapshots needs it.
+//! * File names are unique in the cluster, and an event has the same key on every node. So a
+//!   snapshot transfer sends only the events that the receiver lacks.
+//! * A damaged event fails only reads of that event. A damaged snapshot is replaced by the previous
+//!   one, if the log still reaches back to it. Either makes the file a suspect ([`Damage`]) until
+//!   it is rewritten ([`EventStore::examine`], [`EventStore::heal`]).
 //!
-//! All calls block. What a snapshot means is the business of consensus and machine.
+//! All calls block. Consensus and the state machine interpret a snapshot's content.
 
 mod compaction;
 mod damage;

@@ -1,4 +1,4 @@
-//! What is left over of work that failed, or was overtaken: on a full disk its space is needed.
+//! Deleting the files of failed or superseded work at once, since a full disk needs the space.
 
 use std::sync::Arc;
 
@@ -8,20 +8,20 @@ use super::manifest::Manifest;
 use super::store::EventStore;
 use crate::storage::error::StorageError;
 
-/// Names the files of some work. When nobody does any more, those that do not count are removed; the
-/// commit lock must be free then.
+/// Allocates and tracks the file names of one task. On drop it deletes the files that did not
+/// become live. The commit lock must be free at that point.
 pub(super) struct OrphanFiles {
     store: EventStore,
     names: Mutex<Vec<String>>,
 }
 
 impl OrphanFiles {
-    /// Those of work that begins now.
+    /// Starts tracking the files of a new task.
     pub fn of(store: &EventStore) -> Arc<OrphanFiles> {
         Arc::new(OrphanFiles { store: store.clone(), names: Mutex::default() })
     }
 
-    /// Where the files are.
+    /// The store that holds the files.
     pub fn store(&self) -> &EventStore {
         &self.store
     }
@@ -41,11 +41,11 @@ impl OrphanFiles {
         self.names().len()
     }
 
-    /// Removes the files named after the first `kept`, as far as they do not count. The caller holds
-    /// the commit lock.
+    /// Deletes the tracked files after the first `kept`, unless they are live. The caller holds the
+    /// commit lock.
     pub fn discard_after(&self, kept: usize) -> Result<(), StorageError> {
         let names = self.names();
-        self.store.sweep(|name| names.iter().skip(kept).any(|scrap| scrap == name))
+        self.store.sweep(|name| names.iter().skip(kept).any(|orphan| orphan == name))
     }
 
     fn note(&self, name: String) -> String {
@@ -65,13 +65,13 @@ impl Drop for OrphanFiles {
         }
         let store = &self.store;
         let _commit = store.lock_commit();
-        // A manifest that is on the disk although its sync failed may name them.
+        // A manifest whose sync failed may be on disk anyway, and list these files.
         let counts = Manifest::read(store.disk()).is_ok_and(|found| {
             let next = found.as_ref().map_or(0, |manifest| manifest.next);
             found == Some(store.state().manifest(next))
         });
         if counts && let Err(error) = self.discard_after(0) {
-            tracing::warn!(%error, "files that nobody needs stay until the next start");
+            tracing::warn!(%error, "unused event files stay until the next start");
         }
     }
 }

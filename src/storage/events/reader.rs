@@ -1,8 +1,8 @@
 //! Reading events out of segments.
 //!
-//! Who asks in the order of keys reads neighbouring blocks together and goes through each of them
-//! once, however few of its events are wanted: an order other than that of sequences wants some of
-//! every block at a time.
+//! For keys in ascending order, neighbouring blocks are read together and each block is scanned
+//! once, however few of its events are wanted. This matters for delivery orders other than sequence
+//! order, which take a few events from every block.
 
 use std::io;
 use std::ops::Range;
@@ -21,13 +21,13 @@ use crate::types::{Payload, PayloadKey};
 /// Finds records, and keeps the blocks read last.
 pub(super) struct Reader<'a> {
     disk: &'a dyn Disk,
-    /// The file of this segment.
+    /// The open file, with the id of its segment.
     file: Option<(u64, Box<dyn OpenFile>)>,
-    /// Which part of it was read last.
+    /// The range of the file that was read last.
     part: Range<u64>,
-    /// Begins with that part.
+    /// A buffer that starts with the bytes of that range.
     bytes: Vec<u8>,
-    /// The record found last in each block: where that begins, its key, and where the next one does.
+    /// The last hit in each block: the block's offset, the key, and the next record's offset.
     found: Vec<(usize, PayloadKey, usize)>,
 }
 
@@ -36,8 +36,8 @@ impl<'a> Reader<'a> {
         Reader { disk, file: None, part: 0..0, bytes: Vec::new(), found: Vec::new() }
     }
 
-    /// The record of the first of `keys`, which the segment holds, unchecked. The others, ascending,
-    /// may be asked for next.
+    /// Returns the unverified record of `keys[0]`, which the segment must hold. The remaining keys,
+    /// ascending, guide the read-ahead.
     pub fn record(
         &mut self,
         segment: &Segment,
@@ -75,8 +75,8 @@ impl<'a> Reader<'a> {
         is_open && self.part.start <= block.start && block.end <= self.part.end
     }
 
-    /// Reads the block of the first key, and others that are wanted, and what lies between. A file that is cut
-    /// short, gone, or that the disk cannot read (EIO) is damage to the event.
+    /// Reads the block of the first key, with read-ahead for the others. A truncated, missing or
+    /// unreadable (EIO) file is reported as damage to the event.
     fn fill(
         &mut self,
         segment: &Segment,
@@ -87,7 +87,7 @@ impl<'a> Reader<'a> {
         let wanted = segment.blocks_of(keys, BLOCKS_READ_BYTES as u64);
         let mut read = self.read(segment, wanted.as_ref().unwrap_or(block));
         if read.as_ref().is_err_and(files::is_damage) {
-            // What is damaged behind it does not concern it.
+            // Damage in the read-ahead must not fail this event.
             read = self.read(segment, block);
         }
         read.map_err(|error| match files::is_damage(&error) {
@@ -105,7 +105,7 @@ impl<'a> Reader<'a> {
         };
         let len = (range.end - range.start) as usize;
         if self.bytes.len() < len {
-            // Nothing of it is to be kept, and most reads are of about one size.
+            // The old content is not needed, and most reads have a similar size.
             self.bytes = vec![0; len.next_power_of_two()];
         }
         file.read_into(range.start, &mut self.bytes[..len])?;
@@ -113,8 +113,8 @@ impl<'a> Reader<'a> {
         Ok(())
     }
 
-    /// The event of the first of `keys`, which the segment holds, checked, and its record. The others,
-    /// ascending, may be asked for next.
+    /// Returns the record and the verified payload of `keys[0]`, which the segment must hold. The
+    /// remaining keys, ascending, guide the read-ahead.
     pub fn event(
         &mut self,
         segment: &Segment,
@@ -128,17 +128,17 @@ impl<'a> Reader<'a> {
 }
 
 impl EventStore {
-    /// Reads a payload, verified; `None` if it is not here. Damage is
+    /// Reads and verifies a payload; `None` if the store lacks it. Damage is
     /// [`StorageError::CorruptEvent`].
     pub fn read(&self, key: PayloadKey) -> Result<Option<Payload>, StorageError> {
         self.read_all(&[key]).pop().unwrap_or(Ok(None))
     }
 
-    /// Reads payloads likewise, cheapest in the order of keys.
+    /// Reads several payloads like [`EventStore::read`]. Fastest with ascending keys.
     pub fn read_all(&self, keys: &[PayloadKey]) -> Vec<Result<Option<Payload>, StorageError>> {
         let state = self.state();
         let found = self.read_in(&state.segments, keys);
-        // A snapshot finished meanwhile may have moved them: look once more.
+        // A concurrent compaction may have moved them: retry once.
         if found.iter().any(Result::is_err) && !Arc::ptr_eq(&state, &self.state()) {
             return self.read_in(&self.state().segments, keys);
         }
@@ -152,7 +152,7 @@ impl EventStore {
         segments: &[Arc<Segment>],
         keys: &[PayloadKey],
     ) -> Vec<Result<Option<Payload>, StorageError>> {
-        let mut reader = Reader { bytes: self.take_room(), ..Reader::new(self.disk()) };
+        let mut reader = Reader { bytes: self.take_buffer(), ..Reader::new(self.disk()) };
         let mut records = Vec::new();
         let mut holder: Option<&Arc<Segment>> = None;
         let mut places = Vec::with_capacity(keys.len());
@@ -164,7 +164,7 @@ impl EventStore {
                 let record = reader.record(segment, &keys[at..]);
                 let copied = record.map(|record| {
                     if start == 0 {
-                        // Most are of about one size.
+                        // Most records have a similar size.
                         records.reserve((record.len() * keys.len()).min(2 * BLOCKS_READ_BYTES));
                     }
                     records.extend_from_slice(record);
@@ -172,7 +172,7 @@ impl EventStore {
                 (segment, copied, start)
             }));
         }
-        self.leave_room(reader.bytes);
+        self.return_buffer(reader.bytes);
         let records = Bytes::from(records);
         let mut end = records.len();
         let mut payloads = Vec::with_capacity(keys.len());
@@ -194,7 +194,7 @@ impl EventStore {
     }
 }
 
-/// The event of a record, if it is whole.
+/// Verifies and decodes a record.
 fn decode(key: PayloadKey, record: Bytes) -> Result<Payload, StorageError> {
     let damaged = || StorageError::CorruptEvent { key, detail: "wrong checksum".into() };
     record::decode(record).ok_or_else(damaged)

@@ -1,5 +1,5 @@
-//! The bytes of one event, in a segment and on the way between members. They say themselves whose
-//! they are and whether they are whole.
+//! The record format of one event, in segments and in transfers between nodes. A record carries its
+//! own key and checksum.
 //!
 //! Little endian: u32 crc32 of the rest, u64 and u32 payload key, u64 and u32 lane, u64 sequence,
 //! u64 accepted, u32 length, bytes.
@@ -10,7 +10,7 @@ use crate::planted::{Bug, planted};
 use crate::types::limits::EVENT_BYTES_CEILING;
 use crate::types::{EventBytes, LaneId, Payload, PayloadKey, Timestamp};
 
-/// What a record takes besides its event.
+/// Size of a record's header.
 pub const FIXED_BYTES: usize = 48;
 
 /// The length of the record of an event.
@@ -34,7 +34,7 @@ pub fn encode(key: PayloadKey, payload: &Payload, to: &mut Vec<u8>) {
     to[start..start + 4].copy_from_slice(&crc.to_le_bytes());
 }
 
-/// The key and the length of the record that bytes begin with, unchecked.
+/// Returns the key and length of the record at the start of `bytes`, without verifying it.
 pub fn measure(bytes: &[u8]) -> Option<(PayloadKey, usize)> {
     let mut fixed = bytes.get(..FIXED_BYTES)?;
     fixed.advance(4);
@@ -44,12 +44,12 @@ pub fn measure(bytes: &[u8]) -> Option<(PayloadKey, usize)> {
     (end <= bytes.len()).then_some((key, end))
 }
 
-/// Splits the next record off, unchecked: its key, and all its bytes.
+/// Splits off the next record without verifying it, and returns its key and bytes.
 pub fn next(rest: &mut Bytes) -> Option<(PayloadKey, Bytes)> {
     measure(rest).map(|(key, len)| (key, rest.split_to(len)))
 }
 
-/// The event of a record that [`next`] split off; `None` if it is not whole.
+/// Decodes a record that [`next`] split off; `None` if it is damaged.
 pub fn decode(bytes: Bytes) -> Option<Payload> {
     let mut fixed = bytes.get(..FIXED_BYTES)?;
     let crc = fixed.get_u32_le();

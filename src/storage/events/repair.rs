@@ -1,8 +1,8 @@
-//! Repair of what is damaged: a segment is written anew from what is whole in it and what others
-//! had of the rest; a snapshot is replaced by the next one.
+//! Repairing damaged files. A segment is rewritten from its intact events and from copies fetched
+//! elsewhere; a snapshot is replaced by the next one.
 //!
-//! The damaged copy counts until the manifest names the new one, so an interrupted repair changes
-//! nothing. What neither retained snapshot needs is left out.
+//! The damaged file stays live until the manifest lists the new one, so an interrupted repair
+//! changes nothing. Events that neither retained snapshot needs are left out.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,7 +17,7 @@ use crate::types::{Payload, PayloadKey};
 
 /// A file found damaged.
 pub enum CorruptFile {
-    /// A snapshot: the remedy is another one.
+    /// A snapshot, by name. Building a new snapshot repairs it.
     Snapshot(String),
     Segment(CorruptSegment),
 }
@@ -25,8 +25,8 @@ pub enum CorruptFile {
 /// A damaged segment.
 pub struct CorruptSegment {
     segment: Arc<Segment>,
-    whole: BTreeMap<PayloadKey, Payload>,
-    /// What must be had from elsewhere, ascending.
+    intact: BTreeMap<PayloadKey, Payload>,
+    /// The damaged events that must be fetched elsewhere, in key order.
     pub lost: Vec<CorruptEvent>,
 }
 
@@ -38,7 +38,8 @@ pub struct CorruptEvent {
 }
 
 impl CorruptEvent {
-    /// Whether this may be the event, by what the segment's index says of it.
+    /// Whether `payload` matches the segment's index entry for this event. True if the index is
+    /// damaged too.
     pub fn is(&self, payload: &Payload) -> bool {
         self.known.is_none_or(|known| known == IndexEntry::of(payload))
     }
@@ -59,23 +60,24 @@ impl State {
 }
 
 impl EventStore {
-    /// Takes note that something in a file is not as it was written.
+    /// Marks a file as possibly damaged.
     pub fn suspect(&self, name: &str) {
         self.set_damage(|damage| {
             damage.suspects.entry(name.to_owned()).or_default();
         });
     }
 
-    /// Reads all suspects from the disk. Those that are whole, or no longer count, are cleared.
+    /// Verifies all suspect files, and returns the damaged ones. Clears those that are intact or no
+    /// longer live.
     pub fn examine(&self) -> Result<Vec<CorruptFile>, StorageError> {
-        let mut patients = Vec::new();
+        let mut corrupt_files = Vec::new();
         for name in self.damage().peek().suspects.into_keys() {
             match self.examine_file(&name)? {
-                Some(patient) => patients.push(patient),
+                Some(corrupt_file) => corrupt_files.push(corrupt_file),
                 None => self.clear(&name),
             }
         }
-        Ok(patients)
+        Ok(corrupt_files)
     }
 
     fn examine_file(&self, name: &str) -> Result<Option<CorruptFile>, StorageError> {
@@ -95,12 +97,12 @@ impl EventStore {
         if !self.is_damaged(&segment.info.file)? {
             return Ok(None);
         }
-        let wounded = self.diagnose(&state, segment)?;
-        self.diagnosed(name, &wounded.lost);
-        Ok(Some(CorruptFile::Segment(wounded)))
+        let corrupt = self.diagnose(&state, segment)?;
+        self.diagnosed(name, &corrupt.lost);
+        Ok(Some(CorruptFile::Segment(corrupt)))
     }
 
-    /// The file is damaged, and these events with it.
+    /// Records that a file is damaged, and which events are affected.
     fn diagnosed(&self, name: &str, lost: &[CorruptEvent]) {
         self.set_damage(|damage| {
             let Some(suspect) = damage.suspects.get_mut(name) else { return };
@@ -121,43 +123,45 @@ impl EventStore {
         }
     }
 
-    /// Reads every event of the segment that is needed.
+    /// Reads every needed event of a segment, and separates intact from damaged ones.
     fn diagnose(
         &self,
         state: &State,
         segment: &Arc<Segment>,
     ) -> Result<CorruptSegment, StorageError> {
-        let known = match segment::known(self.disk(), &segment.info.file) {
+        let known = match segment::index_entries(self.disk(), &segment.info.file) {
             Err(StorageError::Io { error, .. }) if files::is_damage(&error) => BTreeMap::new(),
             other => other?,
         };
-        let (mut whole, mut lost) = (BTreeMap::new(), Vec::new());
+        let (mut intact, mut lost) = (BTreeMap::new(), Vec::new());
         let mut reader = Reader::new(self.disk());
         let keys: Vec<_> = segment.keys.iter().filter(|key| state.needs(*key)).collect();
         for (at, key) in keys.iter().copied().enumerate() {
             match reader.event(segment, &keys[at..]) {
-                Ok((_, payload)) => drop(whole.insert(key, payload)),
+                Ok((_, payload)) => drop(intact.insert(key, payload)),
                 Err(StorageError::CorruptEvent { .. }) => {
                     lost.push(CorruptEvent { key, known: known.get(&key).copied() });
                 }
                 Err(error) => return Err(error),
             }
         }
-        Ok(CorruptSegment { segment: segment.clone(), whole, lost })
+        Ok(CorruptSegment { segment: segment.clone(), intact, lost })
     }
 
-    /// Writes a segment anew with what was found of the lost events; durable on return. Returns
-    /// the keys that are still lost: if there are any nothing was changed. The older snapshot is
-    /// given up where only it needs what is lost. The segment stays suspect, to be looked at again, if
-    /// more of it is needed by now than was looked at.
+    /// Rewrites a damaged segment with the copies in `found`. Durable on return. Returns the keys
+    /// that are still missing; if there are any, nothing was changed.
+    ///
+    /// The previous snapshot is dropped if it alone needs the missing events. If more of the
+    /// segment is needed now than was examined, the segment stays suspect and must be examined
+    /// again.
     pub fn heal(
         &self,
-        wounded: CorruptSegment,
+        corrupt: CorruptSegment,
         found: BTreeMap<PayloadKey, Payload>,
     ) -> Result<Vec<PayloadKey>, StorageError> {
-        let CorruptSegment { segment, whole, lost } = wounded;
+        let CorruptSegment { segment, intact, lost } = corrupt;
         let name = segment.info.file.name.clone();
-        let scraps = OrphanFiles::of(self);
+        let orphans = OrphanFiles::of(self);
         let _commit = self.lock_commit();
         let state = self.state();
         let Some(at) = state.segments.iter().position(|held| held.id == segment.id) else {
@@ -165,9 +169,9 @@ impl EventStore {
             return Ok(Vec::new());
         };
         let is_known = |key: PayloadKey| {
-            whole.contains_key(&key) || lost.binary_search_by_key(&key, |lost| lost.key).is_ok()
+            intact.contains_key(&key) || lost.binary_search_by_key(&key, |lost| lost.key).is_ok()
         };
-        // A snapshot in the making needs no more than the newest one, of what that covers.
+        // Up to `covered`, a snapshot being built needs no event that the newest one does not.
         let covered = state.current.as_ref().map_or(0, |current| current.info.last.index);
         let is_in_doubt = self.is_building() && segment.is_beyond(covered);
         if is_in_doubt || segment.keys.iter().any(|key| state.needs(key) && !is_known(key)) {
@@ -188,29 +192,29 @@ impl EventStore {
             let still: Vec<_> = missing.into_iter().filter(|key| next.needs(*key)).collect();
             if !still.is_empty() {
                 self.set_damage(|damage| {
-                    damage.suspects.entry(name).and_modify(|suspect| suspect.is_incurable = true);
+                    damage.suspects.entry(name).and_modify(|suspect| suspect.repair_failed = true);
                 });
                 return Ok(still);
             }
             tracing::warn!(
                 segment = name,
-                "going on without the snapshot before: it needs events \
+                "dropping the previous snapshot: it needs events \
                 that are damaged here, and settled everywhere"
             );
         }
         let fetched = found.len();
-        let mut events = whole;
+        let mut events = intact;
         events.extend(found);
         events.retain(|key, _| next.needs(*key));
         match events.is_empty() {
             true => drop(next.segments.remove(at)),
             false => {
-                let fresh = Segment::write(self.disk(), scraps.segment_name(), &events)?;
+                let fresh = Segment::write(self.disk(), orphans.segment_name(), &events)?;
                 next.segments[at] = Arc::new(fresh);
             }
         }
         self.commit(next)?;
-        tracing::warn!(segment = name, fetched, "a damaged segment was written anew");
+        tracing::warn!(segment = name, fetched, "a damaged segment was rewritten");
         self.clear(&name);
         Ok(Vec::new())
     }

@@ -1,4 +1,4 @@
-//! Looking at an event store that may be damaged, without changing it.
+//! Read-only access to an event store that may be damaged.
 
 use std::sync::Arc;
 
@@ -11,25 +11,25 @@ use crate::env::disk::Disk;
 use crate::storage::error::StorageError;
 use crate::types::{Payload, PayloadKey};
 
-/// What can be read of an event store.
+/// The readable part of an event store.
 pub struct Salvaged {
     store: EventStore,
-    /// Snapshots that are whole, the newest first.
+    /// The intact snapshots, newest first.
     pub snapshots: Vec<SnapshotInfo>,
-    /// What is wrong, in words.
+    /// Descriptions of the damage found.
     pub findings: Vec<String>,
 }
 
-/// One segment, for people.
+/// A segment's file and keys, for display.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SegmentSummary {
     pub file: FileInfo,
     pub keys: Vec<PayloadKey>,
 }
 
-/// Opens what the manifest names; if that cannot be read, or leads to no snapshot, whatever lies in
-/// the directory and is whole in itself. Only a newer format is an error, and a directory that
-/// cannot be listed.
+/// Opens the files that the manifest lists. If the manifest is unreadable or none of its snapshots
+/// is intact, opens every valid file in the directory instead. Fails only on a newer format, or if
+/// the directory cannot be listed.
 pub fn salvage(disk: Arc<dyn Disk>) -> Result<Salvaged, StorageError> {
     let mut findings = Vec::new();
     let names = disk.list(DIR).map_err(StorageError::io("listing the event store"))?;
@@ -52,7 +52,7 @@ pub fn salvage(disk: Arc<dyn Disk>) -> Result<Salvaged, StorageError> {
     let named = manifest.filter(|_| !search).map(|manifest| manifest.segments);
     let listed: Vec<(String, Option<SegmentInfo>)> = match named {
         Some(segments) => segments.into_iter().map(|s| (s.file.name.clone(), Some(s))).collect(),
-        None => whole_names(&names, "seg-").map(|name| (name.clone(), None)).collect(),
+        None => complete_names(&names, "seg-").map(|name| (name.clone(), None)).collect(),
     };
     let mut segments = Vec::new();
     for (name, info) in listed {
@@ -64,12 +64,12 @@ pub fn salvage(disk: Arc<dyn Disk>) -> Result<Salvaged, StorageError> {
     }
     snapshots.sort_by_key(|snapshot| std::cmp::Reverse(snapshot.info.last.index));
     let infos = snapshots.iter().map(|snapshot| snapshot.info.clone()).collect();
-    let store = EventStore::to_look_at(disk, State { segments, ..State::default() });
+    let store = EventStore::read_only(disk, State { segments, ..State::default() });
     Ok(Salvaged { store, snapshots: infos, findings })
 }
 
 impl Salvaged {
-    /// The machine of one of the snapshots.
+    /// Reads the state machine bytes of one of the snapshots.
     pub fn machine(&self, snapshot: &SnapshotInfo) -> Result<bytes::Bytes, StorageError> {
         self.store.read_machine(snapshot)
     }
@@ -82,11 +82,11 @@ impl Salvaged {
     /// The segments and what they hold.
     pub fn segments(&self) -> Vec<SegmentSummary> {
         let state = self.store.state();
-        let inside = |segment: &Arc<Segment>| SegmentSummary {
+        let summarize = |segment: &Arc<Segment>| SegmentSummary {
             file: segment.info.file.clone(),
             keys: segment.keys.iter().collect(),
         };
-        state.segments.iter().map(inside).collect()
+        state.segments.iter().map(summarize).collect()
     }
 }
 
@@ -108,19 +108,19 @@ fn found_snapshots(
     findings: &mut Vec<String>,
 ) -> Result<Vec<Snapshot>, StorageError> {
     let mut found = Vec::new();
-    for name in whole_names(names, "snap-") {
+    for name in complete_names(names, "snap-") {
         let opened = files::found(disk, name).and_then(|file| Snapshot::open(disk, file));
         found.extend(note(opened, findings)?);
     }
     Ok(found)
 }
 
-/// Names of files, but for parts of a peer's. A segment among them may have been left unfinished.
-fn whole_names<'a>(names: &'a [String], prefix: &'a str) -> impl Iterator<Item = &'a String> {
+/// The names with `prefix`, except partly received files. A segment among them may be unfinished.
+fn complete_names<'a>(names: &'a [String], prefix: &'a str) -> impl Iterator<Item = &'a String> {
     names.iter().filter(move |name| name.starts_with(prefix) && files::is_name(name))
 }
 
-/// What was read; damage becomes a finding. A newer format is no damage.
+/// Turns a read error into a finding. A newer format stays an error.
 fn note<T>(
     read: Result<T, StorageError>,
     findings: &mut Vec<String>,

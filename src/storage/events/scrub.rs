@@ -1,4 +1,4 @@
-//! Reading files of the event store only to see whether they are whole, a piece at a time.
+//! Scrubbing: verifying the event store's files piece by piece.
 
 use crc32fast::Hasher;
 
@@ -7,7 +7,7 @@ use super::manifest::Manifest;
 use super::store::EventStore;
 use crate::storage::error::StorageError;
 
-/// A check of one file, under way.
+/// The progress of verifying one file.
 pub struct FileCheck {
     file: FileInfo,
     offset: u64,
@@ -15,15 +15,15 @@ pub struct FileCheck {
 }
 
 impl EventStore {
-    /// Checks of all files that count, by name.
+    /// Returns a new check for each live file, sorted by name.
     pub fn checks(&self) -> Vec<FileCheck> {
-        let mut files = self.counting();
+        let mut files = self.live_files();
         files.sort_by(|a, b| a.name.cmp(&b.name));
         files.into_iter().map(|file| FileCheck { file, offset: 0, crc: Hasher::new() }).collect()
     }
 
-    /// Reads the next piece of a file, at most `bytes`, and returns how much it was; `None` at its
-    /// end, or when it counts no more. A file that is not what was written becomes a suspect.
+    /// Reads the next piece of a file, at most `bytes`, and returns its size. Returns `None` at the
+    /// end of the file, or if it is no longer live. A damaged file becomes a suspect.
     pub fn check_piece(
         &self,
         check: &mut FileCheck,
@@ -43,7 +43,7 @@ impl EventStore {
         match self.disk().read(&files::path(&file.name), *offset, piece as usize) {
             Ok(read) => crc.update(&read),
             Err(error) if files::is_damage(&error) => {
-                // It may have been swept meanwhile: then it does not count either.
+                // The file may have become obsolete and been deleted meanwhile.
                 if self.state().names(&file.name) {
                     self.suspect(&file.name);
                 }
@@ -55,8 +55,7 @@ impl EventStore {
         Ok(Some(piece))
     }
 
-    /// Compares the manifest on disk with what counts, and writes it anew if it differs. Returns
-    /// whether it did.
+    /// Rewrites the manifest if it differs from the state in memory. Returns whether it did.
     pub fn mend_manifest(&self) -> Result<bool, StorageError> {
         let _commit = self.lock_commit();
         let state = self.state();
@@ -65,7 +64,7 @@ impl EventStore {
             Err(StorageError::Corrupt { .. }) | Ok(_) => {}
             Err(error) => return Err(error),
         }
-        tracing::warn!("the manifest of the event store is damaged: written anew");
+        tracing::warn!("the manifest of the event store was damaged and has been rewritten");
         self.write_manifest(&state)?;
         self.set_damage(|damage| {
             damage.found += 1;

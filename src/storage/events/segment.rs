@@ -44,7 +44,7 @@ const MIXED: u16 = 2;
 const END_MAGIC: &[u8; 4] = b"AQSE";
 const FOOTER_BYTES: u64 = 24;
 
-/// What is kept in memory of a segment: which keys it holds, and where its blocks begin.
+/// The in-memory index of a segment: its keys and the positions of its blocks.
 #[derive(Debug)]
 pub struct Segment {
     /// Unique in this process.
@@ -52,15 +52,15 @@ pub struct Segment {
     pub info: SegmentInfo,
     pub keys: Keys,
     layout: Layout,
-    /// How many events were weighed last, and their bytes.
-    weighed: Mutex<(u64, u64)>,
+    /// The event count and result of the last [`Segment::live_bytes`] call.
+    measured: Mutex<(u64, u64)>,
 }
 
-/// What is kept of the index, but for the places.
+/// The leading columns of [`Index`], which stay in memory.
 type Head = (Vec<Block>, Keys);
 
-/// The columns of a segment: those of [`Head`], and others, for those who want to know of its
-/// events without reading them.
+/// A segment's index on disk: the columns of [`Head`], then metadata of each event that can be read
+/// without reading the event.
 #[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 struct Index {
     blocks: Vec<Block>,
@@ -83,7 +83,7 @@ impl Segment {
         Draft::begin(disk, name, files::write_at)?.finish(disk, events)
     }
 
-    /// The same, but durable only after [`Segment::sync`].
+    /// Writes events as a segment that is durable only after [`Segment::sync`].
     pub fn write_unsynced(
         disk: &dyn Disk,
         name: String,
@@ -101,15 +101,15 @@ impl Segment {
         disk.sync(&files::path(name)).map_err(StorageError::io(format!("syncing {name}")))
     }
 
-    /// Opens a segment: checks its index, and reads all of it only if that is damaged.
+    /// Opens a segment and verifies its index. Reads the events only to rebuild a damaged index.
     pub fn open(disk: &dyn Disk, info: SegmentInfo) -> Result<Segment, StorageError> {
-        // Its first columns are all that is kept, and decoding the others takes most of the time.
-        let (places, head): (_, Head) = match read_index(disk, &info.file)? {
+        // Decode only the columns that stay in memory; the others would take most of the time.
+        let (offsets, head): (_, Head) = match read_index(disk, &info.file)? {
             Ok(known) => known,
             Err(detail) => {
                 tracing::warn!(segment = info.file.name, detail, "index damaged: rebuilt");
-                let (places, Index { blocks, keys, .. }) = rebuild(disk, &info.file)?;
-                (places, (blocks, keys))
+                let (offsets, Index { blocks, keys, .. }) = rebuild(disk, &info.file)?;
+                (offsets, (blocks, keys))
             }
         };
         let found = head.1.count();
@@ -117,18 +117,18 @@ impl Segment {
             let detail = format!("{found} of {} events found", info.events);
             return Err(StorageError::corrupt(format!("segment {}", info.file.name), detail));
         }
-        Ok(Segment::new(info, places, head))
+        Ok(Segment::new(info, offsets, head))
     }
 
-    /// Opens a segment of a peer, of which only the file is known.
+    /// Opens a segment received from a peer, which no manifest describes yet.
     pub fn adopt(disk: &dyn Disk, file: FileInfo) -> Result<Segment, StorageError> {
         let corrupt = |detail| StorageError::corrupt(format!("segment {}", file.name), detail);
-        let (places, head): (_, Head) = read_index(disk, &file)?.map_err(corrupt)?;
+        let (offsets, head): (_, Head) = read_index(disk, &file)?.map_err(corrupt)?;
         let info = SegmentInfo { events: head.1.count(), file };
-        Ok(Segment::new(info, places, head))
+        Ok(Segment::new(info, offsets, head))
     }
 
-    /// Opens what can be read of a segment in a damaged store, and says what is wrong with it.
+    /// Opens the readable part of a segment in a damaged store, and describes any damage.
     pub fn salvage(
         disk: &dyn Disk,
         name: &str,
@@ -139,7 +139,7 @@ impl Segment {
             Some(info) => info.file,
             None => files::found(disk, name)?,
         };
-        let ((places, index), mut wrong) = match read_index::<Index>(disk, &file)? {
+        let ((offsets, index), mut wrong) = match read_index::<Index>(disk, &file)? {
             Ok(known) => (known, None),
             Err(detail) => (rebuild(disk, &file)?, Some(detail)),
         };
@@ -150,36 +150,37 @@ impl Segment {
         }
         let wrong = wrong.map(|wrong| format!("segment {name}: {wrong}"));
         let head = (index.blocks, index.keys);
-        Ok((Segment::new(SegmentInfo { file, events: found }, places, head), wrong))
+        Ok((Segment::new(SegmentInfo { file, events: found }, offsets, head), wrong))
     }
 
-    fn new(info: SegmentInfo, places: EventOffsets, (blocks, keys): Head) -> Segment {
+    fn new(info: SegmentInfo, offsets: EventOffsets, (blocks, keys): Head) -> Segment {
         static NEXT: AtomicU64 = AtomicU64::new(0);
         let id = NEXT.fetch_add(1, Ordering::Relaxed);
-        let weighed = Mutex::new((info.events, info.file.len));
-        Segment { id, info, layout: Layout::new(blocks, places, &keys), keys, weighed }
+        let measured = Mutex::new((info.events, info.file.len));
+        Segment { id, info, layout: Layout::new(blocks, offsets, &keys), keys, measured }
     }
 
-    /// Whether less than half of its bytes are those of its `living` events.
+    /// Whether the `living` events take less than half of the file.
     pub fn is_sparse(&self, disk: &dyn Disk, living: &Keys) -> bool {
-        self.weigh(disk, living) * 2 < self.info.file.len
+        self.live_bytes(disk, living) * 2 < self.info.file.len
     }
 
-    /// How many bytes of the file are those of its `living` events. Events only ever die, so the index is
-    /// read only when their number has changed; without it all count alike.
-    pub fn weigh(&self, disk: &dyn Disk, living: &Keys) -> u64 {
-        let mut weighed = self.weighed.lock();
-        if weighed.0 != living.count() {
+    /// The share of the file, in bytes, that the `living` events take. That set only shrinks, so
+    /// the index is read only when its size changes. If the index is unreadable, all events count
+    /// as equally large.
+    pub fn live_bytes(&self, disk: &dyn Disk, living: &Keys) -> u64 {
+        let mut measured = self.measured.lock();
+        if measured.0 != living.count() {
             let (part, all) = match read_index::<Index>(disk, &self.info.file) {
                 Ok(Ok((_, index))) => (index.bytes_of(living), index.bytes_of(&index.keys)),
                 _ => (living.count(), self.info.events),
             };
-            *weighed = (living.count(), self.info.file.len.saturating_mul(part) / all.max(1));
+            *measured = (living.count(), self.info.file.len.saturating_mul(part) / all.max(1));
         }
-        weighed.1
+        measured.1
     }
 
-    /// Whether it holds events of entries after this one.
+    /// Whether the segment holds events of entries after `index`.
     pub fn is_beyond(&self, index: u64) -> bool {
         self.keys.last().is_some_and(|key| key.index > index)
     }
@@ -195,7 +196,7 @@ impl Segment {
     }
 }
 
-/// What the index of a segment says of an event.
+/// The metadata that a segment's index holds for one event.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct IndexEntry {
     lane: LaneId,
@@ -207,7 +208,7 @@ pub struct IndexEntry {
 }
 
 impl IndexEntry {
-    /// What an index would say of this event.
+    /// Computes the index entry of an event.
     pub fn of(payload: &Payload) -> IndexEntry {
         IndexEntry {
             lane: payload.lane,
@@ -220,8 +221,8 @@ impl IndexEntry {
     }
 }
 
-/// What the index on disk says of its events; nothing if it is damaged.
-pub fn known(
+/// Reads the index entries of a segment; empty if the index is damaged.
+pub fn index_entries(
     disk: &dyn Disk,
     file: &FileInfo,
 ) -> Result<BTreeMap<PayloadKey, IndexEntry>, StorageError> {
@@ -259,8 +260,8 @@ impl Index {
     }
 }
 
-/// Reads and checks the index, and decodes all of it or its first columns, and the places; the
-/// inner error says what is damaged.
+/// Reads and verifies the index, and decodes the event offsets and the leading columns that `T`
+/// covers. The inner error describes damage.
 fn read_index<T: DeserializeOwned>(
     disk: &dyn Disk,
     file: &FileInfo,
@@ -274,7 +275,7 @@ fn read_index<T: DeserializeOwned>(
     let head = disk.read(&path, 0, HEAD_BYTES).map_err(failed())?;
     let version = u16::from_le_bytes([head[4], head[5]]);
     if head[..4] != MAGIC[..] || ![SORTED, MIXED].contains(&version) || head[6..] != [0, 0] {
-        // Known from the manifest, the checksum of the file tells a version from a flipped bit.
+        // The file's checksum in the manifest distinguishes a newer version from a flipped bit.
         if head[..4] == MAGIC[..] && version > MIXED && files::verify(disk, &path, file).is_ok() {
             let what = format!("segment {}", file.name);
             return Err(StorageError::newer(what, version.into(), MIXED.into()));
@@ -295,35 +296,35 @@ fn read_index<T: DeserializeOwned>(
     if crc32fast::hash(&columns) != crc {
         return Ok(Err("wrong checksum of the index".into()));
     }
-    let places = match version {
+    let offsets = match version {
         SORTED => Ok((EventOffsets::default(), &columns[..])),
         _ => postcard::take_from_bytes(&columns),
     };
-    let decoded = places.and_then(|(places, rest)| {
-        postcard::take_from_bytes(rest).map(|(decoded, _)| (places, decoded))
+    let decoded = offsets.and_then(|(offsets, rest)| {
+        postcard::take_from_bytes(rest).map(|(decoded, _)| (offsets, decoded))
     });
     Ok(decoded.map_err(|error| error.to_string()))
 }
 
-/// Makes the index anew from the events, as far as they are whole.
+/// Rebuilds the index from the events, up to the first damaged one.
 fn rebuild(disk: &dyn Disk, file: &FileInfo) -> Result<(EventOffsets, Index), StorageError> {
     let failed = StorageError::io(format!("reading segment {}", file.name));
     let mut rest = Bytes::from(disk.read_all(&files::path(&file.name)).map_err(failed)?);
     let len = rest.len();
-    let (mut notes, mut events) = (LayoutBuilder::default(), BTreeMap::new());
+    let (mut builder, mut events) = (LayoutBuilder::default(), BTreeMap::new());
     rest.advance(HEAD_BYTES.min(len));
     let mut offset = len - rest.len();
     while let Some((key, event)) = record::next(&mut rest) {
         let size = event.len();
         let Some(payload) = record::decode(event) else { break };
-        notes.add(key, offset as u64, size as u64);
+        builder.add(key, offset as u64, size as u64);
         events.insert(key, payload);
         offset += size;
     }
-    let (blocks, places) = notes.finish();
+    let (blocks, offsets) = builder.finish();
     let mut index = Index { blocks, ..Index::default() };
     events.iter().for_each(|(key, payload)| index.add(*key, payload));
-    Ok((places, index))
+    Ok((offsets, index))
 }
 
 #[cfg(test)]
@@ -379,7 +380,7 @@ mod tests {
         }
     }
 
-    /// Who takes events by priority or deadline reads few of the others.
+    /// A consumer that takes events by priority or deadline reads few others.
     #[test]
     fn events_of_a_class_lie_together() {
         let disk = MemDisk::new();
@@ -395,8 +396,8 @@ mod tests {
             let written = Segment::write(&disk, "seg-1-1".into(), &events).unwrap();
             let opened = Segment::open(&disk, written.info.clone()).unwrap();
             assert_eq!(opened.layout, written.layout);
-            let (places, Index { blocks, keys, .. }) = rebuild(&disk, &written.info.file).unwrap();
-            let rebuilt = Segment::new(written.info.clone(), places, (blocks, keys));
+            let (offsets, Index { blocks, keys, .. }) = rebuild(&disk, &written.info.file).unwrap();
+            let rebuilt = Segment::new(written.info.clone(), offsets, (blocks, keys));
             for segment in [&opened, &rebuilt] {
                 let mut reader = Reader::new(&disk);
                 for (at, payload) in events.values().enumerate() {

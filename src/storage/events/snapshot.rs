@@ -18,14 +18,14 @@ use super::keys::Keys;
 use crate::env::disk::Disk;
 use crate::planted::{Bug, planted};
 use crate::storage::error::StorageError;
-use crate::storage::fault::FormatError;
+use crate::storage::format::FormatError;
 use crate::types::EntryId;
 
 const MAGIC: &[u8; 4] = b"AQSN";
 const VERSION: u16 = 1;
 const FIXED_BYTES: usize = 32;
 
-/// What callers know of a snapshot.
+/// The description of a stored snapshot.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SnapshotInfo {
     /// Unique in the cluster.
@@ -34,7 +34,7 @@ pub struct SnapshotInfo {
     pub last: EntryId,
     /// Opaque bytes given by its builder.
     pub meta: Bytes,
-    /// Bytes of the machine.
+    /// Size of the serialized state machine.
     pub machine_bytes: u64,
 }
 
@@ -68,8 +68,8 @@ impl Snapshot {
         Ok(Snapshot::new(file, head, machine.len() as u64))
     }
 
-    /// Opens a snapshot and verifies all of it; also that it is the one the manifest means: an old
-    /// copy, put back under a new name, is whole in itself.
+    /// Opens and fully verifies a snapshot. Also compares it with the manifest's checksum, because
+    /// an old snapshot copied over this name would be valid by itself.
     pub fn open(disk: &dyn Disk, file: FileInfo) -> Result<Snapshot, StorageError> {
         let path = files::path(&file.name);
         Snapshot::open_at(disk, &path, file)
@@ -79,7 +79,7 @@ impl Snapshot {
     pub fn open_at(disk: &dyn Disk, path: &str, file: FileInfo) -> Result<Snapshot, StorageError> {
         let bytes = load(disk, path)?;
         let mut same = bytes.len() as u64 == file.len && crc32fast::hash(&bytes) == file.crc;
-        let (head, machine) = understand(&file.name, bytes)?;
+        let (head, machine) = parse(&file.name, bytes)?;
         if planted(Bug::SnapshotCrcIgnored) {
             same = true;
         }
@@ -101,21 +101,21 @@ impl Snapshot {
     }
 }
 
-/// Reads the machine out of a snapshot file, verified.
+/// Reads and verifies the state machine bytes of a snapshot file.
 pub fn read_machine(disk: &dyn Disk, name: &str) -> Result<Bytes, StorageError> {
     read_machine_at(disk, &files::path(name), name)
 }
 
 /// The same for one that lies elsewhere.
 pub fn read_machine_at(disk: &dyn Disk, path: &str, name: &str) -> Result<Bytes, StorageError> {
-    Ok(understand(name, load(disk, path)?)?.1)
+    Ok(parse(name, load(disk, path)?)?.1)
 }
 
 fn load(disk: &dyn Disk, path: &str) -> Result<Vec<u8>, StorageError> {
     disk.read_all(path).map_err(StorageError::io(format!("reading snapshot {path}")))
 }
 
-fn understand(name: &str, bytes: Vec<u8>) -> Result<(Head, Bytes), StorageError> {
+fn parse(name: &str, bytes: Vec<u8>) -> Result<(Head, Bytes), StorageError> {
     decode(bytes.into()).map_err(|fault| fault.of(format!("snapshot {name}")))
 }
 
@@ -151,7 +151,7 @@ fn decode(bytes: Bytes) -> Result<(Head, Bytes), FormatError> {
     }
     FormatError::check_version(version, VERSION)?;
     if (FIXED_BYTES as u64 + head_len as u64).checked_add(machine_len) != Some(bytes.len() as u64) {
-        return Err(format!("{} bytes are not what it should have", bytes.len()).into());
+        return Err(format!("its length of {} bytes does not match its header", bytes.len()).into());
     }
     let head = bytes.slice(FIXED_BYTES..FIXED_BYTES + head_len);
     let machine = bytes.slice(FIXED_BYTES + head_len..);

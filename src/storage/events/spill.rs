@@ -1,9 +1,9 @@
-//! Events on their way from memory to the store.
+//! Spill segments: events evicted from the payload cache that no snapshot covers yet.
 //!
-//! What leaves memory while somebody waits for it is likely to be read soon, and to be relocated by
-//! the next snapshot. So it is written as a segment at once: out of the log it would have to be read
-//! entry by entry, twice. Nothing here is synced or named by the manifest before a snapshot takes it
-//! over; a crash takes it away, and the log has it still.
+//! An evicted event that a consumer still waits for will probably be read soon, and be relocated by
+//! the next snapshot. Writing it to a segment at once saves reading it from the log twice, entry by
+//! entry. Spill segments are neither synced nor listed in the manifest until a snapshot adopts
+//! them. A crash loses them, but the log still has their events.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,13 +18,13 @@ use crate::storage::error::StorageError;
 use crate::types::limits::ANTEROOM_BYTES_MAX;
 use crate::types::{Payload, PayloadKey};
 
-/// Segments that no snapshot has taken over yet.
+/// The spill segments that no snapshot has adopted yet.
 pub struct SpillSegments {
     store: EventStore,
     segments: Mutex<Vec<SpillSegment>>,
 }
 
-/// One of them. Its file goes with the last clone, unless it has become part of the store.
+/// One spill segment. Its file is deleted with the last clone, unless it has become live.
 #[derive(Clone)]
 pub(super) struct SpillSegment {
     pub segment: Arc<Segment>,
@@ -32,7 +32,7 @@ pub(super) struct SpillSegment {
 }
 
 impl SpillSegments {
-    /// That of a store, empty.
+    /// Creates an empty set for `store`.
     pub fn new(store: EventStore) -> SpillSegments {
         SpillSegments { store, segments: Mutex::default() }
     }
@@ -41,12 +41,12 @@ impl SpillSegments {
         self.segments.lock()
     }
 
-    /// Bytes of its segments.
+    /// Total size of the spill segments.
     pub fn bytes(&self) -> u64 {
-        self.lock().iter().map(|waiting| waiting.segment.info.file.len).sum()
+        self.lock().iter().map(|spilled| spilled.segment.info.file.len).sum()
     }
 
-    /// Writes events, unless there are [`ANTEROOM_BYTES_MAX`] here.
+    /// Writes events as a new segment. Does nothing once the set holds [`ANTEROOM_BYTES_MAX`].
     pub fn put(&self, events: &BTreeMap<PayloadKey, Payload>) -> Result<(), StorageError> {
         if events.is_empty() || self.bytes() >= ANTEROOM_BYTES_MAX {
             return Ok(());
@@ -57,14 +57,15 @@ impl SpillSegments {
         Ok(())
     }
 
-    /// Reads payloads, verified; `None` where one is not here, or not whole. A segment that fails is given
-    /// up, so that the next snapshot takes its events from the log. Cheapest in the order of keys.
+    /// Reads and verifies payloads; `None` for one that is absent or damaged. A segment that fails
+    /// is discarded, so that the next snapshot takes its events from the log. Fastest with
+    /// ascending keys.
     pub fn read_all(&self, keys: &[PayloadKey]) -> Vec<Option<Payload>> {
-        let waiting = self.lock().clone();
-        if waiting.is_empty() {
+        let spilled = self.lock().clone();
+        if spilled.is_empty() {
             return vec![None; keys.len()];
         }
-        let segments: Vec<_> = waiting.iter().map(|waiting| waiting.segment.clone()).collect();
+        let segments: Vec<_> = spilled.iter().map(|spilled| spilled.segment.clone()).collect();
         let read = |(found, key): (Result<_, _>, &PayloadKey)| {
             if found.is_err() {
                 self.give_up(|segment| segment.keys.contains(*key));
@@ -74,24 +75,23 @@ impl SpillSegments {
         self.store.read_in(&segments, keys).into_iter().zip(keys).map(read).collect()
     }
 
-    /// Makes the segments durable that hold something of what is alive and nothing that the store has,
-    /// and hands them out.
+    /// Syncs and returns the segments that hold some `live` event and no event that the store has.
     pub(super) fn make_durable(&self, live: &Keys) -> Result<Vec<SpillSegment>, StorageError> {
-        let mut waiting = self.lock().clone();
-        waiting.retain(|SpillSegment { segment, .. }| {
+        let mut spilled = self.lock().clone();
+        spilled.retain(|SpillSegment { segment, .. }| {
             let is_fresh = self.store.missing(&segment.keys).count() == segment.info.events;
             is_fresh && !segment.keys.both(live).is_empty()
         });
-        let synced = waiting.iter().try_for_each(|one| one.segment.sync(self.store.disk()));
+        let synced = spilled.iter().try_for_each(|one| one.segment.sync(self.store.disk()));
         if let Err(error) = synced {
             // A sync that failed must not be repeated.
             self.give_up(|_| true);
             return Err(error);
         }
-        Ok(waiting)
+        Ok(spilled)
     }
 
-    /// Lets go of what ends with this entry or before: a snapshot covers it.
+    /// Discards the segments that end at or before entry `index`, which a snapshot now covers.
     pub fn leave(&self, index: u64) {
         self.give_up(|segment| !segment.is_beyond(index));
     }
@@ -99,7 +99,7 @@ impl SpillSegments {
     fn give_up(&self, goes: impl Fn(&Segment) -> bool) {
         let gone: Vec<SpillSegment> =
             self.lock().extract_if(.., |one| goes(&one.segment)).collect();
-        // Not under the lock: files are removed.
+        // Drop them outside the lock, because that deletes files.
         drop(gone);
     }
 }

@@ -1,15 +1,15 @@
 //! Receiving a snapshot.
 //!
 //! ```text
-//! the snapshot's file   ─► a part file, checked when it is whole: now it is known what is needed
-//! events, by their keys ─► segments of this node's own, named by the manifest as they are written
-//! whole segment files   ─► a part file, checked, and named by the manifest, too
+//! the snapshot's file   ─► a `.part` file, verified when complete; it lists the needed events
+//! events, by their keys ─► new local segments, added to the manifest as they are completed
+//! whole segment files   ─► a `.part` file, verified, then added to the manifest
 //! ```
 //!
-//! Events are the same wherever they come from, and so what has arrived counts whoever sent it: the
-//! next sender brings what is missing. No snapshot here needs it yet, but it lies beyond all of
-//! them, and what does stays when the others are tidied up. The snapshot itself is another one at
-//! each sender; a part of it serves only who offers the same again.
+//! An event is identical on every node, so received events stay useful when the sender changes: the
+//! next sender sends only the missing ones. No local snapshot needs them yet, but compaction keeps
+//! segments that lie beyond the newest snapshot. The snapshot file differs between senders, so a
+//! partial one is resumed only if the same file is offered again.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -28,18 +28,18 @@ use crate::planted::{Bug, planted};
 use crate::storage::error::StorageError;
 use crate::types::limits;
 
-/// A snapshot on its way in.
+/// A snapshot that is being received.
 pub struct Staging {
     store: EventStore,
     files: Vec<FileInfo>,
     image: FileInfo,
-    /// Once it is whole.
+    /// The snapshot, once its file is complete and verified.
     opened: Option<Arc<Snapshot>>,
-    /// What is missing, in the portions in which it is asked for; made when first asked.
+    /// The missing keys, in the batches in which they are requested. Computed on first use.
     wanted: Option<VecDeque<Keys>>,
-    /// How many those are.
+    /// The number of missing events.
     left: u64,
-    /// What is of no use for this one is gone.
+    /// Whether the unneeded segments of earlier transfers have been deleted.
     released: bool,
     writer: SegmentWriter,
 }
@@ -52,13 +52,13 @@ impl EventStore {
 }
 
 impl Staging {
-    fn new(store: EventStore, files: Vec<FileInfo>) -> Result<Staging, StorageError> {
+    pub(super) fn new(store: EventStore, files: Vec<FileInfo>) -> Result<Staging, StorageError> {
         if let Some(file) = files.iter().find(|file| !files::is_name(&file.name)) {
             return Err(StorageError::UnknownFile(file.name.clone()));
         }
         let mut snapshots = files.iter().filter(|file| files::is_snapshot(&file.name));
         let (Some(image), None) = (snapshots.next().cloned(), snapshots.next()) else {
-            let detail = "it has not one snapshot file";
+            let detail = "it must name exactly one snapshot file";
             return Err(StorageError::corrupt("the list of files of a snapshot", detail));
         };
         files.iter().for_each(|file| store.avoid_name(&file.name));
@@ -66,12 +66,12 @@ impl Staging {
         let writer = SegmentWriter::new(OrphanFiles::of(&store));
         let (wanted, left, released) = (None, 0, opened.is_some());
         let mut staging = Staging { store, files, image, opened, wanted, left, released, writer };
-        staging.take_up()?;
+        staging.resume()?;
         Ok(staging)
     }
 
-    /// Goes on with parts that arrived before; others are of no use any more.
-    fn take_up(&mut self) -> Result<(), StorageError> {
+    /// Resumes partial files of this snapshot, and deletes all other partial files.
+    fn resume(&mut self) -> Result<(), StorageError> {
         let disk = self.store.disk();
         let found = disk.list(DIR).map_err(StorageError::io("listing the event store"))?;
         for name in found.iter().filter(|name| files::is_part(name)) {
@@ -105,8 +105,8 @@ impl Staging {
         self.store.disk().len(&files::part(name)).unwrap_or(0)
     }
 
-    /// Stores a piece of a missing file. With the last one it is checked: if it is damaged it is
-    /// dropped, so that it is asked for again.
+    /// Stores a chunk of a missing file. The last chunk triggers verification; a damaged file is
+    /// deleted, so that it is requested again.
     pub fn write_chunk(
         &mut self,
         name: &str,
@@ -119,17 +119,17 @@ impl Staging {
             let detail = format!("{} bytes at {offset} reach beyond its end", bytes.len());
             return Err(StorageError::corrupt(format!("file {name} of a snapshot"), detail));
         };
-        // Only the snapshot's own file tells what may go to make room.
+        // Accept the snapshot file even on a short disk: it tells which segments may be deleted.
         if file != self.image {
-            self.store.check_room("receiving a snapshot")?;
+            self.store.check_free_space("receiving a snapshot")?;
         }
         let failed = StorageError::io(format!("writing {name}"));
         self.store.disk().write_at(&files::part(name), offset, bytes).map_err(failed)?;
         if end == file.len { self.check_part(&file) } else { Ok(()) }
     }
 
-    /// Some of the events that are missing, to be asked for next; `None` if all are here, or if it
-    /// is not known yet which are needed.
+    /// The next batch of missing events to request; `None` if none is missing, or if the snapshot
+    /// file has not arrived yet.
     pub fn wanted(&mut self) -> Option<&Keys> {
         let opened = self.opened.as_ref()?;
         let (store, left) = (&self.store, &mut self.left);
@@ -141,22 +141,22 @@ impl Staging {
         self.wanted.get_or_insert_with(find).front()
     }
 
-    /// How many events the snapshot needs, and how many of them are missing: zeros before its file
-    /// has arrived, all before [`Staging::wanted`] was asked.
+    /// Returns the numbers of needed and of missing events. Both are 0 until the snapshot file has
+    /// arrived, and all events count as missing until [`Staging::wanted`] is called.
     pub fn events(&self) -> (u64, u64) {
         let needed = self.opened.as_ref().map_or(0, |opened| opened.held.count());
         (needed, if self.wanted.is_some() { self.left } else { needed })
     }
 
-    /// Stores records of events that were asked for; returns how many. They go to the disk at the
-    /// sender's pace, as a whole segment at once would hold up the syncs of everybody there. They stay
-    /// once their segment is full, or by [`Staging::keep`].
+    /// Stores records of requested events, and returns their number. They are written as they
+    /// arrive, because writing a whole segment at once would delay all other syncs on the disk.
+    /// They survive a restart once their segment is full, or after [`Staging::keep`].
     pub fn put(&mut self, mut records: Bytes) -> Result<u64, StorageError> {
         let refused = |detail: String| StorageError::corrupt("a piece of a snapshot", detail);
         self.release()?;
-        self.store.check_room("receiving a snapshot")?;
+        self.store.check_free_space("receiving a snapshot")?;
         let Some(asked) = self.wanted.as_mut().and_then(VecDeque::pop_front) else {
-            return Err(refused("nobody asked for it".into()));
+            return Err(refused("no events were requested".into()));
         };
         let mut came = Vec::new();
         while let Some((key, bytes)) = record::next(&mut records) {
@@ -175,21 +175,22 @@ impl Staging {
             wanted.push_front(rest);
         }
         came.into_iter().try_for_each(|(key, payload)| self.writer.put(key, payload))?;
-        self.store.take_in(self.writer.written())?;
+        self.store.add_segments(self.writer.written())?;
         if let Some(next) = self.wanted().and_then(Keys::first) {
             self.writer.write_below(next)?;
         }
         Ok(arrived.count())
     }
 
-    /// Makes durable what was gathered: it stays, whatever becomes of the sender and of this node.
+    /// Makes the received events durable, so that they survive a failure of the sender or of this
+    /// node.
     pub fn keep(&mut self) -> Result<(), StorageError> {
         let written = self.writer.finish()?;
-        self.store.take_in(written)
+        self.store.add_segments(written)
     }
 
-    /// Ends the receiving, if everything is here. What is needed is held on to from now on, so that
-    /// nothing but the disk can prevent the installation.
+    /// Ends the transfer; fails if anything is missing. Pins the needed segments, so that only a
+    /// disk error can prevent the installation.
     pub fn complete(mut self) -> Result<Received, StorageError> {
         self.keep()?;
         let what = || format!("snapshot {}", self.image.name);
@@ -209,11 +210,11 @@ impl Staging {
             let detail = format!("{} events are missing, {first} is the first", missing.count());
             return Err(StorageError::corrupt(what(), detail));
         }
-        let hold = self.store.hold(segments.iter().map(|s| s.info.file.clone()).collect());
-        Ok(Received { store: self.store.clone(), snapshot, segments, _hold: hold })
+        let guard = self.store.pin_files(segments.iter().map(|s| s.info.file.clone()).collect());
+        Ok(Received { store: self.store.clone(), snapshot, segments, _guard: guard })
     }
 
-    /// Whether a file of this content counts here.
+    /// Whether the store already has this exact file.
     fn has(&self, file: &FileInfo) -> bool {
         if *file == self.image {
             return self.opened.is_some();
@@ -223,7 +224,7 @@ impl Staging {
         segments.any(|held| held == file)
     }
 
-    /// Checks a file that has arrived and makes it durable; drops it if it is damaged.
+    /// Verifies a completely received file and makes it durable; deletes it if it is damaged.
     fn check_part(&mut self, file: &FileInfo) -> Result<(), StorageError> {
         let (disk, part) = (self.store.disk(), files::part(&file.name));
         let failed = || StorageError::io(format!("receiving {}", file.name));
@@ -233,7 +234,7 @@ impl Staging {
         }
         checked?;
         if let Err(error) = disk.sync(&part) {
-            // Whoever goes on with it would take another sync, which finds nothing to write, for good.
+            // A resumed transfer would sync again, find nothing to write, and trust the file.
             disk.remove(&part).map_err(failed())?;
             return Err(failed()(error));
         }
@@ -243,35 +244,37 @@ impl Staging {
         }
         disk.rename(&part, &files::path(&file.name)).map_err(failed())?;
         let segment = Segment::adopt(disk, file.clone())?;
-        self.store.take_in(vec![Arc::new(segment)])
+        self.store.add_segments(vec![Arc::new(segment)])
     }
 
-    /// Senders that die, one after the other, must not fill the disk with what none of the next needs.
+    /// Deletes unneeded segments of earlier transfers, so that failing senders cannot fill the
+    /// disk.
     fn release(&mut self) -> Result<(), StorageError> {
         if let Some(opened) = self.opened.as_ref().filter(|_| !self.released) {
-            // Once it is known what is missing, all else that is needed has to stay.
-            let is_short = self.wanted.is_none() && self.store.check_room("receiving").is_err();
+            // Once the missing keys are computed, all other needed events must stay.
+            let is_short =
+                self.wanted.is_none() && self.store.check_free_space("receiving").is_err();
             self.released = self.store.release(&opened.held, is_short)?;
         }
         Ok(())
     }
 }
 
-/// A snapshot that is here, whole, and does not count yet.
+/// A completely received snapshot that is not installed yet.
 pub struct Received {
     store: EventStore,
     snapshot: Arc<Snapshot>,
     segments: Vec<Arc<Segment>>,
-    _hold: FileGuard,
+    _guard: FileGuard,
 }
 
 impl Received {
-    /// What it is.
+    /// The snapshot's description.
     pub fn info(&self) -> &SnapshotInfo {
         &self.snapshot.info
     }
 
-    /// Reads its machine, verified.
+    /// Reads and verifies the snapshot's state machine bytes.
     pub fn read_machine(&self) -> Result<Bytes, StorageError> {
         let name = &self.snapshot.info.name;
         let (path, part) = (files::path(name), files::part(name));
@@ -280,8 +283,8 @@ impl Received {
         snapshot::read_machine_at(self.store.disk(), if arrived { &part } else { &path }, name)
     }
 
-    /// Makes the snapshot current in one step; the old ones go. If the store has a snapshot as new
-    /// by now, that one is returned.
+    /// Makes the snapshot current atomically, and deletes the old ones. If the store has a snapshot
+    /// at least as new by now, returns that one instead.
     pub fn install(self) -> Result<SnapshotInfo, StorageError> {
         let _commit = self.store.lock_commit();
         let (disk, name) = (self.store.disk(), &self.snapshot.info.name);

@@ -1,4 +1,4 @@
-//! The handle to the event store.
+//! The handle to the event store: its live files, and the atomic commit that changes them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -17,7 +17,7 @@ use crate::env::disk::Disk;
 use crate::env::{Watch, WatchSender, watch};
 use crate::planted::{Bug, planted};
 use crate::storage::error::StorageError;
-use crate::storage::lock::DirLock as DirectoryHold;
+use crate::storage::lock::DirLock;
 use crate::types::limits::{BLOCKS_READ_BYTES, SNAPSHOT_FREE_BYTES_MIN};
 use crate::types::{EntryId, NodeId, PayloadKey};
 
@@ -32,22 +32,22 @@ struct Inner {
     state: RwLock<Arc<State>>,
     /// Held while a manifest is prepared and written.
     commit: Mutex<()>,
-    /// Held by whoever builds a snapshot, and counts on the events that he found here.
+    /// Cloned by each snapshot writer, which relies on the stored events staying.
     building: Arc<()>,
     pins: Mutex<BTreeMap<String, usize>>,
-    /// Files that stayed only because they were pinned, and are not any more.
+    /// Obsolete files whose last pin was released. They can be deleted.
     leftovers: WatchSender<BTreeSet<String>>,
     leftovers_seen: Watch<BTreeSet<String>>,
     damage: WatchSender<Damage>,
     damage_seen: Watch<Damage>,
-    /// What blocks are read into, while nobody reads.
-    room: Mutex<Vec<u8>>,
-    /// Nobody else has the directory before the last handle is gone: work that a node began may outlive
-    /// it, and would take the files of the next for its own.
-    directory: OnceLock<Arc<DirectoryHold>>,
+    /// A read buffer, kept for the next reader.
+    buffer: Mutex<Vec<u8>>,
+    /// Keeps the directory locked until the last handle is dropped. Background work may outlive its
+    /// node, and must not touch the files of the next one.
+    directory: OnceLock<Arc<DirLock>>,
 }
 
-/// What counts, as one manifest said it.
+/// The live snapshots and segments, as one manifest lists them.
 #[derive(Debug, Default)]
 pub(super) struct State {
     pub current: Option<Arc<Snapshot>>,
@@ -56,7 +56,7 @@ pub(super) struct State {
 }
 
 impl State {
-    /// Whether a file of this name counts.
+    /// Whether the named file is live.
     pub(super) fn names(&self, name: &str) -> bool {
         let snapshots = self.current.iter().chain(&self.previous).map(|snapshot| &snapshot.file);
         let segments = self.segments.iter().map(|segment| &segment.info.file);
@@ -75,13 +75,13 @@ impl State {
 }
 
 impl EventStore {
-    /// Lays down an empty event store.
+    /// Creates an empty event store.
     pub(in crate::storage) fn create(disk: &dyn Disk) -> Result<(), StorageError> {
         disk.make_dir(DIR).map_err(StorageError::io("creating the event store"))?;
         Manifest::default().write(disk)
     }
 
-    /// Whether a disk holds no file of an event store but a manifest.
+    /// Whether a disk holds no snapshot or segment files.
     pub(in crate::storage) fn is_empty(disk: &dyn Disk) -> Result<bool, StorageError> {
         let names = disk.list(DIR).map_err(StorageError::io("listing the event store"))?;
         Ok(names.iter().all(|name| files::number(name).is_none()))
@@ -95,10 +95,10 @@ impl EventStore {
         floor: Option<EntryId>,
     ) -> Result<EventStore, StorageError> {
         let lost = || StorageError::corrupt("the event store", "its manifest is missing");
-        // A killed process may have renamed the manifest and not got further: others go by what it says.
+        // A killed process may have renamed the manifest without syncing the directory.
         match disk.sync_dir(DIR) {
             // Then its manifest is missing, too.
-            Err(error) if files::is_cut(&error) => {}
+            Err(error) if files::is_missing(&error) => {}
             other => other.map_err(StorageError::io("syncing the event store"))?,
         }
         let manifest = Manifest::read(&*disk)?.ok_or_else(lost)?;
@@ -109,8 +109,8 @@ impl EventStore {
         Ok(EventStore::new(disk, node, next, state))
     }
 
-    /// A store to be looked at, never changed.
-    pub(super) fn to_look_at(disk: Arc<dyn Disk>, state: State) -> EventStore {
+    /// Creates a store for inspection, which must not be changed.
+    pub(super) fn read_only(disk: Arc<dyn Disk>, state: State) -> EventStore {
         EventStore::new(disk, NodeId(0), AtomicU64::new(0), state)
     }
 
@@ -129,13 +129,13 @@ impl EventStore {
             leftovers_seen,
             damage,
             damage_seen,
-            room: Mutex::default(),
+            buffer: Mutex::default(),
             directory: OnceLock::new(),
         }))
     }
 
-    /// Makes what was found at open current, and sweeps what does not count.
-    pub(in crate::storage) fn settle(&self) -> Result<(), StorageError> {
+    /// Completes opening: records any fallback in the manifest, and deletes unlisted files.
+    pub(in crate::storage) fn finish_open(&self) -> Result<(), StorageError> {
         let state = self.state();
         let found = Manifest::read(self.disk())?;
         if found != Some(state.manifest(found.as_ref().map_or(0, |manifest| manifest.next))) {
@@ -144,10 +144,10 @@ impl EventStore {
         self.sweep(|_| true)
     }
 
-    /// Keeps the directory held as long as there is a handle.
-    pub(in crate::storage) fn hold_directory(&self, hold: Arc<DirectoryHold>) {
-        // There is one hold.
-        let _ = self.0.directory.set(hold);
+    /// Keeps the directory locked as long as a handle exists.
+    pub(in crate::storage) fn keep_lock(&self, guard: Arc<DirLock>) {
+        // This is called only once.
+        let _ = self.0.directory.set(guard);
     }
 
     /// The newest snapshot.
@@ -155,37 +155,37 @@ impl EventStore {
         self.state().current.as_ref().map(|snapshot| snapshot.info.clone())
     }
 
-    /// The one before. The log must reach back to the end of it.
+    /// The previous snapshot. The log must reach back to its last entry.
     pub fn previous(&self) -> Option<SnapshotInfo> {
         self.state().previous.as_ref().map(|snapshot| snapshot.info.clone())
     }
 
-    /// Reads the machine of a retained snapshot, verified.
+    /// Reads and verifies the state machine bytes of a retained snapshot.
     pub fn read_machine(&self, snapshot: &SnapshotInfo) -> Result<Bytes, StorageError> {
         snapshot::read_machine(self.disk(), &snapshot.name)
     }
 
-    /// Whether the payload is here. Never touches the disk.
+    /// Whether the store holds the payload. Never touches the disk.
     pub fn holds(&self, key: PayloadKey) -> bool {
         self.state().segments.iter().any(|segment| segment.keys.contains(key))
     }
 
-    /// Those of the keys whose payloads are not here.
+    /// Returns the keys whose payloads the store lacks.
     pub fn missing(&self, keys: &Keys) -> Keys {
         keys.minus(&Keys::union(self.state().segments.iter().map(|segment| &segment.keys)))
     }
 
-    /// Room to read blocks into: new memory for each frame of a backlog would have to be filled with
-    /// zeros first.
-    pub(super) fn take_room(&self) -> Vec<u8> {
-        std::mem::take(&mut *lock(&self.0.room))
+    /// Takes the shared read buffer. A new one for each frame of a backlog would have to be zeroed
+    /// first.
+    pub(super) fn take_buffer(&self) -> Vec<u8> {
+        std::mem::take(&mut *self.0.buffer.lock())
     }
 
-    /// Gives it back.
-    pub(super) fn leave_room(&self, room: Vec<u8>) {
-        let mut left = lock(&self.0.room);
-        if (left.len()..=BLOCKS_READ_BYTES).contains(&room.len()) {
-            *left = room;
+    /// Returns a read buffer for reuse.
+    pub(super) fn return_buffer(&self, buffer: Vec<u8>) {
+        let mut left = self.0.buffer.lock();
+        if (left.len()..=BLOCKS_READ_BYTES).contains(&buffer.len()) {
+            *left = buffer;
         }
     }
 
@@ -195,34 +195,34 @@ impl EventStore {
         self.0.building.clone()
     }
 
-    /// Holds on to the files of the current snapshot; `None` if there is no snapshot.
-    pub(super) fn hold_current(&self) -> Option<(SnapshotInfo, Vec<Arc<Segment>>, FileGuard)> {
-        // Before anybody sweeps what another snapshot has made superfluous.
-        let mut pins = lock(&self.0.pins);
+    /// Pins the current snapshot and the segments it needs; `None` if there is no snapshot.
+    pub(super) fn pin_current(&self) -> Option<(SnapshotInfo, Vec<Arc<Segment>>, FileGuard)> {
+        // Lock the pins first, so that a concurrent commit cannot delete these files.
+        let mut pins = self.0.pins.lock();
         let state = self.state();
         let snapshot = state.current.as_ref()?;
         let needed = |segment: &&Arc<Segment>| !segment.keys.both(&snapshot.held).is_empty();
         let segments: Vec<_> = state.segments.iter().filter(needed).cloned().collect();
         let names = segments.iter().map(|segment| segment.info.file.clone());
         let files = std::iter::once(snapshot.file.clone()).chain(names).collect();
-        let hold = self.hold_with(&mut pins, files);
-        Some((snapshot.info.clone(), segments, hold))
+        let guard = self.pin_with(&mut pins, files);
+        Some((snapshot.info.clone(), segments, guard))
     }
 
-    /// Holds on to files that count. The caller holds the commit lock.
-    pub(super) fn hold(&self, files: Vec<FileInfo>) -> FileGuard {
-        self.hold_with(&mut lock(&self.0.pins), files)
+    /// Pins live files. The caller holds the commit lock.
+    pub(super) fn pin_files(&self, files: Vec<FileInfo>) -> FileGuard {
+        self.pin_with(&mut self.0.pins.lock(), files)
     }
 
-    fn hold_with(&self, pins: &mut BTreeMap<String, usize>, files: Vec<FileInfo>) -> FileGuard {
+    fn pin_with(&self, pins: &mut BTreeMap<String, usize>, files: Vec<FileInfo>) -> FileGuard {
         for file in &files {
             *pins.entry(file.name.clone()).or_default() += 1;
         }
         FileGuard { store: self.clone(), files }
     }
 
-    /// Names more segments in the manifest: events of a snapshot on its way in.
-    pub(super) fn take_in(&self, fresh: Vec<Arc<Segment>>) -> Result<(), StorageError> {
+    /// Adds received segments of an incoming snapshot to the manifest.
+    pub(super) fn add_segments(&self, fresh: Vec<Arc<Segment>>) -> Result<(), StorageError> {
         if fresh.is_empty() {
             return Ok(());
         }
@@ -233,14 +233,15 @@ impl EventStore {
         self.commit(State { current, previous, segments })
     }
 
-    /// Whether a snapshot is being built: nobody knows yet which events it needs.
+    /// Whether a snapshot is being built. It is not yet known which events that one needs.
     pub(super) fn is_building(&self) -> bool {
         Arc::strong_count(&self.0.building) > 1
     }
 
-    /// Lets go of what came for snapshots that never arrived: segments that neither a snapshot here
-    /// needs nor the one that is on its way now. If room `is_short`, also those of which that one needs
-    /// less than half: it brings that again. Says no, and does nothing, while one is being built.
+    /// Deletes segments left by abandoned transfers: those that neither a retained snapshot nor the
+    /// `incoming` one needs. If space `is_short`, also deletes those of which the incoming snapshot
+    /// needs less than half; the sender resends these events. Returns false, and does nothing,
+    /// while a snapshot is being built.
     pub(super) fn release(&self, incoming: &Keys, is_short: bool) -> Result<bool, StorageError> {
         let _commit = self.lock_commit();
         if self.is_building() {
@@ -252,12 +253,12 @@ impl EventStore {
         let held = Keys::union(held);
         let is_needed = |segment: &&Arc<Segment>| {
             let living = segment.keys.both(incoming);
-            let mut is_in_vain =
+            let mut is_unneeded =
                 living.is_empty() || is_short && segment.is_sparse(self.disk(), &living);
             if planted(Bug::NextSenderBeginsAnew) {
-                is_in_vain = true;
+                is_unneeded = true;
             }
-            !is_in_vain || !segment.keys.both(&held).is_empty()
+            !is_unneeded || !segment.keys.both(&held).is_empty()
         };
         let segments: Vec<_> = old.segments.iter().filter(is_needed).cloned().collect();
         if segments.len() < old.segments.len() {
@@ -266,8 +267,8 @@ impl EventStore {
         Ok(true)
     }
 
-    /// Bytes of segments with events that no snapshot here covers yet: what has arrived of one that
-    /// is on its way in.
+    /// Bytes received so far for an incoming snapshot: the size of the segments with events beyond
+    /// the current snapshot.
     pub fn staged_bytes(&self) -> u64 {
         let state = self.state();
         let last = state.current.as_ref().map_or(0, |current| current.info.last.index);
@@ -276,35 +277,35 @@ impl EventStore {
     }
 
     pub(super) fn free_bytes(&self) -> Result<u64, StorageError> {
-        self.disk().free_bytes().map_err(StorageError::io("looking for free space"))
+        self.disk().free_bytes().map_err(StorageError::io("reading the free disk space"))
     }
 
-    /// Whether there is room for more than the log needs; want of it is [`StorageError::Full`].
-    pub(super) fn check_room(&self, what: &str) -> Result<(), StorageError> {
+    /// Fails with [`StorageError::Full`] if free space is below the reserve for the log.
+    pub(super) fn check_free_space(&self, what: &str) -> Result<(), StorageError> {
         match self.free_bytes()? < SNAPSHOT_FREE_BYTES_MIN {
             true => Err(StorageError::Full { what: what.into() }),
             false => Ok(()),
         }
     }
 
-    /// Bytes of all files that count.
+    /// Total size of the live files.
     pub fn bytes(&self) -> u64 {
-        self.counting().iter().map(|file| file.len).sum()
+        self.live_files().iter().map(|file| file.len).sum()
     }
 
-    /// All files that count but the manifest.
-    pub(super) fn counting(&self) -> Vec<FileInfo> {
+    /// The live snapshot and segment files.
+    pub(super) fn live_files(&self) -> Vec<FileInfo> {
         let Manifest { current, previous, segments, .. } = self.state().manifest(0);
         let segments = segments.into_iter().map(|segment| segment.file);
         current.into_iter().chain(previous).chain(segments).collect()
     }
 
-    /// Makes this state what the manifest says. The caller holds the commit lock.
+    /// Writes the manifest for `state`. The caller holds the commit lock.
     pub(super) fn write_manifest(&self, state: &State) -> Result<(), StorageError> {
         state.manifest(self.0.next.load(Ordering::Relaxed)).write(self.disk())
     }
 
-    /// What is known of damage.
+    /// Watches the damage found in the store.
     pub fn damage(&self) -> Watch<Damage> {
         self.0.damage_seen.clone()
     }
@@ -329,20 +330,20 @@ impl EventStore {
         files::snapshot_name(self.0.node, self.0.next.fetch_add(1, Ordering::Relaxed))
     }
 
-    /// Gives no file this name from now on. Names are unique in a cluster, but every new incarnation begins
-    /// with those of node 0, and a backup brings them to the next.
+    /// Ensures that no new file gets this name. Names are unique within a cluster, but each new
+    /// incarnation starts with names of node 0, and a backup carries those into the next one.
     pub(super) fn avoid_name(&self, name: &str) {
         let next = files::number(name).map_or(0, |number| number + 1);
         self.0.next.fetch_max(next, Ordering::Relaxed);
     }
 
-    /// Keeps others from changing the manifest.
+    /// Takes the commit lock, which serializes changes to the manifest.
     pub(super) fn lock_commit(&self) -> MutexGuard<'_, ()> {
-        lock(&self.0.commit)
+        self.0.commit.lock()
     }
 
-    /// Makes a state current: names durable, then the manifest in one step. What no longer counts
-    /// goes, unless pinned. The caller holds the commit lock.
+    /// Makes `state` current: syncs the directory, then replaces the manifest atomically. Deletes
+    /// obsolete files unless they are pinned. The caller holds the commit lock.
     pub(super) fn commit(&self, state: State) -> Result<(), StorageError> {
         self.disk().sync_dir(DIR).map_err(StorageError::io("syncing the event store"))?;
         self.write_manifest(&state)?;
@@ -354,9 +355,9 @@ impl EventStore {
         self.sweep(|name| old.names(name))
     }
 
-    /// Lets go of files held, which may be done where nothing must block: so it removes nothing.
+    /// Releases pins. It deletes nothing, because it may run where blocking is not allowed.
     fn unpin(&self, pinned: &[FileInfo]) {
-        let mut pins = lock(&self.0.pins);
+        let mut pins = self.0.pins.lock();
         for file in pinned {
             if let Some(count) = pins.get_mut(&file.name) {
                 *count -= 1;
@@ -369,22 +370,22 @@ impl EventStore {
         self.0.leftovers.modify(|leftovers| leftovers.extend(names.cloned()));
     }
 
-    /// Files that nobody needs any more since a snapshot was let go of: see
-    /// [`EventStore::clear_leftovers`].
+    /// Watches the obsolete files whose last pin was released. [`EventStore::clear_leftovers`]
+    /// deletes them.
     pub fn leftovers(&self) -> Watch<BTreeSet<String>> {
         self.0.leftovers_seen.clone()
     }
 
-    /// Removes them.
+    /// Deletes the files that [`EventStore::leftovers`] reports.
     pub fn clear_leftovers(&self) -> Result<(), StorageError> {
         let mut names = BTreeSet::new();
         self.0.leftovers.modify(|leftovers| names = std::mem::take(leftovers));
         self.sweep(|name| names.contains(name))
     }
 
-    /// Removes files by name that neither count nor are pinned.
+    /// Deletes the files that `which` selects, unless they are live or pinned.
     pub(super) fn sweep(&self, which: impl Fn(&str) -> bool) -> Result<(), StorageError> {
-        let pins = lock(&self.0.pins);
+        let pins = self.0.pins.lock();
         let manifest = self.state().manifest(0);
         let names = self.disk().list(DIR).map_err(StorageError::io("listing the event store"))?;
         let counts = |name: &str| {
@@ -398,7 +399,7 @@ impl EventStore {
     }
 }
 
-/// Files that stay while this lives.
+/// Pins files against deletion until it is dropped.
 pub(super) struct FileGuard {
     pub store: EventStore,
     pub files: Vec<FileInfo>,
@@ -408,10 +409,6 @@ impl Drop for FileGuard {
     fn drop(&mut self) {
         self.store.unpin(&self.files);
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock()
 }
 
 /// Opens the files of a manifest, falling back to the previous snapshot if need be.
@@ -430,7 +427,7 @@ fn open_state(
     let current = match manifest.current.map(open).transpose() {
         Err(error) if error.is_corruption() => match previous {
             Ok(Some(snapshot)) if reaches(&snapshot) => {
-                tracing::warn!(%error, "falling back to the snapshot before");
+                tracing::warn!(%error, "falling back to the previous snapshot");
                 let current = Some(Arc::new(snapshot));
                 return Ok(State { current, previous: None, segments });
             }
@@ -444,7 +441,7 @@ fn open_state(
     }
     let previous = match previous {
         Err(error) if error.is_corruption() => {
-            tracing::warn!(%error, "going on without the snapshot before");
+            tracing::warn!(%error, "continuing without the previous snapshot");
             None
         }
         other => other?,
@@ -452,7 +449,7 @@ fn open_state(
     Ok(State { current: current.map(Arc::new), previous: previous.map(Arc::new), segments })
 }
 
-/// A file that the manifest names must be there, and be read: else it is damaged.
+/// Reports a listed file that is missing, truncated or unreadable as damage.
 fn as_damage(error: StorageError) -> StorageError {
     match error {
         StorageError::Io { what, error } if files::is_damage(&error) => {

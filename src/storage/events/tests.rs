@@ -1,4 +1,5 @@
-//! The event store against a naive model: relocation, compaction, crashes; what all of its tests use.
+//! Tests of the event store against a naive model (relocation, compaction, crashes), and shared
+//! helpers.
 
 mod damage;
 mod reading;
@@ -48,7 +49,7 @@ fn create(node: u64) -> (MemDisk, EventStore) {
 
 fn reopen(disk: &MemDisk, node: u64) -> EventStore {
     let store = EventStore::open(Arc::new(disk.clone()), NodeId(node), None).unwrap();
-    store.settle().unwrap();
+    store.finish_open().unwrap();
     store
 }
 

@@ -1,4 +1,5 @@
-//! Building a snapshot: relocate, write, and make it current in one step.
+//! Building a snapshot: copies payloads out of the log into segments, writes the snapshot file, and
+//! commits both atomically.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,21 +19,21 @@ use crate::storage::error::StorageError;
 use crate::types::limits::{SEGMENT_BYTES_TARGET, SEGMENTS_CACHED_BYTES};
 use crate::types::{EntryId, Payload, PayloadKey};
 
-/// A snapshot in the making. Dropped unfinished, it takes its files with it.
+/// A snapshot under construction. If it is dropped unfinished, its files are deleted.
 pub struct SnapshotWriter {
     store: EventStore,
     segments: SegmentWriter,
-    scraps: Arc<OrphanFiles>,
-    /// Taken over from the anteroom, which may let go of it before it counts.
+    orphans: Arc<OrphanFiles>,
+    /// Adopted spill segments. Holding them keeps their files until the commit.
     taken: Vec<SpillSegment>,
     _building: Arc<()>,
 }
 
 impl SnapshotWriter {
     fn new(store: EventStore, building: Arc<()>) -> SnapshotWriter {
-        let scraps = OrphanFiles::of(&store);
-        let segments = SegmentWriter::new(scraps.clone());
-        SnapshotWriter { store, segments, scraps, taken: Vec::new(), _building: building }
+        let orphans = OrphanFiles::of(&store);
+        let segments = SegmentWriter::new(orphans.clone());
+        SnapshotWriter { store, segments, orphans, taken: Vec::new(), _building: building }
     }
 
     /// Copies a payload into the store. It should not be there yet: see [`EventStore::missing`].
@@ -41,14 +42,14 @@ impl SnapshotWriter {
         self.segments.put(key, payload)
     }
 
-    /// Takes over what the anteroom has of the payloads that are needed.
-    pub fn take_over(&mut self, anteroom: &SpillSegments, live: &Keys) -> Result<(), StorageError> {
-        self.taken = anteroom.make_durable(live)?;
-        self.segments.written.extend(self.taken.iter().map(|waiting| waiting.segment.clone()));
+    /// Adopts the spill segments that hold `live` payloads, and makes them durable.
+    pub fn take_over(&mut self, spill: &SpillSegments, live: &Keys) -> Result<(), StorageError> {
+        self.taken = spill.make_durable(live)?;
+        self.segments.written.extend(self.taken.iter().map(|spilled| spilled.segment.clone()));
         Ok(())
     }
 
-    /// Those of the keys whose payloads are neither in the store nor were copied or taken over.
+    /// Returns the keys whose payloads are neither in the store nor in this writer's segments.
     pub fn missing(&self, live: &Keys) -> Keys {
         let written = self.segments.written.iter().map(|segment| &segment.keys);
         self.store.missing(live).minus(&Keys::union(written))
@@ -59,10 +60,12 @@ impl SnapshotWriter {
         self.store.holds(key) || self.segments.holds(key)
     }
 
-    /// Makes the snapshot current: `last` is the last entry it covers, `machine` its state, `live`
-    /// the payloads that the machine still needs. Everything is synced on return. If the store has
-    /// a snapshot as new by now, that one is returned, unless one of those retained is damaged: the new
-    /// one takes its place.
+    /// Makes the snapshot current. `last` is the last entry it covers, `machine` the serialized
+    /// state machine, and `live` the payloads that it still needs. Durable on return.
+    ///
+    /// If the store has a snapshot at least as new by now, returns that one instead. The exception
+    /// is an equally new one while a retained snapshot is suspect: then this snapshot replaces the
+    /// suspect.
     pub fn finish(
         mut self,
         meta: Bytes,
@@ -74,17 +77,18 @@ impl SnapshotWriter {
         let _commit = store.lock_commit();
         let old = store.state();
         let suspects = store.damage().peek().suspects;
-        let is_whole = |snapshot: &&Arc<Snapshot>| !suspects.contains_key(&snapshot.file.name);
+        let is_intact = |snapshot: &&Arc<Snapshot>| !suspects.contains_key(&snapshot.file.name);
         let retained = || old.current.iter().chain(&old.previous);
         if let Some(current) = &old.current {
             let newest = current.info.last.index;
-            if newest > last.index || newest == last.index && retained().all(|s| is_whole(&s)) {
+            if newest > last.index || newest == last.index && retained().all(|s| is_intact(&s)) {
                 return Ok(current.info.clone());
             }
         }
-        let previous = retained().find(is_whole).or(old.current.as_ref()).cloned();
+        let previous = retained().find(is_intact).or(old.current.as_ref()).cloned();
         let fresh = self.segments.finish()?;
-        // The end of a long backlog is read last. Its pages serve the next segments, and push nobody else's out.
+        // The end of a long backlog is read last. Evict it, so that its pages are reused for the
+        // next segments and displace nothing else.
         if store.bytes() > SEGMENTS_CACHED_BYTES {
             fresh.iter().for_each(|new| store.disk().evict(&files::path(&new.info.file.name)));
         }
@@ -95,10 +99,10 @@ impl SnapshotWriter {
             before = None;
         }
         let needed = Keys::union(before.into_iter().chain([&held]));
-        let name = self.scraps.snapshot_name();
+        let name = self.orphans.snapshot_name();
         let snapshot = Snapshot::write(store.disk(), name, (last, meta, held), &machine)?;
         let info = snapshot.info.clone();
-        let compaction = Compaction { scraps: &self.scraps, needed: &needed, last: last.index };
+        let compaction = Compaction { orphans: &self.orphans, needed: &needed, last: last.index };
         compaction.commit(State { current: Some(Arc::new(snapshot)), previous, segments })?;
         Ok(info)
     }
@@ -111,38 +115,38 @@ impl EventStore {
         SnapshotWriter::new(self.clone(), self.building_token())
     }
 
-    /// Puts a second copy of the current snapshot in the place of the older one, so that what only
-    /// that one needs may go. Everything is synced on return.
+    /// Replaces the previous snapshot by a copy of the current one, so that events needed only by
+    /// the previous one can be deleted. Durable on return.
     pub fn double(&self) -> Result<(), StorageError> {
-        let scraps = OrphanFiles::of(self);
+        let orphans = OrphanFiles::of(self);
         let _commit = self.lock_commit();
         let old = self.state();
         let Some(current) = old.current.clone() else { return Ok(()) };
         let machine = snapshot::read_machine(self.disk(), &current.file.name)?;
         let head = (current.info.last, current.info.meta.clone(), current.held.clone());
-        let copy = Snapshot::write(self.disk(), scraps.snapshot_name(), head, &machine)?;
+        let copy = Snapshot::write(self.disk(), orphans.snapshot_name(), head, &machine)?;
         let (last, segments) = (current.info.last.index, old.segments.clone());
         let state =
             State { current: Some(Arc::new(copy)), previous: old.current.clone(), segments };
-        Compaction { scraps: &scraps, needed: &current.held, last }.commit(state)
+        Compaction { orphans: &orphans, needed: &current.held, last }.commit(state)
     }
 }
 
 /// Gathers events and writes them as segments.
 pub(super) struct SegmentWriter {
-    scraps: Arc<OrphanFiles>,
+    orphans: Arc<OrphanFiles>,
     events: BTreeMap<PayloadKey, Payload>,
-    /// What was written ahead of the next segment.
+    /// The already written part of the next segment.
     draft: Option<Draft>,
-    /// Of the events in both.
+    /// Total size of the events in `events` and `draft`.
     bytes: usize,
     written: Vec<Arc<Segment>>,
 }
 
 impl SegmentWriter {
-    pub fn new(scraps: Arc<OrphanFiles>) -> SegmentWriter {
+    pub fn new(orphans: Arc<OrphanFiles>) -> SegmentWriter {
         SegmentWriter {
-            scraps,
+            orphans,
             events: BTreeMap::new(),
             draft: None,
             bytes: 0,
@@ -161,28 +165,28 @@ impl SegmentWriter {
         if self.bytes >= SEGMENT_BYTES_TARGET { self.cut() } else { Ok(()) }
     }
 
-    /// Writes ahead what was gathered of the keys below `next`, none of which may be put from now on.
+    /// Writes out the buffered events with keys below `next`. No such key may be put afterwards.
     pub fn write_below(&mut self, next: PayloadKey) -> Result<(), StorageError> {
         let later = self.events.split_off(&next);
         let events = std::mem::replace(&mut self.events, later);
         if !events.is_empty() {
-            self.draft = Some(self.take_draft()?.append(self.scraps.store().disk(), &events)?);
+            self.draft = Some(self.take_draft()?.append(self.orphans.store().disk(), &events)?);
         }
         Ok(())
     }
 
     fn take_draft(&mut self) -> Result<Draft, StorageError> {
-        let disk = self.scraps.store().disk();
-        let begin = || Draft::begin(disk, self.scraps.segment_name(), files::write_at);
+        let disk = self.orphans.store().disk();
+        let begin = || Draft::begin(disk, self.orphans.segment_name(), files::write_at);
         self.draft.take().map_or_else(begin, Ok)
     }
 
-    /// Copies what lives of a segment; returns false if some of it is damaged, in which case the
-    /// segment must stay as it is.
+    /// Copies the `living` events of a segment. Returns false if one is damaged; the segment must
+    /// then be kept.
     pub fn copy(&mut self, segment: &Arc<Segment>, living: &Keys) -> Result<bool, StorageError> {
         let keys: Vec<PayloadKey> = living.iter().collect();
         let mut copies = Vec::new();
-        for found in self.scraps.store().read_in(std::slice::from_ref(segment), &keys) {
+        for found in self.orphans.store().read_in(std::slice::from_ref(segment), &keys) {
             match found {
                 Ok(payload) => copies.extend(payload),
                 Err(StorageError::CorruptEvent { .. }) => return Ok(false),
@@ -197,19 +201,19 @@ impl SegmentWriter {
         let events = std::mem::take(&mut self.events);
         self.bytes = 0;
         if !events.is_empty() || self.draft.is_some() {
-            let segment = self.take_draft()?.finish(self.scraps.store().disk(), &events)?;
+            let segment = self.take_draft()?.finish(self.orphans.store().disk(), &events)?;
             self.written.push(Arc::new(segment));
         }
         Ok(())
     }
 
-    /// Writes what was gathered, and hands out the segments written since the last time.
+    /// Writes the buffered events, and returns the segments completed since the last call.
     pub fn finish(&mut self) -> Result<Vec<Arc<Segment>>, StorageError> {
         self.cut()?;
         Ok(self.written())
     }
 
-    /// Hands out the segments written since the last time.
+    /// Returns the segments completed since the last call.
     pub fn written(&mut self) -> Vec<Arc<Segment>> {
         std::mem::take(&mut self.written)
     }

@@ -1,4 +1,4 @@
-//! What the log writer writes to: sled databases, or plain files on any disk.
+//! The interface between the log writer and its storage: sled databases, or plain files.
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -8,34 +8,32 @@ use bytes::Bytes;
 use super::record::Record;
 use crate::storage::error::StorageError;
 
-/// Takes one record after the other until it breaks.
+/// A visitor that receives records until it breaks.
 pub type Visit<'a> = dyn FnMut(Bytes) -> ControlFlow<()> + 'a;
 
-/// A place for records, in the order of their keys (first index, part). One thread writes.
+/// Stores records in key order (first index, part). Only one thread writes.
 pub trait Backend: Send {
-    /// Shows all records in order. Where a part of the medium cannot be read, the visit ends with
-    /// [`StorageError::Corrupt`].
+    /// Visits all records in order. Ends with [`StorageError::Corrupt`] at an unreadable part.
     fn scan(&mut self, visit: &mut Visit<'_>) -> Result<(), StorageError>;
 
-    /// Writes records after all others; durable after [`Backend::sync`].
+    /// Appends records. They are durable after [`Backend::sync`].
     fn write(&mut self, records: &[Record]) -> Result<(), StorageError>;
 
     /// Makes everything written durable.
     fn sync(&mut self) -> Result<(), StorageError>;
 
-    /// Removes all records that hold entries after `last` (all of them if `None`), newest first,
-    /// and puts `prefix` in the place of the one that holds entries on both sides, in one step.
-    /// Durable on return.
+    /// Removes all records with entries after `last` (all records if `None`), newest first. The
+    /// record that straddles `last` is atomically replaced by `prefix`. Durable on return.
     fn truncate_after(
         &mut self,
         last: Option<u64>,
         prefix: Option<Record>,
     ) -> Result<(), StorageError>;
 
-    /// May remove records that hold no entry from `index` on. What remains is ignored at open.
+    /// May remove records whose entries all lie below `index`. Recovery ignores any that remain.
     fn drop_below(&mut self, index: u64) -> Result<(), StorageError>;
 
-    /// Another way to the same records, for any thread.
+    /// Returns a reader of the same records, for use on any thread.
     fn reader(&self) -> Arc<dyn BackendReader>;
 
     /// Bytes of all records.
@@ -47,6 +45,6 @@ pub trait Backend: Send {
 
 /// Reads synced records while the log is written.
 pub trait BackendReader: Send + Sync {
-    /// Shows records in order, from the first part of the one that holds entry `from`.
+    /// Visits records in order, starting at the first part of the record that holds entry `from`.
     fn read(&self, from: u64, visit: &mut Visit<'_>) -> Result<(), StorageError>;
 }

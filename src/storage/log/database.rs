@@ -1,8 +1,11 @@
 //! One sled database of the log: a directory that is created durably, filled tree by tree, closed
-//! when rolled, and removed whole.
+//! at rollover, and removed as a whole.
 //!
-//! sled is held to what it does well: records far below its blob limit, a fresh tree
-//! before leaves are consolidated or split, our own `fdatasync`, and no trust in its checksums.
+//! sled is used through its API, with four precautions. Records stay far below its blob limit,
+//! because it never syncs blob files. A new tree starts before leaves are consolidated or split,
+//! which would write records again. Each flush is followed by our own `fdatasync`, because sled's
+//! flush is not durable. And records carry their own checksums, because sled silently drops damaged
+//! data.
 
 use std::fs::File;
 use std::io::{self, Read};
@@ -20,28 +23,28 @@ use rustix::fs::FallocateFlags;
 use super::record::Record;
 use crate::env::disk::{Disk, RealDisk};
 use crate::planted::{Bug, planted};
-use crate::storage::error::{StorageError, is_unread};
+use crate::storage::error::{StorageError, is_unreadable};
 
 /// sled's segment size. It must never change: with another value sled opens a database as empty.
 const SEGMENT_BYTES: usize = 8 << 20;
 const CACHE_BYTES: u64 = 8 << 20;
-/// A tree takes at least this much before the next one is begun.
+/// A tree receives at least this many records and bytes before the next one starts.
 const TREE_CHUNKS_MIN: usize = 8;
 const TREE_BYTES_MIN: usize = 64 << 10;
-/// New space is written to in such pieces, with a pause after each.
-const BLANK_PIECE_BYTES: usize = 256 << 10;
-const BLANK_PAUSE: Duration = Duration::from_millis(2);
-/// sled lets go of its lock some time after the last handle is dropped.
-const LOCK_PATIENCE: Duration = Duration::from_secs(10);
-/// What those do who mean to read.
+/// Zero-filling writes pieces of this size, with a pause after each.
+const ZERO_FILL_PIECE_BYTES: usize = 256 << 10;
+const ZERO_FILL_PAUSE: Duration = Duration::from_millis(2);
+/// sled releases its file lock some time after the last handle is dropped.
+const LOCK_TIMEOUT: Duration = Duration::from_secs(10);
+/// The action name under which [`protect`] treats a device error as damage.
 const READING: &str = "reading";
-/// What cannot be read is tried so often.
+/// Attempts to read a file before it counts as damaged.
 const READS_MAX: u32 = 3;
 const READ_PIECE_BYTES: usize = 256 << 10;
-/// Present once creation was synced; a directory without it never held an acknowledged record.
+/// Marks a completely created database. A directory without it never held an acknowledged record.
 const READY: &str = "ready";
 
-/// Key of the first record of a tree.
+/// The key of a record: the index of its first entry, and its part.
 type Key = (u64, u32);
 
 /// Where the records of a database lie.
@@ -68,25 +71,26 @@ pub struct ActiveTree {
     database: Database,
     file: File,
     tree: Option<(Tree, usize, usize)>,
-    /// Bytes that sled has written, its own included, and bytes of records that it has not.
+    /// Bytes that sled has written, with its overhead, and bytes of records not yet flushed.
     flushed: u64,
     unflushed: u64,
 }
 
-/// What a new database takes of the disk at once, so that syncs have less to write.
+/// Disk space that a new database reserves up front, so that syncs write less metadata.
 #[derive(Debug, Clone)]
 pub struct Space {
     pub bytes: u64,
-    /// Set to have the space written to as well. Worth it where syncs are small.
-    pub blank: Option<Prealloc>,
+    /// Whether and how to zero-fill the space as well. This pays off when syncs are small.
+    pub prealloc: Option<Prealloc>,
 }
 
 /// How new space is filled with zeros.
 #[derive(Debug, Clone)]
 pub enum Prealloc {
-    /// All of it: there is no log yet that it could hold up.
+    /// All at once: there is no log yet that this could delay.
     AtOnce,
-    /// In pieces that leave the disk to the log in between, until this says that it waits for the database.
+    /// In pieces, with pauses for the log's own syncs, until the flag says that the log needs the
+    /// database.
     Until(Arc<AtomicBool>),
 }
 
@@ -99,11 +103,11 @@ pub fn create(path: &Path, space: &Space) -> Result<Database, StorageError> {
     }
     let database = Database::open(path)?;
     database.protect("flushing", |db| db.flush())?;
-    match (reserve(&path.join("db"), space.bytes), &space.blank) {
-        (Ok((file, unused)), Some(how)) => blank(&file, unused, how)
+    match (reserve(&path.join("db"), space.bytes), &space.prealloc) {
+        (Ok((file, unused)), Some(how)) => zero_fill(&file, unused, how)
             .map_err(StorageError::sync(format!("syncing log database {}", path.display())))?,
         (Ok(_), None) => {}
-        // It works without, only slower; whether there is room is judged elsewhere.
+        // The database only gets slower without it. Free space is monitored elsewhere.
         (Err(error), _) => tracing::debug!(%error, path = %path.display(), "no space was reserved"),
     }
     File::create(path.join(READY)).map_err(failed())?;
@@ -111,9 +115,9 @@ pub fn create(path: &Path, space: &Space) -> Result<Database, StorageError> {
     Ok(database)
 }
 
-/// Takes the space of whole segments: a sync of a file that grows writes its size, too, and the
-/// first write to reserved space is followed by a note that it holds something now. Returns the file,
-/// and what is unused of it.
+/// Reserves whole sled segments, and returns the file and its unused range. Syncing a growing file
+/// also writes its size, which this avoids. The first write to a reserved block still updates
+/// metadata, which [`zero_fill`] avoids.
 fn reserve(file: &Path, bytes: u64) -> io::Result<(File, Range<u64>)> {
     let file = File::options().write(true).open(file)?;
     let (used, end) = (file.metadata()?.len(), bytes.next_multiple_of(SEGMENT_BYTES as u64));
@@ -121,25 +125,25 @@ fn reserve(file: &Path, bytes: u64) -> io::Result<(File, Range<u64>)> {
     Ok((file, used..end))
 }
 
-/// Writes zeros, as far as there is room for them. Fails if a sync does: the first piece shares a block
-/// with what sled has written.
-fn blank(file: &File, range: Range<u64>, how: &Prealloc) -> io::Result<()> {
-    let zeros = vec![0; BLANK_PIECE_BYTES];
+/// Writes zeros until a write fails, as on a full disk. A failed sync is an error, because the
+/// first piece shares a block with sled's data.
+fn zero_fill(file: &File, range: Range<u64>, how: &Prealloc) -> io::Result<()> {
+    let zeros = vec![0; ZERO_FILL_PIECE_BYTES];
     let is_wanted = || matches!(how, Prealloc::Until(wanted) if wanted.load(Ordering::Relaxed));
-    for at in range.clone().step_by(BLANK_PIECE_BYTES) {
-        let len = BLANK_PIECE_BYTES.min((range.end - at) as usize);
+    for at in range.clone().step_by(ZERO_FILL_PIECE_BYTES) {
+        let len = ZERO_FILL_PIECE_BYTES.min((range.end - at) as usize);
         if is_wanted() || file.write_all_at(&zeros[..len], at).is_err() {
             break;
         }
         if let Prealloc::Until(_) = how {
             file.sync_data()?;
-            std::thread::sleep(BLANK_PAUSE);
+            std::thread::sleep(ZERO_FILL_PAUSE);
         }
     }
     Ok(())
 }
 
-/// Syncs everything of a database, names included.
+/// Syncs a database's files and directory entries.
 pub fn make_durable(path: &Path) -> Result<(), StorageError> {
     let files = ["db", "conf", READY].map(|name| path.join(name));
     let dirs = [path, path.parent().unwrap_or(path)];
@@ -150,14 +154,14 @@ pub fn make_durable(path: &Path) -> Result<(), StorageError> {
     Ok(())
 }
 
-/// Makes durable what is read of a database that another process may have filled. To be done before it
-/// is opened. See [`Disk::renew`].
+/// Rewrites and syncs a database that an earlier process may have left unsynced. Call it before
+/// opening the database. See [`Disk::renew`].
 pub fn renew(path: &Path) -> Result<(), StorageError> {
     let failed = || StorageError::io(format!("writing log database {} again", path.display()));
     let disk = RealDisk::open(path).map_err(failed())?;
     for file in ["db", "conf"] {
         match disk.renew(file) {
-            // Opening it says what to make of that.
+            // A missing file is dealt with when the database is opened.
             Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
             other => other.map_err(failed())?,
         }
@@ -217,7 +221,7 @@ impl Database {
     pub fn open(path: &Path) -> Result<Database, StorageError> {
         sweep(path)?;
         check_readable(path)?;
-        let deadline = Instant::now() + LOCK_PATIENCE;
+        let deadline = Instant::now() + LOCK_TIMEOUT;
         loop {
             let config = Config::new()
                 .path(path)
@@ -250,7 +254,7 @@ impl Database {
         self.protect("opening a tree of", |db| db.open_tree(number.to_be_bytes()))
     }
 
-    /// Does something with the database that may fail, or panic on damage.
+    /// Runs `work` on the database, and turns sled's errors and panics into storage errors.
     pub fn protect<T>(
         &self,
         doing: &str,
@@ -259,7 +263,7 @@ impl Database {
         protect(&self.path, doing, || work(&self.db))
     }
 
-    /// Shows the records of a tree from `start` on. Returns false when the visitor broke off.
+    /// Visits the records of a tree from `start` on. Returns false if the visitor stopped.
     pub fn visit(
         &self,
         number: u32,
@@ -289,7 +293,7 @@ impl Database {
 }
 
 impl ActiveTree {
-    /// Goes on filling a database that holds so many bytes, beginning with a fresh tree.
+    /// Continues a database that holds `flushed` bytes, starting with a new tree.
     pub fn new(database: Database, flushed: u64) -> Result<ActiveTree, StorageError> {
         let path = database.path.join("db");
         let failed = StorageError::io(format!("opening {}", path.display()));
@@ -297,12 +301,12 @@ impl ActiveTree {
         Ok(ActiveTree { database, file, tree: None, flushed, unflushed: 0 })
     }
 
-    /// How much of its file is taken, nearly. Small records take several times their bytes.
+    /// Approximate bytes used in the file. Small records take several times their size.
     pub fn bytes(&self) -> u64 {
         self.flushed + self.unflushed
     }
 
-    /// Puts a record behind all others.
+    /// Appends a record.
     pub fn put(&mut self, record: &Record, contents: &mut Contents) -> Result<(), StorageError> {
         let full =
             |tree: &(Tree, usize, usize)| tree.1 >= TREE_CHUNKS_MIN && tree.2 >= TREE_BYTES_MIN;
@@ -328,7 +332,7 @@ impl ActiveTree {
     /// Makes everything durable: sled's flush alone does not.
     pub fn sync(&mut self) -> Result<(), StorageError> {
         let written = self.database.protect("flushing", |db| db.flush())? as u64;
-        // A segment that is full was written without being asked for.
+        // sled writes a full segment by itself, and `flush` does not count those bytes.
         self.flushed += written.max(std::mem::take(&mut self.unflushed));
         if planted(Bug::FlushTrusted) {
             return Ok(());
@@ -341,8 +345,8 @@ impl ActiveTree {
         synced.map_err(failed)
     }
 
-    /// Removes what lies after entry `last`, newest first, and replaces the record that holds
-    /// entries on both sides by `prefix`. Durable on return.
+    /// Removes the records after entry `last`, newest first, and replaces the record that straddles
+    /// it by `prefix`. Durable on return.
     pub fn truncate_after(
         &mut self,
         last: u64,
@@ -376,7 +380,7 @@ impl ActiveTree {
 }
 
 impl Contents {
-    /// Learns of a record found in a tree.
+    /// Adds a record found in tree `number`.
     pub fn add(&mut self, number: u32, at: Key, last: u64, bytes: usize) {
         if self.trees.last().is_none_or(|(_, tree)| *tree != number) {
             self.trees.push((at, number));
@@ -385,7 +389,7 @@ impl Contents {
         self.bytes += bytes as u64;
     }
 
-    /// Learns of a tree, empty perhaps.
+    /// Adds a tree, which may be empty.
     pub fn add_tree(&mut self, number: u32) {
         self.next_tree = self.next_tree.max(number.saturating_add(1));
     }
@@ -404,7 +408,7 @@ fn key((first, part): Key) -> [u8; 12] {
     key
 }
 
-/// What [`key`] made.
+/// The inverse of [`key`].
 pub fn parse_key(key: &[u8]) -> Option<Key> {
     let first = u64::from_be_bytes(key.get(..8)?.try_into().ok()?);
     Some((first, u32::from_be_bytes(key.get(8..)?.try_into().ok()?)))
@@ -426,8 +430,8 @@ fn sweep(path: &Path) -> Result<(), StorageError> {
     Ok(())
 }
 
-/// sled takes what it cannot read for the end of its log, and writes over it: so whatever there is must
-/// be read before.
+/// Reads the database's files to the end. sled would take an unreadable sector for the end of its
+/// log and overwrite the rest.
 fn check_readable(path: &Path) -> Result<(), StorageError> {
     for file in ["db", "conf"].map(|name| path.join(name)) {
         let what = format!("log database {}", path.display());
@@ -435,7 +439,7 @@ fn check_readable(path: &Path) -> Result<(), StorageError> {
         loop {
             match read_through(&file) {
                 Err(error) if error.kind() == io::ErrorKind::NotFound => break,
-                Err(error) if is_unread(&error) => match tries.next() {
+                Err(error) if is_unreadable(&error) => match tries.next() {
                     Some(_) => continue,
                     None => return Err(StorageError::corrupt(what, error.to_string())),
                 },
@@ -459,9 +463,9 @@ fn protect<T>(
     work: impl FnOnce() -> ::sled::Result<T>,
 ) -> Result<T, StorageError> {
     let what = || format!("{doing} log database {}", path.display());
-    // What the disk cannot read is lost like what it reads wrongly.
+    // Unreadable data counts as damage, like corrupt data.
     let is_lost = |error: &io::Error| {
-        let unread = doing == READING && is_unread(error);
+        let unread = doing == READING && is_unreadable(error);
         unread || error.kind() == io::ErrorKind::UnexpectedEof
     };
     match catch_unwind(AssertUnwindSafe(work)) {
@@ -485,12 +489,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn blanking_may_fail_to_write_but_not_to_sync() {
-        let blanked = |device| {
+    fn zero_filling_may_fail_to_write_but_not_to_sync() {
+        let filled = |device| {
             let file = File::options().write(true).open(device).unwrap();
-            blank(&file, 0..1, &Prealloc::Until(Arc::default()))
+            zero_fill(&file, 0..1, &Prealloc::Until(Arc::default()))
         };
-        assert!(blanked("/dev/full").is_ok());
-        assert!(blanked("/dev/null").is_err(), "it takes all writes, and no sync");
+        assert!(filled("/dev/full").is_ok());
+        assert!(filled("/dev/null").is_err(), "it takes all writes, and no sync");
     }
 }

@@ -1,4 +1,4 @@
-//! The databases of the log: which there are, which are open, and what each holds.
+//! The list of the log's databases, their contents, and a cache of open ones for readers.
 
 use std::ops::ControlFlow;
 use std::path::PathBuf;
@@ -10,19 +10,19 @@ use super::backend::{BackendReader, Visit};
 use super::database::{self, Contents, Database, Space};
 use crate::storage::error::StorageError;
 
-/// Closed databases open at a time: one for consumers that lag behind, one for the snapshot that
-/// is being built.
+/// How many full databases readers keep open: one for lagging consumers, and one for the snapshot
+/// that is being built.
 const READING_MAX: usize = 2;
 
 /// All databases, for writer and readers.
 pub struct DatabaseSet {
     dir: PathBuf,
-    volumes: Mutex<Vec<DatabaseInfo>>,
-    /// Closed databases that were opened to be read, the one used last in front.
+    list: Mutex<Vec<DatabaseInfo>>,
+    /// Full databases that are open for reading, most recently used first.
     reading: Mutex<Vec<(u64, Database)>>,
 }
 
-/// One database, and what is known of it while it is closed.
+/// One database and the index of its contents.
 #[derive(Clone)]
 pub struct DatabaseInfo {
     pub generation: u64,
@@ -32,16 +32,16 @@ pub struct DatabaseInfo {
 }
 
 impl DatabaseSet {
-    /// These generations of a directory, in order; nothing is known of them yet.
+    /// Lists the given generations, in order. Their contents are filled in by the scan.
     pub fn new(dir: PathBuf, generations: Vec<u64>) -> DatabaseSet {
-        let volume =
+        let info =
             |generation| DatabaseInfo { generation, contents: Contents::default(), database: None };
-        let volumes = Mutex::new(generations.into_iter().map(volume).collect());
-        DatabaseSet { dir, volumes, reading: Mutex::default() }
+        let list = Mutex::new(generations.into_iter().map(info).collect());
+        DatabaseSet { dir, list, reading: Mutex::default() }
     }
 
-    pub fn volumes(&self) -> MutexGuard<'_, Vec<DatabaseInfo>> {
-        self.volumes.lock()
+    pub fn list(&self) -> MutexGuard<'_, Vec<DatabaseInfo>> {
+        self.list.lock()
     }
 
     pub fn reading(&self) -> MutexGuard<'_, Vec<(u64, Database)>> {
@@ -54,24 +54,23 @@ impl DatabaseSet {
     }
 
     pub fn last_bytes(&self) -> u64 {
-        self.volumes().last().map_or(0, |volume| volume.contents.bytes)
+        self.list().last().map_or(0, |info| info.contents.bytes)
     }
 
     pub fn path(&self, generation: u64) -> PathBuf {
         database::path_in(&self.dir, generation)
     }
 
-    /// The database of a volume, opened if need be; `None` if it was purged meanwhile. A few
-    /// closed ones are kept open.
+    /// Returns a database, opening and caching it if necessary; `None` if it was purged.
     fn database(&self, generation: u64) -> Result<Option<Database>, StorageError> {
         let mut reading = self.reading();
-        let filled = self.volumes().iter().find(|v| v.generation == generation).cloned();
-        let Some(volume) = filled else { return Ok(None) };
-        if volume.database.is_some() {
-            return Ok(volume.database);
+        let filled = self.list().iter().find(|v| v.generation == generation).cloned();
+        let Some(info) = filled else { return Ok(None) };
+        if info.database.is_some() {
+            return Ok(info.database);
         }
         let open = reading.iter().position(|(open, _)| *open == generation);
-        let database = match open.map(|place| reading.remove(place)) {
+        let database = match open.map(|position| reading.remove(position)) {
             Some((_, database)) => database,
             None => {
                 reading.truncate(READING_MAX - 1);
@@ -82,40 +81,40 @@ impl DatabaseSet {
         Ok(Some(database))
     }
 
-    /// Opens the last volume to be filled again.
+    /// Opens the last database for appending, after a truncation.
     pub fn reopen_last(&self) -> Result<Option<Database>, StorageError> {
-        let Some(generation) = self.volumes().last().map(|volume| volume.generation) else {
+        let Some(generation) = self.list().last().map(|info| info.generation) else {
             return Ok(None);
         };
         let database = self.database(generation)?;
         let mut reading = self.reading();
-        if let Some(volume) = self.volumes().last_mut() {
-            volume.database = database.clone();
+        if let Some(info) = self.list().last_mut() {
+            info.database = database.clone();
         }
         reading.clear();
         Ok(database)
     }
 
     /// Removes a database from disk. The caller has taken it off the list, so no reader opens it.
-    pub fn remove(&self, volume: DatabaseInfo) -> Result<(), StorageError> {
+    pub fn remove(&self, info: DatabaseInfo) -> Result<(), StorageError> {
         let mut reading = self.reading();
-        reading.retain(|(generation, _)| *generation != volume.generation);
+        reading.retain(|(generation, _)| *generation != info.generation);
         drop(reading);
-        database::remove(&self.path(volume.generation))
+        database::remove(&self.path(info.generation))
     }
 }
 
 impl BackendReader for DatabaseSet {
     fn read(&self, from: u64, visit: &mut Visit<'_>) -> Result<(), StorageError> {
-        // Without handles: one kept here would lock whoever opens the database once it is rolled
-        // out, this reader included.
-        let known = |volume: &DatabaseInfo| (volume.generation, volume.contents.clone());
-        let volumes: Vec<_> = self.volumes().iter().map(known).collect();
+        // Copy no database handles. One held here would keep sled's file lock after a rollover, and
+        // block everyone who opens that database, including this reader.
+        let known = |info: &DatabaseInfo| (info.generation, info.contents.clone());
+        let list: Vec<_> = self.list().iter().map(known).collect();
         let holding = |contents: &Contents| contents.first().is_some_and(|first| first <= from);
-        let start = volumes.iter().rposition(|(_, contents)| holding(contents));
+        let start = list.iter().rposition(|(_, contents)| holding(contents));
         let Some(start) = start else { return Ok(()) };
         let mut first = true;
-        for (generation, contents) in &volumes[start..] {
+        for (generation, contents) in &list[start..] {
             let trees = &contents.trees;
             let skip = trees.partition_point(|(key, _)| *key <= (from, 0)).saturating_sub(1);
             if trees.is_empty() {

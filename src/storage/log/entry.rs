@@ -8,7 +8,7 @@ use crate::types::EntryId;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Entry {
     pub id: EntryId,
-    /// What sort of entry, for whoever reads it.
+    /// The entry's type, which storage does not interpret.
     pub kind: u8,
     pub body: Bytes,
 }

@@ -1,4 +1,4 @@
-//! Records in plain files on any [`Disk`]: the twin of the sled medium in simulations and tests.
+//! A log backend of plain files on any [`Disk`]. Simulations and tests use it in place of sled.
 //!
 //! Files are named `log/<generation>.log` and hold frames: u32 LE length, record. A file that has
 //! reached its size is followed by the next generation.
@@ -19,7 +19,7 @@ const FRAME_BYTES: u64 = 4;
 /// No frame is longer; a longer length is damage.
 const RECORD_BYTES_MAX: usize = 1 << 20;
 
-/// See the module.
+/// The log backend of plain files.
 pub struct FileBackend {
     files: Arc<Files>,
     file_bytes: u64,
@@ -47,7 +47,7 @@ struct RecordOffset {
 }
 
 impl FileBackend {
-    /// The medium on `disk`, going on in a new file after `file_bytes`.
+    /// Opens the backend on `disk`. It starts a new file after every `file_bytes`.
     pub fn open(disk: Arc<dyn Disk>, file_bytes: u64) -> Result<FileBackend, StorageError> {
         disk.make_dir(DIR).map_err(StorageError::io("creating the log directory"))?;
         let mut list = Vec::new();
@@ -61,7 +61,7 @@ impl FileBackend {
         }
         list.sort_by_key(|file| file.generation);
         disk.sync_dir(DIR).map_err(StorageError::io("syncing the log directory"))?;
-        // Those before it were synced when it was created.
+        // Earlier files were synced when the last one was created.
         if let Some(last) = list.last() {
             let path = last.path();
             disk.renew(&path).map_err(StorageError::io(format!("writing {path} again")))?;
@@ -89,7 +89,7 @@ impl Files {
         self.list.lock()
     }
 
-    /// Reads the frames of a file as far as they are whole.
+    /// Visits the frames of a file. Returns false if the visitor broke.
     fn scan(&self, file: &mut LogFile, visit: &mut Visit<'_>) -> Result<bool, StorageError> {
         let path = file.path();
         let failed = StorageError::io(format!("reading {path}"));
@@ -103,7 +103,7 @@ impl Files {
             })?;
             let len = record.len();
             if let Ok(header) = record::check(&record) {
-                file.records.push(place(header, offset as u64, len));
+                file.records.push(location(header, offset as u64, len));
             }
             if visit(record).is_break() {
                 return Ok(false);
@@ -114,7 +114,7 @@ impl Files {
     }
 }
 
-fn place(header: Header, offset: u64, len: usize) -> RecordOffset {
+fn location(header: Header, offset: u64, len: usize) -> RecordOffset {
     RecordOffset { first: header.first, last: header.last(), offset, len }
 }
 
@@ -124,7 +124,7 @@ pub fn paths(disk: &dyn Disk) -> Result<Vec<String>, StorageError> {
     Ok(names.iter().filter(|name| name.ends_with(".log")).map(|n| format!("{DIR}/{n}")).collect())
 }
 
-/// The records in a file; the offset where there is none as the last.
+/// Iterates over the records of a file. An invalid frame ends it with that offset as the error.
 pub fn frames(content: &Bytes) -> impl Iterator<Item = Result<Bytes, usize>> {
     let mut offset = Some(0);
     std::iter::from_fn(move || {
@@ -148,10 +148,10 @@ impl Backend for FileBackend {
         let mut list = self.files.list().clone();
         for file in &mut list {
             let result = self.files.scan(file, visit);
-            if let Some(place) =
+            if let Some(location) =
                 self.files.list().iter_mut().find(|f| f.generation == file.generation)
             {
-                *place = file.clone();
+                *location = file.clone();
             }
             if !result? {
                 break;
@@ -206,15 +206,15 @@ impl Backend for FileBackend {
         let mut list = self.files.list();
         let failed = || StorageError::io("truncating the log");
         let disk = &self.files.disk;
-        let stays = |place: &RecordOffset| last.is_some_and(|last| place.first <= last);
+        let stays = |location: &RecordOffset| last.is_some_and(|last| location.first <= last);
         while let Some(file) = list.last().filter(|file| !file.records.iter().any(stays)) {
             disk.remove(&file.path()).map_err(failed())?;
             disk.sync_dir(DIR).map_err(failed())?;
             list.pop();
         }
         let Some(file) = list.last_mut() else { return Ok(()) };
-        let keeps = |place: &RecordOffset| last.is_some_and(|last| place.last <= last);
-        let kept = file.records.iter().take_while(|place| keeps(place)).count();
+        let keeps = |location: &RecordOffset| last.is_some_and(|last| location.last <= last);
+        let kept = file.records.iter().take_while(|location| keeps(location)).count();
         let end = file.records[..kept].last().map_or(0, |p| p.offset + FRAME_BYTES + p.len as u64);
         if end == file.bytes {
             return Ok(());
@@ -237,7 +237,7 @@ impl Backend for FileBackend {
     fn drop_below(&mut self, index: u64) -> Result<(), StorageError> {
         let mut list = self.files.list();
         let failed = || StorageError::io("dropping purged log files");
-        let below = |file: &LogFile| file.records.iter().all(|place| place.last < index);
+        let below = |file: &LogFile| file.records.iter().all(|location| location.last < index);
         while list.len() > 1 && list.first().is_some_and(below) {
             let file = list.remove(0);
             self.files.disk.remove(&file.path()).map_err(failed())?;
@@ -259,12 +259,12 @@ impl BackendReader for Files {
     fn read(&self, from: u64, visit: &mut Visit<'_>) -> Result<(), StorageError> {
         let list = self.list();
         for file in list.iter() {
-            let skip = file.records.partition_point(|place| place.last < from);
-            for place in &file.records[skip..] {
+            let skip = file.records.partition_point(|location| location.last < from);
+            for location in &file.records[skip..] {
                 let failed = StorageError::io(format!("reading {}", file.path()));
                 let bytes = self
                     .disk
-                    .read(&file.path(), place.offset + FRAME_BYTES, place.len)
+                    .read(&file.path(), location.offset + FRAME_BYTES, location.len)
                     .map_err(failed)?;
                 if visit(bytes.into()) == ControlFlow::Break(()) {
                     return Ok(());

@@ -1,4 +1,4 @@
-//! Looking at the log of a stopped node without changing it, damage and all.
+//! Read-only access to the log of a stopped node, even a damaged one.
 //!
 //! sled writes to a database when it opens it, and may cut off what is damaged. So each database is
 //! copied to a scratch directory, and the copy is read.
@@ -16,21 +16,21 @@ use super::entry::Entry;
 use super::files::{self, frames};
 use super::record::Assembler;
 use crate::env::disk::{Disk, OpenFile};
-use crate::storage::error::{StorageError, is_unread};
-use crate::storage::fault::FormatError;
+use crate::storage::error::{StorageError, is_unreadable};
+use crate::storage::format::FormatError;
 
-/// What a disk reads whole or not at all.
+/// The unit in which a disk read succeeds or fails.
 const SECTOR_BYTES: usize = 4096;
 
-/// What is found in a log, in order.
+/// One item found while scanning a log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum LogPiece {
     Entry(Entry),
-    /// Something between the entry before and the entry after cannot be read.
+    /// The data between the previous and the next entry is unreadable.
     Damage(String),
 }
 
-/// A log to be looked at.
+/// A log that is open for inspection.
 pub enum LogInspector {
     /// The databases of a real node.
     Databases(PathBuf),
@@ -38,12 +38,12 @@ pub enum LogInspector {
     Files(Arc<dyn Disk>),
 }
 
-/// Records in order, and what could not be read of them.
+/// A visitor that receives each record, or a description of an unreadable part.
 type PieceVisitor<'a> = dyn FnMut(Result<Bytes, String>) -> ControlFlow<()> + 'a;
 
 impl LogInspector {
-    /// Shows everything in the log until the visitor breaks off. Purged entries that are still
-    /// there are shown, too.
+    /// Visits entries and damage until the visitor breaks. Includes purged entries that are still
+    /// on disk.
     pub fn pieces(
         &self,
         visit: &mut dyn FnMut(LogPiece) -> ControlFlow<()>,
@@ -59,7 +59,7 @@ impl LogInspector {
                     ControlFlow::Break(())
                 }
                 Err(FormatError::Damaged(damage)) => {
-                    // What follows must stand for itself.
+                    // Do not chain the next record to the damaged one.
                     assembler = Assembler::default();
                     visit(LogPiece::Damage(damage))
                 }
@@ -107,7 +107,7 @@ fn database_records(dir: &Path, visit: &mut PieceVisitor<'_>) -> Result<(), Stor
         let (scratch, unread) = Scratch::copy_of(&path)?;
         let mut flow = ControlFlow::Continue(());
         if unread > 0 {
-            // What is missing for it is missed by whoever goes through the entries; it may be nothing.
+            // The unreadable bytes may be unused. If not, the caller sees a gap in the entries.
             tracing::warn!(database = name, unread, "the disk cannot read all of the log");
         }
         match show(&scratch.0, &mut |bytes| {
@@ -126,7 +126,7 @@ fn database_records(dir: &Path, visit: &mut PieceVisitor<'_>) -> Result<(), Stor
     Ok(())
 }
 
-/// Shows the records of one database.
+/// Visits the records of one database.
 fn show(path: &Path, visit: &mut dyn FnMut(Bytes) -> ControlFlow<()>) -> Result<(), StorageError> {
     let database = Database::open(path)?;
     for number in database.tree_numbers()? {
@@ -144,10 +144,10 @@ fn show(path: &Path, visit: &mut dyn FnMut(Bytes) -> ControlFlow<()>) -> Result<
 struct Scratch(PathBuf);
 
 impl Scratch {
-    /// And how many bytes the disk cannot read: there the copy has zeros.
+    /// Copies a database, and counts the unreadable bytes, which become zeros in the copy.
     fn copy_of(path: &Path) -> Result<(Scratch, u64), StorageError> {
-        let to = std::env::temp_dir().join(format!("aqueduct-look-{:016x}", fastrand::u64(..)));
-        let what = format!("copying {} to {} to look at it", path.display(), to.display());
+        let to = std::env::temp_dir().join(format!("aqueduct-inspect-{:016x}", fastrand::u64(..)));
+        let what = format!("copying {} to {} to inspect it", path.display(), to.display());
         let scratch = Scratch(to);
         let unread = copy(path, &scratch.0).map_err(StorageError::io(what))?;
         Ok((scratch, unread))
@@ -156,7 +156,7 @@ impl Scratch {
 
 impl Drop for Scratch {
     fn drop(&mut self) {
-        // What stays behind is a nuisance, not a failure.
+        // A leftover copy is harmless.
         let _ = fs::remove_dir_all(&self.0);
     }
 }
@@ -178,14 +178,14 @@ fn copy(from: &Path, to: &Path) -> io::Result<u64> {
     Ok(unread)
 }
 
-/// Copies what can be read of a file, and zeros for the rest: how many.
+/// Copies a file with zeros in place of unreadable sectors, and returns their total size.
 fn salvage(from: &dyn OpenFile, len: u64, to: &mut impl Write) -> io::Result<u64> {
     let (mut unread, mut piece) = (0, [0; SECTOR_BYTES]);
     let mut to = BufWriter::new(to);
     for at in (0..len).step_by(SECTOR_BYTES) {
         let piece = &mut piece[..(len - at).min(SECTOR_BYTES as u64) as usize];
         match from.read_into(at, piece) {
-            Err(error) if is_unread(&error) => {
+            Err(error) if is_unreadable(&error) => {
                 piece.fill(0);
                 unread += piece.len() as u64;
             }

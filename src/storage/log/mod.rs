@@ -3,17 +3,17 @@
 //! ```text
 //! append ─► tail (readable at once) ─► queue ─► Writer: pack, write, sync ─► callbacks, in order
 //! vote, truncate, purge ──────────────┘              │
-//!                                                 Medium: sled databases, or plain files
+//!                                                 Backend: sled databases, or plain files
 //! ```
 //!
-//! * All changes go through one queue and one writer; nothing overtakes.
-//! * A callback with `Ok` means durable. After the first failure every operation fails, and a
-//!   failed sync is never tried again: the kernel may have dropped the pages.
-//! * The high-water mark is raised only after a sync and lowered, durably, before a truncation.
-//!   A log found shorter than its mark has lost acknowledged entries: quarantine.
-//! * The purge floor (with term) is durable before anything below it goes.
+//! * All changes go through one queue and one writer, in order.
+//! * A callback with `Ok` means durable. After the first failure every operation fails. A failed
+//!   sync is never retried, because the kernel may have dropped the pages.
+//! * The high-water mark is raised only after a sync, and lowered durably before a truncation. A
+//!   log that is shorter than its mark has lost acknowledged entries, and the node is quarantined.
+//! * The purge floor (the id of the last purged entry) is durable before any entry is deleted.
 //!
-//! Entries are opaque here; what they mean is the business of consensus.
+//! Entries are opaque here; consensus interprets them.
 
 mod backend;
 mod database;

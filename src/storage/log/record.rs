@@ -1,4 +1,4 @@
-//! Records: what the log is cut into on disk.
+//! Records: the unit in which the log is stored and checksummed.
 //!
 //! A record holds several whole entries, or one part of an entry too large for a record. Layout,
 //! little endian:
@@ -21,7 +21,7 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 
 use super::entry::Entry;
 use crate::planted::{Bug, planted};
-use crate::storage::fault::FormatError;
+use crate::storage::format::FormatError;
 use crate::types::limits::LOG_RECORD_BYTES_MAX;
 use crate::types::{EntryId, NodeId};
 
@@ -29,7 +29,7 @@ const VERSION: u8 = 1;
 const FIXED_BYTES: usize = 28;
 const ENTRY_FIXED_BYTES: usize = 21;
 
-/// A record on its way to a medium.
+/// An encoded record, ready for a backend.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Record {
     /// Index of the first entry; with `part` the key of the record.
@@ -59,7 +59,7 @@ impl Header {
         self.first.saturating_add(u64::from(self.count).saturating_sub(1))
     }
 
-    /// Whether the record completes what it holds.
+    /// Whether this is an unsplit record or the last part of an entry.
     pub fn is_final(&self) -> bool {
         self.part.saturating_add(1) == self.parts
     }
@@ -110,7 +110,8 @@ impl Packer {
         }
     }
 
-    /// `body` writes its bytes right behind the header: they are most of what a busy node copies.
+    /// Builds one record. `body` writes directly behind the header to save a copy: these bytes are
+    /// most of what a busy node copies.
     fn record(
         &mut self,
         (first, count): (u64, u16),
@@ -159,8 +160,8 @@ pub struct Assembler {
 }
 
 impl Assembler {
-    /// Takes the next record and returns the entries it completes; says what is wrong otherwise.
-    /// The first record may continue anything, but must begin an entry.
+    /// Checks the next record and returns the entries it completes. The first record may have any
+    /// predecessor, but must begin an entry.
     pub fn push(&mut self, record: Bytes) -> Result<Vec<Entry>, FormatError> {
         let header = check(&record)?;
         self.check_chain(&header)?;
@@ -191,7 +192,7 @@ impl Assembler {
         };
         if (header.first, header.part) != (first, part) {
             let found = (header.first, header.part);
-            return Err(format!("record {found:?} stands where {:?} should", (first, part)));
+            return Err(format!("found record {found:?} where {:?} was expected", (first, part)));
         }
         match self.before {
             Some(before) if before.crc != header.previous => {
@@ -229,7 +230,7 @@ pub fn check(record: &[u8]) -> Result<Header, FormatError> {
     Ok(Header { first, count, part, parts, crc, previous })
 }
 
-/// Of a record, header included, but for the checksum itself.
+/// The checksum of a record, header included, except for the checksum field.
 fn checksum(record: &[u8]) -> u32 {
     let mut crc = crc32fast::Hasher::new();
     crc.update(&record[..4]);

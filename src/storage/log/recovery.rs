@@ -1,4 +1,4 @@
-//! Opening the log: what is there, whether it is whole, and what a crash left over.
+//! Log recovery: scans all records, detects damage, and cuts off what a crash left unfinished.
 
 use std::ops::ControlFlow;
 
@@ -12,33 +12,34 @@ use super::tail::Tail;
 use super::writer::{HighWaterMark, Registers, Writer};
 use crate::planted::{Bug, planted};
 use crate::storage::error::StorageError;
-use crate::storage::fault::FormatError;
+use crate::storage::format::FormatError;
 use crate::types::EntryId;
 
-/// How the log was found.
+/// The outcome of recovery.
 pub enum Recovered {
-    /// Whole, perhaps after its unacknowledged end was cut off.
+    /// The log is intact. An unacknowledged end may have been cut off.
     Healthy(LogStore),
     /// Acknowledged entries are missing or damaged. Nothing was changed.
     Damaged(String),
 }
 
-/// Reads the whole log, checks it against the floor and the high-water mark, and starts it.
-/// Entries up to `snapshot`, included, are covered by a snapshot: a log that does not hold this
-/// very entry ends before it or is another leader's, and nothing in it counts any more (a crash
-/// came between installing the snapshot and purging the log). `tail_bytes` of the newest entries
-/// stay in memory.
-pub fn recover<M: Backend + 'static>(
-    mut medium: M,
+/// Reads the whole log, checks it against the floor and the high-water mark, and starts its writer.
+/// The newest `tail_bytes` of entries stay in memory.
+///
+/// `snapshot` is the last entry that the current snapshot covers. A log without exactly this entry
+/// is too short or comes from another leader, and is discarded: a crash came between installing the
+/// snapshot and purging the log.
+pub fn recover<B: Backend + 'static>(
+    mut backend: B,
     mut registers: Registers,
     snapshot: Option<EntryId>,
     tail_bytes: usize,
-    drive: WriterMode,
+    mode: WriterMode,
 ) -> Result<Recovered, StorageError> {
     let floor = registers.read_floor()?;
     let mark = registers.read_mark()?;
     let mut scan = Scan::new(Tail::new(floor, tail_bytes), mark.end);
-    let scanned = medium.scan(&mut |bytes| scan.take(bytes));
+    let scanned = backend.scan(&mut |bytes| scan.take(bytes));
     match scanned {
         Err(StorageError::Corrupt { what, detail }) => {
             scan.bad.get_or_insert(format!("{what}: {detail}"));
@@ -59,31 +60,31 @@ pub fn recover<M: Backend + 'static>(
         return Ok(Recovered::Damaged(reason));
     }
     if let Some(why) = scan.bad {
-        tracing::warn!(end, %why, "the log has an unfinished end, as a crash leaves it: cut off");
+        tracing::warn!(end, %why, "truncating the unfinished end that a crash left in the log");
     }
     if scan.excess {
-        medium.truncate_after(scan.tail.last_index(), None)?;
+        backend.truncate_after(scan.tail.last_index(), None)?;
     }
     if let Some(last) = snapshot.filter(|last| scan.tail.id(last.index) != Some(*last)) {
-        tracing::warn!(end, snapshot = %last, "the log does not lead to the snapshot: discarded");
-        discard(&mut medium, &mut registers, last)?;
+        tracing::warn!(end, snapshot = %last, "discarding the log: it lacks the snapshot's last entry");
+        discard(&mut backend, &mut registers, last)?;
         scan = Scan::new(Tail::new(Some(last), tail_bytes), 0);
     } else if let Some(floor) = floor {
-        medium.drop_below(floor.index + 1)?;
+        backend.drop_below(floor.index + 1)?;
     }
-    // From here on it counts.
-    medium.sync()?;
+    // Entries that were read may exist only in the page cache so far.
+    backend.sync()?;
     let end = scan.tail.expected().unwrap_or(0);
     let vote = registers.vote.value().filter(|vote| !vote.is_empty()).cloned();
-    let shared = Shared::new(scan.tail, vote, medium.reader());
-    let writer = Writer::new(shared.clone(), medium, registers, scan.chain, end)?;
-    Ok(Recovered::Healthy(LogStore::start(writer, shared, drive)?))
+    let shared = Shared::new(scan.tail, vote, backend.reader());
+    let writer = Writer::new(shared.clone(), backend, registers, scan.chain, end)?;
+    Ok(Recovered::Healthy(LogStore::start(writer, shared, mode)?))
 }
 
-/// Removes all entries in favour of a snapshot. The floor comes last: above it, entries of another
-/// leader would look like the log that goes on there.
-fn discard<M: Backend>(
-    medium: &mut M,
+/// Removes all entries in favour of a snapshot. The floor is written last: otherwise a crash could
+/// leave another leader's entries above it, where they would look valid.
+fn discard<B: Backend>(
+    backend: &mut B,
     registers: &mut Registers,
     snapshot: EntryId,
 ) -> Result<(), StorageError> {
@@ -91,7 +92,7 @@ fn discard<M: Backend>(
     if registers.read_mark()?.end > empty {
         registers.set_mark(empty)?;
     }
-    medium.truncate_after(None, None)?;
+    backend.truncate_after(None, None)?;
     registers.write_floor(Some(snapshot))
 }
 
@@ -145,7 +146,7 @@ impl Scan {
     fn add(&mut self, bytes: Bytes) -> Result<(), FormatError> {
         let started = self.assembler.last_header().is_some();
         match record::check(&bytes) {
-            // Purged records are of no interest, whatever state they are in.
+            // Skip purged records, even damaged ones.
             Err(FormatError::Damaged(_)) if !started && self.tail.first() > 0 => return Ok(()),
             Ok(header) if !started && header.last() < self.tail.first() => return Ok(()),
             _ => {}
@@ -158,7 +159,7 @@ impl Scan {
             let expected = self.tail.expected().unwrap_or(0);
             if expected != entry.id.index {
                 let index = entry.id.index;
-                return Err(format!("entry {index} stands where {expected} should").into());
+                return Err(format!("found entry {index} where {expected} was expected").into());
             }
             let index = entry.id.index;
             self.tail.push(entry);
@@ -173,8 +174,8 @@ impl Scan {
         Ok(())
     }
 
-    /// What is missing of that which was durable. A snapshot that covers it is no excuse: what came
-    /// after it is gone, too.
+    /// Describes any loss of durable entries. It is damage even if a snapshot covers the missing
+    /// entry, because the entries after it are lost too.
     fn damage(&self, mark: HighWaterMark) -> Option<String> {
         let end = self.tail.expected().unwrap_or(0);
         if end < mark.end {
@@ -188,7 +189,10 @@ impl Scan {
         let held = self.tail.first() < mark.end && mark.end <= end;
         let other = mark.chain.filter(|chain| held && self.marked != Some(*chain));
         other.map(|_| {
-            format!("what it has before entry {} is not what was durable: an old copy?", mark.end)
+            format!(
+                "its entries before {} differ from those that were durable: an old copy?",
+                mark.end
+            )
         })
     }
 
@@ -197,7 +201,7 @@ impl Scan {
             self.excess = true;
             self.bad.get_or_insert("the last entry lacks a part".into());
         }
-        // Nothing but purged records: start over with an empty medium.
+        // If only purged records remain, start over with an empty backend.
         self.excess |= self.tail.last_index().is_none();
         if self.tail.last_index().is_none() {
             self.chain = 0;

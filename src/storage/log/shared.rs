@@ -18,10 +18,11 @@ use crate::types::EntryId;
 /// An idle writer raises the high-water mark after this long; a busy one as often.
 pub(super) const MARK_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Called once, in the order of the operations, on the writer's thread: must not block.
+/// The completion callback of an operation. Callbacks run once each, in submission order, on the
+/// writer's thread, and must not block.
 pub type Done = Box<dyn FnOnce(Result<(), StorageError>) + Send>;
 
-/// What the writer is asked to do.
+/// An operation queued for the writer.
 pub(super) enum Op {
     Append {
         entries: Vec<Entry>,
@@ -41,16 +42,16 @@ pub(super) enum Op {
         empties: bool,
         done: Done,
     },
-    /// Entries before `end` were durable, and are gone.
+    /// Entries before `end` were durable here, and some are now missing.
     Lost {
         end: u64,
         done: Done,
     },
-    /// Something durable was found damaged.
+    /// A reader found durable data damaged.
     Condemned {
         error: StorageError,
     },
-    /// Fails in its turn: refused when it was submitted.
+    /// An operation refused at submission, queued so that its callback runs in order.
     Refused {
         error: StorageError,
         done: Done,
@@ -58,7 +59,7 @@ pub(super) enum Op {
 }
 
 impl Op {
-    /// Tells who asked that it will not happen.
+    /// Completes the operation with `error` without running it.
     pub fn refuse(self, error: StorageError) {
         match self {
             Op::Append { done, .. }
@@ -74,12 +75,12 @@ impl Op {
 
 /// State shared by handles and writer.
 pub(super) struct Shared {
-    pub inside: Mutex<Inner>,
+    pub inner: Mutex<Inner>,
     pub wake: Condvar,
     pub reader: Arc<dyn BackendReader>,
     pub failed: (WatchSender<bool>, Watch<bool>),
-    /// Where the log is to be; not known of simulated disks.
-    pub place: OnceLock<DirIdentity>,
+    /// Identifies the data directory. Unset on simulated disks.
+    pub dir: OnceLock<DirIdentity>,
     pub busy_poll: OnceLock<Arc<BusyPoll>>,
 }
 
@@ -87,70 +88,71 @@ pub(super) struct Inner {
     pub tail: Tail,
     pub vote: Option<Bytes>,
     pub failed: Option<StorageError>,
-    pub medium_bytes: u64,
+    pub backend_bytes: u64,
     pub queue: VecDeque<Op>,
     pub closing: bool,
 }
 
 impl Shared {
     pub fn new(tail: Tail, vote: Option<Bytes>, reader: Arc<dyn BackendReader>) -> Arc<Shared> {
-        let inside = Inner {
+        let inner = Inner {
             tail,
             vote,
             failed: None,
-            medium_bytes: 0,
+            backend_bytes: 0,
             queue: VecDeque::new(),
             closing: false,
         };
-        let (inside, failed) = (Mutex::new(inside), watch(false));
-        let (wake, place, busy_poll) = Default::default();
-        Arc::new(Shared { inside, wake, reader, failed, place, busy_poll })
+        let (inner, failed) = (Mutex::new(inner), watch(false));
+        let (wake, dir, busy_poll) = Default::default();
+        Arc::new(Shared { inner, wake, reader, failed, dir, busy_poll })
     }
 
-    /// Fails if the directory is not there any more.
-    pub fn check_place(&self) -> Result<(), StorageError> {
-        self.place.get().map_or(Ok(()), DirIdentity::check)
+    /// Fails if the data directory was deleted or replaced.
+    pub fn check_dir(&self) -> Result<(), StorageError> {
+        self.dir.get().map_or(Ok(()), DirIdentity::check)
     }
 
-    /// The log has failed.
+    /// Marks the log as failed. The first error is kept.
     pub fn fail(&self, error: StorageError) {
         self.lock().failed.get_or_insert(error);
         self.failed.0.set(true);
     }
 
-    /// Nobody writes any more: the writer has panicked.
+    /// Fails the log and all queued operations after the writer has panicked.
     pub fn abandon(&self) {
         let error = StorageError::corrupt("the log", "writing it caused a panic");
         tracing::error!(%error, "the log has failed: nothing more is acknowledged");
         self.fail(error.clone());
         let left = {
-            let mut inside = self.lock();
-            inside.closing = true;
-            std::mem::take(&mut inside.queue)
+            let mut inner = self.lock();
+            inner.closing = true;
+            std::mem::take(&mut inner.queue)
         };
         left.into_iter().for_each(|op| op.refuse(error.clone()));
     }
 
     pub fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.inside.lock()
+        self.inner.lock()
     }
 
     fn is_idle(&self) -> bool {
         self.lock().queue.is_empty()
     }
 
-    /// Waits for work. `None`: closing, and nothing left to do. Empty: idle for a while.
+    /// Waits for operations. Returns an empty queue after an idle interval, and `None` once the log
+    /// is closing and drained.
     pub fn wait(&self) -> Option<VecDeque<Op>> {
         if let Some(poll) = self.busy_poll.get() {
             while self.is_idle() && poll.again() {}
         }
-        let mut inside = self.lock();
-        if inside.queue.is_empty() && !inside.closing {
-            self.wake.wait_for(&mut inside, MARK_INTERVAL);
+        let mut inner = self.lock();
+        if inner.queue.is_empty() && !inner.closing {
+            self.wake.wait_for(&mut inner, MARK_INTERVAL);
         }
-        if inside.queue.is_empty() && inside.closing {
+        if inner.queue.is_empty() && inner.closing {
             return None;
         }
-        Some(std::mem::take(&mut inside.queue))
+        Some(std::mem::take(&mut inner.queue))
     }
 }

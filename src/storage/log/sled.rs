@@ -1,8 +1,8 @@
-//! The medium of a real node: sled databases of about 8 MiB, one after the other.
+//! The log backend of a real node: a sequence of sled databases of about 8 MiB each.
 //!
-//! `log/db-<generation>` directories; the greatest generation is being filled, all others are
-//! closed. The next one is opened on another thread before it is needed. Purging removes whole
-//! databases.
+//! Each database is a directory `log/db-<generation>`. The newest is being filled and the others
+//! are closed. A spare for the next generation is created on another thread before it is needed.
+//! Purging removes whole databases, which is far cheaper than removing keys.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -18,40 +18,40 @@ use super::database_set::{DatabaseInfo, DatabaseSet};
 use super::record::{self, Record};
 use crate::storage::error::StorageError;
 
-/// Settings of the medium.
+/// Settings of the sled backend.
 #[derive(Debug, Clone)]
 pub struct SledOptions {
     /// Directory of the databases.
     pub dir: PathBuf,
-    /// Bytes after which a database is followed by the next.
+    /// Size at which the log rolls over to the next database.
     pub database_bytes: u64,
 }
 
-/// See the module.
+/// The log backend of sled databases.
 pub struct SledBackend {
-    shelf: Arc<DatabaseSet>,
+    databases: Arc<DatabaseSet>,
     options: SledOptions,
-    filling: Option<ActiveTree>,
+    active: Option<ActiveTree>,
     next_generation: u64,
     spare: Option<Spare>,
-    /// Syncs since the database being filled was begun.
+    /// Syncs since the last rollover.
     syncs: u64,
-    /// Removes databases.
+    /// The thread that removes purged databases.
     remover: Option<JoinHandle<()>>,
 }
 
-/// The next database, on its way.
+/// The next database, being created on another thread.
 struct Spare {
     opener: JoinHandle<Result<(u64, Database), StorageError>>,
     wanted: Arc<AtomicBool>,
 }
 
 const FIRST_GENERATION: u64 = 1;
-/// Where a sync covers fewer bytes than this, the next database's space is written to beforehand.
-const BLANK_BELOW: u64 = 32 << 10;
+/// If the average sync covers fewer bytes than this, the next database is zero-filled in advance.
+const ZERO_FILL_BELOW: u64 = 32 << 10;
 
 impl Spare {
-    /// Waits for it, as short as can be.
+    /// Stops any zero-filling and waits for the database.
     fn take(self) -> Option<Result<(u64, Database), StorageError>> {
         self.wanted.store(true, Ordering::Relaxed);
         self.opener.join().ok()
@@ -59,8 +59,11 @@ impl Spare {
 }
 
 impl SledBackend {
-    /// The medium in a directory, which is created when absent. Leftovers of removals that a crash
-    /// interrupted go, those of creations are passed over; nothing else is touched.
+    /// Opens the backend, creating its directory if necessary. Skips databases whose creation a
+    /// crash interrupted.
+    ///
+    /// Deletes `*.gone` directories. They are interrupted removals, or purged databases that
+    /// release 11c9717 kept for reuse or was in the middle of reusing. None holds a live entry.
     pub fn open(options: SledOptions) -> Result<SledBackend, StorageError> {
         let dir = &options.dir;
         let failed = || StorageError::io(format!("opening log directory {}", dir.display()));
@@ -80,11 +83,11 @@ impl SledBackend {
         }
         generations.sort_unstable();
         let next_generation = generations.last().map_or(FIRST_GENERATION, |last| last + 1);
-        let shelf = Arc::new(DatabaseSet::new(dir.clone(), generations));
+        let databases = Arc::new(DatabaseSet::new(dir.clone(), generations));
         Ok(SledBackend {
-            shelf,
+            databases,
             options,
-            filling: None,
+            active: None,
             next_generation,
             spare: None,
             syncs: 0,
@@ -101,37 +104,36 @@ impl SledBackend {
         }
     }
 
-    /// Opens a database on another thread: sled takes longer for it than the records take to be
-    /// read.
+    /// Opens a database on another thread, because opening takes longer than reading its records.
     fn open_ahead<'s>(
         &self,
         scope: &'s Scope<'s, '_>,
         generation: Option<&u64>,
     ) -> Option<ScopedJoinHandle<'s, Result<Database, StorageError>>> {
-        let path = self.shelf.path(*generation?);
+        let path = self.databases.path(*generation?);
         let open = move || Database::open(&path);
         std::thread::Builder::new().name("log-open".into()).spawn_scoped(scope, open).ok()
     }
 
     /// See [`Backend::scan`].
-    fn scan_volumes<'s>(
+    fn scan_databases<'s>(
         &mut self,
         scope: &'s Scope<'s, '_>,
         visit: &mut Visit<'_>,
     ) -> Result<(), StorageError> {
-        let generations: Vec<u64> = self.shelf.volumes().iter().map(|v| v.generation).collect();
+        let generations: Vec<u64> = self.databases.list().iter().map(|v| v.generation).collect();
         let newest = generations.last().copied();
-        // The last one may be the next in store: then the one before was being filled.
+        // The last database may be an unused spare; then the one before was being filled.
         for generation in generations.iter().rev().take(2) {
-            database::renew(&self.shelf.path(*generation))?;
+            database::renew(&self.databases.path(*generation))?;
         }
         let mut ahead = self.open_ahead(scope, generations.first());
-        // A database that cannot be read, with no records after it.
+        // The error of an unreadable database that no records follow.
         let mut unread = None;
-        for (place, generation) in generations.iter().copied().enumerate() {
-            let path = self.shelf.path(generation);
+        for (position, generation) in generations.iter().copied().enumerate() {
+            let path = self.databases.path(generation);
             let opened = ahead.take().and_then(|ahead| ahead.join().ok());
-            ahead = self.open_ahead(scope, generations.get(place + 1));
+            ahead = self.open_ahead(scope, generations.get(position + 1));
             let read = opened.unwrap_or_else(|| Database::open(&path)).and_then(read_whole);
             let (database, contents, records) = match read {
                 Err(error @ StorageError::Corrupt { .. }) => {
@@ -141,16 +143,16 @@ impl SledBackend {
                 }
                 read => read?,
             };
-            // What is missing before records shows as a gap, unless it was purged anyway.
+            // If records follow, the loss shows as a gap, unless those entries were purged.
             unread = unread.filter(|_| records.is_empty());
             let database = Some(database).filter(|_| newest == Some(generation));
-            // Names, and what opening it has changed.
-            if place + 2 >= generations.len() {
+            // Sync the directory entries, and what sled wrote while opening.
+            if position + 2 >= generations.len() {
                 database::make_durable(&path)?;
             }
             let fill = |database| ActiveTree::new(database, contents.bytes);
-            self.filling = database.clone().map(fill).transpose()?;
-            self.shelf.volumes()[place] = DatabaseInfo { generation, contents, database };
+            self.active = database.clone().map(fill).transpose()?;
+            self.databases.list()[position] = DatabaseInfo { generation, contents, database };
             if records.into_iter().try_for_each(&mut *visit).is_break() {
                 return Ok(());
             }
@@ -158,16 +160,17 @@ impl SledBackend {
         unread.map_or(Ok(()), Err)
     }
 
-    /// Opens the next database on another thread.
+    /// Starts creating the next database on another thread.
     fn prepare_spare(&mut self) {
         let generation = self.next_generation;
         self.next_generation += 1;
-        let shelf = self.shelf.clone();
+        let databases = self.databases.clone();
         let wanted = Arc::new(AtomicBool::new(false));
-        let syncs_are_small = self.shelf.last_bytes() < self.syncs * BLANK_BELOW;
-        let blank = syncs_are_small.then(|| Prealloc::Until(wanted.clone()));
-        let space = Space { bytes: self.options.database_bytes, blank };
-        let work = move || shelf.create(generation, &space).map(|database| (generation, database));
+        let syncs_are_small = self.databases.last_bytes() < self.syncs * ZERO_FILL_BELOW;
+        let prealloc = syncs_are_small.then(|| Prealloc::Until(wanted.clone()));
+        let space = Space { bytes: self.options.database_bytes, prealloc };
+        let work =
+            move || databases.create(generation, &space).map(|database| (generation, database));
         let opener = std::thread::Builder::new().name("log-spare".into()).spawn(work).ok();
         self.spare = opener.map(|opener| Spare { opener, wanted });
     }
@@ -176,9 +179,9 @@ impl SledBackend {
         let generation = self.next_generation;
         self.next_generation += 1;
         // A log begins with small syncs, and a quiet one stays in its first database for long.
-        let blank = (generation == FIRST_GENERATION).then_some(Prealloc::AtOnce);
-        let space = Space { bytes: self.options.database_bytes, blank };
-        Ok((generation, self.shelf.create(generation, &space)?))
+        let prealloc = (generation == FIRST_GENERATION).then_some(Prealloc::AtOnce);
+        let space = Space { bytes: self.options.database_bytes, prealloc };
+        Ok((generation, self.databases.create(generation, &space)?))
     }
 
     /// Removes purged databases on another thread, after any removal that is under way. Deleting
@@ -187,10 +190,10 @@ impl SledBackend {
         if purged.is_empty() {
             return;
         }
-        let (before, shelf) = (self.remover.take(), self.shelf.clone());
+        let (before, databases) = (self.remover.take(), self.databases.clone());
         let remove = move || {
             let _ = before.map(JoinHandle::join);
-            for error in purged.into_iter().filter_map(|volume| shelf.remove(volume).err()) {
+            for error in purged.into_iter().filter_map(|info| databases.remove(info).err()) {
                 tracing::warn!(%error, "a purged log database stays until the next start");
             }
         };
@@ -198,16 +201,16 @@ impl SledBackend {
         self.remover = std::thread::Builder::new().name("log-remove".into()).spawn(remove).ok();
     }
 
-    /// Closes the database being filled, off this thread, and goes on in the next.
+    /// Rolls over to the next database, and closes the full one on another thread.
     fn roll(&mut self) -> Result<(), StorageError> {
         let spare = self.spare.take().and_then(Spare::take);
         self.syncs = 0;
         let (generation, database) = match spare {
             Some(Ok(spare)) => spare,
             Some(Err(error)) => {
-                tracing::warn!(%error, "the next log database has failed; making another");
-                // Whoever opens the log would find it among the others, and may take it for the last.
-                let failed = self.shelf.path(self.next_generation - 1);
+                tracing::warn!(%error, "creating the next log database failed; creating another");
+                // If it stayed, the next open might take it for the newest database.
+                let failed = self.databases.path(self.next_generation - 1);
                 if failed.exists() {
                     database::remove(&failed)?;
                 }
@@ -215,21 +218,21 @@ impl SledBackend {
             }
             None => self.create_next()?,
         };
-        let rolled = self.filling.replace(ActiveTree::new(database.clone(), 0)?);
-        let mut volumes = self.shelf.volumes();
-        let open = volumes.last_mut().and_then(|volume| volume.database.take());
+        let rolled = self.active.replace(ActiveTree::new(database.clone(), 0)?);
+        let mut list = self.databases.list();
+        let open = list.last_mut().and_then(|info| info.database.take());
         let database = Some(database);
-        volumes.push(DatabaseInfo { generation, contents: Contents::default(), database });
-        drop(volumes);
-        // Closing waits for the disk. If there is no thread to be had, this one waits.
+        list.push(DatabaseInfo { generation, contents: Contents::default(), database });
+        drop(list);
+        // Closing waits for the disk. If no thread can be started, it happens here.
         let close = move || drop((rolled, open));
         let _ = std::thread::Builder::new().name("log-close".into()).spawn(close);
         Ok(())
     }
 }
 
-/// All records of a database, and where they lie. None counts before all are read: a database that fails
-/// half-way is removed as a whole, and the log must not go on as if it had its first half.
+/// Reads all records of a database and indexes them. Returns all or none: a database that fails
+/// halfway is removed as a whole, so the log must not keep its first half.
 fn read_whole(database: Database) -> Result<(Database, Contents, Vec<Bytes>), StorageError> {
     let (mut contents, mut records) = (Contents::default(), Vec::new());
     for number in database.tree_numbers()? {
@@ -247,8 +250,9 @@ fn read_whole(database: Database) -> Result<(Database, Contents, Vec<Bytes>), St
 
 impl Backend for SledBackend {
     fn scan(&mut self, visit: &mut Visit<'_>) -> Result<(), StorageError> {
-        // Opening writes: none of that goes on in a directory that was found damaged, and is moved away.
-        std::thread::scope(|scope| self.scan_volumes(scope, visit))
+        // Opening a database writes to it. The scope ends all such writes before a damaged
+        // directory is moved away.
+        std::thread::scope(|scope| self.scan_databases(scope, visit))
     }
 
     fn write(&mut self, records: &[Record]) -> Result<(), StorageError> {
@@ -256,19 +260,19 @@ impl Backend for SledBackend {
         // The parts of an entry stay in one database.
         for (nth, parts) in records.chunk_by(|a, b| a.first == b.first).enumerate() {
             let more: u64 = parts.iter().map(|record| record.bytes.len() as u64).sum();
-            let taken = self.filling.as_ref().map(ActiveTree::bytes);
+            let taken = self.active.as_ref().map(ActiveTree::bytes);
             if taken.is_none_or(|taken| taken > 0 && taken + more > most) {
                 if nth > 0 {
                     self.sync()?;
                 }
                 self.roll()?;
             }
-            let mut volumes = self.shelf.volumes();
-            if let (Some(filling), Some(volume)) = (&mut self.filling, volumes.last_mut()) {
-                parts.iter().try_for_each(|record| filling.put(record, &mut volume.contents))?;
+            let mut list = self.databases.list();
+            if let (Some(active), Some(info)) = (&mut self.active, list.last_mut()) {
+                parts.iter().try_for_each(|record| active.put(record, &mut info.contents))?;
             }
         }
-        if self.spare.is_none() && self.filling.as_ref().is_some_and(|f| f.bytes() >= most / 2) {
+        if self.spare.is_none() && self.active.as_ref().is_some_and(|f| f.bytes() >= most / 2) {
             self.prepare_spare();
         }
         Ok(())
@@ -276,7 +280,7 @@ impl Backend for SledBackend {
 
     fn sync(&mut self) -> Result<(), StorageError> {
         self.syncs += 1;
-        self.filling.as_mut().map_or(Ok(()), ActiveTree::sync)
+        self.active.as_mut().map_or(Ok(()), ActiveTree::sync)
     }
 
     fn truncate_after(
@@ -284,53 +288,52 @@ impl Backend for SledBackend {
         last: Option<u64>,
         prefix: Option<Record>,
     ) -> Result<(), StorageError> {
-        let stays = |volume: &DatabaseInfo| {
-            last.is_some_and(|last| volume.contents.first().is_some_and(|first| first <= last))
+        let stays = |info: &DatabaseInfo| {
+            last.is_some_and(|last| info.contents.first().is_some_and(|first| first <= last))
         };
         loop {
             let popped = {
-                let mut volumes = self.shelf.volumes();
-                if volumes.last().is_none_or(stays) { None } else { volumes.pop() }
+                let mut list = self.databases.list();
+                if list.last().is_none_or(stays) { None } else { list.pop() }
             };
-            let Some(mut volume) = popped else { break };
-            if volume.database.take().is_some() {
-                self.filling = None;
+            let Some(mut info) = popped else { break };
+            if info.database.take().is_some() {
+                self.active = None;
             }
-            self.shelf.remove(volume)?;
+            self.databases.remove(info)?;
         }
         let Some(last) = last else { return Ok(()) };
-        if self.filling.is_none() {
-            let fill = |database| ActiveTree::new(database, self.shelf.last_bytes());
-            self.filling = self.shelf.reopen_last()?.map(fill).transpose()?;
+        if self.active.is_none() {
+            let fill = |database| ActiveTree::new(database, self.databases.last_bytes());
+            self.active = self.databases.reopen_last()?.map(fill).transpose()?;
         }
-        let Some(filling) = &mut self.filling else { return Ok(()) };
-        let contents = self.shelf.volumes().last().map(|volume| volume.contents.clone());
+        let Some(active) = &mut self.active else { return Ok(()) };
+        let contents = self.databases.list().last().map(|info| info.contents.clone());
         let mut contents = contents.unwrap_or_default();
-        filling.truncate_after(last, prefix, &mut contents)?;
-        if let Some(volume) = self.shelf.volumes().last_mut() {
-            volume.contents = contents;
+        active.truncate_after(last, prefix, &mut contents)?;
+        if let Some(info) = self.databases.list().last_mut() {
+            info.contents = contents;
         }
         Ok(())
     }
 
     fn drop_below(&mut self, index: u64) -> Result<(), StorageError> {
         let gone: Vec<DatabaseInfo> = {
-            let mut volumes = self.shelf.volumes();
-            let holds =
-                |volume: &DatabaseInfo| volume.contents.first().is_some_and(|at| at <= index);
-            let first = volumes.iter().rposition(holds).unwrap_or(0);
-            volumes.drain(..first).collect()
+            let mut list = self.databases.list();
+            let holds = |info: &DatabaseInfo| info.contents.first().is_some_and(|at| at <= index);
+            let first = list.iter().rposition(holds).unwrap_or(0);
+            list.drain(..first).collect()
         };
         self.remove_later(gone);
         Ok(())
     }
 
     fn reader(&self) -> Arc<dyn BackendReader> {
-        self.shelf.clone()
+        self.databases.clone()
     }
 
     fn bytes(&self) -> u64 {
-        self.shelf.volumes().iter().map(|volume| volume.contents.bytes).sum()
+        self.databases.list().iter().map(|info| info.contents.bytes).sum()
     }
 
     fn close(&mut self) {
@@ -339,9 +342,9 @@ impl Backend for SledBackend {
         }
         // The next open must not race with a removal.
         let _ = self.remover.take().map(JoinHandle::join);
-        self.filling = None;
-        self.shelf.reading().clear();
-        self.shelf.volumes().iter_mut().for_each(|volume| volume.database = None);
+        self.active = None;
+        self.databases.reading().clear();
+        self.databases.list().iter_mut().for_each(|info| info.database = None);
     }
 }
 

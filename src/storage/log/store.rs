@@ -1,4 +1,4 @@
-//! The handle that everybody holds.
+//! The public handle to the log, and the thread that runs its writer.
 
 use std::collections::VecDeque;
 use std::ops::{ControlFlow, Range};
@@ -20,12 +20,12 @@ use crate::storage::error::StorageError;
 use crate::storage::lock::DirLock;
 use crate::types::{EntryId, NodeId};
 
-/// Who runs the writer.
+/// Which thread runs the log writer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum WriterMode {
-    /// A thread of its own.
+    /// A dedicated thread.
     Thread,
-    /// Whoever calls [`LogStore::pump`].
+    /// The caller of [`LogStore::pump`].
     Pump,
     /// The caller of each operation, before it returns.
     Inline,
@@ -36,14 +36,14 @@ enum Runner {
     Pump { writer: Mutex<Option<Box<dyn Pump>>>, inline: bool },
 }
 
-/// A writer whose medium is forgotten.
+/// A [`Writer`] with its backend type erased.
 trait Pump: Send {
     fn step(&mut self, ops: VecDeque<Op>);
     fn raise_mark(&mut self);
     fn close(&mut self);
 }
 
-impl<M: Backend> Pump for Writer<M> {
+impl<B: Backend> Pump for Writer<B> {
     fn step(&mut self, ops: VecDeque<Op>) {
         self.run(ops);
     }
@@ -62,20 +62,20 @@ pub struct LogStore(Arc<Handle>);
 struct Handle {
     shared: Arc<Shared>,
     runner: Runner,
-    /// Let go when everything is closed.
-    hold: Mutex<Option<Arc<DirLock>>>,
+    /// Released after the log is closed.
+    dir_lock: Mutex<Option<Arc<DirLock>>>,
 }
 
 impl LogStore {
-    pub(super) fn start<M: Backend + 'static>(
-        writer: Writer<M>,
+    pub(super) fn start<B: Backend + 'static>(
+        writer: Writer<B>,
         shared: Arc<Shared>,
-        drive: WriterMode,
+        mode: WriterMode,
     ) -> Result<LogStore, StorageError> {
-        let runner = match drive {
+        let runner = match mode {
             WriterMode::Pump | WriterMode::Inline => Runner::Pump {
                 writer: Mutex::new(Some(Box::new(writer))),
-                inline: drive == WriterMode::Inline,
+                inline: mode == WriterMode::Inline,
             },
             WriterMode::Thread => {
                 let shared = shared.clone();
@@ -91,32 +91,34 @@ impl LogStore {
                 )))
             }
         };
-        Ok(LogStore(Arc::new(Handle { shared, runner, hold: Mutex::default() })))
+        Ok(LogStore(Arc::new(Handle { shared, runner, dir_lock: Mutex::default() })))
     }
 
-    /// Keeps the directory until the last handle is gone, and fails as soon as it is not there.
-    pub(in crate::storage) fn hold(&self, hold: Arc<DirLock>, dir: &Path) {
-        if let Some(place) = hold.place(dir) {
-            // There is one hold.
-            let _ = self.0.shared.place.set(place);
+    /// Keeps the directory locked until the last handle is dropped, and makes the log fail if the
+    /// directory disappears.
+    pub(in crate::storage) fn keep_lock(&self, dir_lock: Arc<DirLock>, dir: &Path) {
+        if let Some(identity) = dir_lock.identity(dir) {
+            // This is called only once.
+            let _ = self.0.shared.dir.set(identity);
         }
-        *self.0.hold.lock() = Some(hold);
+        *self.0.dir_lock.lock() = Some(dir_lock);
     }
 
-    /// Tells `poll` of appends from now on, and has the writer go by it. Only the first call counts.
+    /// Reports appends to `poll`, and lets the writer busy-poll when `poll` says so. Only the first
+    /// call has an effect.
     pub fn poll_by(&self, poll: Arc<BusyPoll>) {
         let _ = self.0.shared.busy_poll.set(poll);
     }
 
-    /// Appends entries. They can be read when this returns; they are durable when `done` is told
-    /// so. They must continue the log (any index may start an empty, unpurged one), else `done`
-    /// gets [`StorageError::Hole`] in its turn.
+    /// Appends entries. They are readable on return, and durable when `done` receives `Ok`. They
+    /// must continue the log (any index may start an empty, unpurged one); otherwise `done`
+    /// receives [`StorageError::Hole`], in order with the other callbacks.
     pub fn append(&self, entries: Vec<Entry>, done: Done) {
         if let Some(poll) = self.0.shared.busy_poll.get() {
             poll.appended(entries.iter().map(|entry| entry.body.len()).sum());
         }
-        self.submit(|inside| {
-            let mut expected = inside.tail.expected();
+        self.submit(|inner| {
+            let mut expected = inner.tail.expected();
             for entry in &entries {
                 let expects = expected.unwrap_or(entry.id.index);
                 if expects != entry.id.index {
@@ -125,25 +127,25 @@ impl LogStore {
                 }
                 expected = Some(expects + 1);
             }
-            entries.iter().for_each(|entry| inside.tail.push(entry.clone()));
-            Op::Append { entries, epoch: inside.tail.epoch(), done }
+            entries.iter().for_each(|entry| inner.tail.push(entry.clone()));
+            Op::Append { entries, epoch: inner.tail.epoch(), done }
         });
     }
 
-    /// Saves the vote, opaque bytes; in both slots, durably, when `done` is called.
+    /// Saves the vote as opaque bytes. It is durable in both slots when `done` is called.
     pub fn save_vote(&self, vote: Bytes, done: Done) {
-        self.submit(|inside| {
-            inside.vote = Some(vote.clone());
-            inside.tail.forget_followers();
+        self.submit(|inner| {
+            inner.vote = Some(vote.clone());
+            inner.tail.forget_followers();
             Op::Vote { vote, done }
         });
     }
 
     /// Removes all entries after `index`; all of them if `None`. Durable when `done` is called.
     pub fn truncate_after(&self, index: Option<u64>, done: Done) {
-        self.submit(|inside| {
-            inside.tail.truncate_after(index);
-            let after = inside.tail.last_index();
+        self.submit(|inner| {
+            inner.tail.truncate_after(index);
+            let after = inner.tail.last_index();
             Op::Truncate { after, done }
         });
     }
@@ -151,21 +153,21 @@ impl LogStore {
     /// Removes all entries up to `upto`, which may lie beyond the last. The floor is durable when
     /// `done` is called; the space comes back later.
     pub fn purge(&self, upto: EntryId, done: Done) {
-        self.submit(|inside| {
-            inside.tail.purge(upto);
-            Op::Purge { upto, empties: inside.tail.last_index().is_none(), done }
+        self.submit(|inner| {
+            inner.tail.purge(upto);
+            Op::Purge { upto, empties: inner.tail.last_index().is_none(), done }
         });
     }
 
-    /// Takes it from somebody who knows that entries before `end` were durable here, which is more
-    /// than the log has: it has failed when `done` is called, and is found damaged when it is opened
-    /// again.
+    /// Records that entries before `end` were durable here although the log is shorter. The log has
+    /// failed when `done` is called, and the next open finds it damaged.
     pub fn lose(&self, end: u64, done: Done) {
         self.submit(|_| Op::Lost { end, done });
     }
 
-    /// Keeps the entries from `next` on in memory for a follower, if they still are, until the vote changes and
-    /// up to [`LOG_TAIL_STRETCH`](crate::types::limits::LOG_TAIL_STRETCH) times the tail's bytes.
+    /// Keeps entries from `next` on in memory for a follower, unless they are evicted already. This
+    /// lasts until the vote changes, and is limited to
+    /// [`LOG_TAIL_STRETCH`](crate::types::limits::LOG_TAIL_STRETCH) times the tail's size.
     pub fn keep_for(&self, follower: NodeId, next: u64) {
         self.0.shared.lock().tail.keep_for(follower, next);
     }
@@ -192,7 +194,7 @@ impl LogStore {
 
     /// Bytes of the log on disk, purged entries not yet removed included.
     pub fn bytes(&self) -> u64 {
-        self.0.shared.lock().medium_bytes
+        self.0.shared.lock().backend_bytes
     }
 
     /// The failure that ended the log, if it has failed.
@@ -209,14 +211,14 @@ impl LogStore {
             return Ok(Vec::new());
         }
         let (id, disk_end) = {
-            let inside = self.0.shared.lock();
-            let (first, last) = (inside.tail.first(), inside.tail.last_index());
+            let inner = self.0.shared.lock();
+            let (first, last) = (inner.tail.first(), inner.tail.last_index());
             if range.start < first || last.is_none_or(|last| range.start > last) {
                 return Err(absent(&range, first, last));
             }
             let mut entries = Limited::new(max_bytes);
             for index in range.clone() {
-                match inside.tail.get(index) {
+                match inner.tail.get(index) {
                     Some(entry) if entries.push(entry.clone()) => {}
                     _ => break,
                 }
@@ -224,9 +226,9 @@ impl LogStore {
             if !entries.list.is_empty() {
                 return Ok(entries.list);
             }
-            // What the tail holds may not be on disk yet, and something older in its place.
-            let end = inside.tail.memory_start().or(last.map(|last| last.saturating_add(1)));
-            (inside.tail.id(range.start), end.unwrap_or(range.end))
+            // Stop at the tail: its entries may not be on disk yet, where stale ones may remain.
+            let end = inner.tail.memory_start().or(last.map(|last| last.saturating_add(1)));
+            (inner.tail.id(range.start), end.unwrap_or(range.end))
         };
         let failure = match self.read_disk(range.start..range.end.min(disk_end), max_bytes) {
             Ok(entries) if entries.first().is_some_and(|entry| entry.id.index == range.start) => {
@@ -237,9 +239,9 @@ impl LogStore {
             Err(error) => error,
         };
         // It is no damage if the entry was purged, truncated or replaced during the read.
-        let inside = self.0.shared.lock();
-        let (first, last) = (inside.tail.first(), inside.tail.last_index());
-        match first <= range.start && id.is_some() && inside.tail.id(range.start) == id {
+        let inner = self.0.shared.lock();
+        let (first, last) = (inner.tail.first(), inner.tail.last_index());
+        match first <= range.start && id.is_some() && inner.tail.id(range.start) == id {
             true => Err(failure),
             false => Err(absent(&range, first, last)),
         }
@@ -272,16 +274,16 @@ impl LogStore {
         }
     }
 
-    /// Reads entries back from the disk, in memory or not, only to see whether they are whole: from
-    /// `from`, or the first after it, at least one, about `max_bytes`. Returns where to go on and
-    /// how many bytes it were; `None` at the end of what is durable.
+    /// Verifies about `max_bytes` of entries (at least one) by reading them from disk, even if they
+    /// are cached. Starts at the first entry at or after `from`. Returns the next index and the
+    /// bytes read, or `None` at the end of the durable entries.
     pub fn verify(&self, from: u64, max_bytes: usize) -> Result<Option<(u64, u64)>, StorageError> {
         let held = || {
-            let inside = self.0.shared.lock();
-            let end = inside.tail.durable().map_or(0, |durable| durable.saturating_add(1));
-            let start = from.max(inside.tail.first());
+            let inner = self.0.shared.lock();
+            let end = inner.tail.durable().map_or(0, |durable| durable.saturating_add(1));
+            let start = from.max(inner.tail.first());
             // An unpurged log need not begin at 0.
-            (inside.tail.epoch(), (start..end).find(|index| inside.tail.id(*index).is_some()), end)
+            (inner.tail.epoch(), (start..end).find(|index| inner.tail.id(*index).is_some()), end)
         };
         let before = held();
         let (_, Some(start), end) = before else { return Ok(None) };
@@ -291,7 +293,7 @@ impl LogStore {
             }
             other => other,
         };
-        // Purged or cut off meanwhile: that is no damage.
+        // Entries purged or truncated during the read are not damaged.
         if read.is_err() && (held().0, held().1) != (before.0, Some(start)) {
             return Ok(Some((start, 0)));
         }
@@ -300,11 +302,10 @@ impl LogStore {
         Ok(entries.last().map(|entry| (entry.id.index + 1, bytes)))
     }
 
-    /// Takes it from somebody who read the disk that there is no going on with it: the log has failed
-    /// from now on.
+    /// Fails the log permanently, because a reader found acknowledged data damaged.
     pub fn condemn(&self, error: StorageError) {
         self.0.shared.fail(error.clone());
-        tracing::error!(%error, "what was acknowledged cannot be read");
+        tracing::error!(%error, "acknowledged data cannot be read");
         self.submit(|_| Op::Condemned { error });
     }
 
@@ -318,7 +319,7 @@ impl LogStore {
     pub fn pump(&self) -> bool {
         let Runner::Pump { writer, .. } = &self.0.runner else { return false };
         let mut worked = false;
-        // A callback that submits comes back here: its operation is picked up by the outer loop.
+        // A callback that submits re-enters here; the outer loop picks up its operation.
         while let Some(mut writer) = writer.try_lock() {
             let ops = std::mem::take(&mut self.0.shared.lock().queue);
             if ops.is_empty() {
@@ -346,16 +347,18 @@ impl LogStore {
     }
 
     fn submit(&self, op: impl FnOnce(&mut Inner) -> Op) {
-        let mut inside = self.0.shared.lock();
-        let op = op(&mut inside);
-        if inside.closing {
-            drop(inside);
+        let mut inner = self.0.shared.lock();
+        let op = op(&mut inner);
+        if inner.closing {
+            drop(inner);
             return op.refuse(StorageError::Closed);
         }
-        inside.queue.push_back(op);
-        drop(inside);
+        inner.queue.push_back(op);
+        drop(inner);
         match &self.0.runner {
-            Runner::Thread(_) => self.0.shared.wake.notify_one(),
+            Runner::Thread(_) => {
+                self.0.shared.wake.notify_one();
+            }
             Runner::Pump { inline: true, .. } => {
                 self.pump();
             }
@@ -379,7 +382,7 @@ impl Handle {
         let Runner::Thread(handle) = &self.runner else { return };
         let handle = handle.lock().take();
         match handle {
-            // The last handle may die inside a callback: the writer then ends by itself.
+            // The last handle may be dropped in a callback; the writer then exits by itself.
             Some(handle) if handle.thread().id() != thread::current().id() => {
                 let _ = handle.join();
             }
@@ -394,12 +397,12 @@ impl Drop for Handle {
     }
 }
 
-fn write_until_closed<M: Backend>(mut writer: Writer<M>, shared: &Shared) {
+fn write_until_closed<B: Backend>(mut writer: Writer<B>, shared: &Shared) {
     let mut raised = std::time::Instant::now();
     while let Some(ops) = shared.wait() {
         let idle = ops.is_empty();
         match idle {
-            true => writer.look(),
+            true => writer.check_idle(),
             false => writer.run(ops),
         }
         if idle || raised.elapsed() >= MARK_INTERVAL {
@@ -410,7 +413,7 @@ fn write_until_closed<M: Backend>(mut writer: Writer<M>, shared: &Shared) {
     writer.close();
 }
 
-/// Entries up to a number of bytes, at least one.
+/// Collects entries up to a byte limit, but at least one.
 struct Limited {
     list: Vec<Entry>,
     left: usize,

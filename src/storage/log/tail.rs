@@ -1,4 +1,4 @@
-//! The newest entries in memory, and the ids of all.
+//! The in-memory tail of the log: the newest entries, and the ids of all entries.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -6,11 +6,11 @@ use super::entry::{Entry, LogState};
 use crate::types::limits::LOG_TAIL_STRETCH;
 use crate::types::{EntryId, NodeId};
 
-/// What is known of the log without reading the disk.
+/// The part of the log that can be read without the disk.
 ///
 /// * `entries` are consecutive and end with the last entry of the log.
-/// * Nothing that is not durable is ever evicted.
-/// * Nor is what a follower needs next, up to [`LOG_TAIL_STRETCH`] times the budget.
+/// * Only durable entries are evicted.
+/// * The entry that a follower needs next stays, up to [`LOG_TAIL_STRETCH`] times the budget.
 /// * `runs` holds the first id of each stretch of one leader, so that every id is known.
 #[derive(Debug, Default)]
 pub struct Tail {
@@ -63,8 +63,8 @@ impl Tail {
         self.entries.push_back(entry);
     }
 
-    /// Notes that the entries pushed up to `index` in `epoch` are durable, and evicts what exceeds
-    /// the budget. Late news about entries truncated meanwhile is ignored.
+    /// Records that the entries up to `index` are durable, and evicts entries over the budget. A
+    /// report from an earlier `epoch` is ignored, because the log was truncated since.
     pub fn set_durable(&mut self, epoch: u64, index: u64) {
         if epoch == self.epoch {
             self.durable = Some(index);
@@ -72,13 +72,13 @@ impl Tail {
         self.evict();
     }
 
-    /// Notes which entry a follower needs next. If that has left memory already, nothing is kept for it.
+    /// Records which entry a follower needs next. Has no effect if that entry is evicted already.
     pub fn keep_for(&mut self, follower: NodeId, next: u64) {
         self.followers.insert(follower, next);
         self.evict();
     }
 
-    /// Nobody follows this log any more.
+    /// Stops keeping entries for followers.
     pub fn forget_followers(&mut self) {
         self.followers.clear();
     }

@@ -78,8 +78,8 @@ fn options() -> Options {
     Options { tail_bytes: 2_000, database_bytes: 5_000 }
 }
 
-fn open(disk: &MemDisk, drive: WriterMode) -> Storage {
-    match storage::open_on(Arc::new(disk.clone()), Some(OWNER), options(), drive).unwrap() {
+fn open(disk: &MemDisk, mode: WriterMode) -> Storage {
+    match storage::open_on(Arc::new(disk.clone()), Some(OWNER), options(), mode).unwrap() {
         Opened::Healthy(storage) => storage,
         Opened::Quarantined { reason, .. } => panic!("quarantined: {reason}"),
     }
@@ -189,7 +189,7 @@ fn what_was_acknowledged_survives_any_crash() {
         let mut chance = fastrand::Rng::with_seed(seed);
         let (mut disk, mut seen) = (MemDisk::new(), Seen::default());
         open(&disk, WriterMode::Pump);
-        for life in 0..6 {
+        for run in 0..6 {
             let (ops, good) = run_until_crash(&disk, &seen, &mut chance);
             let keep = [Keep::Nothing, Keep::Everything, Keep::Some][chance.usize(0..3)];
             disk = disk.crash(keep, chance.u64(..));
@@ -206,7 +206,7 @@ fn what_was_acknowledged_survives_any_crash() {
             }
             assert!(
                 possible.contains(&found),
-                "seed {seed}, life {life}, {keep:?}: {good} of {} operations acknowledged",
+                "seed {seed}, run {run}, {keep:?}: {good} of {} operations acknowledged",
                 ops.len()
             );
             seen = found;

@@ -1,4 +1,5 @@
-//! The one writer of the log: drains, packs, syncs once, answers in order.
+//! The log writer: it drains the queue, packs appends into records, syncs once per batch, and runs
+//! the callbacks in order.
 
 use std::collections::VecDeque;
 use std::ops::ControlFlow;
@@ -12,7 +13,7 @@ use super::record::{self, Assembler, Header, Packer, Record};
 use super::shared::{Done, Op, Shared};
 use crate::planted::{Bug, planted};
 use crate::storage::error::StorageError;
-use crate::storage::fault::FormatError;
+use crate::storage::format::FormatError;
 use crate::storage::register::Register;
 use crate::types::EntryId;
 
@@ -31,13 +32,13 @@ pub struct Registers {
 pub struct HighWaterMark {
     /// One more than the index of the last entry.
     pub end: u64,
-    /// Checksum of the record that ends there, which is that of all before it, too. So an old copy
-    /// of the log is told from it, however long. Unknown after a truncation.
+    /// Checksum of the record that ends there. Checksums are chained, so it covers all earlier
+    /// records and tells the log from a stale copy of any length. Unknown after a truncation.
     pub chain: Option<u32>,
 }
 
 impl Registers {
-    /// All of them, with their names.
+    /// All registers with their names.
     pub fn named(&self) -> [(&'static str, &Register); 3] {
         [("vote", &self.vote), ("floor", &self.floor), ("mark", &self.mark)]
     }
@@ -59,7 +60,7 @@ impl Registers {
         self.floor.write_both(&bytes)
     }
 
-    /// Sets the mark in both slots: an old slot must never bring another one back.
+    /// Sets the mark in both slots, so that a stale slot cannot bring back an earlier value.
     pub fn set_mark(&mut self, end: u64) -> Result<(), StorageError> {
         self.mark.write_both(&end.to_le_bytes())
     }
@@ -71,14 +72,14 @@ impl Registers {
     }
 }
 
-/// The purge floor that a register's value stands for.
+/// Decodes the value of the floor register.
 pub fn read_floor(value: Option<&Bytes>) -> Result<Option<EntryId>, StorageError> {
     let bytes = value.map_or(&[0][..], |value| value);
     postcard::from_bytes(bytes)
         .map_err(|error| StorageError::corrupt("register floor", error.to_string()))
 }
 
-/// The high-water mark that a register's value stands for.
+/// Decodes the value of the mark register.
 pub fn read_mark(value: Option<&Bytes>) -> Result<HighWaterMark, StorageError> {
     let Some(value) = value else { return Ok(HighWaterMark::default()) };
     let damaged =
@@ -91,37 +92,37 @@ pub fn read_mark(value: Option<&Bytes>) -> Result<HighWaterMark, StorageError> {
     Ok(HighWaterMark { end: u64::from_le_bytes(*end), chain })
 }
 
-/// See the module. After the first failure every operation fails.
-pub struct Writer<M> {
+/// Executes queued operations on a backend. After the first failure every operation fails.
+pub struct Writer<B> {
     shared: Arc<Shared>,
-    medium: M,
+    backend: B,
     registers: Registers,
     packer: Packer,
-    /// The mark as saved, and as it may be saved.
+    /// The mark in the register, and the one that the last sync allows.
     saved: HighWaterMark,
     synced: HighWaterMark,
     failed: Option<StorageError>,
 }
 
-impl<M: Backend> Writer<M> {
+impl<B: Backend> Writer<B> {
     /// A writer that continues a recovered log: `chain` is the checksum of its last record, `end`
     /// one more than its last index.
     pub(super) fn new(
         shared: Arc<Shared>,
-        medium: M,
+        backend: B,
         registers: Registers,
         chain: u32,
         end: u64,
-    ) -> Result<Writer<M>, StorageError> {
+    ) -> Result<Writer<B>, StorageError> {
         let saved = registers.read_mark()?;
-        shared.lock().medium_bytes = medium.bytes();
+        shared.lock().backend_bytes = backend.bytes();
         let packer = Packer { chain };
         let found = HighWaterMark { end, chain: Some(chain) };
         let synced = if end > saved.end { found } else { saved };
-        Ok(Writer { shared, medium, registers, packer, saved, synced, failed: None })
+        Ok(Writer { shared, backend, registers, packer, saved, synced, failed: None })
     }
 
-    /// Does what was asked, in order.
+    /// Executes operations in order. Consecutive appends share one sync.
     pub(super) fn run(&mut self, ops: VecDeque<Op>) {
         let mut batch = Batch::default();
         for op in ops {
@@ -136,8 +137,8 @@ impl<M: Backend> Writer<M> {
         self.commit(batch);
     }
 
-    /// Sees to it that the log fails when its directory is gone, although nobody writes.
-    pub(super) fn look(&mut self) {
+    /// Fails an idle log whose directory has disappeared.
+    pub(super) fn check_idle(&mut self) {
         let _sticky = self.guard(|_| Ok(()));
     }
 
@@ -151,10 +152,10 @@ impl<M: Backend> Writer<M> {
         }
     }
 
-    /// Ends in order: mark raised, medium closed.
+    /// Raises the mark and closes the backend.
     pub(super) fn close(&mut self) {
         self.raise_mark();
-        self.medium.close();
+        self.backend.close();
     }
 
     fn commit(&mut self, batch: Batch) {
@@ -166,7 +167,7 @@ impl<M: Backend> Writer<M> {
             if records.is_empty() {
                 return Ok(());
             }
-            let written = writer.medium.write(&records);
+            let written = writer.backend.write(&records);
             if planted(Bug::FullIsWritten) && written.as_ref().is_err_and(StorageError::is_full) {
                 return Ok(());
             }
@@ -174,15 +175,15 @@ impl<M: Backend> Writer<M> {
             if planted(Bug::SyncSkipped) {
                 return Ok(());
             }
-            writer.medium.sync()?;
-            // It may have gone meanwhile.
-            writer.shared.check_place()
+            writer.backend.sync()?;
+            // The directory may have disappeared during the write.
+            writer.shared.check_dir()
         });
         if let (Ok(()), Some(last)) = (&result, batch.entries.last()) {
             self.synced = HighWaterMark { end: last.id.index + 1, chain: Some(self.packer.chain) };
-            let mut inside = self.shared.lock();
-            inside.tail.set_durable(batch.epoch, last.id.index);
-            inside.medium_bytes = self.medium.bytes();
+            let mut inner = self.shared.lock();
+            inner.tail.set_durable(batch.epoch, last.id.index);
+            inner.backend_bytes = self.backend.bytes();
         }
         batch.dones.into_iter().for_each(|done| done(result.clone()));
     }
@@ -201,7 +202,7 @@ impl<M: Backend> Writer<M> {
             Op::Refused { error, done } => (Err(error), done),
             Op::Append { done, .. } => (Err(StorageError::Closed), done),
         };
-        self.shared.lock().medium_bytes = self.medium.bytes();
+        self.shared.lock().backend_bytes = self.backend.bytes();
         done(result);
     }
 
@@ -230,16 +231,16 @@ impl<M: Backend> Writer<M> {
         if planted(Bug::TruncateNotDurable) {
             return Ok(());
         }
-        self.medium.truncate_after(after, prefix.map(|(_, record)| record))
+        self.backend.truncate_after(after, prefix.map(|(_, record)| record))
     }
 
-    /// How to end the log with entry `index`: the checksum of the record that ends there, or what
-    /// to put in place of the one that goes on beyond.
+    /// Prepares to end the log at entry `index`. Returns the checksum of the record that ends
+    /// there, or a shortened replacement for the record that extends beyond it.
     fn cut(&self, index: u64) -> Result<(u32, Option<(Packer, Record)>), StorageError> {
         let damaged = |fault: FormatError| fault.of(format!("log entry {index}"));
         let mut found: Option<Result<(Header, Vec<Entry>), FormatError>> = None;
         let mut assembler = Assembler::default();
-        self.medium.reader().read(index, &mut |bytes| {
+        self.backend.reader().read(index, &mut |bytes| {
             let read = record::check(&bytes).and_then(|header| {
                 let entries = assembler.push(bytes)?;
                 Ok((header, entries))
@@ -274,15 +275,15 @@ impl<M: Backend> Writer<M> {
     fn drop_purged(&mut self, upto: EntryId, empties: bool) -> Result<(), StorageError> {
         if empties {
             self.packer.chain = 0;
-            return self.medium.truncate_after(None, None);
+            return self.backend.truncate_after(None, None);
         }
         if planted(Bug::PurgedLogStays) {
             return Ok(());
         }
-        self.medium.drop_below(upto.index + 1)
+        self.backend.drop_below(upto.index + 1)
     }
 
-    /// Raises the mark to what was durable; there is no way on from here.
+    /// Raises the mark beyond the log's end and fails, so the next open quarantines the node.
     fn lose(&mut self, end: u64) -> Result<(), StorageError> {
         self.registers.set_mark(end)?;
         self.saved = HighWaterMark { end, chain: None };
@@ -295,12 +296,12 @@ impl<M: Backend> Writer<M> {
 
     fn guard<T>(
         &mut self,
-        work: impl FnOnce(&mut Writer<M>) -> Result<T, StorageError>,
+        work: impl FnOnce(&mut Writer<B>) -> Result<T, StorageError>,
     ) -> Result<T, StorageError> {
         if let Some(error) = &self.failed {
             return Err(error.clone());
         }
-        let result = self.shared.check_place().and_then(|()| work(self));
+        let result = self.shared.check_dir().and_then(|()| work(self));
         if let Err(error) = &result {
             self.failed = Some(error.clone());
             self.shared.fail(error.clone());

@@ -1,4 +1,4 @@
-//! The power goes at every single write and sync of a scripted life, and of the start after it.
+//! A power cut at every write and sync of a scripted run, and of the restart after it.
 
 use super::script::{Seen, check_events, id, open, run, steps};
 use crate::env::disk::{Keep, MemDisk};
@@ -14,8 +14,8 @@ const KEEPS: [(Keep, u64); 6] = [
     (Keep::Some, 4),
 ];
 
-/// Lives until the power goes after `changes` changes. The disk as it was left, the states in which
-/// the store may be found now, and whether the script ended before.
+/// Runs the script until the power is cut after `changes` changes. Returns the disk, the states
+/// that the store may be in, and whether the script ended first.
 fn live(changes: u64) -> (MemDisk, Vec<Seen>, bool) {
     let disk = MemDisk::new();
     disk.cut_power_after(changes);

@@ -7,7 +7,7 @@ use super::script::{Seen, keys, needed_from, open, open_damaged, payload, run, s
 use crate::env::disk::{Disk, Keep, MemDisk};
 use crate::storage::{CorruptFile, Opened, Storage, StorageError};
 
-/// A store after its life, what it holds, and how its disk was before each step.
+/// A store after the script, its content, and its disk before each step.
 struct Origin {
     disk: MemDisk,
     expected: Seen,
@@ -76,13 +76,13 @@ fn check_events(storage: &Storage, context: &str) {
 /// whole again.
 fn mend(storage: &Storage, context: &str) {
     scrub(storage);
-    for patient in storage.events.examine().unwrap() {
-        let CorruptFile::Segment(wounded) = patient else {
+    for corrupt_file in storage.events.examine().unwrap() {
+        let CorruptFile::Segment(corrupt) = corrupt_file else {
             panic!("{context}: a damaged snapshot was opened");
         };
-        assert!(wounded.lost.iter().all(|lost| lost.is(&payload(lost.key))), "{context}");
-        let found = wounded.lost.iter().map(|lost| (lost.key, payload(lost.key))).collect();
-        assert_eq!(storage.events.heal(wounded, found).unwrap(), [], "{context}");
+        assert!(corrupt.lost.iter().all(|lost| lost.is(&payload(lost.key))), "{context}");
+        let found = corrupt.lost.iter().map(|lost| (lost.key, payload(lost.key))).collect();
+        assert_eq!(storage.events.heal(corrupt, found).unwrap(), [], "{context}");
     }
     scrub(storage);
     assert!(storage.events.damage().peek().suspects.is_empty(), "{context}: it is damaged still");

@@ -1,4 +1,4 @@
-//! A directory that is taken away from under a node.
+//! A data directory that is deleted or replaced under a running node.
 
 use super::*;
 

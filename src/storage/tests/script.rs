@@ -1,4 +1,4 @@
-//! A scripted life of a store: every operation there is, each with the states it passes through.
+//! A scripted run of a store: every operation, each with the states it passes through.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

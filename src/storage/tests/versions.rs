@@ -1,5 +1,5 @@
-//! What a newer build wrote is refused, whatever file it is: it is no damage, and nothing of it is
-//! cut off, repaired or quarantined.
+//! Any file that a newer build wrote is refused. It is not treated as damage: nothing is truncated,
+//! repaired or quarantined.
 
 use std::sync::Arc;
 
@@ -141,7 +141,7 @@ fn every_kind_of_file_of_a_newer_build_is_refused_and_left_alone() {
         let text = refused.to_string();
         assert!(text.contains(what) && text.contains("use that build"), "{what}: {text}");
         assert!(content(&disk) == before, "{what}: something was changed");
-        // Who only looks does not take it for damage either.
+        // The inspector does not report it as damage either.
         let looked = Inspector::open_on(Arc::new(disk.clone())).and_then(|look| {
             look.events()?;
             look.log(&mut |_| std::ops::ControlFlow::Continue(()))

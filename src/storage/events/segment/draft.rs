@@ -1,4 +1,5 @@
-//! A segment in the making: events go to its file as they come, and the index follows the last of them.
+//! Writing a segment incrementally: events are appended as they come, and the index follows the
+//! last one.
 
 use std::collections::BTreeMap;
 
@@ -16,17 +17,18 @@ use crate::types::limits::BLOCKS_READ_BYTES;
 use crate::types::{Payload, PayloadKey};
 
 type Events = BTreeMap<PayloadKey, Payload>;
-/// How bytes get to an offset of a file: [`files::write_at`] or [`files::write_unsynced_at`].
+/// The write function: [`files::write_at`] or [`files::write_unsynced_at`].
 type Write = fn(&dyn Disk, &str, u64, &[u8]) -> Result<(), StorageError>;
 
-/// See the module. A failure takes it away: nothing goes on in a file whose sync has failed.
+/// A partly written segment. Its methods consume it on failure, so that nothing is appended to a
+/// file whose sync has failed.
 pub struct Draft {
     name: String,
     write: Write,
-    notes: LayoutBuilder,
+    builder: LayoutBuilder,
     index: Index,
     len: u64,
-    /// Of what follows the head, whose version is known only at the end.
+    /// Checksum of the bytes after the header, whose version is known only at the end.
     crc: Hasher,
 }
 
@@ -34,25 +36,25 @@ impl Draft {
     /// Creates the file, without events.
     pub fn begin(disk: &dyn Disk, name: String, write: Write) -> Result<Draft, StorageError> {
         files::create(disk, &name, &head(SORTED))?;
-        let (notes, index, crc) = Default::default();
-        Ok(Draft { name, write, notes, index, len: HEAD_BYTES as u64, crc })
+        let (builder, index, crc) = Default::default();
+        Ok(Draft { name, write, builder, index, len: HEAD_BYTES as u64, crc })
     }
 
-    /// Writes events, whose keys must lie behind all that it has.
+    /// Appends events. Their keys must be greater than all keys written so far.
     pub fn append(mut self, disk: &dyn Disk, events: &Events) -> Result<Draft, StorageError> {
         let bytes = self.encode(disk, events)?;
         self.put(disk, &bytes)?;
         Ok(self)
     }
 
-    /// The same with the last ones, which may be none.
+    /// Appends the last events, if any, and writes the index and the footer.
     pub fn finish(mut self, disk: &dyn Disk, events: &Events) -> Result<Segment, StorageError> {
         let mut bytes = self.encode(disk, events)?;
-        let (blocks, places) = std::mem::take(&mut self.notes).finish();
+        let (blocks, offsets) = std::mem::take(&mut self.builder).finish();
         self.index.blocks = blocks;
-        let (version, columns) = match places.is_empty() {
+        let (version, columns) = match offsets.is_empty() {
             true => (SORTED, postcard::to_stdvec(&self.index)),
-            false => (MIXED, postcard::to_stdvec(&(&places, &self.index))),
+            false => (MIXED, postcard::to_stdvec(&(&offsets, &self.index))),
         };
         let columns =
             columns.map_err(|error| StorageError::corrupt("a segment index", error.to_string()))?;
@@ -69,21 +71,21 @@ impl Draft {
         crc.combine(&self.crc);
         let file = FileInfo { name: self.name, len: self.len, crc: crc.finalize() };
         let Index { blocks, keys, .. } = self.index;
-        Ok(Segment::new(SegmentInfo { file, events: keys.count() }, places, (blocks, keys)))
+        Ok(Segment::new(SegmentInfo { file, events: keys.count() }, offsets, (blocks, keys)))
     }
 
-    /// Writes the records of events but for the last piece, which is returned. All go through one small
-    /// buffer: new memory for a whole segment took longer to get than to fill.
+    /// Writes the events' records, and returns the last piece unwritten. One small buffer is
+    /// reused, because allocating memory for a whole segment takes longer than filling it.
     fn encode(&mut self, disk: &dyn Disk, events: &Events) -> Result<Vec<u8>, StorageError> {
         let mut bytes = Vec::new();
-        for shelf in layout::shelve(events) {
+        for group in layout::group_events(events) {
             if (bytes.len() + BLOCKS_READ_BYTES) as u64 > files::PIECE_BYTES {
                 self.put(disk, &bytes)?;
                 bytes.clear();
             }
-            self.notes.begin_shelf();
-            for (key, payload) in shelf {
-                self.notes.add(key, self.len + bytes.len() as u64, record::len(payload) as u64);
+            self.builder.begin_group();
+            for (key, payload) in group {
+                self.builder.add(key, self.len + bytes.len() as u64, record::len(payload) as u64);
                 record::encode(key, payload, &mut bytes);
             }
         }

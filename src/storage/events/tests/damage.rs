@@ -1,4 +1,4 @@
-//! Damage: what is fallen back to, repaired, listed.
+//! Damaged files: fallback to the previous snapshot, repair and reporting.
 
 use super::*;
 
@@ -17,9 +17,9 @@ fn damage_falls_back_while_the_log_reaches() {
     assert!(open(10).is_ok() && open(11).is_err(), "the log is purged beyond the snapshot");
 }
 
-fn wounded(store: &EventStore) -> Vec<CorruptSegment> {
-    let segment = |patient| match patient {
-        CorruptFile::Segment(wounded) => wounded,
+fn corrupt(store: &EventStore) -> Vec<CorruptSegment> {
+    let segment = |corrupt_file| match corrupt_file {
+        CorruptFile::Segment(corrupt) => corrupt,
         CorruptFile::Snapshot(name) => panic!("{name} is whole"),
     };
     store.examine().unwrap().into_iter().map(segment).collect()
@@ -44,7 +44,7 @@ fn a_damaged_segment_is_written_anew_with_what_others_had() {
         let name = name_of_segment(&disk);
         disk.flip_bit(&format!("events/{name}"), bit);
         store.suspect(&name);
-        let found = wounded(&store).pop().unwrap_or_else(|| panic!("bit {bit} is not noticed"));
+        let found = corrupt(&store).pop().unwrap_or_else(|| panic!("bit {bit} is not noticed"));
         let lost: Vec<PayloadKey> = found.lost.iter().map(|lost| lost.key).collect();
         lost_some += usize::from(!lost.is_empty());
         assert!(found.lost.iter().all(|lost| lost.is(&payload(lost.key))));
@@ -66,7 +66,7 @@ fn what_nobody_has_stays_listed_and_what_nobody_needs_is_left_out() {
     let name = name_of_segment(&disk);
     disk.flip_bit(&format!("events/{name}"), 8 * 60);
     assert!(store.read(key(1, 0)).unwrap_err().is_corruption());
-    let found = wounded(&store).remove(0);
+    let found = corrupt(&store).remove(0);
     assert!(!found.lost[0].is(&payload(key(2, 0))), "another event is not taken for it");
     assert!(store.damage().peek().is_healing());
     assert_eq!(store.heal(found, Model::new()).unwrap(), [key(1, 0)]);
@@ -76,7 +76,7 @@ fn what_nobody_has_stays_listed_and_what_nobody_needs_is_left_out() {
     check_holds(&store, &model(&[key(1, 1)]));
     // Settled by now: only the older snapshot needs it, and that one is given up.
     snapshot(&store, 19, &[key(1, 1)]).unwrap();
-    let found = wounded(&store).remove(0);
+    let found = corrupt(&store).remove(0);
     assert_eq!(store.heal(found, Model::new()).unwrap(), []);
     assert_eq!(store.previous(), None);
     assert!(!store.holds(key(1, 0)));
@@ -94,7 +94,7 @@ fn what_is_needed_since_it_was_looked_at_survives_the_repair() {
     let name = name_of_segment(&disk);
     disk.flip_bit(&format!("events/{name}"), 8 * 60);
     store.suspect(&name);
-    let found = || wounded(&store).remove(0);
+    let found = || corrupt(&store).remove(0);
     let before = found();
     let building = store.writer();
     assert_eq!(store.heal(found(), model(&[key(1, 0)])).unwrap(), []);
@@ -116,7 +116,7 @@ fn a_segment_is_healed_while_a_snapshot_is_being_built() {
     disk.flip_bit(&format!("events/{}", name_of_segment(&disk)), 8 * 60);
     assert!(store.read(alive[0]).is_err());
     let building = store.writer();
-    assert_eq!(store.heal(wounded(&store).remove(0), model(&alive[..1])).unwrap(), []);
+    assert_eq!(store.heal(corrupt(&store).remove(0), model(&alive[..1])).unwrap(), []);
     check_holds(&store, &model(&alive));
     building.finish(Bytes::new(), at(19), Bytes::new(), &alive.into_iter().collect()).unwrap();
     check_holds(&reopen(&disk.crash(Keep::Nothing, 0), 1), &model(&alive));
@@ -131,7 +131,7 @@ fn a_crash_leaves_the_damaged_segment_or_the_new_one() {
         let name = name_of_segment(&disk);
         disk.flip_bit(&format!("events/{name}"), 8 * 60);
         store.suspect(&name);
-        let found = wounded(&store).remove(0);
+        let found = corrupt(&store).remove(0);
         disk.cut_power_after(seed % 12);
         let healed = store.heal(found, model(&alive[..1])).is_ok();
         let store = reopen(&disk.crash(Keep::Some, seed), 1);

@@ -1,4 +1,4 @@
-//! Reading many events at once, in any order, and those in the anteroom.
+//! Reading many events at once, in any order, also from spill segments.
 
 use super::*;
 use crate::storage::SpillSegments;
@@ -84,30 +84,30 @@ fn segments(disk: &MemDisk) -> usize {
 }
 
 #[test]
-fn a_snapshot_takes_over_what_is_in_the_anteroom() {
+fn a_snapshot_takes_over_spill_segments() {
     let (disk, store) = create(1);
-    let anteroom = SpillSegments::new(store.clone());
+    let spill = SpillSegments::new(store.clone());
     let keys = |indexes: std::ops::Range<u64>| -> Vec<PayloadKey> {
         indexes.flat_map(|index| (0..9).map(move |position| key(index, position))).collect()
     };
     for part in [0..10, 10..20, 20..30] {
-        anteroom.put(&model(&keys(part))).unwrap();
+        spill.put(&model(&keys(part))).unwrap();
     }
     let all = keys(0..30);
     let expected: Vec<_> = all.iter().map(|key| Some(payload(*key))).collect();
-    assert_eq!(anteroom.read_all(&all), expected);
+    assert_eq!(spill.read_all(&all), expected);
     assert!(!store.holds(all[0]), "nothing here counts");
     assert_eq!(segments(&reopen_files(&disk)), 0, "a crash takes it away");
 
     // The first part has been settled, the last came later.
     let alive: Keys = keys(12..25).into_iter().collect();
     let mut writer = store.writer();
-    writer.take_over(&anteroom, &alive).unwrap();
+    writer.take_over(&spill, &alive).unwrap();
     assert!(writer.missing(&alive).is_empty());
     writer.finish(Bytes::new(), at(24), Bytes::new(), &alive).unwrap();
-    anteroom.leave(24);
-    assert_eq!(anteroom.read_all(&all)[..180], vec![None; 180]);
-    assert_eq!(anteroom.read_all(&all)[180..], expected[180..], "it ends beyond the snapshot");
+    spill.leave(24);
+    assert_eq!(spill.read_all(&all)[..180], vec![None; 180]);
+    assert_eq!(spill.read_all(&all)[180..], expected[180..], "it ends beyond the snapshot");
     assert_eq!(segments(&disk), 2);
     let again = reopen(&disk.crash(Keep::Nothing, 0), 1);
     check_holds(&again, &model(&keys(12..25)));
@@ -115,28 +115,28 @@ fn a_snapshot_takes_over_what_is_in_the_anteroom() {
     // What the store has is not taken over again: a key lies in one segment.
     let alive: Keys = keys(20..30).into_iter().collect();
     let mut writer = store.writer();
-    writer.take_over(&anteroom, &alive).unwrap();
+    writer.take_over(&spill, &alive).unwrap();
     writer.finish(Bytes::new(), at(40), Bytes::new(), &alive).unwrap();
-    anteroom.leave(40);
-    assert_eq!((anteroom.bytes(), segments(&disk)), (0, 2));
+    spill.leave(40);
+    assert_eq!((spill.bytes(), segments(&disk)), (0, 2));
     check_holds(&store, &model(&keys(20..30)));
 }
 
 /// The log has it still, and must not be purged for the sake of a copy that is known to be bad.
 #[test]
-fn what_was_found_damaged_in_the_anteroom_is_not_taken_over() {
+fn a_damaged_spill_segment_is_not_taken_over() {
     let (disk, store) = create(1);
-    let anteroom = SpillSegments::new(store.clone());
+    let spill = SpillSegments::new(store.clone());
     let (bad, good) = ([key(1, 0), key(1, 1)], [key(2, 0)]);
-    anteroom.put(&model(&bad)).unwrap();
+    spill.put(&model(&bad)).unwrap();
     let segment = disk.paths().into_iter().find(|path| path.contains("/seg-")).unwrap();
     assert!(disk.flip_bit(&segment, 8 * 100));
-    anteroom.put(&model(&good)).unwrap();
-    assert_eq!(anteroom.read_all(&[bad[0], good[0]]), [None, Some(payload(good[0]))]);
+    spill.put(&model(&good)).unwrap();
+    assert_eq!(spill.read_all(&[bad[0], good[0]]), [None, Some(payload(good[0]))]);
 
     let alive: Keys = bad.into_iter().chain(good).collect();
     let mut writer = store.writer();
-    writer.take_over(&anteroom, &alive).unwrap();
+    writer.take_over(&spill, &alive).unwrap();
     assert_eq!(Vec::from_iter(writer.missing(&alive).iter()), bad);
 }
 
@@ -150,11 +150,11 @@ fn reopen_files(disk: &MemDisk) -> MemDisk {
 #[test]
 fn a_failed_sync_is_not_repeated() {
     let (disk, store) = create(1);
-    let anteroom = SpillSegments::new(store.clone());
+    let spill = SpillSegments::new(store.clone());
     let alive = [key(1, 0), key(1, 1)];
-    anteroom.put(&model(&alive)).unwrap();
+    spill.put(&model(&alive)).unwrap();
     disk.cut_power_after(0);
     let alive: Keys = alive.into_iter().collect();
-    assert!(store.writer().take_over(&anteroom, &alive).is_err());
-    assert_eq!(anteroom.bytes(), 0);
+    assert!(store.writer().take_over(&spill, &alive).is_err());
+    assert_eq!(spill.bytes(), 0);
 }

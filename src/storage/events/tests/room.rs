@@ -1,4 +1,4 @@
-//! Disks without room.
+//! The event store on a full disk.
 
 use super::*;
 

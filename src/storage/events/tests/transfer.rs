@@ -1,4 +1,4 @@
-//! Snapshots on their way from one store to another.
+//! Transferring snapshots between stores.
 
 use super::*;
 

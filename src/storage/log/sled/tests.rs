@@ -1,4 +1,4 @@
-//! The medium on real files.
+//! The sled backend on real files.
 
 use std::fs::{self, File};
 use std::ops::ControlFlow;
@@ -10,29 +10,29 @@ use crate::storage::log::record::Packer;
 use crate::types::{EntryId, NodeId, limits};
 
 /// Appends one entry of so many bytes; how many databases there are then.
-fn put(medium: &mut SledBackend, index: u64, len: usize) -> usize {
+fn put(backend: &mut SledBackend, index: u64, len: usize) -> usize {
     let id = EntryId { term: 1, node: NodeId(1), index };
     let entry = Entry { id, kind: 0, body: Bytes::from(vec![7; len]) };
-    medium.write(&Packer::default().pack(&[entry])).unwrap();
-    medium.sync().unwrap();
-    medium.shelf.volumes().len()
+    backend.write(&Packer::default().pack(&[entry])).unwrap();
+    backend.sync().unwrap();
+    backend.databases.list().len()
 }
 
 #[test]
 fn a_reader_goes_on_into_a_database_that_is_rolled_meanwhile() {
     let dir = tempfile::tempdir().unwrap();
     let options = SledOptions { dir: dir.path().join("log"), database_bytes: 10_000 };
-    let mut medium = SledBackend::open(options).unwrap();
+    let mut backend = SledBackend::open(options).unwrap();
     let mut end = 1;
-    while put(&mut medium, end, 1000) < 2 {
+    while put(&mut backend, end, 1000) < 2 {
         end += 1;
     }
-    let (reader, mut seen, mut rolled) = (medium.reader(), 0, false);
+    let (reader, mut seen, mut rolled) = (backend.reader(), 0, false);
     let read = reader.read(1, &mut |_| {
         // The second one is filled and closed while the first is being read.
         while !rolled {
             end += 1;
-            rolled = put(&mut medium, end, 1000) == 3;
+            rolled = put(&mut backend, end, 1000) == 3;
         }
         seen += 1;
         ControlFlow::Continue(())
@@ -45,21 +45,21 @@ fn a_reader_goes_on_into_a_database_that_is_rolled_meanwhile() {
 fn a_database_whose_space_was_reserved_is_opened_and_filled_again() {
     let dir = tempfile::tempdir().unwrap();
     let options = SledOptions { dir: dir.path().join("log"), database_bytes: 40 << 20 };
-    for life in 0..3 {
-        let mut medium = SledBackend::open(options.clone()).unwrap();
+    for run in 0..3 {
+        let mut backend = SledBackend::open(options.clone()).unwrap();
         let mut seen = 0;
         let mut count = |_| {
             seen += 1;
             ControlFlow::Continue(())
         };
-        medium.scan(&mut count).unwrap();
-        assert_eq!(seen, life * 100, "in life {life}");
-        // Six megabytes a life: it goes on into the next of sled's segments in each.
-        let mut more = |entry: u64| put(&mut medium, life * 100 + entry, 60_000);
+        backend.scan(&mut count).unwrap();
+        assert_eq!(seen, run * 100, "in run {run}");
+        // Six megabytes per run, so each run reaches the next sled segment.
+        let mut more = |entry: u64| put(&mut backend, run * 100 + entry, 60_000);
         (1..=100).for_each(|entry| assert_eq!(more(entry), 1));
-        // Whoever opens it again cuts off what was not used.
-        let db = fs::metadata(medium.shelf.path(1).join("db")).unwrap();
-        assert!(life > 0 || db.len() == 40 << 20, "{} bytes", db.len());
+        // Reopening cuts off the unused space.
+        let db = fs::metadata(backend.databases.path(1).join("db")).unwrap();
+        assert!(run > 0 || db.len() == 40 << 20, "{} bytes", db.len());
     }
 }
 
@@ -79,19 +79,19 @@ fn a_database_that_the_disk_cannot_read_is_left_as_it_is() {
 fn a_log_of_small_syncs_is_whole_in_space_that_was_written_to_before() {
     let dir = tempfile::tempdir().unwrap();
     let options = SledOptions { dir: dir.path().join("log"), database_bytes: 1 << 20 };
-    let mut medium = SledBackend::open(options.clone()).unwrap();
+    let mut backend = SledBackend::open(options.clone()).unwrap();
     let mut end = 1;
-    while put(&mut medium, end, 20_000) < 4 {
+    while put(&mut backend, end, 20_000) < 4 {
         end += 1;
-        if medium.spare.as_ref().is_some_and(|spare| !spare.opener.is_finished()) {
+        if backend.spare.as_ref().is_some_and(|spare| !spare.opener.is_finished()) {
             // So that the zeros come first.
-            let spare = medium.spare.take().unwrap();
+            let spare = backend.spare.take().unwrap();
             let made = spare.opener.join();
             let opener = std::thread::spawn(|| made.unwrap());
-            medium.spare = Some(Spare { opener, wanted: spare.wanted });
+            backend.spare = Some(Spare { opener, wanted: spare.wanted });
         }
     }
-    drop(medium);
+    drop(backend);
     let mut seen = 0;
     let mut count = |_| {
         seen += 1;
@@ -111,14 +111,14 @@ fn until(what: &str, mut holds: impl FnMut() -> bool) {
 
 /// Appends entries of 20,000 bytes to a database, and closes it.
 fn fill(database: Database, path: &Path, indexes: std::ops::Range<u64>) {
-    let (mut filling, mut contents) = (ActiveTree::new(database, 0).unwrap(), Contents::default());
+    let (mut active, mut contents) = (ActiveTree::new(database, 0).unwrap(), Contents::default());
     for index in indexes {
         let id = EntryId { term: 1, node: NodeId(1), index };
         let entry = Entry { id, kind: 0, body: Bytes::from(vec![7; 20_000]) };
-        filling.put(&Packer::default().pack(&[entry])[0], &mut contents).unwrap();
+        active.put(&Packer::default().pack(&[entry])[0], &mut contents).unwrap();
     }
-    filling.sync().unwrap();
-    drop(filling);
+    active.sync().unwrap();
+    drop(active);
     closed(path);
 }
 
@@ -126,7 +126,7 @@ fn closed(path: &Path) {
     until("sled lets go", || File::open(path.join("db")).unwrap().try_lock().is_ok());
 }
 
-/// The entries that whoever opens the log finds.
+/// Opens the log and returns the indexes of its entries.
 fn found(dir: &Path) -> Vec<u64> {
     let options = SledOptions { dir: dir.to_owned(), database_bytes: 1 << 20 };
     let mut indexes = Vec::new();
@@ -142,13 +142,13 @@ fn found(dir: &Path) -> Vec<u64> {
 fn log_of(dir: &Path, databases: &[std::ops::Range<u64>]) -> SledOptions {
     for (generation, indexes) in (1..).zip(databases) {
         let path = database::path_in(dir, generation);
-        let database = database::create(&path, &Space { bytes: 1 << 20, blank: None }).unwrap();
+        let database = database::create(&path, &Space { bytes: 1 << 20, prealloc: None }).unwrap();
         fill(database, &path, indexes.clone());
     }
     SledOptions { dir: dir.to_owned(), database_bytes: 1 << 20 }
 }
 
-/// Else it would stay where it is, and its entries come back behind those that were appended since.
+/// Otherwise the database would stay, and its entries would reappear among newer ones.
 #[test]
 fn an_unreadable_database_is_told_of_unless_records_follow() {
     for (next, is_told) in [(0..0, true), (20..30, false)] {
@@ -179,16 +179,16 @@ fn a_database_shows_all_of_its_records_or_none() {
 fn purged_databases_are_removed() {
     let dir = tempfile::tempdir().unwrap();
     let options = SledOptions { dir: dir.path().to_owned(), database_bytes: 10_000 };
-    let mut medium = SledBackend::open(options).unwrap();
-    (1..=6).for_each(|index| assert_eq!(put(&mut medium, index, 8000), index as usize));
-    medium.drop_below(6).unwrap();
-    put(&mut medium, 7, 8000);
-    medium.close();
+    let mut backend = SledBackend::open(options).unwrap();
+    (1..=6).for_each(|index| assert_eq!(put(&mut backend, index, 8000), index as usize));
+    backend.drop_below(6).unwrap();
+    put(&mut backend, 7, 8000);
+    backend.close();
     let mut left: Vec<_> =
         fs::read_dir(dir.path()).unwrap().map(|entry| entry.unwrap().path()).collect();
     left.sort();
     // Generation 8 is the spare.
-    assert_eq!(left, [6, 7, 8].map(|generation| medium.shelf.path(generation)));
+    assert_eq!(left, [6, 7, 8].map(|generation| backend.databases.path(generation)));
     assert_eq!(found(dir.path()), [6, 7]);
 }
 
@@ -198,19 +198,19 @@ fn small_records_and_large_batches_fill_one_segment_each() {
         let dir = tempfile::tempdir().unwrap();
         let database_bytes = limits::LOG_DATABASE_BYTES;
         let options = SledOptions { dir: dir.path().to_owned(), database_bytes };
-        let mut medium = SledBackend::open(options).unwrap();
+        let mut backend = SledBackend::open(options).unwrap();
         let entry = |index| {
             let id = EntryId { term: 1, node: NodeId(1), index };
             Entry { id, kind: 0, body: Bytes::from(vec![7; len]) }
         };
         for entries in Vec::from_iter((0..batch * batches).map(entry)).chunks(batch as usize) {
-            medium.write(&Packer::default().pack(entries)).unwrap();
-            medium.sync().unwrap();
+            backend.write(&Packer::default().pack(entries)).unwrap();
+            backend.sync().unwrap();
         }
-        let first = fs::read(medium.shelf.path(1).join("db")).unwrap();
+        let first = fs::read(backend.databases.path(1).join("db")).unwrap();
         let used = first.iter().rposition(|byte| *byte != 0).unwrap();
         assert!((7 << 20..8 << 20).contains(&used), "{used} bytes with entries of {len}");
-        medium.close();
+        backend.close();
     }
 }
 
@@ -218,14 +218,14 @@ fn small_records_and_large_batches_fill_one_segment_each() {
 fn a_spare_whose_last_sync_failed_goes_and_the_log_goes_on() {
     let dir = tempfile::tempdir().unwrap();
     let options = SledOptions { dir: dir.path().to_owned(), database_bytes: 10_000 };
-    let mut medium = SledBackend::open(options).unwrap();
-    put(&mut medium, 1, 8000);
-    medium.spare.take().unwrap().take().unwrap().unwrap();
+    let mut backend = SledBackend::open(options).unwrap();
+    put(&mut backend, 1, 8000);
+    backend.spare.take().unwrap().take().unwrap().unwrap();
     let opener = std::thread::spawn(|| Err(StorageError::sync("it")(io::Error::other("EIO"))));
-    medium.spare = Some(Spare { opener, wanted: Arc::default() });
-    put(&mut medium, 2, 8000);
-    assert!(!medium.shelf.path(2).exists());
-    medium.close();
+    backend.spare = Some(Spare { opener, wanted: Arc::default() });
+    put(&mut backend, 2, 8000);
+    assert!(!backend.databases.path(2).exists());
+    backend.close();
     assert_eq!(found(dir.path()), [1, 2]);
 }
 
@@ -236,8 +236,8 @@ fn a_program_that_opens_a_log_can_use_flush_async_itself() {
     const FLUSHERS: u8 = 3;
     let dir = tempfile::tempdir().unwrap();
     let options = SledOptions { dir: dir.path().join("log"), database_bytes: 1 << 20 };
-    let mut medium = SledBackend::open(options).unwrap();
-    put(&mut medium, 1, 1000);
+    let mut backend = SledBackend::open(options).unwrap();
+    put(&mut backend, 1, 1000);
 
     let (finished, results) = std::sync::mpsc::channel();
     for flusher in 0..FLUSHERS {
@@ -257,5 +257,5 @@ fn a_program_that_opens_a_log_can_use_flush_async_itself() {
     for _ in 0..FLUSHERS {
         results.recv_timeout(Duration::from_secs(60)).expect("flush_async hangs");
     }
-    put(&mut medium, 2, 1000);
+    put(&mut backend, 2, 1000);
 }

@@ -1,15 +1,15 @@
-//! What is wrong with bytes that should be one of our formats.
+//! Decoding errors shared by all on-disk formats.
 
 use std::fmt;
 
 use super::error::StorageError;
 use crate::planted::{Bug, planted};
 
-/// A reason not to read bytes. A version counts as newer only if the checksum over it fits: what a
-/// flipped bit made of it is damage.
+/// Why bytes cannot be decoded. A version counts as newer only if the checksum over it matches, so
+/// a flipped bit in the version is damage.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum FormatError {
-    /// Whole, and of a format that this build does not know.
+    /// Intact, but in a format that this build does not know.
     Newer {
         found: u32,
         known: u32,
@@ -18,7 +18,7 @@ pub enum FormatError {
 }
 
 impl FormatError {
-    /// The error for whoever wanted to read `what`.
+    /// Converts this into the storage error for reading `what`.
     pub fn of(self, what: impl Into<String>) -> StorageError {
         match self {
             FormatError::Newer { found, known } => StorageError::newer(what, found, known),
@@ -26,7 +26,7 @@ impl FormatError {
         }
     }
 
-    /// Judges a version whose checksum fits.
+    /// Checks a format version. The caller has verified the checksum over it.
     pub fn check_version(found: impl Into<u32>, known: impl Into<u32>) -> Result<(), FormatError> {
         let (found, known) = (found.into(), known.into());
         if planted(Bug::VersionIgnored) {
