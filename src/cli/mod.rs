@@ -28,6 +28,7 @@ use self::commands::{
 };
 use self::support::exit::{Exit, Failure};
 use self::support::interrupt::unless_interrupted;
+use self::support::output::escape;
 
 /// Runs the program with these arguments, of which the first is its name.
 pub fn run(args: impl IntoIterator<Item = OsString>) -> ExitCode {
@@ -47,7 +48,8 @@ fn run_args(args: Vec<OsString>) -> ExitCode {
             }
             match wants_json {
                 true => Failure::usage(error.to_string().trim_end()).print(Format::Jsonl),
-                false => drop(error.print()),
+                // The message quotes the user's arguments.
+                false => error.to_string().lines().for_each(|line| eprintln!("{}", escape(line))),
             }
             return Exit::Usage.into();
         }

@@ -137,7 +137,7 @@ async fn serve_resumes_only_in_the_file_that_it_served() {
     assert_says(
         &serve("one\ntwo\n", &["default"]).await,
         0,
-        "line 2 was published when it was half",
+        "line 2 has grown since it was published",
     );
     assert_says(&serve("one\ntwo\n", &["default"]).await, 0, "0 acked");
     let grown = serve("one\ntwo\nthree\n", &["default"]).await;
@@ -241,5 +241,32 @@ async fn the_client_takes_the_longest_durations() {
         let mut puller = client.puller(channel(), options.from(Start::New)).await.expect("attach");
         let ack = publisher.publish(&Event::of_body("x")).await.expect("publish");
         assert_eq!(puller.fetch(1, long).await.expect("fetch")[0].seq, ack.seq);
+    }
+}
+
+#[tokio::test]
+async fn serve_says_that_it_waits_at_a_full_channel() {
+    let cluster = cluster(1, &[]).await;
+    cluster.lines(&["qos", "set", "default", "max_queue_length=1"]).await;
+    cluster.lines(&["proxy", "create", "default", "idle"]).await;
+    cluster.lines(&["pub", "default", "fills it"]).await;
+    let mut child = piped(&cluster, &["serve", "default"]);
+    let mut notes = BufReader::new(child.stderr.take().expect("a pipe")).lines();
+    let note = tokio::time::timeout(SOON, notes.next_line()).await.expect("a note in time");
+    assert!(note.expect("text").expect("a line").contains("waiting for the cluster to poll"));
+}
+
+#[tokio::test]
+async fn doubtful_arguments_are_warned_of_and_quoted_safely() {
+    let cluster = cluster(1, &[]).await;
+    for (words, exit, says) in [
+        (&["pub", "default", "x", "--field", "a=1", "--field", "a=2"][..], 0, "'a' is given twice"),
+        (&["pub", "default", "x", "--stop-time", "-2h"], 0, "the stop time has passed"),
+        (&["pull", "default", "--type", "a,b", "--wait", "0"], 0, "repeat --type"),
+        (&["pub", "\u{1b}[31m", "x"], 64, "invalid value"),
+    ] {
+        let output = cluster.run(words).await;
+        assert_says(&output, exit, says);
+        assert!(!both(&output).contains('\u{1b}'), "{words:?}");
     }
 }

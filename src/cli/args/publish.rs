@@ -97,10 +97,10 @@ pub struct Publish {
     pub event_timeout: Option<u32>,
     /// Do not deliver before this time: +DURATION (from now), 2027-01-31T12:00:00Z or Unix
     /// milliseconds.
-    #[arg(long, value_name = "TIME", value_parser = start_time)]
+    #[arg(long, value_name = "TIME", allow_hyphen_values = true, value_parser = start_time)]
     pub start_time: Option<u64>,
     /// Expire each event at this time, written as for --start-time.
-    #[arg(long, value_name = "TIME", value_parser = stop_time)]
+    #[arg(long, value_name = "TIME", allow_hyphen_values = true, value_parser = stop_time)]
     pub stop_time: Option<u64>,
     /// Read BODY, --file or stdin as CloudEvents 1.0 JSON: one per line, pretty-printed, or in
     /// batches. Type, headers and times then come from each CloudEvent.

@@ -2,7 +2,9 @@
 
 use clap::{Args, Subcommand};
 
-use crate::cli::support::values::{property_change, property_text, property_value, start};
+use crate::cli::support::values::{
+    property_change, property_text, property_value, start, type_pattern,
+};
 use crate::types::parse::millis;
 use crate::types::{Name, QosChange, Side, Start, TypePattern};
 use crate::wire::admin::Target;
@@ -124,7 +126,7 @@ pub struct AdminCreate {
     pub qos: Vec<QosChange>,
     /// Event types that the admin's proxies receive, such as 'telecom::*'; repeatable
     /// [default: all].
-    #[arg(long = "type", value_name = "PATTERN")]
+    #[arg(long = "type", value_name = "PATTERN", value_parser = type_pattern)]
     pub types: Vec<TypePattern>,
 }
 
@@ -195,7 +197,7 @@ pub struct ProxyCreate {
     #[arg(long, value_name = "PROPERTY=VALUE", value_delimiter = ',', value_parser = property_value)]
     pub qos: Vec<QosChange>,
     /// Event types to receive, such as 'telecom::*'; repeatable [default: all].
-    #[arg(long = "type", value_name = "PATTERN")]
+    #[arg(long = "type", value_name = "PATTERN", value_parser = type_pattern)]
     pub types: Vec<TypePattern>,
     /// Start position: new, all, seq:N or time:T, where T is -DURATION (ago), 2027-01-31T12:00:00Z
     /// or Unix milliseconds.

@@ -3,7 +3,7 @@
 use clap::builder::{ArgPredicate, NonEmptyStringValueParser};
 use clap::{Args, ValueEnum};
 
-use crate::cli::support::values::{property_value, seconds, start};
+use crate::cli::support::values::{property_value, seconds, start, type_pattern};
 use crate::types::{Name, QosChange, Start, TypePattern};
 
 #[derive(Debug, Args)]
@@ -36,7 +36,7 @@ pub struct Subscribe {
     pub cloud_events: bool,
     /// Event types to receive: 'domain::type', or 'type' in any domain; `*` matches any text.
     /// Repeatable. Must match the types of an existing durable consumer [default: all].
-    #[arg(long = "type", value_name = "PATTERN")]
+    #[arg(long = "type", value_name = "PATTERN", value_parser = type_pattern)]
     pub types: Vec<TypePattern>,
     /// How to settle each event of a durable consumer.
     #[arg(long, value_enum, ignore_case = true, default_value_t = SubAck::Auto, requires_if("manual", "name"))]
@@ -128,7 +128,7 @@ pub struct Pull {
     pub cloud_events: bool,
     /// Event types to receive: 'domain::type', or 'type' in any domain; `*` matches any text.
     /// Repeatable. Must match the types of an existing durable consumer [default: all].
-    #[arg(long = "type", value_name = "PATTERN")]
+    #[arg(long = "type", value_name = "PATTERN", value_parser = type_pattern)]
     pub types: Vec<TypePattern>,
     /// How to settle the fetched events.
     #[arg(long, value_enum, ignore_case = true, default_value_t = PullAck::Auto)]

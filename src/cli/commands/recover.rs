@@ -59,10 +59,12 @@ fn recovery_text(recovery: &Recovery) -> String {
         from.other_members.iter().map(|id| id.0).collect::<Vec<_>>(),
     )];
     lines.push(format!(
-        "kept      everything up to log entry {} of term {}; its snapshot ends with {}",
+        "kept      everything up to log entry {} of term {}; {}",
         known.last_index,
         known.last_term,
-        or_unknown(known.snapshot_index.map(|index| index.to_string())),
+        known.snapshot_index.map_or("it has no readable snapshot".into(), |index| {
+            format!("its snapshot ends with {index}")
+        }),
     ));
     if let (Some(term), Some(node), Some(led)) = (known.vote_term, known.vote_for, known.vote_led) {
         let what = if led { "led by" } else { "with a vote for" };

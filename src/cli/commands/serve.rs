@@ -2,6 +2,12 @@
 
 mod resume;
 
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::Notify;
+
 use super::publish::form::EventFormat;
 use super::publish::input::{self, Input};
 use super::publish::note_best_effort;
@@ -12,6 +18,9 @@ use crate::cli::support::connect;
 use crate::cli::support::exit::{Exit, Failure};
 use crate::client::{AckRange, LaneChoice, PublishOptions, Source};
 use crate::types::EventBytes;
+
+/// Time without a poll or an answer after which a note says that `serve` waits.
+const NOTE_AFTER: Duration = Duration::from_secs(2);
 
 /// Serves the lines of a file or of stdin; ends when all of them are answered.
 pub async fn run(common: &Common, flags: &Serve) -> Result<Exit, Failure> {
@@ -44,26 +53,49 @@ pub async fn run(common: &Common, flags: &Serve) -> Result<Exit, Failure> {
             );
         }
     });
-    let mut source = Lines { input: Input::read(records, form, max), report };
-    let ended = match supplier.serve(&mut source).await {
+    let activity = Arc::new(Notify::new());
+    let input = Input::read(records, form, max);
+    let mut source = Lines { input, report, activity: activity.clone() };
+    let served = tokio::select! {
+        served = supplier.serve(&mut source) => served,
+        never = note_waits(&activity) => match never {},
+    };
+    let ended = match served {
         Err(error) => Err(Failure::from(error.rejection().clone())),
         Ok(()) => source.input.outcome(),
     };
     Ok(source.report.end(ended))
 }
 
+/// Prints a note when the cluster stops polling, at most once a minute.
+async fn note_waits(activity: &Notify) -> Infallible {
+    loop {
+        if tokio::time::timeout(NOTE_AFTER, activity.notified()).await.is_err() {
+            eprintln!(
+                "note: waiting for the cluster to poll; it does not while the channel is full, the \
+                lane is suspended or there is no leader, nor before poll_interval has passed"
+            );
+            tokio::join!(activity.notified(), tokio::time::sleep(Duration::from_secs(60)));
+        }
+    }
+}
+
 /// Supplies the input's events and reports their outcomes.
 struct Lines {
     input: Input,
     report: Report,
+    /// Notified of each poll and each answer.
+    activity: Arc<Notify>,
 }
 
 impl Source for &mut Lines {
     async fn take(&mut self, most: usize) -> Option<Vec<EventBytes>> {
+        self.activity.notify_one();
         self.input.ready(most).map(|items| self.report.expect(items))
     }
 
     fn answered(&mut self, answers: &[AckRange]) {
+        self.activity.notify_one();
         self.report.add(answers);
     }
 }

@@ -6,7 +6,9 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use super::exit::Failure;
 use super::output;
 use crate::types::parse::{self, ParseError};
-use crate::types::{Level, Property, Qos, QosChange, QosError, Start, limits};
+use crate::types::{
+    Level, PatternError, Property, Qos, QosChange, QosError, Start, TypePattern, limits,
+};
 
 /// The longest wait that a flag can ask for: ten years.
 pub const FOREVER_SECS: f64 = 315_360_000.0;
@@ -119,7 +121,18 @@ pub fn stop_time(text: &str) -> Result<u64, String> {
 
 fn time_of(property: Property, text: &str) -> Result<u64, String> {
     let moment = moment(text).map_err(|why| format!("bad_value: {property}: {why}"))?;
+    // 0 means that there is no such time, which only a bare 0 asks for.
+    let moment = if text.trim().parse() == Ok(0u64) { 0 } else { moment.max(1) };
     number(property, &moment.to_string()).map(i64::unsigned_abs)
+}
+
+/// Parses a pattern of event types. Prints a note if it looks like a list of patterns.
+pub fn type_pattern(text: &str) -> Result<TypePattern, PatternError> {
+    if text.contains(',') {
+        let text = output::escape(text);
+        eprintln!("note: '{text}' is one pattern, comma included; repeat --type for several");
+    }
+    text.parse()
 }
 
 /// Parses a time into Unix milliseconds. Prints a note if it has no zone and is read as UTC.
@@ -229,6 +242,7 @@ mod tests {
     #[test]
     fn times_of_events_name_their_property() {
         assert_eq!(start_time("2027-01-31T13:00:00+0100"), Ok(1_801_396_800_000));
+        assert_eq!([stop_time("0"), stop_time("1970-01-01T00:00:00Z")], [Ok(0), Ok(1)]);
         let late = start_time("253402300800000").unwrap_err();
         assert!(late.contains("start_time") && late.contains("253402300799999"), "{late}");
         assert!(stop_time("never").unwrap_err().contains("stop_time: 'never' is not a time"));

@@ -125,6 +125,9 @@ impl Layers {
         let origin = path.display().to_string();
         table.into_iter().try_for_each(|(key, value)| match value {
             Value::String(text) => self.add_text(&origin, &key, &text),
+            Value::Integer(number) if self.defaults.get(&key).is_some_and(Value::is_bool) => {
+                self.add_text(&origin, &key, &number.to_string())
+            }
             value => self.add(&origin, &key, value),
         })
     }
@@ -275,6 +278,7 @@ mod tests {
             ("[listen]\nport = 1", &[], &[], "setting 'listen' has a bad value"),
             ("qwertyuiop = 1", &[], &[], "unknown setting 'qwertyuiop'"),
             ("listen = ", &[], &[], "is not valid TOML"),
+            ("bootstrap = 2", &[], &[], "'2' is not a truth value"),
             ("bootstrap = \"perhaps\"", &[], &[], "'bootstrap' has a bad value"),
             ("snapshot_log_bytes = \"64XB\"", &[], &[], "'64XB' is not a size"),
             ("shutdown_grace_ms = -1", &[], &[], "'shutdown_grace_ms' has a bad value"),

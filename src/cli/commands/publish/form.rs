@@ -1,5 +1,7 @@
 //! Turns a body or an input record into an event.
 
+use std::collections::BTreeSet;
+
 use super::records::{Framing, InputPosition, Record, too_large};
 use super::times;
 use crate::cli::args::Publish;
@@ -58,6 +60,8 @@ impl EventFormat {
             variable: named.chain(flags.header.iter().cloned()).collect(),
             fields: flags.field.clone(),
         };
+        warn_of_repeats("header", &header.variable);
+        warn_of_repeats("field", &header.fields);
         Ok(EventFormat::Body(Box::new(Event {
             priority: flags.priority.unwrap_or(0),
             timeout_ms: flags.event_timeout.unwrap_or(0),
@@ -98,5 +102,14 @@ impl EventFormat {
             return Err(too_large(position, max));
         }
         Ok(Item { position, event })
+    }
+}
+
+/// An event can carry a name twice, but JSON objects and environment variables cannot.
+fn warn_of_repeats(kind: &str, entries: &[(String, Value)]) {
+    let mut seen = BTreeSet::new();
+    for (name, _) in entries.iter().filter(|(name, _)| !seen.insert(name)) {
+        let name = output::escape(name);
+        eprintln!("warning: {kind} '{name}' is given twice; JSON and --exec show only one value");
     }
 }

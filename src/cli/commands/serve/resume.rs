@@ -57,7 +57,10 @@ pub async fn skip(
     report.skipped = taken - u64::from(grown.is_some());
     if let Some((record, key)) = grown {
         let position = record.position;
-        eprintln!("warning: {position} was incomplete when published; publishing it again in full");
+        eprintln!(
+            "warning: {position} has grown since it was published, as a half written line does; \
+            publishing it again in full"
+        );
         // The line's sequence on this lane is used up, so publish it on a new lane.
         let options = PublishOptions {
             admin: flags.admin.clone(),
