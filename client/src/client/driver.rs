@@ -107,7 +107,7 @@ impl<N: Net, E: Runtime> Driver<N, E> {
         dial: Dial,
     ) -> Result<(Welcome, Reader<N::Stream>, Writer<N::Stream>), Failure> {
         let options = Options { handshake_timeout: dial.within, ..self.options.clone() };
-        let answer = handshake::dial(
+        let answer = handshake::dial_at_most(
             &self.net,
             &self.env,
             addr,

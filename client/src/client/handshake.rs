@@ -6,7 +6,7 @@ use super::Options;
 use crate::runtime::Runtime;
 use crate::transport::{FrameError, Net, Reader, Writer, exchange};
 use crate::types::{Rejection, limits};
-use crate::wire::{Greeting, Hello, Service, Welcome, WireError};
+use crate::wire::{Greeting, Hello, Service, Welcome, WireError, newest_version};
 
 /// Why there is no connection to a server.
 #[derive(Debug, Error)]
@@ -25,8 +25,19 @@ pub enum HandshakeError {
 }
 
 /// Dials `addr` and shakes hands, within [`Options::handshake_timeout`]. `leader_only`: a node that would
-/// relay refuses. `version_max`: the newest protocol version to offer.
+/// relay refuses.
 pub async fn dial<N: Net, E: Runtime>(
+    net: &N,
+    env: &E,
+    addr: &str,
+    options: &Options,
+    leader_only: bool,
+) -> Result<(Welcome, Reader<N::Stream>, Writer<N::Stream>), HandshakeError> {
+    dial_at_most(net, env, addr, options, leader_only, newest_version()).await
+}
+
+/// Like [`dial`], but offers no protocol version above `version_max`.
+pub(super) async fn dial_at_most<N: Net, E: Runtime>(
     net: &N,
     env: &E,
     addr: &str,
