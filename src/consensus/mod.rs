@@ -7,7 +7,7 @@
 //!                                           │  ▲
 //!                              Peers (links)│  │serve_peer
 //!                                           ▼  │
-//! replies ◄─ StateMachine ◄──────────── committed entries      Office: tenure, leadership
+//! replies ◄─ StateMachine ◄──────────── committed entries      election: tenure, leadership
 //!             │ machine, payload cache, changes, audits          compaction: snapshot, purge
 //! ```
 //!

@@ -105,16 +105,16 @@ pub struct Replica<E: RaftRuntime>(Arc<Inner<E>>);
 struct Inner<E: RaftRuntime> {
     member: Member,
     raft: Raft<E>,
-    facts: Arc<SharedState>,
+    shared: Arc<SharedState>,
     addresses: Addresses,
     versions: Versions,
-    evidence: FailureDetector,
+    detector: FailureDetector,
     proposer: Proposer,
     clock: SoftClock<E>,
     leadership: Watch<Leadership>,
-    room: Watch<DiskSpace>,
+    space: Watch<DiskSpace>,
     /// The reason why publishes are blocked for lack of disk space, if they are.
-    gate: Watch<Option<String>>,
+    write_block: Watch<Option<String>>,
     stop: WatchSender<bool>,
     stopped: Watch<bool>,
     /// Held during a change of the membership.
@@ -163,35 +163,35 @@ pub async fn start_with_protocol<N: Net, E: RaftRuntime>(
     let config = timing.raft_config().map_err(|e| StartError::Config(e.to_string()))?;
     let bytes_per_s = options.snapshot_bytes_per_s.max(1);
     let payloads = Payloads::new(options.payload_cache_bytes, log.clone(), store);
-    let facts = Arc::new(SharedState::new(payloads, options.snapshot_log_bytes));
+    let shared = Arc::new(SharedState::new(payloads, options.snapshot_log_bytes));
     let clock = SoftClock::new(env.clone());
     let identity = PeerIdentity { node, cluster, token, incarnation };
     let addresses = Addresses::default();
     let versions = Versions::new(version_max.clamp(PROTOCOL_VERSION_MIN, PROTOCOL_VERSION));
     let dialer = Dialer { identity, addresses: addresses.clone(), versions: versions.clone(), net };
-    let (evidence, alarms) = FailureDetector::new();
+    let (detector, alarms) = FailureDetector::new();
     let raft = Raft::new(
         member.id.0,
         config,
         Peers::new(
             dialer.clone(),
             env.clone(),
-            SnapshotSender { facts: Arc::downgrade(&facts), bytes_per_s },
+            SnapshotSender { shared: Arc::downgrade(&shared), bytes_per_s },
         ),
         RaftLog::new(log, env.clone()),
-        StateMachine::new(facts.clone(), clock.clone(), env.clone()),
+        StateMachine::new(shared.clone(), clock.clone(), env.clone()),
     );
     let (registers, pace) = (storage.registers(), options.scrub);
-    let scrubber = Scrubber { facts: facts.clone(), registers, pace, env: env.clone() };
+    let scrubber = Scrubber { shared: shared.clone(), registers, pace, env: env.clone() };
     if planted(Bug::ScrubBeforeStart) {
         let _ = scrubber.files().await;
     }
-    let raft = raft.await.map_err(|e| match facts.failure().filter(StorageError::is_full) {
+    let raft = raft.await.map_err(|e| match shared.failure().filter(StorageError::is_full) {
         Some(full) => StartError::Full(full),
         None => StartError::Storage(e.to_string()),
     })?;
     let proposer =
-        Proposer::start(RaftWriter(raft.clone()), facts.clone(), clock.clone(), env.clone());
+        Proposer::start(RaftWriter(raft.clone()), shared.clone(), clock.clone(), env.clone());
     let (publisher, leadership) = watch(Leadership {
         me: member.id,
         leader: None,
@@ -202,20 +202,21 @@ pub async fn start_with_protocol<N: Net, E: RaftRuntime>(
     });
     let handover = Handover::default();
     let (stop, stopped) = watch(false);
-    let ((room, room_seen), (gate, gate_seen)) = (watch(DiskSpace::default()), watch(None));
+    let ((space, space_seen), (write_block, write_block_seen)) =
+        (watch(DiskSpace::default()), watch(None));
     let disk = storage.disk.clone();
     let replica = Replica(Arc::new(Inner {
         member,
         raft: raft.clone(),
-        facts: facts.clone(),
+        shared: shared.clone(),
         addresses: addresses.clone(),
         versions,
-        evidence: evidence.clone(),
+        detector: detector.clone(),
         proposer: proposer.clone(),
         clock: clock.clone(),
         leadership,
-        room: room_seen,
-        gate: gate_seen,
+        space: space_seen,
+        write_block: write_block_seen,
         stop,
         stopped,
         changing: Arc::default(),
@@ -226,47 +227,48 @@ pub async fn start_with_protocol<N: Net, E: RaftRuntime>(
         env: env.clone(),
     }));
     let me = replica.me();
-    let inquest = DetectorTask::new(raft.clone(), evidence.clone(), dialer.clone(), env.clone());
+    let detector_task =
+        DetectorTask::new(raft.clone(), detector.clone(), dialer.clone(), env.clone());
     let repairer = Repairer {
         raft: raft.clone(),
-        facts: facts.clone(),
+        shared: shared.clone(),
         dialer: dialer.clone(),
         env: env.clone(),
     };
-    let timekeeper =
+    let clock_sync =
         ClockSync { raft: raft.clone(), dialer: dialer.clone(), clock, env: env.clone() };
-    let steward = DiskMonitor {
+    let disk_monitor = DiskMonitor {
         raft: raft.clone(),
-        facts: facts.clone(),
+        shared: shared.clone(),
         dialer,
         disk,
         options: options.space,
-        room,
-        gate,
+        space,
+        write_block,
         env: env.clone(),
     };
     let compaction = Compaction {
         raft: raft.clone(),
-        facts,
+        shared,
         waste_max: options.snapshot_log_bytes,
         env: env.clone(),
     };
-    let office = LeadershipMonitor {
+    let leadership_monitor = LeadershipMonitor {
         me,
         raft,
         proposer,
-        timekeeper,
+        clock_sync,
         publisher,
         addresses,
-        evidence,
+        detector,
         handover,
         timing,
         env,
     };
-    replica.run_until_stopped(inquest.run(alarms));
+    replica.run_until_stopped(detector_task.run(alarms));
     replica.run_until_stopped(compaction.run());
     replica.run_until_stopped(repairer.run());
-    replica.run_until_stopped(steward.run());
+    replica.run_until_stopped(disk_monitor.run());
     replica.run_until_stopped(scrubber.run());
     let (ending, mut failed) = (replica.clone(), replica.log().has_failed());
     replica.run_until_stopped(async move {
@@ -275,7 +277,7 @@ pub async fn start_with_protocol<N: Net, E: RaftRuntime>(
     });
     let ending = replica.clone();
     replica.env().spawn(async move {
-        office.run().await;
+        leadership_monitor.run().await;
         ending.stop_now();
     });
     Ok(replica)
@@ -325,7 +327,7 @@ impl<E: RaftRuntime> Replica<E> {
         if planted(Bug::GateShutsAll) {
             needs_space = true;
         }
-        if needs_space && let Some(lack) = self.0.gate.peek() {
+        if needs_space && let Some(lack) = self.0.write_block.peek() {
             return done(Err(ProposeError::NoRoom(lack)));
         }
         self.0.proposer.submit(source, command, done);
@@ -333,7 +335,7 @@ impl<E: RaftRuntime> Replica<E> {
 
     /// Scheduling statistics of these lanes in the proposal queue.
     pub fn lane_turns(&self, lanes: &[(ChannelId, LaneId)]) -> Vec<LaneTurns> {
-        self.0.proposer.fared(lanes)
+        self.0.proposer.lane_turns(lanes)
     }
 
     /// Bytes of commands that wait for a log entry.
@@ -361,43 +363,43 @@ impl<E: RaftRuntime> Replica<E> {
     }
 
     /// Reads the machine. Keep the closure short: no entries are applied while it runs.
-    pub fn read<T>(&self, look: impl FnOnce(&Machine) -> T) -> T {
-        look(&self.0.facts.read())
+    pub fn read<T>(&self, read: impl FnOnce(&Machine) -> T) -> T {
+        read(&self.0.shared.read())
     }
 
     /// Subscribes to the channels whose state changes from now on.
     pub fn changes(&self) -> Changes {
-        self.0.facts.changes.subscribe()
+        self.0.shared.changes.subscribe()
     }
 
     /// The payload, if it is among the newest in memory. Never blocks.
     pub fn cached_payload(&self, key: PayloadKey) -> Option<Payload> {
-        self.0.facts.payloads.cache.get(key)
+        self.0.shared.payloads.cache.get(key)
     }
 
     /// Reads payloads from memory or disk, in the order of the keys; ascending keys are fastest.
     /// Waits up to [`limits::REPAIR_WAIT_MS`] for corrupt ones to be fetched from another member.
     pub async fn payloads(&self, keys: Vec<PayloadKey>) -> Vec<Result<Payload, PayloadError>> {
-        let found = self.own_payloads(keys.clone()).await;
+        let found = self.local_payloads(keys.clone()).await;
         if !found.iter().any(|read| matches!(read, Err(PayloadError::Unreadable { .. }))) {
             return found;
         }
-        let mut damage = self.0.facts.payloads.store.damage();
+        let mut damage = self.0.shared.payloads.store.damage();
         tokio::select! { biased;
             _ = damage.wait_for(|damage| !damage.is_healing()) => {}
             // The repair that takes so long may be of another file.
             () = self.0.env.sleep(Duration::from_millis(limits::REPAIR_WAIT_MS)) => {}
         }
-        self.own_payloads(keys).await
+        self.local_payloads(keys).await
     }
 
     /// Like [`Replica::payloads`], but does not wait for repairs: two members that serve each
     /// other's repair would deadlock.
-    pub(super) async fn own_payloads(
+    pub(super) async fn local_payloads(
         &self,
         keys: Vec<PayloadKey>,
     ) -> Vec<Result<Payload, PayloadError>> {
-        let payloads = self.0.facts.payloads.clone();
+        let payloads = self.0.shared.payloads.clone();
         let stopping = |key: &PayloadKey| {
             Err(PayloadError::Unreadable { key: *key, reason: "the node is stopping".into() })
         };
@@ -441,7 +443,7 @@ impl<E: RaftRuntime> Replica<E> {
 
     /// This node's result for the checkpoint at `index`, once computed. Only the last few are kept.
     pub fn audit_local(&self, index: u64) -> Option<Audit> {
-        self.0.facts.audit_at(index)
+        self.0.shared.audit_at(index)
     }
 
     /// The current status of this replica.
@@ -456,15 +458,15 @@ impl<E: RaftRuntime> Replica<E> {
             ServerState::Leader => Role::Leader,
             ServerState::Shutdown => Role::Stopped,
         };
-        let payloads = &self.0.facts.payloads;
-        let failure = self.0.facts.failure();
+        let payloads = &self.0.shared.payloads;
+        let failure = self.0.shared.failure();
         let stopped = metrics.running_state.as_ref().err().map(|error| error.to_string());
         ReplicaStatus {
             role,
             term: metrics.current_term,
             leader: metrics.current_leader.map(NodeId),
             tenure: self.0.leadership.peek().tenure,
-            applied: self.0.facts.read().applied(),
+            applied: self.0.shared.read().applied(),
             committed: metrics.local_committed.index().unwrap_or(0),
             committed_anywhere: metrics.cluster_committed.index().unwrap_or(0),
             last_log: metrics.last_log_index.unwrap_or(0),
@@ -473,8 +475,8 @@ impl<E: RaftRuntime> Replica<E> {
             log_bytes: payloads.log.bytes(),
             store_bytes: payloads.store.bytes(),
             damage: payloads.store.damage().peek(),
-            snapshots: self.0.facts.transfers.counts(),
-            scrubbed_bytes: self.0.facts.scrubbed.load(Ordering::Relaxed),
+            snapshots: self.0.shared.transfers.counts(),
+            scrubbed_bytes: self.0.shared.scrubbed.load(Ordering::Relaxed),
             room: self.room(),
             failure: failure.map(|error| error.to_string()).or(stopped),
         }
@@ -482,17 +484,17 @@ impl<E: RaftRuntime> Replica<E> {
 
     /// The latest measurement of this node's free disk space.
     pub fn room(&self) -> DiskSpace {
-        self.0.room.peek()
+        self.0.space.peek()
     }
 
     /// The reason why publishes are blocked for lack of disk space, if they are.
     pub fn lacks_room(&self) -> Option<String> {
-        self.0.gate.peek()
+        self.0.write_block.peek()
     }
 
     /// The storage error that stopped this replica, if any.
     pub fn failure(&self) -> Option<StorageError> {
-        self.0.facts.failure()
+        self.0.shared.failure()
     }
 
     /// Completes when this replica has stopped: shut down, or its storage failed.
@@ -513,7 +515,7 @@ impl<E: RaftRuntime> Replica<E> {
 
     pub(super) fn stop_now(&self) {
         self.0.proposer.stop();
-        self.0.facts.changes.close();
+        self.0.shared.changes.close();
         self.0.stop.set(true);
     }
 
@@ -543,20 +545,20 @@ impl<E: RaftRuntime> Replica<E> {
         &self.0.handover
     }
 
-    pub(super) fn evidence(&self) -> &FailureDetector {
-        &self.0.evidence
+    pub(super) fn detector(&self) -> &FailureDetector {
+        &self.0.detector
     }
 
     pub(super) fn addresses(&self) -> &Addresses {
         &self.0.addresses
     }
 
-    pub(super) fn facts(&self) -> &SharedState {
-        &self.0.facts
+    pub(super) fn shared(&self) -> &SharedState {
+        &self.0.shared
     }
 
     pub(super) fn log(&self) -> &LogStore {
-        &self.0.facts.payloads.log
+        &self.0.shared.payloads.log
     }
 
     pub(super) fn env(&self) -> &E {
@@ -564,7 +566,7 @@ impl<E: RaftRuntime> Replica<E> {
     }
 
     pub(super) fn last_node(&self) -> u64 {
-        self.0.facts.last_node()
+        self.0.shared.last_node()
     }
 
     pub(super) async fn membership_lock(&self) -> OwnedMutexGuard<()> {

@@ -38,11 +38,11 @@ pub(super) struct SharedState {
     stored_bytes: AtomicU64,
     growth_max: u64,
     /// The disk is short, so snapshots are built early to free space.
-    pressed: AtomicBool,
+    disk_short: AtomicBool,
     /// The last snapshot failed for lack of disk space.
-    roomless: AtomicBool,
+    snapshot_lacks_space: AtomicBool,
     /// Snapshots are postponed until that one is retried.
-    put_off: AtomicBool,
+    postponed: AtomicBool,
     /// The storage error that stopped the state machine.
     failure: Mutex<Option<StorageError>>,
     /// The log index and `applied_bytes` at the start of recent snapshots.
@@ -60,7 +60,7 @@ pub(super) struct SharedState {
     /// A snapshot was built or installed.
     pub snapshot_done: Notify,
     /// The disk has become short.
-    pub room_wanted: Notify,
+    pub space_wanted: Notify,
 }
 
 /// This node's result for a checkpoint.
@@ -86,9 +86,9 @@ impl SharedState {
             covered_bytes: AtomicU64::new(0),
             stored_bytes: AtomicU64::new(0),
             growth_max,
-            pressed: AtomicBool::new(false),
-            roomless: AtomicBool::new(false),
-            put_off: AtomicBool::new(false),
+            disk_short: AtomicBool::new(false),
+            snapshot_lacks_space: AtomicBool::new(false),
+            postponed: AtomicBool::new(false),
             failure: Mutex::default(),
             marks: Mutex::new(Marks::new(growth_max / 2, log_kept_max)),
             log_kept_max,
@@ -97,7 +97,7 @@ impl SharedState {
             sending: Mutex::default(),
             snapshot_due: Notify::new(),
             snapshot_done: Notify::new(),
-            room_wanted: Notify::new(),
+            space_wanted: Notify::new(),
         }
     }
 
@@ -117,7 +117,7 @@ impl SharedState {
             _ => None,
         });
         let Some((index, hash)) = found else { return };
-        let (facts, env, machine) = (self.clone(), env.clone(), self.read().clone());
+        let (shared, env, machine) = (self.clone(), env.clone(), self.read().clone());
         env.clone().spawn(async move {
             let checked = env.blocking(move || machine.check_ledger()).await;
             let ledger_ok = match checked {
@@ -128,7 +128,7 @@ impl SharedState {
                 }
                 None => return,
             };
-            let mut audits = facts.audits.lock();
+            let mut audits = shared.audits.lock();
             audits.insert(index, Audit { hash, ledger_ok });
             while audits.len() > AUDITS_MAX {
                 audits.pop_first();
@@ -142,7 +142,7 @@ impl SharedState {
     }
 
     /// Raises the greatest node id that was ever a member.
-    pub fn members_seen(&self, last_node: u64) {
+    pub fn note_last_node(&self, last_node: u64) {
         self.last_node.fetch_max(last_node, Ordering::Relaxed);
     }
 
@@ -163,24 +163,24 @@ impl SharedState {
 
     /// Evicts a batch from the payload cache. Events of channels whose backlog exceeds the cache
     /// are spilled to segments, which are faster to read than the log.
-    pub fn make_way(self: &Arc<Self>, env: &impl Runtime) {
-        let Some(leaving) = self.payloads.cache.leaving() else { return };
+    pub fn evict_payloads(self: &Arc<Self>, env: &impl Runtime) {
+        let Some(evicted) = self.payloads.cache.start_eviction() else { return };
         let most = self.payloads.cache.bytes_max();
         let waits = |channel: &&Channel| channel.pending().bytes > most;
         let waiting: BTreeSet<ChannelId> =
             self.read().channels().filter(waits).map(Channel::id).collect();
-        if waiting.is_empty() || self.is_pressed() {
-            return self.payloads.cache.left(&leaving);
+        if waiting.is_empty() || self.is_disk_short() {
+            return self.payloads.cache.finish_eviction(&evicted);
         }
-        let (facts, env) = (self.clone(), env.clone());
+        let (shared, env) = (self.clone(), env.clone());
         env.clone().spawn(async move {
-            env.blocking(move || facts.payloads.set_aside(leaving, &waiting)).await;
+            env.blocking(move || shared.payloads.spill_evicted(evicted, &waiting)).await;
         });
     }
 
     /// Whether enough was applied since the last snapshot was begun.
     pub fn is_due(&self) -> bool {
-        !self.is_put_off()
+        !self.is_snapshot_postponed()
             && self.applied_bytes() - self.covered_bytes.load(Ordering::Relaxed) >= self.growth_max
     }
 
@@ -221,7 +221,7 @@ impl SharedState {
         let mut sending = self.sending.lock();
         let number = sending.last_key_value().map_or(0, |(last, _)| last + 1);
         sending.insert(number, (index, self.applied_bytes()));
-        LogPin { facts: Arc::downgrade(self), number }
+        LogPin { shared: Arc::downgrade(self), number }
     }
 
     /// The lowest index that a [`LogPin`] holds. A pin stops counting once the log has grown by
@@ -245,52 +245,52 @@ impl SharedState {
     }
 
     /// Postpones snapshots after one failed for lack of space. If this returns true, the caller
-    /// must call [`SharedState::snapshot_missing`] after a pause.
-    pub fn put_off_snapshot(&self, error: &io::Error) -> bool {
-        if self.roomless.swap(true, Ordering::Relaxed) {
+    /// must call [`SharedState::resume_snapshots`] after a pause.
+    pub fn postpone_snapshot(&self, error: &io::Error) -> bool {
+        if self.snapshot_lacks_space.swap(true, Ordering::Relaxed) {
             tracing::debug!(%error, "there is still no room for a snapshot");
         } else {
             tracing::warn!(%error, "there is no room for a snapshot; trying on");
         }
-        !self.put_off.swap(true, Ordering::Relaxed)
+        !self.postponed.swap(true, Ordering::Relaxed)
     }
 
     /// Whether snapshots are postponed for lack of space.
-    pub fn is_put_off(&self) -> bool {
-        self.put_off.load(Ordering::Relaxed)
+    pub fn is_snapshot_postponed(&self) -> bool {
+        self.postponed.load(Ordering::Relaxed)
     }
 
     /// Whether the last snapshot failed for lack of space.
-    pub fn is_roomless(&self) -> bool {
-        self.roomless.load(Ordering::Relaxed)
+    pub fn snapshot_lacks_space(&self) -> bool {
+        self.snapshot_lacks_space.load(Ordering::Relaxed)
     }
 
     /// Records that the snapshot begun last is on disk.
     pub fn snapshot_stored(&self) {
-        self.roomless.store(false, Ordering::Relaxed);
-        self.put_off.store(false, Ordering::Relaxed);
+        self.snapshot_lacks_space.store(false, Ordering::Relaxed);
+        self.postponed.store(false, Ordering::Relaxed);
         self.stored_bytes.store(self.covered_bytes.load(Ordering::Relaxed), Ordering::Relaxed);
         self.snapshot_done.notify_one();
     }
 
     /// Makes a postponed snapshot due again, unless one has been stored meanwhile.
-    pub fn snapshot_missing(&self) {
-        if self.put_off.swap(false, Ordering::Relaxed) {
+    pub fn resume_snapshots(&self) {
+        if self.postponed.swap(false, Ordering::Relaxed) {
             self.covered_bytes.store(self.stored_bytes.load(Ordering::Relaxed), Ordering::Relaxed);
             self.snapshot_due.notify_one();
         }
     }
 
     /// Whether the disk is short.
-    pub fn is_pressed(&self) -> bool {
-        self.pressed.load(Ordering::Relaxed)
+    pub fn is_disk_short(&self) -> bool {
+        self.disk_short.load(Ordering::Relaxed)
     }
 
     /// Records whether the disk is short.
-    pub fn set_pressed(&self, pressed: bool) {
-        self.pressed.store(pressed, Ordering::Relaxed);
-        if pressed {
-            self.room_wanted.notify_one();
+    pub fn set_disk_short(&self, disk_short: bool) {
+        self.disk_short.store(disk_short, Ordering::Relaxed);
+        if disk_short {
+            self.space_wanted.notify_one();
         }
     }
 
@@ -310,14 +310,14 @@ impl SharedState {
 /// Keeps the log after a snapshot from being purged, until dropped.
 pub(super) struct LogPin {
     /// Weak, so that a pin does not keep a stopped node's storage open.
-    facts: Weak<SharedState>,
+    shared: Weak<SharedState>,
     number: u64,
 }
 
 impl Drop for LogPin {
     fn drop(&mut self) {
-        let Some(facts) = self.facts.upgrade() else { return };
-        let mut sending = facts.sending.lock();
+        let Some(shared) = self.shared.upgrade() else { return };
+        let mut sending = shared.sending.lock();
         sending.remove(&self.number);
     }
 }

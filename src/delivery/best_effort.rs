@@ -31,8 +31,8 @@ impl<C: Cluster> BestEffort<C> {
         self.transient.clone()
     }
 
-    fn mirror<T>(&self, facts: &Machine, look: impl FnOnce(Option<&mut Machine>) -> T) -> T {
-        self.transient.mirror(facts, || self.moment(), look)
+    fn mirror<T>(&self, facts: &Machine, read: impl FnOnce(Option<&mut Machine>) -> T) -> T {
+        self.transient.mirror(facts, || self.moment(), read)
     }
 
     /// The tenure served, if any, and the time.
@@ -41,7 +41,7 @@ impl<C: Cluster> BestEffort<C> {
     }
 
     /// Proposes an empty command: every log entry raises the ceiling of best-effort sequences.
-    fn lift_ceiling(&self) {
+    fn request_ceiling(&self) {
         let own = self.clone();
         let nothing = Command::TrimHistory { channels: Vec::new() };
         self.cluster.submit(SOURCE, nothing, Box::new(move |_| own.see(|_| ())));
@@ -77,7 +77,7 @@ impl<C: Cluster> Cluster for BestEffort<C> {
         let command = match self.transient.apply(command, || self.moment()) {
             Ok((reply, short)) => {
                 if short {
-                    self.lift_ceiling();
+                    self.request_ceiling();
                 }
                 return done(Ok(reply));
             }
@@ -112,12 +112,12 @@ impl<C: Cluster> Cluster for BestEffort<C> {
         self.cluster.is_congested()
     }
 
-    fn read<T>(&self, look: impl FnOnce(&Machine) -> T) -> T {
-        self.cluster.read(look)
+    fn read<T>(&self, read: impl FnOnce(&Machine) -> T) -> T {
+        self.cluster.read(read)
     }
 
-    fn see<T>(&self, look: impl FnOnce(MachinePair<'_>) -> T) -> T {
-        self.cluster.read(|facts| self.transient.see(facts, || self.moment(), look))
+    fn see<T>(&self, read: impl FnOnce(MachinePair<'_>) -> T) -> T {
+        self.cluster.read(|facts| self.transient.see(facts, || self.moment(), read))
     }
 
     fn now(&self) -> Timestamp {

@@ -27,11 +27,11 @@ pub trait Cluster: Clone + Send + Sync + 'static {
     fn common_version(&self) -> u16;
 
     /// Reads the replicated machine. Keep the closure short: it blocks applying.
-    fn read<T>(&self, look: impl FnOnce(&Machine) -> T) -> T;
+    fn read<T>(&self, read: impl FnOnce(&Machine) -> T) -> T;
 
     /// Like [`Cluster::read`], together with the in-memory machine of best-effort channels.
-    fn see<T>(&self, look: impl FnOnce(MachinePair<'_>) -> T) -> T {
-        self.read(|facts| look(MachinePair::of_facts(facts)))
+    fn see<T>(&self, read: impl FnOnce(MachinePair<'_>) -> T) -> T {
+        self.read(|facts| read(MachinePair::of_facts(facts)))
     }
 
     /// Replicated time, as the leader would stamp it now.

@@ -51,7 +51,7 @@ impl Confirmations {
 
     /// Takes only the waiters that settle nothing: they wait for the delays, which are proposed
     /// first.
-    pub fn take_delayers(&mut self, proxy: ProxyId) -> Vec<Waiter> {
+    pub fn take_delay_waiters(&mut self, proxy: ProxyId) -> Vec<Waiter> {
         let (delayers, others): (_, Vec<_>) =
             self.take(proxy).into_iter().partition(|waiter| waiter.offered == 0);
         others.into_iter().for_each(|waiter| self.wait(proxy, waiter));
@@ -59,12 +59,12 @@ impl Confirmations {
     }
 
     /// Records a submitted proposal under its token.
-    pub fn fly(&mut self, token: u64, flight: ProposalInFlight) {
+    pub fn submitted(&mut self, token: u64, flight: ProposalInFlight) {
         self.flights.insert(token, flight);
     }
 
     /// Removes the proposal with this token, whose reply has come.
-    pub fn land(&mut self, token: u64) -> Option<ProposalInFlight> {
+    pub fn finish(&mut self, token: u64) -> Option<ProposalInFlight> {
         self.flights.remove(&token)
     }
 

@@ -100,10 +100,10 @@ impl Driver {
     }
 
     /// Handles a session's request.
-    pub fn request(&mut self, facts: &impl StateView, request: Request, now: Timestamp) {
+    pub fn request(&mut self, state: &impl StateView, request: Request, now: Timestamp) {
         match request {
             Request::Attach { consumer, attachment, mode, member, dead_letters } => {
-                self.attach(facts, (consumer, member), attachment, mode, dead_letters);
+                self.attach(state, (consumer, member), attachment, mode, dead_letters);
             }
             Request::Credit { consumer, events, bytes } => {
                 if let Some(key) = self.bound.get(&consumer) {
@@ -117,7 +117,7 @@ impl Driver {
                 self.pull(consumer, request, pull);
             }
             Request::Settle { session, settle, lease } => {
-                self.settle(facts, session, (&settle, lease), now);
+                self.settle(state, session, (&settle, lease), now);
             }
             Request::Unreadable { consumer, proxy, sequences, bytes } => {
                 // A detached consumer has already returned its deliveries.
@@ -140,7 +140,7 @@ impl Driver {
 
     fn attach(
         &mut self,
-        facts: &impl StateView,
+        state: &impl StateView,
         (id, member): (ConsumerId, ConsumerIdentity),
         attachment: Attachment,
         mode: Mode,
@@ -149,7 +149,7 @@ impl Driver {
         let key = ConsumerKey(self.next_key);
         self.next_key += 1;
         if let Err(rejection) =
-            self.dispatcher.attach(facts, (key, member), attachment.clone(), mode)
+            self.dispatcher.attach(state, (key, member), attachment.clone(), mode)
         {
             let reason = Some(rejection);
             return self.send(id.session, Closed { consumer: id.handle, reason });
@@ -177,7 +177,7 @@ impl Driver {
     /// else is confirmed at once.
     fn settle(
         &mut self,
-        facts: &impl StateView,
+        state: &impl StateView,
         session: SessionId,
         (settle, lease): (&wire::Settle, Option<Lease>),
         now: Timestamp,
@@ -187,8 +187,8 @@ impl Driver {
         let confirm =
             |refused| SettleConfirmed { batch, proxy, settled: 0, already: Vec::new(), refused };
         let answered = lease.is_some() || has_verdict(settle);
-        let fencing = self.dispatcher.check_fencing(facts, proxy, settle.fencing);
-        if let Err(stale) = fencing.and_then(|()| self.check_lease(facts, settle, lease)) {
+        let fencing = self.dispatcher.check_fencing(state, proxy, settle.fencing);
+        if let Err(stale) = fencing.and_then(|()| self.check_lease(state, settle, lease)) {
             if answered {
                 self.send(session, confirm(Some(stale)));
             }
@@ -206,7 +206,7 @@ impl Driver {
         }
         let ends = !settle.acks.is_empty() || !settle.terms.is_empty();
         let concluded = match ends {
-            true => self.conclude(facts, settle, &holders),
+            true => self.conclude(state, settle, &holders),
             false => Ok(SettleResult::default()),
         };
         // A refused batch is sent again whole, so skip its nacks: each must count once.
@@ -240,7 +240,7 @@ impl Driver {
     /// event.
     fn check_lease(
         &self,
-        facts: &impl StateView,
+        state: &impl StateView,
         settle: &wire::Settle,
         lease: Option<Lease>,
     ) -> Result<(), Rejection> {
@@ -249,7 +249,7 @@ impl Driver {
         let ended = settle.terms.iter().map(|term| &term.sequences);
         let first = |set: &SeqRanges| set.first();
         match (given_back.filter_map(first).next(), ended.filter_map(first).next()) {
-            (Some(seq), _) => self.dispatcher.check_out(facts, settle.proxy, seq, lease),
+            (Some(seq), _) => self.dispatcher.check_out(state, settle.proxy, seq, lease),
             (_, Some(seq)) => self.dispatcher.check_latest(settle.proxy, seq, lease),
             // The work was done, whoever has the event now.
             _ => Ok(()),
@@ -285,19 +285,19 @@ impl Driver {
     /// now; a termination does not apply to an event that another consumer has.
     fn conclude(
         &mut self,
-        facts: &impl StateView,
+        state: &impl StateView,
         settle: &wire::Settle,
         holders: &[Option<ConsumerKey>],
     ) -> Result<SettleResult, Rejection> {
         let proxy = settle.proxy;
-        let offered = self.dispatcher.ack(facts, proxy, &settle.acks)?;
+        let offered = self.dispatcher.ack(state, proxy, &settle.acks)?;
         let sequences = settle.acks.clone();
         let mut concluded = SettleResult { offered, sequences, late: SeqRanges::new() };
         for term in &settle.terms {
             let late = self.dispatcher.out_elsewhere(proxy, &term.sequences, holders);
             let mut which = term.sequences.clone();
             which.remove_all(&late);
-            concluded.offered += self.dispatcher.term(facts, proxy, &which, &term.reason)?;
+            concluded.offered += self.dispatcher.term(state, proxy, &which, &term.reason)?;
             concluded.sequences.insert_all(&which);
             concluded.late.insert_all(&late);
         }
@@ -338,7 +338,7 @@ impl Driver {
         if let Some(proxy) = self.holds.remove(&token) {
             return self.dispatcher.held(proxy, matches!(outcome, Ok(Reply::Held { .. })), now);
         }
-        let Some(flight) = self.confirmations.land(token) else { return };
+        let Some(flight) = self.confirmations.finish(token) else { return };
         let outcome: Result<Settled, Rejection> = match outcome {
             Ok(Reply::Settled(settled)) => Ok(settled),
             Ok(Reply::Rejected(rejection)) | Err(rejection) => Err(rejection),
@@ -348,7 +348,7 @@ impl Driver {
         let (proxy, proposal) = (flight.proxy, flight.proposal);
         match &outcome {
             Ok(settled) => self.dispatcher.applied(proxy, proposal, settled.stale > 0, now),
-            Err(rejection) if is_for_now(rejection) => {
+            Err(rejection) if is_temporary(rejection) => {
                 if self.dispatcher.refused(proxy, proposal, now) {
                     return self.confirmations.wait_again(flight);
                 }
@@ -361,8 +361,8 @@ impl Driver {
     }
 
     /// Delivers whatever can go now. Returns everything to be done since the last call.
-    pub fn poll(&mut self, facts: &impl StateView, now: Timestamp) -> Vec<Output> {
-        for action in self.dispatcher.poll(facts, now) {
+    pub fn poll(&mut self, state: &impl StateView, now: Timestamp) -> Vec<Output> {
+        for action in self.dispatcher.poll(state, now) {
             self.act(action);
         }
         std::mem::take(&mut self.outputs)
@@ -397,7 +397,7 @@ impl Driver {
             }
             Action::Delay { proxy, proposal, events } => {
                 let command = Command::Delay { proxy, events };
-                let waiters = self.confirmations.take_delayers(proxy);
+                let waiters = self.confirmations.take_delay_waiters(proxy);
                 self.propose(ProposalInFlight { proxy, proposal, waiters }, command);
             }
             Action::Hold { proxy, holder } => {
@@ -457,7 +457,7 @@ impl Driver {
 
     fn propose(&mut self, flight: ProposalInFlight, command: Command) {
         let (token, proxy) = (self.token(), flight.proxy);
-        self.confirmations.fly(token, flight);
+        self.confirmations.submitted(token, flight);
         self.outputs.push(Output::Propose { proxy, command, token });
     }
 
@@ -500,13 +500,13 @@ impl Driver {
         let mut all = BTreeMap::<ChannelId, ProxyStats>::new();
         for (key, bound) in &self.consumers {
             let Attachment::Volatile { channel, .. } = bound.attachment else { continue };
-            let fared = self.dispatcher.subscriber_turns(channel, *key);
-            let waiting_ms = fared.waiting_since.map_or(0, |since| now.millis_since(since));
+            let turn_stats = self.dispatcher.subscriber_turns(channel, *key);
+            let waiting_ms = turn_stats.waiting_since.map_or(0, |since| now.millis_since(since));
             let stats = all.entry(channel).or_default();
             stats.clients += 1;
-            stats.turns += fared.turns;
+            stats.turns += turn_stats.turns;
             stats.waiting_ms = stats.waiting_ms.max(waiting_ms);
-            stats.longest_wait_ms = stats.longest_wait_ms.max(fared.longest_wait_ms);
+            stats.longest_wait_ms = stats.longest_wait_ms.max(turn_stats.longest_wait_ms);
         }
         all
     }
@@ -540,6 +540,6 @@ impl Driver {
 
 /// Whether a refusal is temporary: the command is in no log and may be retried in this tenure. If
 /// the tenure ends, the driver is dropped with its retries.
-fn is_for_now(rejection: &Rejection) -> bool {
+fn is_temporary(rejection: &Rejection) -> bool {
     matches!(rejection.code, Code::Overloaded | Code::NoLeader)
 }

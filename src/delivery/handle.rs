@@ -16,9 +16,9 @@ use crate::types::{ChannelId, ConsumerIdentity, ProxyId};
 #[derive(Clone)]
 pub struct Handle {
     /// Bounded: sessions wait here when delivery cannot keep up.
-    asks: mpsc::Sender<QueuedInput>,
+    queued: mpsc::Sender<QueuedInput>,
     /// Inputs that must not wait. Bounded by the number of sessions.
-    notices: mpsc::UnboundedSender<UrgentInput>,
+    urgent: mpsc::UnboundedSender<UrgentInput>,
     shared: Arc<Shared>,
 }
 
@@ -72,24 +72,24 @@ pub struct Stats {
 
 impl Handle {
     pub(super) fn new(
-        asks: mpsc::Sender<QueuedInput>,
-        notices: mpsc::UnboundedSender<UrgentInput>,
+        queued: mpsc::Sender<QueuedInput>,
+        urgent: mpsc::UnboundedSender<UrgentInput>,
         shared: Arc<Shared>,
     ) -> Handle {
-        Handle { asks, notices, shared }
+        Handle { queued, urgent, shared }
     }
 
     /// Registers a session. Its messages and deliveries go to `outbox`.
     pub fn connect(&self, outbox: Outbox) -> Connection {
         let session = SessionId(self.shared.next_session.fetch_add(1, Ordering::Relaxed) + 1);
         // If the delivery task is gone, the session ends with its tenure.
-        let _ = self.notices.send(UrgentInput::Connect(session, outbox));
+        let _ = self.urgent.send(UrgentInput::Connect(session, outbox));
         Connection { session, handle: self.clone(), left: false }
     }
 
     /// Passes a request on. Waits while delivery is behind.
     pub async fn ask(&self, request: Request) {
-        let _ = self.asks.send(QueuedInput::Request(request)).await;
+        let _ = self.queued.send(QueuedInput::Request(request)).await;
     }
 
     /// Whether the channel has a plain subscriber: one without a durable proxy.
@@ -101,7 +101,7 @@ impl Handle {
     /// a node that does not serve.
     pub async fn stats(&self, proxies: Vec<ProxyId>) -> Stats {
         let (answer, stats) = oneshot::channel();
-        let _ = self.asks.send(QueuedInput::Stats(proxies, answer)).await;
+        let _ = self.queued.send(QueuedInput::Stats(proxies, answer)).await;
         stats.await.unwrap_or_default()
     }
 }
@@ -131,7 +131,7 @@ impl Connection {
 
     /// Detaches the session's consumers, after all of its earlier requests.
     pub async fn leave(mut self, departure: Departure) {
-        let _ = self.handle.asks.send(QueuedInput::Leave(self.session, departure)).await;
+        let _ = self.handle.queued.send(QueuedInput::Leave(self.session, departure)).await;
         self.left = true;
     }
 }
@@ -139,7 +139,7 @@ impl Connection {
 impl Drop for Connection {
     fn drop(&mut self) {
         if !self.left {
-            let _ = self.handle.notices.send(UrgentInput::Drop(self.session));
+            let _ = self.handle.urgent.send(UrgentInput::Drop(self.session));
         }
     }
 }

@@ -24,8 +24,8 @@ impl<E: RaftRuntime> Cluster for Replica<E> {
         self.waiting_bytes() > limits::POLL_WAITING_BYTES_MAX
     }
 
-    fn read<T>(&self, look: impl FnOnce(&Machine) -> T) -> T {
-        Replica::read(self, look)
+    fn read<T>(&self, read: impl FnOnce(&Machine) -> T) -> T {
+        Replica::read(self, read)
     }
 
     fn now(&self) -> Timestamp {

@@ -38,26 +38,26 @@ impl Sweep {
     /// call. A refused command is proposed again by the next sweep.
     pub fn commands(
         &mut self,
-        world: &MachinePair,
+        machines: &MachinePair,
         active: impl FnOnce() -> BTreeSet<ProxyId>,
         now: Timestamp,
     ) -> Vec<Command> {
         let mut commands = Vec::new();
         if self.lanes_due <= now {
             self.lanes_due = now.plus_millis(limits::LANE_SWEEP_MS);
-            commands.extend(expire_lanes(world, now));
+            commands.extend(expire_lanes(machines, now));
         }
         if self.channels_due <= now {
             self.channels_due = now.plus_millis(limits::CHANNEL_SWEEP_MS);
-            commands.extend(trim_history(world.facts, now));
+            commands.extend(trim_history(machines.facts, now));
             let active = active();
             let may_expire = |id: &ProxyId| {
-                world.facts.proxy(*id).is_some_and(|proxy| proxy.service().inactivity_ms > 0)
+                machines.facts.proxy(*id).is_some_and(|proxy| proxy.service().inactivity_ms > 0)
             };
             self.seen.retain(|id, _| may_expire(id));
             self.seen.extend(active.iter().filter(|id| may_expire(id)).map(|id| (*id, now)));
-            commands.extend(self.mark_active(world.facts, &active, now));
-            commands.extend(self.expire_proxies(world.facts, now));
+            commands.extend(self.mark_active(machines.facts, &active, now));
+            commands.extend(self.expire_proxies(machines.facts, now));
         }
         commands
     }
@@ -97,10 +97,10 @@ impl Sweep {
 }
 
 /// Expires idle lanes. Publishes to best-effort channels show only in the in-memory machine.
-fn expire_lanes(world: &MachinePair, now: Timestamp) -> Option<Command> {
-    let in_memory = |lane: &Lane| world.transient.and_then(|machine| machine.lane(lane.id()));
+fn expire_lanes(machines: &MachinePair, now: Timestamp) -> Option<Command> {
+    let in_memory = |lane: &Lane| machines.transient.and_then(|machine| machine.lane(lane.id()));
     let used = |lane: &Lane| in_memory(lane).is_some_and(|lane| !lane.is_idle(now));
-    let idle = world.facts.lanes().filter(|lane| lane.is_idle(now) && !used(lane));
+    let idle = machines.facts.lanes().filter(|lane| lane.is_idle(now) && !used(lane));
     let lanes: Vec<LaneId> = idle.take(limits::LANE_SWEEP_MAX).map(|lane| lane.id()).collect();
     (!lanes.is_empty()).then_some(Command::ExpireLanes { lanes })
 }

@@ -32,18 +32,18 @@ pub fn start<C: Cluster, E: Runtime>(cluster: C, env: E) -> Handle {
 }
 
 fn create<C: Cluster, E: Runtime>(cluster: C, env: E) -> (Task<C, E>, Handle) {
-    let (asks_in, asks) = mpsc::channel(limits::DELIVERY_REQUESTS_MAX);
-    let (notices_in, notices) = mpsc::unbounded_channel();
-    let (ends_in, ends) = mpsc::unbounded_channel();
+    let (queued_in, queued) = mpsc::channel(limits::DELIVERY_REQUESTS_MAX);
+    let (urgent_in, urgent) = mpsc::unbounded_channel();
+    let (completions_in, completions) = mpsc::unbounded_channel();
     let shared = Arc::new(Shared::default());
     let task = Task {
         changes: cluster.changes(),
         cluster,
         env,
-        asks,
-        notices,
-        ends_in,
-        ends,
+        queued,
+        urgent,
+        completions_in,
+        completions,
         shared: shared.clone(),
         outboxes: BTreeMap::new(),
         driver: None,
@@ -51,20 +51,20 @@ fn create<C: Cluster, E: Runtime>(cluster: C, env: E) -> (Task<C, E>, Handle) {
         next_token: 1,
         sweep: Sweep::new(Timestamp(0)),
     };
-    (task, Handle::new(asks_in, notices_in, shared))
+    (task, Handle::new(queued_in, urgent_in, shared))
 }
 
-type End = (u64, Result<Reply, Rejection>);
+type Completion = (u64, Result<Reply, Rejection>);
 
 struct Task<C: Cluster, E> {
     cluster: C,
     env: E,
     changes: C::Changes,
-    asks: mpsc::Receiver<QueuedInput>,
-    notices: mpsc::UnboundedReceiver<UrgentInput>,
-    ends_in: mpsc::UnboundedSender<End>,
+    queued: mpsc::Receiver<QueuedInput>,
+    urgent: mpsc::UnboundedReceiver<UrgentInput>,
+    completions_in: mpsc::UnboundedSender<Completion>,
     /// Outcomes of proposals. Bounded, because each proxy has only a few in flight.
-    ends: mpsc::UnboundedReceiver<End>,
+    completions: mpsc::UnboundedReceiver<Completion>,
     shared: Arc<Shared>,
     outboxes: BTreeMap<SessionId, Outbox>,
     /// Set while this node serves.
@@ -78,9 +78,9 @@ struct Task<C: Cluster, E> {
 /// The input that starts a round.
 enum Wakeup {
     Tenure(Option<Tenure>),
-    Notice(UrgentInput),
-    End(End),
-    Ask(QueuedInput),
+    Urgent(UrgentInput),
+    Completion(Completion),
+    Queued(QueuedInput),
     Changed(BTreeSet<ChannelId>),
     Time,
     Stop,
@@ -97,14 +97,14 @@ impl<C: Cluster, E: Runtime> Task<C, E> {
             }
             match wakeup {
                 Wakeup::Tenure(tenure) => self.set_tenure(tenure),
-                Wakeup::Notice(notice) => self.notice(notice),
-                Wakeup::End((token, outcome)) => self.completed(token, outcome),
-                Wakeup::Ask(ask) => self.ask(ask),
+                Wakeup::Urgent(notice) => self.notice(notice),
+                Wakeup::Completion((token, outcome)) => self.completed(token, outcome),
+                Wakeup::Queued(ask) => self.ask(ask),
                 Wakeup::Changed(channels) => self.changed(&channels),
                 Wakeup::Time => {}
                 Wakeup::Stop => return,
             }
-            self.take_what_waits();
+            self.drain_inputs();
             self.round();
         }
     }
@@ -114,11 +114,11 @@ impl<C: Cluster, E: Runtime> Task<C, E> {
         let wait = self.wait();
         tokio::select! { biased;
             tenure = self.cluster.tenure_after(served) => Wakeup::Tenure(tenure),
-            notice = self.notices.recv() => notice.map_or(Wakeup::Stop, Wakeup::Notice),
-            end = self.ends.recv() => end.map_or(Wakeup::Stop, Wakeup::End),
+            notice = self.urgent.recv() => notice.map_or(Wakeup::Stop, Wakeup::Urgent),
+            end = self.completions.recv() => end.map_or(Wakeup::Stop, Wakeup::Completion),
             // Ahead of requests: changes are coalesced, so they cannot starve requests.
             changed = self.changes.next() => changed.map_or(Wakeup::Stop, Wakeup::Changed),
-            ask = self.asks.recv() => ask.map_or(Wakeup::Stop, Wakeup::Ask),
+            ask = self.queued.recv() => ask.map_or(Wakeup::Stop, Wakeup::Queued),
             () = sleep(&self.env, wait) => Wakeup::Time,
         }
     }
@@ -135,15 +135,15 @@ impl<C: Cluster, E: Runtime> Task<C, E> {
     }
 
     /// Drains the queues into the current round.
-    fn take_what_waits(&mut self) {
-        while let Ok(notice) = self.notices.try_recv() {
+    fn drain_inputs(&mut self) {
+        while let Ok(notice) = self.urgent.try_recv() {
             self.notice(notice);
         }
-        while let Ok((token, outcome)) = self.ends.try_recv() {
+        while let Ok((token, outcome)) = self.completions.try_recv() {
             self.completed(token, outcome);
         }
         for _ in 0..ROUND_REQUESTS {
-            let Ok(ask) = self.asks.try_recv() else { break };
+            let Ok(ask) = self.queued.try_recv() else { break };
             self.ask(ask);
         }
     }
@@ -221,7 +221,7 @@ impl<C: Cluster, E: Runtime> Task<C, E> {
             _ => false,
         };
         let now = self.cluster.now();
-        self.cluster.see(|world| driver.request(&world, request, now));
+        self.cluster.see(|machines| driver.request(&machines, request, now));
         if attach {
             self.shared.set_subscribers(driver.subscribers());
         }
@@ -230,18 +230,18 @@ impl<C: Cluster, E: Runtime> Task<C, E> {
     fn round(&mut self) {
         let Some(driver) = &mut self.driver else { return };
         let now = self.cluster.now();
-        let outputs = self.cluster.see(|world| {
-            let is_current = world.facts.tenure() <= driver.tenure();
-            is_current.then(|| driver.poll(&world, now))
+        let outputs = self.cluster.see(|machines| {
+            let is_current = machines.facts.tenure() <= driver.tenure();
+            is_current.then(|| driver.poll(&machines, now))
         });
         self.overtaken = outputs.is_none();
         let Some(outputs) = outputs else { return };
         outputs.into_iter().for_each(|output| self.carry_out(output));
         if self.sweep.due() <= now {
             let active = || self.driver.as_mut().map(Driver::take_active).unwrap_or_default();
-            let commands = self.cluster.see(|world| self.sweep.commands(&world, active, now));
+            let commands = self.cluster.see(|machines| self.sweep.commands(&machines, active, now));
             for command in commands {
-                self.cluster.submit(SOURCE, command, Box::new(say_expired));
+                self.cluster.submit(SOURCE, command, Box::new(log_expired));
             }
         }
     }
@@ -259,10 +259,10 @@ impl<C: Cluster, E: Runtime> Task<C, E> {
                 }
             }
             Output::Propose { proxy, command, token } => {
-                let ends = self.ends_in.clone();
+                let completions = self.completions_in.clone();
                 let done = move |outcome| {
                     // The task may have ended meanwhile.
-                    let _ = ends.send((token, outcome));
+                    let _ = completions.send((token, outcome));
                 };
                 match command {
                     // Older nodes cannot read this command: the delay lasts only as long as this
@@ -278,7 +278,7 @@ impl<C: Cluster, E: Runtime> Task<C, E> {
 }
 
 /// Logs expired proxies, so that an operator can find out why one is gone.
-fn say_expired(outcome: Result<Reply, Rejection>) {
+fn log_expired(outcome: Result<Reply, Rejection>) {
     let Ok(Reply::Expired(proxies)) = outcome else { return };
     for (proxy, channel, name) in proxies {
         tracing::info!(%channel, %name, %proxy, "a proxy was deleted: it had no client for too long");
@@ -314,7 +314,7 @@ mod tests {
         let member = crate::types::ConsumerIdentity::default();
         let (mode, dead_letters) = (Mode::Push { events: 1, bytes: 1 }, false);
         handle.ask(Request::Attach { consumer, attachment, mode, member, dead_letters }).await;
-        task.take_what_waits();
+        task.drain_inputs();
         let driver = task.driver.as_ref().unwrap();
         assert_eq!((Some(driver.tenure()), driver.consumers()), (cluster.tenure(), 1));
     }

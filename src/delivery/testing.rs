@@ -21,7 +21,7 @@ use crate::types::{
 pub struct FakeCluster(Arc<Inner>);
 
 struct Inner {
-    world: Mutex<World>,
+    machines: Mutex<World>,
     tenure: WatchSender<Option<Tenure>>,
     tenures: Watch<Option<Tenure>>,
     changed: Notify,
@@ -44,7 +44,7 @@ struct World {
 impl FakeCluster {
     /// A cluster of one node that serves its first tenure.
     pub fn new() -> FakeCluster {
-        let world = World {
+        let machines = World {
             machine: Machine::new(),
             index: 0,
             payloads: BTreeMap::new(),
@@ -57,8 +57,8 @@ impl FakeCluster {
         };
         let (tenure, tenures) = watch(None);
         let (changed, time) = (Notify::new(), TestTime::default());
-        let world = Mutex::new(world);
-        let cluster = FakeCluster(Arc::new(Inner { world, tenure, tenures, changed, time }));
+        let machines = Mutex::new(machines);
+        let cluster = FakeCluster(Arc::new(Inner { machines, tenure, tenures, changed, time }));
         cluster.begin_tenure();
         cluster
     }
@@ -70,7 +70,7 @@ impl FakeCluster {
     /// Begins and serves another tenure.
     pub fn begin_tenure(&self) {
         self.apply(Command::BeginTenure { node: NodeId(1) });
-        let tenure = self.0.world.lock().machine.tenure();
+        let tenure = self.0.machines.lock().machine.tenure();
         self.0.tenure.set(Some(tenure));
     }
 
@@ -81,31 +81,32 @@ impl FakeCluster {
 
     /// Applies a command now, whatever is held.
     pub fn apply(&self, command: Command) -> Reply {
-        let mut world = self.0.world.lock();
-        world.index += 1;
-        let (index, tenure, stamp) = (world.index, world.machine.tenure(), self.now());
-        world.keep_payloads(&command, stamp);
-        let replies = world.machine.apply(index, &Batch { tenure, stamp, commands: vec![command] });
-        let touched = world.machine.take_touched();
-        world.dirty.extend(touched);
-        drop(world);
+        let mut machines = self.0.machines.lock();
+        machines.index += 1;
+        let (index, tenure, stamp) = (machines.index, machines.machine.tenure(), self.now());
+        machines.keep_payloads(&command, stamp);
+        let replies =
+            machines.machine.apply(index, &Batch { tenure, stamp, commands: vec![command] });
+        let touched = machines.machine.take_touched();
+        machines.dirty.extend(touched);
+        drop(machines);
         self.0.changed.notify_one();
         replies.into_iter().next().unwrap()
     }
 
     /// From now on commands wait for [`FakeCluster::release`].
     pub fn hold(&self) {
-        self.0.world.lock().held.get_or_insert_default();
+        self.0.machines.lock().held.get_or_insert_default();
     }
 
     /// How many commands wait.
     pub fn held(&self) -> usize {
-        self.0.world.lock().held.as_ref().map_or(0, Vec::len)
+        self.0.machines.lock().held.as_ref().map_or(0, Vec::len)
     }
 
     /// Applies what waited, and goes on without waiting.
     pub fn release(&self) {
-        let held = self.0.world.lock().held.take();
+        let held = self.0.machines.lock().held.take();
         for (command, done) in held.into_iter().flatten() {
             done(Ok(self.apply(command)));
         }
@@ -113,25 +114,25 @@ impl FakeCluster {
 
     /// Commands are refused with this, or taken again.
     pub fn refuse(&self, rejection: Option<Rejection>) {
-        self.0.world.lock().refusing = rejection;
+        self.0.machines.lock().refusing = rejection;
     }
 
     /// Damages the payload of the event with this sequence in the default channel, or mends it.
     pub fn damage(&self, seq: u64, damaged: bool) {
-        let mut world = self.0.world.lock();
-        let channel = default_channel(&world.machine);
-        let key = world.machine.channel(channel).unwrap().slot(seq).unwrap().key();
-        world.on_disk = true;
+        let mut machines = self.0.machines.lock();
+        let channel = default_channel(&machines.machine);
+        let key = machines.machine.channel(channel).unwrap().slot(seq).unwrap().key();
+        machines.on_disk = true;
         match damaged {
-            true => world.unreadable.insert(key),
-            false => world.unreadable.remove(&key),
+            true => machines.unreadable.insert(key),
+            false => machines.unreadable.remove(&key),
         };
     }
 
     /// Payloads are on a disk that takes so long for each read.
     pub fn slow_down(&self, read_ms: u64) {
-        let mut world = self.0.world.lock();
-        (world.on_disk, world.read_ms) = (true, read_ms);
+        let mut machines = self.0.machines.lock();
+        (machines.on_disk, machines.read_ms) = (true, read_ms);
     }
 }
 
@@ -156,15 +157,15 @@ impl Cluster for FakeCluster {
     type Changes = FakeChanges;
 
     fn submit(&self, _source: u64, command: Command, done: Done) {
-        let mut world = self.0.world.lock();
-        if let Some(rejection) = world.refusing.clone() {
-            drop(world);
+        let mut machines = self.0.machines.lock();
+        if let Some(rejection) = machines.refusing.clone() {
+            drop(machines);
             return done(Err(rejection));
         }
-        if let Some(held) = &mut world.held {
+        if let Some(held) = &mut machines.held {
             return held.push((command, done));
         }
-        drop(world);
+        drop(machines);
         done(Ok(self.apply(command)));
     }
 
@@ -173,11 +174,11 @@ impl Cluster for FakeCluster {
     }
 
     fn is_congested(&self) -> bool {
-        self.0.world.lock().held.is_some()
+        self.0.machines.lock().held.is_some()
     }
 
-    fn read<T>(&self, look: impl FnOnce(&Machine) -> T) -> T {
-        look(&self.0.world.lock().machine)
+    fn read<T>(&self, read: impl FnOnce(&Machine) -> T) -> T {
+        read(&self.0.machines.lock().machine)
     }
 
     fn now(&self) -> Timestamp {
@@ -198,7 +199,7 @@ impl Cluster for FakeCluster {
     }
 
     async fn confirm(&self) -> Result<(), Rejection> {
-        self.0.world.lock().refusing.clone().map_or(Ok(()), Err)
+        self.0.machines.lock().refusing.clone().map_or(Ok(()), Err)
     }
 
     fn not_serving(&self) -> Rejection {
@@ -210,16 +211,16 @@ impl Cluster for FakeCluster {
     }
 
     fn cached_payload(&self, key: PayloadKey) -> Option<Payload> {
-        let world = self.0.world.lock();
-        (!world.on_disk).then(|| world.payloads.get(&key).cloned()).flatten()
+        let machines = self.0.machines.lock();
+        (!machines.on_disk).then(|| machines.payloads.get(&key).cloned()).flatten()
     }
 
     async fn payloads(&self, keys: Vec<PayloadKey>) -> Vec<Result<Payload, String>> {
-        let read_ms = self.0.world.lock().read_ms;
+        let read_ms = self.0.machines.lock().read_ms;
         self.0.time.sleep(std::time::Duration::from_millis(read_ms)).await;
-        let world = self.0.world.lock();
-        let read = |key: PayloadKey| match world.payloads.get(&key) {
-            Some(payload) if !world.unreadable.contains(&key) => Ok(payload.clone()),
+        let machines = self.0.machines.lock();
+        let read = |key: PayloadKey| match machines.payloads.get(&key) {
+            Some(payload) if !machines.unreadable.contains(&key) => Ok(payload.clone()),
             _ => Err(format!("{key} is damaged")),
         };
         keys.into_iter().map(read).collect()
@@ -231,7 +232,7 @@ pub struct FakeChanges(FakeCluster);
 impl Changes for FakeChanges {
     async fn next(&mut self) -> Option<BTreeSet<ChannelId>> {
         loop {
-            let dirty = std::mem::take(&mut self.0.0.world.lock().dirty);
+            let dirty = std::mem::take(&mut self.0.0.machines.lock().dirty);
             if !dirty.is_empty() {
                 return Some(dirty);
             }

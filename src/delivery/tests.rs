@@ -474,8 +474,9 @@ fn a_proxy_expires_only_after_the_leader_itself_saw_nobody_for_so_long() {
     let start = rig.cluster.now();
     let sweep = |sweep: &mut Sweep, ms, active: &[ProxyId]| {
         let (now, active) = (start.plus_millis(ms), active.iter().copied().collect());
-        let world = |machine: &_| sweep.commands(&MachinePair::of_facts(machine), || active, now);
-        rig.cluster.read(world)
+        let machines =
+            |machine: &_| sweep.commands(&MachinePair::of_facts(machine), || active, now);
+        rig.cluster.read(machines)
     };
     // The record is old when this leader begins, but somebody may have been there until then.
     let mut new = Sweep::new(start.plus_millis(100_000));

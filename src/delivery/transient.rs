@@ -60,10 +60,10 @@ impl Transient {
         &self,
         facts: &Machine,
         tenure: impl FnOnce() -> (Option<Tenure>, Timestamp),
-        look: impl FnOnce(MachinePair<'_>) -> T,
+        read: impl FnOnce(MachinePair<'_>) -> T,
     ) -> T {
         self.mirror(facts, tenure, |machine| {
-            look(MachinePair { facts, transient: machine.map(|m| &*m) })
+            read(MachinePair { facts, transient: machine.map(|m| &*m) })
         })
     }
 
@@ -73,27 +73,27 @@ impl Transient {
         &self,
         facts: &Machine,
         tenure: impl FnOnce() -> (Option<Tenure>, Timestamp),
-        look: impl FnOnce(Option<&mut Machine>) -> T,
+        read: impl FnOnce(Option<&mut Machine>) -> T,
     ) -> T {
         let mut memory = self.lock();
         if memory.is_none() && !facts.has_best_effort() {
-            return look(None);
+            return read(None);
         }
         let (tenure, now) = tenure();
         if tenure.is_none() || memory.as_ref().is_some_and(|m| Some(m.machine.tenure()) != tenure) {
             *memory = None;
         }
-        let Some(tenure) = tenure else { return look(None) };
+        let Some(tenure) = tenure else { return read(None) };
         let memory = memory.get_or_insert_with(|| Memory::new(tenure, now));
         if !memory.machine.mirrors(facts) {
             memory.machine.mirror(facts);
-            memory.clear();
+            memory.trim();
         }
         // Entries of a later tenure are not ours.
         if facts.tenure() == tenure {
-            memory.lift(facts.sequence_ceiling());
+            memory.raise_ceiling(facts.sequence_ceiling());
         }
-        let seen = look(Some(&mut memory.machine));
+        let seen = read(Some(&mut memory.machine));
         self.mark(memory.machine.take_touched());
         seen
     }
@@ -181,7 +181,7 @@ impl Memory {
     }
 
     /// Allows sequences below `ceiling`.
-    fn lift(&mut self, ceiling: Seq) {
+    fn raise_ceiling(&mut self, ceiling: Seq) {
         if ceiling > self.ceiling {
             (self.ceiling, self.asked) = (ceiling, false);
         }
@@ -206,7 +206,7 @@ impl Memory {
         self.next_index += 1;
         let batch = Batch { tenure, stamp, commands: vec![command] };
         let reply = self.machine.apply(index, &batch).pop();
-        self.clear();
+        self.trim();
         // There is one reply to each command.
         reply.unwrap_or(Reply::Done)
     }
@@ -226,7 +226,7 @@ impl Memory {
         let is_full = |own: &Memory| own.payload_bytes + publish.events.len() as u64 > max;
         // A full scan is worthwhile only if it frees space for many more events.
         if is_full(self) && self.payload_bytes.saturating_sub(self.needed_bytes()) > max / 16 {
-            self.let_go();
+            self.free_unreferenced();
         }
         if is_full(self) {
             return refuse("the events of best-effort channels fill the memory they may have");
@@ -249,9 +249,9 @@ impl Memory {
     }
 
     /// Frees unreferenced payloads once they take more memory than the live ones.
-    fn clear(&mut self) {
+    fn trim(&mut self) {
         if self.payload_bytes > 2 * self.needed_bytes() + (1 << 20) {
-            self.let_go();
+            self.free_unreferenced();
         }
     }
 
@@ -261,7 +261,7 @@ impl Memory {
         retained.map(|t| t.bytes + t.events * limits::BEST_EFFORT_EVENT_OVERHEAD).sum()
     }
 
-    fn let_go(&mut self) {
+    fn free_unreferenced(&mut self) {
         let live: BTreeSet<PayloadKey> =
             self.machine.live_runs().flat_map(|run| run.keys()).collect();
         self.payloads.retain(|key, _| live.contains(key));

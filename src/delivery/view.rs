@@ -49,7 +49,7 @@ impl<'a> MachinePair<'a> {
     }
 }
 
-fn slot_facts(slot: Slot) -> SlotView {
+fn slot_view(slot: Slot) -> SlotView {
     SlotView {
         key: slot.key(),
         size: slot.size,
@@ -87,7 +87,7 @@ impl StateView for MachinePair<'_> {
     }
 
     fn slot(&self, channel: ChannelId, seq: Seq) -> Option<SlotView> {
-        let mut slot = self.channel(channel)?.slot(seq).map(slot_facts)?;
+        let mut slot = self.channel(channel)?.slot(seq).map(slot_view)?;
         if planted(Bug::StartForgotten) && slot.key.index < self.facts.tenure().0 {
             slot.start = Timestamp(0);
         }
@@ -101,7 +101,7 @@ impl StateView for MachinePair<'_> {
 
     fn marked(&self, channel: ChannelId, from: Seq) -> impl Iterator<Item = (Seq, SlotView)> {
         let marked = self.channel(channel).map(|channel| channel.marked_from(from));
-        marked.into_iter().flatten().map(|(seq, slot)| (seq, slot_facts(slot)))
+        marked.into_iter().flatten().map(|(seq, slot)| (seq, slot_view(slot)))
     }
 
     fn first_seq(&self, channel: ChannelId) -> Option<Seq> {

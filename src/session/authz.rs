@@ -13,8 +13,8 @@ use crate::wire::{
 
 impl Session {
     /// Whether the member cluster's permissions have changed since the session's first message.
-    pub(super) fn may_other(&mut self, member: &Arc<MemberCluster>) -> bool {
-        let before = self.guest.get_or_insert_with(|| member.clone());
+    pub(super) fn permissions_changed(&mut self, member: &Arc<MemberCluster>) -> bool {
+        let before = self.member_at_start.get_or_insert_with(|| member.clone());
         let rights = |member: &MemberCluster| (member.publish.clone(), member.consume.clone());
         !Arc::ptr_eq(before, member)
             && before.token == member.token
@@ -23,7 +23,7 @@ impl Session {
 
     /// Whether the member cluster may send this message. If not, the refusal is sent. Publishes are
     /// checked later, event by event.
-    pub(super) fn admits(
+    pub(super) fn authorize(
         &mut self,
         member: &MemberCluster,
         message: &ClientMessage,
@@ -73,17 +73,22 @@ impl Session {
 
     /// Puts a member cluster's proxy in its own consumer admin, which is created with the first
     /// one.
-    pub(super) fn lodge(&mut self, member: &MemberCluster, attach: &mut Attach, view: &impl View) {
+    pub(super) fn scope_attach(
+        &mut self,
+        member: &MemberCluster,
+        attach: &mut Attach,
+        view: &impl View,
+    ) {
         let AttachTarget::Durable { admin, .. } = &mut attach.target else { return };
         *admin = Some(member.admin());
         if proxy_of(attach, view).is_none() {
-            self.found_admin(member, Side::Consumer, &attach.channel, view);
+            self.create_admin(member, Side::Consumer, &attach.channel, view);
         }
     }
 
     /// Puts a member cluster's lane in its own supplier admin and prefixes the lane's name, so that
     /// it cannot take over another client's lane.
-    pub(super) fn berth(
+    pub(super) fn scope_lane(
         &mut self,
         member: &MemberCluster,
         open: &mut OpenLane,
@@ -96,11 +101,11 @@ impl Session {
                 Rejection::new(Code::BadRequest, message).hint("give it a shorter name")
             })?;
         }
-        self.found_admin(member, Side::Supplier, &open.channel, view);
+        self.create_admin(member, Side::Supplier, &open.channel, view);
         Ok(())
     }
 
-    fn found_admin(&mut self, member: &MemberCluster, side: Side, at: &Name, view: &impl View) {
+    fn create_admin(&mut self, member: &MemberCluster, side: Side, at: &Name, view: &impl View) {
         let Some(channel) = view.channel(at).map(|channel| channel.id) else { return };
         let (name, qos, types) = (member.admin(), Qos::default(), Subscription::default());
         // If the admin exists the command is refused, which is harmless.

@@ -20,7 +20,7 @@ pub(super) struct Consumer {
     request: u32,
     attached: bool,
     pulls: bool,
-    _place: Option<SubscriberPermit>,
+    _permit: Option<SubscriberPermit>,
 }
 
 impl Session {
@@ -29,12 +29,13 @@ impl Session {
             Ok(channel) => channel,
             Err(rejection) => return self.fail(attach.request, rejection),
         };
-        let place = match self.admit(&attach.target, channel.id, view) {
-            Ok(place) => place,
+        let permit = match self.admit(&attach.target, channel.id, view) {
+            Ok(permit) => permit,
             Err(rejection) => return self.fail(attach.request, rejection),
         };
         let pulls = attach.mode == FlowMode::Pull;
-        let consumer = Consumer { request: attach.request, attached: false, pulls, _place: place };
+        let consumer =
+            Consumer { request: attach.request, attached: false, pulls, _permit: permit };
         self.consumers.insert(attach.consumer, consumer);
         match attach.target.clone() {
             AttachTarget::Volatile { start, resume_after, types } => {
@@ -91,7 +92,7 @@ impl Session {
         }
         let channel = view.channel(&attach.channel);
         let channel = channel.ok_or_else(|| unknown_channel(&attach.channel))?;
-        if self.terms.member.is_none()
+        if self.params.member.is_none()
             && let AttachTarget::Durable { name, admin: None, .. } = &attach.target
             && let Some(proxy) = view.proxy(channel.id, name)
             && let Some((_, admin)) = view.place_of(proxy.id)
@@ -125,14 +126,14 @@ impl Session {
         channel: ChannelId,
         view: &impl View,
     ) -> Result<Option<SubscriberPermit>, Rejection> {
-        let places = view.places(channel);
+        let limit = view.places(channel);
         match target {
             AttachTarget::Volatile { resume_after, .. } => {
-                self.audience.join(channel, places.filter(|_| resume_after.is_none())).map(Some)
+                self.subscribers.join(channel, limit.filter(|_| resume_after.is_none())).map(Some)
             }
             AttachTarget::Durable { name, .. } if view.proxy(channel, name).is_some() => Ok(None),
             // From here on the new proxy counts instead of the permit.
-            AttachTarget::Durable { .. } => self.audience.join(channel, places).map(|_| None),
+            AttachTarget::Durable { .. } => self.subscribers.join(channel, limit).map(|_| None),
         }
     }
 

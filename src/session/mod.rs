@@ -41,7 +41,7 @@ mod writer;
 mod tests;
 
 pub use protocol::{Effect, Pending, Session, SessionParams};
-pub use refusals::{Refusals, Refused, unknown_guest};
+pub use refusals::{Refusals, Refused, unknown_member_cluster};
 pub use serve::{End, Options, serve};
 pub use subscriber_limit::SubscriberCount;
 pub use supplier_limit::SupplierKey;
@@ -52,5 +52,5 @@ pub use view::{ChannelView, ConsumerLimitView, ProxyView, SupplierLimitView, Vie
 #[doc(hidden)]
 pub use self::{
     ConsumerLimitView as PlacesView, SessionParams as Terms, SubscriberCount as Audience,
-    SupplierKey as Seat, SupplierLimitView as SeatingView,
+    SupplierKey as Seat, SupplierLimitView as SeatingView, unknown_member_cluster as unknown_guest,
 };

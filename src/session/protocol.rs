@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::consumers::Consumer;
 use super::lane::Lane;
-use super::refusals::{Refusals, begin_again, unknown_guest};
+use super::refusals::{Refusals, permissions_changed_error, unknown_member_cluster};
 use super::sources::Source;
 use super::subscriber_limit::SubscriberCount;
 use super::supplier_limit::SupplierKey;
@@ -36,17 +36,17 @@ pub struct SessionParams {
 pub struct Session {
     pub(super) id: SessionId,
     pub(super) tenure: Tenure,
-    pub(super) terms: SessionParams,
+    pub(super) params: SessionParams,
     pub(super) lanes: BTreeMap<LaneId, Lane>,
     /// Lanes that may have answers to hand out.
     pub(super) answered: BTreeSet<LaneId>,
     /// Lanes that are polled.
     pub(super) sources: BTreeMap<LaneId, Source>,
     pub(super) suppliers: Suppliers,
-    pub(super) audience: SubscriberCount,
+    pub(super) subscribers: SubscriberCount,
     pub(super) refusals: Refusals,
     /// The client's member cluster record, as of its first message.
-    pub(super) guest: Option<Arc<MemberCluster>>,
+    pub(super) member_at_start: Option<Arc<MemberCluster>>,
     pub(super) consumers: BTreeMap<u32, Consumer>,
     /// Bytes of publishes that wait for their answer.
     pub(super) publish_bytes: usize,
@@ -101,20 +101,20 @@ impl Session {
     pub fn new(
         id: SessionId,
         tenure: Tenure,
-        terms: SessionParams,
-        (suppliers, audience, refusals): (Suppliers, SubscriberCount, Refusals),
+        params: SessionParams,
+        (suppliers, subscribers, refusals): (Suppliers, SubscriberCount, Refusals),
     ) -> Session {
         Session {
             id,
             tenure,
-            terms,
+            params,
             lanes: BTreeMap::new(),
             answered: BTreeSet::new(),
             sources: BTreeMap::new(),
             suppliers,
-            audience,
+            subscribers,
             refusals,
-            guest: None,
+            member_at_start: None,
             consumers: BTreeMap::new(),
             publish_bytes: 0,
             requests: 0,
@@ -125,18 +125,20 @@ impl Session {
 
     /// Handles a message from the client.
     pub fn on_message(&mut self, message: ClientMessage, view: &impl View) {
-        let member = self.terms.member.map(|token| view.member_cluster(&token));
+        let member = self.params.member.map(|token| view.member_cluster(&token));
         match &member {
             // The member cluster was removed after the handshake.
-            Some(None) => return self.close(unknown_guest()),
-            Some(Some(member)) if self.may_other(member) => return self.close(begin_again(member)),
-            Some(Some(member)) if !self.admits(member, &message, view) => return,
+            Some(None) => return self.close(unknown_member_cluster()),
+            Some(Some(member)) if self.permissions_changed(member) => {
+                return self.close(permissions_changed_error(member));
+            }
+            Some(Some(member)) if !self.authorize(member, &message, view) => return,
             _ => {}
         }
         match message {
             ClientMessage::OpenLane(mut open) => {
                 if let Some(member) = member.flatten()
-                    && let Err(rejection) = self.berth(&member, &mut open, view)
+                    && let Err(rejection) = self.scope_lane(&member, &mut open, view)
                 {
                     return self.fail(open.request, rejection);
                 }
@@ -148,7 +150,7 @@ impl Session {
             ClientMessage::Polled(polled) => self.polled(polled),
             ClientMessage::Attach(mut attach) => {
                 if let Some(member) = member.flatten() {
-                    self.lodge(&member, &mut attach, view);
+                    self.scope_attach(&member, &mut attach, view);
                 }
                 self.attach(attach, view);
             }

@@ -14,7 +14,7 @@ use crate::wire::{
 
 impl Session {
     pub(super) fn open_lane(&mut self, open: wire::OpenLane, view: &impl View) {
-        let Some((channel, seating)) = view.channel(&open.channel).zip(view.seating(&open)) else {
+        let Some((channel, limit)) = view.channel(&open.channel).zip(view.seating(&open)) else {
             return self.fail(open.request, unknown_channel(&open.channel));
         };
         if channel.is_dead_letters {
@@ -35,41 +35,44 @@ impl Session {
         };
         let ChannelView { id: channel, best_effort, .. } = channel;
         let (opener, admin) = (open.opener, open.admin);
-        let seat = SupplierKey { channel, admin: seating.admin.clone(), client: opener.client };
-        if let Err(rejection) = self.take_seat(&seat, &seating, &target) {
+        let supplier = SupplierKey { channel, admin: limit.admin.clone(), client: opener.client };
+        if let Err(rejection) = self.admit_supplier(&supplier, &limit, &target) {
             return self.fail(open.request, rejection);
         }
-        let is_limited = seating.channel_max > 0 || seating.admin_max > 0;
+        let is_limited = limit.channel_max > 0 || limit.admin_max > 0;
         let command = match is_limited && view.common_version() >= SEATS_SINCE {
             true => Command::OpenSeatedLane { channel, target, opener, admin },
             false => Command::OpenLane { channel, target, opener, admin },
         };
-        self.propose(command, Pending::OpenLane { request: open.request, seat, best_effort });
+        self.propose(
+            command,
+            Pending::OpenLane { request: open.request, seat: supplier, best_effort },
+        );
     }
 
-    fn take_seat(
+    fn admit_supplier(
         &self,
-        seat: &SupplierKey,
-        seating: &SupplierLimitView,
+        supplier: &SupplierKey,
+        limit: &SupplierLimitView,
         target: &LaneTarget,
     ) -> Result<(), Rejection> {
-        let mut seats = self.suppliers.seats();
+        let mut counted = self.suppliers.counted();
         // A reconnecting supplier is always admitted: it must learn the outcome of its publishes.
         if !matches!(target, LaneTarget::Reopened(_)) {
-            seats.check(seat, seating)?;
+            counted.check(supplier, limit)?;
         }
-        seats.take(self.id, seat.clone());
+        counted.take(self.id, supplier.clone());
         Ok(())
     }
 
     pub(super) fn lane_opened(
         &mut self,
         request: u32,
-        (seat, best_effort): (SupplierKey, bool),
+        (supplier, best_effort): (SupplierKey, bool),
         reply: Result<Reply, Rejection>,
         view: &impl View,
     ) {
-        let channel = seat.channel;
+        let channel = supplier.channel;
         match reply {
             Ok(Reply::LaneOpened { lane, epoch, held_since, last_sequence }) => {
                 // Another supplier of this client may have had the lane. Send its ready answers
@@ -77,7 +80,7 @@ impl Session {
                 self.collect_answers();
                 self.lanes.insert(lane, Lane::new(lane, channel, epoch));
                 self.sources.remove(&lane);
-                self.suppliers.connected(lane, self.id, seat);
+                self.suppliers.connected(lane, self.id, supplier);
                 let channel_interest = view.has_interest(channel);
                 self.send(LaneOpened {
                     request,
@@ -91,7 +94,7 @@ impl Session {
             }
             Ok(other) => self.fail(request, unexpected(&other)),
             Err(rejection) => {
-                self.suppliers.seats().answered(self.id, seat, None);
+                self.suppliers.counted().answered(self.id, supplier, None);
                 self.fail(request, rejection);
             }
         }
@@ -100,7 +103,7 @@ impl Session {
     /// Validates and proposes a publish. `member` is set if the client is a member cluster.
     pub(super) fn publish(&mut self, publish: wire::Publish, member: Option<&MemberCluster>) {
         let id = publish.lane;
-        let terms = self.terms;
+        let params = self.params;
         let Some(lane) = self.lanes.get_mut(&id) else {
             return self.send(refusal(id, publish.epoch, lane_not_open(id)));
         };
@@ -110,7 +113,7 @@ impl Session {
             return self.send(refusal(id, publish.epoch, rejection));
         }
         let bytes = publish.events.len();
-        match check(&publish, lane, (terms, member)) {
+        match check(&publish, lane, (params, member)) {
             Ok((publish, bridged)) => {
                 if !bridged {
                     self.suppliers.publish();
@@ -118,7 +121,7 @@ impl Session {
                 let ticket = lane.admit(publish.count as usize);
                 let pending = Pending::Publish { lane: id, epoch: publish.epoch, ticket, bytes };
                 if planted(Bug::AckBeforeCommit) {
-                    lane.answer(ticket, somewhere(&publish));
+                    lane.answer(ticket, accept_unplaced(&publish));
                     self.answered.insert(id);
                 }
                 self.propose(Command::Publish(publish), pending);
@@ -175,7 +178,7 @@ impl Session {
     }
 
     /// Checks that the client has this lane open in this epoch.
-    pub(super) fn user_of(&self, id: LaneId, epoch: u32) -> Result<(), Rejection> {
+    pub(super) fn check_epoch(&self, id: LaneId, epoch: u32) -> Result<(), Rejection> {
         let lane = self.lanes.get(&id).ok_or_else(|| lane_not_open(id))?;
         if lane.epoch == epoch { Ok(()) } else { Err(fenced(lane, epoch)) }
     }
@@ -207,10 +210,10 @@ enum Fault {
 fn check(
     publish: &wire::Publish,
     lane: &Lane,
-    (terms, member): (SessionParams, Option<&MemberCluster>),
+    (params, member): (SessionParams, Option<&MemberCluster>),
 ) -> Result<(Publish, bool), Fault> {
     let wire::Publish { epoch, first_sequence, count, .. } = *publish;
-    let block = EventsBlock::check(publish.events.clone(), count, terms.event_bytes_max);
+    let block = EventsBlock::check(publish.events.clone(), count, params.event_bytes_max);
     let block = block.map_err(|error| match error {
         WireError::Event { .. } => Fault::Refused(error.into()),
         _ => Fault::Violation(error.into()),
@@ -219,7 +222,7 @@ fn check(
         check_sender(&block, member)?;
     }
     if block.is_routed() {
-        check_routes(&block, terms).map_err(Fault::Refused)?;
+        check_routes(&block, params).map_err(Fault::Refused)?;
     }
     if first_sequence == 0 || first_sequence.checked_add(u64::from(count)).is_none() {
         let message = format!("a publish cannot begin at lane sequence {first_sequence}");
@@ -275,17 +278,17 @@ fn check_sender(block: &EventsBlock, member: &MemberCluster) -> Result<(), Fault
 
 /// Refuses bridged events that need a newer protocol or have been in this cluster before. The lane
 /// stays open.
-fn check_routes(block: &EventsBlock, terms: SessionParams) -> Result<(), Rejection> {
-    if terms.version < ROUTES_SINCE {
-        let message = format!("an event with a route, in protocol version {}", terms.version);
+fn check_routes(block: &EventsBlock, params: SessionParams) -> Result<(), Rejection> {
+    if params.version < ROUTES_SINCE {
+        let message = format!("an event with a route, in protocol version {}", params.version);
         let hint = format!(
             "events come over bridges when all nodes speak version {ROUTES_SINCE} or later"
         );
         return Err(Rejection::new(Code::VersionMismatch, message).hint(hint));
     }
     for route in block.events().filter_map(|event| event.route()) {
-        if has_passed(&route, terms.home) {
-            let (seq, home, sender) = (route.seq, terms.home, route.sender());
+        if has_passed(&route, params.home) {
+            let (seq, home, sender) = (route.seq, params.home, route.sender());
             let message =
                 format!("event {seq} of cluster {sender} has been in cluster {home} before");
             return Err(Rejection::new(Code::Echo, message).hint("nothing is lost: step over it"));
@@ -295,7 +298,7 @@ fn check_routes(block: &EventsBlock, terms: SessionParams) -> Result<(), Rejecti
 }
 
 /// An answer that accepts the whole publish without channel sequences.
-fn somewhere(publish: &Publish) -> Published {
+fn accept_unplaced(publish: &Publish) -> Published {
     let Publish { first_sequence, count, .. } = *publish;
     let run = PublishRun { first_sequence, count, first_seq: 0, duplicate: false };
     Published { runs: vec![run], refused: None }

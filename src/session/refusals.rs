@@ -39,7 +39,7 @@ impl Refusals {
 }
 
 /// The rejection for a token that belongs to no member cluster, or to a removed one.
-pub fn unknown_guest() -> Rejection {
+pub fn unknown_member_cluster() -> Rejection {
     Rejection::new(Code::UnknownCluster, "no member cluster has this token").hint(
         "it may have been removed: an operator here makes a new one with `aqueduct clusters add`",
     )
@@ -47,7 +47,7 @@ pub fn unknown_guest() -> Rejection {
 
 /// Ends a session whose permissions have changed. The client reconnects, and its lanes and
 /// consumers are authorized again.
-pub fn begin_again(member: &MemberCluster) -> Rejection {
+pub fn permissions_changed_error(member: &MemberCluster) -> Rejection {
     let message = format!("what member cluster '{}' may use has changed", member.name);
     Rejection::new(Code::NotAllowed, message).hint("connect again")
 }

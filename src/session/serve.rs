@@ -88,7 +88,7 @@ where
         shutdown,
     } = options;
     let (version, member) = (hello.version(), hello.member);
-    let terms = SessionParams { version, home, event_bytes_max, member };
+    let params = SessionParams { version, home, event_bytes_max, member };
     let outbox = Outbox::default();
     let connection = delivery.connect(outbox.clone());
     let mut writer = Writer {
@@ -105,9 +105,9 @@ where
     let end = match cluster.tenure() {
         Some(tenure) => {
             let session =
-                Session::new(connection.id(), tenure, terms, (suppliers, audience, refusals));
+                Session::new(connection.id(), tenure, params, (suppliers, audience, refusals));
             let (replies_in, replies) = mpsc::unbounded_channel();
-            let talk = ReadLoop {
+            let read_loop = ReadLoop {
                 session,
                 reader,
                 outbox: outbox.clone(),
@@ -119,7 +119,7 @@ where
             };
             tokio::select! { biased;
                 end = &mut write => end,
-                end = talk.run(tenure, shutdown) => end,
+                end = read_loop.run(tenure, shutdown) => end,
             }
         }
         None => End::Closed(cluster.not_serving()),
@@ -181,9 +181,9 @@ impl<R: AsyncRead + Unpin, C: Cluster, E: Runtime> ReadLoop<R, C, E> {
                     self.session.close(shutting_down());
                 }
                 _ = &mut tenure_over => self.session.close(self.cluster.not_serving()),
-                reply = self.replies.recv() => self.hear_replies(reply),
+                reply = self.replies.recv() => self.handle_replies(reply),
                 frame = self.reader.read(), if may_read => match frame {
-                    Ok(Some(frame)) => self.hear_frames(frame),
+                    Ok(Some(frame)) => self.handle_frames(frame),
                     Ok(None) | Err(FrameError::Io(_) | FrameError::Truncated { .. }) => {
                         return End::PeerGone;
                     }
@@ -215,7 +215,7 @@ impl<R: AsyncRead + Unpin, C: Cluster, E: Runtime> ReadLoop<R, C, E> {
             && !self.outbox.is_crowded()
     }
 
-    fn hear_replies(&mut self, first: Option<Answer>) {
+    fn handle_replies(&mut self, first: Option<Answer>) {
         let view = LazyView { cluster: &self.cluster, delivery: &self.delivery };
         let mut next = first;
         while let Some((pending, outcome)) = next {
@@ -225,24 +225,24 @@ impl<R: AsyncRead + Unpin, C: Cluster, E: Runtime> ReadLoop<R, C, E> {
     }
 
     /// Handles a frame, and the frames already buffered behind it.
-    fn hear_frames(&mut self, first: Frame) {
+    fn handle_frames(&mut self, first: Frame) {
         for consumer in self.outbox.take_closed() {
             self.session.on_consumer_closed(consumer);
         }
-        self.hear(first);
+        self.handle_frame(first);
         for _ in 1..BURST_FRAMES {
             if !self.may_read() {
                 return;
             }
             match self.reader.buffered() {
-                Ok(Some(frame)) => self.hear(frame),
+                Ok(Some(frame)) => self.handle_frame(frame),
                 Ok(None) => return,
                 Err(error) => return self.session.close(bad_frame(&error)),
             }
         }
     }
 
-    fn hear(&mut self, frame: Frame) {
+    fn handle_frame(&mut self, frame: Frame) {
         let view = LazyView { cluster: &self.cluster, delivery: &self.delivery };
         match ClientMessage::decode(frame.kind, frame.body) {
             Ok(message) => self.session.on_message(message, &view),
@@ -296,11 +296,11 @@ impl<C: Cluster> View for LazyView<'_, C> {
     }
 
     fn first_seq(&self, channel: ChannelId) -> Seq {
-        self.cluster.see(|world| View::first_seq(world.of(channel), channel))
+        self.cluster.see(|machines| View::first_seq(machines.of(channel), channel))
     }
 
     fn next_seq(&self, channel: ChannelId) -> Seq {
-        self.cluster.see(|world| View::next_seq(world.of(channel), channel))
+        self.cluster.see(|machines| View::next_seq(machines.of(channel), channel))
     }
 
     fn now(&self) -> Timestamp {
@@ -308,11 +308,11 @@ impl<C: Cluster> View for LazyView<'_, C> {
     }
 
     fn retained_from(&self, channel: ChannelId, from: Seq) -> Seq {
-        self.cluster.see(|world| View::retained_from(world.of(channel), channel, from))
+        self.cluster.see(|machines| View::retained_from(machines.of(channel), channel, from))
     }
 
     fn retained_since(&self, channel: ChannelId, ms: u64) -> Seq {
-        self.cluster.see(|world| View::retained_since(world.of(channel), channel, ms))
+        self.cluster.see(|machines| View::retained_since(machines.of(channel), channel, ms))
     }
 
     fn proxy(&self, channel: ChannelId, name: &Name) -> Option<ProxyView> {
@@ -336,7 +336,7 @@ impl<C: Cluster> View for LazyView<'_, C> {
     }
 
     fn supply(&self, lane: LaneId) -> Result<LaneQos, Rejection> {
-        let supply = self.cluster.see(|world| View::supply(world.of_lane(lane), lane))?;
+        let supply = self.cluster.see(|machines| View::supply(machines.of_lane(lane), lane))?;
         match self.cluster.is_congested() {
             true => Err(Rejection::new(Code::Overloaded, "the queue to the log is long")),
             false => Ok(supply),

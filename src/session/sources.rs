@@ -34,7 +34,7 @@ impl Session {
     /// The client serves a source on a lane from now on.
     pub(super) fn serve_source(&mut self, serve: wire::Serve) {
         let wire::Serve { request, lane, epoch } = serve;
-        if let Err(rejection) = self.user_of(lane, epoch) {
+        if let Err(rejection) = self.check_epoch(lane, epoch) {
             return self.fail(request, rejection);
         }
         self.suppliers.pulled(lane, self.id);

@@ -27,7 +27,7 @@ impl SubscriberCount {
     pub(super) fn join(
         &self,
         channel: ChannelId,
-        places: Option<ConsumerLimitView>,
+        limit: Option<ConsumerLimitView>,
     ) -> Result<SubscriberPermit, Rejection> {
         let mut channels = self.0.lock();
         let counted = channels.get(&channel).and_then(Weak::upgrade).unwrap_or_else(|| {
@@ -37,7 +37,7 @@ impl SubscriberCount {
             first
         });
         let others = Arc::strong_count(&counted) as u64 - 1;
-        if let Some(ConsumerLimitView { max, proxies }) = places
+        if let Some(ConsumerLimitView { max, proxies }) = limit
             && proxies + others >= max
         {
             let message = format!(

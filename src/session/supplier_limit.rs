@@ -28,21 +28,25 @@ pub(super) struct ConnectedSuppliers {
 
 impl ConnectedSuppliers {
     /// Refuses a client that would exceed a limit. Taking over an open lane is always allowed.
-    pub fn check(&self, seat: &SupplierKey, seating: &SupplierLimitView) -> Result<(), Rejection> {
-        if seating.lane.is_some_and(|lane| self.open.contains_key(&lane)) {
+    pub fn check(
+        &self,
+        supplier: &SupplierKey,
+        limit: &SupplierLimitView,
+    ) -> Result<(), Rejection> {
+        if limit.lane.is_some_and(|lane| self.open.contains_key(&lane)) {
             return Ok(());
         }
-        let limits = [(seating.channel_max, None), (seating.admin_max, Some(&seat.admin))];
+        let limits = [(limit.channel_max, None), (limit.admin_max, Some(&supplier.admin))];
         for (max, admin) in limits.into_iter().filter(|(max, _)| *max > 0) {
             let clients: BTreeSet<u64> = self
                 .open
                 .values()
                 .chain(self.asked.values().flatten())
-                .filter(|other| other.channel == seat.channel)
+                .filter(|other| other.channel == supplier.channel)
                 .filter(|other| admin.is_none_or(|admin| other.admin == *admin))
                 .map(|other| other.client)
                 .collect();
-            if clients.len() as u64 >= max && !clients.contains(&seat.client) {
+            if clients.len() as u64 >= max && !clients.contains(&supplier.client) {
                 let to =
                     admin.map_or("the channel".into(), |name| format!("supplier admin '{name}'"));
                 let message =
@@ -55,18 +59,18 @@ impl ConnectedSuppliers {
     }
 
     /// Counts a client that has requested a lane.
-    pub fn take(&mut self, session: SessionId, seat: SupplierKey) {
-        self.asked.entry(session).or_default().push(seat);
+    pub fn take(&mut self, session: SessionId, supplier: SupplierKey) {
+        self.asked.entry(session).or_default().push(supplier);
     }
 
     /// Completes a request: `lane` is the opened lane, or `None` after a refusal.
-    pub fn answered(&mut self, session: SessionId, seat: SupplierKey, lane: Option<LaneId>) {
+    pub fn answered(&mut self, session: SessionId, supplier: SupplierKey, lane: Option<LaneId>) {
         if let Some(asked) = self.asked.get_mut(&session)
-            && let Some(at) = asked.iter().position(|other| *other == seat)
+            && let Some(at) = asked.iter().position(|other| *other == supplier)
         {
             asked.swap_remove(at);
         }
-        self.open.extend(lane.map(|lane| (lane, seat)));
+        self.open.extend(lane.map(|lane| (lane, supplier)));
     }
 
     /// Removes a session that has ended, with the lanes that it still had.

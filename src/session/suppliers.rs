@@ -17,7 +17,7 @@ pub struct Suppliers(Arc<Shared>);
 #[derive(Debug, Default)]
 struct Shared {
     lanes: Mutex<BTreeMap<LaneId, Connected>>,
-    seats: Mutex<ConnectedSuppliers>,
+    counted: Mutex<ConnectedSuppliers>,
     published: AtomicU64,
 }
 
@@ -49,11 +49,11 @@ impl Suppliers {
     }
 
     /// A session has opened the lane.
-    pub(super) fn connected(&self, lane: LaneId, session: SessionId, seat: SupplierKey) {
+    pub(super) fn connected(&self, lane: LaneId, session: SessionId, supplier: SupplierKey) {
         let mut known = self.lock();
         known.insert(lane, Connected { session, pulled: false, polls: 0 });
         // Under the lock of the lanes, so that both maps agree on the lane's session.
-        self.seats().answered(session, seat, Some(lane));
+        self.counted().answered(session, supplier, Some(lane));
     }
 
     /// Marks the lane as a pull supplier's, unless another session has taken it over.
@@ -78,12 +78,12 @@ impl Suppliers {
         for lane in &own {
             known.remove(lane);
         }
-        self.seats().leave(session, &own);
+        self.counted().leave(session, &own);
     }
 
     /// The suppliers that count towards `max_suppliers`.
-    pub(super) fn seats(&self) -> MutexGuard<'_, ConnectedSuppliers> {
-        self.0.seats.lock()
+    pub(super) fn counted(&self) -> MutexGuard<'_, ConnectedSuppliers> {
+        self.0.counted.lock()
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<LaneId, Connected>> {

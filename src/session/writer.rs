@@ -24,7 +24,7 @@ const HEAD_BYTES: usize = 48;
 /// Frames whose payloads are loaded at a time: one is read from the disk while another is written.
 const FRAMES_LOADING: usize = 2;
 /// The number of checks for write progress within [`limits::SESSION_STALL_MS`].
-const STALL_LOOKS: u32 = 5;
+const STALL_CHECKS: u32 = 5;
 
 /// Writes what waits in the outbox.
 pub(super) struct Writer<W, C, E> {
@@ -81,9 +81,9 @@ impl<W: AsyncWrite + Unpin, C: Cluster, E: Runtime> Writer<W, C, E> {
     /// Writes the buffer for as long as the client makes any progress: a large event can take
     /// minutes on a slow link.
     async fn flush(&mut self) -> Result<(), End> {
-        let pause = Duration::from_millis(limits::SESSION_STALL_MS) / STALL_LOOKS;
+        let pause = Duration::from_millis(limits::SESSION_STALL_MS) / STALL_CHECKS;
         let mut still = 0;
-        while still < STALL_LOOKS {
+        while still < STALL_CHECKS {
             let before = self.frames.pending_bytes();
             tokio::select! { biased;
                 flushed = self.frames.flush() => return flushed.map_err(|error| match error {
@@ -107,11 +107,13 @@ impl<W: AsyncWrite + Unpin, C: Cluster, E: Runtime> Writer<W, C, E> {
         let loading = frames.map(|frame| load(cluster.clone(), frame));
         let mut loaded = pin!(loading.buffered(FRAMES_LOADING));
         while let Some((frame, payloads)) = self.next_loaded(&mut loaded).await? {
-            let letters = match heads.dead_letters {
-                true => self.cluster.read(|machine| letters(machine, heads.channel, &frame)),
+            let origins = match heads.dead_letters {
+                true => {
+                    self.cluster.read(|machine| dead_letter_origins(machine, heads.channel, &frame))
+                }
                 false => BTreeMap::new(),
             };
-            let (mut message, missing) = assemble(&heads, &frame, payloads, letters);
+            let (mut message, missing) = assemble(&heads, &frame, payloads, origins);
             if self.version < DATED_SINCE {
                 let undated = |delivery: Delivery| {
                     let event = delivery.event.undated();
@@ -120,11 +122,11 @@ impl<W: AsyncWrite + Unpin, C: Cluster, E: Runtime> Writer<W, C, E> {
                 message.events = message.events.into_iter().map(undated).collect();
             }
             if !message.events.is_empty() {
-                self.tell_backlog(&heads).await?;
+                self.send_backlog(&heads).await?;
                 self.feed(&ServerMessage::Deliver(message)).await?;
             }
             if !missing.is_empty() {
-                self.give_up(&heads, missing).await?;
+                self.report_unreadable(&heads, missing).await?;
             }
         }
         Ok(())
@@ -151,11 +153,11 @@ impl<W: AsyncWrite + Unpin, C: Cluster, E: Runtime> Writer<W, C, E> {
     }
 
     /// Sends the backlog of a durable proxy.
-    async fn tell_backlog(&mut self, heads: &Heads) -> Result<(), End> {
+    async fn send_backlog(&mut self, heads: &Heads) -> Result<(), End> {
         let Some(id) = heads.proxy.filter(|_| self.version >= ROUTES_SINCE) else { return Ok(()) };
         let (consumer, channel) = (heads.consumer, heads.channel);
-        let backlog = self.cluster.see(|world| {
-            let machine = world.of(channel);
+        let backlog = self.cluster.see(|machines| {
+            let machine = machines.of(channel);
             let proxy = machine.proxy(id)?;
             let (settled_below, pending) = (proxy.floor(), machine.pending(proxy));
             let (now, ack_wait_ms) = (self.cluster.now(), proxy.service().ack_wait_ms);
@@ -170,7 +172,7 @@ impl<W: AsyncWrite + Unpin, C: Cluster, E: Runtime> Writer<W, C, E> {
 
     /// Unreadable events: a durable proxy gets them again later, a volatile consumer is told that
     /// it missed them.
-    async fn give_up(
+    async fn report_unreadable(
         &mut self,
         heads: &Heads,
         missing: Vec<(dispatch::Delivery, String)>,
@@ -244,7 +246,7 @@ fn assemble(
     heads: &Heads,
     frame: &[dispatch::Delivery],
     payloads: Vec<Result<Payload, String>>,
-    mut letters: BTreeMap<Seq, DeadLetter>,
+    mut origins: BTreeMap<Seq, DeadLetter>,
 ) -> (Deliver, Vec<(dispatch::Delivery, String)>) {
     let mut events = Vec::with_capacity(frame.len());
     let mut missing = Vec::new();
@@ -259,7 +261,7 @@ fn assemble(
                 maybe_redelivered: head.maybe_redelivered,
                 fencing: head.fencing,
                 accepted: head.accepted,
-                dead_letter: letters.remove(&head.seq).map(Box::new),
+                dead_letter: origins.remove(&head.seq).map(Box::new),
                 // These three are sent in a separate `Backlog` message.
                 settled_below: 0,
                 pending: 0,
@@ -279,7 +281,7 @@ fn assemble(
 }
 
 /// The origin of each dead letter in the frame.
-fn letters(
+fn dead_letter_origins(
     machine: &Machine,
     channel: ChannelId,
     frame: &[dispatch::Delivery],

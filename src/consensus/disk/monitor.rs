@@ -21,7 +21,7 @@ use crate::transport::Net;
 use crate::types::limits;
 
 use super::space::{
-    ClusterSpace, DiskSpace, HandoverAttempts, SpaceNeeds, VoterSpace, lack, successor,
+    ClusterSpace, DiskSpace, HandoverAttempts, SpaceNeeds, VoterSpace, shortage, successor,
 };
 use crate::consensus::member::Member;
 use crate::consensus::peer::dial::Dialer;
@@ -32,11 +32,11 @@ use crate::consensus::raft::instance::Raft;
 use crate::consensus::shared_state::SharedState;
 
 /// Interval between checks of the local disk, and between polls of the voters.
-const LOOK_EVERY: Duration = Duration::from_millis(500);
+const CHECK_EVERY: Duration = Duration::from_millis(500);
 /// Longest wait for a voter's answer.
 const ASK_MAX: Duration = Duration::from_millis(400);
 /// How long a voter's report stays valid.
-const NEWS_MAX: Duration = Duration::from_secs(3);
+const REPORT_AGE_MAX: Duration = Duration::from_secs(3);
 /// A voter that lags by more entries is not chosen as successor: it would take over too slowly.
 const LAG_MAX: u64 = 256;
 
@@ -54,18 +54,18 @@ pub struct SpaceOptions {
 /// The task that monitors free space.
 pub(crate) struct DiskMonitor<N, E: RaftRuntime> {
     pub raft: Raft<E>,
-    pub facts: Arc<SharedState>,
+    pub shared: Arc<SharedState>,
     pub dialer: Dialer<N>,
     pub disk: Arc<dyn Disk>,
     pub options: SpaceOptions,
-    pub room: WatchSender<DiskSpace>,
+    pub space: WatchSender<DiskSpace>,
     /// The reason why publishes are blocked, if they are.
-    pub gate: WatchSender<Option<String>>,
+    pub write_block: WatchSender<Option<String>>,
     pub env: E,
 }
 
 /// Pause after a failure to create the ballast: each attempt takes space from other writers.
-const BALLAST_AGAIN: Duration = Duration::from_secs(60);
+const BALLAST_RETRY_PAUSE: Duration = Duration::from_secs(60);
 
 /// The leader's connections to the other voters, by node id.
 type VoterLinks<E> = BTreeMap<u64, (Member, Link<E>)>;
@@ -74,8 +74,8 @@ type VoterLinks<E> = BTreeMap<u64, (Member, Link<E>)>;
 struct MonitorState<E> {
     links: VoterLinks<E>,
     /// Each voter's latest report, and when it arrived.
-    news: BTreeMap<u64, (VoterSpace, Duration)>,
-    leaving: HandoverAttempts,
+    latest: BTreeMap<u64, (VoterSpace, Duration)>,
+    handover: HandoverAttempts,
     /// Set after a failure, so that it is logged only once.
     ballast_failed: bool,
     /// The earliest time for the next attempt to create the ballast.
@@ -85,24 +85,24 @@ struct MonitorState<E> {
 impl<N: Net, E: RaftRuntime> DiskMonitor<N, E> {
     /// Runs until dropped.
     pub async fn run(self) {
-        let mut memory = MonitorState {
+        let mut state = MonitorState {
             links: BTreeMap::new(),
-            news: BTreeMap::new(),
-            leaving: HandoverAttempts::default(),
+            latest: BTreeMap::new(),
+            handover: HandoverAttempts::default(),
             ballast_failed: false,
             ballast_after: Duration::ZERO,
         };
         loop {
-            self.look(&mut memory).await;
+            self.check_disk(&mut state).await;
             match self.leads() {
-                true => self.preside(&mut memory).await,
+                true => self.check_cluster(&mut state).await,
                 false => {
-                    memory.links.clear();
-                    memory.news.clear();
-                    self.gate.set(None);
+                    state.links.clear();
+                    state.latest.clear();
+                    self.write_block.set(None);
                 }
             }
-            self.env.sleep(LOOK_EVERY).await;
+            self.env.sleep(CHECK_EVERY).await;
         }
     }
 
@@ -116,52 +116,52 @@ impl<N: Net, E: RaftRuntime> DiskMonitor<N, E> {
     }
 
     /// Measures the local disk, publishes the result, and creates or releases the ballast.
-    async fn look(&self, memory: &mut MonitorState<E>) {
-        let (disk, facts, options) = (self.disk.clone(), self.facts.clone(), self.options);
+    async fn check_disk(&self, state: &mut MonitorState<E>) {
+        let (disk, shared, options) = (self.disk.clone(), self.shared.clone(), self.options);
         let ballast = Ballast::new(disk.clone(), options.ballast);
-        let looked = self.env.blocking(move || {
+        let measured = self.env.blocking(move || {
             let free = disk.free_bytes().map_err(StorageError::io("asking for free space"))?;
             // Only snapshots free space, so release the ballast for one even if the log still fits.
-            if facts.is_roomless() && ballast.give_up()? {
+            if shared.snapshot_lacks_space() && ballast.give_up()? {
                 tracing::info!("the ballast is given up, for a snapshot to be written");
             }
             let lacks = ballast.lacks()?;
             let needs = SpaceNeeds {
                 setting: options.floor,
-                unrelocated: facts.unrelocated_bytes(),
-                machine: facts.payloads.store.current().map_or(0, |s| s.machine_bytes),
+                unrelocated: shared.unrelocated_bytes(),
+                machine: shared.payloads.store.current().map_or(0, |s| s.machine_bytes),
                 reserve: options.reserve,
                 ballast: lacks,
             };
             Ok((free, needs.floor(), lacks))
         });
-        let (free, floor, lacks) = match looked.await.unwrap_or(Err(StorageError::Closed)) {
-            Ok(looked) => looked,
+        let (free, floor, lacks) = match measured.await.unwrap_or(Err(StorageError::Closed)) {
+            Ok(measured) => measured,
             Err(error) => return tracing::debug!(%error, "free space is not known"),
         };
-        let before = self.room.get();
-        let mut room = before.seen(free, floor);
+        let before = self.space.get();
+        let mut space = before.updated(free, floor);
         if planted(Bug::FloorIgnored) {
-            room.short = false;
+            space.short = false;
         }
-        self.room.set(room);
-        if room.short != before.short {
-            match room.short {
+        self.space.set(space);
+        if space.short != before.short {
+            match space.short {
                 true => tracing::warn!(free, floor, "the disk is nearly full"),
                 false => tracing::info!(free, floor, "the disk has room again"),
             }
-            self.facts.set_pressed(room.short);
+            self.shared.set_disk_short(space.short);
         }
         // Under a quota the file system reports free space that cannot be used.
-        if lacks > 0 && room.is_plenty() && !self.facts.is_roomless() {
-            self.make_ballast(memory).await;
+        if lacks > 0 && space.is_plenty() && !self.shared.snapshot_lacks_space() {
+            self.make_ballast(state).await;
         }
     }
 
-    async fn make_ballast(&self, memory: &mut MonitorState<E>) {
+    async fn make_ballast(&self, state: &mut MonitorState<E>) {
         let ballast = Ballast::new(self.disk.clone(), self.options.ballast);
         let now = self.env.monotonic();
-        if now < memory.ballast_after {
+        if now < state.ballast_after {
             return;
         }
         let make = move || {
@@ -175,52 +175,52 @@ impl<N: Net, E: RaftRuntime> DiskMonitor<N, E> {
         };
         let made = self.env.blocking(make).await.unwrap_or(Err(StorageError::Closed));
         if made.is_err() {
-            memory.ballast_after = now + BALLAST_AGAIN;
+            state.ballast_after = now + BALLAST_RETRY_PAUSE;
         }
         match made {
-            Err(error) if !memory.ballast_failed => {
-                memory.ballast_failed = true;
+            Err(error) if !state.ballast_failed => {
+                state.ballast_failed = true;
                 tracing::warn!(%error, "there is no ballast to be given up on a full disk");
             }
             Err(_) => {}
             Ok(()) => {
-                memory.ballast_failed = false;
+                state.ballast_failed = false;
                 tracing::debug!(bytes = self.options.ballast, "ballast was put aside");
             }
         }
     }
 
     /// On the leader: polls the voters, then blocks publishes or hands over as needed.
-    async fn preside(&self, memory: &mut MonitorState<E>) {
-        self.ask_around(memory).await;
-        let (now, mine) = (self.env.monotonic(), self.room.get());
-        let fresh = memory.news.iter().filter(|(_, (_, at))| now < *at + NEWS_MAX);
-        let mut census: ClusterSpace = fresh.map(|(id, (known, _))| (*id, *known)).collect();
-        census.insert(self.me(), VoterSpace::Said(mine));
+    async fn check_cluster(&self, state: &mut MonitorState<E>) {
+        self.poll_voters(state).await;
+        let (now, mine) = (self.env.monotonic(), self.space.get());
+        let fresh = state.latest.iter().filter(|(_, (_, at))| now < *at + REPORT_AGE_MAX);
+        let mut reports: ClusterSpace = fresh.map(|(id, (known, _))| (*id, *known)).collect();
+        reports.insert(self.me(), VoterSpace::Reported(mine));
         let server = self.raft.server_metrics().borrow_watched().clone();
         let voters = server.membership_config.membership().get_joint_config().clone();
-        let mut lack = lack(&voters, &census);
+        let mut lack = shortage(&voters, &reports);
         let mut hand_over = mine.short && lack.is_none();
         if planted(Bug::ShortLeaderStays) {
             hand_over = false;
         }
         if hand_over {
             // A majority has space without this node: let one of them lead, to spare this disk.
-            if let Some(to) = successor(self.me(), &census, &self.lags())
-                && memory.leaving.begins(now)
+            if let Some(to) = successor(self.me(), &reports, &self.lags())
+                && state.handover.try_begin(now)
             {
                 tracing::info!(to, "the disk is short: another voter is to lead");
                 let _ends_with_openraft = self.raft.trigger().transfer_leader(to).await;
             }
-            if !memory.leaving.goes_on(now) {
+            if !state.handover.is_in_progress(now) {
                 let alone = [[self.me()].into()];
-                lack = super::space::lack(&alone, &census);
+                lack = super::space::shortage(&alone, &reports);
             }
         }
-        if let (Some(lack), None) = (&lack, self.gate.get()) {
+        if let (Some(lack), None) = (&lack, self.write_block.get()) {
             tracing::warn!(lack, "publishes are refused for want of disk space");
         }
-        self.gate.set(lack);
+        self.write_block.set(lack);
     }
 
     /// The lag in entries of each voter that is close enough to take over.
@@ -235,29 +235,29 @@ impl<N: Net, E: RaftRuntime> DiskMonitor<N, E> {
     }
 
     /// Polls the other voters concurrently.
-    async fn ask_around(&self, memory: &mut MonitorState<E>) {
+    async fn poll_voters(&self, state: &mut MonitorState<E>) {
         let server = self.raft.server_metrics().borrow_watched().clone();
         let membership = server.membership_config.membership();
         let others = membership.voter_ids().filter(|id| *id != self.me());
         let others: BTreeMap<u64, Member> =
             others.filter_map(|id| Some((id, membership.get_node(&id)?.clone()))).collect();
-        memory.links.retain(|id, (known, _)| others.get(id) == Some(known));
-        memory.news.retain(|id, _| others.contains_key(id));
+        state.links.retain(|id, (known, _)| others.get(id) == Some(known));
+        state.latest.retain(|id, _| others.contains_key(id));
         for (id, member) in others {
             let link = || Link::new(member.clone(), self.dialer.clone(), self.env.clone());
-            memory.links.entry(id).or_insert_with(|| (member.clone(), link()));
+            state.links.entry(id).or_insert_with(|| (member.clone(), link()));
         }
         let ask = async |(id, (_, link)): (&u64, &(Member, Link<E>))| match link
             .call(&Request::Room, Vec::new(), ASK_MAX)
             .await
         {
-            Ok((Response::Room(room), _)) => Some((*id, VoterSpace::Said(room))),
-            Err(CallError::Unspoken) => Some((*id, VoterSpace::Mute)),
+            Ok((Response::Room(space), _)) => Some((*id, VoterSpace::Reported(space))),
+            Err(CallError::Unspoken) => Some((*id, VoterSpace::Unsupported)),
             _ => None,
         };
-        let answers = join_all(memory.links.iter().map(ask)).await;
+        let answers = join_all(state.links.iter().map(ask)).await;
         let now = self.env.monotonic();
-        let news = answers.into_iter().flatten().map(|(id, known)| (id, (known, now)));
-        memory.news.extend(news);
+        let latest = answers.into_iter().flatten().map(|(id, known)| (id, (known, now)));
+        state.latest.extend(latest);
     }
 }

@@ -1,7 +1,7 @@
 //! Rules for free disk space: how much a node must keep, and when publishes are refused.
 //!
 //! ```text
-//! enough ─► short: no publishes, another leads, snapshots early ─► full: this life of the node ends
+//! enough ─► short: no publishes, another leads, snapshots early ─► full: the node stops
 //!    ▲        │
 //!    └────────┘ with a margin above the floor
 //! ```
@@ -22,9 +22,9 @@ use serde::{Deserialize, Serialize};
 /// Upper bound of the hysteresis [`margin`].
 const MARGIN_MAX: u64 = 64 << 20;
 /// How long a leader keeps accepting publishes after it has started a handover.
-const LEAVING_MAX: Duration = Duration::from_secs(2);
+const HANDOVER_MAX: Duration = Duration::from_secs(2);
 /// Minimum time between two handover attempts.
-const LEAVE_PAUSE: Duration = Duration::from_secs(10);
+const HANDOVER_PAUSE: Duration = Duration::from_secs(10);
 
 /// Free space on a node's disk, in bytes.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -68,7 +68,7 @@ pub(crate) fn margin(floor: u64) -> u64 {
 
 impl DiskSpace {
     /// The state after a new measurement.
-    pub(crate) fn seen(self, free: u64, floor: u64) -> DiskSpace {
+    pub(crate) fn updated(self, free: u64, floor: u64) -> DiskSpace {
         let enough = match self.short {
             true => floor.saturating_add(margin(floor)),
             false => floor,
@@ -86,21 +86,24 @@ impl DiskSpace {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum VoterSpace {
     /// The voter's latest report.
-    Said(DiskSpace),
+    Reported(DiskSpace),
     /// The voter's protocol version has no request for free space.
-    Mute,
+    Unsupported,
     /// The voter has not answered recently.
     Silent,
 }
 
 impl VoterSpace {
     fn is_short(&self) -> bool {
-        matches!(self, VoterSpace::Said(DiskSpace { short: true, .. }))
+        matches!(self, VoterSpace::Reported(DiskSpace { short: true, .. }))
     }
 
     /// Whether this voter counts towards a majority with space.
-    fn has_room(&self) -> bool {
-        matches!(self, VoterSpace::Said(DiskSpace { short: false, .. }) | VoterSpace::Mute)
+    fn has_space(&self) -> bool {
+        matches!(
+            self,
+            VoterSpace::Reported(DiskSpace { short: false, .. }) | VoterSpace::Unsupported
+        )
     }
 }
 
@@ -108,14 +111,14 @@ impl VoterSpace {
 pub(crate) type ClusterSpace = BTreeMap<u64, VoterSpace>;
 
 /// The reason to refuse publishes, if a voter set has a short disk and no majority with space.
-pub(crate) fn lack(voters: &[BTreeSet<u64>], census: &ClusterSpace) -> Option<String> {
-    let known = |id: &u64| census.get(id).copied().unwrap_or(VoterSpace::Silent);
+pub(crate) fn shortage(voters: &[BTreeSet<u64>], reports: &ClusterSpace) -> Option<String> {
+    let known = |id: &u64| reports.get(id).copied().unwrap_or(VoterSpace::Silent);
     let lacks = |set: &&BTreeSet<u64>| {
-        let roomy = set.iter().filter(|id| known(id).has_room()).count();
-        set.iter().any(|id| known(id).is_short()) && roomy <= set.len() / 2
+        let with_space = set.iter().filter(|id| known(id).has_space()).count();
+        set.iter().any(|id| known(id).is_short()) && with_space <= set.len() / 2
     };
     let set = voters.iter().find(lacks)?;
-    let without = set.iter().filter(|id| !known(id).has_room());
+    let without = set.iter().filter(|id| !known(id).has_space());
     let told: Vec<String> = without.map(|id| describe(*id, known(id))).collect();
     Some(told.join("; "))
 }
@@ -123,7 +126,7 @@ pub(crate) fn lack(voters: &[BTreeSet<u64>], census: &ClusterSpace) -> Option<St
 /// Describes a voter without space, for an error message.
 fn describe(id: u64, known: VoterSpace) -> String {
     match known {
-        VoterSpace::Said(DiskSpace { free, floor, .. }) => {
+        VoterSpace::Reported(DiskSpace { free, floor, .. }) => {
             let needed = floor.saturating_add(margin(floor));
             let [free, needed] = [free, needed].map(|bytes| ByteSize(bytes).display().iec());
             format!("node {id} has {free} free, and publishes need {needed}")
@@ -134,9 +137,10 @@ fn describe(id: u64, known: VoterSpace) -> String {
 
 /// Chooses a successor for `me`, whose disk is short: the voter with the least lag among those that
 /// reported enough space. `lags` holds the number of entries that each voter lacks.
-pub(crate) fn successor(me: u64, census: &ClusterSpace, lags: &BTreeMap<u64, u64>) -> Option<u64> {
-    let said =
-        |id: &u64| matches!(census.get(id), Some(VoterSpace::Said(DiskSpace { short: false, .. })));
+pub(crate) fn successor(me: u64, reports: &ClusterSpace, lags: &BTreeMap<u64, u64>) -> Option<u64> {
+    let said = |id: &u64| {
+        matches!(reports.get(id), Some(VoterSpace::Reported(DiskSpace { short: false, .. })))
+    };
     let others = lags.iter().filter(|(id, _)| **id != me && said(id));
     others.min_by_key(|(_, lag)| **lag).map(|(id, _)| *id)
 }
@@ -147,8 +151,8 @@ pub(crate) struct HandoverAttempts(Option<Duration>);
 
 impl HandoverAttempts {
     /// Records an attempt and returns true, unless the last one was too recent.
-    pub fn begins(&mut self, now: Duration) -> bool {
-        let may = self.0.is_none_or(|at| now >= at + LEAVE_PAUSE);
+    pub fn try_begin(&mut self, now: Duration) -> bool {
+        let may = self.0.is_none_or(|at| now >= at + HANDOVER_PAUSE);
         if may {
             self.0 = Some(now);
         }
@@ -156,8 +160,8 @@ impl HandoverAttempts {
     }
 
     /// Whether an attempt is under way.
-    pub fn goes_on(&self, now: Duration) -> bool {
-        self.0.is_some_and(|at| now < at + LEAVING_MAX)
+    pub fn is_in_progress(&self, now: Duration) -> bool {
+        self.0.is_some_and(|at| now < at + HANDOVER_MAX)
     }
 }
 
@@ -168,7 +172,7 @@ mod tests {
     const MIB: u64 = 1 << 20;
 
     fn said(short: bool) -> VoterSpace {
-        VoterSpace::Said(DiskSpace { free: 3 * MIB / 2, floor: 2 * MIB, short })
+        VoterSpace::Reported(DiskSpace { free: 3 * MIB / 2, floor: 2 * MIB, short })
     }
 
     #[test]
@@ -189,80 +193,80 @@ mod tests {
 
     #[test]
     fn room_returns_with_a_margin() {
-        let mut room = DiskSpace::default();
+        let mut space = DiskSpace::default();
         for (free, short) in
             [(800, false), (799, true), (800, true), (899, true), (900, false), (800, false)]
         {
-            room = room.seen(free, 800);
-            assert_eq!(room, DiskSpace { free, floor: 800, short }, "{free} free");
+            space = space.updated(free, 800);
+            assert_eq!(space, DiskSpace { free, floor: 800, short }, "{free} free");
         }
-        assert!(!room.is_plenty() && room.seen(900, 800).is_plenty());
-        assert!(!DiskSpace { short: true, ..room.seen(900, 800) }.is_plenty());
+        assert!(!space.is_plenty() && space.updated(900, 800).is_plenty());
+        assert!(!DiskSpace { short: true, ..space.updated(900, 800) }.is_plenty());
         // A floor that rises makes a disk short, one that falls makes it roomy again.
-        assert!(room.seen(800, 801).short && !room.seen(800, 801).seen(800, 700).short);
+        assert!(space.updated(800, 801).short && !space.updated(800, 801).updated(800, 700).short);
         assert_eq!(margin(1 << 40), MARGIN_MAX);
-        assert!(DiskSpace::default().seen(u64::MAX, u64::MAX).seen(0, u64::MAX).short);
+        assert!(DiskSpace::default().updated(u64::MAX, u64::MAX).updated(0, u64::MAX).short);
     }
 
     #[test]
     fn publishes_need_a_majority_with_room() {
-        use VoterSpace::{Mute, Silent};
-        let (short, roomy) = (said(true), said(false));
+        use VoterSpace::{Silent, Unsupported};
+        let (short, with_space) = (said(true), said(false));
         for (known, refused) in [
-            ([roomy, roomy, roomy], false),
-            ([roomy, roomy, short], false),
-            ([short, roomy, roomy], false),
-            ([short, roomy, short], true),
+            ([with_space, with_space, with_space], false),
+            ([with_space, with_space, short], false),
+            ([short, with_space, with_space], false),
+            ([short, with_space, short], true),
             ([short, short, short], true),
             // Silence alone is held against nobody.
-            ([roomy, Silent, Silent], false),
-            ([roomy, Silent, short], true),
-            ([short, roomy, Silent], true),
-            ([roomy, Mute, short], false),
-            ([short, Mute, Mute], false),
+            ([with_space, Silent, Silent], false),
+            ([with_space, Silent, short], true),
+            ([short, with_space, Silent], true),
+            ([with_space, Unsupported, short], false),
+            ([short, Unsupported, Unsupported], false),
         ] {
-            let census: ClusterSpace = (1..).zip(known).collect();
-            let lack = lack(&[BTreeSet::from([1, 2, 3])], &census);
+            let reports: ClusterSpace = (1..).zip(known).collect();
+            let lack = shortage(&[BTreeSet::from([1, 2, 3])], &reports);
             assert_eq!(lack.is_some(), refused, "{known:?}: {lack:?}");
         }
     }
 
     #[test]
     fn a_refusal_names_who_has_no_room() {
-        let census = ClusterSpace::from([(1, said(true)), (2, said(false)), (9, said(true))]);
+        let reports = ClusterSpace::from([(1, said(true)), (2, said(false)), (9, said(true))]);
         assert_eq!(
-            lack(&[BTreeSet::from([1, 2, 3])], &census).unwrap(),
+            shortage(&[BTreeSet::from([1, 2, 3])], &reports).unwrap(),
             "node 1 has 1.5 MiB free, and publishes need 2.2 MiB; node 3 does not answer"
         );
         // Who is no voter does not count; each set of a joint configuration does.
         let set = |ids: &[u64]| ids.iter().copied().collect::<BTreeSet<_>>();
-        assert_eq!(lack(&[set(&[2])], &census), None);
-        assert!(lack(&[set(&[2]), set(&[1])], &census).is_some());
+        assert_eq!(shortage(&[set(&[2])], &reports), None);
+        assert!(shortage(&[set(&[2]), set(&[1])], &reports).is_some());
     }
 
     #[test]
     fn the_successor_has_room_and_most_of_the_log() {
-        let census = ClusterSpace::from([
+        let reports = ClusterSpace::from([
             (1, said(true)),
             (2, said(false)),
             (3, said(false)),
             (4, said(true)),
-            (5, VoterSpace::Mute),
+            (5, VoterSpace::Unsupported),
         ]);
         let lags = |all: &[(u64, u64)]| all.iter().copied().collect::<BTreeMap<_, _>>();
         let all = lags(&[(1, 0), (2, 7), (3, 5), (4, 0), (5, 0)]);
-        assert_eq!(successor(1, &census, &all), Some(3));
-        assert_eq!(successor(3, &census, &all), Some(2), "never itself");
-        assert_eq!(successor(1, &census, &lags(&[(1, 0), (4, 0), (5, 0)])), None);
+        assert_eq!(successor(1, &reports, &all), Some(3));
+        assert_eq!(successor(3, &reports, &all), Some(2), "never itself");
+        assert_eq!(successor(1, &reports, &lags(&[(1, 0), (4, 0), (5, 0)])), None);
     }
 
     #[test]
     fn leaving_is_tried_once_in_a_while() {
         let s = Duration::from_secs;
-        let mut leaving = HandoverAttempts::default();
-        assert!(!leaving.goes_on(s(100)));
-        assert!(leaving.begins(s(100)) && leaving.goes_on(s(101)));
-        assert!(!leaving.goes_on(s(102)) && !leaving.begins(s(109)));
-        assert!(leaving.begins(s(110)));
+        let mut handover = HandoverAttempts::default();
+        assert!(!handover.is_in_progress(s(100)));
+        assert!(handover.try_begin(s(100)) && handover.is_in_progress(s(101)));
+        assert!(!handover.is_in_progress(s(102)) && !handover.try_begin(s(109)));
+        assert!(handover.try_begin(s(110)));
     }
 }

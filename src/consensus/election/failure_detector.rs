@@ -3,7 +3,7 @@
 //! ```text
 //! a connection from the leader ends ─► dial it back ─► alive: a false alarm, nothing happens
 //!                                          │
-//!                            nobody there, or another life of it: evidence
+//!                            connection refused, or a new incarnation: evidence
 //!                                          │
 //!            ask the other voters ─► a majority has evidence, too ─► elect, past the lease
 //! ```
@@ -40,7 +40,7 @@ use crate::consensus::raft::instance::Raft;
 
 /// Capacity of the queue of disconnects. Only a leader's connections are reported, so whatever a
 /// full queue drops is a duplicate.
-const ALARMS_MAX: usize = 64;
+const DISCONNECTS_MAX: usize = 64;
 /// A leader that does not answer within this time is assumed to be alive.
 const DIAL_MAX: Duration = Duration::from_millis(500);
 /// Pause before redialling after a reset. A reset proves nothing: both a dying listener and an
@@ -67,17 +67,17 @@ pub(crate) struct LeaderDisconnect {
 #[derive(Clone)]
 pub(crate) struct FailureDetector {
     /// The vote of the leader whose process is gone.
-    against: Arc<WatchSender<Option<RaftVote>>>,
+    dead_leader: Arc<WatchSender<Option<RaftVote>>>,
     seen: Watch<Option<RaftVote>>,
-    alarms: mpsc::Sender<LeaderDisconnect>,
+    disconnects: mpsc::Sender<LeaderDisconnect>,
 }
 
 impl FailureDetector {
     /// Creates a detector, and the queue of disconnects to pass to [`DetectorTask::run`].
     pub fn new() -> (FailureDetector, mpsc::Receiver<LeaderDisconnect>) {
-        let (against, seen) = watch(None);
-        let (alarms, heard) = mpsc::channel(ALARMS_MAX);
-        (FailureDetector { against: Arc::new(against), seen, alarms }, heard)
+        let (dead_leader, seen) = watch(None);
+        let (disconnects, heard) = mpsc::channel(DISCONNECTS_MAX);
+        (FailureDetector { dead_leader: Arc::new(dead_leader), seen, disconnects }, heard)
     }
 
     /// Reports that a connection from a leader has ended, for any reason.
@@ -85,19 +85,21 @@ impl FailureDetector {
         if planted(Bug::DeathUnnoticed) {
             return;
         }
-        let _ = self.alarms.try_send(leader);
+        let _ = self.disconnects.try_send(leader);
     }
 
     /// Stops treating the leader of `vote` as dead: it was heard again, or replacing it took too
     /// long.
     pub fn withdraw(&self, vote: &RaftVote) {
-        if self.is_against(vote) {
-            self.against.modify(|against| *against = against.filter(|against| against != vote));
+        if self.is_leader_gone(vote) {
+            self.dead_leader.modify(|dead_leader| {
+                *dead_leader = dead_leader.filter(|dead_leader| dead_leader != vote)
+            });
         }
     }
 
     /// Whether the leader of this vote is known to be gone.
-    pub fn is_against(&self, vote: &RaftVote) -> bool {
+    pub fn is_leader_gone(&self, vote: &RaftVote) -> bool {
         self.seen.peek().as_ref() == Some(vote)
     }
 
@@ -109,12 +111,12 @@ impl FailureDetector {
 
 /// This node's answer to an inquiry about `vote`. It follows the leader of `following` and has the
 /// rank `mine`; the caller has the rank `theirs`.
-pub(crate) fn finding(
-    evidence: &FailureDetector,
+pub(crate) fn voter_report(
+    detector: &FailureDetector,
     (following, mine): (&RaftVote, &CandidateRank),
     (vote, theirs): (&RaftVote, &CandidateRank),
 ) -> VoterReport {
-    match following == vote && evidence.is_against(vote) {
+    match following == vote && detector.is_leader_gone(vote) {
         false => VoterReport::Unaware,
         true if mine > theirs => VoterReport::Outranks,
         true => VoterReport::Agrees,
@@ -125,7 +127,7 @@ pub(crate) fn finding(
 #[derive(Debug, PartialEq, Eq)]
 enum ProbeOutcome {
     /// No majority has found the leader gone.
-    Short,
+    NoMajority,
     /// A majority has, but another voter should stand first.
     Outranked,
     Elect,
@@ -133,15 +135,15 @@ enum ProbeOutcome {
 
 /// Counts the reports. Each voter set needs a majority; a joint configuration has two sets. A voter
 /// that outranks this node counts towards the majority. A learner cannot be elected.
-fn count(voters: &[BTreeSet<u64>], me: u64, findings: &BTreeMap<u64, VoterReport>) -> ProbeOutcome {
-    let aware = |id: &u64| match findings.get(id) {
-        Some(finding) => *finding != VoterReport::Unaware,
+fn count(voters: &[BTreeSet<u64>], me: u64, reports: &BTreeMap<u64, VoterReport>) -> ProbeOutcome {
+    let aware = |id: &u64| match reports.get(id) {
+        Some(report) => *report != VoterReport::Unaware,
         None => *id == me,
     };
     let majority = |set: &BTreeSet<u64>| set.iter().filter(|id| aware(id)).count() > set.len() / 2;
     let eligible = voters.iter().any(|set| set.contains(&me));
-    match findings.values().any(|finding| *finding == VoterReport::Outranks) {
-        _ if !eligible || !voters.iter().all(majority) => ProbeOutcome::Short,
+    match reports.values().any(|report| *report == VoterReport::Outranks) {
+        _ if !eligible || !voters.iter().all(majority) => ProbeOutcome::NoMajority,
         true => ProbeOutcome::Outranked,
         false => ProbeOutcome::Elect,
     }
@@ -151,7 +153,7 @@ fn count(voters: &[BTreeSet<u64>], me: u64, findings: &BTreeMap<u64, VoterReport
 pub(crate) struct DetectorTask<N, E: RaftRuntime> {
     me: NodeId,
     raft: Raft<E>,
-    evidence: FailureDetector,
+    detector: FailureDetector,
     dialer: Dialer<N>,
     env: E,
 }
@@ -159,26 +161,26 @@ pub(crate) struct DetectorTask<N, E: RaftRuntime> {
 impl<N: Net, E: RaftRuntime> DetectorTask<N, E> {
     pub fn new(
         raft: Raft<E>,
-        evidence: FailureDetector,
+        detector: FailureDetector,
         dialer: Dialer<N>,
         env: E,
     ) -> DetectorTask<N, E> {
-        DetectorTask { me: dialer.identity.node, raft, evidence, dialer, env }
+        DetectorTask { me: dialer.identity.node, raft, detector, dialer, env }
     }
 
     /// Runs until openraft stops or every [`FailureDetector`] is dropped.
-    pub async fn run(self, mut alarms: mpsc::Receiver<LeaderDisconnect>) {
-        while let Some(lost) = alarms.recv().await {
-            if self.look_into(lost).await.is_none() {
+    pub async fn run(self, mut disconnects: mpsc::Receiver<LeaderDisconnect>) {
+        while let Some(lost) = disconnects.recv().await {
+            if self.investigate(lost).await.is_none() {
                 return;
             }
         }
     }
 
     /// Probes the leader and tries to replace it if it is gone. `None` if openraft has stopped.
-    async fn look_into(&self, lost: LeaderDisconnect) -> Option<()> {
-        let (following, _) = self.stand().await?;
-        if following != lost.vote || self.evidence.is_against(&lost.vote) {
+    async fn investigate(&self, lost: LeaderDisconnect) -> Option<()> {
+        let (following, _) = self.vote_and_rank().await?;
+        if following != lost.vote || self.detector.is_leader_gone(&lost.vote) {
             return Some(());
         }
         let Some(leader) = self.leader_of(&lost.vote) else { return Some(()) };
@@ -187,10 +189,10 @@ impl<N: Net, E: RaftRuntime> DetectorTask<N, E> {
             return Some(());
         }
         tracing::info!(%leader, "the leader's process is gone");
-        self.evidence.against.set(Some(lost.vote));
+        self.detector.dead_leader.set(Some(lost.vote));
         self.replace(lost.vote).await?;
         // From here on timeouts decide.
-        self.evidence.withdraw(&lost.vote);
+        self.detector.withdraw(&lost.vote);
         Some(())
     }
 
@@ -219,13 +221,13 @@ impl<N: Net, E: RaftRuntime> DetectorTask<N, E> {
         let until = self.env.monotonic() + CAMPAIGN_MAX;
         let mut links = self.links_to_voters(&vote);
         while self.env.monotonic() < until {
-            let (following, standing) = self.stand().await?;
-            if following != vote || !self.evidence.is_against(&vote) {
+            let (following, standing) = self.vote_and_rank().await?;
+            if following != vote || !self.detector.is_leader_gone(&vote) {
                 break;
             }
-            let verdict = self.ask_around(&mut links, vote, standing).await;
+            let outcome = self.poll_voters(&mut links, vote, standing).await;
             // The leader may have been heard during the poll.
-            if verdict == ProbeOutcome::Elect && self.evidence.is_against(&vote) {
+            if outcome == ProbeOutcome::Elect && self.detector.is_leader_gone(&vote) {
                 tracing::info!(%vote, "a majority found the leader gone: calling an election");
                 let request = TransferLeaderRequest::new(vote, self.me.0, None);
                 if let Ok(Err(refused)) = self.raft.handle_transfer_leader(request).await {
@@ -250,7 +252,7 @@ impl<N: Net, E: RaftRuntime> DetectorTask<N, E> {
     }
 
     /// Asks the other voters for their reports. A voter that does not answer is not asked again.
-    async fn ask_around(
+    async fn poll_voters(
         &self,
         links: &mut BTreeMap<u64, Link<E>>,
         vote: RaftVote,
@@ -261,14 +263,14 @@ impl<N: Net, E: RaftRuntime> DetectorTask<N, E> {
             .call(&request, Vec::new(), ASK_MAX)
             .await
         {
-            Ok((Response::Found(finding), _)) => Some((*id, finding)),
+            Ok((Response::Found(report), _)) => Some((*id, report)),
             _ => None,
         };
         let answers = join_all(links.iter().map(ask)).await;
-        let findings: BTreeMap<_, _> = answers.into_iter().flatten().collect();
-        links.retain(|id, _| findings.contains_key(id));
+        let reports: BTreeMap<_, _> = answers.into_iter().flatten().collect();
+        links.retain(|id, _| reports.contains_key(id));
         let server = self.raft.server_metrics().borrow_watched().clone();
-        count(server.membership_config.membership().get_joint_config(), self.me.0, &findings)
+        count(server.membership_config.membership().get_joint_config(), self.me.0, &reports)
     }
 
     /// Opens new connections, because an idle one may have died unnoticed.
@@ -288,13 +290,13 @@ impl<N: Net, E: RaftRuntime> DetectorTask<N, E> {
         server.membership_config.membership().get_node(&vote.leader_id.node_id).cloned()
     }
 
-    async fn stand(&self) -> Option<(RaftVote, CandidateRank)> {
-        stand(&self.raft, self.me).await
+    async fn vote_and_rank(&self) -> Option<(RaftVote, CandidateRank)> {
+        vote_and_rank(&self.raft, self.me).await
     }
 }
 
 /// The node's current vote and its rank as a candidate. `None` if openraft has stopped.
-pub(crate) async fn stand<E: RaftRuntime>(
+pub(crate) async fn vote_and_rank<E: RaftRuntime>(
     raft: &Raft<E>,
     me: NodeId,
 ) -> Option<(RaftVote, CandidateRank)> {
@@ -317,22 +319,23 @@ mod tests {
 
     #[test]
     fn a_word_is_given_only_on_evidence_of_ones_own_and_to_no_worse_a_leader() {
-        let (evidence, _alarms) = FailureDetector::new();
+        let (detector, _alarms) = FailureDetector::new();
         let (first, second) = (vote(1, NodeId(1), true), vote(2, NodeId(1), true));
         let mine = standing(2, Some(5));
-        let say =
-            |following, asked, theirs| finding(&evidence, (following, &mine), (asked, &theirs));
+        let say = |following, asked, theirs| {
+            voter_report(&detector, (following, &mine), (asked, &theirs))
+        };
         assert_eq!(say(&first, &first, standing(3, Some(9))), VoterReport::Unaware);
-        evidence.against.set(Some(first));
+        detector.dead_leader.set(Some(first));
         assert_eq!(say(&first, &first, standing(3, Some(9))), VoterReport::Agrees);
         assert_eq!(say(&first, &first, standing(3, Some(5))), VoterReport::Agrees);
         assert_eq!(say(&first, &first, standing(1, Some(5))), VoterReport::Outranks);
         assert_eq!(say(&first, &first, standing(3, None)), VoterReport::Outranks);
         assert_eq!(say(&second, &first, standing(3, Some(9))), VoterReport::Unaware);
         assert_eq!(say(&second, &second, standing(3, Some(9))), VoterReport::Unaware);
-        evidence.withdraw(&second);
-        assert!(evidence.is_against(&first));
-        evidence.withdraw(&first);
+        detector.withdraw(&second);
+        assert!(detector.is_leader_gone(&first));
+        detector.withdraw(&first);
         assert_eq!(say(&first, &first, standing(3, Some(9))), VoterReport::Unaware);
     }
 
@@ -342,17 +345,17 @@ mod tests {
         let set = |ids: &[u64]| ids.iter().copied().collect::<BTreeSet<_>>();
         let said = |all: &[(u64, VoterReport)]| all.iter().copied().collect::<BTreeMap<_, _>>();
         let three = [set(&[1, 2, 3])];
-        assert_eq!(count(&three, 2, &said(&[])), ProbeOutcome::Short);
-        assert_eq!(count(&three, 2, &said(&[(3, Unaware)])), ProbeOutcome::Short);
+        assert_eq!(count(&three, 2, &said(&[])), ProbeOutcome::NoMajority);
+        assert_eq!(count(&three, 2, &said(&[(3, Unaware)])), ProbeOutcome::NoMajority);
         assert_eq!(count(&three, 2, &said(&[(3, Agrees)])), ProbeOutcome::Elect);
         assert_eq!(count(&three, 2, &said(&[(3, Outranks)])), ProbeOutcome::Outranked);
         // Who is no voter has no voice, and is not elected.
-        assert_eq!(count(&three, 2, &said(&[(9, Agrees)])), ProbeOutcome::Short);
-        assert_eq!(count(&three, 9, &said(&[(2, Agrees), (3, Agrees)])), ProbeOutcome::Short);
+        assert_eq!(count(&three, 2, &said(&[(9, Agrees)])), ProbeOutcome::NoMajority);
+        assert_eq!(count(&three, 9, &said(&[(2, Agrees), (3, Agrees)])), ProbeOutcome::NoMajority);
         let joint = [set(&[1, 2, 3]), set(&[3, 4, 5])];
-        assert_eq!(count(&joint, 2, &said(&[(3, Agrees)])), ProbeOutcome::Short);
+        assert_eq!(count(&joint, 2, &said(&[(3, Agrees)])), ProbeOutcome::NoMajority);
         assert_eq!(count(&joint, 2, &said(&[(3, Agrees), (4, Agrees)])), ProbeOutcome::Elect);
         let two = [set(&[1, 2])];
-        assert_eq!(count(&two, 2, &said(&[])), ProbeOutcome::Short);
+        assert_eq!(count(&two, 2, &said(&[])), ProbeOutcome::NoMajority);
     }
 }

@@ -65,10 +65,10 @@ pub(crate) struct LeadershipMonitor<N, E: RaftRuntime> {
     pub me: NodeId,
     pub raft: Raft<E>,
     pub proposer: Proposer,
-    pub timekeeper: ClockSync<N, E>,
+    pub clock_sync: ClockSync<N, E>,
     pub publisher: WatchSender<Leadership>,
     pub addresses: Addresses,
-    pub evidence: FailureDetector,
+    pub detector: FailureDetector,
     pub handover: Handover,
     pub timing: Timing,
     pub env: E,
@@ -83,7 +83,7 @@ impl<N: Net, E: RaftRuntime> LeadershipMonitor<N, E> {
         let mut held: Option<RaftVote> = None;
         let mut beginning: Option<TenureStart> = None;
         let mut member = false;
-        let mut evidence = self.evidence.watch();
+        let mut dead_leader = self.detector.watch();
         let mut joint_until = Duration::ZERO;
         loop {
             let heard = self.hears_leader().await;
@@ -128,7 +128,7 @@ impl<N: Net, E: RaftRuntime> LeadershipMonitor<N, E> {
                         held = None;
                     }
                 }
-                _ = evidence.changed() => {}
+                _ = dead_leader.changed() => {}
                 // openraft does not report the loss of a majority, so poll for it.
                 () = self.env.sleep(pause) => {}
             }
@@ -152,7 +152,7 @@ impl<N: Net, E: RaftRuntime> LeadershipMonitor<N, E> {
         self.addresses.learn(nodes.nodes().map(|(_, member)| member));
         let known = server.current_leader.filter(|id| match *id == self.me.0 {
             true => leading.is_some(),
-            false => heard && !self.evidence.is_against(&server.vote),
+            false => heard && !self.detector.is_leader_gone(&server.vote),
         });
         let committed = server.committed_membership_config.membership();
         let here = committed.get_node(&self.me.0).is_some();
@@ -217,14 +217,14 @@ impl<N: Net, E: RaftRuntime> LeadershipMonitor<N, E> {
 
     /// Proposes `BeginTenure` until it is applied. The future is dropped when leadership is lost.
     fn begin(&self) -> TenureStart {
-        let (me, env, timekeeper) = (self.me, self.env.clone(), self.timekeeper.clone());
+        let (me, env, clock_sync) = (self.me, self.env.clone(), self.clock_sync.clone());
         let writer = RaftWriter(self.raft.clone());
         Box::pin(async move {
             loop {
-                timekeeper.catch_up().await;
+                clock_sync.catch_up().await;
                 let batch = Batch {
                     tenure: Tenure(0),
-                    stamp: timekeeper.clock.now(),
+                    stamp: clock_sync.clock.now(),
                     commands: vec![Command::BeginTenure { node: me }],
                 };
                 let (tell, told) = oneshot::channel();

@@ -41,7 +41,7 @@ impl Confirmed {
 /// Checks that `log` still has `held`, the entry that this node confirmed to the leader of `vote`.
 /// If not, the loss is recorded, so that the node is quarantined at its next start, and then `stop`
 /// is called.
-pub(crate) fn check_held(
+pub(crate) fn check_confirmed(
     log: &LogStore,
     vote: &RaftVote,
     held: Option<RaftLogId>,

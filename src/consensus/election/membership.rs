@@ -53,31 +53,31 @@ impl<E: RaftRuntime> Replica<E> {
     /// Adds a node as a learner and assigns its id; the id in `member` is ignored. A learner that
     /// an earlier attempt left at the same peer address is removed first.
     pub async fn admit(&self, member: Member) -> Result<NodeId, MembershipError> {
-        let mut alone = self.membership_lock().await;
-        self.lead()?;
+        let mut guard = self.membership_lock().await;
+        self.check_leading()?;
         let stale = self
             .members()
             .into_iter()
             .find(|known| !known.voter && known.member.peer_addr == member.peer_addr);
         if let Some(stale) = stale {
             let ids = BTreeSet::from([stale.member.id.0]);
-            alone = self.change(alone, ChangeMembers::RemoveNodes(ids)).await?;
+            guard = self.change(guard, ChangeMembers::RemoveNodes(ids)).await?;
         }
         // An id assigned a moment ago may not be applied yet.
         let given_out = self.membership().nodes().map(|(id, _)| *id).max().unwrap_or(0);
         let id = NodeId(self.last_node().max(given_out) + 1);
-        self.add_node(alone, Member { id, ..member }).await?;
+        self.add_node(guard, Member { id, ..member }).await?;
         Ok(id)
     }
 
     /// Adds a learner under the id it names, which must be new. Idempotent.
     pub async fn add_learner(&self, member: Member) -> Result<(), MembershipError> {
-        let alone = self.membership_lock().await;
-        self.lead()?;
+        let guard = self.membership_lock().await;
+        self.check_leading()?;
         match self.membership().get_node(&member.id.0) {
             Some(known) if *known == member => Ok(()),
             Some(_) => Err(MembershipError::Exists(member.id)),
-            None => self.add_node(alone, member).await,
+            None => self.add_node(guard, member).await,
         }
     }
 
@@ -89,26 +89,26 @@ impl<E: RaftRuntime> Replica<E> {
     /// Records a member's new addresses in the configuration. Idempotent. The peer handshake checks
     /// the id, which proves that it is the same node.
     pub async fn relocate(&self, member: Member) -> Result<(), MembershipError> {
-        let alone = self.membership_lock().await;
-        self.lead()?;
+        let guard = self.membership_lock().await;
+        self.check_leading()?;
         match self.membership().get_node(&member.id.0) {
             Some(known) if *known == member => Ok(()),
             Some(_) => {
                 let nodes = BTreeMap::from([(member.id.0, member)]);
-                self.change(alone, ChangeMembers::SetNodes(nodes)).await.map(drop)
+                self.change(guard, ChangeMembers::SetNodes(nodes)).await.map(drop)
             }
             None => Err(MembershipError::Unknown(member.id)),
         }
     }
 
-    async fn add_node(&self, alone: ChangeGuard, member: Member) -> Result<(), MembershipError> {
+    async fn add_node(&self, guard: ChangeGuard, member: Member) -> Result<(), MembershipError> {
         let nodes = BTreeMap::from([(member.id.0, member)]);
-        self.change(alone, ChangeMembers::AddNodes(nodes)).await.map(drop)
+        self.change(guard, ChangeMembers::AddNodes(nodes)).await.map(drop)
     }
 
     /// Makes a learner a voter once it has caught up. Idempotent.
     pub async fn promote(&self, node: NodeId) -> Result<(), MembershipError> {
-        self.lead()?;
+        self.check_leading()?;
         let membership = self.membership();
         if membership.get_node(&node.0).is_none() {
             return Err(MembershipError::Unknown(node));
@@ -120,7 +120,7 @@ impl<E: RaftRuntime> Replica<E> {
             return Ok(());
         }
         self.wait_caught_up(node).await?;
-        let alone = self.membership_lock().await;
+        let guard = self.membership_lock().await;
         // A removal that was left half done is finished first.
         let membership = self.membership();
         let sets = membership.get_joint_config();
@@ -130,14 +130,14 @@ impl<E: RaftRuntime> Replica<E> {
             return Err(MembershipError::InProgress);
         }
         let voter = ChangeMembers::AddVoterIds(BTreeSet::from([node.0]));
-        self.change(alone, voter).await.map(drop)
+        self.change(guard, voter).await.map(drop)
     }
 
     /// Removes a node, voter or learner. If it is this one, it hands leadership over first.
     /// Idempotent.
     pub async fn remove(&self, node: NodeId) -> Result<(), MembershipError> {
-        let alone = self.membership_lock().await;
-        self.lead()?;
+        let guard = self.membership_lock().await;
+        self.check_leading()?;
         let membership = self.membership();
         if membership.get_node(&node.0).is_none() {
             return Ok(());
@@ -145,21 +145,21 @@ impl<E: RaftRuntime> Replica<E> {
         let voters: BTreeSet<u64> = membership.voter_ids().collect();
         if !voters.contains(&node.0) {
             let learner = ChangeMembers::RemoveNodes(BTreeSet::from([node.0]));
-            return self.change(alone, learner).await.map(drop);
+            return self.change(guard, learner).await.map(drop);
         }
         if voters.len() == 1 {
             return Err(MembershipError::LastVoter(node));
         }
         self.wait_majority(voters.iter().copied().filter(|id| *id != node.0).collect()).await?;
         let voter = ChangeMembers::RemoveVoters(BTreeSet::from([node.0]));
-        self.change(alone, voter).await.map(drop)
+        self.change(guard, voter).await.map(drop)
     }
 
     /// Hands leadership to `to`, or to the responsive voter with the longest log. Returns the new
     /// leader, which may be another node if elections race. Fails with [`MembershipError::Behind`]
     /// if no other node leads in time.
     pub async fn transfer(&self, to: Option<NodeId>) -> Result<NodeId, MembershipError> {
-        self.lead()?;
+        self.check_leading()?;
         let me = self.me();
         let lately = self.heard_within(self.patience());
         let voters = self.members().into_iter().filter(|info| info.voter && info.member.id != me);
@@ -270,7 +270,7 @@ impl<E: RaftRuntime> Replica<E> {
         self.raft().metrics().borrow_watched().membership_config.membership().clone()
     }
 
-    fn lead(&self) -> Result<(), MembershipError> {
+    fn check_leading(&self) -> Result<(), MembershipError> {
         let seen = self.leadership().get();
         match seen.tenure {
             Some(_) => Ok(()),
@@ -286,16 +286,16 @@ impl<E: RaftRuntime> Replica<E> {
     /// caller's future.
     async fn change(
         &self,
-        alone: ChangeGuard,
+        guard: ChangeGuard,
         change: ChangeMembers<u64, Member>,
     ) -> Result<ChangeGuard, MembershipError> {
         let (raft, (tell, told)) = (self.raft().clone(), oneshot::channel());
         self.env().spawn(async move {
             let changed = raft.change_membership(change, false).await;
-            let _ = tell.send((changed, alone));
+            let _ = tell.send((changed, guard));
         });
-        let (changed, alone) = told.await.map_err(|_| MembershipError::TenureLost)?;
-        let changed = changed.map_err(explain)?;
+        let (changed, guard) = told.await.map_err(|_| MembershipError::TenureLost)?;
+        let changed = changed.map_err(membership_error)?;
         // Wait for the metrics, so that the next call of `members` shows the change.
         let mut metrics = self.raft().metrics();
         let at = Some(changed.log_id);
@@ -304,11 +304,11 @@ impl<E: RaftRuntime> Replica<E> {
                 break;
             }
         }
-        Ok(alone)
+        Ok(guard)
     }
 }
 
-fn explain<E: RaftRuntime>(
+fn membership_error<E: RaftRuntime>(
     error: RaftError<Types<E>, ClientWriteError<Types<E>>>,
 ) -> MembershipError {
     match error {

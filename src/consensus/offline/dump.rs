@@ -115,20 +115,20 @@ pub fn dump_log(
     registers: &mut dyn FnMut(DumpedRegisters),
     visit: &mut dyn FnMut(LogItem) -> ControlFlow<()>,
 ) -> Result<(), OfflineError> {
-    let look = Inspector::open(dir)?;
-    registers(DumpedRegisters::of(&look));
-    Ok(show_log(&look, filter, visit)?)
+    let inspector = Inspector::open(dir)?;
+    registers(DumpedRegisters::of(&inspector));
+    Ok(show_log(&inspector, filter, visit)?)
 }
 
 pub(super) fn show_log(
-    look: &Inspector,
+    inspector: &Inspector,
     filter: &LogFilter,
     visit: &mut dyn FnMut(LogItem) -> ControlFlow<()>,
 ) -> Result<(), crate::storage::StorageError> {
-    let purged = look.floor.value().copied().flatten().map(|floor| floor.index);
+    let purged = inspector.floor.value().copied().flatten().map(|floor| floor.index);
     let mut end = purged.map_or(0, |purged| purged + 1);
     let mut ended = false;
-    look.log(&mut |piece| {
+    inspector.log(&mut |piece| {
         let flow = match piece {
             LogPiece::Damage(what) => visit(LogItem::Damage(what)),
             LogPiece::Entry(entry) if entry.id.index > *filter.indexes.end() => {
@@ -147,7 +147,7 @@ pub(super) fn show_log(
         flow
     })?;
     // sled silently drops everything after a corrupt record.
-    let durable = look.mark.value().map_or(0, |mark| mark.end);
+    let durable = inspector.mark.value().map_or(0, |mark| mark.end);
     if durable > end && !ended {
         let what =
             format!("the log ends before entry {end}, but entries before {durable} were durable");
@@ -157,7 +157,7 @@ pub(super) fn show_log(
 }
 
 impl DumpedRegisters {
-    fn of(look: &Inspector) -> DumpedRegisters {
+    fn of(inspector: &Inspector) -> DumpedRegisters {
         let identity = |identity: &Identity| {
             let Identity { cluster, node, incarnation } = identity;
             format!("node {node} of cluster {cluster}, start {incarnation}")
@@ -177,17 +177,17 @@ impl DumpedRegisters {
         };
         let mark = |mark: &HighWaterMark| format!("entries before {} were durable", mark.end);
         DumpedRegisters {
-            identity: told(&look.identity, identity),
-            vote: told(&look.vote, vote),
-            floor: told(&look.floor, floor),
-            mark: told(&look.mark, mark),
+            identity: describe_register(&inspector.identity, identity),
+            vote: describe_register(&inspector.vote, vote),
+            floor: describe_register(&inspector.floor, floor),
+            mark: describe_register(&inspector.mark, mark),
         }
     }
 }
 
-fn told<T>(register: &RegisterLook<T>, tell: impl Fn(&T) -> String) -> String {
+fn describe_register<T>(register: &RegisterLook<T>, describe: impl Fn(&T) -> String) -> String {
     match register {
-        RegisterLook::Held(value) => tell(value),
+        RegisterLook::Held(value) => describe(value),
         RegisterLook::Missing => "missing".into(),
         RegisterLook::Damaged(why) => format!("DAMAGED: {why}"),
     }
@@ -220,7 +220,7 @@ impl Content {
                 Ok(batch) => Content::Batch {
                     tenure: batch.tenure.0,
                     stamp: batch.stamp.0,
-                    commands: batch.commands.into_iter().map(|c| inside(c, bodies)).collect(),
+                    commands: batch.commands.into_iter().map(|c| dump_command(c, bodies)).collect(),
                 },
                 Err(error) => Content::Unreadable { reason: error.to_string() },
             },
@@ -228,7 +228,7 @@ impl Content {
     }
 }
 
-fn inside(command: Command, bodies: bool) -> DumpedCommand {
+fn dump_command(command: Command, bodies: bool) -> DumpedCommand {
     let Command::Publish(publish) = command else { return DumpedCommand::Other(command) };
     let body = |event: bytes::Bytes| {
         let event = EventBytes::check(event, limits::EVENT_BYTES_CEILING);
@@ -327,13 +327,13 @@ pub fn dump_store(dir: &Path) -> Result<DumpedStore, OfflineError> {
     show_store(&Inspector::open(dir)?)
 }
 
-pub(super) fn show_store(look: &Inspector) -> Result<DumpedStore, OfflineError> {
-    let salvaged = look.events()?;
+pub(super) fn show_store(inspector: &Inspector) -> Result<DumpedStore, OfflineError> {
+    let salvaged = inspector.events()?;
     let mut findings = salvaged.findings.clone();
     let mut snapshots = Vec::new();
     for info in &salvaged.snapshots {
         let state = match decode(&salvaged, info) {
-            Ok((machine, image)) => Some(state(&machine, &image)),
+            Ok((machine, header)) => Some(state(&machine, &header)),
             Err(error) => {
                 findings.push(format!("snapshot {}: {error}", info.name));
                 None
@@ -341,25 +341,25 @@ pub(super) fn show_store(look: &Inspector) -> Result<DumpedStore, OfflineError> 
         };
         snapshots.push(snapshot(info, state));
     }
-    let segment = |inside: SegmentSummary| DumpedSegment {
-        name: inside.file.name,
-        bytes: inside.file.len,
-        events: inside.keys.len(),
-        first: inside.keys.first().map(ToString::to_string),
-        last: inside.keys.last().map(ToString::to_string),
+    let segment = |summary: SegmentSummary| DumpedSegment {
+        name: summary.file.name,
+        bytes: summary.file.len,
+        events: summary.keys.len(),
+        first: summary.keys.first().map(ToString::to_string),
+        last: summary.keys.last().map(ToString::to_string),
     };
     let segments = salvaged.segments();
-    findings.extend(segments.iter().filter_map(|inside| damage(&salvaged, inside)));
+    findings.extend(segments.iter().filter_map(|summary| damage(&salvaged, summary)));
     let segments = segments.into_iter().map(segment).collect();
-    Ok(DumpedStore { registers: DumpedRegisters::of(look), snapshots, segments, findings })
+    Ok(DumpedStore { registers: DumpedRegisters::of(inspector), snapshots, segments, findings })
 }
 
 /// Reads every event of a segment and describes the corrupt ones, if any.
-fn damage(salvaged: &Salvaged, inside: &SegmentSummary) -> Option<String> {
+fn damage(salvaged: &Salvaged, summary: &SegmentSummary) -> Option<String> {
     let bad = |key: &&PayloadKey| !matches!(salvaged.read(**key), Ok(Some(_)));
-    let mut damaged = inside.keys.iter().filter(bad);
+    let mut damaged = summary.keys.iter().filter(bad);
     let first = damaged.next()?;
-    let (count, of, name) = (1 + damaged.count(), inside.keys.len(), &inside.file.name);
+    let (count, of, name) = (1 + damaged.count(), summary.keys.len(), &summary.file.name);
     Some(format!("segment {name}: {count} of {of} events are damaged, {first} is the first"))
 }
 
@@ -375,9 +375,9 @@ fn snapshot(info: &SnapshotInfo, state: Option<DumpedState>) -> DumpedSnapshot {
 
 fn state(
     machine: &crate::machine::Machine,
-    image: &crate::consensus::snapshot::build::SnapshotHeader,
+    header: &crate::consensus::snapshot::build::SnapshotHeader,
 ) -> DumpedState {
-    let membership = image.membership.membership();
+    let membership = header.membership.membership();
     let consumer = |proxy: &crate::machine::Proxy| DumpedConsumer {
         id: proxy.id().0,
         name: proxy.name().to_string(),
@@ -401,7 +401,7 @@ fn state(
         stamp: machine.stamp().0,
         members: membership.nodes().map(|(_, member)| member.clone()).collect(),
         voters: membership.voter_ids().collect(),
-        last_node: image.last_node,
+        last_node: header.last_node,
         lanes: machine.lanes().count(),
         live_events: live_keys(machine).count(),
         channels: machine.channels().map(channel).collect(),

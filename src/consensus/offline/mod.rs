@@ -1,8 +1,8 @@
 //! Offline tools for a stopped node's data: recovery, restore from a backup, and dumps.
 //!
 //! ```text
-//! recover   a data directory ─► survey (snapshot + log) ─┐
-//!                                                        ├─► refound ─► a data directory
+//! recover   a data directory ─► replay (snapshot + log) ─┐
+//!                                                        ├─► reinit ─► a data directory
 //! restore   a backup ─► verify ──────────────────────────┘
 //! ```
 //!

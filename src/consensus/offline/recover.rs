@@ -13,7 +13,7 @@ use crate::types::{ClusterId, NodeId, SeqRanges};
 use super::super::member::Member;
 use super::OfflineError;
 use super::reinit::FirstMember;
-use super::replay::{ReplayedState, survey};
+use super::replay::{ReplayedState, replay_state};
 use crate::consensus::raft::config::RaftVote;
 use crate::consensus::raft::entry::entry_id;
 
@@ -104,27 +104,27 @@ pub fn recover(
     target: &Destination,
     cluster: ClusterId,
 ) -> Result<Recovery, OfflineError> {
-    let look = Inspector::open(dir)?;
+    let inspector = Inspector::open(dir)?;
     let name = dir.display().to_string();
-    let site = match target {
-        Destination::Nowhere => return recover_on(&look, None, cluster, &name),
+    let staging_dir = match target {
+        Destination::Nowhere => return recover_on(&inspector, None, cluster, &name),
         Destination::InPlace => StagingDir::beside(dir)?,
         Destination::Into(new) => {
             StagingDir::check_free(new)?;
             StagingDir::beside(new)?
         }
     };
-    let opening = StorageError::io(format!("opening {}", site.dir().display()));
-    let disk = RealDisk::open(site.dir()).map_err(opening)?;
-    let mut recovery = recover_on(&look, Some(Arc::new(disk)), cluster, &name)?;
+    let opening = StorageError::io(format!("opening {}", staging_dir.dir().display()));
+    let disk = RealDisk::open(staging_dir.dir()).map_err(opening)?;
+    let mut recovery = recover_on(&inspector, Some(Arc::new(disk)), cluster, &name)?;
     match target {
         Destination::Into(new) => {
-            site.place()?;
+            staging_dir.place()?;
             recovery.data_dir = Some(new.clone());
         }
         _ => {
             recovery.kept =
-                Some(site.replace().map_err(|error| OfflineError::NotReplaced { error })?);
+                Some(staging_dir.replace().map_err(|error| OfflineError::NotReplaced { error })?);
             recovery.data_dir = Some(dir.to_path_buf());
         }
     }
@@ -133,63 +133,64 @@ pub fn recover(
 
 /// Like [`recover`], from an open directory to an empty disk. Without a disk it only reports.
 pub(super) fn recover_on(
-    look: &Inspector,
+    inspector: &Inspector,
     disk: Option<Arc<dyn Disk>>,
     cluster: ClusterId,
     dir: &str,
 ) -> Result<Recovery, OfflineError> {
-    let salvaged = look.events()?;
-    let mut survey = survey(look, &salvaged, dir)?;
-    let vote = vote(look, &mut survey.findings);
-    let identity = look.identity.value().copied();
+    let salvaged = inspector.events()?;
+    let mut replayed = replay_state(inspector, &salvaged, dir)?;
+    let vote = vote(inspector, &mut replayed.findings);
+    let identity = inspector.identity.value().copied();
     let term = vote.map_or(0, |vote| vote.leader_id.term);
-    let founder = FirstMember::after(&survey.image, term, cluster, old_self(&survey, identity));
+    let first_member =
+        FirstMember::after(&replayed.header, term, cluster, own_member(&replayed, identity));
     let fresh = disk.map(NewDataDir::begin).transpose()?;
     let mut writer = fresh.as_ref().map(|fresh| fresh.events.writer());
-    let lost = survey.payloads(look, &salvaged, &mut |key, payload| match &mut writer {
+    let lost = replayed.payloads(inspector, &salvaged, &mut |key, payload| match &mut writer {
         Some(writer) => writer.relocate(key, payload.clone()),
         None => Ok(()),
     })?;
-    let losses = survey.machine.give_up(&lost);
-    survey.machine.check_ledger().map_err(OfflineError::Unsound)?;
-    let recovery = report(look, &survey, vote, &founder, &losses);
+    let losses = replayed.machine.give_up(&lost);
+    replayed.machine.check_ledger().map_err(OfflineError::Unsound)?;
+    let recovery = report(inspector, &replayed, vote, &first_member, &losses);
     if let (Some(fresh), Some(writer)) = (fresh, writer) {
-        founder.found(fresh, writer, survey.machine, survey.image)?;
+        first_member.write(fresh, writer, replayed.machine, replayed.header)?;
     }
     Ok(recovery)
 }
 
-fn vote(look: &Inspector, findings: &mut Vec<String>) -> Option<RaftVote> {
-    let vote = postcard::from_bytes::<RaftVote>(look.vote.value()?);
+fn vote(inspector: &Inspector, findings: &mut Vec<String>) -> Option<RaftVote> {
+    let vote = postcard::from_bytes::<RaftVote>(inspector.vote.value()?);
     vote.map_err(|error| findings.push(format!("the saved vote does not parse: {error}"))).ok()
 }
 
 /// The node's own entry in its last configuration.
-fn old_self(survey: &ReplayedState, identity: Option<Identity>) -> Member {
-    let membership = survey.image.membership.membership();
+fn own_member(replayed: &ReplayedState, identity: Option<Identity>) -> Member {
+    let membership = replayed.header.membership.membership();
     let known = identity.and_then(|identity| membership.get_node(&identity.node.0));
     known.cloned().unwrap_or_default()
 }
 
 fn report(
-    look: &Inspector,
-    survey: &ReplayedState,
+    inspector: &Inspector,
+    replayed: &ReplayedState,
     vote: Option<RaftVote>,
-    founder: &FirstMember,
+    first_member: &FirstMember,
     losses: &[Loss],
 ) -> Recovery {
-    let identity = look.identity.value();
+    let identity = inspector.identity.value();
     let node = identity.map(|identity| identity.node);
-    let members = survey.image.membership.membership().nodes().map(|(id, _)| NodeId(*id));
-    let last = survey.image.last.as_ref().map(entry_id).unwrap_or_default();
+    let members = replayed.header.membership.membership().nodes().map(|(id, _)| NodeId(*id));
+    let last = replayed.header.last.as_ref().map(entry_id).unwrap_or_default();
     let known = LogExtent {
-        snapshot_index: survey.snapshot.map(|id| id.index),
+        snapshot_index: replayed.snapshot.map(|id| id.index),
         last_index: last.index,
         last_term: last.term,
         vote_term: vote.map(|vote| vote.leader_id.term),
         vote_for: vote.map(|vote| NodeId(vote.leader_id.node_id)),
         vote_led: vote.map(|vote| vote.committed),
-        durable_end: look.mark.value().map(|mark| mark.end),
+        durable_end: inspector.mark.value().map(|mark| mark.end),
     };
     Recovery {
         from: SourceNode {
@@ -197,14 +198,14 @@ fn report(
             node_id: node,
             other_members: members.filter(|id| Some(*id) != node).collect(),
         },
-        cluster_id: founder.cluster,
-        node_id: founder.node,
+        cluster_id: first_member.cluster,
+        node_id: first_member.node,
         data_dir: None,
         kept: None,
-        channels: channels(&survey.machine),
+        channels: channels(&replayed.machine),
         lost: losses.iter().map(lost).collect(),
-        findings: findings(look, survey, &known),
-        doubts: doubts(survey, &known),
+        findings: findings(inspector, replayed, &known),
+        doubts: doubts(replayed, &known),
         known,
     }
 }
@@ -229,24 +230,27 @@ fn lost(loss: &Loss) -> LostEvents {
     }
 }
 
-fn findings(look: &Inspector, survey: &ReplayedState, known: &LogExtent) -> Vec<String> {
-    let mut findings = survey.findings.clone();
-    for (name, wrong) in [
-        ("identity", wrong(&look.identity)),
+fn findings(inspector: &Inspector, replayed: &ReplayedState, known: &LogExtent) -> Vec<String> {
+    let mut findings = replayed.findings.clone();
+    for (name, problem) in [
+        ("identity", register_problem(&inspector.identity)),
         // A node that never voted has none.
-        ("vote", wrong(&look.vote).filter(|_| look.vote != RegisterLook::Missing)),
-        ("floor", wrong(&look.floor)),
-        ("mark", wrong(&look.mark)),
+        (
+            "vote",
+            register_problem(&inspector.vote).filter(|_| inspector.vote != RegisterLook::Missing),
+        ),
+        ("floor", register_problem(&inspector.floor)),
+        ("mark", register_problem(&inspector.mark)),
     ] {
-        findings.extend(wrong.map(|wrong| format!("register {name}: {wrong}")));
+        findings.extend(problem.map(|problem| format!("register {name}: {problem}")));
     }
     let end = known.last_index + 1;
     let durable = known.durable_end.unwrap_or(0);
-    if survey.log_end < durable && durable <= end {
+    if replayed.log_end < durable && durable <= end {
         findings.push(format!(
             "the log ends before entry {}, but entries before {durable} were durable: the snapshot \
              covers them, and what came after it is lost",
-            survey.log_end
+            replayed.log_end
         ));
     }
     if durable > end {
@@ -256,7 +260,7 @@ fn findings(look: &Inspector, survey: &ReplayedState, known: &LogExtent) -> Vec<
             durable - 1
         ));
     }
-    if let Some(beyond) = survey.beyond {
+    if let Some(beyond) = replayed.beyond {
         findings.push(format!(
             "the log has entries up to {beyond} at least, which nothing leads to: not kept"
         ));
@@ -264,7 +268,7 @@ fn findings(look: &Inspector, survey: &ReplayedState, known: &LogExtent) -> Vec<
     findings
 }
 
-fn wrong<T>(register: &RegisterLook<T>) -> Option<String> {
+fn register_problem<T>(register: &RegisterLook<T>) -> Option<String> {
     match register {
         RegisterLook::Held(_) => None,
         RegisterLook::Missing => Some("it is missing".into()),
@@ -272,7 +276,7 @@ fn wrong<T>(register: &RegisterLook<T>) -> Option<String> {
     }
 }
 
-fn doubts(survey: &ReplayedState, known: &LogExtent) -> Vec<String> {
+fn doubts(replayed: &ReplayedState, known: &LogExtent) -> Vec<String> {
     let mut doubts = vec![format!(
         "how much the lost members acknowledged after entry {}; all of it is lost",
         known.last_index
@@ -285,7 +289,7 @@ fn doubts(survey: &ReplayedState, known: &LogExtent) -> Vec<String> {
             known.last_index
         ));
     }
-    if survey.machine.channels().any(|channel| channel.proxies().count() > 0) {
+    if replayed.machine.channels().any(|channel| channel.proxies().count() > 0) {
         doubts.push("which events were settled after that entry; they are delivered again".into());
     }
     doubts

@@ -28,26 +28,26 @@ impl FirstMember {
     /// The member that continues from this snapshot header. `term` is the greatest term known from
     /// elsewhere, such as the saved vote.
     pub fn after(
-        image: &SnapshotHeader,
+        header: &SnapshotHeader,
         term: u64,
         cluster: ClusterId,
         addresses: Member,
     ) -> FirstMember {
-        let last = image.last.map_or(0, |id| id.leader_id.term);
-        let node = NodeId(image.last_node.saturating_add(1));
+        let last = header.last.map_or(0, |id| id.leader_id.term);
+        let node = NodeId(header.last_node.saturating_add(1));
         FirstMember { cluster, node, term: term.max(last).saturating_add(1), addresses }
     }
 
     /// Appends the new configuration to the state and writes the snapshot, vote and identity. Every
     /// payload that the machine needs must be in `fresh` or `writer`.
-    pub fn found(
+    pub fn write(
         &self,
         fresh: NewDataDir,
         writer: SnapshotWriter,
         mut machine: Machine,
-        mut image: SnapshotHeader,
+        mut header: SnapshotHeader,
     ) -> Result<Identity, OfflineError> {
-        let last = self.enter(&mut machine, &mut image);
+        let last = self.enter(&mut machine, &mut header);
         let live = live_keys(&machine);
         if let Some(key) = live.iter().find(|key| !writer.holds(*key)) {
             return Err(OfflineError::Unsound(format!("the payload of event {key} is missing")));
@@ -55,19 +55,19 @@ impl FirstMember {
         // Do not write a state that the next start could not decode.
         let encoded = machine.encode();
         Machine::decode(&encoded).map_err(|error| OfflineError::Unsound(error.to_string()))?;
-        writer.finish(image.encode()?.into(), last, encoded.into(), &live)?;
+        writer.finish(header.encode()?.into(), last, encoded.into(), &live)?;
         let vote = postcard::to_stdvec(&self.vote());
         let vote = vote.map_err(|error| OfflineError::Unsound(error.to_string()))?;
         Ok(fresh.finish(Owner { cluster: self.cluster, node: self.node }, &vote)?)
     }
 
-    fn enter(&self, machine: &mut Machine, image: &mut SnapshotHeader) -> EntryId {
-        let index = image.last.map_or(0, |id| id.index.saturating_add(1));
+    fn enter(&self, machine: &mut Machine, header: &mut SnapshotHeader) -> EntryId {
+        let index = header.last.map_or(0, |id| id.index.saturating_add(1));
         let id = EntryId { term: self.term, node: self.node, index };
         let member = Member { id: self.node, ..self.addresses.clone() };
         let members = BTreeMap::from([(self.node.0, member)]);
-        image.enter(log_id(id), RaftMembership::from(members));
-        image.last = Some(log_id(id));
+        header.enter(log_id(id), RaftMembership::from(members));
+        header.last = Some(log_id(id));
         machine.pass(index);
         machine.part_bridges();
         machine.renumber_proxies(self.cluster);

@@ -23,7 +23,7 @@ const FINDINGS_MAX: usize = 50;
 /// The state rebuilt from a snapshot and the log.
 pub(super) struct ReplayedState {
     pub machine: Machine,
-    pub image: SnapshotHeader,
+    pub header: SnapshotHeader,
     /// The last entry of the snapshot that replay started from.
     pub snapshot: Option<EntryId>,
     /// The index after the last entry of the intact part of the log.
@@ -36,36 +36,36 @@ pub(super) struct ReplayedState {
 }
 
 /// Rebuilds the state of a directory. [`ReplayedState::payloads`] finds the payloads afterwards.
-pub(super) fn survey(
-    look: &Inspector,
+pub(super) fn replay_state(
+    inspector: &Inspector,
     salvaged: &Salvaged,
     dir: &str,
 ) -> Result<ReplayedState, OfflineError> {
     let mut findings = salvaged.findings.clone();
-    let (machine, image) = newest(salvaged, &mut findings)?.unwrap_or_default();
-    let snapshot = image.last.as_ref().map(entry_id);
-    let floor = look.floor.value().copied().flatten();
+    let (machine, header) = newest(salvaged, &mut findings)?.unwrap_or_default();
+    let snapshot = header.last.as_ref().map(entry_id);
+    let floor = inspector.floor.value().copied().flatten();
     let mut replay = Replay {
         floor_fits: floor.is_some() && floor == snapshot,
-        survey: ReplayedState {
+        replayed: ReplayedState {
             log_end: floor.map_or(0, |floor| floor.index + 1),
             beyond: None,
             linked: false,
             machine,
-            image,
+            header,
             snapshot,
             findings,
         },
         broken: false,
         newer: None,
     };
-    look.log(&mut |piece| replay.take(piece))?;
+    inspector.log(&mut |piece| replay.take(piece))?;
     if let Some(what) = replay.newer {
         return Err(OfflineError::Newer { what });
     }
-    let mut survey = replay.survey;
-    if survey.image.last.is_none() {
-        let reason = match survey.beyond {
+    let mut replayed = replay.replayed;
+    if replayed.header.last.is_none() {
+        let reason = match replayed.beyond {
             Some(index) => format!(
                 "no snapshot can be read, and of the log only parts (an entry {index} is there)"
             ),
@@ -73,12 +73,12 @@ pub(super) fn survey(
         };
         return Err(OfflineError::Nothing { dir: dir.to_owned(), reason });
     }
-    let more = survey.findings.len().saturating_sub(FINDINGS_MAX);
+    let more = replayed.findings.len().saturating_sub(FINDINGS_MAX);
     if more > 0 {
-        survey.findings.truncate(FINDINGS_MAX);
-        survey.findings.push(format!("{more} more of the kind"));
+        replayed.findings.truncate(FINDINGS_MAX);
+        replayed.findings.push(format!("{more} more of the kind"));
     }
-    Ok(survey)
+    Ok(replayed)
 }
 
 /// The newest snapshot that can be read and decoded.
@@ -115,7 +115,7 @@ pub(super) fn unsound(error: SnapshotError) -> OfflineError {
 
 /// Applies a log, entry by entry.
 struct Replay {
-    survey: ReplayedState,
+    replayed: ReplayedState,
     /// The log was purged exactly up to the snapshot, so its first entry follows the snapshot.
     floor_fits: bool,
     /// Nothing more can be applied.
@@ -127,9 +127,9 @@ impl Replay {
     fn take(&mut self, piece: LogPiece) -> ControlFlow<()> {
         match piece {
             LogPiece::Damage(what) => {
-                self.survey.findings.push(format!("log: {what}"));
+                self.replayed.findings.push(format!("log: {what}"));
                 // Corruption before the snapshot's last entry does not matter.
-                self.broken |= self.survey.linked;
+                self.broken |= self.replayed.linked;
             }
             LogPiece::Entry(entry) => self.enter(entry),
         }
@@ -137,26 +137,26 @@ impl Replay {
     }
 
     fn enter(&mut self, entry: Entry) {
-        let last = self.survey.image.last.as_ref().map(entry_id);
+        let last = self.replayed.header.last.as_ref().map(entry_id);
         let next = last.map_or(0, |last| last.index + 1);
         let id = entry.id;
         if !self.broken && id.index <= next {
-            self.survey.log_end = self.survey.log_end.max(id.index + 1);
+            self.replayed.log_end = self.replayed.log_end.max(id.index + 1);
         }
         if self.broken {
-            self.survey.beyond = self.survey.beyond.max(Some(id.index).filter(|i| *i >= next));
+            self.replayed.beyond = self.replayed.beyond.max(Some(id.index).filter(|i| *i >= next));
         } else if id.index + 1 == next {
-            self.survey.linked = last == Some(id);
-            if !self.survey.linked {
+            self.replayed.linked = last == Some(id);
+            if !self.replayed.linked {
                 self.stop(format!("the log holds {id} where the state ends with {last:?}"));
             }
         } else if id.index > next {
-            self.survey.beyond = Some(id.index);
+            self.replayed.beyond = Some(id.index);
             self.stop(format!("entries {next} to {} of the log are missing", id.index - 1));
         } else if id.index == next {
             // A log that an installed snapshot made obsolete has only terms older than the
             // snapshot's.
-            let follows = self.survey.linked
+            let follows = self.replayed.linked
                 || self.floor_fits
                 || last.is_none_or(|last| id.term >= last.term);
             match follows {
@@ -167,13 +167,13 @@ impl Replay {
     }
 
     fn stop(&mut self, why: String) {
-        self.survey.findings.push(format!("log: {why}; it ends here"));
+        self.replayed.findings.push(format!("log: {why}; it ends here"));
         self.broken = true;
     }
 
     fn apply(&mut self, entry: Entry) {
-        let ReplayedState { machine, image, .. } = &mut self.survey;
-        if planted(Bug::LogNotRecovered) && image.last.is_some() {
+        let ReplayedState { machine, header, .. } = &mut self.replayed;
+        if planted(Bug::LogNotRecovered) && header.last.is_some() {
             return;
         }
         let id = entry.id;
@@ -185,7 +185,7 @@ impl Replay {
                 },
                 RaftPayload::Membership(membership) => {
                     machine.pass(id.index);
-                    image.enter(log_id(id), membership);
+                    header.enter(log_id(id), membership);
                 }
                 RaftPayload::Blank => machine.pass(id.index),
             },
@@ -195,8 +195,8 @@ impl Replay {
             }
             Err(error) => return self.stop(error.to_string()),
         }
-        self.survey.image.last = Some(log_id(id));
-        self.survey.linked = true;
+        self.replayed.header.last = Some(log_id(id));
+        self.replayed.linked = true;
     }
 
     /// Handles an entry whose checksum is valid but which does not decode.
@@ -214,33 +214,33 @@ impl ReplayedState {
     /// Passes every payload that the machine needs to `keep`, and returns the keys not found.
     pub fn payloads(
         &self,
-        look: &Inspector,
+        inspector: &Inspector,
         salvaged: &Salvaged,
         keep: &mut dyn FnMut(PayloadKey, &Payload) -> Result<(), StorageError>,
     ) -> Result<BTreeSet<PayloadKey>, OfflineError> {
         let covered = self.snapshot.map_or(0, |last| last.index + 1);
-        let mut homeless = BTreeSet::new();
+        let mut missing = BTreeSet::new();
         for key in live_keys(&self.machine).iter() {
             if key.index >= covered {
-                homeless.insert(key);
+                missing.insert(key);
                 continue;
             }
             match salvaged.read(key) {
                 Ok(Some(payload)) => keep(key, &payload)?,
                 // Damaged or gone: the log may still have it.
-                Ok(None) | Err(_) => drop(homeless.insert(key)),
+                Ok(None) | Err(_) => drop(missing.insert(key)),
             }
         }
-        if homeless.is_empty() {
-            return Ok(homeless);
+        if missing.is_empty() {
+            return Ok(missing);
         }
         let first = if self.linked { 0 } else { covered };
-        let end = self.image.last.map_or(0, |last| last.index + 1);
+        let end = self.header.last.map_or(0, |last| last.index + 1);
         let mut failed = None;
-        look.log(&mut |piece| {
+        inspector.log(&mut |piece| {
             if let LogPiece::Entry(entry) = piece
                 && (first..end).contains(&entry.id.index)
-                && let Err(error) = take_from(entry, &mut homeless, keep)
+                && let Err(error) = take_from(entry, &mut missing, keep)
             {
                 failed = Some(error);
                 return ControlFlow::Break(());
@@ -249,7 +249,7 @@ impl ReplayedState {
         })?;
         match failed {
             Some(error) => Err(error.into()),
-            None => Ok(homeless),
+            None => Ok(missing),
         }
     }
 }

@@ -35,15 +35,15 @@ pub struct Restored {
 pub fn restore(file: &Path, dir: &Path, cluster: ClusterId) -> Result<Restored, OfflineError> {
     let mut backup = BackupReader::open(file)?;
     StagingDir::check_free(dir)?;
-    let site = StagingDir::beside(dir)?;
-    let opening = StorageError::io(format!("opening {}", site.dir().display()));
-    let disk = RealDisk::open(site.dir()).map_err(opening)?;
-    let (founder, machine) = restore_on(&mut backup, Arc::new(disk), cluster)?;
-    site.place()?;
+    let staging_dir = StagingDir::beside(dir)?;
+    let opening = StorageError::io(format!("opening {}", staging_dir.dir().display()));
+    let disk = RealDisk::open(staging_dir.dir()).map_err(opening)?;
+    let (first_member, machine) = restore_on(&mut backup, Arc::new(disk), cluster)?;
+    staging_dir.place()?;
     Ok(Restored {
         backup: backup.head,
-        cluster_id: founder.cluster,
-        node_id: founder.node,
+        cluster_id: first_member.cluster,
+        node_id: first_member.node,
         data_dir: dir.to_path_buf(),
         channels: channels(&machine),
     })
@@ -60,9 +60,9 @@ pub(super) fn restore_on(
     backup.read(&mut |file, offset, piece| staging.write_chunk(&file.name, offset, piece))?;
     let snapshot = staging.complete()?.install()?;
     let machine = Machine::decode(&fresh.events.read_machine(&snapshot)?).map_err(unsound)?;
-    let image = SnapshotHeader::decode(&snapshot.meta)?;
-    let founder = FirstMember::after(&image, 0, cluster, Member::default());
+    let header = SnapshotHeader::decode(&snapshot.meta)?;
+    let first_member = FirstMember::after(&header, 0, cluster, Member::default());
     let writer = fresh.events.writer();
-    founder.found(fresh, writer, machine.clone(), image)?;
-    Ok((founder, machine))
+    first_member.write(fresh, writer, machine.clone(), header)?;
+    Ok((first_member, machine))
 }

@@ -39,7 +39,8 @@ async fn dead_cluster(size: u64, rounds: u32) -> (Rig, Supplier) {
     until("a snapshot", || (leader.status().snapshot_index > 0).then_some(())).await;
     let last = rig.agree().await;
     for id in 1..=size {
-        let raised = || look(&rig.disks[&id]).mark.value().filter(|mark| mark.end > last).copied();
+        let raised =
+            || inspector(&rig.disks[&id]).mark.value().filter(|mark| mark.end > last).copied();
         until("the mark to follow the log", raised).await;
     }
     for id in 1..=size {
@@ -48,12 +49,12 @@ async fn dead_cluster(size: u64, rounds: u32) -> (Rig, Supplier) {
     (rig, supplier)
 }
 
-fn look(disk: &MemDisk) -> Inspector {
+fn inspector(disk: &MemDisk) -> Inspector {
     Inspector::open_on(Arc::new(disk.clone())).unwrap()
 }
 
 fn recover(from: &MemDisk, to: &MemDisk) -> Result<Recovery, super::OfflineError> {
-    recover_on(&look(from), Some(Arc::new(to.clone())), NEW, "the disk")
+    recover_on(&inspector(from), Some(Arc::new(to.clone())), NEW, "the disk")
 }
 
 fn reopen(disk: &MemDisk) -> Result<Opened, StorageError> {
@@ -70,7 +71,7 @@ async fn the_last_node_founds_a_new_incarnation_and_others_join_it() {
     let (mut rig, mut supplier) = dead_cluster(3, 60).await;
     let (survivor, new) = (rig.disks[&3].clone(), MemDisk::new());
     let before = content(&survivor);
-    let dry = recover_on(&look(&survivor), None, NEW, "the disk").unwrap();
+    let dry = recover_on(&inspector(&survivor), None, NEW, "the disk").unwrap();
     let recovery = recover(&survivor, &new).unwrap();
     assert_eq!(dry, recovery, "a dry run says what will be");
     assert_eq!(content(&survivor), before, "the old disk is untouched");
@@ -138,7 +139,7 @@ async fn whatever_bit_is_flipped_the_new_incarnation_adds_up() {
                 nothing += 1;
                 continue;
             };
-            // `found` has decoded the image again: hash and ledger hold.
+            // `write` has decoded the image again: hash and ledger hold.
             let storage = reopen(&new).unwrap().healthy().unwrap();
             assert_eq!(storage.identity.cluster, NEW, "bit {bit} of {path}");
             let pending = recovery.channels[0].pending;
@@ -192,7 +193,7 @@ async fn events_whose_bytes_are_gone_are_counted_as_discarded() {
     // In the first event of the first segment, past its header.
     let segment = survivor.paths().into_iter().find(|path| path.contains("/seg-")).unwrap();
     survivor.flip_bit(&segment, 80 * 8);
-    let findings = show_store(&look(&survivor)).unwrap().findings;
+    let findings = show_store(&inspector(&survivor)).unwrap().findings;
     assert!(findings.iter().any(|finding| finding.contains(": 1 of ")), "{findings:?}");
     // What was purged from the log may still be there: then nothing is lost.
     assert!(recover(&survivor, &MemDisk::new()).unwrap().lost.is_empty());
@@ -363,7 +364,7 @@ fn shown(disk: &MemDisk, indexes: std::ops::RangeInclusive<u64>) -> Vec<LogItem>
         items.push(item);
         std::ops::ControlFlow::Continue(())
     };
-    show_log(&look(disk), &filter, &mut visit).unwrap();
+    show_log(&inspector(disk), &filter, &mut visit).unwrap();
     items
 }
 
@@ -401,7 +402,7 @@ async fn a_dump_shows_every_entry_and_damage_in_its_place() {
         .sum();
     assert_eq!(published, supplier.acked);
     assert_eq!(indexes(&shown(disk, 3..=5)), [3, 4, 5]);
-    let store = show_store(&look(disk)).unwrap();
+    let store = show_store(&inspector(disk)).unwrap();
     let state = store.snapshots[0].state.as_ref().unwrap();
     assert!(store.findings.is_empty() && state.last_node == 1 && state.live_events > 0);
     assert_eq!(state.channels[0].consumers[0].pending, state.live_events);
@@ -412,7 +413,7 @@ async fn a_dump_shows_every_entry_and_damage_in_its_place() {
             let damaged = disk.crash(Keep::Everything, 0);
             damaged.flip_bit(path, bit);
             let left = shown(&damaged, 0..=u64::MAX);
-            let store = show_store(&look(&damaged)).unwrap();
+            let store = show_store(&inspector(&damaged)).unwrap();
             let told = left.iter().any(|item| matches!(item, LogItem::Damage(_)));
             let context = format!("bit {bit} of {path}");
             assert_eq!(told, path.starts_with("log/"), "{context}");

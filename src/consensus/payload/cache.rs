@@ -12,16 +12,16 @@ use crate::types::{ChannelId, EventBytes, Payload, PayloadKey, limits};
 /// The newest applied entries that carry events, bounded in bytes.
 pub(crate) struct PayloadCache {
     bytes_max: usize,
-    inside: Mutex<Inner>,
+    inner: Mutex<Inner>,
 }
 
 #[derive(Default)]
 struct Inner {
     newest: Entries,
     /// Older entries, kept until a full batch has gathered and has been spilled to disk.
-    leaving: Entries,
+    evicted: Entries,
     /// A batch is being spilled.
-    looked_at: bool,
+    is_spilling: bool,
 }
 
 /// Entries by index.
@@ -53,11 +53,11 @@ impl PayloadCache {
         if planted(Bug::BacklogInMemory) {
             bytes_max = usize::MAX;
         }
-        PayloadCache { bytes_max, inside: Mutex::default() }
+        PayloadCache { bytes_max, inner: Mutex::default() }
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.inside.lock()
+        self.inner.lock()
     }
 
     /// The capacity. A channel with a larger backlog has events that are not cached.
@@ -71,51 +71,51 @@ impl PayloadCache {
         if entry.bytes == 0 {
             return entry;
         }
-        let mut inside = self.lock();
-        let Inner { newest, leaving, .. } = &mut *inside;
+        let mut inner = self.lock();
+        let Inner { newest, evicted, .. } = &mut *inner;
         newest.insert(index, entry.clone());
         while newest.bytes > self.bytes_max && newest.list.len() > 1 {
-            newest.pop_first().into_iter().for_each(|(index, entry)| leaving.insert(index, entry));
+            newest.pop_first().into_iter().for_each(|(index, entry)| evicted.insert(index, entry));
         }
         // Spilling has fallen behind: drop the oldest entries, which the log still has.
-        while leaving.bytes > 4 * self.portion() {
-            leaving.pop_first();
+        while evicted.bytes > 4 * self.batch_bytes() {
+            evicted.pop_first();
         }
         entry
     }
 
     /// Bytes of entries that are evicted as one batch.
-    fn portion(&self) -> usize {
+    fn batch_bytes(&self) -> usize {
         self.bytes_max.min(limits::LEAVING_BYTES)
     }
 
     /// Starts evicting a batch, if a full one has gathered and no other is in progress. Its entries
-    /// stay readable until [`PayloadCache::left`] is called.
-    pub fn leaving(&self) -> Option<Evicted> {
-        let mut inside = self.lock();
-        if inside.looked_at || inside.leaving.bytes < self.portion() {
+    /// stay readable until [`PayloadCache::finish_eviction`] is called.
+    pub fn start_eviction(&self) -> Option<Evicted> {
+        let mut inner = self.lock();
+        if inner.is_spilling || inner.evicted.bytes < self.batch_bytes() {
             return None;
         }
-        inside.looked_at = true;
-        Some(inside.leaving.list.iter().map(|(index, entry)| (*index, entry.clone())).collect())
+        inner.is_spilling = true;
+        Some(inner.evicted.list.iter().map(|(index, entry)| (*index, entry.clone())).collect())
     }
 
     /// Drops a batch whose eviction is complete.
-    pub fn left(&self, gone: &Evicted) {
+    pub fn finish_eviction(&self, gone: &Evicted) {
         let Some((last, _)) = gone.last() else { return };
-        let mut inside = self.lock();
-        inside.looked_at = false;
-        while inside.leaving.list.first_key_value().is_some_and(|(index, _)| index <= last) {
-            inside.leaving.pop_first();
+        let mut inner = self.lock();
+        inner.is_spilling = false;
+        while inner.evicted.list.first_key_value().is_some_and(|(index, _)| index <= last) {
+            inner.evicted.pop_first();
         }
     }
 
     /// The payload, if its entry is in memory.
     pub fn get(&self, key: PayloadKey) -> Option<Payload> {
         let entry = {
-            let inside = self.lock();
-            let entry = inside.newest.list.get(&key.index);
-            entry.or_else(|| inside.leaving.list.get(&key.index)).cloned()?
+            let inner = self.lock();
+            let entry = inner.newest.list.get(&key.index);
+            entry.or_else(|| inner.evicted.list.get(&key.index)).cloned()?
         };
         entry.payload(key.position)
     }
@@ -126,7 +126,7 @@ pub(crate) struct EntryEvents {
     pub batch: Batch,
     bytes: usize,
     /// Built on first use, because followers rarely read payloads.
-    places: OnceLock<Vec<PublishOffsets>>,
+    offsets: OnceLock<Vec<PublishOffsets>>,
 }
 
 /// The offsets of the events of one publish.
@@ -142,17 +142,17 @@ struct PublishOffsets {
 impl EntryEvents {
     pub fn new(batch: Batch) -> EntryEvents {
         let bytes = publishes(&batch).map(|(_, publish)| publish.events.len()).sum();
-        EntryEvents { batch, bytes, places: OnceLock::new() }
+        EntryEvents { batch, bytes, offsets: OnceLock::new() }
     }
 
-    fn places(&self) -> &[PublishOffsets] {
-        self.places.get_or_init(|| places(&self.batch))
+    fn offsets(&self) -> &[PublishOffsets] {
+        self.offsets.get_or_init(|| offsets(&self.batch))
     }
 
     /// The event at a position.
     pub fn payload(&self, position: u32) -> Option<Payload> {
-        let after = self.places().partition_point(|place| place.base <= position);
-        let place = self.places().get(after.checked_sub(1)?)?;
+        let after = self.offsets().partition_point(|place| place.base <= position);
+        let place = self.offsets().get(after.checked_sub(1)?)?;
         self.payload_at(place, (position - place.base) as usize)
     }
 
@@ -166,7 +166,7 @@ impl EntryEvents {
         let wanted = move |place: &&PublishOffsets| {
             publish(place).is_some_and(|publish| channels.contains(&publish.channel))
         };
-        self.places().iter().filter(wanted).flat_map(|place| {
+        self.offsets().iter().filter(wanted).flat_map(|place| {
             let within = 0..place.starts.len();
             within.filter_map(|nth| Some((place.base + nth as u32, self.payload_at(place, nth)?)))
         })
@@ -201,17 +201,17 @@ fn publishes(batch: &Batch) -> impl Iterator<Item = (usize, &Publish)> {
     commands.filter_map(|(place, command)| Some((place, as_publish(command)?)))
 }
 
-fn places(batch: &Batch) -> Vec<PublishOffsets> {
+fn offsets(batch: &Batch) -> Vec<PublishOffsets> {
     let mut base = 0u32;
-    let mut places = Vec::new();
+    let mut offsets = Vec::new();
     for (command, publish) in publishes(batch) {
         let starts = events(publish).scan(0, |at, event| {
             let start = *at + EVENT_PREFIX_BYTES;
             *at = start + event.len();
             Some(start as u32)
         });
-        places.push(PublishOffsets { base, command, starts: starts.collect() });
+        offsets.push(PublishOffsets { base, command, starts: starts.collect() });
         base = base.saturating_add(publish.count);
     }
-    places
+    offsets
 }

@@ -29,42 +29,42 @@ pub enum PayloadError {
 #[derive(Clone)]
 pub(crate) struct Payloads {
     pub cache: Arc<PayloadCache>,
-    pub anteroom: Arc<SpillSegments>,
+    pub spill: Arc<SpillSegments>,
     pub log: LogStore,
     pub store: EventStore,
 }
 
-/// Reads the keys at the indexes `places` into `found`, and removes from `places` those found.
+/// Reads the keys at the indexes `pending` into `found`, and removes from `pending` those found.
 fn fill(
     found: &mut [Option<Payload>],
-    places: &mut Vec<usize>,
+    pending: &mut Vec<usize>,
     keys: &[PayloadKey],
     read: impl Fn(&[PayloadKey]) -> Vec<Option<Payload>>,
 ) {
-    if places.is_empty() {
+    if pending.is_empty() {
         return;
     }
-    let wanted: Vec<PayloadKey> = places.iter().map(|place| keys[*place]).collect();
-    for (place, payload) in places.iter().zip(read(&wanted)) {
-        found[*place] = payload;
+    let wanted: Vec<PayloadKey> = pending.iter().map(|slot| keys[*slot]).collect();
+    for (slot, payload) in pending.iter().zip(read(&wanted)) {
+        found[*slot] = payload;
     }
-    places.retain(|place| found[*place].is_none());
+    pending.retain(|slot| found[*slot].is_none());
 }
 
 impl Payloads {
     /// Reads from `log` and `store`, with a cache of up to `cached_bytes_max` bytes.
     pub fn new(cached_bytes_max: usize, log: LogStore, store: EventStore) -> Payloads {
         let cache = Arc::new(PayloadCache::new(cached_bytes_max));
-        let anteroom = Arc::new(SpillSegments::new(store.clone()));
-        Payloads { cache, anteroom, log, store }
+        let spill = Arc::new(SpillSegments::new(store.clone()));
+        Payloads { cache, spill, log, store }
     }
 
     /// Reads payloads wherever they are; blocks on the disk. Each block and each entry is read once,
     /// whatever the order of the keys.
     pub fn read(&self, keys: &[PayloadKey]) -> Vec<Result<Payload, PayloadError>> {
-        let mut places: Vec<usize> = (0..keys.len()).collect();
+        let mut pending: Vec<usize> = (0..keys.len()).collect();
         // The keys are usually a few ascending runs, which a stable sort exploits.
-        places.sort_by_key(|place| keys[*place]);
+        pending.sort_by_key(|slot| keys[*slot]);
         let mut found: Vec<Option<Payload>> = vec![None; keys.len()];
         let in_memory = |key: &PayloadKey| self.cache.get(*key);
         let stored = |keys: &[PayloadKey]| {
@@ -72,51 +72,51 @@ impl Payloads {
             // An event that is corrupt in the store may be intact in the log.
             found.map(|found| found.ok().flatten()).collect()
         };
-        fill(&mut found, &mut places, keys, |keys| keys.iter().map(in_memory).collect());
-        fill(&mut found, &mut places, keys, |keys| self.anteroom.read_all(keys));
+        fill(&mut found, &mut pending, keys, |keys| keys.iter().map(in_memory).collect());
+        fill(&mut found, &mut pending, keys, |keys| self.spill.read_all(keys));
         // The event store is faster to read than a log database, so try it first.
-        fill(&mut found, &mut places, keys, stored);
+        fill(&mut found, &mut pending, keys, stored);
         let mut failed = BTreeMap::new();
         let (mut last, mut full) = (None, false);
-        for place in places {
+        for slot in pending {
             let read = match full {
                 // Failing to open a database is slow, so do not try again.
-                true => Err(PayloadError::NoRoom(keys[place])),
-                false => self.read_logged(keys[place], &mut last),
+                true => Err(PayloadError::NoRoom(keys[slot])),
+                false => self.read_logged(keys[slot], &mut last),
             };
             match read {
-                Ok(payload) => found[place] = Some(payload),
+                Ok(payload) => found[slot] = Some(payload),
                 Err(error) => {
                     full = matches!(error, PayloadError::NoRoom(_));
-                    failed.insert(place, error);
+                    failed.insert(slot, error);
                 }
             }
         }
-        let result = |(place, found): (usize, Option<Payload>)| {
-            let missing = PayloadError::Missing(keys[place]);
-            found.ok_or_else(|| failed.remove(&place).unwrap_or(missing))
+        let result = |(slot, found): (usize, Option<Payload>)| {
+            let missing = PayloadError::Missing(keys[slot]);
+            found.ok_or_else(|| failed.remove(&slot).unwrap_or(missing))
         };
         found.into_iter().enumerate().map(result).collect()
     }
 
     /// Writes the evicted events of `channels` to the spill segments. Blocks.
-    pub fn set_aside(&self, leaving: Evicted, channels: &BTreeSet<ChannelId>) {
+    pub fn spill_evicted(&self, evicted: Evicted, channels: &BTreeSet<ChannelId>) {
         let of = |(index, entry): &(u64, Arc<EntryEvents>)| {
             let index = *index;
             let payloads = entry.payloads_of(channels);
             let keyed = payloads.map(|(position, p)| (PayloadKey { index, position }, p));
             keyed.collect::<Vec<_>>()
         };
-        if let Err(error) = self.anteroom.put(&leaving.iter().flat_map(of).collect()) {
+        if let Err(error) = self.spill.put(&evicted.iter().flat_map(of).collect()) {
             tracing::debug!(%error, "events that leave memory stay in the log alone");
         }
-        self.cache.left(&leaving);
+        self.cache.finish_eviction(&evicted);
     }
 
     /// Reads from the cache and the log only, to repair events that are corrupt in the event store.
     pub fn read_elsewhere(&self, keys: &[PayloadKey]) -> BTreeMap<PayloadKey, Payload> {
         let mut last = None;
-        let one = |key: &PayloadKey| Some((*key, self.newer(*key, &mut last).ok()??));
+        let one = |key: &PayloadKey| Some((*key, self.read_cache_or_log(*key, &mut last).ok()??));
         keys.iter().filter_map(one).collect()
     }
 
@@ -125,7 +125,7 @@ impl Payloads {
         key: PayloadKey,
         last: &mut Option<(u64, EntryEvents)>,
     ) -> Result<Payload, PayloadError> {
-        if let Some(payload) = self.newer(key, last)? {
+        if let Some(payload) = self.read_cache_or_log(key, last)? {
             return Ok(payload);
         }
         // The entry may have been purged meanwhile; then the event is in the event store.
@@ -137,7 +137,7 @@ impl Payloads {
     }
 
     /// Looks in the cache and in the log. `last` is the entry read last.
-    fn newer(
+    fn read_cache_or_log(
         &self,
         key: PayloadKey,
         last: &mut Option<(u64, EntryEvents)>,

@@ -40,7 +40,7 @@ const FETCH_MAX: Duration =
 /// The task that repairs the event store.
 pub(crate) struct Repairer<N, E: RaftRuntime> {
     pub raft: Raft<E>,
-    pub facts: Arc<SharedState>,
+    pub shared: Arc<SharedState>,
     pub dialer: Dialer<N>,
     pub env: E,
 }
@@ -65,44 +65,44 @@ impl<N: Net, E: RaftRuntime> Repairer<N, E> {
     /// Examines every suspect file once and repairs the corrupt ones.
     async fn round(&self) -> Result<(), StorageError> {
         let store = self.store().clone();
-        for patient in self.blocking(move || store.examine()).await? {
-            match patient {
+        for file in self.blocking(move || store.examine()).await? {
+            match file {
                 CorruptFile::Snapshot(name) => {
                     tracing::warn!(snapshot = name, "a snapshot is damaged: another one is due");
-                    self.facts.snapshot_due.notify_one();
+                    self.shared.snapshot_due.notify_one();
                 }
-                CorruptFile::Segment(wounded) => self.treat(wounded).await?,
+                CorruptFile::Segment(segment) => self.repair_segment(segment).await?,
             }
         }
         Ok(())
     }
 
-    async fn treat(&self, wounded: CorruptSegment) -> Result<(), StorageError> {
-        let (name, lost) = (wounded.name().to_owned(), wounded.lost.len());
+    async fn repair_segment(&self, segment: CorruptSegment) -> Result<(), StorageError> {
+        let (name, lost) = (segment.name().to_owned(), segment.lost.len());
         tracing::warn!(segment = name, lost, "a segment is damaged");
-        let found = self.find(&wounded).await;
+        let found = self.find(&segment).await;
         let store = self.store().clone();
-        let still = self.blocking(move || store.heal(wounded, found)).await?;
+        let still = self.blocking(move || store.heal(segment, found)).await?;
         if let Some(key) = still.first() {
             let lost = still.len();
             tracing::error!(segment = name, lost, first = %key, "damaged events are nowhere to be had");
             // If they are settled by now, the next snapshot does not need them.
-            self.facts.snapshot_due.notify_one();
+            self.shared.snapshot_due.notify_one();
         }
         Ok(())
     }
 
     /// Collects intact copies of the corrupt events. All members are asked concurrently, because
     /// deliveries are waiting and one member may be down.
-    async fn find(&self, wounded: &CorruptSegment) -> BTreeMap<PayloadKey, Payload> {
-        let lost: BTreeMap<_, _> = wounded.lost.iter().map(|lost| (lost.key, *lost)).collect();
+    async fn find(&self, segment: &CorruptSegment) -> BTreeMap<PayloadKey, Payload> {
+        let lost: BTreeMap<_, _> = segment.lost.iter().map(|lost| (lost.key, *lost)).collect();
         let fits = |(key, payload): &(PayloadKey, Payload)| {
             if planted(Bug::RepairUnchecked) {
                 return true;
             }
             lost.get(key).is_some_and(|lost| lost.is(payload))
         };
-        let payloads = self.facts.payloads.clone();
+        let payloads = self.shared.payloads.clone();
         let keys: Vec<_> = lost.keys().copied().collect();
         let here = self.env.blocking(move || payloads.read_elsewhere(&keys)).await;
         let mut found: BTreeMap<_, _> = here.into_iter().flatten().filter(fits).collect();
@@ -157,7 +157,7 @@ impl<N: Net, E: RaftRuntime> Repairer<N, E> {
     }
 
     fn store(&self) -> &EventStore {
-        &self.facts.payloads.store
+        &self.shared.payloads.store
     }
 
     async fn blocking<T: Send + 'static>(

@@ -1,9 +1,9 @@
 //! The scrub: slowly rereads everything on disk, to find corruption while other nodes have copies.
 //!
 //! ```text
-//! segments, snapshots ─► suspects, which `repair` makes whole
-//! manifest            ─► written anew
-//! log, registers      ─► the node ends its part, and is quarantined when it opens its disk again
+//! segments, snapshots ─► marked suspect, then repaired by `repair`
+//! manifest            ─► rewritten
+//! log, registers      ─► the replica stops, and is quarantined at its next start
 //! ```
 //!
 //! Reads are rate-limited. Each round starts at a random file, so that a node which restarts often
@@ -23,8 +23,8 @@ use crate::consensus::shared_state::SharedState;
 /// Bytes read at once.
 const PIECE_BYTES: u64 = 64 << 10;
 /// How often corruption of the log or a register must be seen in a row to count.
-const LOOKS: u32 = 3;
-const LOOK_PAUSE: Duration = Duration::from_millis(200);
+const CONFIRMATIONS: u32 = 3;
+const CONFIRM_PAUSE: Duration = Duration::from_millis(200);
 
 /// The scrub's read rate, and the pause between its rounds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -36,7 +36,7 @@ pub struct Pace {
 
 /// The task that scrubs.
 pub(crate) struct Scrubber<E> {
-    pub facts: Arc<SharedState>,
+    pub shared: Arc<SharedState>,
     pub registers: Registers,
     pub pace: Pace,
     pub env: E,
@@ -55,7 +55,7 @@ impl<E: RaftRuntime> Scrubber<E> {
 
     async fn round(&self) -> Result<(), StorageError> {
         self.files().await?;
-        let store = self.facts.payloads.store.clone();
+        let store = self.shared.payloads.store.clone();
         self.blocking(move || store.mend_manifest()).await?;
         self.registers().await?;
         self.log().await
@@ -63,7 +63,7 @@ impl<E: RaftRuntime> Scrubber<E> {
 
     /// Reads segments and snapshots once.
     pub async fn files(&self) -> Result<(), StorageError> {
-        let store = &self.facts.payloads.store;
+        let store = &self.shared.payloads.store;
         let mut checks = store.checks();
         if planted(Bug::ScrubSkipsSegments) {
             checks.clear();
@@ -81,7 +81,7 @@ impl<E: RaftRuntime> Scrubber<E> {
                 });
                 let (same, Some(bytes)) = read.await? else { break };
                 check = same;
-                self.was_read(bytes).await;
+                self.throttle(bytes).await;
             }
         }
         Ok(())
@@ -90,39 +90,39 @@ impl<E: RaftRuntime> Scrubber<E> {
     async fn registers(&self) -> Result<(), StorageError> {
         let registers = self.registers.clone();
         let check = move |_: &LogStore| registers.check().map(Some);
-        self.look_closely(check).await.map(drop)
+        self.check_repeatedly(check).await.map(drop)
     }
 
     /// Verifies the log up to its current end: a busy log grows faster than the scrub reads.
     async fn log(&self) -> Result<(), StorageError> {
-        let Some(last) = self.facts.payloads.log.state().last else { return Ok(()) };
+        let Some(last) = self.shared.payloads.log.state().last else { return Ok(()) };
         let (mut from, mut upto) = (0, last.index);
         if planted(Bug::ScrubChasesLog) {
             upto = u64::MAX;
         }
         while from <= upto {
             let verify = move |log: &LogStore| log.verify(from, PIECE_BYTES as usize);
-            let Some((next, bytes)) = self.look_closely(verify).await? else { break };
+            let Some((next, bytes)) = self.check_repeatedly(verify).await? else { break };
             from = next;
-            self.was_read(bytes).await;
+            self.throttle(bytes).await;
         }
         Ok(())
     }
 
-    /// Runs a check up to [`LOOKS`] times. If every run finds corruption, the log is failed.
-    async fn look_closely<T: Send + 'static>(
+    /// Runs a check up to [`CONFIRMATIONS`] times. If every run finds corruption, the log is failed.
+    async fn check_repeatedly<T: Send + 'static>(
         &self,
-        look: impl Fn(&LogStore) -> Result<Option<T>, StorageError> + Clone + Send + 'static,
+        check: impl Fn(&LogStore) -> Result<Option<T>, StorageError> + Clone + Send + 'static,
     ) -> Result<Option<T>, StorageError> {
-        let log = &self.facts.payloads.log;
-        for again in (0..LOOKS).rev() {
-            let (log, look) = (log.clone(), look.clone());
-            match self.blocking(move || look(&log)).await {
+        let log = &self.shared.payloads.log;
+        for again in (0..CONFIRMATIONS).rev() {
+            let (log, check) = (log.clone(), check.clone());
+            match self.blocking(move || check(&log)).await {
                 Err(error) if error.is_corruption() && again > 0 => {
-                    self.env.sleep(LOOK_PAUSE).await;
+                    self.env.sleep(CONFIRM_PAUSE).await;
                 }
                 Err(error) if error.is_corruption() => {
-                    self.facts.payloads.log.condemn(error.clone());
+                    self.shared.payloads.log.condemn(error.clone());
                     return Err(error);
                 }
                 other => return other,
@@ -131,8 +131,8 @@ impl<E: RaftRuntime> Scrubber<E> {
         Ok(None)
     }
 
-    async fn was_read(&self, bytes: u64) {
-        self.facts.scrubbed.fetch_add(bytes, Ordering::Relaxed);
+    async fn throttle(&self, bytes: u64) {
+        self.shared.scrubbed.fetch_add(bytes, Ordering::Relaxed);
         let millis = bytes.saturating_mul(1000) / self.pace.bytes_per_s.max(1);
         self.env.sleep(Duration::from_millis(millis)).await;
     }

@@ -15,14 +15,14 @@ use crate::types::NodeId;
 
 /// Peer addresses by node id. Clones share them.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Addresses(Arc<Mutex<BTreeMap<NodeId, AddressTable>>>);
+pub(crate) struct Addresses(Arc<Mutex<BTreeMap<NodeId, MemberAddress>>>);
 
 #[derive(Debug)]
-struct AddressTable {
+struct MemberAddress {
     /// In the effective configuration.
     configured: String,
     /// The address that the member has announced since.
-    said: Option<String>,
+    announced: Option<String>,
 }
 
 impl Addresses {
@@ -30,9 +30,9 @@ impl Addresses {
     pub fn learn<'a>(&self, members: impl Iterator<Item = &'a Member>) {
         let mut all = self.lock();
         for member in members {
-            let same = |known: &AddressTable| known.configured == member.peer_addr;
+            let same = |known: &MemberAddress| known.configured == member.peer_addr;
             if !all.get(&member.id).is_some_and(same) {
-                let known = AddressTable { configured: member.peer_addr.clone(), said: None };
+                let known = MemberAddress { configured: member.peer_addr.clone(), announced: None };
                 all.insert(member.id, known);
             }
         }
@@ -41,14 +41,14 @@ impl Addresses {
     /// Records the address that a member announced.
     pub fn hear(&self, member: &Member) {
         if let Some(known) = self.lock().get_mut(&member.id) {
-            known.said = Some(member.peer_addr.clone());
+            known.announced = Some(member.peer_addr.clone());
         }
     }
 
     /// Where to dial a member.
     pub fn of(&self, member: &Member) -> String {
         match self.lock().get(&member.id) {
-            Some(known) => known.said.as_ref().unwrap_or(&known.configured).clone(),
+            Some(known) => known.announced.as_ref().unwrap_or(&known.configured).clone(),
             None => member.peer_addr.clone(),
         }
     }
@@ -57,11 +57,11 @@ impl Addresses {
     pub fn current(&self, member: &Member) -> Member {
         let all = self.lock();
         let known = all.get(&member.id).filter(|known| known.configured == member.peer_addr);
-        let said = known.and_then(|known| known.said.as_ref());
-        Member { peer_addr: said.unwrap_or(&member.peer_addr).clone(), ..member.clone() }
+        let announced = known.and_then(|known| known.announced.as_ref());
+        Member { peer_addr: announced.unwrap_or(&member.peer_addr).clone(), ..member.clone() }
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<NodeId, AddressTable>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<NodeId, MemberAddress>> {
         self.0.lock()
     }
 }

@@ -69,7 +69,7 @@ type Answer = Result<(Response, Bytes), CallError>;
 
 #[derive(Default)]
 struct Shared {
-    inside: Mutex<Inner>,
+    inner: Mutex<Inner>,
     /// Notified by a caller that timed out on a silent connection.
     silent: Notify,
 }
@@ -86,7 +86,7 @@ struct Inner {
 
 impl Shared {
     fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.inside.lock()
+        self.inner.lock()
     }
 
     fn answer(&self, id: u64, answer: Answer) {
@@ -103,9 +103,9 @@ impl Shared {
 
     fn fail_all(&self, error: &CallError) {
         let waiting = {
-            let mut inside = self.lock();
-            inside.asked_at = None;
-            std::mem::take(&mut inside.waiting)
+            let mut inner = self.lock();
+            inner.asked_at = None;
+            std::mem::take(&mut inner.waiting)
         };
         for tell in waiting.into_values() {
             let _ = tell.send(Err(error.clone()));
@@ -128,11 +128,17 @@ impl<E: Runtime> Link<E> {
         Link::sharing(PeerRun::new(), target, dialer, env)
     }
 
-    /// Like [`Link::new`], but shares `run` with other links to the peer to learn of its restarts.
-    pub fn sharing<N: Net>(life: PeerRun, target: Member, dialer: Dialer<N>, env: E) -> Link<E> {
+    /// Like [`Link::new`], but shares `peer_run` with other links to the peer to learn of its restarts.
+    pub fn sharing<N: Net>(
+        peer_run: PeerRun,
+        target: Member,
+        dialer: Dialer<N>,
+        env: E,
+    ) -> Link<E> {
         let (calls, queue) = mpsc::channel(QUEUE_MAX);
         let shared = Arc::new(Shared::default());
-        let task = Task { target, life, dialer, env: env.clone(), shared: shared.clone(), queue };
+        let task =
+            Task { target, peer_run, dialer, env: env.clone(), shared: shared.clone(), queue };
         env.spawn(task.run());
         Link { calls, shared, env }
     }
@@ -161,11 +167,11 @@ impl<E: Runtime> Link<E> {
     async fn call_within(&self, request: &Request, bulk: Vec<Bytes>, ttl: Duration) -> Answer {
         let (tell, told) = oneshot::channel();
         let id = {
-            let mut inside = self.shared.lock();
-            inside.next_id += 1;
-            let id = inside.next_id;
-            inside.waiting.insert(id, tell);
-            inside.asked_at.get_or_insert(self.env.monotonic());
+            let mut inner = self.shared.lock();
+            inner.next_id += 1;
+            let id = inner.next_id;
+            inner.waiting.insert(id, tell);
+            inner.asked_at.get_or_insert(self.env.monotonic());
             id
         };
         let _forget = CallGuard(&self.shared, id);
@@ -201,7 +207,7 @@ impl<E: Clone> Clone for Link<E> {
 
 struct Task<N, E> {
     target: Member,
-    life: PeerRun,
+    peer_run: PeerRun,
     dialer: Dialer<N>,
     env: E,
     shared: Arc<Shared>,
@@ -213,8 +219,8 @@ impl<N: Net, E: Runtime> Task<N, E> {
         while let Some(first) = self.queue.recv().await {
             let end = match self.dialer.dial(&self.target, &self.env, CONNECT_MAX).await {
                 Ok((welcome, reader, writer)) => {
-                    self.life.meet(welcome.incarnation);
-                    self.converse(first, &welcome, reader, writer).await
+                    self.peer_run.observe(welcome.incarnation);
+                    self.exchange_frames(first, &welcome, reader, writer).await
                 }
                 Err(error) => error.to_string(),
             };
@@ -225,7 +231,7 @@ impl<N: Net, E: Runtime> Task<N, E> {
     }
 
     /// Writes requests and reads responses until the connection ends, and returns the reason.
-    async fn converse(
+    async fn exchange_frames(
         &mut self,
         first: Call,
         welcome: &Welcome,
@@ -240,7 +246,7 @@ impl<N: Net, E: Runtime> Task<N, E> {
         tokio::select! { biased;
             end = read_answers(shared, &self.env, &mut reader) => end,
             end = writing => end,
-            () = self.life.ended(welcome.incarnation) => "it has begun another life".to_string(),
+            () = self.peer_run.ended(welcome.incarnation) => "it has begun another life".to_string(),
             () = silence(shared, &self.env) => "nothing is heard from it any more".to_string(),
         }
     }
@@ -297,9 +303,9 @@ async fn read_answers<S: crate::transport::ByteStream>(
         match rpc::decode::<Response>(frame.body) {
             Ok((id, response, bulk)) => {
                 {
-                    let mut inside = shared.lock();
-                    let more = inside.waiting.keys().any(|other| *other != id);
-                    inside.asked_at = more.then(|| env.monotonic());
+                    let mut inner = shared.lock();
+                    let more = inner.waiting.keys().any(|other| *other != id);
+                    inner.asked_at = more.then(|| env.monotonic());
                 }
                 shared.answer(id, Ok((response, bulk)));
             }

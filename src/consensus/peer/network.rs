@@ -59,35 +59,35 @@ pub(crate) struct Peers<N, E> {
     dialer: Dialer<N>,
     env: E,
     links: BTreeMap<(u64, LinkKind), (Member, Link<E>)>,
-    lives: BTreeMap<u64, PeerRun>,
+    peer_runs: BTreeMap<u64, PeerRun>,
     confirmed: Confirmed,
     sender: SnapshotSender,
 }
 
 impl<N: Net, E: RaftRuntime> Peers<N, E> {
     pub fn new(dialer: Dialer<N>, env: E, sender: SnapshotSender) -> Peers<N, E> {
-        let (links, lives, confirmed) = Default::default();
-        Peers { dialer, env, links, lives, confirmed, sender }
+        let (links, peer_runs, confirmed) = Default::default();
+        Peers { dialer, env, links, peer_runs, confirmed, sender }
     }
 
-    fn link(&mut self, target: u64, member: &Member, lane: LinkKind) -> Link<E> {
-        match self.links.get(&(target, lane)) {
+    fn link(&mut self, target: u64, member: &Member, link_kind: LinkKind) -> Link<E> {
+        match self.links.get(&(target, link_kind)) {
             Some((known, link)) if known == member => link.clone(),
             _ => {
-                let life = self.lives.entry(target).or_insert_with(PeerRun::new).clone();
+                let peer_run = self.peer_runs.entry(target).or_insert_with(PeerRun::new).clone();
                 let (dialer, env) = (self.dialer.clone(), self.env.clone());
-                let link = Link::sharing(life, member.clone(), dialer, env);
-                self.links.insert((target, lane), (member.clone(), link.clone()));
+                let link = Link::sharing(peer_run, member.clone(), dialer, env);
+                self.links.insert((target, link_kind), (member.clone(), link.clone()));
                 link
             }
         }
     }
 
-    fn peer(&mut self, target: u64, member: &Member, lane: LinkKind) -> Peer<E> {
+    fn peer(&mut self, target: u64, member: &Member, link_kind: LinkKind) -> Peer<E> {
         let [link, heartbeats] =
-            [lane, LinkKind::Heartbeat].map(|lane| self.link(target, member, lane));
+            [link_kind, LinkKind::Heartbeat].map(|link_kind| self.link(target, member, link_kind));
         let (env, confirmed) = (self.env.clone(), self.confirmed.clone());
-        Peer { target, link, heartbeats, env, lane, confirmed, sender: self.sender.clone() }
+        Peer { target, link, heartbeats, env, link_kind, confirmed, sender: self.sender.clone() }
     }
 }
 
@@ -113,7 +113,7 @@ pub(crate) struct Peer<E> {
     link: Link<E>,
     heartbeats: Link<E>,
     pub(crate) env: E,
-    lane: LinkKind,
+    link_kind: LinkKind,
     confirmed: Confirmed,
     sender: SnapshotSender,
 }
@@ -151,7 +151,7 @@ impl<E: RaftRuntime> Peer<E> {
     }
 
     fn append_ttl(&self, option: &RPCOption) -> Duration {
-        match self.lane {
+        match self.link_kind {
             LinkKind::Heartbeat => option.soft_ttl(),
             _ => option.hard_ttl().max(APPEND_WAIT_MIN),
         }
@@ -341,7 +341,7 @@ impl<E: RaftRuntime> Peer<E> {
     /// Reads a prefix of the placeholder entries from disk, as much as fits in one append. It stops
     /// at the first entry that another leader has overwritten.
     async fn read(&self, unread: &[RaftEntry]) -> Result<Vec<RaftEntry>, Unreachable<Types<E>>> {
-        let log = self.sender.facts.upgrade().map(|facts| facts.payloads.log.clone());
+        let log = self.sender.shared.upgrade().map(|shared| shared.payloads.log.clone());
         let log = log.ok_or_else(|| unreachable_peer("this node has stopped"))?;
         let start = unread.first().map_or(0, |entry| entry.log_id.index);
         let log = RaftLog::new(log, self.env.clone());

@@ -21,7 +21,7 @@ impl PeerRun {
     }
 
     /// Records the incarnation that a handshake reported.
-    pub fn meet(&self, incarnation: u64) {
+    pub fn observe(&self, incarnation: u64) {
         self.met.set(incarnation);
     }
 

@@ -16,8 +16,8 @@ use crate::wire::Hello;
 
 use super::link::{REQUEST, RESPONSE};
 use super::rpc::{self, AppendHead, Appended, Request, Response, RpcError};
-use crate::consensus::election::failure_detector::{LeaderDisconnect, finding, stand};
-use crate::consensus::election::log_regression::check_held;
+use crate::consensus::election::failure_detector::{LeaderDisconnect, vote_and_rank, voter_report};
+use crate::consensus::election::log_regression::check_confirmed;
 use crate::consensus::raft::config::{RaftEntry, RaftRuntime, RaftVote};
 use crate::consensus::raft::entry::unpack;
 use crate::consensus::replica::Replica;
@@ -53,15 +53,15 @@ pub async fn serve_peer<E: RaftRuntime, S: ByteStream>(
     }
     let mut led = None;
     let mut receiver = SnapshotReceiver::new(&replica);
-    let done = converse(&replica, &mut reader, &mut writer, (&mut led, &mut receiver)).await;
-    receiver.over().await;
+    let done = exchange_frames(&replica, &mut reader, &mut writer, (&mut led, &mut receiver)).await;
+    receiver.close().await;
     if let Some(vote) = led {
-        replica.evidence().lost(LeaderDisconnect { vote, incarnation: hello.incarnation });
+        replica.detector().lost(LeaderDisconnect { vote, incarnation: hello.incarnation });
     }
     done
 }
 
-async fn converse<E: RaftRuntime, S: ByteStream>(
+async fn exchange_frames<E: RaftRuntime, S: ByteStream>(
     replica: &Replica<E>,
     reader: &mut Reader<S>,
     writer: &mut Writer<S>,
@@ -105,9 +105,10 @@ async fn answer<E: RaftRuntime>(
         Request::Fetch { keys } => return Ok(answer_fetch(replica, keys).await),
         Request::Append(head) => {
             let AppendHead { vote, prev, commit, held, entries } = head;
-            replica.evidence().withdraw(&vote);
+            replica.detector().withdraw(&vote);
             let stopping = replica.clone();
-            if let Err(reason) = check_held(replica.log(), &vote, held, move || stopping.stop_now())
+            if let Err(reason) =
+                check_confirmed(replica.log(), &vote, held, move || stopping.stop_now())
             {
                 return Ok((failed(reason), Bytes::new()));
             }
@@ -142,10 +143,10 @@ async fn answer<E: RaftRuntime>(
                 Err(error) => failed(error.to_string()),
             }
         }
-        Request::Inquiry { vote, standing } => match stand(raft, replica.me()).await {
+        Request::Inquiry { vote, standing } => match vote_and_rank(raft, replica.me()).await {
             Some((following, mine)) => {
                 let (ours, theirs) = ((&following, &mine), (&vote, &standing));
-                Response::Found(finding(replica.evidence(), ours, theirs))
+                Response::Found(voter_report(replica.detector(), ours, theirs))
             }
             None => failed("consensus has stopped".to_string()),
         },
@@ -196,7 +197,7 @@ async fn answer_fetch<E: RaftRuntime>(
     if planted(Bug::RepairUnchecked) {
         to_read.iter_mut().for_each(|key| key.position += 1);
     }
-    let read = replica.own_payloads(to_read).await;
+    let read = replica.local_payloads(to_read).await;
     for (key, payload) in keys.iter().zip(read) {
         if let Ok(payload) = payload {
             record::encode(*key, &payload, &mut records);

@@ -47,7 +47,7 @@ const LEASE_TRIES: u32 = 50;
 /// For this long after an entry with other commands, settlements wait to share the next one. At a
 /// steady trickle of events this halves the number of entries. Deliveries are not delayed, only the
 /// confirmations of settlements.
-const RIDE_PAUSE: Duration = Duration::from_millis(5);
+const PIGGYBACK_PAUSE: Duration = Duration::from_millis(5);
 
 /// The outcome of a proposed entry.
 #[derive(Debug)]
@@ -79,13 +79,13 @@ pub(crate) struct Proposer {
 }
 
 struct Shared {
-    inside: Mutex<Inner>,
+    inner: Mutex<Inner>,
     wake: Notify,
     now: Box<dyn Fn() -> Timestamp + Send + Sync>,
 }
 
 struct Inner {
-    gate: WriteState,
+    state: WriteState,
     intake: Intake<Submission>,
     /// The number of queued commands other than settlements.
     urgent: usize,
@@ -120,11 +120,11 @@ impl Proposer {
         env: E,
     ) -> Proposer {
         let (events, inbox) = mpsc::unbounded_channel();
-        let gate = WriteState::Closed { leader: None };
-        let inside = Inner { gate, intake: Intake::default(), urgent: 0 };
+        let state = WriteState::Closed { leader: None };
+        let inner = Inner { state, intake: Intake::default(), urgent: 0 };
         let time = clock.clone();
-        let (inside, wake) = (Mutex::new(inside), Notify::new());
-        let shared = Arc::new(Shared { inside, wake, now: Box::new(move || time.now()) });
+        let (inner, wake) = (Mutex::new(inner), Notify::new());
+        let shared = Arc::new(Shared { inner, wake, now: Box::new(move || time.now()) });
         let task = Task {
             shared: shared.clone(),
             events: events.clone(),
@@ -133,11 +133,11 @@ impl Proposer {
             clock,
             env: env.clone(),
             next_ticket: 0,
-            rides_until: Duration::ZERO,
+            piggyback_until: Duration::ZERO,
             applied: None,
             flights: BTreeMap::new(),
             held: BTreeMap::new(),
-            again_at: Duration::ZERO,
+            retry_at: Duration::ZERO,
         };
         env.spawn(task.run(inbox));
         Proposer { shared, events }
@@ -146,16 +146,16 @@ impl Proposer {
     /// Queues a command. `done` is called with its outcome, possibly before this returns.
     pub fn submit(&self, source: u64, command: Command, done: Done) {
         let cost = command_bytes(&command);
-        let urgent = !rides(&command);
-        let from = (source, party(source, &command));
+        let urgent = !can_piggyback(&command);
+        let from = (source, submitter(source, &command));
         let now = (self.shared.now)();
-        let mut inside = self.shared.lock();
-        let (error, done) = match &inside.gate {
+        let mut inner = self.shared.lock();
+        let (error, done) = match &inner.state {
             WriteState::Open(_) => {
-                match inside.intake.offer(from, cost, Submission { command, done }, now) {
+                match inner.intake.offer(from, cost, Submission { command, done }, now) {
                     Ok(()) => {
-                        inside.urgent += usize::from(urgent);
-                        drop(inside);
+                        inner.urgent += usize::from(urgent);
+                        drop(inner);
                         return self.shared.wake.notify_one();
                     }
                     Err((full, asked)) => (ProposeError::Overloaded(full.to_string()), asked.done),
@@ -166,7 +166,7 @@ impl Proposer {
             }
             WriteState::Stopped => (ProposeError::ShuttingDown, done),
         };
-        drop(inside);
+        drop(inner);
         done(Err(error));
     }
 
@@ -176,15 +176,15 @@ impl Proposer {
     }
 
     /// Scheduling statistics of these lanes.
-    pub fn fared(&self, lanes: &[(ChannelId, LaneId)]) -> Vec<LaneTurns> {
+    pub fn lane_turns(&self, lanes: &[(ChannelId, LaneId)]) -> Vec<LaneTurns> {
         let now = (self.shared.now)();
-        let inside = self.shared.lock();
-        lanes.iter().map(|(channel, lane)| inside.intake.fared(*channel, *lane, now)).collect()
+        let inner = self.shared.lock();
+        lanes.iter().map(|(channel, lane)| inner.intake.fared(*channel, *lane, now)).collect()
     }
 
     /// Starts accepting commands for `tenure`.
     pub fn open(&self, tenure: Tenure) {
-        self.shared.lock().gate = WriteState::Open(tenure);
+        self.shared.lock().state = WriteState::Open(tenure);
     }
 
     /// Ends the tenure at once: queued commands fail with `NotLeader`, those in flight with
@@ -199,15 +199,15 @@ impl Proposer {
         self.shut(WriteState::Stopped, ProposerEvent::Stopped, ProposeError::ShuttingDown);
     }
 
-    fn shut(&self, gate: WriteState, event: ProposerEvent, error: ProposeError) {
-        let mut inside = self.shared.lock();
-        if matches!(inside.gate, WriteState::Stopped) {
+    fn shut(&self, state: WriteState, event: ProposerEvent, error: ProposeError) {
+        let mut inner = self.shared.lock();
+        if matches!(inner.state, WriteState::Stopped) {
             return;
         }
-        let was_open = matches!(inside.gate, WriteState::Open(_));
-        inside.gate = gate;
-        let waiting = inside.take(usize::MAX, usize::MAX, (self.shared.now)());
-        drop(inside);
+        let was_open = matches!(inner.state, WriteState::Open(_));
+        inner.state = state;
+        let waiting = inner.take(usize::MAX, usize::MAX, (self.shared.now)());
+        drop(inner);
         if was_open || matches!(event, ProposerEvent::Stopped) {
             let _ = self.events.send(event);
         }
@@ -217,7 +217,7 @@ impl Proposer {
 
 impl Shared {
     fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.inside.lock()
+        self.inner.lock()
     }
 }
 
@@ -229,7 +229,7 @@ impl Inner {
 
     fn take(&mut self, bytes_target: usize, count_max: usize, now: Timestamp) -> Vec<Submission> {
         let taken = self.intake.take(bytes_target, count_max, now);
-        self.urgent -= taken.iter().filter(|asked| !rides(&asked.command)).count();
+        self.urgent -= taken.iter().filter(|asked| !can_piggyback(&asked.command)).count();
         taken
     }
 }
@@ -250,14 +250,14 @@ struct Task<E, W, R> {
     env: E,
     next_ticket: u64,
     /// Until this monotonic time, settlements wait to share an entry with other commands.
-    rides_until: Duration,
+    piggyback_until: Duration,
     /// The ticket of the newest entry known to be applied.
     applied: Option<u64>,
     flights: BTreeMap<u64, EntryInFlight>,
     /// Entries refused for an expired lease, to be retried in order.
     held: BTreeMap<u64, EntryInFlight>,
     /// The monotonic time from which held entries are retried.
-    again_at: Duration,
+    retry_at: Duration,
 }
 
 impl<E: Runtime, W: EntryWriter, R: SchedulingRules> Task<E, W, R> {
@@ -265,7 +265,7 @@ impl<E: Runtime, W: EntryWriter, R: SchedulingRules> Task<E, W, R> {
         loop {
             // One by one: the lease may come back between two of them.
             if self.flights.is_empty()
-                && self.env.monotonic() >= self.again_at
+                && self.env.monotonic() >= self.retry_at
                 && let Some((ticket, flight)) = self.held.pop_first()
             {
                 self.send(ticket, flight).await;
@@ -280,7 +280,7 @@ impl<E: Runtime, W: EntryWriter, R: SchedulingRules> Task<E, W, R> {
                 event = inbox.recv() => event,
                 () = self.lease_pause() => continue,
                 () = self.shared.wake.notified() => continue,
-                () = self.ride_over() => continue,
+                () = self.piggyback_timeout() => continue,
             };
             match event {
                 Some(ProposerEvent::Answered(ticket, outcome)) => self.answered(ticket, outcome),
@@ -293,7 +293,7 @@ impl<E: Runtime, W: EntryWriter, R: SchedulingRules> Task<E, W, R> {
     /// Completes when held entries are due for a retry and no other entry is in flight.
     fn lease_pause(&self) -> impl Future<Output = ()> + use<E, W, R> {
         let due = !self.held.is_empty() && self.flights.is_empty();
-        let pause = self.again_at.saturating_sub(self.env.monotonic());
+        let pause = self.retry_at.saturating_sub(self.env.monotonic());
         let env = self.env.clone();
         async move {
             match due {
@@ -304,13 +304,13 @@ impl<E: Runtime, W: EntryWriter, R: SchedulingRules> Task<E, W, R> {
     }
 
     /// Completes when a queue of only settlements has waited long enough.
-    fn ride_over(&self) -> impl Future<Output = ()> + use<E, W, R> {
+    fn piggyback_timeout(&self) -> impl Future<Output = ()> + use<E, W, R> {
         let waits = {
-            let inside = self.shared.lock();
-            inside.urgent == 0 && !inside.intake.is_empty()
+            let inner = self.shared.lock();
+            inner.urgent == 0 && !inner.intake.is_empty()
         };
         let ready = self.held.is_empty() && self.flights.len() < limits::ENTRIES_IN_FLIGHT_MAX;
-        let pause = self.rides_until.saturating_sub(self.env.monotonic());
+        let pause = self.piggyback_until.saturating_sub(self.env.monotonic());
         let env = self.env.clone();
         async move {
             match waits && ready {
@@ -324,17 +324,17 @@ impl<E: Runtime, W: EntryWriter, R: SchedulingRules> Task<E, W, R> {
     fn form(&mut self) -> Option<EntryInFlight> {
         let now = self.env.monotonic();
         self.set_orders();
-        let mut inside = self.shared.lock();
-        let WriteState::Open(tenure) = inside.gate else { return None };
-        if inside.intake.is_empty() || (inside.urgent == 0 && now < self.rides_until) {
+        let mut inner = self.shared.lock();
+        let WriteState::Open(tenure) = inner.state else { return None };
+        if inner.intake.is_empty() || (inner.urgent == 0 && now < self.piggyback_until) {
             return None;
         }
-        if inside.urgent > 0 {
-            self.rides_until = now + RIDE_PAUSE;
+        if inner.urgent > 0 {
+            self.piggyback_until = now + PIGGYBACK_PAUSE;
         }
         let stamp = self.clock.now();
-        let asked = inside.take(limits::BATCH_BYTES_TARGET, limits::BATCH_COMMANDS_MAX, stamp);
-        drop(inside);
+        let asked = inner.take(limits::BATCH_BYTES_TARGET, limits::BATCH_COMMANDS_MAX, stamp);
+        drop(inner);
         let (commands, dones) = asked.into_iter().map(|a| (a.command, a.done)).unzip();
         let entry = Batch { tenure, stamp, commands }.encode();
         Some(EntryInFlight { entry, dones, tries: 0 })
@@ -383,7 +383,7 @@ impl<E: Runtime, W: EntryWriter, R: SchedulingRules> Task<E, W, R> {
             EntryOutcome::NoLease if flight.tries < LEASE_TRIES => {
                 flight.tries += 1;
                 self.held.insert(ticket, flight);
-                self.again_at = self.env.monotonic() + LEASE_PAUSE;
+                self.retry_at = self.env.monotonic() + LEASE_PAUSE;
                 self.refuse_overtaken();
             }
             EntryOutcome::NoLease => flight.fail(&ProposeError::NotLeader { leader: None }),
@@ -422,7 +422,7 @@ impl EntryInFlight {
 }
 
 /// The queue in which a command waits.
-fn party(source: u64, command: &Command) -> Submitter {
+fn submitter(source: u64, command: &Command) -> Submitter {
     match command {
         Command::Publish(publish) => Submitter::Lane(publish.channel, publish.lane),
         _ => Submitter::Source(source),
@@ -430,7 +430,7 @@ fn party(source: u64, command: &Command) -> Submitter {
 }
 
 /// Whether the command may be delayed to share an entry with others.
-fn rides(command: &Command) -> bool {
+fn can_piggyback(command: &Command) -> bool {
     matches!(command, Command::Settle(_))
 }
 

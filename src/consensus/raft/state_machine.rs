@@ -29,7 +29,7 @@ use crate::consensus::snapshot::build::{
 
 /// The machine of this node, for openraft.
 pub(crate) struct StateMachine<E> {
-    facts: Arc<SharedState>,
+    shared: Arc<SharedState>,
     clock: SoftClock<E>,
     env: E,
     state: SnapshotHeader,
@@ -37,8 +37,8 @@ pub(crate) struct StateMachine<E> {
 
 impl<E: RaftRuntime> StateMachine<E> {
     /// A machine that has applied nothing; openraft installs what is on disk.
-    pub fn new(facts: Arc<SharedState>, clock: SoftClock<E>, env: E) -> StateMachine<E> {
-        StateMachine { facts, clock, env, state: SnapshotHeader::default() }
+    pub fn new(shared: Arc<SharedState>, clock: SoftClock<E>, env: E) -> StateMachine<E> {
+        StateMachine { shared, clock, env, state: SnapshotHeader::default() }
     }
 
     fn apply_batch(&self, index: u64, entry: Proposal) -> io::Result<Replies> {
@@ -49,17 +49,17 @@ impl<E: RaftRuntime> StateMachine<E> {
         if planted(Bug::WallClockInApply) {
             batch.stamp = Timestamp(self.env.wall().as_micros() as u64);
         }
-        let entry = self.facts.payloads.cache.keep(index, batch);
+        let entry = self.shared.payloads.cache.keep(index, batch);
         let (replies, touched, stamp) = {
-            let mut machine = self.facts.write();
+            let mut machine = self.shared.write();
             let replies = machine.apply(index, &entry.batch);
             (replies, machine.take_touched(), machine.stamp())
         };
         self.clock.observe(stamp);
-        self.facts.audit(&replies, &self.env);
-        self.facts.changes.mark(&touched);
-        self.facts.grow(bytes);
-        self.facts.make_way(&self.env);
+        self.shared.audit(&replies, &self.env);
+        self.shared.changes.mark(&touched);
+        self.shared.grow(bytes);
+        self.shared.evict_payloads(&self.env);
         Ok(Replies(replies))
     }
 
@@ -67,13 +67,13 @@ impl<E: RaftRuntime> StateMachine<E> {
     fn replace(&mut self, mut machine: Machine, state: SnapshotHeader) {
         let channels = machine.channels().map(|channel| channel.id()).collect();
         self.observe(machine.stamp());
-        if planted(Bug::InstallKeepsOldFacts) && self.facts.read().applied() > 0 {
-            machine = self.facts.read().clone();
+        if planted(Bug::InstallKeepsOldFacts) && self.shared.read().applied() > 0 {
+            machine = self.shared.read().clone();
         }
-        *self.facts.write() = machine;
-        self.facts.members_seen(state.last_node);
+        *self.shared.write() = machine;
+        self.shared.note_last_node(state.last_node);
         self.state = state;
-        self.facts.changes.mark(&channels);
+        self.shared.changes.mark(&channels);
     }
 
     fn observe(&self, stamp: Timestamp) {
@@ -101,10 +101,10 @@ impl<E: RaftRuntime> RaftStateMachine<Types<E>> for StateMachine<E> {
             let replies = match entry.payload {
                 RaftPayload::Normal(entry) => self.apply_batch(log_id.index, entry)?,
                 payload => {
-                    self.facts.write().pass(log_id.index);
+                    self.shared.write().pass(log_id.index);
                     if let RaftPayload::Membership(membership) = payload {
                         self.state.enter(log_id, membership);
-                        self.facts.members_seen(self.state.last_node);
+                        self.shared.note_last_node(self.state.last_node);
                     }
                     Replies::default()
                 }
@@ -113,9 +113,9 @@ impl<E: RaftRuntime> RaftStateMachine<Types<E>> for StateMachine<E> {
             let settles = |reply: &Reply| matches!(reply, Reply::Settled(_));
             if planted(Bug::PayloadDeletedByApply)
                 && replies.0.iter().any(settles)
-                && self.facts.read().channels().all(|channel| channel.pending().events == 0)
+                && self.shared.read().channels().all(|channel| channel.pending().events == 0)
             {
-                self.facts.payloads.log.purge(entry_id(&log_id), Box::new(drop));
+                self.shared.payloads.log.purge(entry_id(&log_id), Box::new(drop));
             }
             if let Some(responder) = responder {
                 responder.send(replies);
@@ -126,16 +126,16 @@ impl<E: RaftRuntime> RaftStateMachine<Types<E>> for StateMachine<E> {
 
     /// Declines while snapshots are postponed, because each failed attempt uses up the free space.
     async fn try_create_snapshot_builder(&mut self, force: bool) -> Option<Builder<E>> {
-        match self.facts.is_put_off() && !force {
+        match self.shared.is_snapshot_postponed() && !force {
             true => None,
             false => Some(self.get_snapshot_builder().await),
         }
     }
 
     async fn get_snapshot_builder(&mut self) -> Builder<E> {
-        self.facts.snapshot_begins();
-        let machine = self.facts.read().clone();
-        Builder::new(machine, self.state.clone(), self.facts.clone(), self.env.clone())
+        self.shared.snapshot_begins();
+        let machine = self.shared.read().clone();
+        Builder::new(machine, self.state.clone(), self.shared.clone(), self.env.clone())
     }
 
     async fn install_snapshot(
@@ -143,17 +143,17 @@ impl<E: RaftRuntime> RaftStateMachine<Types<E>> for StateMachine<E> {
         meta: &SnapshotMeta,
         snapshot: SnapshotData,
     ) -> io::Result<()> {
-        let facts = self.facts.clone();
+        let shared = self.shared.clone();
         let load = move || {
-            let Payloads { store, anteroom, .. } = &facts.payloads;
+            let Payloads { store, spill, .. } = &shared.payloads;
             let loaded = snapshot.load(store);
-            anteroom.leave(store.current().map_or(0, |current| current.last.index));
+            spill.leave(store.current().map_or(0, |current| current.last.index));
             loaded
         };
         let loaded = self.env.blocking(load).await;
         let loaded = loaded.ok_or_else(|| io::Error::other("the load was aborted"))?;
         let (state, machine) = loaded.inspect_err(|error| {
-            StorageError::within(error).into_iter().for_each(|error| self.facts.failed(error));
+            StorageError::within(error).into_iter().for_each(|error| self.shared.failed(error));
         })?;
         if state.last < meta.last_log_id {
             return Err(io::Error::other(format!(
@@ -162,12 +162,12 @@ impl<E: RaftRuntime> RaftStateMachine<Types<E>> for StateMachine<E> {
             )));
         }
         self.replace(machine, state);
-        self.facts.snapshot_begins();
-        self.facts.snapshot_stored();
+        self.shared.snapshot_begins();
+        self.shared.snapshot_stored();
         Ok(())
     }
 
     async fn get_current_snapshot(&mut self) -> io::Result<Option<RaftSnapshot>> {
-        held_snapshot(&self.facts.payloads.store)
+        held_snapshot(&self.shared.payloads.store)
     }
 }

@@ -11,14 +11,14 @@ use crate::consensus::raft::config::RaftRuntime;
 use crate::consensus::replica::Replica;
 
 /// How often to check whether the snapshot is ready.
-const LOOK_EVERY: Duration = Duration::from_millis(50);
+const CHECK_EVERY: Duration = Duration::from_millis(50);
 
 impl<E: RaftRuntime> Replica<E> {
     /// Returns the newest snapshot once it covers `index`, building one if needed. It is pinned, so
     /// its files stay while they are copied. Fails if the disk is full or the node stops; the
     /// caller sets any timeout.
     pub async fn snapshot_from(&self, index: u64) -> Result<Pinned, ProposeError> {
-        let store = self.facts().payloads.store.clone();
+        let store = self.shared().payloads.store.clone();
         let is_enough = |last| {
             if planted(Bug::BackupOfBefore) {
                 return true;
@@ -32,7 +32,7 @@ impl<E: RaftRuntime> Replica<E> {
                 {
                     return Ok(pinned);
                 }
-                if self.facts().is_put_off() {
+                if self.shared().is_snapshot_postponed() {
                     let lack = "there is no room for a snapshot on this node's disk";
                     return Err(ProposeError::NoRoom(lack.into()));
                 }
@@ -42,7 +42,7 @@ impl<E: RaftRuntime> Replica<E> {
                 {
                     return Err(ProposeError::ShuttingDown);
                 }
-                self.env().sleep(LOOK_EVERY).await;
+                self.env().sleep(CHECK_EVERY).await;
             }
         };
         tokio::select! { biased;

@@ -46,7 +46,7 @@ pub(crate) enum SnapshotData {
 pub(crate) struct ReceivedSnapshot {
     received: Received,
     store: EventStore,
-    image: SnapshotHeader,
+    header: SnapshotHeader,
     machine: Machine,
 }
 
@@ -55,17 +55,17 @@ impl ReceivedSnapshot {
     pub fn decode(received: Received, store: EventStore) -> io::Result<ReceivedSnapshot> {
         let machine = received.read_machine().map_err(io::Error::other)?;
         let machine = Machine::decode(&machine).map_err(io::Error::other)?;
-        let image = SnapshotHeader::decode(&received.info().meta)?;
-        Ok(ReceivedSnapshot { received, store, image, machine })
+        let header = SnapshotHeader::decode(&received.info().meta)?;
+        Ok(ReceivedSnapshot { received, store, header, machine })
     }
 
     /// Checks that the snapshot ends with the announced entry.
     pub fn check(&self, announced: Option<RaftLogId>) -> io::Result<()> {
-        match self.image.last == announced {
+        match self.header.last == announced {
             true => Ok(()),
             false => Err(io::Error::other(format!(
                 "it ends with {:?}, not with {announced:?} as announced",
-                self.image.last
+                self.header.last
             ))),
         }
     }
@@ -73,10 +73,10 @@ impl ReceivedSnapshot {
     /// Installs the snapshot and returns its state, or the state of an equally new one that the
     /// store has by now. Blocks.
     fn load(self) -> io::Result<(SnapshotHeader, Machine)> {
-        let ReceivedSnapshot { received, store, image, machine } = self;
+        let ReceivedSnapshot { received, store, header, machine } = self;
         let name = received.info().name.clone();
         let info = received.install().map_err(io::Error::other)?;
-        if info.name == name { Ok((image, machine)) } else { read(&info, &store) }
+        if info.name == name { Ok((header, machine)) } else { read(&info, &store) }
     }
 }
 
@@ -137,11 +137,11 @@ fn adopt(pinned: &Pinned, store: &EventStore) -> Result<SnapshotInfo, StorageErr
         return Ok(pinned.snapshot.clone());
     }
     let mut staging = store.stage(pinned.files().to_vec())?;
-    let image = staging.image().clone();
-    let mut offset = staging.arrived(&image.name);
-    while offset < image.len {
-        let piece = pinned.read_chunk(&image.name, offset, limits::SNAPSHOT_PIECE_BYTES)?;
-        staging.write_chunk(&image.name, offset, &piece)?;
+    let file = staging.image().clone();
+    let mut offset = staging.arrived(&file.name);
+    while offset < file.len {
+        let piece = pinned.read_chunk(&file.name, offset, limits::SNAPSHOT_PIECE_BYTES)?;
+        staging.write_chunk(&file.name, offset, &piece)?;
         offset += piece.len() as u64;
     }
     while let Some(keys) = staging.wanted().cloned() {
@@ -167,19 +167,19 @@ pub(crate) fn oldest_retained(store: &EventStore) -> Option<u64> {
 /// Builds a snapshot of the machine as it was when the builder was made.
 pub(crate) struct Builder<E> {
     machine: Option<Machine>,
-    image: SnapshotHeader,
-    facts: Arc<SharedState>,
+    header: SnapshotHeader,
+    shared: Arc<SharedState>,
     env: E,
 }
 
 impl<E: RaftRuntime> Builder<E> {
     pub fn new(
         machine: Machine,
-        image: SnapshotHeader,
-        facts: Arc<SharedState>,
+        header: SnapshotHeader,
+        shared: Arc<SharedState>,
         env: E,
     ) -> Builder<E> {
-        Builder { machine: Some(machine), image, facts, env }
+        Builder { machine: Some(machine), header, shared, env }
     }
 }
 
@@ -189,22 +189,22 @@ impl<E: RaftRuntime> RaftSnapshotBuilder<Types<E>> for Builder<E> {
     async fn build_snapshot(&mut self) -> io::Result<RaftSnapshot> {
         let machine = self.machine.take();
         let machine = machine.ok_or_else(|| io::Error::other("a builder builds once"))?;
-        let (image, facts) = (self.image.clone(), self.facts.clone());
-        let built = self.env.blocking(move || build(&machine, &image, &facts)).await;
+        let (header, shared) = (self.header.clone(), self.shared.clone());
+        let built = self.env.blocking(move || build(&machine, &header, &shared)).await;
         match built.ok_or_else(|| io::Error::other("the build was aborted"))? {
             Ok(snapshot) => {
-                self.facts.snapshot_stored();
+                self.shared.snapshot_stored();
                 Ok(snapshot)
             }
             Err(error) if is_full(&error) => {
-                if self.facts.put_off_snapshot(&error) {
+                if self.shared.postpone_snapshot(&error) {
                     self.try_again();
                 }
                 // Any error would stop openraft. Returning the current snapshot changes nothing.
-                Ok(held_snapshot(&self.facts.payloads.store)?.unwrap_or_else(nothing))
+                Ok(held_snapshot(&self.shared.payloads.store)?.unwrap_or_else(empty_snapshot))
             }
             Err(error) => {
-                StorageError::within(&error).into_iter().for_each(|e| self.facts.failed(e));
+                StorageError::within(&error).into_iter().for_each(|e| self.shared.failed(e));
                 Err(error)
             }
         }
@@ -213,18 +213,18 @@ impl<E: RaftRuntime> RaftSnapshotBuilder<Types<E>> for Builder<E> {
 
 impl<E: RaftRuntime> Builder<E> {
     fn try_again(&self) {
-        let (facts, pause) = (Arc::downgrade(&self.facts), self.env.sleep(RETRY_PAUSE));
+        let (shared, pause) = (Arc::downgrade(&self.shared), self.env.sleep(RETRY_PAUSE));
         self.env.spawn(async move {
             pause.await;
-            if let Some(facts) = facts.upgrade() {
-                facts.snapshot_missing();
+            if let Some(shared) = shared.upgrade() {
+                shared.resume_snapshots();
             }
         });
     }
 }
 
 /// The snapshot of a machine that has applied nothing.
-fn nothing() -> RaftSnapshot {
+fn empty_snapshot() -> RaftSnapshot {
     RaftSnapshot { meta: SnapshotMeta::default(), snapshot: SnapshotData::Empty }
 }
 
@@ -239,17 +239,17 @@ fn is_full(error: &io::Error) -> bool {
 /// installed meanwhile, returns that one.
 fn build(
     machine: &Machine,
-    image: &SnapshotHeader,
-    facts: &SharedState,
+    header: &SnapshotHeader,
+    shared: &SharedState,
 ) -> io::Result<RaftSnapshot> {
-    let store = &facts.payloads.store;
-    let Some(last) = image.last else { return Ok(nothing()) };
+    let store = &shared.payloads.store;
+    let Some(last) = header.last else { return Ok(empty_snapshot()) };
     let mut writer = store.writer();
     let live = live_keys(machine);
-    let anteroom = &facts.payloads.anteroom;
-    writer.take_over(anteroom, &live).map_err(io::Error::other)?;
-    let homeless = writer.missing(&live);
-    let mut rest = homeless.iter();
+    let spill = &shared.payloads.spill;
+    writer.take_over(spill, &live).map_err(io::Error::other)?;
+    let missing = writer.missing(&live);
+    let mut rest = missing.iter();
     if planted(Bug::RelocationSkipsOne) {
         rest.next();
     }
@@ -258,7 +258,7 @@ fn build(
         if keys.is_empty() {
             break;
         }
-        if let Err(error) = relocate(&mut writer, facts, &keys) {
+        if let Err(error) = relocate(&mut writer, shared, &keys) {
             // A newer snapshot was installed meanwhile: what only this one needs may be gone.
             let newer = store.current().filter(|current| current.last.index >= last.index);
             return match held_snapshot(store)? {
@@ -267,11 +267,11 @@ fn build(
             };
         }
     }
-    let meta = image.encode()?.into();
+    let meta = header.encode()?.into();
     writer
         .finish(meta, entry_id(&last), machine.encode().into(), &live)
         .map_err(io::Error::other)?;
-    anteroom.leave(last.index);
+    spill.leave(last.index);
     let held = held_snapshot(store)?;
     held.ok_or_else(|| io::Error::other("the snapshot just written is not there"))
 }
@@ -283,10 +283,10 @@ pub(crate) fn live_keys(machine: &Machine) -> Keys {
 
 fn relocate(
     writer: &mut SnapshotWriter,
-    facts: &SharedState,
+    shared: &SharedState,
     keys: &[PayloadKey],
 ) -> io::Result<()> {
-    for (key, payload) in keys.iter().zip(facts.payloads.read(keys)) {
+    for (key, payload) in keys.iter().zip(shared.payloads.read(keys)) {
         writer.relocate(*key, payload.map_err(io::Error::other)?).map_err(io::Error::other)?;
     }
     Ok(())

@@ -29,11 +29,11 @@ const TIDY_EVERY: Duration = Duration::from_secs(5);
 /// Upper bound of that interval: the remaining data may be live, only fragmented.
 const TIDY_EVERY_MAX: Duration = Duration::from_secs(600);
 /// [`TIDY_EVERY`] for a disk that is short.
-const PRESSED_EVERY: Duration = Duration::from_secs(1);
+const SHORT_DISK_EVERY: Duration = Duration::from_secs(1);
 /// [`TIDY_EVERY_MAX`] for a disk that is short.
-const PRESSED_EVERY_MAX: Duration = Duration::from_secs(5);
+const SHORT_DISK_EVERY_MAX: Duration = Duration::from_secs(5);
 /// On a disk that is short, the waste that justifies a snapshot is divided by this.
-const PRESSED_PART: u64 = 8;
+const SHORT_DISK_DIVISOR: u64 = 8;
 /// Interval between requests for a snapshot that stays due. openraft ignores requests until it has
 /// seen the previous snapshot finish.
 const DUE_EVERY: Duration = Duration::from_millis(100);
@@ -43,7 +43,7 @@ const QUIET_BYTES_PER_S: u64 = 16 << 10;
 /// Decides when snapshots are built and the log is purged.
 pub(crate) struct Compaction<E: RaftRuntime> {
     pub raft: Raft<E>,
-    pub facts: Arc<SharedState>,
+    pub shared: Arc<SharedState>,
     /// Waste on the disk beyond this is worth a snapshot.
     pub waste_max: u64,
     pub env: E,
@@ -59,20 +59,20 @@ struct LastCheck {
 impl<E: RaftRuntime> Compaction<E> {
     /// Runs until openraft stops.
     pub async fn run(self) {
-        let applied_bytes = self.facts.applied_bytes();
-        let mut look = LastCheck { applied_bytes, wasted_bytes: 0, again_in: TIDY_EVERY };
-        let mut leftovers = self.facts.payloads.store.leftovers();
+        let applied_bytes = self.shared.applied_bytes();
+        let mut last_check = LastCheck { applied_bytes, wasted_bytes: 0, again_in: TIDY_EVERY };
+        let mut leftovers = self.shared.payloads.store.leftovers();
         loop {
-            let due = self.facts.is_due();
-            let wait = if due { DUE_EVERY } else { look.again_in };
+            let due = self.shared.is_due();
+            let wait = if due { DUE_EVERY } else { last_check.again_in };
             let asked = tokio::select! { biased;
-                () = self.facts.snapshot_done.notified() => self.purge().await,
-                () = self.facts.snapshot_due.notified() => self.raft.trigger().snapshot().await,
-                () = self.facts.room_wanted.notified() => self.tidy(&mut look).await,
+                () = self.shared.snapshot_done.notified() => self.purge().await,
+                () = self.shared.snapshot_due.notified() => self.raft.trigger().snapshot().await,
+                () = self.shared.space_wanted.notified() => self.tidy(&mut last_check).await,
                 _ = leftovers.wait_for(|names| !names.is_empty()) => self.clear().await,
                 () = self.env.sleep(wait) => match due {
                     true => self.raft.trigger().snapshot().await,
-                    false => self.tidy(&mut look).await,
+                    false => self.tidy(&mut last_check).await,
                 },
             };
             if asked.is_err() {
@@ -82,35 +82,35 @@ impl<E: RaftRuntime> Compaction<E> {
     }
 
     async fn purge(&self) -> Result<(), Fatal<E>> {
-        let Some(oldest) = oldest_retained(&self.facts.payloads.store) else { return Ok(()) };
-        let kept = self.facts.log_kept_after();
+        let Some(oldest) = oldest_retained(&self.shared.payloads.store) else { return Ok(()) };
+        let kept = self.shared.log_kept_after();
         self.raft.trigger().purge_log(kept.map_or(oldest, |kept| kept.min(oldest))).await
     }
 
     /// Deletes files that were kept only for a pinned snapshot.
     async fn clear(&self) -> Result<(), Fatal<E>> {
-        let store = self.facts.payloads.store.clone();
+        let store = self.shared.payloads.store.clone();
         if let Some(Err(error)) = self.env.blocking(move || store.clear_leftovers()).await {
             tracing::warn!(%error, "files that nobody needs stay until the next start");
         }
         Ok(())
     }
 
-    async fn tidy(&self, look: &mut LastCheck) -> Result<(), Fatal<E>> {
-        let (bytes, wasted) = (self.facts.applied_bytes(), self.facts.wasted_bytes());
-        let fresh = bytes - std::mem::replace(&mut look.applied_bytes, bytes);
-        let quiet = fresh <= QUIET_BYTES_PER_S * look.again_in.as_secs();
-        let gained = wasted < std::mem::replace(&mut look.wasted_bytes, wasted);
-        let (every, every_max, worth) = match self.facts.is_pressed() {
-            true => (PRESSED_EVERY, PRESSED_EVERY_MAX, self.waste_max / PRESSED_PART),
+    async fn tidy(&self, last_check: &mut LastCheck) -> Result<(), Fatal<E>> {
+        let (bytes, wasted) = (self.shared.applied_bytes(), self.shared.wasted_bytes());
+        let fresh = bytes - std::mem::replace(&mut last_check.applied_bytes, bytes);
+        let quiet = fresh <= QUIET_BYTES_PER_S * last_check.again_in.as_secs();
+        let gained = wasted < std::mem::replace(&mut last_check.wasted_bytes, wasted);
+        let (every, every_max, worth) = match self.shared.is_disk_short() {
+            true => (SHORT_DISK_EVERY, SHORT_DISK_EVERY_MAX, self.waste_max / SHORT_DISK_DIVISOR),
             false => (TIDY_EVERY, TIDY_EVERY_MAX, self.waste_max),
         };
-        if !(quiet || self.facts.is_pressed()) || wasted <= worth {
-            look.again_in = every;
+        if !(quiet || self.shared.is_disk_short()) || wasted <= worth {
+            last_check.again_in = every;
             return Ok(());
         }
-        look.again_in = if gained { every } else { every_max.min(look.again_in * 2) };
-        let (store, applied) = (self.facts.payloads.store.clone(), self.facts.read().applied());
+        last_check.again_in = if gained { every } else { every_max.min(last_check.again_in * 2) };
+        let (store, applied) = (self.shared.payloads.store.clone(), self.shared.read().applied());
         if store.current().is_none_or(|current| current.last.index < applied) {
             return self.raft.trigger().snapshot().await;
         }

@@ -13,7 +13,7 @@ use crate::consensus::peer::rpc::{FileRequest, Response};
 use crate::consensus::raft::config::{RaftRuntime, RaftVote, SnapshotMeta};
 use crate::consensus::replica::Replica;
 
-const NOTHING: &str = "no snapshot is being received on this connection";
+const NOT_RECEIVING: &str = "no snapshot is being received on this connection";
 
 /// The one snapshot being received. A new offer replaces it.
 #[derive(Default)]
@@ -55,7 +55,7 @@ impl<'a, E: RaftRuntime> SnapshotReceiver<'a, E> {
         }
         let inbox = self.replica.inbox();
         let mut current = inbox.current.lock().await;
-        self.put_aside(current.take()).await;
+        self.keep_partial(current.take()).await;
         let store = self.store();
         let (staging, files) = self
             .blocking(move || {
@@ -112,7 +112,7 @@ impl<'a, E: RaftRuntime> SnapshotReceiver<'a, E> {
     pub async fn install(&self) -> Result<Response, String> {
         // Held to the end: the next offer would take the snapshot's file away.
         let mut current = self.mine().await?;
-        let IncomingSnapshot { vote, meta, staging, .. } = current.take().ok_or(NOTHING)?;
+        let IncomingSnapshot { vote, meta, staging, .. } = current.take().ok_or(NOT_RECEIVING)?;
         let (store, announced) = (self.store(), meta.last_log_id);
         let arrived = self.blocking(move || {
             let received = staging.complete()?;
@@ -125,7 +125,7 @@ impl<'a, E: RaftRuntime> SnapshotReceiver<'a, E> {
             Ok(arrived)
         });
         let arrived = arrived.await;
-        self.transfers().none_receiving();
+        self.transfers().clear_progress();
         let snapshot = SnapshotData::Received(Box::new(arrived?));
         let snapshot = RaftSnapshot { meta, snapshot };
         let installed = self.replica.raft().install_full_snapshot(vote, snapshot).await;
@@ -136,18 +136,18 @@ impl<'a, E: RaftRuntime> SnapshotReceiver<'a, E> {
     }
 
     /// Called when the connection ends: keeps the received data for the next sender.
-    pub async fn over(self) {
+    pub async fn close(self) {
         if self.offer.is_some()
             && let Ok(mut mine) = self.mine().await
         {
-            self.put_aside(mine.take()).await;
+            self.keep_partial(mine.take()).await;
         }
     }
 
     /// Syncs the data received so far, so that a later transfer can resume.
-    async fn put_aside(&self, reception: Option<IncomingSnapshot>) {
-        let Some(IncomingSnapshot { mut staging, .. }) = reception else { return };
-        self.transfers().none_receiving();
+    async fn keep_partial(&self, incoming: Option<IncomingSnapshot>) {
+        let Some(IncomingSnapshot { mut staging, .. }) = incoming else { return };
+        self.transfers().clear_progress();
         if let Err(error) = self.blocking(move || staging.keep()).await {
             tracing::warn!(error, "a part of a snapshot was not kept: it has to come again");
         }
@@ -156,8 +156,8 @@ impl<'a, E: RaftRuntime> SnapshotReceiver<'a, E> {
     /// The inbox, if it holds what was offered on this connection.
     async fn mine(&self) -> Result<MutexGuard<'_, Option<IncomingSnapshot>>, String> {
         let current = self.replica.inbox().current.lock().await;
-        let mine = current.as_ref().is_some_and(|reception| Some(reception.offer) == self.offer);
-        if mine { Ok(current) } else { Err(NOTHING.to_string()) }
+        let mine = current.as_ref().is_some_and(|incoming| Some(incoming.offer) == self.offer);
+        if mine { Ok(current) } else { Err(NOT_RECEIVING.to_string()) }
     }
 
     /// Runs `work` on the staged snapshot. On failure the transfer ends and its intact part is
@@ -168,34 +168,34 @@ impl<'a, E: RaftRuntime> SnapshotReceiver<'a, E> {
     ) -> Result<T, String> {
         let mut current = self.mine().await?;
         let Some(IncomingSnapshot { offer, vote, meta, mut staging }) = current.take() else {
-            return Err(NOTHING.to_string());
+            return Err(NOT_RECEIVING.to_string());
         };
         let done = self.blocking(move || {
             let done = work(&mut staging);
             Ok((staging, done))
         });
         let (staging, done) = done.await?;
-        let reception = IncomingSnapshot { offer, vote, meta, staging };
+        let incoming = IncomingSnapshot { offer, vote, meta, staging };
         match done {
             Ok(done) => {
-                self.transfers().progress(&reception.staging);
-                *current = Some(reception);
+                self.transfers().progress(&incoming.staging);
+                *current = Some(incoming);
                 Ok(done)
             }
             Err(error) => {
                 tracing::warn!(%error, "receiving a snapshot failed; it will be offered again");
-                self.put_aside(Some(reception)).await;
+                self.keep_partial(Some(incoming)).await;
                 Err(error.to_string())
             }
         }
     }
 
     fn store(&self) -> EventStore {
-        self.replica.facts().payloads.store.clone()
+        self.replica.shared().payloads.store.clone()
     }
 
     fn transfers(&self) -> &Transfers {
-        &self.replica.facts().transfers
+        &self.replica.shared().transfers
     }
 
     async fn blocking<T: Send + 'static>(

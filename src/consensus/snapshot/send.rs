@@ -1,10 +1,10 @@
 //! Sends a snapshot to a follower; [`super::receive`] is the other end.
 //!
 //! ```text
-//! Offer  ─► Wanted         what is sent, and which files of it are wanted: the snapshot's own
-//! Piece… ─► Stored         that file
-//! Events ─► Missing        which events it needs and the receiver does not have …
-//! Events ─► Missing …      … until there are none
+//! Offer  ─► Wanted         announces the snapshot; the receiver asks for its main file
+//! Piece… ─► Stored         the main file, piece by piece
+//! Events ─► Missing        the receiver lists the events that it lacks
+//! Events ─► Missing …      repeated until it lacks none
 //! Install ─► Installed
 //! ```
 //!
@@ -37,7 +37,7 @@ const LOG_KEPT_FOR: Duration = Duration::from_secs(10);
 #[derive(Clone)]
 pub(crate) struct SnapshotSender {
     /// Weak, so that the sender does not keep a stopped node's storage open.
-    pub facts: Weak<SharedState>,
+    pub shared: Weak<SharedState>,
     /// The rate limit.
     pub bytes_per_s: u64,
 }
@@ -45,7 +45,7 @@ pub(crate) struct SnapshotSender {
 impl SnapshotSender {
     /// Whether a follower that has confirmed `last` is to be sent a snapshot and no entries.
     pub fn has_left_behind(&self, last: u64) -> bool {
-        self.facts.upgrade().is_some_and(|facts| facts.is_left_behind(last))
+        self.shared.upgrade().is_some_and(|shared| shared.is_left_behind(last))
     }
 
     /// Keeps the entries after `last`, which the follower has confirmed, in memory for it.
@@ -53,14 +53,14 @@ impl SnapshotSender {
         if planted(Bug::TailLeavesFollower) {
             return;
         }
-        if let Some(facts) = self.facts.upgrade() {
-            facts.payloads.log.keep_for(follower, last + 1);
+        if let Some(shared) = self.shared.upgrade() {
+            shared.payloads.log.keep_for(follower, last + 1);
         }
     }
 
     /// Whether this node has applied the entry at `index`.
     pub fn has_applied(&self, index: u64) -> bool {
-        self.facts.upgrade().is_some_and(|facts| facts.read().applied() >= index)
+        self.shared.upgrade().is_some_and(|shared| shared.read().applied() >= index)
     }
 
     /// Sends `snapshot`; the vote in the answer is the receiver's. Each step may take `ttl`.
@@ -75,10 +75,10 @@ impl SnapshotSender {
         let SnapshotData::Held(pinned) = snapshot.snapshot else {
             return Err("only a snapshot on this disk can be sent".to_string());
         };
-        let facts = self.facts.upgrade().ok_or("the node is stopping")?;
-        let kept = facts.keep_log_after(pinned.snapshot.last.index);
+        let shared = self.shared.upgrade().ok_or("the node is stopping")?;
+        let kept = shared.keep_log_after(pinned.snapshot.last.index);
         let bytes_per_s = self.bytes_per_s;
-        let sending = Sending { facts: &facts, bytes_per_s, link, env, pinned: &pinned, ttl };
+        let sending = Sending { shared: &shared, bytes_per_s, link, env, pinned: &pinned, ttl };
         let sent = sending.run(vote, snapshot.meta).await;
         let ending = env.clone();
         env.spawn(async move {
@@ -90,7 +90,7 @@ impl SnapshotSender {
 }
 
 struct Sending<'a, E> {
-    facts: &'a SharedState,
+    shared: &'a SharedState,
     bytes_per_s: u64,
     link: &'a Link<E>,
     env: &'a E,
@@ -113,13 +113,13 @@ impl<E: RaftRuntime> Sending<'_, E> {
         self.events().await?;
         match self.ask(&Request::Install, Vec::new()).await {
             Ok(Response::Installed { vote }) => {
-                self.facts.transfers.sent.fetch_add(1, Ordering::Relaxed);
+                self.shared.transfers.sent.fetch_add(1, Ordering::Relaxed);
                 Ok(vote)
             }
             Ok(other) => Err(unexpected(&other)),
             Err(reason) => {
                 // The local file may be corrupt. If it is intact, the check clears it at once.
-                self.suspect_image();
+                self.suspect_snapshot_file();
                 Err(reason)
             }
         }
@@ -142,12 +142,12 @@ impl<E: RaftRuntime> Sending<'_, E> {
                 Ok(Response::Stored) => {}
                 Ok(other) => return Err(unexpected(&other)),
                 Err(reason) => {
-                    self.suspect_image();
+                    self.suspect_snapshot_file();
                     return Err(reason);
                 }
             }
             offset += len;
-            self.was_sent(len).await;
+            self.throttle(len).await;
         }
     }
 
@@ -162,7 +162,7 @@ impl<E: RaftRuntime> Sending<'_, E> {
                 other => return Err(unexpected(&other)),
             };
             let next = piece_bytes(self.env.monotonic().saturating_sub(asked), self.bytes_per_s);
-            self.was_sent(bytes).await;
+            self.throttle(bytes).await;
             let read = move |pinned: &Pinned| pinned.records(&keys, next);
             records = self.read(read).await?.into();
         }
@@ -185,14 +185,14 @@ impl<E: RaftRuntime> Sending<'_, E> {
         }
     }
 
-    async fn was_sent(&self, bytes: u64) {
-        self.facts.transfers.sent_bytes.fetch_add(bytes, Ordering::Relaxed);
+    async fn throttle(&self, bytes: u64) {
+        self.shared.transfers.sent_bytes.fetch_add(bytes, Ordering::Relaxed);
         let millis = bytes.saturating_mul(1000) / self.bytes_per_s;
         self.env.sleep(Duration::from_millis(millis)).await;
     }
 
     /// Marks the snapshot's own file, which is sent unverified, for a corruption check.
-    fn suspect_image(&self) {
+    fn suspect_snapshot_file(&self) {
         self.pinned.files().first().into_iter().for_each(|file| self.pinned.suspect(&file.name));
     }
 }

@@ -38,7 +38,7 @@ impl Transfers {
     }
 
     /// Records that no snapshot is being received.
-    pub fn none_receiving(&self) {
+    pub fn clear_progress(&self) {
         self.receiving.store(0, Ordering::Relaxed);
     }
 }

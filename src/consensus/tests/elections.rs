@@ -152,7 +152,7 @@ async fn an_append_from_the_disk_goes_on_into_memory() {
         supplier.send(&leader, 1, 1000).await.unwrap();
     }
     let last = rig.agree().await;
-    let store = rig.nodes[&2].facts().payloads.log.clone();
+    let store = rig.nodes[&2].shared().payloads.log.clone();
     assert!(store.cached(1).is_none() && store.cached(last).is_some());
     let mut log = crate::consensus::raft::log_store::RaftLog::new(store, leader.env().clone());
     assert_eq!(log.limited_get_log_entries(1, last + 1).await.unwrap().len() as u64, last);

@@ -29,8 +29,8 @@ fn parts(opened: Opened) -> (Storage, RaftLog<TokioRuntime>, StateMachine<TokioR
     let env = TokioRuntime::new();
     let (log, store) = (storage.log.clone(), storage.events.clone());
     let payloads = Payloads::new(1 << 20, log.clone(), store);
-    let facts = Arc::new(SharedState::new(payloads, 1 << 20));
-    let machine = StateMachine::new(facts, SoftClock::new(env.clone()), env.clone());
+    let shared = Arc::new(SharedState::new(payloads, 1 << 20));
+    let machine = StateMachine::new(shared, SoftClock::new(env.clone()), env.clone());
     (storage, RaftLog::new(log, env), machine)
 }
 

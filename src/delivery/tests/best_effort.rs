@@ -75,7 +75,7 @@ impl Rig {
     }
 
     fn pending(&self, proxy: ProxyId) -> u64 {
-        self.cluster.see(|world| world.pending(proxy))
+        self.cluster.see(|machines| machines.pending(proxy))
     }
 }
 
@@ -88,7 +88,7 @@ fn events_stay_out_of_the_log_and_keep_the_ledger() {
     let first = rig.publish((lane, epoch), 1, &["a", "b", "c"]);
     assert_eq!(rig.publish((lane, epoch), 2, &["b"]), first + 1, "a repeat is told its place");
     assert_eq!(rig.pending(proxy), 3);
-    let slot = rig.cluster.see(|world| world.slot(rig.channel, first + 1)).unwrap();
+    let slot = rig.cluster.see(|machines| machines.slot(rig.channel, first + 1)).unwrap();
     let payload = rig.cluster.cached_payload(slot.key).unwrap();
     assert_eq!(payload.event.body(), "b");
 
@@ -98,7 +98,7 @@ fn events_stay_out_of_the_log_and_keep_the_ledger() {
     let settled = rig.submit(Command::Settle(settle));
     assert!(matches!(settled, Ok(Reply::Settled(s)) if s.settled == 2));
     assert_eq!(rig.pending(proxy), 1);
-    let sound = |world: crate::delivery::MachinePair| world.transient.unwrap().check_ledger();
+    let sound = |machines: crate::delivery::MachinePair| machines.transient.unwrap().check_ledger();
     assert_eq!(rig.cluster.see(sound), Ok(()));
     assert_eq!(rig.facts.read(|facts| facts.applied()), applied);
     assert_eq!(rig.facts.read(|facts| facts.channel(rig.channel).unwrap().accepted()), 0);
@@ -114,8 +114,8 @@ fn what_gives_up_an_event_for_good_discards_it() {
     let part = SettlePart { outcome: Outcome::DeadLettered, sequences, reason: "no".into() };
     let settle = Settle { proxy, revision: 1, fencing: 0, parts: vec![part] };
     assert!(rig.submit(Command::Settle(settle)).is_ok());
-    let discarded = |world: crate::delivery::MachinePair| {
-        let machine = world.transient.unwrap();
+    let discarded = |machines: crate::delivery::MachinePair| {
+        let machine = machines.transient.unwrap();
         (machine.proxy(proxy).unwrap().counts().get(Outcome::Discarded), machine.channels().count())
     };
     assert_eq!(rig.cluster.see(discarded), (1, 1), "and there is no channel of dead letters");
@@ -159,7 +159,7 @@ fn memory_is_given_back() {
         let seq = rig.publish((lane, epoch), sequence, &[&body]);
         first = if first == 0 { seq } else { first };
     }
-    let old = rig.cluster.see(|world| world.next_retained(rig.channel, first)).unwrap();
+    let old = rig.cluster.see(|machines| machines.next_retained(rig.channel, first)).unwrap();
     assert!(old.0 > first, "the history of 16 MiB has gone on");
     let (kept, bytes) = rig.cluster.transient().payload_count();
     assert!(bytes < 40 << 20, "{kept} payloads of {bytes} bytes");
@@ -171,11 +171,11 @@ fn whoever_holds_a_proxy_is_known_at_once() {
     let proxy = rig.proxy();
     let changes = vec![(Property::ExclusiveConsumer, Some(1))];
     rig.facts.apply(Command::SetQos { target: Target::Proxy(proxy), changes });
-    assert_eq!(rig.cluster.see(|world| world.proxy(proxy)).unwrap().holder, None);
+    assert_eq!(rig.cluster.see(|machines| machines.proxy(proxy)).unwrap().holder, None);
     let holder = Some(ConsumerIdentity { client: 5, consumer: 6 });
     let held = rig.submit(Command::Hold { proxy, holder });
     let Ok(Reply::Held { fencing }) = held else { panic!("{held:?}") };
-    let known = rig.cluster.see(|world| world.proxy(proxy)).unwrap();
+    let known = rig.cluster.see(|machines| machines.proxy(proxy)).unwrap();
     assert_eq!((known.holder, known.fencing), (holder, fencing));
     let (lane, epoch, _) = rig.open(LaneTarget::Fresh);
     let first = rig.publish((lane, epoch), 1, &["a"]);
@@ -267,7 +267,7 @@ fn a_lane_in_use_does_not_expire() {
     let (lane, epoch, _) = rig.open(LaneTarget::Fresh);
     let expired = || {
         let mut sweep = Sweep::new(crate::types::Timestamp(0));
-        rig.cluster.see(|world| sweep.commands(&world, Default::default, rig.cluster.now()))
+        rig.cluster.see(|machines| sweep.commands(&machines, Default::default, rig.cluster.now()))
     };
     rig.facts.time().advance(limits::LANE_IDLE_MS);
     rig.publish((lane, epoch), 1, &["a"]);

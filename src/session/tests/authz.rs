@@ -22,7 +22,7 @@ fn rig(publish: &str, consume: &str) -> Rig {
     let (publish, consume) = (publish.parse().unwrap(), consume.parse().unwrap());
     let member = MemberCluster { name: eu(), token, cluster: None, publish, consume };
     assert_eq!(rig.cluster.apply(Command::AddCluster(member)), Reply::Done);
-    rig.session.terms.member = Some(token);
+    rig.session.params.member = Some(token);
     rig
 }
 
@@ -59,7 +59,7 @@ impl Rig {
         let (publish, consume) = (ChannelSet::default(), consume.parse().unwrap());
         let member = MemberCluster { name, token, cluster: None, publish, consume };
         assert_eq!(self.cluster.apply(Command::AddCluster(member)), Reply::Done);
-        self.session.terms.member = Some(token);
+        self.session.params.member = Some(token);
     }
 
     /// Attaches to a durable proxy.
@@ -73,7 +73,7 @@ impl Rig {
     }
 
     fn refusals(&self) -> u64 {
-        self.session.refusals.of(&self.session.terms.member.unwrap()).count
+        self.session.refusals.of(&self.session.params.member.unwrap()).count
     }
 }
 
@@ -172,7 +172,7 @@ fn a_member_that_was_removed_hears_it_with_its_next_word() {
 #[test]
 fn a_member_has_lanes_of_its_own_and_takes_over_nobody_elses() {
     let mut rig = rig("default", "");
-    let token = rig.session.terms.member.take();
+    let token = rig.session.params.member.take();
     let named = || open(LaneTarget::Named(Name::new("ours").unwrap()));
     let opened = |effects: &[Effect]| match effects {
         [Effect::Send(ServerMessage::LaneOpened(opened))] => opened.lane,
@@ -181,7 +181,7 @@ fn a_member_has_lanes_of_its_own_and_takes_over_nobody_elses() {
     rig.say(named());
     let lane = opened(&rig.reply());
 
-    rig.session.terms.member = token;
+    rig.session.params.member = token;
     rig.say(reopen(lane));
     assert_eq!(failed(&rig.reply()), Code::LaneExists);
     rig.say(named());
@@ -225,7 +225,7 @@ fn nobody_here_shares_the_consumer_of_a_member_unasked() {
     let mut rig = rig("", "default");
     rig.attached(durable(Qos::default()));
     rig.session.detach(7);
-    rig.session.terms.member = None;
+    rig.session.params.member = None;
     rig.effects();
     assert_eq!(failed(&rig.say(durable(Qos::default()))), Code::ProxyExists);
 }

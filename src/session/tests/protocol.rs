@@ -46,7 +46,7 @@ impl Rig {
     /// Another connection to the same node.
     pub fn beside(&self, id: u64) -> Rig {
         let registers =
-            (self.session.suppliers.clone(), self.session.audience.clone(), Default::default());
+            (self.session.suppliers.clone(), self.session.subscribers.clone(), Default::default());
         let session = Session::new(SessionId(id), self.session.tenure, TERMS, registers);
         Rig { cluster: self.cluster.clone(), session, proposed: Vec::new() }
     }
@@ -206,7 +206,7 @@ fn what_comes_back_to_its_cluster_is_refused_and_can_be_stepped_over() {
     let [Effect::Send(ServerMessage::Done(_)), rest @ ..] = &effects[..] else { panic!() };
     assert_eq!((ack(rest).runs[0].first_seq, &ack(rest).refused), (3, &None));
 
-    rig.session.terms.version = 8;
+    rig.session.params.version = 8;
     let effects = rig.say(crossing(lane, 5, &[&[8]]));
     assert_eq!(refused(&effects), Some(Code::VersionMismatch), "no log has any before 9");
 }

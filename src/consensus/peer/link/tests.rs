@@ -31,8 +31,9 @@ async fn peer() -> Peer {
         versions: Default::default(),
         net: net.clone(),
     };
-    let life = PeerRun::new();
-    let link = || Link::sharing(life.clone(), target.clone(), dialer.clone(), TokioRuntime::new());
+    let peer_run = PeerRun::new();
+    let link =
+        || Link::sharing(peer_run.clone(), target.clone(), dialer.clone(), TokioRuntime::new());
     Peer { net, listener, link: link(), other: link() }
 }
 
