@@ -17,7 +17,7 @@ pub enum ProposeError {
         leader: Option<Member>,
     },
     /// Leadership was lost while the command was in flight; it may or may not have taken effect.
-    #[error("leadership was lost on the way; whether the command took effect is unknown")]
+    #[error("the leader changed meanwhile; whether the command took effect is unknown")]
     TenureLost,
     /// The proposal queue is full; the text names the limit.
     #[error("{0}")]
@@ -93,7 +93,7 @@ pub enum MembershipError {
     #[error("node {node} has not caught up within {seconds} s")]
     Behind { node: NodeId, seconds: u64 },
     /// Leadership was lost; the change may or may not have taken effect.
-    #[error("leadership was lost on the way; look at the members before trying again")]
+    #[error("the leader changed meanwhile; check the members before trying again")]
     TenureLost,
     /// openraft refused the change for another reason.
     #[error("the change failed: {0}")]
@@ -115,7 +115,7 @@ impl From<MembershipError> for Rejection {
             }
             MembershipError::NoMajority { .. } => (
                 Code::MembershipRefused,
-                "the cluster could not go on: bring back or remove members that do not answer first",
+                "the cluster would lose its majority: first bring back or remove members that do not answer",
             ),
             MembershipError::Exists(_) => {
                 (Code::MembershipRefused, "remove it first and join under a new id")

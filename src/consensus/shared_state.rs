@@ -250,7 +250,7 @@ impl SharedState {
         if self.snapshot_lacks_space.swap(true, Ordering::Relaxed) {
             tracing::debug!(%error, "there is still no room for a snapshot");
         } else {
-            tracing::warn!(%error, "there is no room for a snapshot; trying on");
+            tracing::warn!(%error, "there is no room for a snapshot; retrying");
         }
         !self.postponed.swap(true, Ordering::Relaxed)
     }

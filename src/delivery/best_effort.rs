@@ -159,7 +159,7 @@ impl<C: Cluster> Cluster for BestEffort<C> {
         if keys.iter().any(|key| Transient::holds(*key)) {
             // The keys of one delivery belong to one channel, so all of them are in memory or gone.
             let gone =
-                || "it is in memory no more: it was settled or expired meanwhile".to_string();
+                || "it is no longer in memory: it was settled or expired meanwhile".to_string();
             return keys.iter().map(|key| self.cached_payload(*key).ok_or_else(gone)).collect();
         }
         self.cluster.payloads(keys).await

@@ -204,7 +204,7 @@ impl<C: Cluster, E: Runtime> Task<C, E> {
                 let proxies = driver.map(|d| d.stats(&proxies, now)).unwrap_or_default();
                 let subscribers = driver.map(|d| d.subscriber_stats(now)).unwrap_or_default();
                 let consumers = driver.map_or(0, Driver::consumers);
-                // Whoever asked may have gone.
+                // The caller may have gone.
                 let _ = answer.send(Stats { proxies, subscribers, consumers });
             }
         }
@@ -319,7 +319,7 @@ mod tests {
         assert_eq!((Some(driver.tenure()), driver.consumers()), (cluster.tenure(), 1));
     }
 
-    /// The facts are those of the next leader before anybody says that this one leads no more.
+    /// The machine can apply the next leader's tenure before this node's is withdrawn.
     #[tokio::test]
     async fn what_the_next_leader_delivers_goes_from_here_no_more() {
         let cluster = FakeCluster::new();

@@ -220,7 +220,7 @@ impl Memory {
         if self.highest > self.ceiling {
             // The requested entry may have been refused, so allow another request.
             self.asked = false;
-            return refuse("the sequences of a best-effort channel wait for the log");
+            return refuse("a best-effort channel is waiting for new sequence numbers");
         }
         let max = limits::BEST_EFFORT_MEMORY_BYTES;
         let is_full = |own: &Memory| own.payload_bytes + publish.events.len() as u64 > max;
@@ -229,7 +229,7 @@ impl Memory {
             self.free_unreferenced();
         }
         if is_full(self) {
-            return refuse("the events of best-effort channels fill the memory they may have");
+            return refuse("best-effort channels have reached their memory limit");
         }
         Ok(())
     }

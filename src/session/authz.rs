@@ -134,5 +134,5 @@ fn foreign(member: &MemberCluster, channel: &Name) -> Rejection {
 fn forbidden(member: &MemberCluster, what: &str, channel: &Name) -> Rejection {
     let message = format!("member cluster '{}' may not {what} channel '{channel}'", member.name);
     Rejection::new(Code::NotAllowed, message)
-        .hint("an operator here says what it may: see `aqueduct clusters`")
+        .hint("an operator of this cluster sets its permissions: see `aqueduct clusters`")
 }

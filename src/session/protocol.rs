@@ -289,7 +289,7 @@ pub(super) fn unexpected(reply: &Reply) -> Rejection {
 pub(super) fn unknown_channel(name: &Name) -> Rejection {
     Rejection::new(Code::UnknownChannel, format!("there is no channel '{name}'")).hint(
         match name.as_str().ends_with(limits::DEAD_LETTER_SUFFIX) {
-            true => "it makes itself when the first dead letter comes".to_string(),
+            true => "it is created with the first dead letter".to_string(),
             false => {
                 format!("create it with 'aqueduct channel create {name}', or check the spelling")
             }

@@ -134,8 +134,7 @@ impl Session {
                 self.answered.insert(id);
             }
             Err(Fault::FirstContact(name, cluster)) => {
-                let message =
-                    format!("it is being noted that member '{name}' is cluster {cluster}");
+                let message = format!("member '{name}' is being registered as cluster {cluster}");
                 lane.refuse(Rejection::new(Code::Overloaded, message).hint("resend"));
                 self.answered.insert(id);
                 let cluster = Some(cluster);
@@ -257,7 +256,7 @@ fn check_sender(block: &EventsBlock, member: &MemberCluster) -> Result<(), Fault
             Some(known) if known == sender && route.path != [known] => {
                 let (name, seq) = (&member.name, route.seq);
                 let message = format!(
-                    "member cluster '{name}' passes on an event of cluster {origin}, its {seq}"
+                    "member cluster '{name}' passes on an event of cluster {origin} (sequence {seq})"
                 );
                 let hint = "a member speaks for itself alone; use the client token to relay others";
                 return Err(Fault::Refused(Rejection::new(Code::NotAllowed, message).hint(hint)));
@@ -265,7 +264,7 @@ fn check_sender(block: &EventsBlock, member: &MemberCluster) -> Result<(), Fault
             // A member could use other suppliers' keys to have their events dropped as duplicates.
             Some(known) if known == sender && event.dedup_key().is_some() => {
                 let message = format!("member cluster '{}' sent an event with a key", member.name);
-                let hint = "upgrade it: keys of suppliers stay in their cluster";
+                let hint = "upgrade that cluster: deduplication keys do not cross bridges";
                 return Err(Fault::Refused(Rejection::new(Code::NotAllowed, message).hint(hint)));
             }
             Some(known) if known == sender => {}
@@ -291,7 +290,9 @@ fn check_routes(block: &EventsBlock, params: SessionParams) -> Result<(), Reject
             let (seq, home, sender) = (route.seq, params.home, route.sender());
             let message =
                 format!("event {seq} of cluster {sender} has been in cluster {home} before");
-            return Err(Rejection::new(Code::Echo, message).hint("nothing is lost: step over it"));
+            return Err(
+                Rejection::new(Code::Echo, message).hint("nothing is lost: skip this event")
+            );
         }
     }
     Ok(())

@@ -41,13 +41,13 @@ impl Refusals {
 /// The rejection for a token that belongs to no member cluster, or to a removed one.
 pub fn unknown_member_cluster() -> Rejection {
     Rejection::new(Code::UnknownCluster, "no member cluster has this token").hint(
-        "it may have been removed: an operator here makes a new one with `aqueduct clusters add`",
+        "it may have been removed: an operator of this cluster can add it with `aqueduct clusters add`",
     )
 }
 
 /// Ends a session whose permissions have changed. The client reconnects, and its lanes and
 /// consumers are authorized again.
 pub fn permissions_changed_error(member: &MemberCluster) -> Rejection {
-    let message = format!("what member cluster '{}' may use has changed", member.name);
+    let message = format!("the permissions of member cluster '{}' have changed", member.name);
     Rejection::new(Code::NotAllowed, message).hint("connect again")
 }

@@ -338,7 +338,7 @@ impl<C: Cluster> View for LazyView<'_, C> {
     fn supply(&self, lane: LaneId) -> Result<LaneQos, Rejection> {
         let supply = self.cluster.see(|machines| View::supply(machines.of_lane(lane), lane))?;
         match self.cluster.is_congested() {
-            true => Err(Rejection::new(Code::Overloaded, "the queue to the log is long")),
+            true => Err(Rejection::new(Code::Overloaded, "the proposal queue is congested")),
             false => Ok(supply),
         }
     }

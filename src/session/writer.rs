@@ -218,7 +218,7 @@ async fn load(
         return (frame, payloads);
     }
     let mut payloads = cluster.payloads(frame.iter().map(|delivery| delivery.key).collect()).await;
-    payloads.resize_with(frame.len(), || Err("storage has no answer for it".to_string()));
+    payloads.resize_with(frame.len(), || Err("storage returned no result for it".to_string()));
     (frame, payloads)
 }
 

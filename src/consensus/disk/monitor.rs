@@ -123,7 +123,7 @@ impl<N: Net, E: RaftRuntime> DiskMonitor<N, E> {
             let free = disk.free_bytes().map_err(StorageError::io("asking for free space"))?;
             // Only snapshots free space, so release the ballast for one even if the log still fits.
             if shared.snapshot_lacks_space() && ballast.give_up()? {
-                tracing::info!("the ballast is given up, for a snapshot to be written");
+                tracing::info!("released the ballast file to make space for a snapshot");
             }
             let lacks = ballast.lacks()?;
             let needs = SpaceNeeds {
@@ -180,12 +180,12 @@ impl<N: Net, E: RaftRuntime> DiskMonitor<N, E> {
         match made {
             Err(error) if !state.ballast_failed => {
                 state.ballast_failed = true;
-                tracing::warn!(%error, "there is no ballast to be given up on a full disk");
+                tracing::warn!(%error, "cannot create the ballast file, the reserve for a full disk");
             }
             Err(_) => {}
             Ok(()) => {
                 state.ballast_failed = false;
-                tracing::debug!(bytes = self.options.ballast, "ballast was put aside");
+                tracing::debug!(bytes = self.options.ballast, "created the ballast file");
             }
         }
     }
@@ -209,7 +209,7 @@ impl<N: Net, E: RaftRuntime> DiskMonitor<N, E> {
             if let Some(to) = successor(self.me(), &reports, &self.lags())
                 && state.handover.try_begin(now)
             {
-                tracing::info!(to, "the disk is short: another voter is to lead");
+                tracing::info!(to, "low on disk space: handing leadership to another voter");
                 let _ends_with_openraft = self.raft.trigger().transfer_leader(to).await;
             }
             if !state.handover.is_in_progress(now) {

@@ -185,7 +185,7 @@ impl<N: Net, E: RaftRuntime> DetectorTask<N, E> {
         }
         let Some(leader) = self.leader_of(&lost.vote) else { return Some(()) };
         if !self.is_gone(&leader, lost.incarnation).await {
-            tracing::debug!(%leader, "a connection of the leader ended, but it may live");
+            tracing::debug!(%leader, "a connection from the leader ended, but it may be alive");
             return Some(());
         }
         tracing::info!(%leader, "the leader's process is gone");

@@ -175,12 +175,12 @@ impl BackupReader {
         let len = input.metadata().map_err(failed())?.len();
         let mut fixed = [0; FIXED_BYTES];
         if len < FIXED_BYTES as u64 {
-            return Err(damaged(format!("{len} bytes are no backup")).into());
+            return Err(damaged(format!("{len} bytes are too few for a backup")).into());
         }
         input.read_exact(&mut fixed).map_err(failed())?;
         let mut fixed = &fixed[..];
         if fixed.copy_to_bytes(4) != MAGIC[..] {
-            return Err(damaged("it does not begin as a backup does".into()).into());
+            return Err(damaged("it is not a backup file".into()).into());
         }
         let (version, zero) = (fixed.get_u16_le(), fixed.get_u16_le());
         let (head_len, crc) = (fixed.get_u32_le() as usize, fixed.get_u32_le());
@@ -189,7 +189,7 @@ impl BackupReader {
             return Err(StorageError::newer(what, version.into(), VERSION.into()).into());
         }
         if version != VERSION || zero != 0 || head_len > HEAD_BYTES_MAX {
-            return Err(damaged("its beginning makes no sense".into()).into());
+            return Err(damaged("its header is invalid".into()).into());
         }
         if len < (FIXED_BYTES + head_len) as u64 {
             return Err(damaged("it is cut short".into()).into());
@@ -235,7 +235,7 @@ impl BackupReader {
         let failed = StorageError::io(format!("reading {}", self.name));
         self.input.read_exact(&mut end).map_err(failed)?;
         if end != *END_MAGIC {
-            let detail = "it does not end as a backup does";
+            let detail = "its end marker is missing";
             return Err(StorageError::corrupt(format!("backup {}", self.name), detail).into());
         }
         Ok(())

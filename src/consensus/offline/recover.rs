@@ -261,9 +261,8 @@ fn findings(inspector: &Inspector, replayed: &ReplayedState, known: &LogExtent) 
         ));
     }
     if let Some(beyond) = replayed.beyond {
-        findings.push(format!(
-            "the log has entries up to {beyond} at least, which nothing leads to: not kept"
-        ));
+        findings
+            .push(format!("the log has entries up to {beyond} at least, after a gap: not kept"));
     }
     findings
 }

@@ -76,7 +76,7 @@ pub(super) fn replay_state(
     let more = replayed.findings.len().saturating_sub(FINDINGS_MAX);
     if more > 0 {
         replayed.findings.truncate(FINDINGS_MAX);
-        replayed.findings.push(format!("{more} more of the kind"));
+        replayed.findings.push(format!("{more} more findings are not shown"));
     }
     Ok(replayed)
 }

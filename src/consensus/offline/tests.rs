@@ -1,4 +1,4 @@
-//! Clusters that lost their majority for good, and what becomes of the last disk.
+//! Recovery, restore and dumps of clusters that have lost their majority for good.
 
 use std::sync::Arc;
 
@@ -91,7 +91,7 @@ async fn the_last_node_founds_a_new_incarnation_and_others_join_it() {
     for node in rig.nodes.values() {
         assert_eq!(check_payloads(node, supplier.channel).await, supplier.acked);
     }
-    // It outlives its founder.
+    // The cluster outlives its first member.
     rig.kill(4).await;
     let leader = rig.leader().await;
     supplier.resume(&leader).await;

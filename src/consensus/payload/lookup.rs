@@ -108,7 +108,7 @@ impl Payloads {
             keyed.collect::<Vec<_>>()
         };
         if let Err(error) = self.spill.put(&evicted.iter().flat_map(of).collect()) {
-            tracing::debug!(%error, "events that leave memory stay in the log alone");
+            tracing::debug!(%error, "cannot spill evicted events; the log still has them");
         }
         self.cache.finish_eviction(&evicted);
     }

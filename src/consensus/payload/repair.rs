@@ -85,7 +85,7 @@ impl<N: Net, E: RaftRuntime> Repairer<N, E> {
         let still = self.blocking(move || store.heal(segment, found)).await?;
         if let Some(key) = still.first() {
             let lost = still.len();
-            tracing::error!(segment = name, lost, first = %key, "damaged events are nowhere to be had");
+            tracing::error!(segment = name, lost, first = %key, "no member has an intact copy of damaged events");
             // If they are settled by now, the next snapshot does not need them.
             self.shared.snapshot_due.notify_one();
         }
@@ -140,7 +140,7 @@ impl<N: Net, E: RaftRuntime> Repairer<N, E> {
         match link.call(&Request::Fetch { keys }, Vec::new(), FETCH_MAX).await {
             Ok((Response::Fetched, records)) => return Some(decode(records)),
             Ok((other, _)) => {
-                tracing::debug!(?other, "a member has no answer to a question for events");
+                tracing::debug!(?other, "unexpected response to a request for events");
             }
             Err(error) => tracing::debug!(%error, "a member could not be asked for events"),
         }

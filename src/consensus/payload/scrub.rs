@@ -47,7 +47,7 @@ impl<E: RaftRuntime> Scrubber<E> {
     pub async fn run(self) {
         loop {
             if let Err(error) = self.round().await {
-                tracing::warn!(%error, "a scrub was broken off; trying again in a while");
+                tracing::warn!(%error, "the scrub failed; trying again later");
             }
             self.env.sleep(self.pace.pause).await;
         }

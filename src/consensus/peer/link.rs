@@ -47,7 +47,7 @@ pub(crate) enum CallError {
     Timeout(Duration),
     #[error("{0}")]
     Unreachable(String),
-    #[error("the peer speaks an older version, in which it cannot be asked that")]
+    #[error("the peer speaks an older version that lacks this request")]
     Unspoken,
 }
 
@@ -246,8 +246,8 @@ impl<N: Net, E: Runtime> Task<N, E> {
         tokio::select! { biased;
             end = read_answers(shared, &self.env, &mut reader) => end,
             end = writing => end,
-            () = self.peer_run.ended(welcome.incarnation) => "it has begun another life".to_string(),
-            () = silence(shared, &self.env) => "nothing is heard from it any more".to_string(),
+            () = self.peer_run.ended(welcome.incarnation) => "the peer has restarted".to_string(),
+            () = silence(shared, &self.env) => "the peer has stopped answering".to_string(),
         }
     }
 }
@@ -285,7 +285,7 @@ async fn write_calls<S: crate::transport::ByteStream>(
         }
         next = queue.recv().await;
     }
-    "nobody needs it any more".to_string()
+    "the link is no longer used".to_string()
 }
 
 async fn read_answers<S: crate::transport::ByteStream>(

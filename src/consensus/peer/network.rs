@@ -163,7 +163,7 @@ pub(crate) fn unreachable_peer<E: RaftRuntime>(reason: impl ToString) -> Unreach
 }
 
 fn unexpected<E: RaftRuntime>(response: &Response) -> RPCError<Types<E>> {
-    unreachable_peer(format!("the peer gave an answer that does not fit: {response:?}")).into()
+    unreachable_peer(format!("unexpected response from the peer: {response:?}")).into()
 }
 
 impl<E: RaftRuntime> RaftNetworkV2<Types<E>> for Peer<E> {

@@ -67,8 +67,8 @@ pub(crate) enum Request {
         vote: RaftVote,
         standing: CandidateRank,
     },
-    /// Asks for events that are damaged at the caller, at most [`crate::types::limits::FETCH_KEYS_MAX`].
-    /// Answered by [`Response::Fetched`].
+    /// Asks for events that are damaged at the caller, at most
+    /// [`crate::types::limits::FETCH_KEYS_MAX`]. Answered by [`Response::Fetched`].
     Fetch {
         keys: Vec<PayloadKey>,
     },

@@ -117,9 +117,9 @@ impl<E: RaftRuntime> RaftLogReader<Types<E>> for RaftLog<E> {
     /// on disk is therefore returned as [`unread`] placeholders, which the network reads if the
     /// peer lacks them.
     ///
-    /// openraft does not wait for a deposed leader's replication before it truncates or purges, and stops
-    /// the node on any error here. So a range that is gone reads as empty: openraft takes that as a
-    /// heartbeat, sees that the leader has changed, and ends the stream.
+    /// openraft does not wait for a deposed leader's replication before it truncates or purges, and
+    /// stops the node on any error here. So a range that is gone reads as empty: openraft takes
+    /// that as a heartbeat, sees that the leader has changed, and ends the stream.
     async fn limited_get_log_entries(
         &mut self,
         start: u64,

@@ -124,7 +124,7 @@ impl SnapshotData {
     }
 }
 
-/// Reads a retained snapshot.
+/// Reads and decodes a retained snapshot.
 fn read(info: &SnapshotInfo, store: &EventStore) -> io::Result<(SnapshotHeader, Machine)> {
     let machine = store.read_machine(info).map_err(io::Error::other)?;
     let machine = Machine::decode(&machine).map_err(io::Error::other)?;

@@ -91,7 +91,7 @@ impl<E: RaftRuntime> Compaction<E> {
     async fn clear(&self) -> Result<(), Fatal<E>> {
         let store = self.shared.payloads.store.clone();
         if let Some(Err(error)) = self.env.blocking(move || store.clear_leftovers()).await {
-            tracing::warn!(%error, "files that nobody needs stay until the next start");
+            tracing::warn!(%error, "cannot delete unused files; they stay until the next start");
         }
         Ok(())
     }
@@ -119,7 +119,7 @@ impl<E: RaftRuntime> Compaction<E> {
             return self.purge().await;
         }
         if let Some(Err(error)) = self.env.blocking(move || store.double()).await {
-            tracing::warn!(%error, "tidying up failed: what could go stays a while");
+            tracing::warn!(%error, "compaction failed: disk space will be freed later");
         }
         self.purge().await
     }

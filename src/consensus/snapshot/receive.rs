@@ -149,7 +149,7 @@ impl<'a, E: RaftRuntime> SnapshotReceiver<'a, E> {
         let Some(IncomingSnapshot { mut staging, .. }) = incoming else { return };
         self.transfers().clear_progress();
         if let Err(error) = self.blocking(move || staging.keep()).await {
-            tracing::warn!(error, "a part of a snapshot was not kept: it has to come again");
+            tracing::warn!(error, "cannot keep a partial snapshot; it will be sent again");
         }
     }
 

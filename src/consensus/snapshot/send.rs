@@ -206,7 +206,7 @@ fn piece_bytes(took: Duration, bytes_per_s: u64) -> usize {
 }
 
 fn unexpected(response: &Response) -> String {
-    format!("the peer gave an answer that does not fit: {response:?}")
+    format!("unexpected response from the peer: {response:?}")
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! Clusters in one process, over memory.
+//! Replication and membership in clusters with an in-memory network and disks.
 
 use std::time::{Duration, Instant};
 
@@ -192,7 +192,8 @@ async fn a_single_node_serves_and_cannot_remove_itself() {
     assert!(tokio::time::timeout(Duration::from_secs(5), node.stopped()).await.is_ok());
 }
 
-/// openraft makes two entries of it, and with the first alone either of the old voters could stop the cluster.
+/// openraft makes two entries of it, and with the first alone either of the old voters could stop
+/// the cluster.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_promotion_that_nobody_waits_for_any_more_is_finished() {
     let mut rig = Rig::new(2, 64 << 20).await;

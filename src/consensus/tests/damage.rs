@@ -1,4 +1,4 @@
-//! Damage: what is repaired from other members, and what is found out by them.
+//! Corruption: repair from other members, and detection of lost entries by the leader.
 
 use std::time::Duration;
 

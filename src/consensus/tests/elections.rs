@@ -1,4 +1,4 @@
-//! Elections that no timeout brings about: here timeouts take longer than a test.
+//! Fast failure detection and handovers, with election timeouts longer than a test.
 
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};

@@ -1,4 +1,4 @@
-//! Snapshots: when they are built, and how members get them that are far behind.
+//! Snapshots: when they are built, and how they reach members that are far behind.
 
 use std::time::Duration;
 
@@ -19,8 +19,8 @@ async fn a_snapshot_that_is_due_is_not_forgotten() {
     rig.stop().await;
 }
 
-/// What leaves memory while a proxy waits for it is read from a segment, which the next snapshot takes
-/// over.
+/// What leaves memory while a proxy waits for it is read from a segment, which the next snapshot
+/// takes over.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_backlog_is_written_where_it_is_quickly_read_before_it_is_relocated() {
     let mut rig = Rig::new(1, 256 << 10).await;

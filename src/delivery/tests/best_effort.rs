@@ -1,4 +1,4 @@
-//! Best-effort channels: the log hears of their definitions and of nothing else.
+//! Best-effort channels: only their definitions reach the log.
 
 use super::super::sweep::Sweep;
 use super::super::testing::{FakeCluster, block};

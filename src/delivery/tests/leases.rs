@@ -1,4 +1,4 @@
-//! Settling by token: who comes late harms nobody.
+//! Settling by token: a late settlement does not affect the event's new holder.
 
 use super::*;
 use crate::types::{Lease, Tenure};
@@ -80,7 +80,7 @@ fn what_is_at_nobody_can_be_given_up_but_not_held() {
 }
 
 #[test]
-fn a_letter_tells_how_often_its_event_was_delivered() {
+fn a_dead_letter_tells_how_often_its_event_was_delivered() {
     for (max, counted) in [(0, 2), (5, 2)] {
         let mut rig = Rig::new();
         let proxy = rig.proxy(Qos::from([(Property::MaxDeliveries, max)]));
@@ -128,7 +128,7 @@ fn a_released_event_goes_again_without_a_failed_attempt() {
 }
 
 #[test]
-fn a_letter_counts_the_attempt_under_an_earlier_leader() {
+fn a_dead_letter_counts_the_attempt_under_an_earlier_leader() {
     let mut rig = Rig::new();
     let proxy = rig.proxy(Qos::default());
     rig.publish(&["a"]);

@@ -1,4 +1,4 @@
-//! Verdicts that the log has no room for now.
+//! Settlements that the proposal queue refuses temporarily.
 
 use super::*;
 
@@ -157,7 +157,7 @@ fn an_event_goes_again_when_the_last_of_its_settlements_has_failed() {
 
 #[test]
 fn an_exhausted_event_is_never_delivered_again_however_its_burial_fails() {
-    // And how many attempts its letter tells of: one whose fate nobody knows is not counted again.
+    // And the attempts in its dead letter: one with an unknown outcome is not counted again.
     let cases: [(Refuse, u32); 3] = [(full, 3), (no_settlements, 3), (nobody_knows, 2)];
     for (refuse, attempts) in cases {
         let (mut rig, proxy) = Rig::at_the_last_delivery(3);

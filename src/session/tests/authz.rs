@@ -1,4 +1,4 @@
-//! Member clusters: what they may not say.
+//! Authorization of member clusters.
 
 use super::protocol::{
     Rig, ack, closed, crossing, durable, failed, open, publish, refused, reopen,

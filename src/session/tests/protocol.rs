@@ -1,4 +1,4 @@
-//! The core, message by message, against a bare machine.
+//! [`Session`], message by message, against a bare machine.
 
 use bytes::Bytes;
 

@@ -1,4 +1,4 @@
-//! Whole conversations: frames in, frames out, with the delivery task between them.
+//! Whole sessions: frames in, frames out, with the delivery task between them.
 
 use bytes::Bytes;
 

@@ -1,4 +1,4 @@
-//! Polling, message by message.
+//! Polling of pull suppliers, message by message.
 
 use std::time::Duration;
 

@@ -29,7 +29,7 @@ fn ask(rig: &mut Rig, (client, attempt): (u64, u64), target: LaneTarget) -> Resu
 }
 
 #[test]
-fn a_seat_is_taken_from_the_question_until_the_connection_ends() {
+fn a_supplier_counts_from_its_request_until_the_connection_ends() {
     for mut first in nodes() {
         let mut second = first.beside(2);
         first.say(open(LaneTarget::Fresh));
@@ -43,7 +43,7 @@ fn a_seat_is_taken_from_the_question_until_the_connection_ends() {
 }
 
 #[test]
-fn who_is_refused_a_lane_keeps_no_seat() {
+fn a_supplier_that_is_refused_a_lane_does_not_count() {
     for mut rig in nodes() {
         let unknown = LaneTarget::Existing(LaneId { index: 99, position: 0 });
         assert_eq!(ask(&mut rig, (1, 1), unknown), Err(Code::UnknownLane));

@@ -15,7 +15,7 @@ struct Peer {
     net: MemNet,
     listener: MemListener,
     link: Link<TokioRuntime>,
-    /// Shares the life with the first.
+    /// Shares its [`PeerRun`] with the first.
     other: Link<TokioRuntime>,
 }
 
@@ -43,7 +43,7 @@ impl Peer {
         self.accept_as(node, 1).await
     }
 
-    /// The same, as this life of it.
+    /// The same, with this incarnation.
     async fn accept_as(
         &mut self,
         node: u64,
@@ -162,7 +162,7 @@ async fn a_large_request_that_is_repeated_gets_ever_longer_up_to_what_the_slowes
 }
 
 #[tokio::test]
-async fn a_connection_to_an_earlier_life_ends_when_another_meets_the_next() {
+async fn a_connection_ends_when_another_link_sees_the_peer_restart() {
     let mut peer = peer().await;
     let lost = tokio::spawn(peer.ask(PATIENT));
     let (mut reader, _writer) = peer.accept_as(2, 1).await;
@@ -174,7 +174,7 @@ async fn a_connection_to_an_earlier_life_ends_when_another_meets_the_next() {
     let found = tokio::spawn(asked);
     let (mut reader, mut writer) = peer.accept_as(2, 2).await;
     let Err(CallError::Unreachable(reason)) = lost.await.unwrap() else { panic!("answered") };
-    assert!(reason.contains("another life"), "{reason}");
+    assert!(reason.contains("has restarted"), "{reason}");
     // The one that met it goes on.
     let id = next_request(&mut reader).await;
     respond(&mut writer, id, 4).await;

@@ -150,7 +150,7 @@ async fn a_closed_proposer_names_the_leader() {
 }
 
 #[tokio::test]
-async fn losing_office_tells_apart_what_is_in_the_log_and_what_is_not() {
+async fn losing_leadership_tells_apart_what_is_in_the_log_and_what_is_not() {
     let mut bench = bench();
     bench.proposer.open(Tenure(1));
     let mut flying = Vec::new();
