@@ -1,4 +1,5 @@
-//! Whether all nodes have the same state: each hashes its machine at one checkpoint of the log.
+//! The audit, which checks that all nodes have the same state: each node hashes its state machine
+//! at the same checkpoint in the log.
 
 use std::time::Duration;
 
@@ -11,26 +12,26 @@ use crate::wire::admin::{AdminServiceClient, Audit, NodeAudit};
 
 /// How long a member may take to reach the checkpoint and walk its ledger.
 const AUDIT_WAIT: Duration = Duration::from_secs(8);
-/// How often a node looks whether it has reached the checkpoint.
-const LOOK_EVERY: Duration = Duration::from_millis(5);
+/// How often a node checks whether it has reached the checkpoint.
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 impl<N: Net> AdminContext<N> {
-    /// Commits a checkpoint; its log index.
+    /// Commits a checkpoint and returns its log index.
     pub async fn checkpoint(&self) -> Result<u64, Rejection> {
         match self.propose(Command::Checkpoint).await? {
             Reply::Checkpoint { index, .. } => Ok(index),
-            other => Err(unfit(&other)),
+            other => Err(unexpected_reply(&other)),
         }
     }
 
-    /// What this node found at the checkpoint, once it has.
+    /// Waits for this node's result at the checkpoint.
     pub async fn node_audit(&self, index: u64) -> Result<NodeAudit, Rejection> {
         let found = async {
             loop {
                 if let Some(found) = self.replica().audit_local(index) {
                     return found;
                 }
-                self.env().sleep(LOOK_EVERY).await;
+                self.env().sleep(POLL_INTERVAL).await;
             }
         };
         tokio::select! { biased;
@@ -47,7 +48,7 @@ impl<N: Net> AdminContext<N> {
         }
     }
 
-    /// Commits a checkpoint and compares what all members found at it.
+    /// Commits a checkpoint and compares the results of all members.
     pub async fn audit(&self) -> Result<Audit, Rejection> {
         let index = self.checkpoint().await?;
         let ask = |s: AdminServiceClient, c| async move { s.node_audit(c, index).await };
@@ -62,15 +63,15 @@ impl<N: Net> AdminContext<N> {
     }
 }
 
-/// Every member answered, all hashes are equal and all ledgers are in order.
+/// Whether every member answered, all hashes are equal and all ledgers add up.
 fn equal(nodes: &[NodeAudit]) -> bool {
     let first = nodes.first().and_then(|node| node.hash.as_ref());
     first.is_some() && nodes.iter().all(|node| node.ledger_ok && node.hash.as_ref() == first)
 }
 
-/// A reply that does not belong to its command.
-pub(super) fn unfit(reply: &Reply) -> Rejection {
-    Rejection::new(Code::BadRequest, format!("the reply does not fit the command: {reply:?}"))
+/// The error for a state machine reply that does not belong to its command.
+pub(super) fn unexpected_reply(reply: &Reply) -> Rejection {
+    Rejection::new(Code::BadRequest, format!("unexpected reply to the command: {reply:?}"))
 }
 
 #[cfg(test)]

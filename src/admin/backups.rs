@@ -1,4 +1,4 @@
-//! Backups under way on this node: each holds on to a snapshot until it was carried off.
+//! Backups in progress on this node. Each pins a snapshot until the client ends it or goes idle.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,24 +15,24 @@ use crate::transport::Net;
 use crate::types::{Code, Rejection, limits};
 use crate::wire::admin::{BackupFile, BackupPiece, BackupPlan};
 
-/// How long a question for the plan waits for it.
+/// How long a request for the plan waits for the snapshot.
 const PLAN_WAIT: Duration = Duration::from_secs(2);
-/// How often it looks.
-const LOOK_EVERY: Duration = Duration::from_millis(20);
+/// How often that request checks for the snapshot.
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// All backups under way.
+/// The backups in progress, by id.
 #[derive(Default)]
 pub(super) struct Backups(Mutex<BTreeMap<u64, Backup>>);
 
 struct Backup {
     state: State,
-    /// When it was last asked for, on the runtime's clock.
+    /// The time of the last request for this backup, on the runtime's clock.
     touched: Duration,
 }
 
 #[derive(Clone)]
 enum State {
-    /// The snapshot is not there yet.
+    /// The snapshot is being built.
     Building,
     Ready(Arc<Pinned>),
     Failed(Rejection),
@@ -64,13 +64,13 @@ impl Backups {
         }
     }
 
-    fn settle(&self, id: u64, state: State) {
+    fn set_state(&self, id: u64, state: State) {
         if let Some(backup) = self.lock().get_mut(&id) {
             backup.state = state;
         }
     }
 
-    /// Ends a backup that nobody asked for since long; whether it is gone.
+    /// Removes the backup if it has been idle for too long. Returns whether it is gone.
     fn forget_idle(&self, id: u64, now: Duration) -> bool {
         let idle = Duration::from_millis(limits::BACKUP_IDLE_MS);
         let mut backups = self.lock();
@@ -83,18 +83,18 @@ impl Backups {
 }
 
 impl<N: Net> AdminContext<N> {
-    /// Begins a backup of everything up to the entry at `index`, and perhaps more; its number.
+    /// Begins a backup that covers the log at least up to `index`, and returns its id.
     pub fn backup_begin(&self, index: u64) -> Result<u64, Rejection> {
         let env = self.env();
         // Some readers of JSON have 53 bits for a number.
         let id = env.random() >> 11;
         self.backups().begin(id, env.monotonic())?;
-        let office = self.clone();
-        env.spawn(async move { office.backup(id, index).await });
+        let admin = self.clone();
+        env.spawn(async move { admin.backup(id, index).await });
         Ok(id)
     }
 
-    /// Gets hold of the snapshot, and lets go of it when nobody wants it any more.
+    /// Pins the snapshot, and releases it when the backup is idle or the replica stops.
     async fn backup(self, id: u64, index: u64) {
         let idle = async {
             loop {
@@ -104,32 +104,32 @@ impl<N: Net> AdminContext<N> {
                 }
             }
         };
-        let hold = async {
+        let pin = async {
             let state = match self.replica().snapshot_from(index).await {
                 Ok(pinned) => State::Ready(Arc::new(pinned)),
                 Err(error) => State::Failed(error.into()),
             };
-            self.backups().settle(id, state);
+            self.backups().set_state(id, state);
             std::future::pending::<()>().await;
         };
         tokio::select! { biased;
             () = self.replica().stopped() => {}
             () = idle => {}
-            () = hold => {}
+            () = pin => {}
         }
         self.backups().lock().remove(&id);
     }
 
-    /// What the backup consists of; `None` while it is being built.
+    /// Lists the backup's files, or returns `None` while its snapshot is being built.
     pub async fn backup_plan(&self, id: u64) -> Result<Option<BackupPlan>, Rejection> {
-        let late = self.env().monotonic() + PLAN_WAIT;
+        let deadline = self.env().monotonic() + PLAN_WAIT;
         loop {
             let now = self.env().monotonic();
             match self.backups().touch(id, now)? {
                 State::Ready(pinned) => return Ok(Some(self.plan(&pinned))),
                 State::Failed(rejection) => return Err(rejection),
-                State::Building if now >= late => return Ok(None),
-                State::Building => self.env().sleep(LOOK_EVERY).await,
+                State::Building if now >= deadline => return Ok(None),
+                State::Building => self.env().sleep(POLL_INTERVAL).await,
             }
         }
     }
@@ -150,7 +150,7 @@ impl<N: Net> AdminContext<N> {
         }
     }
 
-    /// A piece of one of its files; empty beyond the end.
+    /// Reads a piece of a backup's file. The piece is empty beyond the end of the file.
     pub async fn backup_piece(
         &self,
         id: u64,
@@ -162,7 +162,7 @@ impl<N: Net> AdminContext<N> {
                 .hint("ask for the plan first"));
         };
         let read = move || {
-            // The client would find damage, too; but then nobody here would repair it.
+            // The client would detect corruption too, but only finding it here starts a repair.
             if offset == 0 {
                 pinned.verify(&name)?;
             }
@@ -177,7 +177,7 @@ impl<N: Net> AdminContext<N> {
         }
     }
 
-    /// Lets go of the snapshot.
+    /// Ends a backup and releases its snapshot.
     pub fn backup_end(&self, id: u64) -> Result<(), Rejection> {
         self.backups().lock().remove(&id).map(drop).ok_or_else(|| unknown(id))
     }
@@ -185,5 +185,5 @@ impl<N: Net> AdminContext<N> {
 
 fn unknown(id: u64) -> Rejection {
     Rejection::new(Code::NotAllowed, format!("no backup {id} is under way on this node"))
-        .hint("it ended, was left alone for too long, or is another node's; begin again")
+        .hint("it ended, was idle for too long, or belongs to another node; start a new one")
 }

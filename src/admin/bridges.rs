@@ -1,10 +1,11 @@
-//! Bridges: what is defined, and how it fares on this node.
+//! Admin operations on bridges. Reports combine the replicated definition with the leader's status
+//! table.
 
 use std::time::{Duration, UNIX_EPOCH};
 
 use futures::future::join_all;
 
-use super::audit::unfit;
+use super::audit::unexpected_reply;
 use super::context::{AdminContext, after_change};
 use crate::bridge::{BridgeState, BridgeStatus, LegBacklog, LegState};
 use crate::client::{AdminClient, AdminError, AdminOptions};
@@ -21,7 +22,7 @@ use crate::wire::admin::{
     LegReport,
 };
 
-/// How long the peer may take to remove what a bridge had there.
+/// The time limit for removing a bridge's proxies at the peer.
 const PEER_WAIT: Duration = Duration::from_secs(3);
 
 impl<N: Net> AdminContext<N> {
@@ -29,7 +30,7 @@ impl<N: Net> AdminContext<N> {
     pub async fn define_bridge(
         &self,
         name: &Name,
-        mut wish: BridgeSpec,
+        mut spec: BridgeSpec,
     ) -> Result<BridgeReport, Rejection> {
         if self.replica().protocol_version() < ROUTES_SINCE {
             let message = format!("bridges need protocol version {ROUTES_SINCE}");
@@ -37,22 +38,24 @@ impl<N: Net> AdminContext<N> {
                 "upgrade all nodes, and take protocol_version_max out of their configuration",
             ));
         }
-        wish.tag = self.env().random();
-        let command = Command::DefineBridge { name: name.clone(), wish: Box::new(wish) };
+        spec.tag = self.env().random();
+        let command = Command::DefineBridge { name: name.clone(), wish: Box::new(spec) };
         match self.propose(command).await? {
             Reply::BridgeDefined { .. } => {}
-            other => return Err(unfit(&other)),
+            other => return Err(unexpected_reply(&other)),
         }
-        self.runner().look_again();
+        self.bridge_handle().notify_changed();
         self.bridge(name).map_err(after_change)
     }
 
-    /// All bridges, by name.
+    /// Reports all bridges, sorted by name.
     pub fn bridges(&self) -> BridgeList {
         let now = self.replica().now();
         let report =
-            |world: &MachinePair<'_>, bridge: &Bridge| self.bridge_report(world, bridge, now);
-        let reports = self.look(|world| world.facts.bridges().map(|b| report(&world, b)).collect());
+            |machines: &MachinePair<'_>, bridge: &Bridge| self.bridge_report(machines, bridge, now);
+        let reports = self.read_state(|machines| {
+            machines.facts.bridges().map(|b| report(&machines, b)).collect()
+        });
         BridgeList { bridges: reports }
     }
 
@@ -74,37 +77,43 @@ impl<N: Net> AdminContext<N> {
             BridgeChange::Reseed => Command::BindBridge { bridge, bond: None },
         };
         self.propose(command).await?;
-        self.runner().look_again();
+        self.bridge_handle().notify_changed();
         self.bridge(name).map_err(after_change)
     }
 
-    /// Removes a bridge, also if whoever asked is gone before it is done.
+    /// Removes a bridge. The work runs in its own task, so it completes even if the caller
+    /// disconnects.
     pub async fn remove_bridge(&self, name: &Name) -> Result<BridgeRemoved, Rejection> {
-        let (office, name) = (self.clone(), name.clone());
-        let removing = tokio::spawn(async move { office.take_down(&name).await });
+        let (admin, name) = (self.clone(), name.clone());
+        let removing = tokio::spawn(async move { admin.tear_down(&name).await });
         removing.await.unwrap_or_else(|_| {
-            Err(Rejection::new(Code::TenureLost, "the node stops; the bridge may be there still"))
+            Err(Rejection::new(
+                Code::TenureLost,
+                "the node is stopping; the bridge may still exist",
+            ))
         })
     }
 
-    /// Here last: should this leader die on the way, what the bridge has at the peer is still known.
-    async fn take_down(&self, name: &Name) -> Result<BridgeRemoved, Rejection> {
+    /// Removes the proxies at the peer first and the definition last. If this leader dies in
+    /// between, the definition still names those proxies.
+    async fn tear_down(&self, name: &Name) -> Result<BridgeRemoved, Rejection> {
         let (bridge, defined) = self.defined(name)?;
         if self.replica().read(|facts| facts.bridges().any(|other| other.stands_by_for(name))) {
-            // That is refused, and says why.
+            // The state machine rejects this while a standby exists, and gives the reason.
             self.propose(Command::DeleteBridge { bridge }).await?;
         }
         self.propose(Command::PauseBridge { bridge, paused: true }).await?;
-        self.runner().look_again();
-        let wish = defined.wish();
-        let mut options = AdminOptions::new(wish.servers.clone());
-        (options.token, options.patience) = (wish.token.clone(), PEER_WAIT);
+        self.bridge_handle().notify_changed();
+        let spec = defined.wish();
+        let mut options = AdminOptions::new(spec.servers.clone());
+        (options.token, options.patience) = (spec.token.clone(), PEER_WAIT);
         options.cluster = defined.bond().map(|bond| bond.peer);
         let peer =
             AdminClient::over(self.net(), options).at_most(self.replica().protocol_version());
-        // In a copy of the cluster that had the bridge they are those of that cluster.
+        // If this cluster is a copy of the one that defined the bridge, the proxies belong to the
+        // original.
         let is_ours = defined.bond().is_none_or(|bond| bond.home == self.cluster());
-        let imports = wish.legs.iter().filter(|leg| is_ours && leg.way == Direction::Import);
+        let imports = spec.legs.iter().filter(|leg| is_ours && leg.way == Direction::Import);
         let removals = imports.map(|leg| async {
             let proxy = defined.proxy_name(leg);
             let removed = tokio::time::timeout(PEER_WAIT, peer.remove_proxy(&leg.remote, &proxy));
@@ -126,11 +135,11 @@ impl<N: Net> AdminContext<N> {
             );
             Rejection::new(Code::TenureLost, message).hint("remove it again if it is still there")
         })?;
-        self.runner().look_again();
+        self.bridge_handle().notify_changed();
         Ok(BridgeRemoved { name: name.clone(), left_at_peer })
     }
 
-    /// What this cluster says of itself to those that its bridges lead to.
+    /// The status report that this cluster sends to the peers of its bridges.
     pub async fn describe(&self) -> ClusterReport {
         let nodes = self.nodes().await.into_iter();
         let bridges = self.bridges().bridges.into_iter();
@@ -159,20 +168,20 @@ impl<N: Net> AdminContext<N> {
 
     fn bridge_report(
         &self,
-        world: &MachinePair<'_>,
+        machines: &MachinePair<'_>,
         bridge: &Bridge,
         now: Timestamp,
     ) -> BridgeReport {
-        let running = self.runner().board.progress(bridge.id());
+        let running = self.bridge_handle().board.progress(bridge.id());
         let leads = self.leadership().tenure.is_some();
-        let progress = running.unwrap_or_default();
-        let wish = bridge.wish();
+        let status = running.unwrap_or_default();
+        let spec = bridge.wish();
         let wall = self.replica().wall();
         let leg = |leg: &Leg| {
             let proxy = bridge.proxy_name(leg);
-            let waiting = waiting(world, leg, &proxy, &progress);
+            let waiting = backlog(machines, leg, &proxy, &status);
             let key = (leg.way, leg.source().clone());
-            // Of what the facts do not know, a bridge here told by its wall clock.
+            // An import's times come from the bridge's wall clock, not from the replicated clock.
             let now = if leg.way == Direction::Import { wall } else { now };
             LegReport {
                 bytes_saved: waiting.spared_bytes,
@@ -183,21 +192,21 @@ impl<N: Net> AdminContext<N> {
                 proxy,
                 lag_events: waiting.events,
                 lag_s: waiting.since.map_or(0.0, |since| now.millis_since(since) as f64 / 1000.0),
-                blocked: match progress.legs.get(&key) {
+                blocked: match status.legs.get(&key) {
                     Some(LegState::Blocked(why)) => Some(why.clone()),
                     _ => None,
                 },
             }
         };
-        let legs: Vec<LegReport> = wish.legs.iter().map(leg).collect();
+        let legs: Vec<LegReport> = spec.legs.iter().map(leg).collect();
         let state = match bridge.is_paused() {
             true => BridgeState::Paused,
-            // It has not heard yet that it goes on.
-            false if leads && progress.link == BridgeState::Paused => BridgeState::Connecting,
-            false if leads => progress.state(),
+            // The supervisor has not seen the resume yet.
+            false if leads && status.link == BridgeState::Paused => BridgeState::Connecting,
+            false if leads => status.state(),
             false => BridgeState::Unknown,
         };
-        let counts = progress.counts;
+        let counts = status.counts;
         BridgeReport {
             name: bridge.name().clone(),
             peer_cluster: bridge.bond().map(|bond| bond.peer).filter(|peer| *peer != ClusterId(0)),
@@ -213,31 +222,32 @@ impl<N: Net> AdminContext<N> {
             hops_refused: counts.hops_refused,
             dead_lettered: counts.dead_lettered,
             bytes_saved: legs.iter().map(|leg| leg.bytes_saved).sum(),
-            proxies_lost: wish.legs.iter().filter_map(|leg| Some(bridge.mooring(leg)?.lost)).sum(),
-            last_error: progress.last_error.or_else(|| last_loss(bridge)),
-            servers: wish.servers.clone(),
+            proxies_lost: spec.legs.iter().filter_map(|leg| Some(bridge.mooring(leg)?.lost)).sum(),
+            last_error: status.last_error.or_else(|| last_loss(bridge)),
+            servers: spec.servers.clone(),
             legs,
-            priorities: wish.priorities.iter().map(|(from, to)| (from.to_string(), *to)).collect(),
-            qos: wish.qos.clone(),
-            known_as: wish.known_as.clone(),
-            standby_for: wish.standby_for.clone(),
+            priorities: spec.priorities.iter().map(|(from, to)| (from.to_string(), *to)).collect(),
+            qos: spec.qos.clone(),
+            known_as: spec.known_as.clone(),
+            standby_for: spec.standby_for.clone(),
         }
     }
 }
 
-/// What waits for a leg: the facts know of this cluster's events, the peer told of its own.
-fn waiting(
-    world: &MachinePair<'_>,
+/// A leg's backlog: from the replicated state for an export, and as reported by the peer for an
+/// import.
+fn backlog(
+    machines: &MachinePair<'_>,
     leg: &Leg,
     proxy: &Name,
-    progress: &BridgeStatus,
+    status: &BridgeStatus,
 ) -> LegBacklog {
     if leg.way == Direction::Import {
-        return progress.waiting.get(&(leg.way, leg.source().clone())).copied().unwrap_or_default();
+        return status.waiting.get(&(leg.way, leg.source().clone())).copied().unwrap_or_default();
     }
     let found = || {
-        let defined = world.facts.channel_by_name(&leg.local)?;
-        let machine = world.of(defined.id());
+        let defined = machines.facts.channel_by_name(&leg.local)?;
+        let machine = machines.of(defined.id());
         let (channel, proxy) = (machine.channel(defined.id())?, defined.proxy(proxy)?);
         let (events, spared_bytes) =
             (machine.pending(machine.proxy(proxy)?), machine.spared_bytes(proxy));
@@ -247,11 +257,11 @@ fn waiting(
     found().unwrap_or_default()
 }
 
-/// When an import last found its proxy gone, in words.
+/// Describes the last time that an import found its proxy deleted.
 fn last_loss(bridge: &Bridge) -> Option<String> {
-    let moored = bridge.wish().legs.iter().filter_map(|leg| Some((leg, bridge.mooring(leg)?)));
-    let (leg, mooring) = moored.filter(|(_, at)| at.lost > 0).max_by_key(|(_, at)| at.found)?;
-    let found = UNIX_EPOCH + Duration::from_micros(mooring.found.0);
+    let bindings = bridge.wish().legs.iter().filter_map(|leg| Some((leg, bridge.mooring(leg)?)));
+    let (leg, binding) = bindings.filter(|(_, at)| at.lost > 0).max_by_key(|(_, at)| at.found)?;
+    let found = UNIX_EPOCH + Duration::from_micros(binding.found.0);
     let (from, at) = (&leg.remote, humantime::format_rfc3339_seconds(found));
     Some(format!("the import from '{from}' found its proxy gone at {at}: events may be missing"))
 }

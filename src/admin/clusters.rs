@@ -1,4 +1,7 @@
-//! Member clusters: facts about them, and what they say of themselves, as the leader heard it or as it is remembered.
+//! Admin operations on member clusters, and the status reports that other clusters send.
+//!
+//! The leader keeps the latest reports in memory. It replicates a report when more than the lag has
+//! changed, and otherwise at intervals, so that the next leader has a recent one.
 
 use std::collections::BTreeMap;
 
@@ -14,73 +17,74 @@ use crate::types::{
 use crate::wire::ROUTES_SINCE;
 use crate::wire::admin::{ClusterChange, ClusterEntry, ClusterList, ClusterReport};
 
-/// The last report of each cluster, and when it came.
+/// The latest report of each cluster, with its arrival time.
 type LatestReports = BTreeMap<ReporterId, (Timestamp, ClusterReport)>;
 
-/// What clusters said of themselves to this node. What matters of it is a fact, too, for the next leader.
+/// The reports that this node has received.
 #[derive(Debug, Default)]
 pub struct Reports(Mutex<LatestReports>);
 
 impl Reports {
-    fn hear(&self, speaker: ReporterId, report: ClusterReport, now: Timestamp) {
-        let mut heard = self.0.lock();
-        heard.insert(speaker, (now, report));
-        if heard.len() > limits::MEMBER_CLUSTERS_MAX {
-            let oldest = heard.iter().min_by_key(|(_, (at, _))| *at).map(|(key, _)| key.clone());
-            oldest.and_then(|oldest| heard.remove(&oldest));
+    fn insert(&self, reporter: ReporterId, report: ClusterReport, now: Timestamp) {
+        let mut latest = self.0.lock();
+        latest.insert(reporter, (now, report));
+        if latest.len() > limits::MEMBER_CLUSTERS_MAX {
+            let oldest = latest.iter().min_by_key(|(_, (at, _))| *at).map(|(key, _)| key.clone());
+            oldest.and_then(|oldest| latest.remove(&oldest));
         }
     }
 
-    /// Of one that is no member, or not any more, nothing is known until it speaks again.
+    /// Forgets the report of the non-member cluster with this name, until it reports again.
     fn forget(&self, name: &Name) {
-        let mut heard = self.0.lock();
-        heard.retain(|(member, known), _| member.is_some() || known != name);
+        let mut latest = self.0.lock();
+        latest.retain(|(member, known), _| member.is_some() || known != name);
     }
 
-    /// These, or what is remembered of them if that is newer.
-    fn with(&self, sightings: LatestReports) -> LatestReports {
-        let mut heard = self.0.lock().clone();
-        for (speaker, seen) in sightings {
-            let known = heard.entry(speaker).or_insert_with(|| seen.clone());
+    /// Merges the received reports with the replicated ones, keeping the newer of each.
+    fn merged_with(&self, replicated: LatestReports) -> LatestReports {
+        let mut latest = self.0.lock().clone();
+        for (reporter, seen) in replicated {
+            let known = latest.entry(reporter).or_insert_with(|| seen.clone());
             if known.0 < seen.0 {
                 *known = seen;
             }
         }
-        heard
+        latest
     }
 }
 
 fn decode(
-    (speaker, seen): (&ReporterId, &ClusterReportRecord),
+    (reporter, seen): (&ReporterId, &ClusterReportRecord),
 ) -> Option<(ReporterId, (Timestamp, ClusterReport))> {
-    // Of a newer build, perhaps: then it is not known until it comes again.
-    Some((speaker.clone(), (seen.at, serde_json::from_slice(&seen.report).ok()?)))
+    // A newer release may have written a report that does not parse. It is ignored until the next
+    // one arrives.
+    Some((reporter.clone(), (seen.at, serde_json::from_slice(&seen.report).ok()?)))
 }
 
-/// Whether two reports differ in more than how far bridges are behind.
+/// Whether two reports differ in more than the lag of their bridges.
 fn differ(a: &ClusterReport, b: &ClusterReport) -> bool {
-    let essence = |report: &ClusterReport| {
+    let without_lag = |report: &ClusterReport| {
         let mut report = report.clone();
         report.bridges.iter_mut().for_each(|bridge| (bridge.lag_events, bridge.lag_s) = (0, 0));
         report
     };
-    essence(a) != essence(b)
+    without_lag(a) != without_lag(b)
 }
 
 impl<N: Net> AdminContext<N> {
-    /// The member clusters, and others that were heard of.
+    /// Lists the member clusters, then other clusters that have sent a report.
     pub async fn clusters(&self) -> ClusterList {
-        let (members, sightings): (Vec<_>, LatestReports) = self.replica().read(|machine| {
+        let (members, replicated): (Vec<_>, LatestReports) = self.replica().read(|machine| {
             let members = machine.member_clusters().cloned().collect();
             (members, machine.sightings().filter_map(decode).collect())
         });
-        let (mut heard, now) = (self.reports().with(sightings), self.replica().now());
+        let (mut latest, now) = (self.reports().merged_with(replicated), self.replica().now());
         let ago = |at: Timestamp| now.millis_since(at);
         let mut clusters: Vec<ClusterEntry> = Vec::new();
         for member in members {
             let refused = self.refusals().of(&member.token);
-            let heard = heard.remove(&(Some(member.token), member.name.clone()));
-            let (last_seen_ms, report) = heard.map(|(at, report)| (ago(at), report)).unzip();
+            let latest = latest.remove(&(Some(member.token), member.name.clone()));
+            let (last_seen_ms, report) = latest.map(|(at, report)| (ago(at), report)).unzip();
             let MemberCluster { name, cluster: cluster_id, publish, consume, .. } =
                 (*member).clone();
             clusters.push(ClusterEntry {
@@ -95,8 +99,8 @@ impl<N: Net> AdminContext<N> {
                 report,
             });
         }
-        // What is left of members were removed.
-        let others = heard.into_iter().filter(|((member, _), _)| member.is_none());
+        // The remaining reports that have a token are from removed members: skip them.
+        let others = latest.into_iter().filter(|((member, _), _)| member.is_none());
         clusters.extend(others.map(|((_, name), (at, report))| ClusterEntry {
             name,
             cluster_id: Some(report.cluster),
@@ -111,19 +115,19 @@ impl<N: Net> AdminContext<N> {
         ClusterList { clusters }
     }
 
-    /// Changes them; how they are then.
+    /// Adds, changes or removes a member cluster, and returns the new list.
     pub async fn change_clusters(&self, change: ClusterChange) -> Result<ClusterList, Rejection> {
         let newest = self.replica().protocol_version();
         if newest < ROUTES_SINCE {
             let message = format!("the nodes speak protocol {newest} at most");
             return Err(Rejection::new(Code::VersionMismatch, message).hint(format!(
-                "member clusters need {ROUTES_SINCE}: lift protocol_version_max on every node"
+                "member clusters need {ROUTES_SINCE}: raise protocol_version_max on every node"
             )));
         }
         if let ClusterChange::Add(member) = &change
             && member.name.as_str().len() > limits::BRIDGE_NAME_BYTES_MAX
         {
-            // Its lanes have names that begin with it.
+            // The name is the prefix of the cluster's lane names.
             let max = limits::BRIDGE_NAME_BYTES_MAX;
             let message = format!("the name of a member cluster has at most {max} bytes");
             return Err(Rejection::new(Code::BadRequest, message));
@@ -147,15 +151,16 @@ impl<N: Net> AdminContext<N> {
         Ok(self.clusters().await)
     }
 
-    /// A cluster describes itself, a member with its token.
-    pub async fn hear_cluster(
+    /// Records a cluster's report. `member` is the token's digest if the sender is a member
+    /// cluster.
+    pub async fn record_cluster_report(
         &self,
         mut report: ClusterReport,
         member: Option<TokenDigest>,
     ) -> Result<(), Rejection> {
         let bytes = serde_json::to_vec(&report).map_or(0, |bytes| bytes.len());
         if bytes > limits::CLUSTER_REPORT_BYTES_MAX {
-            let message = format!("a report of {bytes} bytes about a cluster");
+            let message = format!("the cluster report is too large: {bytes} bytes");
             return Err(Rejection::new(Code::BadRequest, message)
                 .hint(format!("use at most {}", limits::CLUSTER_REPORT_BYTES_MAX)));
         }
@@ -164,29 +169,30 @@ impl<N: Net> AdminContext<N> {
             let known = known.ok_or_else(unknown_guest)?;
             let (name, cluster) = (known.name.clone(), Some(report.cluster));
             if known.cluster != cluster {
-                // Refused by the machine if it is another cluster than before.
+                // The state machine rejects this if the token is bound to another cluster.
                 let bound = self.propose(Command::BindCluster { name, cluster }).await;
                 bound.inspect_err(|why| self.refusals().count(token, why))?;
             }
             report.name = known.name.clone();
         }
-        let speaker = (member, report.name.clone());
-        self.remember(&speaker, &report).await;
-        self.reports().hear(speaker, report, self.replica().now());
+        let reporter = (member, report.name.clone());
+        self.replicate_report(&reporter, &report).await;
+        self.reports().insert(reporter, report, self.replica().now());
         Ok(())
     }
 
-    /// Writes down what is new, and now and then that the cluster is still there.
-    async fn remember(&self, speaker: &ReporterId, report: &ClusterReport) {
-        let (known, is_crowded) = self.replica().read(|machine| {
-            let is_crowded = machine.sightings().count() >= limits::MEMBER_CLUSTERS_MAX;
-            (machine.sighting(speaker).cloned(), is_crowded)
+    /// Replicates the report if it has changed, or if the replicated copy is old.
+    async fn replicate_report(&self, reporter: &ReporterId, report: &ClusterReport) {
+        let (known, is_full) = self.replica().read(|machine| {
+            let is_full = machine.sightings().count() >= limits::MEMBER_CLUSTERS_MAX;
+            (machine.sighting(reporter).cloned(), is_full)
         });
-        // Members push out others, which do not push out each other again and again.
-        if speaker.0.is_none() && known.is_none() && is_crowded {
+        // When the table is full, members evict non-members. A new non-member is not stored, or
+        // they would keep evicting each other.
+        if reporter.0.is_none() && known.is_none() && is_full {
             return;
         }
-        let known = known.and_then(|seen| decode((speaker, &seen)));
+        let known = known.and_then(|seen| decode((reporter, &seen)));
         let is_known = known.is_some_and(|(_, (at, known))| {
             let age = self.replica().now().millis_since(at);
             age < limits::SIGHTING_EVERY_MS && !differ(&known, report)
@@ -195,10 +201,10 @@ impl<N: Net> AdminContext<N> {
             return;
         }
         let report = serde_json::to_vec(report).unwrap_or_default().into();
-        let seen = Command::SeeCluster { speaker: speaker.clone(), report };
+        let seen = Command::SeeCluster { speaker: reporter.clone(), report };
         if let Err(error) = self.propose(seen).await {
-            // It comes again in a few seconds.
-            tracing::debug!(%error, cluster = %speaker.1, "what a cluster says is not remembered");
+            // The next report arrives in a few seconds.
+            tracing::debug!(%error, cluster = %reporter.1, "a cluster report was not replicated");
         }
     }
 }

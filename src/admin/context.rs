@@ -1,5 +1,5 @@
-//! What all desks of a node share: the replica, the way to the other members, and their answers
-//! put together.
+//! State that all admin connections of a node share: the replica, requests to other members, and
+//! the reports assembled from their answers.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -29,35 +29,36 @@ use crate::wire::admin::{
 };
 use crate::wire::{Hello, Service};
 
-/// Fairness of the intake is between sources; all administration is one, told from sessions
-/// (highest bit and a number) and from proxies (small numbers).
+/// The intake's source id for all admin commands. The intake is fair between sources, and this id
+/// differs from those of sessions (highest bit set, plus a number) and proxies (small numbers).
 const SOURCE: u64 = u64::MAX - 1;
-/// How long another member may take to describe itself.
+/// The time limit for another member's status report.
 const MEMBER_WAIT: Duration = Duration::from_millis(800);
-/// How long the connection to another member may take.
+/// The time limit for connecting to another member.
 const DIAL_WAIT: Duration = Duration::from_millis(800);
 /// The shortest wait for a leader.
 const LEADER_WAIT_MIN: Duration = Duration::from_millis(100);
-/// `status` reads channels until it has so many proxies, then lets the log be applied again.
-const PROXIES_PER_LOOK: usize = 5_000;
+/// `status` releases the state machine's lock after this many proxies, so that the log can be
+/// applied.
+const PROXIES_PER_READ: usize = 5_000;
 
-/// What the node says of itself.
+/// The parts of the enclosing node that the admin service uses.
 pub trait LocalNode: Send + Sync + 'static {
-    /// `healthy`, `stopping`, `disk short`.
+    /// The node's health: `healthy`, `stopping` or `disk short`.
     fn state(&self) -> String;
-    /// The cluster has let this node go, at its own request: it may stop.
+    /// Called when the node has left the cluster at its own request and may stop.
     fn left(&self);
     /// Resident memory of the process.
     fn rss_bytes(&self) -> u64;
 }
 
-/// What administration needs of its node.
+/// The dependencies of an [`AdminContext`].
 pub struct Options<N> {
     pub replica: Replica<TokioRuntime>,
     pub delivery: delivery::Handle,
-    /// Which lanes are connected here.
+    /// The lanes connected to this node.
     pub suppliers: session::Suppliers,
-    /// What this node refused to member clusters.
+    /// Counts of the requests of member clusters that this node refused.
     pub refusals: session::Refusals,
     /// The bridges that run here, while this node leads.
     pub bridges: bridge::Handle,
@@ -68,20 +69,21 @@ pub struct Options<N> {
     pub cluster: ClusterId,
     /// The cluster token; empty if the cluster has none.
     pub token: String,
-    /// Which life of this process it is.
+    /// The incarnation of this process, which it presents to peers.
     pub incarnation: u64,
     pub local: Arc<dyn LocalNode>,
 }
 
-/// The shared part; cheap to clone.
+/// The admin service's state and operations on one node. Cheap to clone.
 pub struct AdminContext<N>(Arc<Inner<N>>);
 
 struct Inner<N> {
     options: Options<N>,
     leadership: Watch<Leadership>,
-    /// When a leader was last known, on the runtime's clock; `None`: not in this life.
-    led_at: parking_lot::Mutex<Option<Duration>>,
-    /// Since when no node serves clients, on the runtime's clock; `None`: one does.
+    /// When a leader was last known, on the runtime's clock. `None` if none was since the node
+    /// started.
+    leader_seen_at: parking_lot::Mutex<Option<Duration>>,
+    /// Since when no node has been serving clients, on the runtime's clock. `None` while one is.
     unserved_since: parking_lot::Mutex<Option<Duration>>,
     backups: Backups,
     reports: Reports,
@@ -94,23 +96,23 @@ impl<N> Clone for AdminContext<N> {
 }
 
 impl<N: Net> AdminContext<N> {
-    /// Opens the office of a node.
+    /// Creates the context and starts the task that follows leadership.
     pub fn new(options: Options<N>) -> AdminContext<N> {
         let leadership = options.replica.leadership();
-        let led_at = parking_lot::Mutex::default();
-        let office = AdminContext(Arc::new(Inner {
+        let leader_seen_at = parking_lot::Mutex::default();
+        let admin = AdminContext(Arc::new(Inner {
             options,
             leadership,
-            led_at,
+            leader_seen_at,
             unserved_since: parking_lot::Mutex::default(),
             backups: Backups::default(),
             reports: Reports::default(),
         }));
-        office.clone().watch_leader();
-        office
+        admin.clone().watch_leader();
+        admin
     }
 
-    /// Remembers when the leader was lost; ends with the replica.
+    /// Spawns the task that records when the leader was lost. It ends with the replica.
     fn watch_leader(self) {
         let env = self.0.options.env.clone();
         let inner = Arc::downgrade(&self.0);
@@ -124,7 +126,7 @@ impl<N: Net> AdminContext<N> {
                 {
                     let Some(inner) = inner.upgrade() else { return };
                     if known || now.leader.is_some() {
-                        *inner.led_at.lock() = Some(clock.monotonic());
+                        *inner.leader_seen_at.lock() = Some(clock.monotonic());
                     }
                     known = now.leader.is_some();
                     let since = unserved_since.unwrap_or_else(|| clock.monotonic());
@@ -148,7 +150,7 @@ impl<N: Net> AdminContext<N> {
         &self.0.options.env
     }
 
-    pub(super) fn runner(&self) -> &bridge::Handle {
+    pub(super) fn bridge_handle(&self) -> &bridge::Handle {
         &self.0.options.bridges
     }
 
@@ -160,7 +162,7 @@ impl<N: Net> AdminContext<N> {
         &self.0.backups
     }
 
-    /// What other clusters said of themselves.
+    /// The latest reports of other clusters.
     pub(super) fn reports(&self) -> &Reports {
         &self.0.reports
     }
@@ -169,18 +171,19 @@ impl<N: Net> AdminContext<N> {
         &self.0.options.refusals
     }
 
-    /// Who leads, as far as this node knows.
+    /// The leadership as this node knows it.
     pub fn leadership(&self) -> Leadership {
         self.0.leadership.peek()
     }
 
-    /// Who has to answer what needs the leader.
+    /// Finds the node that must execute a request for the leader, waiting for an election if
+    /// necessary.
     pub async fn route(&self) -> Result<ClientRoute, Rejection> {
         self.route_within(LEADER_WAIT).await
     }
 
-    /// The same, waiting no longer than `most`. An election is waited for; after a longer time
-    /// without a leader the caller is told so before its own timeout ends the attempt.
+    /// Like [`Self::route`], but waits at most `most`. The wait shrinks the longer the cluster has
+    /// been without a leader, so that the caller learns of it before its own timeout.
     pub(super) async fn route_within(&self, most: Duration) -> Result<ClientRoute, Rejection> {
         let since = *self.0.unserved_since.lock();
         let waited = since.map(|since| self.env().monotonic().saturating_sub(since));
@@ -204,7 +207,8 @@ impl<N: Net> AdminContext<N> {
         )
     }
 
-    /// Wraps what this node knows. `reached`: the index a linearizable read was made at.
+    /// Wraps a value in an [`Answer`]. `reached` is the log index of a linearizable read, or `None`
+    /// for a stale one.
     pub fn answer<T>(&self, reached: Option<u64>, value: T) -> Answer<T> {
         let status = self.replica().status();
         let tenure = self.replica().read(|machine| machine.tenure());
@@ -219,16 +223,18 @@ impl<N: Net> AdminContext<N> {
         }
     }
 
-    /// How old the news of a leader may be at most.
+    /// An upper bound on the time since this node last heard from a leader.
     fn stale_ms(&self) -> u64 {
         let patience = Timing::default().patience();
         if self.leadership().leader.is_some() {
             return patience.as_millis() as u64;
         }
-        let led_at = *self.0.led_at.lock();
-        let age = match led_at {
-            Some(led_at) => self.env().monotonic().saturating_sub(led_at) + patience,
-            // As old as the newest entry.
+        let leader_seen_at = *self.0.leader_seen_at.lock();
+        let age = match leader_seen_at {
+            Some(leader_seen_at) => {
+                self.env().monotonic().saturating_sub(leader_seen_at) + patience
+            }
+            // Fall back to the age of the newest log entry.
             None => {
                 let stamp = self.replica().read(|machine| machine.stamp());
                 self.env().wall().saturating_sub(Duration::from_micros(stamp.0))
@@ -237,7 +243,8 @@ impl<N: Net> AdminContext<N> {
         age.as_millis() as u64
     }
 
-    /// Waits until this node, leading, has applied everything acknowledged so far.
+    /// Confirms leadership, waits until everything acknowledged so far is applied, and returns that
+    /// log index.
     pub async fn linearize(&self) -> Result<u64, Rejection> {
         self.replica().linearize().await.map_err(|error| match error {
             ProposeError::NotLeader { leader: None } => self.no_majority(),
@@ -245,7 +252,7 @@ impl<N: Net> AdminContext<N> {
         })
     }
 
-    /// Proposes a command and unwraps its refusal.
+    /// Proposes a command. A rejection by the state machine becomes the error.
     pub async fn propose(&self, command: Command) -> Result<Reply, Rejection> {
         match self.replica().propose(SOURCE, command).await? {
             Reply::Rejected(rejection) => Err(rejection),
@@ -253,7 +260,8 @@ impl<N: Net> AdminContext<N> {
         }
     }
 
-    /// Asks another member as this node, on its peer port.
+    /// Connects to a member's peer port and runs `ask` there. A lost answer is reported as
+    /// `TenureLost`, which tells the client that the outcome is unknown.
     pub async fn ask<T, Asked>(
         &self,
         member: &Member,
@@ -290,13 +298,14 @@ impl<N: Net> AdminContext<N> {
             // The request may have arrived.
             Err(error) => Err(Rejection::new(
                 Code::TenureLost,
-                format!("the request was passed on to {member}, whose answer was lost: {error}"),
+                format!("the request was forwarded to {member}, whose answer was lost: {error}"),
             )
-            .hint("look at the state before trying again")),
+            .hint("check whether it took effect before trying again")),
         }
     }
 
-    /// Asks every member in parallel; `here` answers for this node. In the order of ids.
+    /// Asks all other members in parallel, while `here` answers for this node. The results are
+    /// sorted by node id.
     pub async fn ask_all<T, Here, Asked>(
         &self,
         wait: Duration,
@@ -328,7 +337,7 @@ impl<N: Net> AdminContext<N> {
         answers
     }
 
-    /// This node, as it describes itself.
+    /// This node's status report.
     pub fn node_report(&self) -> NodeReport {
         let status = self.replica().status();
         let role = report::role(status.role);
@@ -363,19 +372,19 @@ impl<N: Net> AdminContext<N> {
         }
     }
 
-    /// All nodes, as they describe themselves.
+    /// The status reports of all members.
     pub(super) async fn nodes(&self) -> Vec<NodeReport> {
         let here = std::future::ready(Ok(self.node_report()));
         let ask = |s: AdminServiceClient, c| async move { s.node_status(c).await };
         let answers = self.ask_all(MEMBER_WAIT, here, ask).await;
         let nodes = answers.into_iter().map(|(info, answer)| match answer {
             Ok(report) => report,
-            Err(rejection) => absent(&info, &rejection),
+            Err(rejection) => unreachable_report(&info, &rejection),
         });
         nodes.collect()
     }
 
-    /// The whole cluster. The channels are those of this node's machine.
+    /// The cluster's status, with the channels as this node's state machine has them.
     pub async fn cluster_status(&self) -> ClusterStatus {
         let channels = self.channel_reports().await;
         let nodes = self.nodes().await;
@@ -390,46 +399,48 @@ impl<N: Net> AdminContext<N> {
         }
     }
 
-    /// All channels, by name. Each one is read at one log index; those of a large cluster are not
-    /// all read at the same.
+    /// Reports all channels, sorted by name. Each channel is read at one log index, but in a large
+    /// cluster not all at the same one.
     async fn channel_reports(&self) -> Vec<ChannelReport> {
         let (mut reports, mut ids) = (Vec::new(), None);
         loop {
             let (first, mut proxies) = (reports.len(), 0);
-            self.look(|world| {
-                let all = || world.all_channels().map(|c| c.id()).collect::<Vec<_>>().into_iter();
+            self.read_state(|machines| {
+                let all =
+                    || machines.all_channels().map(|c| c.id()).collect::<Vec<_>>().into_iter();
                 for report in
-                    ids.get_or_insert_with(all).filter_map(|id| report::channel(&world, id))
+                    ids.get_or_insert_with(all).filter_map(|id| report::channel(&machines, id))
                 {
                     proxies += report.proxies.len();
                     reports.push(report);
-                    if proxies >= PROXIES_PER_LOOK {
+                    if proxies >= PROXIES_PER_READ {
                         break;
                     }
                 }
             });
             self.add_soft_state(&mut reports[first..]).await;
-            if proxies < PROXIES_PER_LOOK {
+            if proxies < PROXIES_PER_READ {
                 reports.sort_by(|a, b| a.name.cmp(&b.name));
                 return reports;
             }
         }
     }
 
-    /// Looks at the facts, and at what this node, leading, has in memory beside them.
-    pub fn look<T>(&self, look: impl FnOnce(MachinePair<'_>) -> T) -> T {
+    /// Reads the replicated state together with the leader's in-memory state of best-effort
+    /// channels.
+    pub fn read_state<T>(&self, read: impl FnOnce(MachinePair<'_>) -> T) -> T {
         let moment = || (self.leadership().tenure, self.replica().now());
-        self.replica().read(|facts| self.0.options.transient.see(facts, moment, look))
+        self.replica().read(|facts| self.0.options.transient.see(facts, moment, read))
     }
 
-    /// One channel as this node's machine has it.
+    /// Reports one channel from this node's state machine.
     pub async fn channel(&self, name: &Name) -> Result<ChannelReport, Rejection> {
-        let found = self.look(|world| {
-            let channel = world.facts.channel_by_name(name)?;
-            let report = report::channel(&world, channel.id())?;
-            let fared = |lanes: &[_]| self.replica().lane_turns(lanes);
+        let found = self.read_state(|machines| {
+            let channel = machines.facts.channel_by_name(name)?;
+            let report = report::channel(&machines, channel.id())?;
+            let lane_turns = |lanes: &[_]| self.replica().lane_turns(lanes);
             let connected = &self.0.options.suppliers;
-            let suppliers = report::suppliers(&world, channel, connected, fared);
+            let suppliers = report::suppliers(&machines, channel, connected, lane_turns);
             Some(ChannelReport { suppliers, ..report })
         });
         let mut reports = [found.ok_or_else(|| unknown_channel(name))?];
@@ -444,7 +455,7 @@ impl<N: Net> AdminContext<N> {
         report::add_soft_state(channels, &stats);
     }
 
-    /// Tells the node that it has left.
+    /// Tells the node that it has left the cluster.
     pub fn has_left(&self) {
         self.0.options.local.left();
     }
@@ -459,18 +470,20 @@ fn is_served(now: &Leadership) -> bool {
     now.tenure.is_some() || now.leader.as_ref().is_some_and(|leader| leader.id != now.me)
 }
 
-/// For a failure after the change was committed: any other code would say that nothing changed.
+/// Converts a failure that follows a committed change. Any code but `TenureLost` would tell the
+/// client that nothing changed.
 pub(super) fn after_change(rejection: Rejection) -> Rejection {
     let message = format!("the change was made, but now {}", rejection.message);
-    Rejection::new(Code::TenureLost, message).hint("somebody else changed the same thing meanwhile")
+    Rejection::new(Code::TenureLost, message)
+        .hint("another client changed the same object at the same time")
 }
 
 fn unreachable_member(why: String) -> Rejection {
     Rejection::new(Code::NoLeader, why).hint("try again in a moment, or through another node")
 }
 
-/// A member that did not describe itself.
-fn absent(info: &MemberInfo, rejection: &Rejection) -> NodeReport {
+/// The report for a member that did not answer.
+fn unreachable_report(info: &MemberInfo, rejection: &Rejection) -> NodeReport {
     let state = match rejection.code {
         Code::Quarantined | Code::StorageFailed => rejection.message.clone(),
         Code::ShuttingDown => "stopping".to_string(),
@@ -484,7 +497,7 @@ fn absent(info: &MemberInfo, rejection: &Rejection) -> NodeReport {
         term: 0,
         leader: None,
         tenure: None,
-        // What the leader knows to be on its disk.
+        // `committed` is the last index that the leader knows the member to have.
         applied: 0,
         committed: info.matched.unwrap_or(0),
         snapshot_index: 0,

@@ -1,9 +1,9 @@
-//! Dead letters: what is kept, shown, replayed and dropped.
+//! Admin operations on dead letters: list, show, replay and drop.
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 
-use super::audit::unfit;
+use super::audit::unexpected_reply;
 use super::context::AdminContext;
 use super::qos::unknown_channel;
 use crate::env::Runtime;
@@ -18,8 +18,8 @@ use crate::wire::admin::{
 };
 
 impl<N: Net> AdminContext<N> {
-    /// Dead letters from `from` on, as this node's machine has them.
-    pub async fn letters(
+    /// Lists dead letters from sequence `from` on, from this node's state machine.
+    pub async fn dead_letters(
         &self,
         name: &Name,
         from: Seq,
@@ -29,7 +29,7 @@ impl<N: Net> AdminContext<N> {
         let now_us = self.now_us();
         self.replica().read(|machine| {
             let Some(channel) = find(machine, name)? else {
-                let ledger = no_ledger(dead_name(name));
+                let ledger = empty_ledger(dead_name(name));
                 return Ok(DeadLetterList { ledger, letters: Vec::new() });
             };
             let letters = channel.dead_letters_from(from).take(limit);
@@ -40,13 +40,13 @@ impl<N: Net> AdminContext<N> {
         })
     }
 
-    /// A dead letter with its event.
-    pub async fn letter(&self, name: &Name, seq: Seq) -> Result<DeadLetterDetail, Rejection> {
+    /// Returns a dead letter with its event.
+    pub async fn dead_letter(&self, name: &Name, seq: Seq) -> Result<DeadLetterDetail, Rejection> {
         let now_us = self.now_us();
         let (letter, key) = self.replica().read(|machine| {
-            let channel = found(machine, name)?;
+            let channel = find_existing(machine, name)?;
             let known = channel.dead_letter(seq).zip(channel.slot(seq));
-            let (letter, slot) = known.ok_or_else(|| unknown_letter(channel.name(), seq))?;
+            let (letter, slot) = known.ok_or_else(|| unknown_dead_letter(channel.name(), seq))?;
             Ok::<_, Rejection>((report(machine, seq, letter, &slot, now_us), slot.key()))
         })?;
         self.with_event(letter, key).await
@@ -66,7 +66,7 @@ impl<N: Net> AdminContext<N> {
                     read.ok_or_else(missing).and_then(|read| read.map_err(|e| e.to_string()));
                 read.map_err(|why| {
                     let message =
-                        format!("the event of letter {} cannot be read: {why}", letter.seq);
+                        format!("the event of dead letter {} cannot be read: {why}", letter.seq);
                     Rejection::new(Code::StorageFailed, message)
                         .hint("try again: damaged events are fetched from another member")
                 })?
@@ -80,7 +80,7 @@ impl<N: Net> AdminContext<N> {
         })
     }
 
-    /// Makes dead letters events of the channels they come from again.
+    /// Republishes dead letters on their original channels.
     pub async fn replay_letters(
         &self,
         name: &Name,
@@ -89,33 +89,33 @@ impl<N: Net> AdminContext<N> {
     ) -> Result<DeadLettersDone, Rejection> {
         let (channel, dead) = self.dead_channel(name)?;
         let to = if to_all { ReplayTo::All } else { ReplayTo::Proxy };
-        self.end_letters(dead, Command::ReplayLetters { channel, sequences, to }).await
+        self.replay_or_drop(dead, Command::ReplayLetters { channel, sequences, to }).await
     }
 
-    /// Gives dead letters up.
+    /// Deletes dead letters.
     pub async fn drop_letters(
         &self,
         name: &Name,
         sequences: SeqRanges,
     ) -> Result<DeadLettersDone, Rejection> {
         let (channel, dead) = self.dead_channel(name)?;
-        self.end_letters(dead, Command::DropLetters { channel, sequences }).await
+        self.replay_or_drop(dead, Command::DropLetters { channel, sequences }).await
     }
 
     fn dead_channel(&self, name: &Name) -> Result<(ChannelId, Name), Rejection> {
         self.replica().read(|machine| {
-            found(machine, name).map(|channel| (channel.id(), channel.name().clone()))
+            find_existing(machine, name).map(|channel| (channel.id(), channel.name().clone()))
         })
     }
 
-    async fn end_letters(
+    async fn replay_or_drop(
         &self,
         dead: Name,
         command: Command,
     ) -> Result<DeadLettersDone, Rejection> {
         let runs = match self.propose(command).await? {
             Reply::Letters(runs) => runs,
-            other => return Err(unfit(&other)),
+            other => return Err(unexpected_reply(&other)),
         };
         let mut done = DeadLettersDone::new(dead);
         self.replica().read(|machine| {
@@ -129,7 +129,7 @@ impl<N: Net> AdminContext<N> {
     }
 }
 
-/// The dead-letter channel of a channel, named by its own or by the other's name.
+/// The name of the dead-letter channel, given either that name or the original channel's.
 fn dead_name(name: &Name) -> Name {
     match name.as_str().ends_with(limits::DEAD_LETTER_SUFFIX) {
         true => name.clone(),
@@ -137,7 +137,8 @@ fn dead_name(name: &Name) -> Name {
     }
 }
 
-/// The dead-letter channel that is meant; `None` if the other exists, and has no dead letters yet.
+/// Finds the dead-letter channel. `None` if the original channel exists but has never had a dead
+/// letter.
 fn find<'a>(machine: &'a Machine, name: &Name) -> Result<Option<&'a Channel>, Rejection> {
     match machine.channel_by_name(&dead_name(name)) {
         None if machine.channel_by_name(name).is_none() => Err(unknown_channel(name)),
@@ -145,20 +146,20 @@ fn find<'a>(machine: &'a Machine, name: &Name) -> Result<Option<&'a Channel>, Re
     }
 }
 
-fn found<'a>(machine: &'a Machine, name: &Name) -> Result<&'a Channel, Rejection> {
+fn find_existing<'a>(machine: &'a Machine, name: &Name) -> Result<&'a Channel, Rejection> {
     find(machine, name)?.ok_or_else(|| {
         let message = format!("channel '{name}' never had a dead letter");
         Rejection::new(Code::UnknownChannel, message)
     })
 }
 
-fn unknown_letter(dead: &Name, seq: Seq) -> Rejection {
-    let message = format!("channel '{dead}' has no letter {seq}, or not any more");
+fn unknown_dead_letter(dead: &Name, seq: Seq) -> Rejection {
+    let message = format!("channel '{dead}' has no dead letter {seq}");
     Rejection::new(Code::BadRequest, message)
         .hint(format!("list them with `aqueduct dead ls {dead}`"))
 }
 
-/// What became of the letters of this dead-letter channel.
+/// The ledger of a dead-letter channel.
 pub fn ledger(channel: &Channel) -> DeadLetterLedger {
     let counts = channel.letter_counts();
     DeadLetterLedger {
@@ -172,7 +173,7 @@ pub fn ledger(channel: &Channel) -> DeadLetterLedger {
     }
 }
 
-fn no_ledger(dead_channel: Name) -> DeadLetterLedger {
+fn empty_ledger(dead_channel: Name) -> DeadLetterLedger {
     DeadLetterLedger {
         dead_channel,
         kept: 0,

@@ -88,7 +88,7 @@ impl<N: Net> AdminHandler<N> {
         match request {
             Request::Join { member } => {
                 self.require_cluster_token()?;
-                admin.hear(member);
+                admin.note_addresses(member);
             }
             Request::Promote { .. } => self.require_cluster_token()?,
             // A leader does not remove itself: it transfers leadership first, so that the node
@@ -133,7 +133,8 @@ impl<N: Net> AdminHandler<N> {
             Request::Transfer { to } => Response::Transfer(self.changed(admin.transfer(to).await)),
 
             Request::Channels {} => {
-                let list = || ChannelList { channels: admin.look(|state| report::entries(&state)) };
+                let list =
+                    || ChannelList { channels: admin.read_state(|state| report::entries(&state)) };
                 Response::Channels(self.read(async { Ok(list()) }).await)
             }
             Request::Channel { name } => Response::Channel(self.read(admin.channel(&name)).await),
@@ -185,10 +186,10 @@ impl<N: Net> AdminHandler<N> {
             Request::BackupEnd { backup } => Response::BackupEnd(admin.backup_end(backup)),
 
             Request::DeadLetters { channel, from, limit } => {
-                Response::DeadLetters(self.read(admin.letters(&channel, from, limit)).await)
+                Response::DeadLetters(self.read(admin.dead_letters(&channel, from, limit)).await)
             }
             Request::DeadLetter { channel, seq } => {
-                Response::DeadLetter(self.read(admin.letter(&channel, seq)).await)
+                Response::DeadLetter(self.read(admin.dead_letter(&channel, seq)).await)
             }
             Request::ReplayLetters { channel, sequences, to_all } => {
                 let replayed = admin.replay_letters(&channel, sequences, to_all).await;
@@ -218,7 +219,7 @@ impl<N: Net> AdminHandler<N> {
                 Response::ChangeClusters(self.changed(admin.change_clusters(change).await))
             }
             Request::ReportCluster { report, member } => {
-                Response::ReportCluster(admin.hear_cluster(report, member).await)
+                Response::ReportCluster(admin.record_cluster_report(report, member).await)
             }
         }
     }

@@ -1,4 +1,4 @@
-//! Joining, leaving, removing, transferring.
+//! Admin operations on membership: join, promote, remove and leadership transfer.
 
 use super::context::AdminContext;
 use super::report;
@@ -17,7 +17,7 @@ impl<N: Net> AdminContext<N> {
         }
     }
 
-    /// Identity and members as this node knows them.
+    /// The cluster's id and members as this node knows them.
     pub fn cluster_info(&self) -> ClusterInfo {
         ClusterInfo {
             cluster_id: self.cluster(),
@@ -26,21 +26,21 @@ impl<N: Net> AdminContext<N> {
         }
     }
 
-    /// A member says where it is now. Every node that hears it can reach it from here on, even
-    /// if that cannot be recorded before it is reached.
-    pub fn hear(&self, member: &Member) {
+    /// Notes the addresses that a member announces. This node can then reach it at once, which may
+    /// be necessary before the new addresses can be committed.
+    pub fn note_addresses(&self, member: &Member) {
         self.replica().hear(&report::to_consensus(member.clone()));
     }
 
-    /// Takes a node in as a learner, under a new id if it has none. A member that comes back from
-    /// elsewhere is recorded at its new addresses.
+    /// Adds a node as a learner under a new id if its id is 0. Otherwise records the new addresses
+    /// of an existing member.
     pub async fn join(&self, member: Member) -> Result<Joined, Rejection> {
         check_addresses(&member)?;
         let member = report::to_consensus(member);
         let node_id = match member.id {
             NodeId(0) => self.replica().admit(member).await?,
             id => {
-                self.know(id).await?;
+                self.require_member(id).await?;
                 self.replica().relocate(member).await?;
                 id
             }
@@ -49,24 +49,25 @@ impl<N: Net> AdminContext<N> {
         Ok(Joined { cluster_id, node_id, members })
     }
 
-    /// Refuses a node that was removed, for good: it must not take our word if we are deposed.
-    async fn know(&self, id: NodeId) -> Result<(), Rejection> {
+    /// Rejects a node that was removed. The node takes this as final, so the check is linearizable:
+    /// a deposed leader must not give that answer.
+    async fn require_member(&self, id: NodeId) -> Result<(), Rejection> {
         self.linearize().await?;
         if self.replica().members().iter().any(|info| info.member.id == id) {
             return Ok(());
         }
-        let message = format!("node {id} is no member of cluster {}", self.cluster());
+        let message = format!("node {id} is not a member of cluster {}", self.cluster());
         Err(Rejection::new(Code::NotAllowed, message)
-            .hint("it was removed; join anew with an empty data directory"))
+            .hint("it was removed; join again with an empty data directory"))
     }
 
-    /// Makes a learner a voter.
+    /// Promotes a learner to voter.
     pub async fn promote(&self, node: NodeId) -> Result<Members, Rejection> {
         self.replica().promote(node).await?;
         Ok(self.members())
     }
 
-    /// Takes a member out.
+    /// Removes a member.
     pub async fn remove(&self, node: NodeId) -> Result<Members, Rejection> {
         if !self.replica().members().iter().any(|info| info.member.id == node) {
             let message = format!("node {node} is not a member of the cluster");
@@ -74,12 +75,12 @@ impl<N: Net> AdminContext<N> {
                 .hint("list the members with `aqueduct cluster`"));
         }
         self.replica().remove(node).await.map_err(|error| match error {
-            // Consensus ended while the change was on its way.
+            // Raft stopped while the change was in flight, so the outcome is unknown.
             MembershipError::Failed(_) => Rejection::new(Code::TenureLost, error.to_string()),
             other => other.into(),
         })?;
         let Members { mut members } = self.members();
-        // This node hears of its own removal last.
+        // The local view may not show the removal yet.
         members.retain(|member| member.id != node);
         Ok(Members { members })
     }
@@ -103,12 +104,12 @@ fn transfer_failed(error: MembershipError) -> Rejection {
     }
 }
 
-/// Addresses end up in the configuration of every member: they must at least look like some.
+/// Checks that the addresses have the form `HOST:PORT`, because every member will store them.
 fn check_addresses(member: &Member) -> Result<(), Rejection> {
     for addr in [&member.peer_addr, &member.client_addr, &member.admin_addr] {
         let port = addr.rsplit_once(':').and_then(|(_, port)| port.parse::<u16>().ok());
         if addr.len() > 300 || port.is_none_or(|port| port == 0) {
-            let message = format!("'{addr}' is not an address others can call");
+            let message = format!("'{addr}' is not an address that other nodes can connect to");
             return Err(Rejection::new(Code::BadRequest, message).hint("advertise HOST:PORT"));
         }
     }

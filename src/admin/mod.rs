@@ -1,19 +1,19 @@
-//! Answers administrators, on every node.
+//! The admin service, which runs on every node.
 //!
 //! ```text
-//! connection ─► Desk (one per connection: who asks) ─► Office (one per node) ─► Replica
-//!                                                          │
-//!                                     leader, other members (peer port, cluster token)
+//! connection ─► AdminHandler (one per connection) ─► AdminContext (one per node) ─► Replica
+//!                                                        │
+//!                                   leader and other members (peer port, cluster token)
 //! ```
 //!
-//! A question that needs the leader is passed on by a node that does not lead; one that was passed
-//! on once is not passed on again. Reads are linearizable (the leader asks a majority) unless the
-//! caller accepts a stale answer; each answer says which it is. Status and audit ask all members in
-//! parallel and report those that do not answer as what they are: unreachable.
+//! A node that is not the leader forwards requests that need the leader; a forwarded request is not
+//! forwarded again. Reads are linearizable (the leader confirms with a majority) unless the caller
+//! accepts a stale answer, and each answer says which it is. Status and audit ask all members in
+//! parallel, and report those that do not answer as unreachable.
 //!
-//! [`UnavailableHandler`] is the desk of a node that takes no part: quarantined, or not yet a member.
+//! [`UnavailableHandler`] serves a node that is quarantined or not yet a member.
 //!
-//! Left out: pages for people (`console`), and stopping the node (it is told that it has left).
+//! This module does not stop the node after `leave`; it only calls [`LocalNode::left`].
 
 mod audit;
 mod backups;
@@ -21,6 +21,7 @@ mod bridges;
 mod clusters;
 mod context;
 mod dead_letters;
+mod former;
 mod handler;
 mod membership;
 mod qos;

@@ -1,6 +1,6 @@
-//! Quality of service, admins and proxies: what is set, what is inherited, and changes.
+//! Admin operations on QoS properties, admins and proxies.
 
-use super::audit::unfit;
+use super::audit::unexpected_reply;
 use super::context::{AdminContext, after_change};
 use super::report;
 use crate::machine::{self, Admin, Channel, Command, Lane, Machine, Proxy, Reply};
@@ -12,25 +12,26 @@ use crate::types::{
 use crate::wire::admin::{
     AdminChanged, AdminList, AdminReport, ChannelReport, Cut, OfferedType, OfferedTypes,
     PropertyReport, PropertyValue, ProxyCreated, ProxySpec, QosFault, QosReport, QosSet, QosSource,
-    QosSpec, QosValidation, Subscribed, Suspension, Target, read_wish, unit,
+    QosSpec, QosValidation, Subscribed, Suspension, Target, parse_qos_spec, unit,
 };
 
 impl<N: Net> AdminContext<N> {
-    /// What is set for a target and what it inherits, as this node's machine has it.
+    /// Reports a target's own and inherited properties, from this node's state machine.
     pub async fn qos(&self, target: &Target) -> Result<QosReport, Rejection> {
         self.replica().read(|machine| qos_report(machine, target))
     }
 
-    /// Whether a wish could be set for a target as that is now, and what can be set on its level.
+    /// Checks whether `requested` could be applied to the target in its current state, and lists the
+    /// properties of its level.
     pub async fn validate_qos(
         &self,
         target: &Target,
-        wish: &QosSpec,
+        requested: &QosSpec,
     ) -> Result<QosValidation, Rejection> {
         let (of, level) = (self.machine_target(target)?, target.level());
-        let mut answer = QosValidation::new(level, wish);
-        let changes = read_wish(level, wish).unwrap_or_default();
-        for ((name, value), change) in wish.iter().zip(&changes) {
+        let mut answer = QosValidation::new(level, requested);
+        let changes = parse_qos_spec(level, requested).unwrap_or_default();
+        for ((name, value), change) in requested.iter().zip(&changes) {
             let change = std::slice::from_ref(change);
             let checked = self.replica().read(|machine| machine.check_change(&of, change));
             if let Err(rejection) = checked {
@@ -41,29 +42,29 @@ impl<N: Net> AdminContext<N> {
         Ok(answer)
     }
 
-    /// Sets properties; all of the wish, or nothing.
-    pub async fn set_qos(&self, target: &Target, wish: &QosSpec) -> Result<QosSet, Rejection> {
-        let changes = understand(target.level(), wish, &target.to_string())?;
+    /// Sets all properties of `requested`, or none.
+    pub async fn set_qos(&self, target: &Target, requested: &QosSpec) -> Result<QosSet, Rejection> {
+        let changes = parse_changes(target.level(), requested, &target.to_string())?;
         let of = self.machine_target(target)?;
         let cut = cut(self.propose(Command::SetQos { target: of, changes }).await?)?;
         Ok(QosSet { report: self.qos(target).await.map_err(after_change)?, cut })
     }
 
-    /// Creates a channel, with what is set for it.
+    /// Creates a channel with the given properties.
     pub async fn create_channel(
         &self,
         name: &Name,
-        wish: &QosSpec,
+        requested: &QosSpec,
     ) -> Result<ChannelReport, Rejection> {
-        let changes = understand(Level::Channel, wish, &format!("channel '{name}'"))?;
+        let changes = parse_changes(Level::Channel, requested, &format!("channel '{name}'"))?;
         let command = Command::CreateChannel { name: name.clone(), qos: qos_of(&changes) };
         match self.propose(command).await? {
             Reply::ChannelCreated { .. } => self.channel(name).await.map_err(after_change),
-            other => Err(unfit(&other)),
+            other => Err(unexpected_reply(&other)),
         }
     }
 
-    /// The admins of a channel, of both sides.
+    /// Lists the consumer and supplier admins of a channel.
     pub async fn admins(&self, channel: &Name) -> Result<AdminList, Rejection> {
         self.replica().read(|machine| {
             let found = find_channel(machine, channel)?;
@@ -77,11 +78,11 @@ impl<N: Net> AdminContext<N> {
         channel: &Name,
         side: Side,
         name: &Name,
-        wish: &QosSpec,
+        requested: &QosSpec,
         types: Subscription,
     ) -> Result<AdminChanged, Rejection> {
         let level = side.admin_level();
-        let changes = understand(level, wish, &format!("{level} '{name}'"))?;
+        let changes = parse_changes(level, requested, &format!("{level} '{name}'"))?;
         let id = self.replica().read(|machine| find_channel(machine, channel).map(Channel::id))?;
         let (name, qos) = (name.clone(), qos_of(&changes));
         let command = Command::CreateAdmin { channel: id, side, name: name.clone(), qos, types };
@@ -90,7 +91,7 @@ impl<N: Net> AdminContext<N> {
         Ok(AdminChanged { channel: channel.clone(), admin, cut })
     }
 
-    /// Removes an admin with its proxies or lanes; what it was.
+    /// Removes an admin with its proxies or lanes, and returns its last report.
     pub async fn remove_admin(
         &self,
         channel: &Name,
@@ -113,21 +114,22 @@ impl<N: Net> AdminContext<N> {
         })
     }
 
-    /// Creates a durable proxy, or finds the one that is as asked for.
+    /// Creates a durable proxy, or returns the existing one if it matches `requested`.
     pub async fn create_proxy(
         &self,
         channel: &Name,
-        wish: ProxySpec,
+        requested: ProxySpec,
     ) -> Result<ProxyCreated, Rejection> {
-        let ProxySpec { name, start, admin, qos, types } = wish;
-        let changes = understand(Level::Proxy, &qos, &format!("proxy '{name}'"))?;
+        let ProxySpec { name, start, admin, qos, types } = requested;
+        let changes = parse_changes(Level::Proxy, &qos, &format!("proxy '{name}'"))?;
         let id = self.replica().read(|machine| find_channel(machine, channel).map(Channel::id))?;
         // A proxy that exists keeps its position.
         if self
             .replica()
             .read(|machine| machine.channel(id).is_some_and(|c| c.proxy(&name).is_none()))
         {
-            let next_seq = self.look(|world| world.of(id).channel(id).map_or(1, Channel::next_seq));
+            let next_seq = self
+                .read_state(|machines| machines.of(id).channel(id).map_or(1, Channel::next_seq));
             start.check(channel, next_seq, self.replica().now())?;
         }
         let (qos, known) = (qos_of(&changes), name.clone());
@@ -139,11 +141,11 @@ impl<N: Net> AdminContext<N> {
                 let proxy = proxy.ok_or_else(|| after_change(unknown_proxy(channel, &known)))?;
                 Ok(ProxyCreated { channel: channel.clone(), created, start_seq, proxy })
             }
-            other => Err(unfit(&other)),
+            other => Err(unexpected_reply(&other)),
         }
     }
 
-    /// Suspends an admin, a proxy or a lane, or ends that.
+    /// Suspends or resumes an admin, a proxy or a lane.
     pub async fn suspend(&self, target: &Target, suspended: bool) -> Result<Suspension, Rejection> {
         let of = self.machine_target(target)?;
         let cut = cut(self.propose(Command::Suspend { target: of, suspended }).await?)?;
@@ -151,7 +153,7 @@ impl<N: Net> AdminContext<N> {
         Ok(Suspension { channel, level, name: name.clone(), suspended, cut })
     }
 
-    /// Changes which types of events an admin or a proxy wants.
+    /// Changes the event types that an admin or a proxy receives.
     pub async fn subscribe(
         &self,
         target: &Target,
@@ -173,9 +175,9 @@ impl<N: Net> AdminContext<N> {
 
     /// The types of a channel's retained events.
     pub async fn offered_types(&self, channel: &Name) -> Result<OfferedTypes, Rejection> {
-        self.look(|world| {
-            let id = find_channel(world.facts, channel)?.id();
-            let offered = find_channel(world.of(id), channel)?.offered_types();
+        self.read_state(|machines| {
+            let id = find_channel(machines.facts, channel)?.id();
+            let offered = find_channel(machines.of(id), channel)?.offered_types();
             let offered = offered.map(|(_, name, events)| OfferedType {
                 event_type: EventType::clone(name),
                 events,
@@ -192,11 +194,11 @@ impl<N: Net> AdminContext<N> {
     }
 }
 
-/// A target with what it inherits from.
+/// A target, resolved together with the levels that it inherits from.
 struct ResolvedTarget<'a> {
     level: Level,
     channel: &'a Channel,
-    /// The admin that is meant, or that of the proxy or lane.
+    /// The target admin, or the admin of the target proxy or lane.
     admin: Option<(Side, Name, Admin)>,
     proxy: Option<&'a Proxy>,
     lane: Option<&'a Lane>,
@@ -242,7 +244,7 @@ impl<'a> ResolvedTarget<'a> {
         }
     }
 
-    /// What is set on each level, narrowest first; its own is the first.
+    /// The properties set at each level, from the target's own up to the channel's.
     fn levels(&self) -> Vec<(QosSource, &Qos)> {
         let proxy = self.proxy.map(|proxy| (QosSource::Proxy, proxy.qos()));
         let lane = self.lane.map(|lane| (QosSource::Lane, lane.qos()));
@@ -264,7 +266,7 @@ fn qos_report(machine: &Machine, target: &Target) -> Result<QosReport, Rejection
     let admission = found.channel.admission();
     let best_effort = admission.best_effort;
     for line in properties.iter_mut().filter(|_| best_effort) {
-        // It holds no more than its leader has memory for, whatever is set.
+        // A best-effort channel is capped by the leader's memory, whatever the properties say.
         let holds = match (line.property, &line.effective) {
             (Property::MaxQueueBytes, _) => admission.max_queue_bytes,
             (Property::MaxQueueLength, PropertyValue::Number(0)) => admission.events_max(),
@@ -311,12 +313,16 @@ fn property_report(property: Property, levels: &[(QosSource, &Qos)]) -> Property
     }
 }
 
-/// The changes of a wish, or a refusal with everything that is wrong with it.
-fn understand(level: Level, wish: &QosSpec, what: &str) -> Result<Vec<QosChange>, Rejection> {
-    read_wish(level, wish).map_err(|faults| {
+/// Parses `requested`. The rejection lists every invalid entry.
+fn parse_changes(
+    level: Level,
+    requested: &QosSpec,
+    what: &str,
+) -> Result<Vec<QosChange>, Rejection> {
+    parse_qos_spec(level, requested).map_err(|faults| {
         let faults: Vec<String> = faults.into_iter().map(|fault| fault.message).collect();
         Rejection::new(Code::InvalidQos, format!("{what}: {}", faults.join("; ")))
-            .hint("`aqueduct qos properties` has names, levels and ranges")
+            .hint("`aqueduct qos properties` lists names, levels and ranges")
     })
 }
 
@@ -329,7 +335,7 @@ fn qos_of(changes: &[QosChange]) -> Qos {
 fn cut(reply: Reply) -> Result<Cut, Rejection> {
     match reply {
         Reply::Changed { index, next_seq } => Ok(Cut { index, next_seq }),
-        other => Err(unfit(&other)),
+        other => Err(unexpected_reply(&other)),
     }
 }
 
@@ -337,13 +343,13 @@ fn find_channel<'a>(machine: &'a Machine, name: &Name) -> Result<&'a Channel, Re
     machine.channel_by_name(name).ok_or_else(|| unknown_channel(name))
 }
 
-/// There is no channel of this name.
+/// The rejection for a channel that does not exist.
 pub fn unknown_channel(name: &Name) -> Rejection {
     Rejection::new(Code::UnknownChannel, format!("there is no channel '{name}'"))
         .hint("list them with `aqueduct channel ls`")
 }
 
-/// The channel has no proxy of this name.
+/// The rejection for a proxy that does not exist.
 pub fn unknown_proxy(channel: &Name, proxy: &Name) -> Rejection {
     let message = format!("channel '{channel}' has no durable consumer '{proxy}'");
     Rejection::new(Code::UnknownProxy, message)
@@ -352,7 +358,7 @@ pub fn unknown_proxy(channel: &Name, proxy: &Name) -> Rejection {
 
 fn unknown_lane(channel: &Name, lane: &Name) -> Rejection {
     Rejection::new(Code::UnknownLane, format!("channel '{channel}' has no lane '{lane}'"))
-        .hint(format!("list them with `aqueduct proxy ls {channel}`; one that is unused expires"))
+        .hint(format!("list them with `aqueduct proxy ls {channel}`; unused lanes expire"))
 }
 
 fn unknown_admin(channel: &Name, side: Side, admin: &Name) -> Rejection {

@@ -1,4 +1,4 @@
-//! The machine's facts in the words of the admin service.
+//! Converts the state machine's and Raft's state to the values of the admin protocol.
 
 use std::collections::BTreeMap;
 
@@ -14,9 +14,9 @@ use crate::wire::admin::{
     ProxyReport, Role, SnapshotReport, Suppliers, Turns,
 };
 
-/// One channel with its proxies; nothing in flight, and nothing of its suppliers.
-pub fn channel(world: &MachinePair, id: ChannelId) -> Option<ChannelReport> {
-    let (machine, defined) = (world.of(id), world.facts.channel(id)?);
+/// Reports a channel and its proxies, without the leader's soft state and without lanes.
+pub fn channel(machines: &MachinePair, id: ChannelId) -> Option<ChannelReport> {
+    let (machine, defined) = (machines.of(id), machines.facts.channel(id)?);
     let channel = machine.channel(id)?;
     let history = channel.admission().history;
     Some(ChannelReport {
@@ -35,7 +35,7 @@ pub fn channel(world: &MachinePair, id: ChannelId) -> Option<ChannelReport> {
         history_bytes: history.bytes,
         history_age_ms: history.age_ms,
         qos: channel.qos().clone(),
-        admins: admins(world.facts, defined),
+        admins: admins(machines.facts, defined),
         subscribers: 0,
         subscriber_turns: Turns::default(),
         dead_letters: dead_letters(machine, channel),
@@ -45,12 +45,12 @@ pub fn channel(world: &MachinePair, id: ChannelId) -> Option<ChannelReport> {
     })
 }
 
-/// The sequence of its newest event; 0: none yet.
+/// The sequence of the channel's newest event, or 0 if there is none.
 fn last_seq(channel: &Channel) -> Seq {
     if channel.accepted() == 0 { 0 } else { channel.next_seq() - 1 }
 }
 
-/// What became of the dead letters of a channel, or of those in it.
+/// The dead-letter ledger of a channel, or of a dead-letter channel itself.
 fn dead_letters(machine: &Machine, channel: &Channel) -> Option<DeadLetterLedger> {
     match channel.is_dead_letters() {
         true => Some(dead_letters::ledger(channel)),
@@ -58,7 +58,7 @@ fn dead_letters(machine: &Machine, channel: &Channel) -> Option<DeadLetterLedger
     }
 }
 
-/// The admins of a channel, of both sides, by name.
+/// Reports a channel's consumer admins, then its supplier admins, each sorted by name.
 pub fn admins(machine: &Machine, channel: &Channel) -> Vec<AdminReport> {
     let report = |side: Side, (name, admin): (Name, Admin)| {
         let members = match side {
@@ -76,18 +76,19 @@ pub fn admins(machine: &Machine, channel: &Channel) -> Vec<AdminReport> {
     of(Side::Consumer).chain(of(Side::Supplier)).collect()
 }
 
-/// What the suppliers of a channel are connected to, and which of it is in use on this node.
+/// Reports a channel's lanes, and which of them are connected to this node.
 pub fn suppliers(
-    world: &MachinePair,
+    machines: &MachinePair,
     channel: &Channel,
     connected: &session::Suppliers,
-    fared: impl Fn(&[(ChannelId, LaneId)]) -> Vec<LaneTurns>,
+    lane_turns: impl Fn(&[(ChannelId, LaneId)]) -> Vec<LaneTurns>,
 ) -> Suppliers {
-    let machine = world.facts;
+    let machine = machines.facts;
     let ids: Vec<_> =
         machine.lanes_of(channel.id()).map(|lane| (channel.id(), lane.id())).collect();
-    let fared: BTreeMap<_, _> = ids.iter().map(|(_, lane)| *lane).zip(fared(&ids)).collect();
-    let turns = |lane: &Lane| fared.get(&lane.id()).copied().unwrap_or_default();
+    let lane_turns: BTreeMap<_, _> =
+        ids.iter().map(|(_, lane)| *lane).zip(lane_turns(&ids)).collect();
+    let turns = |lane: &Lane| lane_turns.get(&lane.id()).copied().unwrap_or_default();
     let connected = connected.of(machine.lanes_of(channel.id()).map(Lane::id));
     let now = |lane: &Lane| connected.get(&lane.id());
     let shares = |lane: &&Lane| {
@@ -97,9 +98,9 @@ pub fn suppliers(
             && !lane.is_suspended()
             && !now(lane).is_some_and(|connected| connected.pulled)
     };
-    // What was published on a lane of a best-effort channel is no fact.
+    // Publishes on a best-effort channel are not replicated, so read the in-memory lane.
     let used = |lane: &Lane| {
-        let machine = world.of_lane(lane.id());
+        let machine = machines.of_lane(lane.id());
         let lane = machine.lane(lane.id()).unwrap_or(lane);
         (lane.next_sequence() - 1, machine.stamp().0.saturating_sub(lane.last_used().0) / 1000)
     };
@@ -132,7 +133,7 @@ pub fn suppliers(
     }
 }
 
-/// One durable proxy; nothing in flight.
+/// Reports a durable proxy, without the leader's soft state.
 pub fn proxy(machine: &Machine, proxy: &Proxy) -> ProxyReport {
     let ended = |outcome| proxy.counts().get(outcome);
     let service = proxy.service();
@@ -187,8 +188,8 @@ pub fn add_soft_state(channels: &mut [ChannelReport], stats: &Stats) {
     }
 }
 
-/// One line for each channel, by name.
-pub fn entries(world: &MachinePair) -> Vec<ChannelEntry> {
+/// Summarizes all channels, sorted by name.
+pub fn entries(machines: &MachinePair) -> Vec<ChannelEntry> {
     let entry = |channel: &Channel| ChannelEntry {
         id: channel.id(),
         name: channel.name().clone(),
@@ -197,7 +198,7 @@ pub fn entries(world: &MachinePair) -> Vec<ChannelEntry> {
         proxies: channel.proxies().count() as u64,
         best_effort: channel.admission().best_effort,
     };
-    let mut entries: Vec<_> = world.all_channels().map(entry).collect();
+    let mut entries: Vec<_> = machines.all_channels().map(entry).collect();
     entries.sort_by(|a, b| a.name.cmp(&b.name));
     entries
 }
@@ -220,7 +221,7 @@ pub fn role(role: consensus::Role) -> Role {
     }
 }
 
-/// A member as the configuration has it; whether it is up nobody asked.
+/// Reports a member from the Raft configuration, without checking whether it is up.
 pub fn member_entry(
     info: &consensus::MemberInfo,
     leader: Option<&consensus::Member>,
@@ -241,7 +242,7 @@ pub fn member_entry(
     }
 }
 
-/// The same member in the words of the wire.
+/// Converts a member to its wire type.
 pub fn member(member: &consensus::Member) -> Member {
     Member {
         id: member.id,
@@ -251,7 +252,7 @@ pub fn member(member: &consensus::Member) -> Member {
     }
 }
 
-/// The same member in the words of consensus.
+/// Converts a member from its wire type.
 pub fn to_consensus(member: Member) -> consensus::Member {
     let Member { id, peer_addr, client_addr, admin_addr } = member;
     consensus::Member { id, peer_addr, client_addr, admin_addr }

@@ -1,4 +1,4 @@
-//! One bridge: contact with the peer, and the legs over it.
+//! One running bridge: connects to both clusters, runs the legs, and reports to the peer.
 
 use std::convert::Infallible;
 use std::time::Duration;
@@ -7,7 +7,7 @@ use futures::future::join_all;
 use tokio::sync::mpsc;
 use tracing::debug;
 
-use super::leg::{LegTask, consuming};
+use super::leg::{LegTask, subscribe_options};
 use super::source::SourceProxy;
 use super::status::{BridgeState, LegBacklog, LegKey, LegState, StatusWriter};
 use super::supervisor::{HomeCluster, StandbyPair, propose};
@@ -26,76 +26,79 @@ use crate::types::{
     Timestamp, TokenDigest, limits,
 };
 
-/// Pauses before a bridge or a leg is begun again.
-const AGAIN: Backoff = Backoff { initial: Duration::from_millis(50), max: Duration::from_secs(3) };
-/// After so long without a server the bridge says why, and goes on trying: twice as long each time, up
-/// to eight times. A client gives each of several servers more time by and by, too, for a long way.
+/// The pauses before a bridge or a leg is restarted.
+const BACKOFF: Backoff =
+    Backoff { initial: Duration::from_millis(50), max: Duration::from_secs(3) };
+/// The first time limit for connecting, after which the bridge reports the error and retries. It
+/// doubles up to eightfold, because on a slow link the client needs several rounds to raise its
+/// time limit for each server.
 const CONNECT_WITHIN: Duration = Duration::from_secs(2);
 const DOUBLINGS_MAX: u32 = 3;
 
-/// How often the peer is told how this cluster is.
+/// How often this cluster's status is reported to the peer.
 const REPORT_EVERY: Duration = Duration::from_secs(5);
-/// How often a bridge that stands by looks at the other's link.
-const LOOK_EVERY: Duration = Duration::from_millis(250);
+/// How often a standby checks the primary's connection.
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// See [`limits::STANDBY_AFTER_MS`].
 const STANDBY_AFTER: Duration = Duration::from_millis(limits::STANDBY_AFTER_MS);
 
-/// A bridge that runs.
+/// A running bridge.
 pub struct BridgeConnection<N, E, C> {
     pub home: HomeCluster<N, E, C>,
     pub bridge: Bridge,
     pub pair: Option<StandbyPair>,
-    pub notes: StatusWriter,
+    pub status: StatusWriter,
     /// The newest protocol version that its clients offer.
     pub version_max: u16,
 }
 
 impl<N: Net, E: Runtime, C: Cluster> BridgeConnection<N, E, C> {
-    /// Runs until it is dropped.
+    /// Runs until the future is dropped.
     pub async fn run(self) {
         if self.bridge.is_paused() {
-            self.notes.link(BridgeState::Paused, None);
+            self.status.link(BridgeState::Paused, None);
             match self.report().await {}
         }
-        self.expect_imports();
+        self.start_import_lag();
         let mut attempt = 0;
         loop {
             let patience = CONNECT_WITHIN * (1 << attempt.min(DOUBLINGS_MAX));
             let began = self.home.env.monotonic();
             let ended = match self.bridge.bond() {
-                Some(bond) => self.cross(bond, patience).await,
-                None => self.meet(patience).await,
+                Some(bond) => self.forward(bond, patience).await,
+                None => self.first_contact(patience).await,
             };
             let state = match ended.code {
                 Code::WrongCluster => BridgeState::Replaced,
                 _ => BridgeState::Connecting,
             };
-            let said = match ended.hint.as_str() {
+            let message = match ended.hint.as_str() {
                 "" => ended.to_string(),
                 hint => format!("{ended}; {hint}"),
             };
-            self.notes.link(state, Some(said));
+            self.status.link(state, Some(message));
             self.pause(&mut attempt, began + patience).await;
         }
     }
 
-    /// As long as there is no connection, events may wait at the peer that nobody here knows of.
-    fn expect_imports(&self) {
+    /// Starts the lag clock of the imports: until there is a connection, events may be waiting at
+    /// the peer.
+    fn start_import_lag(&self) {
         let since = Some(Timestamp(self.home.env.wall().as_micros() as u64));
         let imports = self.bridge.wish().legs.iter().filter(|leg| leg.way == Direction::Import);
         imports.for_each(|leg| {
-            self.notes.waiting(&key_of(leg), LegBacklog { since, ..LegBacklog::default() });
+            self.status.waiting(&key_of(leg), LegBacklog { since, ..LegBacklog::default() });
         });
     }
 
-    /// Connects to the peer; to whichever cluster is there if there is none to expect.
+    /// Connects to the peer. If `cluster` is `None`, any cluster is accepted.
     async fn peer(
         &self,
         cluster: Option<ClusterId>,
         patience: Duration,
     ) -> Result<Client, Rejection> {
-        let wish = self.bridge.wish();
-        let mut options = Options::new(wish.servers.clone()).token(wish.token.clone());
+        let spec = self.bridge.wish();
+        let mut options = Options::new(spec.servers.clone()).token(spec.token.clone());
         options.name = format!("bridge {} of cluster {}", self.bridge.name(), self.home.cluster);
         (options.cluster, options.connect_timeout) = (cluster, patience);
         self.connect(options).await
@@ -106,16 +109,18 @@ impl<N: Net, E: Runtime, C: Cluster> BridgeConnection<N, E, C> {
         Client::connect_at_most(net, env, options, self.version_max).await
     }
 
-    /// The first contact: writes down which cluster is there. The definition has changed then, and the
-    /// bridge begins anew.
-    async fn meet(&self, patience: Duration) -> Rejection {
+    /// Makes the first contact and pins both cluster ids. That changes the definition, so the
+    /// supervisor restarts the bridge.
+    async fn first_contact(&self, patience: Duration) -> Rejection {
         let met = async {
             let peer = self.peer(None, patience).await?;
             let found = peer.server().map(|server| server.cluster);
-            let lost = || Rejection::new(Code::NoLeader, "the peer was gone at once");
+            let lost = || {
+                Rejection::new(Code::NoLeader, "the peer disconnected right after the handshake")
+            };
             let (home, peer) = (self.home.cluster, found.ok_or_else(lost)?);
             if peer == home {
-                let message = format!("the peer is this very cluster, {home}");
+                let message = format!("the peer's addresses lead to this cluster itself, {home}");
                 return Err(Rejection::new(Code::NotAllowed, message).hint("check the addresses"));
             }
             let (bridge, bond) = (self.bridge.id(), Some(PinnedClusters { home, peer }));
@@ -124,62 +129,70 @@ impl<N: Net, E: Runtime, C: Cluster> BridgeConnection<N, E, C> {
         if let Err(rejection) = met.await {
             return rejection;
         }
-        self.home.look_again();
-        // It begins anew before that, unless the definition was changed back at once.
-        self.home.env.sleep(AGAIN.max).await;
-        Rejection::new(Code::NoLeader, "the bridge is to make its first contact again")
+        self.home.handle.notify_changed();
+        // The restart comes before this sleep ends, unless the bridge was reseeded at once.
+        self.home.env.sleep(BACKOFF.max).await;
+        Rejection::new(Code::NoLeader, "the bridge must repeat its first contact")
     }
 
-    /// Carries events between the two clusters, until there is no client to one of them any more.
-    async fn cross(&self, bond: PinnedClusters, patience: Duration) -> Rejection {
+    /// Forwards events between the pinned clusters until one of the two clients ends.
+    async fn forward(&self, bond: PinnedClusters, patience: Duration) -> Rejection {
         let PinnedClusters { home, peer } = bond;
         if home != self.home.cluster {
-            let message = "this cluster was made of another, which had the bridge";
-            return Rejection::new(Code::WrongCluster, message).hint(RESEED);
+            let message = "this cluster is a copy of the one that defined the bridge";
+            return Rejection::new(Code::WrongCluster, message).hint(RESEED_HINT);
         }
         let connected = async {
-            let here = self.connect(self.home.local.clone());
-            Ok::<_, Rejection>((here.await?, self.peer(Some(peer), patience).await?))
+            let local_client = self.connect(self.home.local.clone());
+            Ok::<_, Rejection>((local_client.await?, self.peer(Some(peer), patience).await?))
         };
-        let (here, there) = match connected.await {
+        let (local_client, peer_client) = match connected.await {
             Ok(clients) => clients,
             Err(rejection) if rejection.code == Code::WrongCluster => {
-                return rejection.hint(RESEED);
+                return rejection.hint(RESEED_HINT);
             }
             Err(rejection) => return rejection,
         };
-        // A member may be another cluster by now, a copy: what waits at its proxies is not for that one.
+        // This cluster may be a copy of the member that the token is bound to, and must not consume
+        // that member's events. The peer checks the binding when it gets a report.
         if TokenDigest::of(&self.bridge.wish().token).is_some()
-            && let Err(AdminError::Refused(rejection)) = self.describe_to(&self.desk()).await
+            && let Err(AdminError::Refused(rejection)) = self.send_report(&self.peer_admin()).await
         {
             return rejection;
         }
-        let (local, remote) = (here.observe(), there.observe());
-        self.notes.write(|progress| {
+        let (local, remote) = (local_client.observe(), peer_client.observe());
+        self.status.write(|status| {
             let legs = self.bridge.wish().legs.iter();
-            progress.legs = legs.map(|leg| (key_of(leg), LegState::Beginning)).collect();
+            status.legs = legs.map(|leg| (key_of(leg), LegState::Beginning)).collect();
         });
-        self.notes.link(BridgeState::Running, None);
-        let legs = self.bridge.wish().legs.iter().map(|leg| self.serve(leg, bond, &here, &there));
+        self.status.link(BridgeState::Running, None);
+        let legs = self
+            .bridge
+            .wish()
+            .legs
+            .iter()
+            .map(|leg| self.supervise_leg(leg, bond, &local_client, &peer_client));
         tokio::select! { biased;
             ended = self.watch(remote, local) => ended,
             never = self.report() => match never {},
-            _ = join_all(legs) => Rejection::new(Code::ShuttingDown, "its legs have ended"),
+            _ = join_all(legs) => Rejection::new(Code::ShuttingDown, "all legs of the bridge have ended"),
         }
     }
 
-    /// Says how the connection to the peer is, until one of the two clients has ended; or until it has been
-    /// gone for so long that another bridge is to have the exports, which are held here.
+    /// Tracks the connection's state until one of the two clients ends. A primary also gives up
+    /// after a long disconnection, to release the exports for its standby.
     async fn watch(
         &self,
         mut remote: mpsc::Receiver<ConnectionEvent>,
         mut local: mpsc::Receiver<ConnectionEvent>,
     ) -> Rejection {
         let env = &self.home.env;
-        let mut cut: Option<Duration> = None;
+        let mut disconnected_at: Option<Duration> = None;
         loop {
             let too_long = async {
-                match cut.filter(|_| self.pair.is_some_and(|pair| pair.first.is_none())) {
+                match disconnected_at
+                    .filter(|_| self.pair.is_some_and(|pair| pair.primary.is_none()))
+                {
                     Some(since) => {
                         env.sleep((since + STANDBY_AFTER).saturating_sub(env.monotonic())).await;
                     }
@@ -199,12 +212,12 @@ impl<N: Net, E: Runtime, C: Cluster> BridgeConnection<N, E, C> {
             };
             match event {
                 Some(ConnectionEvent::Connected { .. }) => {
-                    cut = None;
-                    self.notes.link(BridgeState::Running, None);
+                    disconnected_at = None;
+                    self.status.link(BridgeState::Running, None);
                 }
                 Some(ConnectionEvent::Reconnecting { reason, .. }) => {
-                    cut = cut.or(Some(env.monotonic()));
-                    self.notes.link(BridgeState::Connecting, Some(reason));
+                    disconnected_at = disconnected_at.or(Some(env.monotonic()));
+                    self.status.link(BridgeState::Connecting, Some(reason));
                 }
                 Some(ConnectionEvent::Gap { .. }) => {}
                 Some(ConnectionEvent::Closed { reason }) => {
@@ -215,110 +228,122 @@ impl<N: Net, E: Runtime, C: Cluster> BridgeConnection<N, E, C> {
         }
     }
 
-    /// Tells the peer how this cluster is, for ever. One that does not want to know is left alone.
+    /// Reports this cluster's status to the peer at intervals. Failures are only logged.
     async fn report(&self) -> Infallible {
-        let peer = self.desk();
+        let peer = self.peer_admin();
         loop {
-            if let Err(error) = self.describe_to(&peer).await {
-                debug!(bridge = %self.bridge.name(), %error, "the peer did not hear how this cluster is");
+            if let Err(error) = self.send_report(&peer).await {
+                debug!(bridge = %self.bridge.name(), %error, "the status report to the peer failed");
             }
             self.home.env.sleep(REPORT_EVERY).await;
         }
     }
 
-    /// Whom the peer has for administrators.
-    fn desk(&self) -> AdminClient<N> {
-        let wish = self.bridge.wish();
-        let mut options = AdminOptions::new(wish.servers.clone());
-        (options.token, options.patience) = (wish.token.clone(), CONNECT_WITHIN);
+    /// An admin client for the peer.
+    fn peer_admin(&self) -> AdminClient<N> {
+        let spec = self.bridge.wish();
+        let mut options = AdminOptions::new(spec.servers.clone());
+        (options.token, options.patience) = (spec.token.clone(), CONNECT_WITHIN);
         options.cluster = self.bridge.bond().map(|bond| bond.peer);
         AdminClient::over(self.home.net.clone(), options).at_most(self.version_max)
     }
 
-    async fn describe_to(&self, peer: &AdminClient<N>) -> Result<(), AdminError> {
+    async fn send_report(&self, peer: &AdminClient<N>) -> Result<(), AdminError> {
         peer.report_cluster(&(self.home.describe)().await).await
     }
 
-    /// Carries the events of one leg, for ever; those of another bridge only while that has no link.
-    async fn serve(&self, leg: &Leg, bond: PinnedClusters, here: &Client, there: &Client) {
+    /// Runs one leg for ever. A standby runs an export only while the primary is disconnected.
+    async fn supervise_leg(
+        &self,
+        leg: &Leg,
+        bond: PinnedClusters,
+        local_client: &Client,
+        peer_client: &Client,
+    ) {
         let pair = self.pair.filter(|_| leg.way == Direction::Export);
-        let Some(first) = pair.and_then(|pair| pair.first) else {
-            return self.carry(leg, bond, here, there).await;
+        let Some(primary) = pair.and_then(|pair| pair.primary) else {
+            return self.run_leg(leg, bond, local_client, peer_client).await;
         };
         loop {
-            self.notes.leg(&key_of(leg), LegState::Standby);
-            self.until_gone(first).await;
-            self.notes.leg(&key_of(leg), LegState::Beginning);
+            self.status.leg(&key_of(leg), LegState::Standby);
+            self.wait_disconnected(primary).await;
+            self.status.leg(&key_of(leg), LegState::Beginning);
             tokio::select! { biased;
-                () = self.until_back(first) => {}
-                () = self.carry(leg, bond, here, there) => {}
+                () = self.wait_reconnected(primary) => {}
+                () = self.run_leg(leg, bond, local_client, peer_client) => {}
             }
         }
     }
 
-    /// Waits until a bridge has had no link for some time.
-    async fn until_gone(&self, first: BridgeId) {
+    /// Waits until the primary has been disconnected for [`STANDBY_AFTER`].
+    async fn wait_disconnected(&self, primary: BridgeId) {
         let env = &self.home.env;
         let mut linked = env.monotonic();
         while env.monotonic() < linked + STANDBY_AFTER {
-            env.sleep(LOOK_EVERY).await;
-            if !self.home.handle.board.is_cut(first) {
+            env.sleep(POLL_INTERVAL).await;
+            if !self.home.handle.board.is_disconnected(primary) {
                 linked = env.monotonic();
             }
         }
     }
 
-    /// Waits until it has one again, or is not to carry anything.
-    async fn until_back(&self, first: BridgeId) {
-        while self.home.handle.board.is_cut(first) {
-            self.home.env.sleep(LOOK_EVERY).await;
+    /// Waits until the primary is connected again, paused or removed.
+    async fn wait_reconnected(&self, primary: BridgeId) {
+        while self.home.handle.board.is_disconnected(primary) {
+            self.home.env.sleep(POLL_INTERVAL).await;
         }
     }
 
-    /// Carries the events of one leg, for ever.
-    async fn carry(&self, leg: &Leg, bond: PinnedClusters, here: &Client, there: &Client) {
+    /// Forwards the events of one leg, restarting it after every failure.
+    async fn run_leg(
+        &self,
+        leg: &Leg,
+        bond: PinnedClusters,
+        local_client: &Client,
+        peer_client: &Client,
+    ) {
         let PinnedClusters { home, peer } = bond;
         let (source, destination, from, to) = match leg.way {
-            Direction::Export => (here, there, home, peer),
-            Direction::Import => (there, here, peer, home),
+            Direction::Export => (local_client, peer_client, home, peer),
+            Direction::Import => (peer_client, local_client, peer, home),
         };
-        let wish = self.bridge.wish();
+        let spec = self.bridge.wish();
         let pair = self.pair.filter(|_| leg.way == Direction::Export);
-        let mut carrier = LegTask {
+        let mut task = LegTask {
             key: key_of(leg),
             to: leg.destination().clone(),
             lane: self.bridge.lane_name(leg),
             source: self.source(leg, peer),
-            passage: Transform {
+            transform: Transform {
                 way: leg.way,
-                known_as: wish.known_as.clone(),
-                beside: pair.and_then(|pair| pair.beside),
+                known_as: spec.known_as.clone(),
+                beside: pair.and_then(|pair| pair.other_peer),
                 source: from,
                 destination: to,
-                // With a member's token a cluster speaks for itself alone.
+                // With a member's token, a cluster may export only its own events.
                 hops_max: match leg.way {
-                    Direction::Export if TokenDigest::of(&wish.token).is_some() => 1,
+                    Direction::Export if TokenDigest::of(&spec.token).is_some() => 1,
                     _ => limits::HOPS_MAX,
                 },
                 dated: false,
-                priorities: wish.priorities.clone(),
+                priorities: spec.priorities.clone(),
             },
             suppliers: self.home.suppliers.clone(),
-            notes: self.notes.clone(),
+            status: self.status.clone(),
         };
         let mut attempt = 0;
         loop {
             let began = self.home.env.monotonic();
-            let ended = carrier.run(&self.home.env, source, destination).await;
+            let ended = task.run(&self.home.env, source, destination).await;
             match ended.code {
-                // One that is made from now on has nothing that was here before.
-                Code::UnknownChannel => carrier.source.options.from = Start::All,
-                code if !code.retryable() => carrier.source.options.from = Start::New,
+                // A channel created later holds only new events, so all of them are wanted.
+                Code::UnknownChannel => task.source.options.from = Start::All,
+                code if !code.retryable() => task.source.options.from = Start::New,
                 _ => {}
             }
-            let said = format!("{} from '{}' to '{}': {ended}", leg.way, leg.source(), carrier.to);
-            self.notes.write(|progress| progress.last_error = Some(said.clone()));
-            self.notes.leg(&carrier.key, LegState::Blocked(said));
+            let message = format!("{} from '{}' to '{}': {ended}", leg.way, leg.source(), task.to);
+            self.status.write(|status| status.last_error = Some(message.clone()));
+            self.status.leg(&task.key, LegState::Blocked(message));
             self.pause(&mut attempt, began).await;
         }
     }
@@ -328,7 +353,7 @@ impl<N: Net, E: Runtime, C: Cluster> BridgeConnection<N, E, C> {
             name: Some(self.bridge.proxy_name(leg)),
             qos: self.bridge.wish().proxy_qos(),
             types: leg.types.clone(),
-            ..consuming(leg.way)
+            ..subscribe_options(leg.way)
         };
         if planted(Bug::WantsAll) {
             options.types = Subscription::default();
@@ -337,13 +362,13 @@ impl<N: Net, E: Runtime, C: Cluster> BridgeConnection<N, E, C> {
         SourceProxy { facts, bridge, peer, leg: leg.clone(), options }
     }
 
-    /// Waits before the next attempt: longer, unless the last one went well for a while.
+    /// Waits before the next attempt. The backoff is reset if the last attempt ran for a while.
     async fn pause(&self, attempt: &mut u32, began: Duration) {
         let env = &self.home.env;
-        if env.monotonic() > began + AGAIN.max {
+        if env.monotonic() > began + BACKOFF.max {
             *attempt = 0;
         }
-        env.sleep(AGAIN.pause(*attempt, env.random())).await;
+        env.sleep(BACKOFF.pause(*attempt, env.random())).await;
         *attempt += 1;
     }
 }
@@ -352,5 +377,5 @@ fn key_of(leg: &Leg) -> LegKey {
     (leg.way, leg.source().clone())
 }
 
-const RESEED: &str = "what it has of the events that were carried over is not known: \
-    `aqueduct bridge reseed` begins anew";
+const RESEED_HINT: &str = "it is unknown which of the forwarded events that cluster has; \
+    run `aqueduct bridge reseed` to start over with it";

@@ -1,13 +1,13 @@
-//! One leg: events of a channel here become events of a channel there, each once.
+//! One leg of a bridge: forwards each event of a source channel to a destination channel once.
 //!
 //! ```text
-//! source ─ deliveries ─► judge ─► lane ─► destination
-//!    ▲                                        │ its quorum has it
-//!    └──────────── acks, in order ◄───────────┘
+//! source ─ deliveries ─► Transform ─► lane ─► destination
+//!    ▲                                            │ committed by its quorum
+//!    └────────────── acks, in order ◄─────────────┘
 //! ```
 //!
-//! Many events are on their way. What is not acknowledged when a leg ends stays with the source, and
-//! goes again; the destination knows it by its route.
+//! Many events are in flight at a time. Those that are unacknowledged when a leg ends stay at the
+//! source and are sent again; the destination recognizes duplicates by their route.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -30,24 +30,26 @@ use crate::session::Suppliers;
 use crate::types::{Code, Direction, EventBytes, Name, Rejection, Seq, Timestamp};
 use crate::wire::DATED_SINCE;
 
-/// Bytes of events that a leg takes from its source beforehand, and as many on their way.
+/// The limit on the bytes that a leg prefetches, and likewise on the bytes in flight.
 const WINDOW_BYTES: usize = 8 << 20;
-/// Events that it takes beforehand from a source in this cluster. It takes them in halves, and what
-/// that costs the leader others wait for.
-const NEAR_EVENTS: u32 = 1024;
+/// The credit, in events, for a source in this cluster. It is small because it is renewed in
+/// halves, and other clients wait while the leader serves each half.
+const LOCAL_CREDIT_EVENTS: u32 = 1024;
 
-/// How often it is looked whether the destination refuses for now.
-const LOOK_EVERY: Duration = Duration::from_millis(500);
-/// A source is quiet for so many looks before it counts as empty: one with a rate of an event a
-/// second is not.
-const QUIET_LOOKS: u32 = 4;
-/// As good as for ever.
+/// How often a leg updates its status, including whether the destination is blocking.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// A source counts as empty after this many checks without a delivery: enough that one with a rate
+/// of an event a second does not.
+const QUIET_POLLS: u32 = 4;
+/// A deadline that never expires in practice.
 const FOR_EVER: Duration = Duration::from_secs(u32::MAX as u64);
 
-/// How a leg consumes. A proxy that exists may have been changed since: it is taken as it is.
-pub fn consuming(way: Direction) -> SubscribeOptions {
+/// The subscription options of a leg. An existing proxy is used as it is, since an administrator
+/// may have changed it.
+pub fn subscribe_options(way: Direction) -> SubscribeOptions {
     let usual = SubscribeOptions::default();
-    let credit_events = if way == Direction::Export { NEAR_EVENTS } else { usual.credit_events };
+    let credit_events =
+        if way == Direction::Export { LOCAL_CREDIT_EVENTS } else { usual.credit_events };
     SubscribeOptions {
         credit_events,
         credit_bytes: WINDOW_BYTES as u64,
@@ -56,49 +58,50 @@ pub fn consuming(way: Direction) -> SubscribeOptions {
     }
 }
 
-/// What a leg needs to know.
+/// One leg's configuration, and the task that runs it.
 pub struct LegTask<C> {
     pub key: LegKey,
     pub source: SourceProxy<C>,
+    /// The destination channel.
     pub to: Name,
-    /// Its lane there.
+    /// The leg's lane at the destination.
     pub lane: Name,
-    pub passage: Transform,
-    /// Whoever else publishes here.
+    pub transform: Transform,
+    /// The other suppliers of this cluster.
     pub suppliers: Suppliers,
-    pub notes: StatusWriter,
+    pub status: StatusWriter,
 }
 
-/// What is on its way, and what is to follow.
+/// State shared by a leg's send, settle and status loops.
 struct InFlight<'e, E> {
     env: &'e E,
-    /// Whoever else publishes here.
+    /// The other suppliers of this cluster.
     suppliers: &'e Suppliers,
-    known: Mutex<SourceProgress>,
-    /// Something was answered: there may be room for more.
+    progress: Mutex<SourceProgress>,
+    /// Signalled when the destination answers, which may open the window.
     answered: Notify,
 }
 
 struct SourceProgress {
-    /// In the order in which they were sent.
+    /// Events in flight, in the order of sending.
     sent: VecDeque<SentEvent>,
     window: SendWindow,
-    /// Events that the source has not delivered yet, about: what it told last, less what was settled
-    /// meanwhile.
+    /// An estimate of the events that the source has not delivered yet: its last pending count,
+    /// less the events settled since.
     behind: u64,
     /// See [`LegBacklog::spared_bytes`].
     spared_bytes: u64,
-    /// Looks in a row without a delivery.
+    /// Consecutive checks without a delivery.
     quiet: u32,
-    /// Since when there is no connection to the source: events may wait there that nobody tells of.
-    away: Option<Timestamp>,
+    /// Since when the source has been disconnected. Unreported events may be waiting there.
+    disconnected_at: Option<Timestamp>,
 }
 
-/// An event on its way.
+/// An event in flight to the destination.
 struct SentEvent {
-    /// Its place at the source.
+    /// The event's sequence at the source.
     seq: Seq,
-    /// When it was accepted there.
+    /// When the source accepted the event.
     accepted: Timestamp,
     /// When it was sent, by the monotonic clock.
     at: Duration,
@@ -107,38 +110,38 @@ struct SentEvent {
 impl<'e, E: Runtime> InFlight<'e, E> {
     fn new(env: &'e E, suppliers: &'e Suppliers) -> Self {
         let window = SendWindow::new(env.monotonic());
-        let known = SourceProgress {
+        let progress = SourceProgress {
             sent: VecDeque::new(),
             window,
             behind: 0,
             spared_bytes: 0,
             quiet: 0,
-            away: None,
+            disconnected_at: None,
         };
-        InFlight { env, suppliers, known: Mutex::new(known), answered: Notify::new() }
+        InFlight { env, suppliers, progress: Mutex::new(progress), answered: Notify::new() }
     }
 
     fn lock(&self) -> MutexGuard<'_, SourceProgress> {
-        self.known.lock()
+        self.progress.lock()
     }
 
-    /// Writes down an event that is about to go: before it can be answered.
-    fn goes(&self, seq: Seq, accepted: Timestamp) {
+    /// Records an event as in flight. Called before sending, so that the answer cannot come first.
+    fn record_sent(&self, seq: Seq, accepted: Timestamp) {
         let at = self.env.monotonic();
-        let mut known = self.lock();
-        known.window.sent();
-        known.sent.push_back(SentEvent { seq, accepted, at });
+        let mut progress = self.lock();
+        progress.window.sent();
+        progress.sent.push_back(SentEvent { seq, accepted, at });
     }
 
-    /// Waits until more events may go: how many.
-    async fn room(&self) -> usize {
+    /// Waits until the window is open, and returns how many events may be sent.
+    async fn wait_for_window(&self) -> usize {
         loop {
-            let room = {
-                let (known, now) = (&mut *self.lock(), self.env.monotonic());
-                known.window.hear(self.suppliers.published(), now);
-                known.window.room(known.sent.len(), now)
+            let permission = {
+                let (progress, now) = (&mut *self.lock(), self.env.monotonic());
+                progress.window.observe_publishes(self.suppliers.published(), now);
+                progress.window.permission(progress.sent.len(), now)
             };
-            match room {
+            match permission {
                 SendPermission::For(events) => return events,
                 SendPermission::Full => self.answered.notified().await,
                 SendPermission::From(due) => {
@@ -148,7 +151,8 @@ impl<'e, E: Runtime> InFlight<'e, E> {
         }
     }
 
-    /// The oldest so many, which were answered.
+    /// Removes the `count` oldest events in flight, which were answered, and returns their
+    /// sequences.
     fn take(&self, count: u32) -> Vec<Seq> {
         let now = self.env.monotonic();
         let SourceProgress { sent, window, .. } = &mut *self.lock();
@@ -161,34 +165,35 @@ impl<'e, E: Runtime> InFlight<'e, E> {
         answered.collect()
     }
 
-    /// Takes a look. A source that delivers nothing although nothing is on its way has nothing left, if
-    /// it is `there`.
-    fn look(&self, there: bool) {
-        let mut known = self.lock();
-        if !there {
+    /// The periodic check. A connected source that delivers nothing while nothing is in flight has
+    /// no backlog.
+    fn poll_source(&self, connected: bool) {
+        let mut progress = self.lock();
+        if !connected {
             let now = Timestamp(self.env.wall().as_micros() as u64);
-            (known.away, known.quiet) = (known.away.or(Some(now)), 0);
+            (progress.disconnected_at, progress.quiet) =
+                (progress.disconnected_at.or(Some(now)), 0);
             return;
         }
-        known.away = None;
-        known.quiet += 1;
-        if known.quiet >= QUIET_LOOKS && known.sent.is_empty() {
-            known.behind = 0;
+        progress.disconnected_at = None;
+        progress.quiet += 1;
+        if progress.quiet >= QUIET_POLLS && progress.sent.is_empty() {
+            progress.behind = 0;
         }
     }
 
-    /// What waits at the source: what it has not delivered, and what the destination has not answered.
+    /// The backlog: events that the source has not delivered, plus those in flight.
     fn waiting(&self) -> LegBacklog {
-        let known = self.lock();
-        let events = known.behind + known.sent.len() as u64;
-        let oldest = known.sent.front().map(|event| event.accepted);
-        let since = oldest.into_iter().chain(known.away).min();
-        LegBacklog { events, spared_bytes: known.spared_bytes, since }
+        let progress = self.lock();
+        let events = progress.behind + progress.sent.len() as u64;
+        let oldest = progress.sent.front().map(|event| event.accepted);
+        let since = oldest.into_iter().chain(progress.disconnected_at).min();
+        LegBacklog { events, spared_bytes: progress.spared_bytes, since }
     }
 }
 
 impl<C: Cluster> LegTask<C> {
-    /// Carries events until something ends it: says what.
+    /// Forwards events until an error occurs, and returns that error.
     pub async fn run<E: Runtime>(
         &mut self,
         env: &E,
@@ -197,7 +202,7 @@ impl<C: Cluster> LegTask<C> {
     ) -> Rejection {
         let opened = async {
             let subscriber = self.source.attach(source).await?;
-            // It waits for the destination as long as it takes.
+            // A leg waits for the destination indefinitely.
             let options = PublishOptions {
                 lane: LaneChoice::Named(self.lane.clone()),
                 bridged: true,
@@ -212,9 +217,12 @@ impl<C: Cluster> LegTask<C> {
             Err(rejection) => return rejection,
         };
         let Some(there) = destination.server() else {
-            return Rejection::new(Code::NoLeader, "the connection was gone at once");
+            return Rejection::new(
+                Code::NoLeader,
+                "the destination disconnected right after the handshake",
+            );
         };
-        self.passage.dated = there.version >= DATED_SINCE;
+        self.transform.dated = there.version >= DATED_SINCE;
         let (settler, flight) = (subscriber.settler(), InFlight::new(env, &self.suppliers));
         tokio::select! { biased;
             ended = self.settle(&publisher, &settler, &flight) => ended,
@@ -223,18 +231,19 @@ impl<C: Cluster> LegTask<C> {
         }
     }
 
-    /// Says what waits, and whether the destination takes what is sent. Ends when an import is to be
-    /// moored that began while some member could not read that.
+    /// Publishes the leg's backlog, and whether the destination is blocking. Returns, to restart
+    /// the leg, if an import's proxy needs recording: it may have started while some member was too
+    /// old to read that command.
     async fn watch<E: Runtime>(
         &self,
         (source, settler): (&Client, &Settler),
         publisher: &Publisher,
         flight: &InFlight<'_, E>,
     ) -> Rejection {
-        while !settler.proxy().is_some_and(|proxy| self.source.is_adrift(proxy)) {
+        while !settler.proxy().is_some_and(|proxy| self.source.is_unbound(proxy)) {
             let state = match publisher.hindrance() {
                 Some(rejection) => {
-                    let there = if self.passage.way == Direction::Export {
+                    let there = if self.transform.way == Direction::Export {
                         "in the other cluster, "
                     } else {
                         ""
@@ -244,17 +253,17 @@ impl<C: Cluster> LegTask<C> {
                 None => LegState::Carrying,
             };
             if let LegState::Blocked(why) = &state {
-                self.notes.write(|progress| progress.last_error = Some(why.clone()));
+                self.status.write(|status| status.last_error = Some(why.clone()));
             }
-            self.notes.leg(&self.key, state);
-            self.notes.waiting(&self.key, flight.waiting());
-            flight.env.sleep(LOOK_EVERY).await;
-            flight.look(source.server().is_some());
+            self.status.leg(&self.key, state);
+            self.status.waiting(&self.key, flight.waiting());
+            flight.env.sleep(POLL_INTERVAL).await;
+            flight.poll_source(source.server().is_some());
         }
-        Rejection::new(Code::UnknownProxy, "it begins again, to put its proxy on record")
+        Rejection::new(Code::UnknownProxy, "the import restarts to record its proxy")
     }
 
-    /// Sends what the source delivers.
+    /// Sends the source's deliveries to the destination.
     async fn send<E: Runtime>(
         &self,
         subscriber: &mut Subscriber,
@@ -280,59 +289,62 @@ impl<C: Cluster> LegTask<C> {
         flight: &InFlight<'_, E>,
     ) -> Result<(), Rejection> {
         let proxy = settler.proxy().ok_or_else(|| self.source.gone())?;
-        // They may have waited here since they came.
+        // The deliveries may have waited in the client's buffer.
         let now = settler.server_time();
         batch.iter_mut().for_each(|delivery| delivery.now = delivery.now.max(now));
         if let Some(last) = batch.last() {
-            // Verdicts that are not confirmed are pending there, and done here.
-            let told = settler.settlements().unconfirmed() + batch.len() as u64;
-            let mut known = flight.lock();
-            known.behind = last.pending.saturating_sub(told + known.sent.len() as u64);
-            (known.quiet, known.spared_bytes) = (0, settler.spared_bytes());
+            // The source still counts unconfirmed settlements as pending.
+            let already_handled = settler.settlements().unconfirmed() + batch.len() as u64;
+            let mut progress = flight.lock();
+            progress.behind =
+                last.pending.saturating_sub(already_handled + progress.sent.len() as u64);
+            (progress.quiet, progress.spared_bytes) = (0, settler.spared_bytes());
         }
         let repeats = self.source.take_repeats(&mut batch);
-        let mut staying: Vec<Seq> = repeats.into_iter().map(|delivery| delivery.seq).collect();
-        let mut going = Vec::with_capacity(batch.len());
+        let mut not_forwarded: Vec<Seq> =
+            repeats.into_iter().map(|delivery| delivery.seq).collect();
+        let mut forwarded = Vec::with_capacity(batch.len());
         let (mut echoes, mut elsewhere, mut too_far) = (0, 0, 0);
         let wall = flight.env.wall().as_micros() as u64;
         for delivery in &batch {
-            match self.passage.judge(delivery, proxy) {
-                Decision::Goes(event) => {
-                    going.push((delivery.seq, accepted(delivery, wall), event))
+            match self.transform.decide(delivery, proxy) {
+                Decision::Forward(event) => {
+                    forwarded.push((delivery.seq, accepted(delivery, wall), event))
                 }
                 Decision::Echo => {
-                    staying.push(delivery.seq);
+                    not_forwarded.push(delivery.seq);
                     echoes += 1;
                 }
                 Decision::Elsewhere => {
-                    staying.push(delivery.seq);
+                    not_forwarded.push(delivery.seq);
                     elsewhere += 1;
                 }
                 Decision::TooFar => {
-                    staying.push(delivery.seq);
+                    not_forwarded.push(delivery.seq);
                     too_far += 1;
                 }
             }
         }
         drop(batch);
         if planted(Bug::SentIsSettled) {
-            staying.extend(going.iter().map(|(seq, ..)| *seq));
+            not_forwarded.extend(forwarded.iter().map(|(seq, ..)| *seq));
         }
-        self.notes.count(|counts| {
-            counts.sent += going.len() as u64;
+        self.status.count(|counts| {
+            counts.sent += forwarded.len() as u64;
             counts.echo_refused += echoes;
             counts.addressed_elsewhere += elsewhere;
             counts.hops_refused += too_far;
         });
         if too_far > 0 {
-            let max = self.passage.hops_max;
-            let said = format!("{too_far} events have been in {max} clusters, and go no further");
-            self.notes.write(|progress| progress.last_error = Some(said));
+            let max = self.transform.hops_max;
+            let message =
+                format!("{too_far} events have been in {max} clusters, and go no further");
+            self.status.write(|status| status.last_error = Some(message));
         }
-        if !staying.is_empty() {
-            settler.ack(&staying).await?;
+        if !not_forwarded.is_empty() {
+            settler.ack(&not_forwarded).await?;
         }
-        self.publish(going, settler, publisher, flight).await
+        self.publish(forwarded, settler, publisher, flight).await
     }
 
     async fn publish<E: Runtime>(
@@ -342,27 +354,29 @@ impl<C: Cluster> LegTask<C> {
         publisher: &Publisher,
         flight: &InFlight<'_, E>,
     ) -> Result<(), Rejection> {
-        let judged = flight.env.monotonic();
+        let decided_at = flight.env.monotonic();
         let mut events = events.into_iter();
         while events.len() > 0 {
-            let going = events.by_ref().take(flight.room().await).map(|(seq, accepted, event)| {
-                flight.goes(seq, accepted);
-                let waited = flight.env.monotonic().saturating_sub(judged);
-                event.having_waited(waited.as_millis() as u64)
-            });
-            let Err(error) = publisher.publish_many(going).await else { continue };
+            let forwarded = events.by_ref().take(flight.wait_for_window().await).map(
+                |(seq, accepted, event)| {
+                    flight.record_sent(seq, accepted);
+                    let waited = flight.env.monotonic().saturating_sub(decided_at);
+                    event.having_waited(waited.as_millis() as u64)
+                },
+            );
+            let Err(error) = publisher.publish_many(forwarded).await else { continue };
             let rejection = error.rejection().clone();
-            if !is_about_the_event(&rejection) {
+            if !is_event_specific(&rejection) {
                 return Err(rejection);
             }
-            // It was the last one that was looked at.
+            // The rejected event is the last one taken from the iterator.
             let refused = flight.lock().sent.pop_back().map(|event| event.seq);
-            self.give_up(refused.as_slice(), &rejection, settler).await?;
+            self.dead_letter(refused.as_slice(), &rejection, settler).await?;
         }
         Ok(())
     }
 
-    /// Tells the source what the destination has.
+    /// Settles events at the source as the destination answers them.
     async fn settle<E: Runtime>(
         &self,
         publisher: &Publisher,
@@ -390,42 +404,42 @@ impl<C: Cluster> LegTask<C> {
             client::PublishOutcome::Accepted { duplicate, .. } => {
                 settler.ack(&seqs).await?;
                 let events = seqs.len() as u64;
-                self.notes.count(|counts| {
+                self.status.count(|counts| {
                     counts.settled += events;
                     counts.deduplicated += if duplicate { events } else { 0 };
                 });
                 let waiting = flight.waiting();
-                self.notes.waiting(&self.key, waiting);
+                self.status.waiting(&self.key, waiting);
                 Ok(())
             }
             client::PublishOutcome::Refused(Rejection { code: Code::Echo, .. }) => {
-                self.notes.count(|counts| counts.echo_refused += seqs.len() as u64);
+                self.status.count(|counts| counts.echo_refused += seqs.len() as u64);
                 settler.ack(&seqs).await
             }
-            client::PublishOutcome::Refused(rejection) if is_about_the_event(&rejection) => {
-                self.give_up(&seqs, &rejection, settler).await
+            client::PublishOutcome::Refused(rejection) if is_event_specific(&rejection) => {
+                self.dead_letter(&seqs, &rejection, settler).await
             }
             client::PublishOutcome::Refused(rejection)
             | client::PublishOutcome::Unknown(rejection) => Err(rejection),
         }
     }
 
-    /// The destination will never take these: they become dead letters at the source.
-    async fn give_up(
+    /// Dead-letters at the source the events that the destination rejects permanently.
+    async fn dead_letter(
         &self,
         seqs: &[Seq],
         rejection: &Rejection,
         settler: &Settler,
     ) -> Result<(), Rejection> {
-        self.notes.write(|progress| {
-            progress.counts.dead_lettered += seqs.len() as u64;
-            progress.last_error = Some(format!("an event was refused for good: {rejection}"));
+        self.status.write(|status| {
+            status.counts.dead_lettered += seqs.len() as u64;
+            status.last_error = Some(format!("an event was refused for good: {rejection}"));
         });
         settler.terminate(seqs, &format!("the other cluster refused it: {rejection}")).await
     }
 }
 
-/// When the source accepted an event, by the clock here: its own may be another.
+/// Converts a delivery's acceptance time to the local clock, since the source's clock may differ.
 fn accepted(delivery: &Delivery, wall: u64) -> Timestamp {
     match delivery.now {
         Timestamp(0) => delivery.accepted,
@@ -433,7 +447,7 @@ fn accepted(delivery: &Delivery, wall: u64) -> Timestamp {
     }
 }
 
-/// Whether another event could be accepted.
-fn is_about_the_event(rejection: &Rejection) -> bool {
+/// Whether the rejection concerns only this event, so that others may still be accepted.
+fn is_event_specific(rejection: &Rejection) -> bool {
     matches!(rejection.code, Code::EventTooLarge | Code::BadRequest)
 }

@@ -1,23 +1,23 @@
-//! Bridges: events go from this cluster to others and back, over connections that this side makes.
+//! Bridges forward events between this cluster and others, over connections that this side opens.
 //!
 //! ```text
-//! facts: what bridges there are ─► keeper (where the leader is) ─► crossing (one bridge)
-//!                                                                     │ contact, which cluster it is
-//!                            a client here ◄─► leg ◄─► a client there ┘
+//! replicated definitions ─► supervisor (on the leader) ─► connection (one per bridge)
+//!                                                            │
+//!                                 local client ◄─► leg (one per flow) ◄─► client of the peer
 //! ```
 //!
-//! A bridge is an ordinary client at both ends. What it carries waits at a durable proxy of the
-//! source, so nothing that it knows itself has to survive it: the next leader's goes on where the
-//! source says.
+//! A bridge is an ordinary client at both ends. Events wait at a durable proxy of the source, so a
+//! running bridge has no state that must survive it: the next leader continues from that proxy.
 //!
 //! Invariants:
-//! - An event is settled at its source only when a majority of the destination has it, or it is not to
-//!   go there; what the destination refuses for good becomes a dead letter.
-//! - An event carries where it has been and what it was in the cluster that sends it: so the
-//!   destination takes it once, however often it is sent, and it never comes back to a cluster.
-//! - A bridge serves the two clusters of its first contact, and no other at the same address.
+//! - An event is settled at its source only when a majority of the destination has it, or when it
+//!   must not be forwarded. An event that the destination rejects permanently is dead-lettered.
+//! - An event carries its route and its position in the sending cluster. The destination thus accepts
+//!   it once however often it is sent, and it never returns to a cluster that it has been in.
+//! - A bridge is pinned to the two clusters of its first contact, and refuses another cluster at the
+//!   same address.
 //!
-//! Left out: rates, batches, queue limits. They are the quality of service of the proxies.
+//! Rates, batch sizes and queue limits are not handled here: they are QoS properties of the proxies.
 
 mod connection;
 mod leg;
@@ -30,11 +30,12 @@ mod transform;
 mod window;
 
 pub use status::{BridgeCounts, BridgeState, BridgeStatus, LegBacklog, LegState, StatusTable};
-pub use supervisor::{Describe, Handle, HomeCluster, keep, keep_with_protocol};
+pub use supervisor::{Describe, Handle, HomeCluster, supervise, supervise_with_protocol};
 
 // Former names, for programs that use them.
 #[doc(hidden)]
 pub use self::{
     BridgeCounts as Counts, BridgeState as State, BridgeStatus as Progress, HomeCluster as Home,
-    LegBacklog as Waiting, StatusTable as Board,
+    LegBacklog as Waiting, StatusTable as Board, supervise as keep,
+    supervise_with_protocol as keep_with_protocol,
 };

@@ -1,4 +1,5 @@
-//! How the bridges of this leader fare: what they say of themselves, for whoever asks.
+//! The status table: running bridges write their state and counters to it, and the admin service
+//! reads them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -7,23 +8,23 @@ use parking_lot::{Mutex, MutexGuard};
 
 use crate::types::{BridgeId, Direction, Name, Timestamp};
 
-/// How a bridge is.
+/// The state of a bridge.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum BridgeState {
-    /// There is no connection to the peer, or not to this cluster.
+    /// The bridge is not connected to both clusters yet.
     #[default]
     Connecting,
-    /// All legs carry events: what is published from now on crosses.
+    /// All legs are running, so events published from now on are forwarded.
     Running,
-    /// There is a connection, and exports that another bridge carries.
+    /// The bridge is connected, but its primary forwards the exports.
     Standby,
-    /// There is a connection, and a leg that cannot go on now; the last error says why.
+    /// The bridge is connected, but a leg cannot proceed. The last error says why.
     Blocked,
-    /// One of the clusters is not that of the first contact.
+    /// One of the clusters differs from that of the first contact.
     Replaced,
-    /// Told by its definition.
+    /// An administrator has paused the bridge.
     Paused,
-    /// It runs on another node.
+    /// This node is not the leader, so it does not run the bridge.
     Unknown,
 }
 
@@ -42,66 +43,67 @@ impl BridgeState {
     }
 }
 
-/// What a bridge did since this leader runs it.
+/// A bridge's counters in the current tenure.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct BridgeCounts {
-    /// Events given to the destination.
+    /// Events sent to the destination.
     pub sent: u64,
-    /// Events that the destination has, and of which the source was told.
+    /// Events accepted by the destination and acknowledged at the source.
     pub settled: u64,
-    /// Of these, those that the destination had before.
+    /// Settled events that the destination already had.
     pub deduplicated: u64,
-    /// Events not sent, because they had been there.
+    /// Events not forwarded because they had already passed through the destination.
     pub echo_refused: u64,
-    /// Events not sent, because they are addressed to clusters that are not this way.
+    /// Events not forwarded because they are addressed to other clusters.
     pub addressed_elsewhere: u64,
-    /// Events not sent, because they had passed as many clusters as they may.
+    /// Events not forwarded because they had reached the hop limit.
     pub hops_refused: u64,
-    /// Events that the destination refused for good: dead letters at the source.
+    /// Events that the destination rejected permanently. They are dead letters at the source.
     pub dead_lettered: u64,
 }
 
-/// What is known of the events of a leg at its source.
+/// The events of a leg that wait at its source.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct LegBacklog {
     pub events: u64,
-    /// Bytes of events that its types kept from travelling.
+    /// Bytes of events that the leg's type patterns filtered out.
     pub spared_bytes: u64,
-    /// When the oldest of them was accepted there; without a connection to the source, when that was lost
-    /// at the latest.
+    /// When the source accepted the oldest waiting event. While the source is disconnected, no
+    /// later than the time of the disconnection.
     pub since: Option<Timestamp>,
 }
 
-/// A leg, by which way it goes and the channel that it comes from.
+/// Identifies a leg by its direction and source channel.
 pub type LegKey = (Direction, Name);
 
-/// How a leg is while there is a connection.
+/// The state of a leg while its bridge is connected.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum LegState {
-    /// Its proxy may not be there yet.
+    /// The leg is starting, and its proxy may not exist yet.
     Beginning,
+    /// The leg is forwarding events.
     Carrying,
-    /// Another bridge carries its events.
+    /// The primary bridge forwards the leg's events.
     Standby,
-    /// It cannot go on, and why; it is tried again.
+    /// The leg cannot proceed for the given reason, and keeps retrying.
     Blocked(String),
 }
 
-/// Everything that is told of a bridge.
+/// The status of one running bridge.
 #[derive(Debug, Clone, Default)]
 pub struct BridgeStatus {
-    /// Whether there is a connection, and between the right clusters.
+    /// The state of the connection, regardless of the legs.
     pub link: BridgeState,
     pub legs: BTreeMap<LegKey, LegState>,
-    /// The last thing that went wrong, whether or not it is over.
+    /// The most recent error, even if it has been resolved.
     pub last_error: Option<String>,
     pub counts: BridgeCounts,
-    /// As far as the source has told.
+    /// Each leg's backlog, as last reported by its source.
     pub waiting: BTreeMap<LegKey, LegBacklog>,
 }
 
 impl BridgeStatus {
-    /// How the bridge is, all in all.
+    /// The overall state, combining the connection and the legs.
     pub fn state(&self) -> BridgeState {
         let any = |wanted: fn(&LegState) -> bool| self.legs.values().any(wanted);
         match self.link {
@@ -117,34 +119,34 @@ impl BridgeStatus {
     }
 }
 
-/// The progress of all bridges that run here.
+/// The status of all bridges that run on this node.
 #[derive(Debug, Clone, Default)]
 pub struct StatusTable(Arc<Mutex<BTreeMap<BridgeId, BridgeStatus>>>);
 
 impl StatusTable {
-    /// How this bridge fares; `None`: it does not run here.
+    /// A bridge's status, or `None` if it does not run on this node.
     pub fn progress(&self, bridge: BridgeId) -> Option<BridgeStatus> {
         self.lock().get(&bridge).cloned()
     }
 
-    /// Whether a bridge that is to carry events has no link to its peer.
-    pub(super) fn is_cut(&self, bridge: BridgeId) -> bool {
-        let link = self.lock().get(&bridge).map(|progress| progress.link);
+    /// Whether a bridge should be forwarding but is not connected to its peer.
+    pub(super) fn is_disconnected(&self, bridge: BridgeId) -> bool {
+        let link = self.lock().get(&bridge).map(|status| status.link);
         matches!(link, Some(BridgeState::Connecting | BridgeState::Replaced))
     }
 
-    /// The place of a bridge that begins to run here, or begins anew.
+    /// Creates or resets the entry of a starting bridge. Its counters survive a restart.
     pub(super) fn open(&self, bridge: BridgeId) -> StatusWriter {
-        let mut board = self.lock();
-        let progress = board.entry(bridge).or_default();
-        progress.link = BridgeState::Connecting;
-        progress.legs.clear();
-        drop(board);
-        StatusWriter { board: self.clone(), bridge }
+        let mut table = self.lock();
+        let status = table.entry(bridge).or_default();
+        status.link = BridgeState::Connecting;
+        status.legs.clear();
+        drop(table);
+        StatusWriter { table: self.clone(), bridge }
     }
 
-    /// Forgets all bridges but these.
-    pub(super) fn keep(&self, bridges: impl Fn(BridgeId) -> bool) {
+    /// Removes the entries of all bridges for which the predicate is false.
+    pub(super) fn retain(&self, bridges: impl Fn(BridgeId) -> bool) {
         self.lock().retain(|bridge, _| bridges(*bridge));
     }
 
@@ -153,43 +155,43 @@ impl StatusTable {
     }
 }
 
-/// Where one bridge writes down how it fares.
+/// Write access to one bridge's entry in the [`StatusTable`].
 #[derive(Debug, Clone)]
 pub struct StatusWriter {
-    board: StatusTable,
+    table: StatusTable,
     bridge: BridgeId,
 }
 
 impl StatusWriter {
-    /// Changes what is written. A bridge that is gone has nothing to say any more.
+    /// Updates the entry. Does nothing if the entry was removed.
     pub fn write(&self, change: impl FnOnce(&mut BridgeStatus)) {
-        if let Some(progress) = self.board.lock().get_mut(&self.bridge) {
-            change(progress);
+        if let Some(status) = self.table.lock().get_mut(&self.bridge) {
+            change(status);
         }
     }
 
-    /// Counts something.
+    /// Updates the counters.
     pub fn count(&self, change: impl FnOnce(&mut BridgeCounts)) {
-        self.write(|progress| change(&mut progress.counts));
+        self.write(|status| change(&mut status.counts));
     }
 
-    /// Says how a leg is.
+    /// Sets a leg's state.
     pub fn leg(&self, key: &LegKey, state: LegState) {
-        self.write(|progress| drop(progress.legs.insert(key.clone(), state)));
+        self.write(|status| drop(status.legs.insert(key.clone(), state)));
     }
 
-    /// Says what is left to carry of a leg.
+    /// Sets a leg's backlog.
     pub fn waiting(&self, key: &LegKey, waiting: LegBacklog) {
-        self.write(|progress| {
-            progress.waiting.insert(key.clone(), waiting);
+        self.write(|status| {
+            status.waiting.insert(key.clone(), waiting);
         });
     }
 
-    /// Says how the link is, and what went wrong if something did.
+    /// Sets the connection's state, and the last error if one is given.
     pub fn link(&self, state: BridgeState, error: Option<String>) {
-        self.write(|progress| {
-            progress.link = state;
-            progress.last_error = error.or(progress.last_error.take());
+        self.write(|status| {
+            status.link = state;
+            status.last_error = error.or(status.last_error.take());
         });
     }
 }

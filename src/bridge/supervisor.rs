@@ -1,4 +1,5 @@
-//! Runs the bridges of a cluster where its leader is.
+//! Starts, restarts and stops the cluster's bridges on the leader, following their replicated
+//! definitions.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,33 +20,33 @@ use crate::types::{BridgeId, BridgeSpec, ClusterId, Code, PinnedClusters, Reject
 use crate::wire::PROTOCOL_VERSION;
 use crate::wire::admin::ClusterReport;
 
-/// Fairness of the intake is between sources: this one is told from sessions, proxies and
-/// administration.
+/// The intake's source id for commands of bridges, distinct from those of sessions, proxies and the
+/// admin service.
 const SOURCE: u64 = u64::MAX - 2;
-/// Definitions are looked at when somebody says that they changed, and so often in any case.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+/// How often the definitions are checked, in addition to [`Handle::notify_changed`].
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// What bridges need of their own cluster.
+/// The parts of their own cluster that bridges use.
 #[derive(Clone)]
 pub struct HomeCluster<N, E, C> {
     pub net: N,
     pub env: E,
-    /// The facts. Events come and go over ordinary connections.
+    /// The replicated state. Events themselves travel over ordinary client connections.
     pub facts: C,
     pub cluster: ClusterId,
-    /// The way to this cluster for its own bridges: that of every client.
+    /// The client options with which bridges connect to their own cluster.
     pub local: Options,
     pub handle: Handle,
-    /// Bridges leave room for the suppliers of this cluster.
+    /// The local suppliers. Bridges slow down while these publish.
     pub suppliers: Suppliers,
-    /// What this cluster says of itself to those that its bridges lead to.
+    /// Produces the status report that is sent to peers.
     pub describe: Describe,
 }
 
-/// Describes a cluster.
+/// Produces a cluster's status report.
 pub type Describe = Arc<dyn Fn() -> BoxFuture<'static, ClusterReport> + Send + Sync>;
 
-/// How bridges fare, and who tells them of a change. Cheap to clone.
+/// Gives access to the bridges' status, and wakes the supervisor. Cheap to clone.
 #[derive(Clone, Default)]
 pub struct Handle {
     pub board: StatusTable,
@@ -53,23 +54,22 @@ pub struct Handle {
 }
 
 impl Handle {
-    /// A definition has changed.
-    pub fn look_again(&self) {
+    /// Tells the supervisor that a bridge's definition has changed.
+    pub fn notify_changed(&self) {
         self.changed.notify_one();
     }
-}
 
-impl<N, E, C: Cluster> HomeCluster<N, E, C> {
-    /// See [`Handle::look_again`].
-    pub(super) fn look_again(&self) {
-        self.handle.look_again();
+    /// The former name of [`Handle::notify_changed`].
+    #[doc(hidden)]
+    pub fn look_again(&self) {
+        self.notify_changed();
     }
 }
 
-/// Has the log take a command.
+/// Proposes a command and waits until it is applied.
 pub(super) async fn propose(facts: &impl Cluster, command: Command) -> Result<(), Rejection> {
-    let (told, answer) = oneshot::channel();
-    let done = move |outcome| drop(told.send(outcome));
+    let (sender, answer) = oneshot::channel();
+    let done = move |outcome| drop(sender.send(outcome));
     facts.submit(SOURCE, command, Box::new(done));
     match answer.await {
         Ok(Ok(Reply::Rejected(rejection)) | Err(rejection)) => Err(rejection),
@@ -78,60 +78,60 @@ pub(super) async fn propose(facts: &impl Cluster, command: Command) -> Result<()
     }
 }
 
-/// What a running bridge was begun with: with anything else it begins anew.
+/// The definition that a bridge was started with. Any change restarts it.
 #[derive(PartialEq)]
 struct Definition {
-    wish: BridgeSpec,
+    spec: BridgeSpec,
     paused: bool,
-    bond: Option<PinnedClusters>,
+    pinned: Option<PinnedClusters>,
     pair: Option<StandbyPair>,
 }
 
 impl Definition {
     fn of(bridge: &Bridge, all: &[Bridge]) -> Definition {
         Definition {
-            wish: bridge.wish().clone(),
+            spec: bridge.wish().clone(),
             paused: bridge.is_paused(),
-            bond: bridge.bond(),
+            pinned: bridge.bond(),
             pair: StandbyPair::of(bridge, all),
         }
     }
 }
 
-/// Two bridges that share their exports, seen from one of them.
+/// A primary bridge and its standby, which share their exports, as seen from one of the two.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct StandbyPair {
-    /// The bridge that this one stands by for; `None`: the other stands by for this one.
-    pub first: Option<BridgeId>,
-    /// The cluster that the other leads to, if there was contact.
-    pub beside: Option<ClusterId>,
+    /// The primary bridge, or `None` if this bridge is the primary.
+    pub primary: Option<BridgeId>,
+    /// The other bridge's peer cluster, once it has made contact.
+    pub other_peer: Option<ClusterId>,
 }
 
 impl StandbyPair {
     fn of(bridge: &Bridge, all: &[Bridge]) -> Option<StandbyPair> {
-        let first = all.iter().find(|other| bridge.stands_by_for(other.name()));
+        let primary = all.iter().find(|other| bridge.stands_by_for(other.name()));
         let standby = || all.iter().find(|other| other.stands_by_for(bridge.name()));
-        let other = first.or_else(standby)?;
+        let other = primary.or_else(standby)?;
         Some(StandbyPair {
-            first: first.map(Bridge::id),
-            beside: other.bond().map(|bond| bond.peer),
+            primary: primary.map(Bridge::id),
+            other_peer: other.bond().map(|bond| bond.peer),
         })
     }
 }
 
-/// A bridge that runs; it ends when this is dropped.
+/// A running bridge. Dropping this stops it.
 struct Running {
     definition: Definition,
     _stop: WatchSender<()>,
 }
 
 /// Runs the bridges whenever this node leads. Never completes.
-pub async fn keep<N: Net, E: Runtime, C: Cluster>(home: HomeCluster<N, E, C>) {
-    keep_with_protocol(home, PROTOCOL_VERSION).await
+pub async fn supervise<N: Net, E: Runtime, C: Cluster>(home: HomeCluster<N, E, C>) {
+    supervise_with_protocol(home, PROTOCOL_VERSION).await
 }
 
-/// Like [`keep`], but the bridges' clients offer no protocol version above `version_max`.
-pub async fn keep_with_protocol<N: Net, E: Runtime, C: Cluster>(
+/// Like [`supervise`], but the bridges' clients offer no protocol version above `version_max`.
+pub async fn supervise_with_protocol<N: Net, E: Runtime, C: Cluster>(
     home: HomeCluster<N, E, C>,
     version_max: u16,
 ) {
@@ -141,11 +141,11 @@ pub async fn keep_with_protocol<N: Net, E: Runtime, C: Cluster>(
         if tenure.is_some() {
             lead(&home, tenure, version_max).await;
         }
-        home.handle.board.keep(|_| false);
+        home.handle.board.retain(|_| false);
     }
 }
 
-/// Runs the bridges as they are defined, until the tenure is over.
+/// Keeps the running bridges in line with their definitions until the tenure ends.
 async fn lead<N: Net, E: Runtime, C: Cluster>(
     home: &HomeCluster<N, E, C>,
     tenure: Option<Tenure>,
@@ -158,36 +158,36 @@ async fn lead<N: Net, E: Runtime, C: Cluster>(
             let bridge = defined.iter().find(|bridge| bridge.id() == *id);
             bridge.is_some_and(|bridge| Definition::of(bridge, &defined) == running.definition)
         });
-        home.handle.board.keep(|id| defined.iter().any(|bridge| bridge.id() == id));
+        home.handle.board.retain(|id| defined.iter().any(|bridge| bridge.id() == id));
         for bridge in &defined {
             let definition = || Definition::of(bridge, &defined);
             running
                 .entry(bridge.id())
-                .or_insert_with(|| begin(home, bridge, definition(), version_max));
+                .or_insert_with(|| start(home, bridge, definition(), version_max));
         }
         tokio::select! { biased;
             _ = home.facts.tenure_after(tenure) => return,
             () = home.handle.changed.notified() => {}
-            () = home.env.sleep(LOOK_EVERY) => {}
+            () = home.env.sleep(POLL_INTERVAL) => {}
         }
     }
 }
 
-fn begin<N: Net, E: Runtime, C: Cluster>(
+fn start<N: Net, E: Runtime, C: Cluster>(
     home: &HomeCluster<N, E, C>,
     bridge: &Bridge,
     definition: Definition,
     version_max: u16,
 ) -> Running {
-    let notes = home.handle.board.open(bridge.id());
+    let status = home.handle.board.open(bridge.id());
     let (home, bridge, pair) = (home.clone(), bridge.clone(), definition.pair);
     let env = home.env.clone();
-    let crossing = BridgeConnection { home, bridge, pair, notes, version_max };
+    let connection = BridgeConnection { home, bridge, pair, status, version_max };
     let (stop, mut stopped) = watch(());
     env.spawn(async move {
         tokio::select! { biased;
             _ = stopped.changed() => {}
-            () = crossing.run() => {}
+            () = connection.run() => {}
         }
     });
     Running { definition, _stop: stop }

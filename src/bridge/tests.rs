@@ -1,4 +1,5 @@
-//! Two clusters of one machine each, with their sessions and delivery, and a bridge between them.
+//! Tests with two single-machine clusters, each with sessions and delivery, and a bridge between
+//! them.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -6,7 +7,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 use super::transform::{Decision, Transform};
-use super::{BridgeState, Handle, HomeCluster, keep};
+use super::{BridgeState, Handle, HomeCluster, supervise};
 use crate::client::{Client, Delivery, LaneChoice, Options, PublishOptions};
 use crate::delivery::testing::FakeCluster;
 use crate::delivery::{self, Cluster};
@@ -26,7 +27,7 @@ const SOON: Duration = Duration::from_secs(20);
 
 /// A cluster at `NAME:1`.
 #[derive(Clone)]
-struct Town {
+struct TestCluster {
     id: ClusterId,
     facts: FakeCluster,
     delivery: delivery::Handle,
@@ -35,26 +36,26 @@ struct Town {
     stopping: Watch<bool>,
 }
 
-impl Town {
-    async fn found(
+impl TestCluster {
+    async fn start(
         net: &MemNet,
         name: &str,
         id: u64,
         event_bytes_max: u32,
-    ) -> (Town, WatchSender<bool>) {
+    ) -> (TestCluster, WatchSender<bool>) {
         let facts = FakeCluster::new();
         let delivery = delivery::start(facts.clone(), facts.time());
         let (stop, stopping) = watch(false);
         let (id, suppliers) = (ClusterId(id), session::Suppliers::default());
-        let town = Town { id, facts, delivery, suppliers, event_bytes_max, stopping };
+        let cluster = TestCluster { id, facts, delivery, suppliers, event_bytes_max, stopping };
         let mut listener = net.host(name).listen(&format!("{name}:1")).await.unwrap();
-        let host = town.clone();
+        let host = cluster.clone();
         tokio::spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
                 tokio::spawn(host.clone().serve(stream));
             }
         });
-        (town, stop)
+        (cluster, stop)
     }
 
     async fn serve(self, stream: MemStream) {
@@ -90,7 +91,7 @@ impl Town {
         session::serve(reader, writer, &hello, options).await;
     }
 
-    /// Waits until the facts are as wanted.
+    /// Waits until the state machine satisfies `wanted`.
     async fn until(&self, what: &str, wanted: impl Fn(&Machine) -> bool) {
         until(what, || self.facts.read(&wanted)).await;
     }
@@ -107,10 +108,10 @@ async fn until(what: &str, wanted: impl Fn() -> bool) {
 /// A bridge from `here` to `there`, and a client that publishes here.
 struct Rig {
     net: MemNet,
-    here: Town,
-    there: Town,
+    here: TestCluster,
+    there: TestCluster,
     home: HomeCluster<MemNet, TokioRuntime, FakeCluster>,
-    keeper: tokio::task::JoinHandle<()>,
+    supervisor: tokio::task::JoinHandle<()>,
     supplier: Client,
     _stop: [WatchSender<bool>; 2],
 }
@@ -118,8 +119,8 @@ struct Rig {
 impl Rig {
     async fn new(event_bytes_max: u32, ways: &[Direction]) -> Rig {
         let net = MemNet::new("bridge");
-        let (here, stop_here) = Town::found(&net, "here", 1, 1 << 20).await;
-        let (there, stop_there) = Town::found(&net, "there", 2, event_bytes_max).await;
+        let (here, stop_here) = TestCluster::start(&net, "here", 1, 1 << 20).await;
+        let (there, stop_there) = TestCluster::start(&net, "there", 2, event_bytes_max).await;
         let env = TokioRuntime::new();
         let channel = Name::default_channel();
         let leg = |way: &Direction| Leg {
@@ -142,10 +143,10 @@ impl Rig {
             suppliers: here.suppliers.clone(),
             describe: Arc::new(|| Box::pin(std::future::pending())),
         };
-        let keeper = tokio::spawn(keep(home.clone()));
+        let supervisor = tokio::spawn(supervise(home.clone()));
         let supplier =
             Client::connect_with(net.clone(), env, Options::new(["here:1"])).await.unwrap();
-        Rig { net, here, there, home, keeper, supplier, _stop: [stop_here, stop_there] }
+        Rig { net, here, there, home, supervisor, supplier, _stop: [stop_here, stop_there] }
     }
 
     async fn publish(&self, bodies: &[&str]) {
@@ -181,15 +182,16 @@ async fn what_a_bridge_brings_is_not_published_there() {
     assert_eq!(rig.there.suppliers.published(), 0);
 }
 
-/// What was carried over since the backup it does not know, so all of it would come twice.
+/// A restored source does not know what was forwarded after its backup, so it would send
+/// duplicates.
 #[tokio::test]
 async fn a_source_restored_from_a_backup_sends_nothing() {
     let mut rig = Rig::new(1 << 20, &[Direction::Export]).await;
     rig.publish(&["before"]).await;
     rig.there.until("it is there", |facts| accepted(facts) == 1).await;
-    rig.keeper.abort();
+    rig.supervisor.abort();
     rig.home = HomeCluster { cluster: ClusterId(7), handle: Handle::default(), ..rig.home };
-    rig.keeper = tokio::spawn(keep(rig.home.clone()));
+    rig.supervisor = tokio::spawn(supervise(rig.home.clone()));
     until("it is told from the first", || rig.state() == Some(BridgeState::Replaced)).await;
     rig.publish(&["after"]).await;
     sleep(Duration::from_millis(50)).await;
@@ -259,7 +261,8 @@ async fn a_cut_link_is_a_state_and_what_waits_goes_on_after_it() {
     until("it runs again", || rig.state() == Some(BridgeState::Running)).await;
 }
 
-/// What ended here is not missed there, and an order other than that of sequences is no repeat.
+/// Events settled at the source leave no gap at the destination, and events out of sequence order
+/// are not taken for repeats.
 #[tokio::test]
 async fn events_cross_whatever_their_ends_and_their_order_are() {
     let rig = Rig::new(1 << 20, &[Direction::Export]).await;
@@ -270,7 +273,7 @@ async fn events_cross_whatever_their_ends_and_their_order_are() {
     });
     let pause = |paused| {
         rig.here.facts.apply(Command::PauseBridge { bridge, paused });
-        rig.home.handle.look_again();
+        rig.home.handle.notify_changed();
     };
     pause(true);
     until("it is paused", || rig.state() == Some(BridgeState::Paused)).await;
@@ -303,7 +306,7 @@ async fn events_cross_whatever_their_ends_and_their_order_are() {
     assert_eq!(expired, 1);
 }
 
-fn passage(way: Direction, known_as: Option<&str>) -> Transform {
+fn transform(way: Direction, known_as: Option<&str>) -> Transform {
     Transform {
         way,
         known_as: known_as.map(|name| Name::new(name).unwrap()),
@@ -336,15 +339,15 @@ fn delivery(event: &Event) -> Delivery {
 
 #[test]
 fn events_go_where_they_have_not_been_and_not_too_far() {
-    let passage = passage(Direction::Export, None);
+    let transform = transform(Direction::Export, None);
     let event = Event { priority: 5, ..Event::of_body("x") };
     let with_path = |path: &[u64]| {
         let route = Route::plain(path, 9, 9);
         Event { route: (!route.path.is_empty()).then_some(route), ..event.clone() }
     };
-    let judge = |path: &[u64]| passage.judge(&delivery(&with_path(path)), ProxyId(4));
+    let judge = |path: &[u64]| transform.decide(&delivery(&with_path(path)), ProxyId(4));
     for (path, expected) in [(&[][..], &[1][..]), (&[3, 4], &[3, 4, 1])] {
-        let Decision::Goes(sent) = judge(path) else { panic!("{path:?}") };
+        let Decision::Forward(sent) = judge(path) else { panic!("{path:?}") };
         let sent = sent.decode().unwrap();
         let route = sent.route.clone().unwrap();
         let ids: Vec<u64> = route.path.iter().map(|cluster| cluster.0).collect();
@@ -355,10 +358,10 @@ fn events_go_where_they_have_not_been_and_not_too_far() {
     }
     assert_eq!(judge(&[3, 2]), Decision::Echo);
     assert_eq!(judge(&[9; limits::HOPS_MAX]), Decision::TooFar);
-    // With a member's token only what began here goes.
-    let own = Transform { hops_max: 1, ..passage };
-    assert!(matches!(own.judge(&delivery(&event), ProxyId(4)), Decision::Goes(_)));
-    assert_eq!(own.judge(&delivery(&with_path(&[3])), ProxyId(4)), Decision::TooFar);
+    // With a member's token, only events published here are forwarded.
+    let own = Transform { hops_max: 1, ..transform };
+    assert!(matches!(own.decide(&delivery(&event), ProxyId(4)), Decision::Forward(_)));
+    assert_eq!(own.decide(&delivery(&with_path(&[3])), ProxyId(4)), Decision::TooFar);
 }
 
 #[test]
@@ -383,9 +386,9 @@ fn what_is_addressed_goes_to_those_clusters_alone() {
         event.header.fields = vec![("to".into(), Value::Text("nobody".into()))];
         event.header.variable =
             to.map(|to| ("to".into(), Value::Text(to.into()))).into_iter().collect();
-        let fate = passage(way, known_as).judge(&delivery(&event), ProxyId(4));
+        let fate = transform(way, known_as).decide(&delivery(&event), ProxyId(4));
         let expected =
-            if goes { matches!(fate, Decision::Goes(_)) } else { fate == Decision::Elsewhere };
+            if goes { matches!(fate, Decision::Forward(_)) } else { fate == Decision::Elsewhere };
         assert!(expected, "{way} to {to:?} where this is {known_as:?}: {fate:?}");
     }
 }
@@ -397,10 +400,12 @@ fn an_event_keeps_its_first_place_and_no_key_of_its_supplier() {
         Route { accepted, first, ..Route::plain(path, 9, seq) }
     };
     let place = HopPosition { proxy: ProxyId(9), seq: 3, accepted: Timestamp(5) };
-    let passage = passage(Direction::Export, None);
-    let judge = |passage: &Transform, event: &Event| {
+    let transform = transform(Direction::Export, None);
+    let judge = |transform: &Transform, event: &Event| {
         let came = Delivery { accepted: Timestamp(7), now: Timestamp(7), ..delivery(event) };
-        let Decision::Goes(sent) = passage.judge(&came, ProxyId(4)) else { panic!("it stays") };
+        let Decision::Forward(sent) = transform.decide(&came, ProxyId(4)) else {
+            panic!("it stays")
+        };
         let sent = sent.decode().unwrap();
         assert_eq!(Event { route: None, dedup: None, ..sent.clone() }, Event::of_body("x"));
         (sent.route.map(|route| (route.seq, route.accepted, route.first)), sent.dedup)
@@ -412,8 +417,8 @@ fn an_event_keeps_its_first_place_and_no_key_of_its_supplier() {
         (Some(hop(&[8, 3], 6, None)), None),
     ] {
         let event = Event { route, ..Event::of_body("x") };
-        assert_eq!(judge(&passage, &event).0, Some((7, Timestamp(7), first)));
-        let before = Transform { dated: false, ..passage.clone() };
+        assert_eq!(judge(&transform, &event).0, Some((7, Timestamp(7), first)));
+        let before = Transform { dated: false, ..transform.clone() };
         assert_eq!(
             judge(&before, &event).0,
             Some((7, Timestamp(0), None)),
@@ -421,19 +426,20 @@ fn an_event_keeps_its_first_place_and_no_key_of_its_supplier() {
         );
     }
 
-    // A key tells repeats where it was published, and nowhere else; those of earlier bridges everywhere.
+    // A deduplication key applies only in the cluster of publication; keys set by earlier bridges
+    // apply everywhere.
     let keyed = |route| Event { dedup: Some(DedupKey(5)), route, ..Event::of_body("x") };
-    assert_eq!(judge(&passage, &keyed(None)).1, None);
-    assert_eq!(judge(&passage, &keyed(Some(hop(&[8], 3, None)))).1, Some(DedupKey(5)));
+    assert_eq!(judge(&transform, &keyed(None)).1, None);
+    assert_eq!(judge(&transform, &keyed(Some(hop(&[8], 3, None)))).1, Some(DedupKey(5)));
 
     let routed = delivery(&Event { route: Some(hop(&[8, 3], 6, None)), ..Event::of_body("x") });
     for (beside, echo) in [(3, true), (4, false)] {
-        let passage = Transform { beside: Some(ClusterId(beside)), ..passage.clone() };
-        assert_eq!(passage.judge(&routed, ProxyId(4)) == Decision::Echo, echo, "{beside}");
+        let transform = Transform { beside: Some(ClusterId(beside)), ..transform.clone() };
+        assert_eq!(transform.decide(&routed, ProxyId(4)) == Decision::Echo, echo, "{beside}");
     }
 }
 
-/// The clock of the other cluster may be another, so it is not told when the event ends.
+/// The other cluster's clock may differ, so it gets the remaining timeout rather than a deadline.
 #[test]
 fn what_is_left_of_a_timeout_travels() {
     let timed = Event { timeout_ms: 9, start_ms: 3, stop_ms: 8, ..Event::of_body("x") };
@@ -452,7 +458,8 @@ fn what_is_left_of_a_timeout_travels() {
     ] {
         let (now, accepted) = (Timestamp(now), Timestamp(3_000));
         let came = Delivery { now, accepted, dead_letter, ..delivery(&timed) };
-        let Decision::Goes(sent) = passage(Direction::Export, None).judge(&came, ProxyId(4)) else {
+        let Decision::Forward(sent) = transform(Direction::Export, None).decide(&came, ProxyId(4))
+        else {
             panic!("it stays")
         };
         let sent = sent.qos();

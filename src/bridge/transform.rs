@@ -1,4 +1,4 @@
-//! What becomes of an event on its way from one cluster to the next. Pure.
+//! Decides whether an event is forwarded to the next cluster, and rewrites its routing data. Pure.
 
 use std::collections::BTreeMap;
 
@@ -6,51 +6,53 @@ use crate::client::Delivery;
 use crate::machine::has_passed;
 use crate::types::{ClusterId, Direction, EventBytes, Name, ProxyId, Recipients, Route, Timestamp};
 
-/// A way from cluster to cluster.
+/// The forwarding rules of one leg.
 #[derive(Debug, Clone)]
 pub struct Transform {
     pub way: Direction,
-    /// The name of the cluster that has the bridge in addresses of events.
+    /// The name by which events address the cluster that has the bridge.
     pub known_as: Option<Name>,
-    /// The cluster that the other bridge leads to: what was there need not come this way.
+    /// The peer of the other bridge in a standby pair. Events that have been there are not
+    /// forwarded.
     pub beside: Option<ClusterId>,
     pub source: ClusterId,
     pub destination: ClusterId,
-    /// So many clusters may an event have been in, the source among them.
+    /// The most clusters that a forwarded event may have been in, including the source.
     pub hops_max: usize,
-    /// The destination understands when an event was accepted, and its first place.
+    /// Whether the destination's protocol version has an event's acceptance time and first
+    /// position.
     pub dated: bool,
-    /// Events of a priority that is named here get another one.
+    /// Maps priorities at the source to priorities at the destination.
     pub priorities: BTreeMap<i16, i16>,
 }
 
-/// What becomes of an event.
+/// What a leg does with an event.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Decision {
-    /// It goes, as these bytes.
-    Goes(EventBytes),
-    /// It has been at its destination, or at the one beside it.
+    /// The event is forwarded, as these bytes.
+    Forward(EventBytes),
+    /// The event has already been at the destination, or at the peer of the paired bridge.
     Echo,
-    /// It is addressed to clusters that are not this way.
+    /// The event is addressed to clusters in another direction.
     Elsewhere,
-    /// It has been in as many clusters as it may.
+    /// The event has reached the hop limit.
     TooFar,
 }
 
 impl Transform {
-    /// Judges an event that was delivered by the source's `proxy`. Its header and body stay as they
-    /// are, byte for byte.
-    pub fn judge(&self, delivery: &Delivery, proxy: ProxyId) -> Decision {
+    /// Decides on an event that the source's `proxy` delivered. Its header and body are preserved
+    /// byte for byte.
+    pub fn decide(&self, delivery: &Delivery, proxy: ProxyId) -> Decision {
         let event = &delivery.event;
         let route = event.route();
         let passed = |cluster| route.as_ref().is_some_and(|route| has_passed(route, cluster));
         if passed(self.destination) || self.beside.is_some_and(passed) {
             return Decision::Echo;
         }
-        if self.leads_away(event) {
+        if self.is_addressed_elsewhere(event) {
             return Decision::Elsewhere;
         }
-        let begins = route.is_none();
+        let is_first_hop = route.is_none();
         let first = route.as_ref().and_then(Route::first_place).map(|(_, place)| place);
         let mut path = route.map(|route| route.path).unwrap_or_default();
         if path.len() >= self.hops_max {
@@ -61,28 +63,29 @@ impl Transform {
         let accepted = if self.dated { delivery.accepted } else { Timestamp(0) };
         let route = Route { path, proxy, seq, floor, accepted, first };
         let mut routed = event.routed(&route);
-        if begins {
-            // The key of a supplier tells repeats where it was published. What was accepted there is an
-            // event of its own everywhere, whatever others have the same key.
+        if is_first_hop {
+            // A supplier's deduplication key applies only in the cluster of publication. Elsewhere
+            // the event is distinct from others with the same key.
             routed = routed.unkeyed();
         }
         if delivery.dead_letter.is_some() {
-            // What it asked for was over when it became one.
+            // A dead letter's time limits ended when it was dead-lettered.
             routed = routed.untimed();
         } else {
-            // What is left of its timeout. Not when it ends: the clocks of two clusters need not agree.
+            // Send the remaining timeout rather than a deadline, because the clusters' clocks may
+            // differ.
             routed = routed.having_waited(delivery.now.millis_since(delivery.accepted));
         }
         let priority = self.priorities.get(&event.qos().priority);
-        Decision::Goes(match priority {
+        Decision::Forward(match priority {
             Some(priority) => routed.prioritized(*priority),
             None => routed,
         })
     }
 
-    /// Whether an event has an address that is not this way. Beyond the peer there may be any cluster;
-    /// what comes in stays here.
-    fn leads_away(&self, event: &EventBytes) -> bool {
+    /// Whether an event's recipients exclude this direction. An export may reach any cluster beyond
+    /// the peer, but an import ends in this cluster.
+    fn is_addressed_elsewhere(&self, event: &EventBytes) -> bool {
         let Some(address) = Recipients::of(event) else { return false };
         let known_as = self.known_as.as_ref();
         match self.way {

@@ -1,98 +1,100 @@
-//! How many events a leg has on its way, and when the next ones go: about as many as the way holds, and
-//! with pauses while others publish here. Pure.
+//! Congestion control for a leg: how many events may be in flight, and when the next are sent.
+//! Pure.
 //!
-//! More of them would cross no sooner. They would wait in front of the destination, whose own
-//! suppliers wait behind them, and a backlog that drains should not be felt there. So it is watched
-//! how long answers take, as TCP Vegas does (Brakmo and Peterson 1994): the shortest time seen is that
-//! of the way alone, and what an answer takes longer was spent in queues.
+//! The window aims at the link's bandwidth-delay product. A larger one gains no throughput: the
+//! excess queues at the destination and delays its own suppliers, who should not notice a draining
+//! backlog. As in TCP Vegas (Brakmo and Peterson 1994), the shortest round trip seen is taken as
+//! the link's delay, and any time above it as queueing.
 //!
-//! Suppliers here want processors and disks, too: while there are some, events go in bursts with pauses
-//! between them. In bursts, because a round of commits costs both clusters the same however little it
-//! carries.
+//! Local suppliers need CPU and disk too, so while any is publishing, events are paced in bursts.
+//! Bursts are used because a round of commits costs both clusters about the same however few events
+//! it has.
 
 use std::time::Duration;
 
-/// Events that go at once.
+/// The number of events in a burst.
 const BURST: usize = 512;
-/// Events at the beginning, and at least: a burst, and a few that are late.
+/// The initial and smallest window: one burst, plus some late answers.
 const SIZE_MIN: usize = BURST + BURST / 8;
-/// Events at most; bytes are limited as well.
+/// The largest window. Bytes are limited separately.
 const SIZE_MAX: usize = 1 << 16;
-/// With fewer events in queues the window grows …
+/// The window grows while fewer events than this are queued.
 const QUEUED_MIN: usize = BURST / 2;
-/// … and with more it shrinks.
+/// The window shrinks while more events than this are queued.
 const QUEUED_MAX: usize = BURST * 3 / 2;
-/// The shortest time is that of the last one or two of these: ways change.
+/// The base round trip is the minimum over the current and the previous epoch, because routes
+/// change.
 const EPOCH: Duration = Duration::from_secs(30);
-/// A window's worth takes so many times as long to go as its answers take to come.
+/// While pacing, one window is spread over this many round trips.
 const STRETCH: f64 = 1.4;
-/// Who has published nothing for so long does not count any more.
+/// Pacing ends when local suppliers have not published for this long.
 const QUIET: Duration = Duration::from_millis(500);
-/// No burst waits longer for its turn: answers may have taken hours because a channel was full.
+/// The longest gap between bursts. Round trips may have taken hours if a channel was full.
 const GAP_MAX: Duration = Duration::from_secs(1);
 
-/// The window of a leg.
+/// The send window of a leg.
 #[derive(Debug)]
 pub struct SendWindow {
     size: usize,
-    /// Whether events have had to wait for it since the last change.
+    /// Whether the window has delayed events since the last adjustment.
     was_full: bool,
-    /// Events answered since the last change, and the time that they took in all, in seconds.
+    /// The number of answers since the last adjustment, and the sum of their round trips in
+    /// seconds.
     answered: usize,
     took: f64,
-    /// Shortest times of this epoch and of the last one, and when this one ends.
-    bases: [Duration; 2],
+    /// The shortest round trips of this and the previous epoch, and the end of this one.
+    base_round_trips: [Duration; 2],
     epoch_end: Duration,
-    /// How often others had published here, and until when they count as doing so.
+    /// The last seen count of local publishes, and the time until which pacing applies.
     published: u64,
-    shares_until: Duration,
-    /// What is left of the burst, and when the next one may begin.
+    paced_until: Duration,
+    /// The events left in this burst, and the earliest start of the next.
     left: usize,
     next_burst: Duration,
-    /// From the beginning of one burst to that of the next.
+    /// The time between the starts of two bursts.
     gap: Duration,
 }
 
-/// Whether more events may go.
+/// Whether more events may be sent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SendPermission {
-    /// So many, at least one.
+    /// This many events, at least one.
     For(usize),
-    /// Not before an answer comes.
+    /// None until an answer arrives.
     Full,
-    /// Not before this moment.
+    /// None before this time.
     From(Duration),
 }
 
 impl SendWindow {
-    /// A window for a way that nothing is known about.
+    /// Creates the window for a link with no measurements yet.
     pub fn new(now: Duration) -> Self {
         SendWindow {
             size: SIZE_MIN,
             was_full: false,
             answered: 0,
             took: 0.0,
-            bases: [Duration::MAX; 2],
+            base_round_trips: [Duration::MAX; 2],
             epoch_end: now + EPOCH,
             published: 0,
-            shares_until: Duration::ZERO,
+            paced_until: Duration::ZERO,
             left: 0,
             next_burst: now,
             gap: Duration::ZERO,
         }
     }
 
-    /// Learns how often others have published here.
-    pub fn hear(&mut self, published: u64, now: Duration) {
+    /// Takes the current count of local publishes, and starts pacing if it has changed.
+    pub fn observe_publishes(&mut self, published: u64, now: Duration) {
         if std::mem::replace(&mut self.published, published) != published {
-            self.shares_until = now + QUIET;
+            self.paced_until = now + QUIET;
         }
     }
 
-    /// How many more events may go at `now` while so many are on their way.
-    pub fn room(&mut self, on_way: usize, now: Duration) -> SendPermission {
-        if now >= self.shares_until {
-            return match self.size.saturating_sub(on_way) {
+    /// How many events may be sent at `now`, given the number in flight.
+    pub fn permission(&mut self, in_flight: usize, now: Duration) -> SendPermission {
+        if now >= self.paced_until {
+            return match self.size.saturating_sub(in_flight) {
                 0 => {
                     self.was_full = true;
                     SendPermission::Full
@@ -103,30 +105,30 @@ impl SendWindow {
         if self.left > 0 {
             return SendPermission::For(self.left);
         }
-        let room = if now < self.next_burst {
+        let permission = if now < self.next_burst {
             SendPermission::From(self.next_burst)
-        } else if on_way + BURST > self.size {
+        } else if in_flight + BURST > self.size {
             SendPermission::Full
         } else {
             (self.left, self.next_burst) = (BURST, now + self.gap);
             return SendPermission::For(BURST);
         };
         self.was_full = true;
-        room
+        permission
     }
 
-    /// One of them went.
+    /// Records that one event was sent.
     pub fn sent(&mut self) {
         self.left = self.left.saturating_sub(1);
     }
 
-    /// An event was answered at `now`, after so long.
+    /// Records an answer at `now`, with its round trip.
     pub fn answered(&mut self, took: Duration, now: Duration) {
         if now >= self.epoch_end {
-            self.bases = [Duration::MAX, self.bases[0]];
+            self.base_round_trips = [Duration::MAX, self.base_round_trips[0]];
             self.epoch_end = now + EPOCH;
         }
-        self.bases[0] = self.bases[0].min(took);
+        self.base_round_trips[0] = self.base_round_trips[0].min(took);
         self.took += took.as_secs_f64();
         self.answered += 1;
         if self.answered >= self.size {
@@ -135,9 +137,9 @@ impl SendWindow {
         }
     }
 
-    /// Once for each window's worth of answers.
+    /// Resizes the window. Called once for each window's worth of answers.
     fn adjust(&mut self) {
-        let base = self.bases[0].min(self.bases[1]).as_secs_f64();
+        let base = self.base_round_trips[0].min(self.base_round_trips[1]).as_secs_f64();
         let mean = (self.took / self.answered as f64).max(f64::MIN_POSITIVE);
         let queued = (self.size as f64 * (1.0 - base / mean)) as usize;
         if queued > QUEUED_MAX {
@@ -157,34 +159,34 @@ mod tests {
 
     use super::*;
 
-    /// Of the way, in milliseconds.
+    /// Round trips of the link, in milliseconds.
     const DELAYS: [u64; 5] = [0, 1, 10, 100, 300];
     /// Events a second that the destination takes.
     const RATES: [usize; 2] = [20_000, 100_000];
 
-    /// Sends without end over a way of `delay` to a destination that takes `rate` events a second, one
-    /// round of commits each millisecond. What crossed in the last of ten seconds, and the longest queue
-    /// then.
+    /// Simulates ten seconds of sending over a link with round trip `delay`, to a destination that
+    /// commits `rate` events a second in rounds of a millisecond. Returns the events answered in
+    /// the last second, and the longest queue during it.
     fn run(delay: Duration, rate: usize, shares: bool) -> (usize, usize) {
         const TICK: Duration = Duration::from_millis(1);
         let mut window = SendWindow::new(Duration::ZERO);
-        // What arrives at the destination when, what waits there, and what is answered when; each with
-        // the time it was sent, and a number of events.
+        // Events travelling to the destination, queued there, and travelling back, each with its
+        // send time and count.
         let mut flying: VecDeque<(Duration, Duration, usize)> = VecDeque::new();
         let mut returning = flying.clone();
         let mut queue: VecDeque<(Duration, usize)> = VecDeque::new();
-        let (mut on_way, mut crossed, mut longest) = (0, 0, 0);
+        let (mut in_flight, mut crossed, mut longest) = (0, 0, 0);
         for tick in 0..10_000 {
             let now = TICK * tick;
             while returning.front().is_some_and(|(due, ..)| *due <= now) {
                 let (_, sent, events) = returning.pop_front().unwrap();
-                on_way -= events;
+                in_flight -= events;
                 (0..events).for_each(|_| window.answered(now - sent, now));
                 crossed += if tick >= 9_000 { events } else { 0 };
             }
-            window.hear(if shares { u64::from(tick) } else { 0 }, now);
-            if let SendPermission::For(events) = window.room(on_way, now) {
-                on_way += events;
+            window.observe_publishes(if shares { u64::from(tick) } else { 0 }, now);
+            if let SendPermission::For(events) = window.permission(in_flight, now) {
+                in_flight += events;
                 (0..events).for_each(|_| window.sent());
                 flying.push_back((now + delay / 2, now, events));
             }
@@ -209,13 +211,13 @@ mod tests {
     }
 
     #[test]
-    fn a_way_is_filled_and_hardly_more_whatever_its_length() {
+    fn the_window_fills_a_link_of_any_delay_with_little_queueing() {
         for (shares, tenths) in [(false, 8), (true, 4)] {
             for (delay, rate) in DELAYS.into_iter().flat_map(|ms| RATES.map(|rate| (ms, rate))) {
                 let (crossed, longest) = run(Duration::from_millis(delay), rate, shares);
                 let what = format!("{delay} ms, {rate}/s, shares: {shares}");
                 assert!(crossed >= rate * tenths / 10, "{what}: {crossed} in a second");
-                // On a long way a window crosses as one burst, and changes seldom.
+                // On a long link a window is sent as one burst, and is seldom adjusted.
                 let most = QUEUED_MAX + rate * delay as usize / 1000 / 2;
                 assert!(longest <= most, "{what}: {longest} events in the queue");
             }
@@ -223,11 +225,11 @@ mod tests {
     }
 
     #[test]
-    fn a_way_that_is_not_filled_leaves_the_window_alone() {
+    fn an_underused_window_does_not_grow() {
         let mut window = SendWindow::new(Duration::ZERO);
         for ms in 1..10_000 {
             let now = Duration::from_millis(ms);
-            assert!(matches!(window.room(1, now), SendPermission::For(_)));
+            assert!(matches!(window.permission(1, now), SendPermission::For(_)));
             window.sent();
             window.answered(Duration::from_millis(2), now);
         }
@@ -239,7 +241,9 @@ mod tests {
         let mut window = SendWindow::new(Duration::ZERO);
         let mut now = Duration::from_secs(7200);
         for _ in 0..4 {
-            let SendPermission::For(events) = window.room(0, now) else { panic!("{window:?}") };
+            let SendPermission::For(events) = window.permission(0, now) else {
+                panic!("{window:?}")
+            };
             (0..events).for_each(|_| window.sent());
             (0..events).for_each(|_| window.answered(now, now));
             now += GAP_MAX;

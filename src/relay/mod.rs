@@ -1,11 +1,11 @@
-//! A follower as a front door: it hands a client's connection on to the leader.
+//! Relays a client's connection from a follower to the leader.
 //!
-//! After the handshake both streams are spliced; the relay reads nothing of what passes. When the
-//! leader changes, or is not heard of any more, it closes both ends and the client resumes through
-//! whoever leads then: no cleverness mid-stream.
+//! After the handshake the two streams are spliced, and the relay does not parse what passes. When
+//! the leader changes or is lost, the relay closes both ends and the client reconnects. A stream is
+//! never moved to another leader.
 //!
-//! Left out: admin questions are passed on one by one ([`crate::admin`]), because some of them are
-//! for the node that was asked.
+//! Admin connections are not relayed. [`crate::admin`] forwards their requests one by one, because
+//! some are meant for the receiving node.
 
 use std::time::Duration;
 
@@ -17,16 +17,17 @@ use crate::transport::{ByteStream, Net, Reader, Writer, exchange, splice};
 use crate::types::{ClusterId, Code, NodeId, Rejection, debug_without_token, limits};
 use crate::wire::{Greeting, Hello, Service};
 
-/// Longest time to reach the leader and shake hands.
+/// The time limit for connecting to the leader, including the handshake.
 const DIAL_MAX: Duration = Duration::from_secs(1);
-/// How long a relayed client is kept waiting for this node's tenure: less than its relay waits.
+/// How long a relayed client waits for this node's tenure to begin. Shorter than the relay's own
+/// time limit.
 pub const RELAYED_WAIT: Duration = Duration::from_millis(800);
 
 fn no_leader(why: impl Into<String>) -> Rejection {
     Rejection::new(Code::NoLeader, why).hint("try again in a moment, or through another node")
 }
 
-/// Who relays.
+/// The network and identity with which a node relays clients.
 #[derive(Clone)]
 pub struct Relay<N> {
     pub net: N,
@@ -34,16 +35,16 @@ pub struct Relay<N> {
     pub cluster: ClusterId,
     /// The cluster token; empty if the cluster has none.
     pub token: String,
-    /// Which life of this process it is.
+    /// The incarnation of this process, which it presents to peers.
     pub incarnation: u64,
 }
 
 debug_without_token!(Relay<N> { net, node, cluster, incarnation });
 
 impl<N: Net> Relay<N> {
-    /// Carries the client's connection to `leader` until either end closes it or `leadership` names
-    /// another leader. The client's hello was read and not yet answered. One that asks for the leader
-    /// itself is told who it is.
+    /// Relays the client's connection to `leader` until either end closes it or `leadership` no
+    /// longer names that leader. The client's hello has been read but not answered. A client that
+    /// insists on a direct connection is refused with the leader's address.
     pub async fn carry<S: ByteStream, E: Runtime>(
         &self,
         env: &E,
@@ -60,7 +61,7 @@ impl<N: Net> Relay<N> {
         let (welcome, upstream) = match greeted {
             Ok(greeted) => greeted,
             Err(rejection) => {
-                // If the client is gone as well there is nobody to tell.
+                // A failed write means that the client is gone too.
                 let _ = writer.write([Greeting::Refused(rejection).encode().into()]).await;
                 let _ = writer.close().await;
                 return;
@@ -100,14 +101,14 @@ impl<N: Net> Relay<N> {
         }
     }
 
-    /// Shakes hands with the leader in the client's name.
+    /// Performs the handshake with the leader on the client's behalf.
     async fn greet(
         &self,
         leader: &Member,
         client: &Hello,
     ) -> Result<(Greeting, (Reader<N::Stream>, Writer<N::Stream>)), Rejection> {
-        // What passes is not read here, so the client and the leader may agree on any version; but an older
-        // leader would take a member cluster for anybody.
+        // The relay parses nothing, so client and leader may agree on any version. A member cluster
+        // is the exception: an older leader would treat it as an unrestricted client.
         let is_member = client.member.is_some();
         let hello = Hello {
             version_min: if is_member { client.version() } else { client.version_min },

@@ -14,7 +14,7 @@ fn member(id: u64) -> Member {
     }
 }
 
-/// What node 1 knows while `leader` leads.
+/// Node 1's view of the leadership while `leader` leads.
 fn led_by(leader: Option<u64>, tenure: Option<u64>) -> Leadership {
     Leadership {
         me: NodeId(1),
@@ -26,7 +26,7 @@ fn led_by(leader: Option<u64>, tenure: Option<u64>) -> Leadership {
     }
 }
 
-/// A relay on node 1, before it a client, behind it node 2, which answers as `leader` says.
+/// A relay on node 1 between a client and node 2, the leader.
 struct Scene {
     net: MemNet,
     leadership: WatchSender<Leadership>,
@@ -105,7 +105,7 @@ async fn a_client_talks_to_the_leader_until_it_changes() {
     back.write([frame(b"down")]).await.unwrap();
     assert_eq!(scene.client.0.read().await.unwrap().unwrap().body, "down");
 
-    // The same leader, said again, is no change.
+    // A repeated announcement of the same leader is not a change.
     scene.leadership.modify(|now| now.term = 2);
     back.write([frame(b"still")]).await.unwrap();
     assert_eq!(scene.client.0.read().await.unwrap().unwrap().body, "still");

@@ -1,4 +1,4 @@
-//! What is inherited from where, against a machine.
+//! Tests of QoS inheritance, against a state machine.
 
 use super::*;
 use crate::machine::{Batch, LaneTarget};
@@ -130,16 +130,16 @@ fn what_is_not_there_is_named() {
 }
 
 #[test]
-fn a_wish_is_understood_whole_or_refused_with_all_its_faults() {
-    let wish = |pairs: &[(&str, &str)]| {
+fn a_spec_is_parsed_whole_or_rejected_with_all_its_faults() {
+    let spec = |pairs: &[(&str, &str)]| {
         pairs.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect()
     };
-    let good = wish(&[("OrderPolicy", "priority"), ("timeout", "inherit")]);
-    let changes = understand(Level::Proxy, &good, "proxy 'p'").unwrap();
+    let good = spec(&[("OrderPolicy", "priority"), ("timeout", "inherit")]);
+    let changes = parse_changes(Level::Proxy, &good, "proxy 'p'").unwrap();
     assert_eq!(changes, [(Property::OrderPolicy, Some(2)), (Property::Timeout, None)]);
 
-    let bad = wish(&[("colour", "red"), ("max_queue_length", "inherit"), ("timeout", "-1")]);
-    let rejection = understand(Level::Proxy, &bad, "proxy 'p'").unwrap_err();
+    let bad = spec(&[("colour", "red"), ("max_queue_length", "inherit"), ("timeout", "-1")]);
+    let rejection = parse_changes(Level::Proxy, &bad, "proxy 'p'").unwrap_err();
     assert_eq!(rejection.code, Code::InvalidQos);
     for said in ["proxy 'p'", "bad_property", "unavailable_property", "bad_value", "4294967295"] {
         assert!(rejection.message.contains(said), "{said}: {rejection}");

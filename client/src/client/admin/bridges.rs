@@ -1,4 +1,4 @@
-//! Bridges to other clusters.
+//! The admin client's operations on bridges to other clusters.
 
 use super::call::request;
 use super::{AdminClient, AdminError};
@@ -7,7 +7,7 @@ use crate::types::{BridgeSpec, Name};
 use crate::wire::admin::{Answer, BridgeChange, BridgeList, BridgeRemoved, BridgeReport};
 
 impl<N: Net> AdminClient<N> {
-    /// Defines a bridge.
+    /// Defines a bridge to another cluster.
     pub async fn define_bridge(
         &self,
         name: &Name,
@@ -16,12 +16,12 @@ impl<N: Net> AdminClient<N> {
         request!(self, DefineBridge { name: name.clone(), wish: spec.clone() })
     }
 
-    /// All bridges, by name.
+    /// Lists all bridges, sorted by name.
     pub async fn bridges(&self) -> Result<Answer<BridgeList>, AdminError> {
         request!(self, Bridges {})
     }
 
-    /// Pauses a bridge, resumes it, or lets it begin anew.
+    /// Pauses, resumes or reseeds a bridge. Pausing and resuming are idempotent.
     pub async fn change_bridge(
         &self,
         name: &Name,
@@ -30,7 +30,7 @@ impl<N: Net> AdminClient<N> {
         request!(self, ChangeBridge { name: name.clone(), change })
     }
 
-    /// Removes a bridge with its proxies.
+    /// Removes a bridge and its proxies. The answer names proxies that may remain at the peer.
     pub async fn remove_bridge(&self, name: &Name) -> Result<Answer<BridgeRemoved>, AdminError> {
         request!(self, RemoveBridge { name: name.clone() })
     }

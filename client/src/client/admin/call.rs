@@ -1,4 +1,5 @@
-//! One request: which server gets it, when it is repeated, and what a lost answer means.
+//! The retry loop of an admin request: which server gets it, when it is repeated, and what a lost
+//! answer means.
 
 use std::time::{Duration, Instant};
 
@@ -16,9 +17,9 @@ use crate::wire::admin::{
 };
 use crate::wire::{Hello, Service, newest_version};
 
-/// Time for one attempt to reach one of several servers, twice as long each round, …
+/// The time limit for connecting to one of several servers. It doubles with each round.
 const DIAL_FIRST: Duration = Duration::from_millis(300);
-/// … and the longest.
+/// The longest time limit for connecting.
 const DIAL_MAX: Duration = Duration::from_secs(3);
 /// The pauses between rounds of attempts.
 const BACKOFF: Backoff =
@@ -26,7 +27,7 @@ const BACKOFF: Backoff =
 /// A change is not sent again with less time left: a late answer would turn a known outcome into
 /// an unknown one.
 const CHANGE_TIME_MIN: Duration = Duration::from_millis(250);
-/// Stands for any longer patience, which the clock could not represent.
+/// Caps `patience`, so that the deadline cannot overflow the clock.
 const PATIENCE_MAX: Duration = Duration::from_secs(100 * 365 * 24 * 3600);
 
 /// Sends the request `Variant { fields }` through an [`AdminClient`] and evaluates to the value in
@@ -59,13 +60,13 @@ pub(super) struct Completed {
 #[derive(Debug, Default)]
 pub(super) struct Link {
     service: Option<AdminServiceClient>,
-    /// Which server comes next.
+    /// Counts through the servers, to pick the next one.
     turn: usize,
-    /// Attempts to reach one that failed in a row.
+    /// Consecutive failed attempts to connect.
     failures: usize,
 }
 
-/// Why one attempt has no result.
+/// Why one attempt failed.
 enum Failed {
     /// It had no effect, and another attempt would end in the same way.
     Final(AdminError),
@@ -117,7 +118,7 @@ impl<N: Net> AdminClient<N> {
             };
             let longest_pause = BACKOFF.pause(attempt, 0);
             if Instant::now() + longest_pause + reserve >= deadline {
-                // That there is no leader says more than that the last attempt was cut short.
+                // "No leader" is more informative than the timeout of the last attempt.
                 break leaderless.map_or(error, AdminError::Refused);
             }
             leaderless = match error {
@@ -133,12 +134,12 @@ impl<N: Net> AdminClient<N> {
         })
     }
 
-    /// The present connection, or a new one to the next server that answers.
+    /// Returns the current connection, or a new one to the next server that answers.
     async fn service(&self, kind: Kind, deadline: Instant) -> Result<AdminServiceClient, Failed> {
         let present = self.lock().service.clone();
         if let Some(service) = present {
-            // tarpc reports a connection that was closed before a request in the same way as one
-            // that closed after it, so a question goes first. Any answer will do.
+            // tarpc gives the same error whether a connection closed before or after a request was
+            // sent, so a read probes the connection before a change. Any answer will do.
             let left = deadline.saturating_duration_since(Instant::now());
             let probe = context(Instant::now() + DIAL_MAX.min(left / 2));
             let read = AdminServiceRequest::ClusterInfo {};
@@ -176,7 +177,7 @@ impl<N: Net> AdminClient<N> {
                     (link.service, link.failures) = (Some(service.clone()), 0);
                     return Ok(service);
                 }
-                // It is the same token everywhere.
+                // All servers use the same token, so trying another is pointless.
                 Err(DialError::Refused { rejection, .. })
                     if rejection.code == Code::Unauthorized =>
                 {
@@ -198,7 +199,7 @@ impl<N: Net> AdminClient<N> {
         let try_another = match rejection.code {
             _ if kind == Kind::FollowUp => false,
             Code::NoLeader | Code::ShuttingDown | Code::Overloaded | Code::TenureLost => true,
-            // It waits for room on its disk, or to be repaired; others may do better.
+            // This node waits for disk space or repair; another may be healthy.
             Code::StorageFailed | Code::Quarantined => self.options.servers.len() > 1,
             _ => false,
         };
@@ -239,7 +240,7 @@ fn context(deadline: Instant) -> Context {
     context
 }
 
-/// An error with its causes.
+/// Formats an error with all its causes.
 fn chain(error: &dyn std::error::Error) -> String {
     let mut text = error.to_string();
     let mut cause = error.source();

@@ -1,4 +1,4 @@
-//! Member clusters.
+//! The admin client's operations on member clusters.
 
 use super::call::request;
 use super::{AdminClient, AdminError};
@@ -7,12 +7,13 @@ use crate::types::{ChannelSet, MemberCluster, Name};
 use crate::wire::admin::{Answer, ClusterChange, ClusterList, ClusterReport};
 
 impl<N: Net> AdminClient<N> {
-    /// The clusters that exchange events through this one.
+    /// Lists the clusters that exchange events through this one.
     pub async fn clusters(&self) -> Result<Answer<ClusterList>, AdminError> {
         request!(self, Clusters {})
     }
 
-    /// Lets a cluster connect with a token of its own, of which only the digest is sent.
+    /// Adds a member cluster, which may then connect with its own token. Only the token's digest is
+    /// sent.
     pub async fn add_cluster(
         &self,
         member: &MemberCluster,
@@ -20,17 +21,19 @@ impl<N: Net> AdminClient<N> {
         self.change_clusters(ClusterChange::Add(member.clone())).await
     }
 
-    /// Makes its token void.
+    /// Removes a member cluster and revokes its token.
     pub async fn remove_cluster(&self, name: &Name) -> Result<Answer<ClusterList>, AdminError> {
         self.change_clusters(ClusterChange::Remove(name.clone())).await
     }
 
-    /// Lets it be another cluster than before, as one that was restored from a backup is.
+    /// Unbinds a member cluster's token from its cluster id, for example after that cluster was
+    /// restored from a backup. The next cluster that reports with the token is bound to it.
     pub async fn reseed_cluster(&self, name: &Name) -> Result<Answer<ClusterList>, AdminError> {
         self.change_clusters(ClusterChange::Reseed(name.clone())).await
     }
 
-    /// Says which channels it may use from now on; `None`: those of before.
+    /// Sets the channels that a member cluster may publish to and consume from. `None` leaves a set
+    /// unchanged.
     pub async fn permit_cluster(
         &self,
         name: &Name,
@@ -47,8 +50,8 @@ impl<N: Net> AdminClient<N> {
         request!(self, ChangeClusters { change })
     }
 
-    /// Describes the asker's own cluster: all that a member cluster's token allows here. To be repeated
-    /// every few seconds: else it counts as silent.
+    /// Reports the status of the caller's own cluster, the only operation that a member cluster's
+    /// token allows. Repeat it every few seconds, or the cluster is shown as silent.
     pub async fn report_cluster(&self, report: &ClusterReport) -> Result<(), AdminError> {
         request!(self, ReportCluster { report: report.clone(), member: None })
     }

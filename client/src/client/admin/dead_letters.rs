@@ -1,4 +1,4 @@
-//! Dead letters.
+//! The admin client's operations on dead letters.
 
 use super::call::{Completed, mismatched, request};
 use super::{AdminClient, AdminError};
@@ -10,9 +10,9 @@ use crate::wire::admin::{
 };
 
 impl<N: Net> AdminClient<N> {
-    /// Dead letters of a channel (or of a dead-letter channel), oldest first: at most `limit` of them,
-    /// and at most [`LETTERS_PER_COMMAND_MAX`](crate::types::limits::LETTERS_PER_COMMAND_MAX), with
-    /// sequence `from` or later.
+    /// Lists dead letters from sequence `from` on, oldest first: at most `limit`, and at most
+    /// [`LETTERS_PER_COMMAND_MAX`](crate::types::limits::LETTERS_PER_COMMAND_MAX). `channel` names
+    /// the original channel or its dead-letter channel.
     pub async fn dead_letters(
         &self,
         channel: &Name,
@@ -22,7 +22,7 @@ impl<N: Net> AdminClient<N> {
         request!(self, DeadLetters { channel: channel.clone(), from, limit })
     }
 
-    /// A dead letter with its event.
+    /// Returns a dead letter with its event.
     pub async fn dead_letter(
         &self,
         channel: &Name,
@@ -31,7 +31,8 @@ impl<N: Net> AdminClient<N> {
         request!(self, DeadLetter { channel: channel.clone(), seq })
     }
 
-    /// Gives dead letters back to the consumers that gave them up, or `to_all` of the channel.
+    /// Republishes dead letters on their original channel, for the proxy that dead-lettered them
+    /// or, with `to_all`, for all proxies.
     pub async fn replay_letters(
         &self,
         channel: &Name,
@@ -39,29 +40,36 @@ impl<N: Net> AdminClient<N> {
         to_all: bool,
     ) -> Result<Answer<DeadLettersDone>, AdminError> {
         let (channel, sequences) = (channel.clone(), sequences.clone());
-        known(self.call(Request::ReplayLetters { channel, sequences, to_all }).await?)
+        replay_or_drop_result(
+            self.call(Request::ReplayLetters { channel, sequences, to_all }).await?,
+        )
     }
 
-    /// Gives dead letters up for good.
+    /// Deletes dead letters.
     pub async fn drop_letters(
         &self,
         channel: &Name,
         sequences: &SeqRanges,
     ) -> Result<Answer<DeadLettersDone>, AdminError> {
         let (channel, sequences) = (channel.clone(), sequences.clone());
-        known(self.call(Request::DropLetters { channel, sequences }).await?)
+        replay_or_drop_result(self.call(Request::DropLetters { channel, sequences }).await?)
     }
 }
 
-/// A letter that was replayed or dropped is a letter no more, so a repeat is harmless. But it cannot
-/// tell whether the letters that it misses were taken by the attempt whose answer was lost.
-fn known(Completed { response, lost }: Completed) -> Result<Answer<DeadLettersDone>, AdminError> {
+/// Extracts the result of a replay or drop. Repeating either is harmless, because the first attempt
+/// removes the dead letters. But if a repeat finds some missing, it cannot tell whether the attempt
+/// whose answer was lost removed them, so the outcome is unknown.
+fn replay_or_drop_result(
+    Completed { response, lost }: Completed,
+) -> Result<Answer<DeadLettersDone>, AdminError> {
     let (Response::ReplayLetters(Ok(answer)) | Response::DropLetters(Ok(answer))) = response else {
         return Err(mismatched());
     };
     match (lost, answer.value.unknown) {
         (Some(lost), missing @ 1..) => Err(AdminError::Unknown {
-            reason: format!("{lost}; {missing} of the letters were gone when it was repeated"),
+            reason: format!(
+                "{lost}; {missing} dead letters were gone when the request was repeated"
+            ),
         }),
         _ => Ok(answer),
     }

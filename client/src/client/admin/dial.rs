@@ -1,4 +1,4 @@
-//! From an address to an admin service: dial, shake hands, speak tarpc.
+//! Opens an admin connection: dials, performs the handshake, and starts a tarpc client.
 
 use std::time::Duration;
 
@@ -9,19 +9,19 @@ use crate::types::{Rejection, limits};
 use crate::wire::admin::AdminServiceClient;
 use crate::wire::{Greeting, Hello, Welcome, WireError};
 
-/// Why there is no admin connection.
+/// Why an admin connection could not be opened.
 #[derive(Debug, Error)]
 pub enum DialError {
-    /// Nobody answered there; another address, or the same one later, may do.
+    /// No valid greeting came from this address. Another address, or a later attempt, may work.
     #[error("{addr} cannot be reached: {reason}")]
     Unreachable { addr: String, reason: String },
-    /// Whoever answered does not want this caller.
+    /// The server rejected the handshake.
     #[error("{addr} refuses the connection: {rejection}")]
     Refused { addr: String, rejection: Rejection },
 }
 
-/// Opens an admin connection to `addr`, presenting `hello`, within `patience`. The connection
-/// closes when the last clone of the service is dropped.
+/// Opens an admin connection to `addr` with the handshake `hello`, within the time limit
+/// `patience`. The connection closes when the last clone of the returned client is dropped.
 pub async fn dial_admin<N: Net>(
     net: &N,
     addr: &str,

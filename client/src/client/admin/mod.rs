@@ -1,10 +1,14 @@
-//! Asking and changing a cluster: status, audit, membership, channels.
+//! The admin client: inspects and changes a cluster's status, membership, channels and bridges.
 //!
-//! [`AdminClient`] talks to any member. What only the leader can do is passed on by the member; what
-//! fails for a moment (a dead member, an election) is tried again elsewhere until the client's
-//! patience ends. A *change* whose answer got lost is not repeated: the error says that its outcome
-//! is unknown. One that is harmless to repeat is repeated, and ends as done or unknown. Long answers
-//! arrive in pages, which the client joins.
+//! [`AdminClient`] connects to any member, which forwards requests to the leader where necessary.
+//! After a transient failure, such as a dead member or an election, the client retries on the next
+//! server until [`AdminOptions::patience`] has passed. If an answer is lost:
+//!
+//! - A read is repeated.
+//! - An idempotent change is repeated, and ends as done or as [`AdminError::Unknown`].
+//! - Any other change is not repeated, and ends as [`AdminError::Unknown`].
+//!
+//! Long answers arrive in pages, which the client joins.
 //!
 //! ```no_run
 //! # async fn example() -> Result<(), aqueduct_client::AdminError> {
@@ -39,25 +43,26 @@ use crate::wire::admin::{
     ClusterStatus, Joined, Member, Members, NodeAudit, NodeReport, Transferred,
 };
 
-/// How to reach a cluster, and how patient to be.
+/// Connection and retry settings of an [`AdminClient`].
 #[derive(Clone)]
 pub struct AdminOptions {
-    /// Client or admin addresses of members, any of them, tried in turn.
+    /// Client or admin addresses (`host:port`) of any members. They are tried in turn.
     pub servers: Vec<String>,
-    /// The client token of the cluster; empty if it asks for none.
+    /// The cluster's client token, or empty if it requires none.
     pub token: String,
-    /// What the servers' logs call this client.
+    /// The name of this client in the servers' logs.
     pub name: String,
-    /// Servers of another cluster than this are not asked; `None`: of any.
+    /// If set, only servers of this cluster are used.
     pub cluster: Option<ClusterId>,
-    /// A request is tried again for so long; [`Duration::MAX`] means for ever.
+    /// The time limit of one request, including retries: 15 s by default. [`Duration::MAX`] means
+    /// no limit.
     pub patience: Duration,
 }
 
 debug_without_token!(AdminOptions { servers, name, cluster, patience });
 
 impl AdminOptions {
-    /// The defaults, for a cluster reached by any of `servers`.
+    /// Default options for the cluster at `servers`.
     pub fn new<S: Into<String>>(servers: impl IntoIterator<Item = S>) -> AdminOptions {
         AdminOptions {
             servers: servers.into_iter().map(Into::into).collect(),
@@ -69,21 +74,26 @@ impl AdminOptions {
     }
 }
 
-/// Why there is no answer.
+/// Why an admin request failed.
 #[derive(Debug, Error)]
 pub enum AdminError {
-    /// The cluster understood, and said no.
+    /// The cluster rejected the request. The rejection has a code, a message and a hint.
     #[error(transparent)]
     Refused(Rejection),
-    /// No server answered in time; nothing was changed.
+    /// No server answered within [`AdminOptions::patience`], and nothing was changed. `last`
+    /// describes the last failure.
     #[error("no server answered within {patience:?}; last: {last}")]
     Unreachable { patience: Duration, last: String },
-    /// The change was sent and its answer got lost.
-    #[error("whether the change took effect is unknown: {reason}; look before trying again")]
+    /// A change was sent but not confirmed, so it may or may not have taken effect. Check the
+    /// cluster's state before repeating it.
+    #[error("whether the change took effect is unknown: {reason}; check before trying again")]
     Unknown { reason: String },
 }
 
-/// An asker of a cluster. One connection, made when needed; share it by reference.
+/// A client for inspecting and changing a cluster.
+///
+/// It keeps one connection, which it opens on demand. Share it by reference for concurrent
+/// requests. See the [module documentation](self) for the retry rules.
 #[derive(Debug)]
 pub struct AdminClient<N: Net = TcpNet> {
     options: AdminOptions,
@@ -94,15 +104,15 @@ pub struct AdminClient<N: Net = TcpNet> {
 }
 
 impl AdminClient {
-    /// A client over TCP. Connects with the first request.
+    /// Creates a client that uses TCP. It connects at the first request.
     pub fn new(options: AdminOptions) -> AdminClient {
         AdminClient::over(TcpNet, options)
     }
 }
 
-/// What can be asked; [`crate::wire::admin::AdminService`] says what each answer means.
+/// Status, membership, channels and backups.
 impl<N: Net> AdminClient<N> {
-    /// A client over any network.
+    /// Creates a client that uses the given network.
     pub fn over(net: N, options: AdminOptions) -> AdminClient<N> {
         AdminClient { options, net, version_max: None, link: Mutex::default() }
     }
@@ -113,84 +123,87 @@ impl<N: Net> AdminClient<N> {
         AdminClient { version_max: Some(version_max), ..self }
     }
 
-    /// The cluster: nodes, channels, ledgers. `stale`: as the answering node knows it.
+    /// Reports the nodes, channels, ledgers and bridges. With `stale`, the connected node answers
+    /// from its own state, which works without a leader.
     pub async fn status(&self, stale: bool) -> Result<Answer<ClusterStatus>, AdminError> {
         request!(self, Status { stale })
     }
 
-    /// The answering node alone.
+    /// Reports the connected node alone.
     pub async fn node_status(&self) -> Result<NodeReport, AdminError> {
         request!(self, NodeStatus {})
     }
 
-    /// Whether all nodes have the same state at one place of the log.
+    /// Checks that all nodes have the same state at one log index.
     pub async fn audit(&self) -> Result<Answer<Audit>, AdminError> {
         request!(self, Audit {})
     }
 
-    /// Commits a checkpoint; its log index.
+    /// Commits a checkpoint and returns its log index.
     pub async fn checkpoint(&self) -> Result<u64, AdminError> {
         request!(self, Checkpoint {})
     }
 
-    /// The answering node's part of an audit at a checkpoint.
+    /// Returns the connected node's audit result for the checkpoint at log index `index`.
     pub async fn node_audit(&self, index: u64) -> Result<NodeAudit, AdminError> {
         request!(self, NodeAudit { index })
     }
 
-    /// The members and their parts.
+    /// Lists the members and their roles.
     pub async fn cluster(&self) -> Result<Answer<Members>, AdminError> {
         request!(self, Cluster {})
     }
 
-    /// Identity and members, as the answering node knows them.
+    /// Returns the cluster's id and members as the connected node knows them.
     pub async fn cluster_info(&self) -> Result<ClusterInfo, AdminError> {
         request!(self, ClusterInfo {})
     }
 
-    /// Asks for an id (`member.id` 0), or to be taken in under a promised one. Repeating either is
-    /// harmless. Needs the cluster token and peer addresses.
+    /// Adds a node as a learner: under a new id if `member.id` is 0, otherwise under the id from an
+    /// earlier join. Idempotent. The client must use the cluster token and peer addresses.
     pub async fn join(&self, member: Member) -> Result<Joined, AdminError> {
         request!(self, Join { member })
     }
 
-    /// Makes a learner that has caught up a voter; harmless to repeat. Needs the cluster token and
-    /// peer addresses.
+    /// Promotes a learner that has caught up to voter. Idempotent. The client must use the cluster
+    /// token and peer addresses.
     pub async fn promote(&self, node: NodeId) -> Result<Answer<Members>, AdminError> {
         request!(self, Promote { node })
     }
 
-    /// Takes a member out for good.
+    /// Removes a member. Its id is never used again.
     pub async fn remove(&self, node: NodeId) -> Result<Answer<Members>, AdminError> {
         request!(self, Remove { node })
     }
 
-    /// Asks the answering node to leave the cluster and stop.
+    /// Makes the connected node leave the cluster and stop.
     pub async fn leave(&self) -> Result<Answer<Members>, AdminError> {
         request!(self, Leave {})
     }
 
-    /// Hands leadership to `to`, or to the voter best suited.
+    /// Transfers leadership to the voter `to`, or to the most up-to-date one. If no other node
+    /// leads within the server's time limit, the result is [`AdminError::Unknown`], because the
+    /// transfer may still complete.
     pub async fn transfer(&self, to: Option<NodeId>) -> Result<Answer<Transferred>, AdminError> {
         request!(self, Transfer { to })
     }
 
-    /// All channels, by name.
+    /// Lists all channels, sorted by name.
     pub async fn channels(&self) -> Result<Answer<ChannelList>, AdminError> {
         request!(self, Channels {})
     }
 
-    /// One channel with its ledger and proxies.
+    /// Reports one channel with its ledger and proxies.
     pub async fn channel(&self, name: &Name) -> Result<Answer<ChannelReport>, AdminError> {
         request!(self, Channel { name: name.clone() })
     }
 
-    /// Removes a channel with all its events and proxies; what it was.
+    /// Removes a channel with all its events and proxies, and returns its last report.
     pub async fn remove_channel(&self, name: &Name) -> Result<Answer<ChannelReport>, AdminError> {
         request!(self, RemoveChannel { name: name.clone() })
     }
 
-    /// Removes a durable proxy of a channel.
+    /// Removes a durable proxy, and returns the channel's new report.
     pub async fn remove_proxy(
         &self,
         channel: &Name,
@@ -199,17 +212,19 @@ impl<N: Net> AdminClient<N> {
         request!(self, RemoveProxy { channel: channel.clone(), proxy: proxy.clone() })
     }
 
-    /// Begins a backup on the node that answers; it goes on over the same connection.
+    /// Begins a backup on the connected node. Use the same client for the other backup requests,
+    /// because only that node knows the backup.
     pub async fn backup_begin(&self) -> Result<Answer<BackupBegun>, AdminError> {
         request!(self, BackupBegin {})
     }
 
-    /// What the backup consists of; `None`: ask again.
+    /// Lists the files of a backup. `None` means that its snapshot is still being built: call
+    /// again.
     pub async fn backup_plan(&self, backup: u64) -> Result<Option<BackupPlan>, AdminError> {
         request!(self, BackupPlan { backup })
     }
 
-    /// A piece of a file of the backup.
+    /// Reads a piece of a backup's file, starting at `offset`.
     pub async fn backup_piece(
         &self,
         backup: u64,
@@ -219,7 +234,7 @@ impl<N: Net> AdminClient<N> {
         request!(self, BackupPiece { backup, file: file.to_string(), offset })
     }
 
-    /// Lets go of the backup.
+    /// Ends a backup and releases its snapshot.
     pub async fn backup_end(&self, backup: u64) -> Result<(), AdminError> {
         request!(self, BackupEnd { backup })
     }

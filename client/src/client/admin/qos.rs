@@ -1,4 +1,4 @@
-//! Quality of service, admins and proxies.
+//! The admin client's operations on QoS properties, admins and proxies.
 
 use super::call::request;
 use super::{AdminClient, AdminError};
@@ -6,34 +6,35 @@ use crate::transport::Net;
 use crate::types::{Name, QosChange, Side, Subscription, TypePattern};
 use crate::wire::admin::{
     AdminChanged, AdminList, Answer, ChannelReport, OfferedTypes, ProxyCreated, ProxySpec,
-    QosReport, QosSet, QosSpec, QosValidation, Subscribed, Suspension, Target, qos_wish,
+    QosReport, QosSet, QosSpec, QosValidation, Subscribed, Suspension, Target, qos_spec,
 };
 
 impl<N: Net> AdminClient<N> {
-    /// Creates a channel, and sets this for it.
+    /// Creates a channel with the given QoS properties.
     pub async fn create_channel(
         &self,
         name: &Name,
         qos: &[QosChange],
     ) -> Result<Answer<ChannelReport>, AdminError> {
-        request!(self, CreateChannel { name: name.clone(), qos: qos_wish(qos) })
+        request!(self, CreateChannel { name: name.clone(), qos: qos_spec(qos) })
     }
 
-    /// What is set for a channel, an admin, a proxy or a lane, and what it inherits.
+    /// Reports the own and inherited QoS properties of a channel, an admin, a proxy or a lane.
     pub async fn qos(&self, target: &Target) -> Result<Answer<QosReport>, AdminError> {
         request!(self, Qos { target: target.clone() })
     }
 
-    /// Sets properties, or inherits them again: all of it, or nothing.
+    /// Sets QoS properties. A change without a value unsets its property, which is then inherited.
+    /// If one change is invalid, none is applied.
     pub async fn set_qos(
         &self,
         target: &Target,
         changes: &[QosChange],
     ) -> Result<Answer<QosSet>, AdminError> {
-        request!(self, SetQos { target: target.clone(), wish: qos_wish(changes) })
+        request!(self, SetQos { target: target.clone(), wish: qos_spec(changes) })
     }
 
-    /// Whether properties could be set so; changes nothing.
+    /// Checks whether the properties could be set, and changes nothing.
     pub async fn validate_qos(
         &self,
         target: &Target,
@@ -42,12 +43,13 @@ impl<N: Net> AdminClient<N> {
         request!(self, ValidateQos { target: target.clone(), wish: spec.clone() })
     }
 
-    /// The admins of a channel, of both sides.
+    /// Lists the consumer and supplier admins of a channel.
     pub async fn admins(&self, channel: &Name) -> Result<Answer<AdminList>, AdminError> {
         request!(self, Admins { channel: channel.clone() })
     }
 
-    /// Creates an admin.
+    /// Creates a consumer or supplier admin. `types` limits the event types that a consumer admin's
+    /// proxies receive.
     pub async fn create_admin(
         &self,
         channel: &Name,
@@ -57,10 +59,10 @@ impl<N: Net> AdminClient<N> {
         types: &Subscription,
     ) -> Result<Answer<AdminChanged>, AdminError> {
         let (channel, name, types) = (channel.clone(), name.clone(), types.clone());
-        request!(self, CreateAdmin { channel, side, name, qos: qos_wish(qos), types })
+        request!(self, CreateAdmin { channel, side, name, qos: qos_spec(qos), types })
     }
 
-    /// Removes an admin with its proxies or lanes; what it was.
+    /// Removes an admin with its proxies or lanes, and returns its last report.
     pub async fn remove_admin(
         &self,
         channel: &Name,
@@ -70,7 +72,7 @@ impl<N: Net> AdminClient<N> {
         request!(self, RemoveAdmin { channel: channel.clone(), side, name: name.clone() })
     }
 
-    /// Creates a durable proxy, or finds the one that is as asked for: harmless to repeat.
+    /// Creates a durable proxy, or returns the existing one if it matches `spec`. Idempotent.
     pub async fn create_proxy(
         &self,
         channel: &Name,
@@ -79,7 +81,7 @@ impl<N: Net> AdminClient<N> {
         request!(self, CreateProxy { channel: channel.clone(), wish: spec.clone() })
     }
 
-    /// Changes which types of events an admin or a proxy wants: harmless to repeat.
+    /// Adds and removes patterns of the event types that an admin or a proxy receives. Idempotent.
     pub async fn subscribe(
         &self,
         target: &Target,
@@ -92,12 +94,13 @@ impl<N: Net> AdminClient<N> {
         )
     }
 
-    /// The types of a channel's retained events.
+    /// Lists the types of a channel's retained events.
     pub async fn offered_types(&self, channel: &Name) -> Result<Answer<OfferedTypes>, AdminError> {
         request!(self, OfferedTypes { channel: channel.clone() })
     }
 
-    /// Suspends an admin, a proxy or a lane, or ends that.
+    /// Suspends or resumes an admin, a proxy or a lane. A suspended proxy delivers nothing, and a
+    /// suspended lane accepts nothing.
     pub async fn suspend(
         &self,
         target: &Target,

@@ -1,5 +1,4 @@
-//! Bridges, in the words of the admin service. Field names are a contract with scripts: add, never
-//! rename.
+//! Admin values that describe bridges.
 
 use std::collections::BTreeMap;
 
@@ -7,99 +6,106 @@ use serde::{Deserialize, Serialize};
 
 use crate::types::{ClusterId, Direction, Name, NodeId, Qos, Subscription};
 
-/// A bridge: how it is defined, and how it fares.
+/// A bridge's definition and status.
+///
+/// The counters from `sent` to `dead_lettered` start at zero with each leader.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct BridgeReport {
     pub name: Name,
-    /// The cluster at its other end; `None`: there was no contact yet.
+    /// The cluster at the other end, or `None` before the first contact.
     pub peer_cluster: Option<ClusterId>,
-    /// `connecting`, `running`, `standby` (another bridge carries its exports), `blocked` (a leg cannot go on now), `replaced` (one of the clusters is
-    /// not that of the first contact), `paused`, `unknown` (the node that answers does not run it).
+    /// One of `connecting`, `running`, `standby` (another bridge forwards its exports), `blocked`
+    /// (a leg cannot proceed), `replaced` (one of the clusters differs from that of the first
+    /// contact), `paused` and `unknown` (the answering node does not run the bridge).
     pub state: String,
-    /// The node that runs it: the leader, if one is known.
+    /// The node that runs the bridge: the leader, if one is known.
     pub leader_node: Option<NodeId>,
-    /// Events that wait to be carried, over all legs; at the peer, as far as it has told.
+    /// Events waiting to be forwarded, over all legs. For imports, as last reported by the peer.
     pub lag_events: u64,
-    /// How long the oldest of them has waited, in seconds.
+    /// The age of the oldest waiting event, in seconds.
     pub lag_s: f64,
-    /// This and what follows up to `dead_lettered`: since this leader runs the bridge. Events given to
-    /// the destination.
+    /// Events sent to the destination.
     pub sent: u64,
-    /// Events that the destination has, and of which the source was told.
+    /// Events accepted by the destination and acknowledged at the source.
     pub settled: u64,
-    /// Of these, those that the destination had before.
+    /// Settled events that the destination already had.
     pub deduplicated: u64,
-    /// Events not sent, because they had been there.
+    /// Events not forwarded because they had already passed through the destination.
     pub echo_refused: u64,
-    /// Events not sent, because they are addressed to other clusters.
+    /// Events not forwarded because they are addressed to other clusters.
     pub addressed_elsewhere: u64,
-    /// Events not sent, because they had passed as many clusters as they may.
+    /// Events not forwarded because they had reached the hop limit.
     pub hops_refused: u64,
-    /// Events that the destination refused for good: dead letters at the source.
+    /// Events that the destination rejected permanently. They are dead letters at the source.
     pub dead_lettered: u64,
-    /// Bytes of events that type patterns kept from travelling, over all legs.
+    /// Bytes of events that type patterns filtered out at the source, over all legs.
     pub bytes_saved: u64,
-    /// How often an import found its proxy at the peer gone, since the first contact: what the peer did not
-    /// retain until there was another is missing here.
+    /// How often an import found its proxy at the peer deleted, since the first contact. Events
+    /// that the peer did not retain until the proxy was recreated are missing here.
     #[serde(default)]
     pub proxies_lost: u64,
-    /// The last thing that went wrong, whether or not it is over.
+    /// The most recent error, even if it has been resolved.
     pub last_error: Option<String>,
-    /// Where the peer is reached.
+    /// The peer's addresses.
     pub servers: Vec<String>,
     pub legs: Vec<LegReport>,
-    /// Events of these priorities have another one at the destination.
+    /// Maps priorities at the source to priorities at the destination.
     pub priorities: BTreeMap<String, i16>,
-    /// What is set for the proxies that the events wait at.
+    /// The QoS properties of the bridge's source proxies.
     pub qos: Qos,
-    /// The name of this cluster in the addresses of events.
+    /// The name by which events address this cluster.
     pub known_as: Option<Name>,
-    /// The bridge whose exports it carries while that has no link.
+    /// The bridge whose exports this one takes over while that one is disconnected.
     pub standby_for: Option<Name>,
 }
 
-/// One leg of a bridge.
+/// One leg of a bridge: the flow between one pair of channels in one direction.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct LegReport {
+    /// Whether the leg exports or imports.
     pub way: Direction,
-    /// The channel here.
+    /// The channel in this cluster.
     pub local: Name,
     /// The channel at the peer.
     pub remote: Name,
-    /// The types of events that travel; none named: all.
+    /// The event types that are forwarded; empty means all.
     pub types: Subscription,
-    /// The proxy of the source that the events wait at.
+    /// The durable proxy at the source where events wait.
     pub proxy: Name,
+    /// Events waiting to be forwarded.
     pub lag_events: u64,
+    /// The age of the oldest waiting event, in seconds.
     pub lag_s: f64,
-    /// Bytes of events that its types kept from travelling, since the proxy was made; at the peer, as far
-    /// as it has told.
+    /// Bytes of events that `types` has filtered out since the proxy was created. For an import, as
+    /// last reported by the peer.
     pub bytes_saved: u64,
-    /// Why it does not go on; `None`: it does, as far as there is a connection.
+    /// Why the leg is blocked. `None` does not imply that the bridge is connected.
     pub blocked: Option<String>,
 }
 
-/// Answer of `bridge ls`.
+/// All bridges, sorted by name.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct BridgeList {
     pub bridges: Vec<BridgeReport>,
 }
 
-/// What can be changed of a bridge.
+/// A change to an existing bridge.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum BridgeChange {
+    /// Stops forwarding. Events wait at the source proxies.
     Pause,
+    /// Continues after a pause.
     Resume,
-    /// Begin anew, with whichever clusters are at its ends now.
+    /// Forgets the clusters of the first contact, and binds the bridge to those at its ends now.
     Reseed,
 }
 
-/// Answer of `bridge rm`.
+/// The result of removing a bridge.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct BridgeRemoved {
     pub name: Name,
-    /// Proxies that were to be removed at the peer and may still be there, as `CHANNEL/PROXY`: they keep
-    /// events for nobody.
+    /// Proxies at the peer whose removal was not confirmed, as `CHANNEL/PROXY`. They keep
+    /// accumulating events until they are removed there.
     pub left_at_peer: Vec<String>,
 }

@@ -1,82 +1,86 @@
-//! Member clusters: who they are, what they say of themselves. Field names are a contract with scripts.
+//! Admin values that describe member clusters and their status reports.
 
 use serde::{Deserialize, Serialize};
 
 use crate::types::{ChannelSet, ClusterId, MemberCluster, Name, NodeId};
 
-/// What a cluster says of itself to the one that its bridges lead to.
+/// The status that a cluster reports to the peers of its bridges.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClusterReport {
     pub cluster: ClusterId,
-    /// What it calls itself. One with a token of its own is known by the name that this has here.
+    /// The cluster's own name. A member cluster is listed under the name that its token was added
+    /// with instead.
     pub name: Name,
-    /// The release that its leader runs.
+    /// The release that the cluster's leader runs.
     pub version: String,
     pub leader: Option<NodeId>,
     pub nodes: Vec<ClusterNode>,
     pub bridges: Vec<BridgeLag>,
 }
 
-/// A node of such a cluster.
+/// A node in a [`ClusterReport`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClusterNode {
     pub id: NodeId,
-    /// `healthy`, or what is wrong.
+    /// `healthy`, or a description of the problem.
     pub state: String,
-    /// The release that it runs; empty if it does not say.
+    /// The node's release, or empty if not reported.
     #[serde(default)]
     pub version: String,
 }
 
-/// How far a bridge is behind.
+/// The state and lag of a bridge in a [`ClusterReport`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BridgeLag {
     pub name: Name,
-    /// As in [`super::BridgeReport`]; empty from clusters that do not say.
+    /// As in [`super::BridgeReport`], or empty if not reported.
     #[serde(default)]
     pub state: String,
+    /// Events waiting to be forwarded.
     pub lag_events: u64,
+    /// The age of the oldest waiting event, in seconds.
     pub lag_s: u64,
 }
 
-/// A change of the member clusters.
+/// A change to the set of member clusters.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ClusterChange {
-    /// It may connect with the token that has this digest.
+    /// Adds a cluster, which may connect with the token that has the given digest.
     Add(MemberCluster),
-    /// Its token is void.
+    /// Removes a cluster and revokes its token.
     Remove(Name),
-    /// It may be another cluster from now on: whichever is heard of next with its token.
+    /// Unbinds the token from its cluster id. The next cluster that reports with it is bound.
     Reseed(Name),
-    /// It may use other channels from now on; what is left out stays as it is.
+    /// Sets the channels that the cluster may use. `None` leaves a set unchanged.
     Permit { name: Name, publish: Option<ChannelSet>, consume: Option<ChannelSet> },
 }
 
-/// Answer of `clusters`: the member clusters, and others that were heard of.
+/// The member clusters, followed by other clusters that have sent a report.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClusterList {
     pub clusters: Vec<ClusterEntry>,
 }
 
-/// One cluster of the inventory.
+/// One cluster in a [`ClusterList`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClusterEntry {
     pub name: Name,
-    /// The cluster it speaks for; a member that was never heard of has none.
+    /// The cluster's id, or `None` for a member that is not bound to one yet.
     pub cluster_id: Option<ClusterId>,
-    /// It has a token of its own; else it uses the client token, and may what that allows.
+    /// Whether the cluster has its own token. Otherwise it uses the client token and has that
+    /// token's permissions.
     pub member: bool,
     /// Channels that a member may publish to.
     pub publish: ChannelSet,
     /// Channels that a member may consume from.
     pub consume: ChannelSet,
-    /// What this leader refused to a member since it started.
+    /// Requests of this member that the leading node has refused since it started.
     pub refused: u64,
-    /// Why the last time.
+    /// The reason for the latest refusal.
     pub last_refusal: Option<String>,
-    /// How long ago it described itself to this leader, in milliseconds.
+    /// Milliseconds since the cluster's latest report.
     pub last_seen_ms: Option<u64>,
-    /// What it said then.
+    /// The cluster's latest report.
     pub report: Option<ClusterReport>,
 }

@@ -1,27 +1,27 @@
-//! Dead letters: what is kept, and what becomes of it. Field names are a contract with scripts.
+//! Admin values that describe dead letters, and the results of replaying or dropping them.
 
 use serde::{Deserialize, Serialize};
 
 use crate::types::{Name, Rejection, Seq, SeqRange};
 
-/// What became of the dead letters of a channel.
+/// Counts of a channel's dead letters, by what became of them.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeadLetterLedger {
-    /// The channel they lie in.
+    /// The dead-letter channel that holds them.
     pub dead_channel: Name,
-    /// Dead letters that are there, and …
+    /// Dead letters that are still stored.
     pub kept: u64,
-    /// … bytes of their events.
+    /// The size of their events.
     pub kept_bytes: u64,
     pub replayed: u64,
     pub dropped: u64,
-    /// Were the oldest when there were more than may be kept.
+    /// Dead letters evicted, oldest first, because the dead-letter channel was full.
     pub pushed_out: u64,
-    /// Their bytes were lost with a majority of the nodes.
+    /// Dead letters whose bytes were lost with a majority of the nodes.
     pub lost: u64,
 }
 
-/// Answer of `dead ls`: dead letters of a channel, oldest first.
+/// The result of `dead ls`: dead letters of a channel, oldest first.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct DeadLetterList {
     #[serde(flatten)]
@@ -29,68 +29,71 @@ pub struct DeadLetterList {
     pub letters: Vec<DeadLetterReport>,
 }
 
-/// A dead letter: not its event, only what is known of it.
+/// The metadata of a dead letter, without its event.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeadLetterReport {
-    /// Its sequence in the dead-letter channel, by which it is replayed or dropped.
+    /// The sequence in the dead-letter channel. Replay and drop identify a dead letter by it.
     pub seq: Seq,
-    /// The channel that it comes from; `None`: that one was deleted.
+    /// The original channel, or `None` if that was deleted.
     pub channel: Option<Name>,
-    /// Its sequence there.
+    /// The event's sequence in the original channel.
     pub origin_seq: Seq,
-    /// The durable consumer that gave it up.
+    /// The durable proxy that dead-lettered the event.
     pub proxy: Name,
-    /// That one was deleted.
+    /// Whether that proxy has been deleted.
     pub proxy_gone: bool,
-    /// Deliveries on record.
+    /// The number of recorded delivery attempts.
     pub attempts: u32,
+    /// Why the event was dead-lettered.
     pub reason: String,
-    /// Bytes of the event, header and body.
+    /// The event's size in bytes, header and body.
     pub size: u32,
-    /// When it was given up, in microseconds since the Unix epoch.
+    /// When the event was dead-lettered, in microseconds since the Unix epoch.
     pub given_up_us: u64,
-    /// How long ago that was, in milliseconds.
+    /// Milliseconds since then.
     pub age_ms: u64,
 }
 
-/// Answer of `dead show`: a dead letter with its event.
+/// The result of `dead show`: a dead letter with its event.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct DeadLetterDetail {
     #[serde(flatten)]
     pub letter: DeadLetterReport,
-    /// The lane it was published on.
+    /// The lane that the event was published on.
     pub lane: String,
-    /// Its sequence on that lane.
+    /// The event's sequence on that lane.
     pub sequence: u64,
-    /// The whole event as it is stored and sent.
+    /// The whole encoded event, in Base64.
     pub event_base64: String,
 }
 
-/// What happened to dead letters that follow each other.
+/// What a replay or drop did with a range of dead letters.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum DeadLetterResult {
     Replayed,
     Dropped,
-    /// There are no such letters, or not any more.
+    /// The dead letters do not exist, or no longer do.
     Unknown,
-    /// They are letters still; `error` says why.
+    /// The dead letters remain; [`DeadLetterOutcome::error`] says why.
     Refused,
 }
 
-/// What became of some of the dead letters that were named.
+/// The outcome of a replay or drop for one range of dead letters.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct DeadLetterOutcome {
     pub result: DeadLetterResult,
+    /// Their sequences in the dead-letter channel.
     pub letters: SeqRange,
-    /// Where they were replayed to; `None` if they were not.
+    /// The channel that they were replayed to, if they were.
     pub channel: Option<Name>,
-    /// The sequence of the first there; the others follow.
+    /// The new sequence of the first replayed event. The others follow it.
     pub first_seq: Option<Seq>,
+    /// Why they were refused, if they were.
     pub error: Option<Rejection>,
 }
 
-/// Answer of `dead replay` and `dead drop`.
+/// The result of `dead replay` and `dead drop`: totals, and the outcome of each range.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct DeadLettersDone {
     pub dead_channel: Name,
@@ -102,13 +105,13 @@ pub struct DeadLettersDone {
 }
 
 impl DeadLettersDone {
-    /// Nothing done yet.
+    /// Creates an empty result.
     pub fn new(dead_channel: Name) -> DeadLettersDone {
         let outcomes = Vec::new();
         DeadLettersDone { dead_channel, replayed: 0, dropped: 0, unknown: 0, refused: 0, outcomes }
     }
 
-    /// Counts one more outcome.
+    /// Appends an outcome and adds it to the totals.
     pub fn add(&mut self, outcome: DeadLetterOutcome) {
         let count = match outcome.result {
             DeadLetterResult::Replayed => &mut self.replayed,

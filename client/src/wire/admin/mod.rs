@@ -1,13 +1,14 @@
-//! Questions about a node and a cluster, and changes to them: a tarpc service, JSON on the wire.
+//! The admin protocol: a tarpc service with JSON messages, for inspecting and changing a cluster.
 //!
-//! An admin connection begins with the same hello as every other
-//! ([`Service::Admin`](super::Service::Admin)); then both sides hand the byte stream to
-//! [`client_transport`] or [`server_transport`]. Each message is a `u32` length (big endian, as
-//! tarpc's codec has it) and a JSON text; a long answer travels in pages.
+//! An admin connection begins with the usual hello ([`Service::Admin`](super::Service::Admin)).
+//! Both sides then pass the byte stream to [`client_transport`] or [`server_transport`]. Each
+//! message is a big-endian `u32` length, as in tarpc's codec, followed by JSON. A long answer is
+//! sent in pages.
 //!
-//! Every answer about the cluster is wrapped in [`Answer`], which says who answered, in which role
-//! and tenure, at which applied index, and whether it is linearizable or how stale. The JSON of
-//! the values is what `aqueduct ... --output json` prints.
+//! Answers about the cluster are wrapped in [`Answer`], which names the answering node, its role,
+//! tenure and applied index, and says whether the answer is linearizable or how stale it is.
+//! `aqueduct ... --output json` prints these values as they are, so scripts depend on their field
+//! names: add fields, but never rename one.
 
 mod bridges;
 mod clusters;
@@ -31,7 +32,7 @@ pub(crate) use operation::Kind;
 pub use qos::{
     AdminChanged, AdminList, AdminReport, Cut, OfferedType, OfferedTypes, PropertyRange,
     PropertyReport, PropertyValue, ProxyCreated, ProxySpec, QosFault, QosReport, QosSet, QosSource,
-    QosSpec, QosValidation, Subscribed, Suspension, Target, qos_wish, read_wish, unit,
+    QosSpec, QosValidation, Subscribed, Suspension, Target, parse_qos_spec, qos_spec, unit,
 };
 #[doc(hidden)]
 pub use server::{AdminStream, RequestHandler, mismatched_response, serve_requests};
@@ -50,5 +51,5 @@ pub use self::{
     DeadLetterList as LetterList, DeadLetterOutcome as LetterOutcome,
     DeadLetterReport as LetterReport, DeadLetterResult as LetterResult,
     DeadLettersDone as LettersDone, ProxySpec as ProxyWish, QosSource as Origin,
-    QosSpec as QosWish,
+    QosSpec as QosWish, parse_qos_spec as read_wish, qos_spec as qos_wish,
 };

@@ -1,5 +1,4 @@
-//! Quality of service, admins and proxies, in the words of the admin service. Field names
-//! are a contract with scripts: add, never rename.
+//! Admin values that describe QoS properties, admins and proxies.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -12,7 +11,7 @@ use crate::types::{
     Start, Subscription,
 };
 
-/// What a question about the quality of service is about.
+/// The channel, admin, proxy or lane that a request refers to.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Target {
@@ -29,7 +28,7 @@ pub enum Target {
         channel: Name,
         proxy: Name,
     },
-    /// A lane that has a name.
+    /// A named lane.
     Lane {
         channel: Name,
         lane: Name,
@@ -37,7 +36,7 @@ pub enum Target {
 }
 
 impl Target {
-    /// The channel, or that of the admin or proxy.
+    /// The channel that the target is or belongs to.
     pub fn channel(&self) -> &Name {
         match self {
             Target::Channel { channel }
@@ -47,7 +46,7 @@ impl Target {
         }
     }
 
-    /// Its own name.
+    /// The target's own name.
     pub fn name(&self) -> &Name {
         match self {
             Target::Channel { channel: name }
@@ -57,7 +56,7 @@ impl Target {
         }
     }
 
-    /// The level on which its properties are set.
+    /// The level at which the target's properties are set.
     pub fn level(&self) -> Level {
         match self {
             Target::Channel { .. } => Level::Channel,
@@ -81,12 +80,13 @@ impl fmt::Display for Target {
     }
 }
 
-/// Names of properties and their values, as people write them; the value `inherit` takes away what
-/// is set. Words, so that a node can say what is wrong with those it does not know.
+/// Requested QoS changes: property names and values, as a user writes them. The value `inherit`
+/// unsets a property. Both are text, so that a node can explain what is wrong with a property that
+/// it does not know.
 pub type QosSpec = BTreeMap<String, String>;
 
-/// The wish for what is set.
-pub fn qos_wish(changes: &[QosChange]) -> QosSpec {
+/// Formats changes as a [`QosSpec`].
+pub fn qos_spec(changes: &[QosChange]) -> QosSpec {
     let text = |(property, value): &QosChange| {
         let spec = property.spec();
         let value = value.map_or_else(|| "inherit".to_string(), |value| spec.domain.show(value));
@@ -95,10 +95,10 @@ pub fn qos_wish(changes: &[QosChange]) -> QosSpec {
     changes.iter().map(text).collect()
 }
 
-/// The changes that a wish asks for at this level, or everything that is wrong with it.
-pub fn read_wish(level: Level, wish: &QosSpec) -> Result<Vec<QosChange>, Vec<QosFault>> {
+/// Parses a [`QosSpec`] for the given level. The error lists every invalid entry.
+pub fn parse_qos_spec(level: Level, requested: &QosSpec) -> Result<Vec<QosChange>, Vec<QosFault>> {
     let (mut changes, mut faults) = (Vec::new(), Vec::new());
-    for (name, value) in wish {
+    for (name, value) in requested {
         match read_property(level, name, value) {
             Ok(change) => changes.push(change),
             Err(error) => faults.push(QosFault::new(&error, name, value)),
@@ -115,23 +115,24 @@ fn read_property(level: Level, name: &str, value: &str) -> Result<QosChange, Qos
     Ok((property, Qos::parse(property, value)?))
 }
 
-/// A property that cannot be set so.
+/// Why a property cannot be set to the requested value.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct QosFault {
     /// OMG's `QoSError_code`: `bad_property`, `bad_value`, `unavailable_property`, `unavailable_value`.
     pub code: String,
-    /// As it was written.
+    /// The property's name as it was requested.
     pub property: String,
-    /// As it was written.
+    /// The value as it was requested.
     pub value: String,
-    /// What would be allowed: values, or levels.
+    /// The values or levels that would be allowed.
     pub allowed: String,
-    /// All of this in a sentence.
+    /// The fault as a complete sentence.
     pub message: String,
 }
 
 impl QosFault {
-    /// What could be set elsewhere, or could have been earlier.
+    /// The fault for a value that is valid in general, but not for this target in its current
+    /// state.
     pub fn for_now(property: &str, value: &str, rejection: &Rejection) -> QosFault {
         QosFault {
             code: "unavailable_value".into(),
@@ -165,7 +166,7 @@ fn levels(property: Property) -> String {
     format!("on {}", levels.join(", "))
 }
 
-/// A value of a property in JSON: a flag, a number or a word.
+/// A property's value in JSON: a flag, a number or a word.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(untagged)]
 pub enum PropertyValue {
@@ -175,7 +176,7 @@ pub enum PropertyValue {
 }
 
 impl PropertyValue {
-    /// The value as the table of properties has it.
+    /// Converts a raw value according to the property's domain.
     pub fn new(property: Property, value: i64) -> PropertyValue {
         match property.spec().domain {
             Domain::Flag => PropertyValue::Flag(value != 0),
@@ -195,11 +196,11 @@ impl fmt::Display for PropertyValue {
     }
 }
 
-/// Where a value comes from.
+/// The level that a property's value comes from.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum QosSource {
-    /// Nobody set it.
+    /// The property is not set at any level.
     Default,
     Channel,
     Admin,
@@ -222,57 +223,61 @@ impl QosSource {
     }
 }
 
-/// A property at one level: what is set there, and what would hold without it.
+/// One QoS property of a target, with its own, inherited and effective value.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PropertyReport {
     pub property: Property,
-    /// What is set here, if anything.
+    /// The value set on the target itself, if any.
     pub own: Option<PropertyValue>,
-    /// What holds if nothing is set here.
+    /// The value that applies if `own` is not set.
     pub inherited: PropertyValue,
     pub inherited_from: QosSource,
+    /// The value that applies if no level sets one.
     pub default: PropertyValue,
-    /// What holds.
+    /// The value in effect.
     pub effective: PropertyValue,
     pub effective_from: QosSource,
-    /// The values that it can have, in words.
+    /// A description of the allowed values.
     pub allowed: String,
-    /// Of numbers; may be empty.
+    /// The unit of a numeric value; may be empty.
     #[serde(default)]
     pub unit: String,
-    /// What it does.
+    /// A description of what the property does.
     #[serde(default)]
     pub meaning: String,
 }
 
-/// The quality of service of a channel, an admin, a proxy or a lane.
+/// The QoS properties of a channel, an admin, a proxy or a lane.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct QosReport {
     pub channel: Name,
     pub level: Level,
-    /// The admin asked about, or that of the proxy or lane.
+    /// The target admin, or the admin of the target proxy or lane.
     pub admin: Option<Name>,
     pub proxy: Option<Name>,
     #[serde(default)]
     pub lane: Option<Name>,
-    /// The channel's events are in the leader's memory alone, whatever else is said.
+    /// Whether the channel keeps its events only in the leader's memory, regardless of the
+    /// properties below.
     #[serde(default)]
     pub best_effort: bool,
-    /// What is set here.
+    /// The properties set on the target itself.
     pub qos: Qos,
-    /// All properties that can be set here.
+    /// All properties that can be set at this level.
     pub properties: Vec<PropertyReport>,
 }
 
-/// Where a change took hold: what is decided once the log entry at `index` is applied follows it,
-/// for all events; `next_seq` is the first event that had not been accepted before.
+/// The point at which a change took effect. Every decision made after the log entry at `index`
+/// follows the change, for old and new events alike.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Cut {
+    /// The log index of the change.
     pub index: u64,
+    /// The sequence of the first event accepted after the change.
     pub next_seq: Seq,
 }
 
-/// Answer to a change of the quality of service: what it is now.
+/// The result of `set_qos`: the new properties, and when they took effect.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct QosSet {
     #[serde(flatten)]
@@ -280,31 +285,33 @@ pub struct QosSet {
     pub cut: Cut,
 }
 
-/// What could be set, and to what.
+/// A property that can be set, with its allowed values.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PropertyRange {
     pub property: Property,
+    /// A description of the allowed values.
     pub allowed: String,
-    /// Of numbers; may be empty.
+    /// The unit of a numeric value; may be empty.
     #[serde(default)]
     pub unit: String,
     pub default: PropertyValue,
 }
 
-/// Answer to a validation: whether these properties could be set so. Nothing was changed.
+/// The result of `validate_qos`: whether the properties could be set.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct QosValidation {
+    /// Whether `errors` is empty.
     pub ok: bool,
     pub level: Level,
     pub errors: Vec<QosFault>,
-    /// All properties that can be set there.
+    /// All properties that can be set at this level.
     pub possible: Vec<PropertyRange>,
 }
 
 impl QosValidation {
-    /// What there is to say of a wish at this level.
-    pub fn new(level: Level, wish: &QosSpec) -> QosValidation {
-        let errors = read_wish(level, wish).err().unwrap_or_default();
+    /// Validates names, levels and ranges, without regard to the target's current state.
+    pub fn new(level: Level, requested: &QosSpec) -> QosValidation {
+        let errors = parse_qos_spec(level, requested).err().unwrap_or_default();
         let settable = Property::all().iter().filter(|spec| spec.levels.contains(&level));
         let range = |property: Property| PropertyRange {
             property,
@@ -317,7 +324,7 @@ impl QosValidation {
     }
 }
 
-/// The unit of a property that is a number; may be empty.
+/// The unit of a numeric property; may be empty.
 pub fn unit(property: Property) -> &'static str {
     match property.spec().domain {
         Domain::Number { unit, .. } => unit,
@@ -326,32 +333,33 @@ pub fn unit(property: Property) -> &'static str {
     }
 }
 
-/// An admin.
+/// An admin: a group of proxies or lanes that inherit its QoS properties.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AdminReport {
     pub name: Name,
     #[serde(default)]
     pub side: Side,
-    /// What is set for it.
+    /// The QoS properties set on the admin itself.
     pub qos: Qos,
-    /// Its proxies deliver nothing, or its lanes take nothing.
+    /// Whether the admin is suspended: its proxies then deliver nothing, or its lanes accept
+    /// nothing.
     pub suspended: bool,
-    /// Of a consumer admin: the types of events that its proxies get, as far as they want them
-    /// themselves; none named: all.
+    /// For a consumer admin, the event types that its proxies may receive; empty means all. Each
+    /// proxy's own subscription applies as well.
     #[serde(default)]
     pub types: Subscription,
-    /// How many durable proxies are of it, or lanes.
+    /// The number of durable proxies or lanes that belong to the admin.
     pub proxies: u64,
 }
 
-/// The admins of a channel: first those of consumers, then those of suppliers.
+/// The admins of a channel: consumer admins first, then supplier admins.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AdminList {
     pub channel: Name,
     pub admins: Vec<AdminReport>,
 }
 
-/// Answer to a change of the admins of a channel: the admin as it is now, or was.
+/// The result of creating or removing an admin, with its new or last report.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AdminChanged {
     pub channel: Name,
@@ -360,68 +368,71 @@ pub struct AdminChanged {
     pub cut: Cut,
 }
 
-/// A durable proxy to be created.
+/// The definition of a durable proxy to create.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ProxySpec {
     pub name: Name,
-    /// Where it begins; of no matter to one that exists.
+    /// The position at which a new proxy starts. Ignored if the proxy exists.
     #[serde(default)]
     pub start: Start,
-    /// `None`: the default one, or whichever an existing proxy is of.
+    /// The consumer admin. `None` selects the default admin for a new proxy, and matches any admin
+    /// of an existing one.
     #[serde(default)]
     pub admin: Option<Name>,
     #[serde(default)]
     pub qos: QosSpec,
-    /// The types of events that it wants; none named: all, or whatever an existing one wants.
+    /// The event types to subscribe to. Empty means all for a new proxy, and matches any
+    /// subscription of an existing one.
     #[serde(default)]
     pub types: Subscription,
 }
 
-/// Answer to the creation of a proxy.
+/// The result of `create_proxy`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct ProxyCreated {
     pub channel: Name,
-    /// False: it was there, with all that was asked for.
+    /// False if a matching proxy already existed.
     pub created: bool,
-    /// The first event offered to it.
+    /// The sequence of the first event offered to the proxy.
     pub start_seq: Seq,
     #[serde(flatten)]
     pub proxy: ProxyReport,
 }
 
-/// Answer to a suspension, or the end of one.
+/// The result of suspending or resuming.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Suspension {
     pub channel: Name,
     pub level: Level,
-    /// Of the admin, proxy or lane.
+    /// The name of the admin, proxy or lane.
     pub name: Name,
     pub suspended: bool,
     pub cut: Cut,
 }
 
-/// Answer to a change of subscription: what an admin or a proxy wants now; no patterns: everything.
+/// The result of `subscribe`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Subscribed {
     pub channel: Name,
     pub level: Level,
-    /// Of the admin or proxy.
+    /// The name of the admin or proxy.
     pub name: Name,
+    /// The new subscription; empty means all types.
     pub types: Subscription,
     pub cut: Cut,
 }
 
-/// A type that events of a channel have.
+/// An event type that occurs in a channel.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OfferedType {
     #[serde(flatten)]
     pub event_type: EventType,
-    /// Retained events of it.
+    /// The number of retained events of this type.
     pub events: u64,
 }
 
-/// The types of a channel's retained events (OMG `obtain_offered_types`), in order. Events without a
-/// type are not counted here.
+/// The types of a channel's retained events (OMG `obtain_offered_types`), sorted. Events without a
+/// type are not counted.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OfferedTypes {
     pub channel: Name,

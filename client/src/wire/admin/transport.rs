@@ -1,8 +1,8 @@
-//! The framing of admin messages: a `u32` length (big endian), then JSON.
+//! The framing of admin messages: a big-endian `u32` length, then JSON.
 //!
-//! A request may say `"pages": true`. A long answer to it is then sent as consecutive pages, and
-//! the client's transport joins them. So every operation is paged in the same way, and all pages
-//! of an answer show the same state.
+//! If a request has `"pages": true`, a long answer is sent as consecutive pages, which the client's
+//! transport joins. Paging is thus the same for every operation, and all pages of an answer show
+//! the same state.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -22,7 +22,7 @@ use tokio_util::codec::{Encoder, FramedRead, FramedWrite, LengthDelimitedCodec};
 use super::{AdminServiceRequest, AdminServiceResponse};
 use crate::types::{Code, Rejection, limits};
 
-type Question = ClientMessage<AdminServiceRequest>;
+type ClientRequest = ClientMessage<AdminServiceRequest>;
 type Reply = Response<AdminServiceResponse>;
 
 /// First byte of a page that is followed by another one.
@@ -30,10 +30,10 @@ const MORE: u8 = b'+';
 /// First byte of the last page of an answer.
 const LAST: u8 = b'=';
 
-/// The asking end, over a stream whose handshake is done.
+/// The client's tarpc transport over a stream whose handshake is done.
 pub fn client_transport<S>(
     stream: S,
-) -> impl Transport<Question, Reply, TransportError = io::Error> + Send + 'static
+) -> impl Transport<ClientRequest, Reply, TransportError = io::Error> + Send + 'static
 where
     S: AsyncRead + AsyncWrite + Send + 'static,
 {
@@ -41,27 +41,27 @@ where
     let replies = stream::try_unfold(FramedRead::new(reader, frames()), |mut frames| async {
         Ok(read_reply(&mut frames).await?.map(|reply| (reply, frames)))
     });
-    let questions = FramedWrite::new(writer, QuestionEncoder);
-    Duplex { incoming: Box::pin(replies), outgoing: Box::pin(questions) }
+    let requests = FramedWrite::new(writer, RequestEncoder);
+    Duplex { incoming: Box::pin(replies), outgoing: Box::pin(requests) }
 }
 
-/// The answering end, over a stream whose handshake is done.
+/// The server's tarpc transport over a stream whose handshake is done.
 pub fn server_transport<S>(
     stream: S,
-) -> impl Transport<Reply, Question, TransportError = io::Error> + Send + 'static
+) -> impl Transport<Reply, ClientRequest, TransportError = io::Error> + Send + 'static
 where
     S: AsyncRead + AsyncWrite + Send + 'static,
 {
     let (reader, writer) = tokio::io::split(stream);
     let paged = PagedRequests::default();
     let noted = paged.clone();
-    let questions = FramedRead::new(reader, frames())
-        .and_then(move |frame| future::ready(decode_question(&frame, &noted)));
+    let requests = FramedRead::new(reader, frames())
+        .and_then(move |frame| future::ready(decode_request(&frame, &noted)));
     let replies = sink::unfold(FramedWrite::new(writer, frames()), move |mut out, reply: Reply| {
         let pages = paged.lock().remove(&reply.request_id);
         async move { write_reply(&mut out, reply, pages).await.map(|()| out) }
     });
-    Duplex { incoming: Box::pin(questions), outgoing: Box::pin(replies) }
+    Duplex { incoming: Box::pin(requests), outgoing: Box::pin(replies) }
 }
 
 fn frames() -> LengthDelimitedCodec {
@@ -70,7 +70,7 @@ fn frames() -> LengthDelimitedCodec {
 
 /// The JSON of tarpc's `ClientMessage`, with `pages` added. Older nodes ignore that field.
 #[derive(Serialize, Deserialize)]
-enum WireQuestion {
+enum WireRequest {
     Request {
         context: WireContext,
         id: u64,
@@ -97,24 +97,24 @@ fn default_deadline() -> Duration {
     Duration::from_secs(10)
 }
 
-struct QuestionEncoder;
+struct RequestEncoder;
 
-impl Encoder<Question> for QuestionEncoder {
+impl Encoder<ClientRequest> for RequestEncoder {
     type Error = io::Error;
 
-    fn encode(&mut self, question: Question, out: &mut BytesMut) -> io::Result<()> {
-        let question = match question {
+    fn encode(&mut self, request: ClientRequest, out: &mut BytesMut) -> io::Result<()> {
+        let request = match request {
             ClientMessage::Request(Request { context, id, message }) => {
                 let deadline = context.deadline.saturating_duration_since(Instant::now());
                 let context = WireContext { deadline, trace_context: context.trace_context };
-                WireQuestion::Request { context, id, message: Box::new(message), pages: true }
+                WireRequest::Request { context, id, message: Box::new(message), pages: true }
             }
             ClientMessage::Cancel { trace_context, request_id } => {
-                WireQuestion::Cancel { trace_context, request_id }
+                WireRequest::Cancel { trace_context, request_id }
             }
             _ => return Err(io::Error::other("an admin message of an unknown kind")),
         };
-        frames().encode(Bytes::from(serde_json::to_vec(&question)?), out)
+        frames().encode(Bytes::from(serde_json::to_vec(&request)?), out)
     }
 }
 
@@ -128,10 +128,10 @@ impl PagedRequests {
     }
 }
 
-fn decode_question(frame: &[u8], paged: &PagedRequests) -> io::Result<Question> {
+fn decode_request(frame: &[u8], paged: &PagedRequests) -> io::Result<ClientRequest> {
     let mut paged = paged.lock();
     Ok(match serde_json::from_slice(frame)? {
-        WireQuestion::Request { context: sent, id, message, pages } => {
+        WireRequest::Request { context: sent, id, message, pages } => {
             if pages {
                 paged.insert(id);
             }
@@ -145,7 +145,7 @@ fn decode_question(frame: &[u8], paged: &PagedRequests) -> io::Result<Question> 
             context.trace_context = sent.trace_context;
             ClientMessage::Request(Request { context, id, message: *message })
         }
-        WireQuestion::Cancel { trace_context, request_id } => {
+        WireRequest::Cancel { trace_context, request_id } => {
             paged.remove(&request_id);
             ClientMessage::Cancel { trace_context, request_id }
         }
@@ -257,7 +257,8 @@ async fn read_reply(
     Ok(Some(if is_short { decode()? } else { off_runtime(decode).await?? }))
 }
 
-/// The JSON of a long answer takes too long for a thread that also sends Raft's heartbeats.
+/// Runs `work` on a blocking thread. Encoding or decoding a long answer takes too long for a thread
+/// that also sends Raft's heartbeats.
 async fn off_runtime<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> io::Result<T> {

@@ -1,4 +1,4 @@
-//! The values of the admin service. Field names are a contract with scripts: add, never rename.
+//! Admin values that describe nodes, channels, membership and backups.
 
 use serde::{Deserialize, Serialize};
 
@@ -7,43 +7,47 @@ use crate::types::{
     ChannelId, ClusterId, Name, NodeId, ProxyId, Qos, Seq, Side, Subscription, Tenure,
 };
 
-/// An answer, and how far to trust it.
+/// The result of an admin request, with the node that produced it and how fresh it is.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Answer<T> {
+    /// The node that produced the answer: the leader, if the request was forwarded.
     pub answered_by: NodeId,
-    /// What the answering node was when it answered.
+    /// That node's role at the time.
     pub role: Role,
-    /// The tenure the answering node knows of; 0: none yet.
+    /// The latest tenure known to that node, or 0 if there was none.
     pub tenure: Tenure,
-    /// The log index up to which the answering node had applied the log.
+    /// The last log index that the node had applied.
     pub applied: u64,
-    /// True: at least as new as everything acknowledged before the question was asked.
+    /// Whether the answer reflects everything acknowledged before the request was sent.
     pub linearizable: bool,
-    /// Milliseconds since the answering node last heard of a leader; 0 if linearizable.
+    /// An upper bound on the milliseconds since the node last heard from a leader; 0 if the answer
+    /// is linearizable.
     pub stale_ms: u64,
+    /// The result. In JSON its fields appear next to those above.
     #[serde(flatten)]
     pub value: T,
 }
 
-/// A backup under way on the node that answered.
+/// A backup that has begun on the answering node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BackupBegun {
-    /// Names it on that node until it ends, or is left alone for a minute.
+    /// The backup's id on that node. It is valid until the backup ends or is idle for a minute.
     pub backup: u64,
-    /// It holds everything up to this log index at least.
+    /// The backup covers the log at least up to this index.
     pub index: u64,
 }
 
-/// What a backup consists of.
+/// The origin and the files of a backup.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BackupPlan {
     pub cluster_id: ClusterId,
-    /// The node that it is taken from.
+    /// The node that the backup is taken from.
     pub node_id: NodeId,
-    /// The last log entry it covers.
+    /// The index of the last log entry that the backup covers.
     pub last_index: u64,
+    /// The Raft term of that entry.
     pub last_term: u64,
-    /// The snapshot first, then the segments it needs.
+    /// The snapshot, followed by the segments that it refers to.
     pub files: Vec<BackupFile>,
 }
 
@@ -51,30 +55,30 @@ pub struct BackupPlan {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BackupFile {
     pub name: String,
-    /// Bytes.
+    /// The file's length in bytes.
     pub len: u64,
-    /// crc32 of the whole file.
+    /// The CRC-32 of the whole file.
     pub crc: u32,
 }
 
-/// Bytes of a file of a backup.
+/// A piece of a backup's file.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BackupPiece {
-    /// At most [`limits::BACKUP_PIECE_BYTES`](crate::types::limits::BACKUP_PIECE_BYTES); none beyond
-    /// the end of the file.
+    /// At most [`limits::BACKUP_PIECE_BYTES`](crate::types::limits::BACKUP_PIECE_BYTES) bytes in
+    /// Base64. Empty beyond the end of the file.
     pub base64: String,
 }
 
-/// The part a node plays.
+/// A node's role in Raft.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Role {
     Leader,
     Follower,
     Candidate,
-    /// Receives the log, has no vote yet.
+    /// Receives the log but does not vote yet.
     Learner,
-    /// Not running: stopped, quarantined or unreachable; `state` says which.
+    /// Stopped, quarantined or unreachable; [`NodeReport::state`] says which.
     Down,
 }
 
@@ -97,12 +101,13 @@ impl std::fmt::Display for Role {
     }
 }
 
-/// Everything `status` shows.
+/// The result of `status`: all nodes, channels and bridges.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct ClusterStatus {
     pub cluster_id: ClusterId,
+    /// The leader, if the answering node knows of one.
     pub leader: Option<NodeId>,
-    /// Raft term.
+    /// The current Raft term.
     pub term: u64,
     pub nodes: Vec<NodeReport>,
     pub channels: Vec<ChannelReport>,
@@ -110,40 +115,47 @@ pub struct ClusterStatus {
     pub bridges: Vec<BridgeReport>,
 }
 
-/// One node, as it describes itself (or as the leader describes one that does not answer).
+/// A node's status, reported by the node itself. For a node that does not answer, the asking node
+/// fills in what it knows.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct NodeReport {
     pub id: NodeId,
-    /// Its client address.
+    /// The node's client address.
     pub addr: String,
     pub role: Role,
-    /// `healthy`, `unreachable`, `catching up`, `catching up: why`, `quarantined: why`, `stopping`,
-    /// `disk short` (it takes part, and has too little room), `disk full: why` (it takes no part until
-    /// there is some).
+    /// The node's health, for example `healthy`, `unreachable`, `catching up`, `stopping`,
+    /// `quarantined: REASON`, `disk short` (running, but low on space) or `disk full: REASON` (out
+    /// of service until space is freed).
     pub state: String,
-    /// Raft term; 0 if it takes no part.
+    /// The node's Raft term, or 0 if Raft is not running on it.
     #[serde(default)]
     pub term: u64,
-    /// Who leads, as far as it knows.
+    /// The leader, if the node knows of one.
     #[serde(default)]
     pub leader: Option<NodeId>,
-    /// The tenure that it serves itself, if it does.
+    /// The node's tenure, if it is serving as the leader.
     #[serde(default)]
     pub tenure: Option<Tenure>,
+    /// The last log index that the node has applied.
     pub applied: u64,
+    /// The last log index that the node knows to be committed. For a node that is down, the last
+    /// index that the leader knows it to have.
     pub committed: u64,
-    /// Last log index covered by its snapshot; 0: none.
+    /// The last log index covered by the node's snapshot, or 0 if it has none.
     pub snapshot_index: u64,
+    /// The size of the Raft log.
     pub log_bytes: u64,
+    /// The size of the event store.
     pub store_bytes: u64,
+    /// The resident memory of the process.
     pub rss_bytes: u64,
-    /// Bytes free on its disk; 0 if it does not say.
+    /// Free disk space, or 0 if not reported.
     #[serde(default)]
     pub free_bytes: u64,
-    /// The release that it runs; empty if it does not say.
+    /// The node's release, or empty if not reported.
     #[serde(default)]
     pub release: String,
-    /// The newest protocol version that it speaks; 0 if it does not say.
+    /// The newest protocol version that the node offers, or 0 if not reported.
     #[serde(default)]
     pub protocol: u16,
     /// Snapshots sent and received.
@@ -151,151 +163,164 @@ pub struct NodeReport {
     pub snapshots: SnapshotReport,
 }
 
-/// Snapshots that a node has sent to others and received, since its process began.
+/// Counts of the snapshots that a node has sent and received since its process started.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct SnapshotReport {
     pub sent: u64,
-    /// Of transfers that ended early, too.
+    /// Bytes sent, including those of interrupted transfers.
     pub sent_bytes: u64,
     pub received: u64,
     pub received_bytes: u64,
-    /// How much is here of a snapshot that is on its way in, in percent of its events.
+    /// The progress of an incoming snapshot, in percent of its events.
     pub receiving: Option<u8>,
 }
 
-/// A channel with its ledger.
+/// A channel with its ledger, settings and proxies.
+///
+/// Fields marked "leader only" are not replicated, and are zero or empty in answers of other nodes.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct ChannelReport {
     pub id: ChannelId,
     pub name: Name,
-    /// Events ever accepted.
+    /// Events accepted since the channel was created.
     pub accepted: u64,
     /// Events that can still be read.
     pub retained: u64,
+    /// The size of the retained events.
     pub retained_bytes: u64,
     /// Bytes of events that some durable proxy has not settled.
     pub pending_bytes: u64,
     /// Events accepted while no durable proxy existed.
     pub no_interest: u64,
-    /// Proxies deleted because they had no client for as long as theirs may be.
+    /// Proxies deleted because they had no client for longer than their inactivity limit.
     #[serde(default)]
     pub expired_proxies: u64,
-    /// Sequence of the newest event; 0: none.
+    /// The sequence of the newest event, or 0 if there is none.
     pub last_seq: Seq,
-    /// Earliest sequence retained.
+    /// The sequence of the oldest retained event.
     pub first_retained: Seq,
-    /// Bytes pending at which publishes are refused.
+    /// The value of `pending_bytes` at which publishes are refused.
     pub max_queue_bytes: u64,
-    /// Newest events kept whoever has settled them: as many as all three limits allow.
+    /// The most events kept as history. History is the newest events, settled or not, within all
+    /// three `history_` limits.
     pub history_events: u64,
+    /// The most bytes kept as history.
     pub history_bytes: u64,
-    /// In milliseconds; 0: no limit.
+    /// The greatest age of history in milliseconds, or 0 for no limit.
     pub history_age_ms: u64,
-    /// What is set for it.
+    /// The QoS properties set on the channel.
     #[serde(default)]
     pub qos: Qos,
-    /// Its admins, of both sides.
+    /// The channel's consumer and supplier admins.
     #[serde(default)]
     pub admins: Vec<AdminReport>,
-    /// Plain subscribers, which share the volatile default proxy; soft state of the leader, 0
-    /// elsewhere.
+    /// The number of plain subscribers, which share the volatile default proxy. Leader only.
     #[serde(default)]
     pub subscribers: u64,
-    /// How these fare with the scheduler; likewise.
+    /// Scheduler statistics of those subscribers. Leader only.
     #[serde(default)]
     pub subscriber_turns: Turns,
-    /// What its consumers gave up, and what became of it; `None`: nothing yet.
+    /// The channel's dead-letter counts, or `None` if it has never had a dead letter.
     #[serde(default)]
     pub dead_letters: Option<DeadLetterLedger>,
+    /// The channel's durable proxies.
     pub proxies: Vec<ProxyReport>,
-    /// Its events are in the leader's memory alone; the numbers are those of this tenure.
+    /// Whether events are kept only in the leader's memory. The counts then cover the current
+    /// tenure.
     #[serde(default)]
     pub best_effort: bool,
-    /// Its suppliers' side; nothing where many channels are told of at once.
+    /// The channel's lanes. Empty in `status`, which reports all channels at once.
     #[serde(default)]
     pub suppliers: Suppliers,
 }
 
 impl ChannelReport {
-    /// The admin of this side and name.
+    /// Finds an admin by side and name.
     pub fn admin(&self, side: Side, name: &Name) -> Option<&AdminReport> {
         self.admins.iter().find(|admin| admin.side == side && admin.name == *name)
     }
 }
 
-/// How several fared with a scheduler in this tenure.
+/// Scheduler statistics of a group of consumers in the current tenure.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Turns {
-    /// Turns that all of them had.
+    /// The total number of turns that the group was given.
     pub turns: u64,
-    /// The longest that one of them waits for its next turn, in milliseconds.
+    /// The longest current wait for a turn, in milliseconds.
     pub waiting_ms: u64,
-    /// The longest that one of them waited.
+    /// The longest wait so far, in milliseconds.
     pub longest_wait_ms: u64,
 }
 
-/// What suppliers of a channel are connected to.
+/// The lanes of a channel. Connections and scheduler statistics are known to the leader only.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Suppliers {
-    /// Lanes without a name, a setting or an admin of their own: together the default proxy.
+    /// The number of lanes without a name, a setting or an admin of their own. Together they form
+    /// the default proxy, and the next four fields describe them.
     pub shared_lanes: u64,
-    /// How many of these are connected now; soft state of the leader, 0 elsewhere.
+    /// How many shared lanes are connected.
     pub clients: u64,
-    /// Turns to go into the log that all of these had; soft state, too.
+    /// The total number of turns at the log that the shared lanes were given.
     pub turns: u64,
-    /// The longest that one of them waits for its next turn, in milliseconds.
+    /// The longest current wait for a turn, in milliseconds.
     pub waiting_ms: u64,
-    /// The longest that one of them waited.
+    /// The longest wait so far, in milliseconds.
     pub longest_wait_ms: u64,
     /// All other lanes.
     pub lanes: Vec<LaneReport>,
 }
 
-/// A lane, what the channel keeps of a supplier.
+/// A lane: the state that a channel keeps for one supplier. The connection, polls and scheduler
+/// statistics are known to the leader only.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct LaneReport {
-    /// Its id, as in `5.0`.
+    /// The lane's id, such as `5.0`.
     pub lane: String,
+    /// The lane's name, if it has one.
     pub name: Option<Name>,
-    /// The supplier admin it is of.
+    /// The supplier admin that the lane belongs to.
     pub admin: Name,
-    /// What is set for it alone.
+    /// The QoS properties set on the lane itself.
     pub qos: Qos,
-    /// It takes nothing. That of its admin counts as well, and is told with the admin.
+    /// Whether the lane itself is suspended. It also accepts nothing while its admin is suspended,
+    /// which the admin's report shows.
     pub suspended: bool,
-    /// How often it was opened.
+    /// How often the lane has been opened.
     pub epoch: u32,
-    /// The last lane sequence accepted or stepped over; 0: none.
+    /// The last lane sequence that was accepted or skipped, or 0 if there is none.
     pub last_sequence: u64,
-    /// Its supplier is there now; soft state of the leader, as what follows.
+    /// Whether the supplier is connected.
     #[serde(default)]
     pub connected: bool,
-    /// Its supplier serves a source, which is polled.
+    /// Whether the supplier is a pull supplier, which the channel polls.
     #[serde(default)]
     pub pulled: bool,
-    /// How often it was, on this connection.
+    /// The number of polls on the current connection.
     #[serde(default)]
     pub polls: u64,
-    /// Turns to go into the log that it had.
+    /// The number of turns at the log that the lane was given.
     #[serde(default)]
     pub turns: u64,
-    /// How long it waits for its next turn, in milliseconds; 0: it has sent nothing that waits.
+    /// The current wait for a turn in milliseconds, or 0 if no publish is waiting.
     #[serde(default)]
     pub waiting_ms: u64,
-    /// The longest that it waited for one.
+    /// The longest wait so far, in milliseconds.
     #[serde(default)]
     pub longest_wait_ms: u64,
-    /// How long ago it was used, in milliseconds.
+    /// Milliseconds since the lane was last used.
     pub idle_ms: u64,
 }
 
-/// A durable proxy with its ledger: `offered` is the sum of all outcomes and `pending`.
+/// A durable proxy with its ledger, in which `offered` is the sum of all outcomes and `pending`.
+///
+/// Fields marked "leader only" are not replicated, and are zero or empty in answers of other nodes.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct ProxyReport {
     pub id: ProxyId,
     pub name: Name,
+    /// Events offered to the proxy.
     pub offered: u64,
     pub acked: u64,
     pub filtered: u64,
@@ -303,97 +328,107 @@ pub struct ProxyReport {
     pub discarded: u64,
     pub dead_lettered: u64,
     pub skipped: u64,
+    /// Events that are not settled yet.
     pub pending: u64,
-    /// Delivered and neither settled nor given back; soft state of the leader, 0 elsewhere.
+    /// Events that were delivered and are neither settled nor returned. Leader only.
     pub in_flight: u64,
-    /// Clients attached now; soft state of the leader, 0 elsewhere.
+    /// The number of attached clients. Leader only.
     pub clients: u64,
-    /// Lease of a delivery, own or inherited, as the next two.
+    /// The effective lease of a delivery, in milliseconds.
     pub ack_wait_ms: u64,
-    /// Failed deliveries after which an event is a dead letter; 0: no limit.
+    /// The effective number of failed deliveries after which an event is dead-lettered, or 0 for no
+    /// limit.
     pub max_deliveries: u32,
-    /// Events that may be out or wait to go again.
+    /// The effective limit on events that are in flight or await redelivery.
     pub max_in_flight: u32,
-    /// Without a client for so long it is deleted; 0: never.
+    /// The proxy is deleted after this many milliseconds without a client; 0 means never.
     #[serde(default)]
     pub inactivity_expiry_ms: u64,
-    /// When it last had one, as far as is on record, in microseconds since the Unix epoch.
+    /// The last recorded time at which the proxy had a client, in microseconds since the Unix
+    /// epoch.
     #[serde(default)]
     pub last_active_us: u64,
-    /// One of its clients gets all events; the next three are about that.
+    /// Whether one client receives all events. The next three fields apply only then.
     #[serde(default)]
     pub exclusive: bool,
-    /// The client that does, by its number and its handle of the consumer; `None`: nobody.
+    /// The client that receives the events, as its client number and consumer handle.
     #[serde(default)]
     pub holder: Option<String>,
-    /// The token of the latest holder; `None`: there was none.
+    /// The fencing token of the latest holder, or `None` if there has been none.
     #[serde(default)]
     pub fencing_token: Option<u64>,
-    /// The clients that stand by, first come first; soft state of the leader, none elsewhere.
+    /// The standby clients, in order of arrival. Leader only.
     #[serde(default)]
     pub standby: Vec<String>,
-    /// The consumer admin it is of.
+    /// The consumer admin that the proxy belongs to.
     #[serde(default = "Name::default_admin")]
     pub admin: Name,
-    /// What is set for it alone.
+    /// The QoS properties set on the proxy itself.
     #[serde(default)]
     pub qos: Qos,
-    /// It delivers nothing. That of its admin counts as well, and is told with the admin.
+    /// Whether the proxy itself is suspended. It also delivers nothing while its admin is
+    /// suspended, which the admin's report shows.
     #[serde(default)]
     pub suspended: bool,
-    /// The types of events that it wants itself; none named: all. Those of its admin count as well.
+    /// The event types that the proxy subscribes to; empty means all. Its admin's subscription
+    /// applies as well.
     #[serde(default)]
     pub types: Subscription,
-    /// Turns to be served that it had; soft state of the leader, 0 elsewhere.
+    /// The number of turns that the scheduler gave the proxy. Leader only.
     #[serde(default)]
     pub turns: u64,
-    /// How long it waits for its next turn, in milliseconds; 0: nothing is to be done for it.
+    /// The current wait for a turn in milliseconds, or 0 if the proxy has no work.
     #[serde(default)]
     pub waiting_ms: u64,
-    /// The longest that it waited for one.
+    /// The longest wait so far, in milliseconds.
     #[serde(default)]
     pub longest_wait_ms: u64,
 }
 
-/// One line of `channel ls`.
+/// A summary of one channel: a line of `channel ls`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct ChannelEntry {
     pub id: ChannelId,
     pub name: Name,
+    /// The sequence of the newest event, or 0 if there is none.
     pub last_seq: Seq,
+    /// Events that can still be read.
     pub retained: u64,
+    /// The number of durable proxies.
     pub proxies: u64,
-    /// Its events are in the leader's memory alone.
+    /// Whether events are kept only in the leader's memory.
     #[serde(default)]
     pub best_effort: bool,
 }
 
-/// Answer of `channel ls`.
+/// All channels, sorted by name.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct ChannelList {
     pub channels: Vec<ChannelEntry>,
 }
 
-/// Answer of `audit`: whether all nodes have the same state at one log index.
+/// The result of `audit`: whether all nodes have the same state at one log index.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Audit {
+    /// The log index of the checkpoint.
     pub index: u64,
-    /// Every member answered, all hashes are equal and all ledgers are in order.
+    /// Whether every member answered, all hashes are equal and all ledgers add up.
     pub equal: bool,
     pub nodes: Vec<NodeAudit>,
 }
 
-/// One node's part of an audit.
+/// One node's audit result.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct NodeAudit {
     pub id: NodeId,
-    /// State hash, 16 hex digits; `None`: the node did not answer or has not applied the index.
+    /// The state hash as 16 hex digits, or `None` if the node did not answer or has not applied the
+    /// checkpoint.
     pub hash: Option<String>,
-    /// Every proxy's and channel's ledger adds up.
+    /// Whether the ledger of every proxy and channel adds up.
     pub ledger_ok: bool,
 }
 
-/// A node and where it is reached.
+/// A member node and its addresses.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Member {
     pub id: NodeId,
@@ -402,26 +437,26 @@ pub struct Member {
     pub admin_addr: String,
 }
 
-/// One line of `cluster`.
+/// A member with its role: a line of `cluster`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct MemberEntry {
     pub id: NodeId,
-    /// Its client address.
+    /// The member's client address.
     pub addr: String,
     pub peer_addr: String,
     pub admin_addr: String,
     pub role: Role,
-    /// Last log index known to be on it; `None` where only the leader knows.
+    /// The last log index known to be replicated to the member. Only the leader knows it.
     pub matched: Option<u64>,
 }
 
-/// Answer of `cluster`.
+/// The members of the cluster.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Members {
     pub members: Vec<MemberEntry>,
 }
 
-/// What a node that wants to join, or a client, must know of a cluster.
+/// A cluster's id, leader and members, as a client or a joining node needs them.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClusterInfo {
     pub cluster_id: ClusterId,
@@ -429,18 +464,19 @@ pub struct ClusterInfo {
     pub members: Vec<Member>,
 }
 
-/// Answer to a join: the identity to start with.
+/// The result of `join`: the identity that the node starts with.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Joined {
     pub cluster_id: ClusterId,
-    /// Never used before.
+    /// The node's id, which no other node has ever had.
     pub node_id: NodeId,
     pub members: Vec<Member>,
 }
 
-/// Answer to a transfer of leadership.
+/// The result of a leadership transfer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Transferred {
+    /// The new leader. If an election intervened, it may differ from the requested node.
     pub leader: NodeId,
     pub term: u64,
 }

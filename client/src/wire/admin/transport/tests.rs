@@ -43,7 +43,7 @@ fn unpaged<In: for<'de> Deserialize<'de>, Out: Serialize>(
 }
 
 /// Answers every request with a list of about `bytes` bytes.
-fn spawn_server(transport: impl Transport<Reply, Question> + Send + 'static, bytes: usize) {
+fn spawn_server(transport: impl Transport<Reply, ClientRequest> + Send + 'static, bytes: usize) {
     let answers = BaseChannel::with_defaults(transport).execute(serve(move |_, request| {
         future::ok(match request {
             AdminServiceRequest::Clusters {} => AdminServiceResponse::Clusters(Ok(clusters(bytes))),
