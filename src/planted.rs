@@ -1,10 +1,12 @@
-//! Bugs planted on purpose, to show that the checks find them; `scripts/mutants` tries each.
+//! Deliberate bugs that prove that the checks can fail; `scripts/mutants` tries each.
 //!
-//! Only a build with the feature `planted-bugs` has them, and only one of them acts in a process:
-//! that named by the environment variable `AQUEDUCT_PLANTED`, or chosen by `plant`. In any other
-//! build [`planted`] is `false` at compile time and what it guards is not in the program.
+//! They exist only in builds with the feature `planted-bugs`, and at most one is active in a
+//! process: the one named by the environment variable `AQUEDUCT_PLANTED` or chosen by `plant`. In
+//! other builds [`planted`] is a constant `false`, so the guarded code is compiled out.
 //!
-//! Each is planted where somebody might have written it, and reads as if somebody had.
+//! Each bug is a statement of its own, such as `if planted(Bug::X) { return; }`, and never a term
+//! inside the condition that it breaks. Its description is the mistaken reasoning that could lead
+//! to it.
 
 macro_rules! bugs {
     ($($bug:ident, $name:literal, $shows:expr, $mistake:literal, $caught:literal;)*) => {
@@ -16,6 +18,9 @@ macro_rules! bugs {
                 #[doc = concat!(" Found by: ", $caught, ".")]
                 $bug,
             )*
+            /// No longer planted, and not in [`Bug::ALL`]; kept for programs that name it.
+            #[doc(hidden)]
+            SegmentNumberKept,
         }
 
         impl Bug {
@@ -24,28 +29,28 @@ macro_rules! bugs {
 
             /// Its name in `AQUEDUCT_PLANTED`.
             pub const fn name(self) -> &'static str {
-                match self { $(Bug::$bug => $name),* }
+                match self { $(Bug::$bug => $name,)* Bug::SegmentNumberKept => "segment-number-kept" }
             }
 
             /// What its author got wrong.
             pub const fn mistake(self) -> &'static str {
-                match self { $(Bug::$bug => $mistake),* }
+                match self { $(Bug::$bug => $mistake,)* Bug::SegmentNumberKept => "" }
             }
 
-            /// What must hold and does not, in words.
+            /// The property that it violates.
             pub const fn caught_by(self) -> &'static str {
-                match self { $(Bug::$bug => $caught),* }
+                match self { $(Bug::$bug => $caught,)* Bug::SegmentNumberKept => "" }
             }
 
-            /// Where it shows.
+            /// The kind of check that finds it.
             pub const fn shows(self) -> Shows {
-                match self { $(Bug::$bug => $shows),* }
+                match self { $(Bug::$bug => $shows,)* Bug::SegmentNumberKept => Shows::Test("") }
             }
         }
     };
 }
 
-/// Where a planted bug can be seen.
+/// The kind of check that finds a planted bug.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Shows {
     /// In simulated clusters.
@@ -71,10 +76,6 @@ bugs! {
     SyncSkipped, "sync-skipped", Simulation,
         "The log writer leaves syncing to the kernel, and acknowledges what it wrote.",
         "no acknowledged event is lost, an undamaged node serves";
-    SegmentNumberKept, "segment-number-kept",
-        Test("storage::log::sled::tests::a_database_that_is_used_again_shows_nothing_of_its_past"),
-        "A log database that is used again begins as a new one does.",
-        "the log holds what was appended, and nothing else";
     ProbesCarryBodies, "probes-carry-bodies",
         Test("consensus::tests::elections::a_new_leader_reads_nothing_that_its_followers_have"),
         "Whatever openraft wants to send is read and sent.",
@@ -345,7 +346,7 @@ impl std::str::FromStr for Bug {
     }
 }
 
-/// Whether this bug acts.
+/// Whether this bug is active.
 #[cfg(not(feature = "planted-bugs"))]
 #[inline(always)]
 pub const fn planted(_bug: Bug) -> bool {
@@ -371,7 +372,7 @@ mod choice {
         CHOSEN.store(bug.map_or(NONE, |bug| bug as u8), Ordering::Relaxed);
     }
 
-    /// Whether this bug acts. Ends the process if the environment names one that does not exist.
+    /// Whether this bug is active. Exits the process if the environment names an unknown bug.
     #[inline]
     pub fn planted(bug: Bug) -> bool {
         if CHOSEN.load(Ordering::Relaxed) == NOT_READ {

@@ -1,4 +1,4 @@
-//! The words between dispatch and its driver.
+//! The dispatcher's inputs from its driver, and the actions that it returns.
 
 use crate::types::{
     ChannelId, ConsumerIdentity, Delay, Outcome, PayloadKey, ProxyId, Rejection, Seq, SeqRange,
@@ -10,7 +10,7 @@ use crate::types::{
 pub struct ConsumerKey(pub u64);
 
 impl ConsumerKey {
-    /// No consumer has it.
+    /// A key that is never given to a consumer.
     pub const NOBODY: ConsumerKey = ConsumerKey(0);
 }
 
@@ -19,25 +19,25 @@ impl ConsumerKey {
 pub enum Attachment {
     /// A share of a durable proxy's events.
     Durable(ProxyId),
-    /// Every retained event of the channel from `next_seq` on that is of one of these types. `resumes`: it
-    /// was attached before, from that sequence on; what lies before `next_seq` was delivered, but perhaps for
-    /// events whose start time had not come.
+    /// Every retained event of the channel from `next_seq` on that matches `types`. `resumes` is
+    /// the sequence at which an earlier attachment began: events before `next_seq` were delivered
+    /// then, except perhaps those whose start time had not come.
     Volatile { channel: ChannelId, next_seq: Seq, types: Subscription, resumes: Option<Seq> },
 }
 
-/// Who decides when the next event goes.
+/// How a consumer controls the flow of events.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Mode {
-    /// Events go while there is credit. Credit is a grant that deliveries use up; settling does
-    /// not give it back, the consumer grants more.
+    /// Events are sent while the consumer has credit. Deliveries use credit up; settling does not
+    /// return it, so the consumer must grant more.
     Push { events: u32, bytes: u64 },
-    /// Events go in answer to [`Pull`]s.
+    /// Events are sent in answer to [`Pull`]s.
     Pull,
 }
 
 /// A request for events.
 ///
-/// It ends when it is full, at the end of the round that gave it anything, or at its deadline.
+/// It ends when it is full, at the end of the first round that delivers to it, or at its deadline.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Pull {
     /// The consumer's number for it; unique among its waiting pulls.
@@ -45,20 +45,20 @@ pub struct Pull {
     pub events_max: u32,
     /// The last event may exceed it.
     pub bytes_max: u64,
-    /// When it ends although nothing came.
+    /// When the request ends if no event arrives.
     pub deadline: Timestamp,
 }
 
-/// How a consumer went.
+/// How a consumer detached.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Departure {
-    /// It said goodbye: what it had in flight was returned, which is no failed attempt.
+    /// It detached in order: its events in flight are returned without a failed attempt.
     Returned,
-    /// Its connection broke, perhaps because of what it was given: a failed attempt for each
-    /// event in flight.
+    /// Its connection broke, perhaps because of an event: each event in flight counts a failed
+    /// attempt.
     Lost,
-    /// It leaves its deliveries behind: they stay in flight until their leases end, since whoever
-    /// knows their sequences may still settle them from elsewhere.
+    /// Its events stay in flight until their leases end, because another connection may still
+    /// settle them.
     LeavesLeases,
 }
 
@@ -73,24 +73,25 @@ pub struct Delivery {
     pub delivery: u32,
     /// It may have been delivered before: accepted in an earlier tenure, or delivered in this one.
     pub maybe_redelivered: bool,
-    /// It was a dead letter, and is replayed.
+    /// The event is a replayed dead letter.
     pub again: bool,
-    /// When the channel accepted it; what is replayed, and each dead letter, was first accepted earlier.
+    /// When this channel accepted the event. A dead letter or a replayed event was first accepted
+    /// earlier.
     pub accepted: Timestamp,
-    /// The token of the holder of an exclusive proxy; 0: it is not exclusive.
+    /// The fencing token of an exclusive proxy's holder; 0 if the proxy is not exclusive.
     pub fencing: u64,
 }
 
-/// Events of a proxy that came to one kind of end.
+/// Events of a proxy that are settled with one outcome.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Settlement {
     pub outcome: Outcome,
     pub sequences: SeqRanges,
-    /// For dead letters: why, in words.
+    /// The reason, for dead letters.
     pub reason: String,
 }
 
-/// What the driver is to do, in this order.
+/// An instruction to the driver. Actions must be carried out in order.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Action {
     /// Send these events. `proxy` is `None` for a volatile consumer.
@@ -99,21 +100,22 @@ pub enum Action {
         proxy: Option<ProxyId>,
         channel: ChannelId,
         events: Vec<Delivery>,
-        /// No more go to the consumer at once.
+        /// The most events to send in one batch.
         batch_max: usize,
     },
-    /// Propose this, then report it as `applied`, `refused` or `failed`. `proposal`: the proxy's
-    /// number for it.
+    /// Propose these settlements, then report `applied`, `refused` or `failed` with `proposal`, the
+    /// proxy's number for them.
     Settle { proxy: ProxyId, proposal: u64, revision: u64, fencing: u64, parts: Vec<Settlement> },
-    /// The same for attempts that are to go on record.
+    /// Propose recording one attempt for each event; report as for `Settle`.
     CountAttempts { proxy: ProxyId, proposal: u64, sequences: SeqRanges },
-    /// The same for delays, which the next leader is to keep to.
+    /// Propose recording redelivery delays, so that the next leader keeps them; report as for
+    /// `Settle`.
     Delay { proxy: ProxyId, proposal: u64, events: Vec<(Seq, Delay)> },
-    /// Propose that an exclusive proxy is held by this member, or by nobody; then report it as `held`.
+    /// Propose this holder, or none, for an exclusive proxy; then report `held`.
     Hold { proxy: ProxyId, holder: Option<ConsumerIdentity> },
     /// Tell a volatile consumer what it missed because it is no longer retained.
     Gap { consumer: ConsumerKey, missed: SeqRange },
-    /// Tell a volatile consumer that it wants nothing of what comes before this event.
+    /// Tell a volatile consumer that its position has advanced to `before`, past unwanted events.
     Passed { consumer: ConsumerKey, before: Seq },
     /// A pull request ended, after its deliveries.
     PullDone { consumer: ConsumerKey, request: u64, delivered: u32 },

@@ -1,5 +1,4 @@
-//! The entry point: routes inputs to proxies and cursors, and serves those that something happened
-//! to.
+//! The [`Dispatcher`]: routes inputs to proxies and cursors, and serves those that have work.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,35 +20,36 @@ use crate::types::{
     limits,
 };
 
-/// A proxy has thousands of events judged in each look, and others wait.
-const LOOKS_MAX: usize = 16;
+/// Extra turns per poll for proxies with more to settle. Each covers thousands of events, while
+/// other proxies wait.
+const EXTRA_TURNS_MAX: usize = 16;
 
-/// All soft delivery state of a leader. See the module.
+/// All soft delivery state of a leader; the module doc has its invariants.
 ///
-/// Inputs about consumers or proxies unknown here are ignored unless said otherwise: they are
-/// echoes of what is gone.
+/// Unless a method says otherwise, inputs about unknown consumers or proxies are ignored: they are
+/// late messages about something that was removed.
 #[derive(Debug)]
 pub struct Dispatcher {
     pub(super) tenure: Tenure,
-    /// The leader before ended in order, so no event has killed it.
+    /// The previous leader handed over in order, so no event can have crashed it.
     handed_over: bool,
     consumers: Consumers,
     pub(super) queues: BTreeMap<ProxyId, Queue>,
     cursors: BTreeMap<ConsumerKey, Cursor>,
     by_channel: BTreeMap<ChannelId, BTreeSet<Owner>>,
-    /// Something happened to these since they were last served.
-    pub(super) turns: RunQueue,
-    /// There is more to judge for these than one poll allows.
+    /// The owners that have work.
+    pub(super) run_queue: RunQueue,
+    /// Proxies with more to settle than one poll allows.
     unfinished: Vec<ProxyId>,
-    /// How often somebody was looked at again in this poll, for that reason.
-    looks: usize,
+    /// Extra turns given to such proxies in this poll.
+    extra_turns: usize,
     timers: ProxyTimers,
-    pub(super) catalogs: BTreeMap<ChannelId, EventIndex>,
-    pub(super) calendar: ChannelTimers,
-    /// Their facts changed since they were last looked at.
+    pub(super) indexes: BTreeMap<ChannelId, EventIndex>,
+    pub(super) channel_timers: ChannelTimers,
+    /// Channels whose replicated state changed since their last refresh.
     pub(super) stale: BTreeSet<ChannelId>,
-    /// Whether all channels were looked at once.
-    pub(super) surveyed: bool,
+    /// Whether every channel was refreshed once.
+    pub(super) initialized: bool,
 }
 
 impl Dispatcher {
@@ -62,27 +62,28 @@ impl Dispatcher {
             queues: BTreeMap::new(),
             cursors: BTreeMap::new(),
             by_channel: BTreeMap::new(),
-            turns: RunQueue::default(),
+            run_queue: RunQueue::default(),
             unfinished: Vec::new(),
-            looks: 0,
+            extra_turns: 0,
             timers: ProxyTimers::default(),
-            catalogs: BTreeMap::new(),
-            calendar: ChannelTimers::default(),
+            indexes: BTreeMap::new(),
+            channel_timers: ChannelTimers::default(),
             stale: BTreeSet::new(),
-            surveyed: false,
+            initialized: false,
         }
     }
 
-    /// The same after a leader that handed over in order.
+    /// A dispatcher that follows a leader which handed over in order.
     pub fn taking_over(tenure: Tenure) -> Dispatcher {
         Dispatcher { handed_over: true, ..Dispatcher::new(tenure) }
     }
 
-    /// Attaches a consumer, which `member` tells from others over all its connections. Refused if what it asks for does not exist, or its key is in use.
+    /// Attaches a consumer. `identity` stays the same across its connections. Refused if the target
+    /// does not exist or the key is in use.
     pub fn attach(
         &mut self,
-        facts: &impl StateView,
-        (consumer, member): (ConsumerKey, ConsumerIdentity),
+        view: &impl StateView,
+        (consumer, identity): (ConsumerKey, ConsumerIdentity),
         to: Attachment,
         mode: Mode,
     ) -> Result<(), Rejection> {
@@ -92,19 +93,19 @@ impl Dispatcher {
         }
         let (owner, origin) = match to {
             Attachment::Durable(proxy) => {
-                let queue = self.queue(facts, proxy)?;
-                queue.join(consumer, member);
-                let origin = Origin { proxy: Some(proxy), channel: queue.facts.channel };
+                let queue = self.queue(view, proxy)?;
+                queue.join(consumer, identity);
+                let origin = Origin { proxy: Some(proxy), channel: queue.definition.channel };
                 (Owner::Proxy(proxy), origin)
             }
             Attachment::Volatile { channel, next_seq, types, resumes } => {
-                let end = facts.next_seq(channel).ok_or_else(unknown_channel)?;
+                let end = view.next_seq(channel).ok_or_else(unknown_channel)?;
                 let next = next_seq.min(end).max(1);
                 let cursor = Cursor::new(consumer, channel, self.tenure, (next, resumes));
                 self.cursors.insert(consumer, cursor);
                 if !types.is_empty() {
-                    let interests = &mut self.catalogs.entry(channel).or_default().interests;
-                    interests.join(facts, channel, consumer, types);
+                    let interests = &mut self.indexes.entry(channel).or_default().interests;
+                    interests.join(view, channel, consumer, types);
                 }
                 let owner = Owner::Volatile(consumer);
                 self.by_channel.entry(channel).or_default().insert(owner);
@@ -112,29 +113,29 @@ impl Dispatcher {
             }
         };
         self.consumers.insert(consumer, origin, mode);
-        self.turns.wake(owner);
+        self.run_queue.wake(owner);
         Ok(())
     }
 
     /// The soft state of a proxy, made if there is none yet.
     pub(super) fn queue(
         &mut self,
-        facts: &impl StateView,
+        view: &impl StateView,
         proxy: ProxyId,
     ) -> Result<&mut Queue, Rejection> {
-        let known = facts.proxy(proxy).ok_or_else(unknown_proxy)?;
+        let known = view.proxy(proxy).ok_or_else(unknown_proxy)?;
         self.by_channel.entry(known.channel).or_default().insert(Owner::Proxy(proxy));
         let (tenure, handed_over) = (self.tenure, self.handed_over);
         let make = || Queue::new(proxy, known.clone(), tenure, handed_over);
         let queue = self.queues.entry(proxy).or_insert_with(make);
-        // A change of hands waits until the proxy is served.
-        if queue.facts.fencing == known.fencing {
-            queue.learn(known);
+        // A change of holder takes effect only when the proxy is served.
+        if queue.definition.fencing == known.fencing {
+            queue.update_definition(known);
         }
         Ok(queue)
     }
 
-    /// A consumer is gone. Its waiting pulls are not answered.
+    /// Detaches a consumer. Its waiting pulls are not answered.
     pub fn detach(&mut self, consumer: ConsumerKey, departure: Departure) {
         let Some(origin) = self.consumers.remove(consumer) else { return };
         match origin.proxy {
@@ -142,12 +143,12 @@ impl Dispatcher {
                 if let Some(queue) = self.queues.get_mut(&proxy) {
                     queue.leave(consumer, departure);
                 }
-                self.turns.wake(Owner::Proxy(proxy));
+                self.run_queue.wake(Owner::Proxy(proxy));
             }
             None => {
                 self.cursors.remove(&consumer);
-                if let Some(catalog) = self.catalogs.get_mut(&origin.channel) {
-                    catalog.interests.leave(consumer);
+                if let Some(index) = self.indexes.get_mut(&origin.channel) {
+                    index.interests.leave(consumer);
                 }
                 self.forget_owner(origin.channel, Owner::Volatile(consumer));
             }
@@ -187,57 +188,60 @@ impl Dispatcher {
             }
             None => Owner::Volatile(consumer),
         };
-        self.turns.wake(owner);
+        self.run_queue.wake(owner);
     }
 
-    /// Whether what a consumer of the proxy says under this token counts: it must be the current one
-    /// of an exclusive proxy.
+    /// Checks a consumer's fencing token: for an exclusive proxy it must be the current one.
     pub fn check_fencing(
         &self,
-        facts: &impl StateView,
+        view: &impl StateView,
         proxy: ProxyId,
         fencing: u64,
     ) -> Result<(), Rejection> {
-        let Some(known) = facts.proxy(proxy).filter(|known| known.service.exclusive) else {
+        let Some(known) = view.proxy(proxy).filter(|known| known.service.exclusive) else {
             return Ok(());
         };
-        let served = self.queues.get(&proxy).map_or(known.fencing, |queue| queue.facts.fencing);
+        let served =
+            self.queues.get(&proxy).map_or(known.fencing, |queue| queue.definition.fencing);
         match (known.fencing, served) == (fencing, fencing) {
             true => Ok(()),
             false => Err(Rejection::fenced(proxy, fencing, known.fencing)),
         }
     }
 
-    /// A proposal of who holds a proxy came to its end.
+    /// Reports the result of an [`Action::Hold`].
     pub fn held(&mut self, proxy: ProxyId, applied: bool, now: Timestamp) {
         self.report(proxy, |queue| queue.held(applied, now));
     }
 
-    /// Those who wait for their turn to hold an exclusive proxy, first come first.
+    /// The standby consumers of an exclusive proxy, in order of arrival.
     pub fn standby(&self, proxy: ProxyId) -> Vec<ConsumerIdentity> {
         self.queues.get(&proxy).map(|queue| queue.standby().collect()).unwrap_or_default()
     }
 
-    /// These are done. They leave the window now; the next poll returns one [`Action::Settle`] for
-    /// all acks of the proxy since the last, repeated ones included, so whoever waits for the
-    /// confirmation of this ack waits for that settlement. After a refusal it comes with the first
-    /// poll after the pause. Sequences outside of what the proxy was offered are ignored. Returns
-    /// how many were not: for 0 no settlement will come. Needs no attached consumer; refused if
-    /// there is no such proxy, or if too much waits for the pause to end.
+    /// Acknowledges events; returns how many of them were offered to the proxy. Other sequences are
+    /// ignored, and for 0 no settlement follows.
+    ///
+    /// The events leave the window now. The next poll returns one [`Action::Settle`] for all acks
+    /// since the last poll, repeated ones included; its result confirms this ack. After a refusal
+    /// it comes with the first poll after the pause.
+    ///
+    /// Needs no attached consumer. Refused if the proxy does not exist, or if too many settlements
+    /// wait for the pause to end.
     pub fn ack(
         &mut self,
-        facts: &impl StateView,
+        view: &impl StateView,
         proxy: ProxyId,
         ranges: &SeqRanges,
     ) -> Result<u64, Rejection> {
-        self.conclude(facts, proxy, ranges, |queue, events| queue.ack(events))
+        self.settle_for_consumer(view, proxy, ranges, |queue, events| queue.ack(events))
     }
 
-    /// These can never be processed, says a consumer: dead-lettered with its reason. Otherwise as
+    /// Dead-letters events that a consumer can never process, with its reason. Otherwise like
     /// [`Dispatcher::ack`].
     pub fn term(
         &mut self,
-        facts: &impl StateView,
+        view: &impl StateView,
         proxy: ProxyId,
         ranges: &SeqRanges,
         why: &str,
@@ -246,36 +250,36 @@ impl Dispatcher {
         while reason.len() > limits::REASON_BYTES_MAX {
             reason.pop();
         }
-        self.conclude(facts, proxy, ranges, |queue, events| {
-            events.iter().for_each(|range| queue.give_up(facts, range, &reason));
+        self.settle_for_consumer(view, proxy, ranges, |queue, events| {
+            events.iter().for_each(|range| queue.terminate(view, range, &reason));
         })
     }
 
-    fn conclude(
+    fn settle_for_consumer(
         &mut self,
-        facts: &impl StateView,
+        view: &impl StateView,
         proxy: ProxyId,
         ranges: &SeqRanges,
         end: impl Fn(&mut Queue, &SeqRanges),
     ) -> Result<u64, Rejection> {
-        let queue = self.queue(facts, proxy)?;
-        if queue.is_crowded() {
-            return Err(crowded());
+        let queue = self.queue(view, proxy)?;
+        if queue.is_backlogged() {
+            return Err(backlog_full());
         }
         queue.hear_from(None);
-        let (channel, start) = (queue.facts.channel, queue.facts.start_seq);
-        let end_seq = facts.next_seq(channel).unwrap_or(start);
+        let (channel, start) = (queue.definition.channel, queue.definition.start_seq);
+        let end_seq = view.next_seq(channel).unwrap_or(start);
         let offered = SeqRange { first: start, last: end_seq.saturating_sub(1) };
         let events = ranges.within(offered);
-        events.iter().for_each(|range| queue.conclude_turns(facts, range, true));
+        events.iter().for_each(|range| queue.block_keys(view, range, true));
         end(queue, &events);
-        self.turns.wake(Owner::Proxy(proxy));
+        self.run_queue.wake(Owner::Proxy(proxy));
         Ok(events.count())
     }
 
-    /// A consumer failed on these: they go again, `delay_ms` from now at the earliest (capped by
-    /// [`limits::NACK_DELAY_MS_MAX`]). With `from`, events in flight at another consumer are left
-    /// alone. Events not delivered in this tenure are ignored.
+    /// Counts a failed attempt and redelivers the events after `delay_ms` at the earliest (capped
+    /// by [`limits::NACK_DELAY_MS_MAX`]). With `from`, events in flight at another consumer are
+    /// left alone. Events not delivered in this tenure are ignored.
     pub fn nack(
         &mut self,
         proxy: ProxyId,
@@ -291,23 +295,22 @@ impl Dispatcher {
 
     /// Whether an [`Action::Delay`] is to come.
     pub fn has_delays(&self, proxy: ProxyId) -> bool {
-        self.queues.get(&proxy).is_some_and(|queue| queue.verdicts.has_delays())
+        self.queues.get(&proxy).is_some_and(|queue| queue.unproposed.has_delays())
     }
 
-    /// Consumers of a proxy that have left, and what they had is still out: somebody else may speak for
-    /// them.
+    /// Detached consumers that still have events in flight, which another consumer may settle.
     pub fn departed(&self, proxy: ProxyId) -> BTreeSet<ConsumerKey> {
         self.queues.get(&proxy).map(|queue| queue.departed()).unwrap_or_default()
     }
 
-    /// What a consumer was over earlier connections, where something of that may still be out.
+    /// The keys that a consumer had on earlier connections, if they may still have events in
+    /// flight.
     pub fn former(&self, proxy: ProxyId, consumer: ConsumerKey) -> Vec<ConsumerKey> {
         let queue = self.queues.get(&proxy);
         queue.map(|queue| queue.former(consumer).collect()).unwrap_or_default()
     }
 
-    /// These could not be handed over to their consumer, through no fault of its own: they go again, not
-    /// before `until`, and no attempt is counted.
+    /// Redelivers events that the driver could not send, not before `until`. No attempt is counted.
     pub fn postpone(
         &mut self,
         proxy: ProxyId,
@@ -318,8 +321,7 @@ impl Dispatcher {
         self.change(proxy, ranges, |queue, range| queue.postpone(range, from, until));
     }
 
-    /// A consumer still works on these: their leases start anew. `from` as for
-    /// [`Dispatcher::nack`].
+    /// Renews the leases of these events. `from` is as for [`Dispatcher::nack`].
     pub fn touch(
         &mut self,
         proxy: ProxyId,
@@ -330,32 +332,33 @@ impl Dispatcher {
         self.change(proxy, ranges, |queue, range| queue.touch(range, from, now));
     }
 
-    /// The proposal was applied: what it settles is settled, by it or before it; but for judgements
-    /// made under an earlier definition, if there were such (`stale`).
+    /// Reports that a proposal was applied, so its events are settled. With `stale`, its policy
+    /// settlements were ignored because the proxy's definition had changed.
     pub fn applied(&mut self, proxy: ProxyId, proposal: u64, stale: bool, now: Timestamp) {
         self.report(proxy, |queue| queue.applied(proposal, stale, now));
         if stale {
-            self.choose_anew(proxy);
+            self.reset_discards(proxy);
         }
     }
 
-    /// The proposal was refused for now, and is in no log. What it settles does not go again; a
-    /// poll after a pause proposes it anew, together with what came meanwhile. False if nothing
-    /// will come because the proxy is gone.
+    /// Reports that a proposal was refused for now and is in no log. Its events are not
+    /// redelivered: a poll after a pause proposes it again, merged with newer settlements. Returns
+    /// false if it will not be proposed again.
     pub fn refused(&mut self, proxy: ProxyId, proposal: u64, now: Timestamp) -> bool {
         let again = self.report(proxy, |queue| queue.refused(proposal, now));
         let again = again.unwrap_or(Retry::Nothing);
         if again != Retry::All {
-            self.choose_anew(proxy);
+            self.reset_discards(proxy);
         }
         again != Retry::Nothing
     }
 
-    /// The proposal was refused for good, or its outcome is unknown: what it settles and the facts
-    /// still call pending goes again, unless another verdict settles it, or it was exhausted.
+    /// Reports that a proposal was refused for good or that its outcome is unknown. Its events that
+    /// are still pending are redelivered, unless another settlement covers them or their deliveries
+    /// are exhausted.
     pub fn failed(&mut self, proxy: ProxyId, proposal: u64, now: Timestamp) {
         self.report(proxy, |queue| queue.failed(proposal, now));
-        self.choose_anew(proxy);
+        self.reset_discards(proxy);
     }
 
     fn change(&mut self, proxy: ProxyId, ranges: &SeqRanges, apply: impl Fn(&mut Queue, SeqRange)) {
@@ -364,90 +367,90 @@ impl Dispatcher {
 
     fn report<T>(&mut self, proxy: ProxyId, apply: impl FnOnce(&mut Queue) -> T) -> Option<T> {
         let queue = self.queues.get_mut(&proxy)?;
-        self.turns.wake(Owner::Proxy(proxy));
+        self.run_queue.wake(Owner::Proxy(proxy));
         Some(apply(queue))
     }
 
-    /// The facts of this channel or of its proxies changed. Proxies that do not want everything are
-    /// woken when something comes that they want.
+    /// Reports that the replicated state of a channel or its proxies changed. Proxies with a type
+    /// filter are woken only when a matching event arrives.
     pub fn channel_touched(&mut self, channel: ChannelId) {
         self.stale.insert(channel);
-        let interests = self.catalogs.get(&channel).map(|catalog| &catalog.interests);
+        let interests = self.indexes.get(&channel).map(|index| &index.interests);
         for owner in self.by_channel.get(&channel).into_iter().flatten() {
-            let picks = interests.is_some_and(|interests| interests.picks(*owner));
-            if !picks || matches!(owner, Owner::Volatile(_)) {
-                self.turns.wake(*owner);
+            let has_filter = interests.is_some_and(|interests| interests.has_filter(*owner));
+            if !has_filter || matches!(owner, Owner::Volatile(_)) {
+                self.run_queue.wake(*owner);
             }
         }
     }
 
-    /// The start time of some events has come: subscribers that passed them go back.
+    /// Returns events whose start time has come to the volatile consumers that skipped them.
     pub(super) fn start_for_subscribers(&mut self, channel: ChannelId, started: &SeqRanges) {
-        let Some(catalog) = self.catalogs.get_mut(&channel) else { return };
-        let forgot = catalog.has_forgotten();
+        let Some(index) = self.indexes.get_mut(&channel) else { return };
+        let rebuilt = index.take_rebuilt();
         for owner in self.by_channel.get(&channel).into_iter().flatten() {
             if let Owner::Volatile(consumer) = owner
                 && let Some(cursor) = self.cursors.get_mut(consumer)
             {
-                match forgot {
-                    true => cursor.start_all_but(catalog.unstarted()),
+                match rebuilt {
+                    true => cursor.start_all_but(index.unstarted()),
                     false => cursor.start(started),
                 }
-                self.turns.wake(*owner);
+                self.run_queue.wake(*owner);
             }
         }
     }
 
-    /// Something happened to everybody in this channel.
+    /// Wakes every owner in a channel.
     pub(super) fn wake_all(&mut self, channel: ChannelId) {
         for owner in self.by_channel.get(&channel).into_iter().flatten() {
-            self.turns.wake(*owner);
+            self.run_queue.wake(*owner);
         }
     }
 
-    /// Lets time pass and serves whatever something happened to. Returns what is to be done, in
-    /// order. If the work did not fit into one round, [`Dispatcher::next_wakeup`] is due at once.
-    pub fn poll(&mut self, facts: &impl StateView, now: Timestamp) -> Vec<Action> {
+    /// Fires timers and serves every owner that has work; returns the actions, in order. If the
+    /// work did not fit into one poll, [`Dispatcher::next_wakeup`] is due at once.
+    pub fn poll(&mut self, view: &impl StateView, now: Timestamp) -> Vec<Action> {
         let mut out = Vec::new();
-        self.survey(facts, now);
+        self.refresh(view, now);
         while let Some(proxy) = self.timers.pop(now) {
-            self.turns.wake(Owner::Proxy(proxy));
+            self.run_queue.wake(Owner::Proxy(proxy));
         }
         let mut budget = limits::DISPATCH_EVENTS_MAX;
         while budget > 0 {
-            self.let_contend(facts, now);
-            let Some((channel, owner, most)) = self.turns.front() else { break };
+            self.enqueue_woken(view, now);
+            let Some((channel, owner, most)) = self.run_queue.front() else { break };
             let turn = budget.min(most);
             let given = match owner {
-                Owner::Proxy(proxy) => self.serve_proxy(facts, now, proxy, turn, &mut out),
+                Owner::Proxy(proxy) => self.serve_proxy(view, now, proxy, turn, &mut out),
                 Owner::Volatile(consumer) => {
-                    self.keep_up(facts, channel, now);
-                    self.serve_volatile(facts, now, consumer, turn, &mut out)
+                    self.refresh_if_stale(view, channel, now);
+                    self.serve_volatile(view, now, consumer, turn, &mut out)
                 }
             };
             budget -= given;
-            self.turns.ended(channel, owner, given, given == turn, now);
+            self.run_queue.ended(channel, owner, given, given == turn, now);
         }
-        self.looks = 0;
+        self.extra_turns = 0;
         for proxy in std::mem::take(&mut self.unfinished) {
-            self.turns.wake(Owner::Proxy(proxy));
+            self.run_queue.wake(Owner::Proxy(proxy));
         }
-        // Last, so that what is there wins over a deadline that has just come; and it waits for the turn of
-        // those that did not have theirs.
-        let turns = &self.turns;
-        self.consumers.expire(now, |channel, owner| turns.waits(channel, owner), &mut out);
+        // Pulls expire last, so that available events win over a deadline that has just passed. A
+        // pull whose owner has not had its turn keeps waiting.
+        let run_queue = &self.run_queue;
+        self.consumers.expire(now, |channel, owner| run_queue.waits(channel, owner), &mut out);
         out
     }
 
-    /// Those that something happened to wait for their turn from now on.
-    fn let_contend(&mut self, facts: &impl StateView, now: Timestamp) {
-        for owner in self.turns.woken() {
+    /// Moves the woken owners into their channels' schedulers.
+    fn enqueue_woken(&mut self, view: &impl StateView, now: Timestamp) {
+        for owner in self.run_queue.woken() {
             let (channel, claim) = match owner {
                 Owner::Proxy(proxy) => match self.queues.get_mut(&proxy) {
                     Some(queue) => {
-                        let channel = queue.facts.channel;
-                        if let Some(catalog) = self.catalogs.get(&channel) {
-                            queue.count_arrivals(&DispatchContext { facts, catalog, now });
+                        let channel = queue.definition.channel;
+                        if let Some(index) = self.indexes.get(&channel) {
+                            queue.count_arrivals(&DispatchContext { view, index, now });
                         }
                         (channel, queue.claim())
                     }
@@ -458,33 +461,35 @@ impl Dispatcher {
                     None => continue,
                 },
             };
-            self.turns.contend(channel, owner, claim, now);
+            self.run_queue.contend(channel, owner, claim, now);
         }
     }
 
-    /// How a durable proxy fared with the scheduler of its channel.
+    /// The scheduler statistics of a durable proxy.
     pub fn turn_stats(&self, proxy: ProxyId) -> TurnStats {
         let queue = self.queues.get(&proxy);
-        let stats = |queue: &Queue| self.turns.stats(queue.facts.channel, Owner::Proxy(proxy));
+        let stats =
+            |queue: &Queue| self.run_queue.stats(queue.definition.channel, Owner::Proxy(proxy));
         queue.map(stats).unwrap_or_default()
     }
 
-    /// The same of a volatile consumer of this channel.
+    /// The scheduler statistics of a volatile consumer.
     pub fn subscriber_turns(&self, channel: ChannelId, consumer: ConsumerKey) -> TurnStats {
-        self.turns.stats(channel, Owner::Volatile(consumer))
+        self.run_queue.stats(channel, Owner::Volatile(consumer))
     }
 
     /// When to poll next although no input comes; a time long past means at once.
     pub fn next_wakeup(&self) -> Option<Timestamp> {
-        if !self.turns.is_empty() || !self.stale.is_empty() || !self.surveyed {
+        if !self.run_queue.is_empty() || !self.stale.is_empty() || !self.initialized {
             return Some(Timestamp(0));
         }
-        let times = [self.timers.next(), self.consumers.next_deadline(), self.calendar.next()];
+        let times =
+            [self.timers.next(), self.consumers.next_deadline(), self.channel_timers.next()];
         times.into_iter().flatten().min()
     }
 
-    /// Events of a durable proxy that were delivered in this tenure and are not settled: in flight,
-    /// or to go again.
+    /// How many events of a durable proxy were delivered in this tenure and are not settled: in
+    /// flight, or awaiting redelivery.
     pub fn in_flight(&self, proxy: ProxyId) -> u64 {
         self.queues.get(&proxy).map_or(0, |queue| queue.window.len() as u64)
     }
@@ -497,33 +502,33 @@ impl Dispatcher {
 
     fn serve_proxy(
         &mut self,
-        facts: &impl StateView,
+        view: &impl StateView,
         now: Timestamp,
         proxy: ProxyId,
         turn: usize,
         out: &mut Vec<Action>,
     ) -> usize {
-        let Some(known) = facts.proxy(proxy) else {
-            self.close_proxy(facts, proxy, out);
+        let Some(known) = view.proxy(proxy) else {
+            self.close_proxy(view, proxy, out);
             return 0;
         };
-        self.keep_up(facts, known.channel, now);
+        self.refresh_if_stale(view, known.channel, now);
         let Some(queue) = self.queues.get_mut(&proxy) else { return 0 };
-        queue.learn(known);
+        queue.update_definition(known);
         queue.pass_time(now);
-        let catalog = self.catalogs.entry(queue.facts.channel).or_default();
-        let more = queue.judge_all(facts, catalog, now);
-        let sight = DispatchContext { facts, catalog, now };
-        let given = queue.serve(&sight, turn, &mut self.consumers, out);
+        let index = self.indexes.entry(queue.definition.channel).or_default();
+        let more = queue.settle_unattended(view, index, now);
+        let context = DispatchContext { view, index, now };
+        let given = queue.serve(&context, turn, &mut self.consumers, out);
         queue.flush(now, out);
-        queue.let_gather(catalog);
-        out.extend(queue.succeed(now));
+        queue.resume_batching(index);
+        out.extend(queue.propose_holder(now));
         self.timers.set(proxy, queue.next_due());
         match queue.is_idle() {
             true => drop(self.forget_queue(proxy)),
-            false if more && self.looks < LOOKS_MAX => {
-                self.looks += 1;
-                self.turns.wake(Owner::Proxy(proxy));
+            false if more && self.extra_turns < EXTRA_TURNS_MAX => {
+                self.extra_turns += 1;
+                self.run_queue.wake(Owner::Proxy(proxy));
             }
             false if more => self.unfinished.push(proxy),
             false => {}
@@ -533,7 +538,7 @@ impl Dispatcher {
 
     fn serve_volatile(
         &mut self,
-        facts: &impl StateView,
+        view: &impl StateView,
         now: Timestamp,
         consumer: ConsumerKey,
         turn: usize,
@@ -541,10 +546,10 @@ impl Dispatcher {
     ) -> usize {
         let Some(cursor) = self.cursors.get_mut(&consumer) else { return 0 };
         let channel = cursor.channel;
-        if facts.next_seq(channel).is_some() {
-            let catalog = &*self.catalogs.entry(channel).or_default();
+        if view.next_seq(channel).is_some() {
+            let index = &*self.indexes.entry(channel).or_default();
             return cursor.serve(
-                &DispatchContext { facts, catalog, now },
+                &DispatchContext { view, index, now },
                 turn,
                 &mut self.consumers,
                 out,
@@ -555,16 +560,16 @@ impl Dispatcher {
         0
     }
 
-    fn close_proxy(&mut self, facts: &impl StateView, proxy: ProxyId, out: &mut Vec<Action>) {
+    fn close_proxy(&mut self, view: &impl StateView, proxy: ProxyId, out: &mut Vec<Action>) {
         let Some(mut queue) = self.forget_queue(proxy) else { return };
-        let channel = queue.facts.channel;
-        let rejection = match facts.next_seq(channel) {
+        let channel = queue.definition.channel;
+        let rejection = match view.next_seq(channel) {
             Some(_) => unknown_proxy(),
             None => unknown_channel(),
         };
-        // Whoever waits for these settlements learns from their refusal.
+        // Propose the last settlements, so that clients waiting for them get the refusal.
         queue.flush_all(out);
-        for consumer in queue.members() {
+        for consumer in queue.attached() {
             self.consumers.remove(consumer);
             out.push(Action::Close { consumer, rejection: rejection.clone() });
         }
@@ -573,12 +578,12 @@ impl Dispatcher {
     fn forget_queue(&mut self, proxy: ProxyId) -> Option<Queue> {
         let queue = self.queues.remove(&proxy)?;
         self.timers.set(proxy, None);
-        self.forget_owner(queue.facts.channel, Owner::Proxy(proxy));
+        self.forget_owner(queue.definition.channel, Owner::Proxy(proxy));
         Some(queue)
     }
 
     fn forget_owner(&mut self, channel: ChannelId, owner: Owner) {
-        self.turns.forget(channel, owner);
+        self.run_queue.forget(channel, owner);
         if let Some(owners) = self.by_channel.get_mut(&channel) {
             owners.remove(&owner);
             if owners.is_empty() {
@@ -590,10 +595,10 @@ impl Dispatcher {
 
 pub(super) fn unknown_proxy() -> Rejection {
     Rejection::new(Code::UnknownProxy, "the proxy does not exist any more")
-        .hint("it may have been removed: attach by name to make it anew")
+        .hint("it may have been removed: attach by name to create it again")
 }
 
-fn crowded() -> Rejection {
+fn backlog_full() -> Rejection {
     let message = "too many settlements wait for room in the log";
     Rejection::new(Code::Overloaded, message).hint("wait for answers, then send again")
 }

@@ -1,5 +1,8 @@
-//! A volatile consumer: a cursor over what the channel retains, but for events whose start time is yet to
-//! come, to which it goes back, and those that have ended.
+//! Delivery to volatile consumers.
+//!
+//! Each has a cursor over the channel's retained events. The cursor skips events that have expired
+//! or do not match its types. It also skips events whose start time has not come, and returns to
+//! them when it has.
 
 use super::channel::index::EventIndex;
 use super::flow::consumers::Consumers;
@@ -8,30 +11,30 @@ use super::proxy::serve::DispatchContext;
 use super::{Action, ConsumerKey, Delivery, SlotView, StateView};
 use crate::types::{ChannelId, Seq, SeqRange, SeqRanges, Tenure, Timestamp, TypeId, limits};
 
-/// The position of one volatile consumer. It holds nothing back: what leaves the channel before
-/// the consumer asks for it is reported as a gap.
+/// The position of one volatile consumer. It keeps no event retained: events that leave the channel
+/// before delivery are reported as a gap.
 #[derive(Debug)]
 pub(super) struct Cursor {
     consumer: ConsumerKey,
     pub(super) channel: ChannelId,
     tenure: Tenure,
-    /// The next sequence it has neither got nor been told it missed, nor passed as unwanted.
+    /// The next sequence that was not delivered, skipped or reported as missed.
     next: Seq,
-    /// The consumer knows so far that it missed nothing.
+    /// The position last communicated to the consumer.
     known: Seq,
-    /// It goes on where it was on another connection, having begun there.
+    /// For a resumed consumer: the sequence at which its earlier attachment began.
     resumes: Option<Seq>,
-    /// What lies before may have been delivered on an earlier connection.
+    /// Events before this sequence may have been delivered on an earlier connection.
     fresh_from: Seq,
-    /// Wanted, but passed because their start time is yet to come …
+    /// Wanted events that were skipped because their start time has not come.
     early: SeqRanges,
-    /// … and since it came.
+    /// Such events whose start time has come since.
     started: SeqRanges,
 }
 
-/// So many events may be passed as unwanted before the consumer is told: should it come back to another
-/// leader, it begins there, and what is not retained any more is no gap.
-const UNTOLD_MAX: u64 = 4096;
+/// The consumer is told its position after this many skipped events. If it resumes at another
+/// leader it starts there, so unwanted events that are no longer retained cause no gap.
+const UNREPORTED_MAX: u64 = 4096;
 
 impl Cursor {
     /// `resumes`: see [`Attachment::Volatile`](super::Attachment::Volatile).
@@ -46,7 +49,7 @@ impl Cursor {
         Cursor { consumer, channel, tenure, next, known: next, resumes, fresh_from, early, started }
     }
 
-    /// The start time of these events has come.
+    /// Marks skipped events as started.
     pub fn start(&mut self, started: &SeqRanges) {
         for range in started.iter() {
             let mine = self.early.within(range);
@@ -55,7 +58,7 @@ impl Cursor {
         }
     }
 
-    /// Only these events of the channel are still to start: what else was, has, or is gone.
+    /// Marks all skipped events as started, except those in `unstarted`.
     pub fn start_all_but(&mut self, unstarted: &SeqRanges) {
         let mut started = self.early.clone();
         started.remove_all(unstarted);
@@ -63,23 +66,24 @@ impl Cursor {
         self.started.insert_all(&started);
     }
 
-    /// Delivers or passes up to `events_max` events; how many. Fewer mean that nothing more can go
-    /// now.
+    /// Delivers or skips up to `events_max` events; returns how many. Fewer means that nothing more
+    /// can be delivered now.
     pub fn serve(
         &mut self,
-        sight: &DispatchContext<impl StateView>,
+        context: &DispatchContext<impl StateView>,
         events_max: usize,
         consumers: &mut Consumers,
         out: &mut Vec<Action>,
     ) -> usize {
-        self.find_place(sight);
-        if sight.facts.subscribers_rest(self.channel) {
+        self.correct_position(context);
+        if context.view.subscribers_rest(self.channel) {
             consumers.end_round(self.consumer, out);
             return 0;
         }
         let mut given = 0;
         while given < events_max
-            && (self.go_back(sight, consumers, out) || self.go_on(sight, consumers, out))
+            && (self.deliver_started(context, consumers, out)
+                || self.advance(context, consumers, out))
         {
             given += 1;
         }
@@ -89,58 +93,54 @@ impl Cursor {
         given
     }
 
-    /// Before the first event, and when sequences are others than they were.
-    fn find_place(
+    /// Corrects a position outside the channel's sequences, and handles a resumed attachment.
+    fn correct_position(
         &mut self,
-        DispatchContext { facts, catalog, now }: &DispatchContext<impl StateView>,
+        DispatchContext { view, index, now }: &DispatchContext<impl StateView>,
     ) {
         // The channel's reliability was changed while it was new.
-        let range = facts.first_seq(self.channel).zip(facts.next_seq(self.channel));
+        let range = view.first_seq(self.channel).zip(view.next_seq(self.channel));
         if let Some((first, end)) =
             range.filter(|(first, end)| !(first..=end).contains(&&self.next))
         {
             self.next = if self.next > end { first } else { self.next.max(first) };
         }
         if let Some(from) = self.resumes.take().filter(|from| *from < self.next) {
-            self.look_back(*facts, catalog, from, *now);
+            self.look_back(*view, index, from, *now);
         }
     }
 
-    /// Which events that had to wait for their start time it had on an earlier connection nobody knows here.
-    fn look_back(
-        &mut self,
-        facts: &impl StateView,
-        catalog: &EventIndex,
-        from: Seq,
-        now: Timestamp,
-    ) {
+    /// Finds earlier events that had to wait for a start time. Which of them the consumer got on
+    /// its earlier connection is unknown, so all are delivered.
+    fn look_back(&mut self, view: &impl StateView, index: &EventIndex, from: Seq, now: Timestamp) {
         let passed = SeqRange { first: from, last: self.next - 1 };
-        let picks = catalog.interests.picks(Owner::Volatile(self.consumer));
+        let has_filter = index.interests.has_filter(Owner::Volatile(self.consumer));
         let (mut timed, lately) =
-            (catalog.unstarted().within(passed), catalog.started_lately_within(passed));
-        if !picks {
+            (index.unstarted().within(passed), index.started_lately_within(passed));
+        if !has_filter {
             // There may be many, and it wants them all.
             self.early = std::mem::take(&mut timed);
         }
         timed.insert_all(&lately);
         for seq in timed.iter().flat_map(|range| range.first..=range.last) {
-            match facts.slot(self.channel, seq) {
-                Some(slot) => self.remember(seq, &slot, catalog, now),
-                // That it is gone is told when its turn comes. What type it had, nobody knows.
-                None if !picks && !catalog.has_ended(seq) => self.started.insert(seq),
+            match view.slot(self.channel, seq) {
+                Some(slot) => self.remember(seq, &slot, index, now),
+                // The event is gone and its type unknown: it will be reported as a gap.
+                None if !has_filter && !index.has_ended(seq) => self.started.insert(seq),
                 None => {}
             }
         }
         let next = self.next;
         let from = from.max(next.saturating_sub(limits::HISTORY_EVENTS));
-        let near = facts.marked(self.channel, from).take_while(|(seq, _)| *seq < next);
-        near.for_each(|(seq, slot)| self.remember(seq, &slot, catalog, now));
+        let near = view.marked(self.channel, from).take_while(|(seq, _)| *seq < next);
+        near.for_each(|(seq, slot)| self.remember(seq, &slot, index, now));
     }
 
-    /// Goes back to an event that it passed, if it has or had to wait for its start time.
-    fn remember(&mut self, seq: Seq, slot: &SlotView, catalog: &EventIndex, now: Timestamp) {
+    /// Queues an event behind the cursor for delivery if it has, or had, to wait for its start
+    /// time.
+    fn remember(&mut self, seq: Seq, slot: &SlotView, index: &EventIndex, now: Timestamp) {
         let waited = slot.start > slot.accepted && !has_ended(slot, slot.start);
-        if waited && catalog.interests.wants(Owner::Volatile(self.consumer), slot.kind) {
+        if waited && index.interests.wants(Owner::Volatile(self.consumer), slot.kind) {
             match slot.start > now {
                 true => self.early.insert(seq),
                 false => self.started.insert(seq),
@@ -148,10 +148,10 @@ impl Cursor {
         }
     }
 
-    /// Delivers an event that was passed before its start time; whether there was one that can go.
-    fn go_back(
+    /// Delivers an event that was skipped before its start time; returns whether it made progress.
+    fn deliver_started(
         &mut self,
-        DispatchContext { facts, now, .. }: &DispatchContext<impl StateView>,
+        DispatchContext { view, now, .. }: &DispatchContext<impl StateView>,
         consumers: &mut Consumers,
         out: &mut Vec<Action>,
     ) -> bool {
@@ -159,7 +159,7 @@ impl Cursor {
         else {
             return false;
         };
-        let retained = facts.next_retained(self.channel, run.first);
+        let retained = view.next_retained(self.channel, run.first);
         let done = match retained.filter(|(seq, _)| *seq <= run.last) {
             Some((seq, slot)) if seq == run.first => {
                 if !has_ended(&slot, *now) {
@@ -170,10 +170,10 @@ impl Cursor {
             next => {
                 let last = next.map_or(run.last, |(seq, _)| seq - 1);
                 let missed = SeqRange { first: run.first, last };
-                // Gaps that follow each other are joined, and this one stands for itself.
-                self.tell_place(consumers, out);
+                // Consecutive gaps are merged; the position reports keep this one separate.
+                self.report_position(consumers, out);
                 self.report(missed, consumers, out);
-                self.tell_place(consumers, out);
+                self.report_position(consumers, out);
                 missed
             }
         };
@@ -181,20 +181,20 @@ impl Cursor {
         true
     }
 
-    /// Delivers or passes what comes next; whether there was anything that can go.
-    fn go_on(
+    /// Delivers or skips the next event; returns whether it made progress.
+    fn advance(
         &mut self,
-        sight: &DispatchContext<impl StateView>,
+        context: &DispatchContext<impl StateView>,
         consumers: &mut Consumers,
         out: &mut Vec<Action>,
     ) -> bool {
-        let retained = sight.facts.next_retained(self.channel, self.next);
+        let retained = context.view.next_retained(self.channel, self.next);
         if let Some((seq, slot)) = retained.filter(|(seq, _)| *seq == self.next)
-            && let Some(after) = self.after_passing(sight, seq, &slot)
+            && let Some(after) = self.after_passing(context, seq, &slot)
         {
             self.next = after;
-            if self.next > self.known + UNTOLD_MAX {
-                self.tell_place(consumers, out);
+            if self.next > self.known + UNREPORTED_MAX {
+                self.report_position(consumers, out);
             }
             return true;
         }
@@ -202,7 +202,7 @@ impl Cursor {
             return false;
         }
         let Some((seq, slot)) = retained else {
-            let end = sight.facts.next_seq(self.channel).unwrap_or(self.next);
+            let end = context.view.next_seq(self.channel).unwrap_or(self.next);
             self.skip_to(end, consumers, out);
             return false;
         };
@@ -215,15 +215,15 @@ impl Cursor {
         true
     }
 
-    /// Where it goes on if this event is not for it, at least not now.
+    /// The next position, if this event is to be skipped for now or for good.
     fn after_passing(
         &mut self,
-        DispatchContext { facts, catalog, now }: &DispatchContext<impl StateView>,
+        DispatchContext { view, index, now }: &DispatchContext<impl StateView>,
         seq: Seq,
         slot: &SlotView,
     ) -> Option<Seq> {
-        if !catalog.interests.wants(Owner::Volatile(self.consumer), slot.kind) {
-            return Some(self.after_stretch(*facts, seq, slot.kind));
+        if !index.interests.wants(Owner::Volatile(self.consumer), slot.kind) {
+            return Some(self.after_stretch(*view, seq, slot.kind));
         }
         let starts_later = slot.start > *now;
         if starts_later && !has_ended(slot, slot.start) {
@@ -248,10 +248,10 @@ impl Cursor {
         consumers.give(self.consumer, delivery, limits::FRAME_EVENTS_MAX, out);
     }
 
-    /// Where events of this type that follow each other end. What is not retained has no type.
-    fn after_stretch(&self, facts: &impl StateView, seq: Seq, kind: TypeId) -> Seq {
-        let rest = SeqRange { first: seq, last: facts.next_seq(self.channel).unwrap_or(seq) };
-        let stretch = facts.types_in(self.channel, rest).next();
+    /// The sequence after this run of one type. Events that are not retained have no type.
+    fn after_stretch(&self, view: &impl StateView, seq: Seq, kind: TypeId) -> Seq {
+        let rest = SeqRange { first: seq, last: view.next_seq(self.channel).unwrap_or(seq) };
+        let stretch = view.types_in(self.channel, rest).next();
         let stretch = stretch.filter(|(_, found)| *found == kind && kind != TypeId::default());
         stretch.map_or(seq, |(range, _)| range.last).saturating_add(1)
     }
@@ -264,7 +264,7 @@ impl Cursor {
         }
     }
 
-    fn tell_place(&mut self, consumers: &mut Consumers, out: &mut Vec<Action>) {
+    fn report_position(&mut self, consumers: &mut Consumers, out: &mut Vec<Action>) {
         self.known = self.next;
         consumers.flush(self.consumer, out);
         out.push(Action::Passed { consumer: self.consumer, before: self.next });

@@ -1,4 +1,4 @@
-//! What dispatch must know of the replicated state.
+//! The read-only view of the replicated state that dispatch works from.
 
 use std::sync::Arc;
 
@@ -7,10 +7,10 @@ use crate::types::{
     ProxyId, ProxyQos, Scheduling, Seq, SeqRange, SeqRanges, Timestamp, TypeId,
 };
 
-/// A view of the replicated facts, the same for the whole of one call.
+/// A view of the replicated state that does not change during one call of the dispatcher.
 ///
-/// Answers are exact as of some applied index; a later call may see a later index, never an
-/// earlier one. Unknown ids answer `None` (removed, or never there).
+/// Answers are exact as of some applied index; a later call may see a later index, never an earlier
+/// one. Unknown or removed ids give `None`.
 pub trait StateView {
     /// The first event at or after `from` that the proxy has not settled.
     fn next_unsettled(&self, proxy: ProxyId, from: Seq) -> Option<Seq>;
@@ -49,17 +49,16 @@ pub trait StateView {
     /// The first retained event at or after `from`.
     fn next_retained(&self, channel: ChannelId, from: Seq) -> Option<(Seq, SlotView)>;
 
-    /// The retained events at or after `from` that ask for something of their delivery, ascending.
+    /// The retained events at or after `from` that have a delivery attribute, ascending.
     fn marked(&self, channel: ChannelId, from: Seq) -> impl Iterator<Item = (Seq, SlotView)>;
 
-    /// The types that retained events of a channel have, but for none, with their numbers.
+    /// The ids and names of the types of a channel's retained events, except the empty type.
     fn types(&self, channel: ChannelId) -> impl Iterator<Item = (TypeId, &Arc<EventType>)>;
 
     /// The type of this number.
     fn event_type(&self, channel: ChannelId, id: TypeId) -> Option<&Arc<EventType>>;
 
-    /// The types of the events of a range, as far as they are retained, in stretches of one type,
-    /// ascending.
+    /// The types of the retained events in a range, in ascending runs of one type.
     fn types_in(
         &self,
         channel: ChannelId,
@@ -69,32 +68,33 @@ pub trait StateView {
     /// Which types a proxy wants.
     fn interest(&self, proxy: ProxyId) -> Interest;
 
-    /// Whether a channel has so little room, or such a limit, that what nobody wants must go at once.
+    /// Whether the channel's limits require `filtered` settlements to be proposed at once.
     fn is_scarce(&self, channel: ChannelId) -> bool;
 
     /// The sequence that the channel's next event will get; `None` if there is no such channel.
     fn next_seq(&self, channel: ChannelId) -> Option<Seq>;
 
-    /// The sequence that the channel's first event had or will have; likewise.
+    /// The sequence of the channel's first event, past or future; `None` if there is no such
+    /// channel.
     fn first_seq(&self, channel: ChannelId) -> Option<Seq>;
 
     /// All channels.
     fn channels(&self) -> Vec<ChannelId>;
 
-    /// A number that rises whenever the channel or one of its proxies is defined anew.
+    /// A number that rises whenever the definition of the channel or of a proxy changes.
     fn definitions(&self, channel: ChannelId) -> u64;
 
     /// The durable proxies of a channel.
     fn proxies(&self, channel: ChannelId) -> Vec<ProxyId>;
 
-    /// Whether those without a durable proxy get nothing: the admin that they share is suspended.
+    /// Whether volatile consumers are suspended, because the default admin that they share is.
     fn subscribers_rest(&self, channel: ChannelId) -> bool;
 
-    /// Which of its proxies is served next.
+    /// The policy that picks the channel's next proxy to serve.
     fn scheduling(&self, channel: ChannelId) -> Scheduling;
 
-    /// How many events too many proxies of the channel wait for, and which are to go. `None`: it
-    /// has no limit, or refuses new events at it.
+    /// By how many pending events the channel exceeds its limit, and its discard policy. `None` if
+    /// it has no limit or refuses new events instead.
     fn overflow(&self, channel: ChannelId) -> Option<(u64, Discard)>;
 
     /// A durable proxy; `None` if there is no such proxy.
@@ -126,7 +126,7 @@ pub struct SlotView {
     pub order_key: OrderKey,
     /// Proxies that wait for it.
     pub waiting: u32,
-    /// It was a dead letter and was replayed: somebody may have had it before.
+    /// The event is a replayed dead letter, so it may have been delivered before.
     pub again: bool,
 }
 
@@ -136,22 +136,22 @@ pub struct ProxyView {
     pub channel: ChannelId,
     /// Rises with every change of the definition.
     pub revision: u64,
-    /// What holds for it.
+    /// Its effective QoS, with inherited values.
     pub service: ProxyQos,
     /// It is suspended: nothing is delivered.
     pub rests: bool,
-    /// It does not want every event: see [`StateView::interest`].
+    /// It has a type filter: see [`StateView::interest`].
     pub picks: bool,
-    /// Of an exclusive proxy: whose turn it is, if anybody's.
+    /// The holder of an exclusive proxy, if any.
     pub holder: Option<ConsumerIdentity>,
-    /// And the token of the latest holder; 0: there was none, or the proxy is not exclusive.
+    /// The latest holder's fencing token; 0 if there was none or the proxy is not exclusive.
     pub fencing: u64,
-    /// The first event it is owed.
+    /// The first event offered to it.
     pub start_seq: Seq,
 }
 
 impl ProxyView {
-    /// Whether something is to be done for it although no consumer is there.
+    /// Whether the proxy has work even without a consumer: filtering, expiry or discards.
     pub fn acts_alone(&self) -> bool {
         self.picks || self.service.acts_alone()
     }

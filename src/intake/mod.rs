@@ -1,26 +1,26 @@
-//! Admission: many sources offer work, log entries are formed from it, fairly and within bounds.
+//! The bounded, fair queue from which the leader forms log entries.
 //!
-//! While one entry is on its way the next one fills here (natural batching); no timer is involved.
+//! The next entry fills here while the previous one is in flight, so batching needs no timer.
 //!
-//! Two things are kept apart: the *source* of an item, which is charged for the room it takes, and
-//! the *party* that waits with it for a turn: a lane, or for what is no publish the source itself.
+//! Each item has a *source*, which is charged for its bytes, and a [`Submitter`], which waits for a
+//! turn: the lane for a publish, otherwise the source itself.
 //!
 //! Invariants:
-//! - Items of one party leave in the order they were offered.
-//! - Channels take turns, and so does the rest. A turn is that of one party: it ends with the item
-//!   that reaches [`limits::INTAKE_QUANTUM_BYTES`]. Which lane of a channel is next is up to the
-//!   channel's [`Policy`], which says how long it waits at most.
-//! - Under `round_robin`, as everywhere but in channels that say otherwise, a party saves up what it
-//!   cannot use, and takes no more than that. An item of charge `c` at its head therefore waits for at most
-//!   `ceil(c / quantum) * quantum + largest item` bytes of each other party, however much they have
-//!   queued.
-//! - What is held never exceeds the bound, save for a single item larger than it.
-//! - A source may hold at most as much as is still free, so one that floods stops at half of the
-//!   bound, `n` of them at `n / (n + 1)`: there is always room for the next one, and as room gets
-//!   scarce those who hold most are refused first.
-//! - Nothing accepted is ever dropped.
+//! - Items of one submitter leave in the order in which they were offered.
+//! - Channels take turns, and all other submitters together count as one more channel. A turn
+//!   belongs to one submitter and ends with the item that reaches [`limits::INTAKE_QUANTUM_BYTES`].
+//!   The channel's [`Policy`] picks its next lane and bounds the wait.
+//! - Under `round_robin`, the default, a submitter carries its unused quantum over and never
+//!   exceeds it. A head item of charge `c` therefore waits for at most
+//!   `ceil(c / quantum) * quantum + largest item` bytes of each other submitter, however much they
+//!   have queued.
+//! - The queue never exceeds its bound, except for a single item larger than the bound.
+//! - A source may hold no more than is still free. One flooding source stops at half of the bound,
+//!   `n` of them at `n / (n + 1)`, so there is always room for another, and the largest holders are
+//!   refused first.
+//! - An accepted item is never dropped.
 //!
-//! Left out: where policies come from, and any idea of what an item is.
+//! Items are opaque here, and policies are set by the caller.
 #![deny(clippy::disallowed_types, clippy::disallowed_methods)]
 
 use std::collections::{BTreeMap, VecDeque};
@@ -54,17 +54,17 @@ pub struct Full {
     pub item_bytes: usize,
 }
 
-/// Who waits for a turn.
+/// The unit that waits for a turn.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Submitter {
-    /// A lane, against the others of its channel.
+    /// A lane; it competes with the other lanes of its channel.
     Lane(ChannelId, LaneId),
-    /// Whoever has something else to say, against all that have.
+    /// A source of commands other than publishes; it competes with the other such sources.
     Source(u64),
 }
 
 impl Submitter {
-    /// The channel whose policy it is under; `None`: of those that are under none.
+    /// The channel whose policy applies; `None` for a source.
     fn group(self) -> Option<ChannelId> {
         match self {
             Submitter::Lane(channel, _) => Some(channel),
@@ -73,7 +73,7 @@ impl Submitter {
     }
 }
 
-/// How a lane fared, since the queue was made.
+/// Scheduler statistics of a lane since the queue was created.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct LaneTurns {
     pub turns: u64,
@@ -83,7 +83,7 @@ pub struct LaneTurns {
     pub longest_wait_ms: u64,
 }
 
-/// A bounded queue of `T`, fair between those who wait.
+/// A bounded queue of `T` that is fair between submitters.
 #[derive(Debug)]
 pub struct Intake<T> {
     bytes_max: usize,
@@ -91,20 +91,20 @@ pub struct Intake<T> {
     items: usize,
     /// Bytes of each source that has items.
     held: BTreeMap<u64, usize>,
-    /// Parties with items, and no others.
+    /// Exactly the submitters that have items.
     queues: BTreeMap<Submitter, Queue<T>>,
-    /// Groups with such parties, and no others.
-    lines: BTreeMap<Option<ChannelId>, PolicyQueue>,
+    /// Exactly the groups that have such submitters.
+    policy_queues: BTreeMap<Option<ChannelId>, PolicyQueue>,
     turns: RoundRobin<Option<ChannelId>>,
-    /// Of the latest lanes.
-    fared: BTreeMap<LaneId, LaneTurns>,
+    /// Statistics of the newest lanes.
+    stats: BTreeMap<LaneId, LaneTurns>,
 }
 
-/// Those who wait under one policy.
+/// The submitters that wait under one policy.
 #[derive(Debug)]
 struct PolicyQueue {
     order: Scheduler<Submitter>,
-    /// Whose turn was cut short by the end of a batch.
+    /// The submitter whose turn was interrupted by the end of a batch.
     current: Option<Submitter>,
 }
 
@@ -133,17 +133,17 @@ impl<T> Intake<T> {
             items: 0,
             held: BTreeMap::new(),
             queues: BTreeMap::new(),
-            lines: BTreeMap::new(),
+            policy_queues: BTreeMap::new(),
             turns: RoundRobin::default(),
-            fared: BTreeMap::new(),
+            stats: BTreeMap::new(),
         }
     }
 
-    /// Queues an item of a source for a party, or gives it back. Each item is charged
-    /// [`limits::INTAKE_ITEM_BYTES`] on top, so that empty items are bounded too.
+    /// Queues an item, or returns it if there is no room. Each item is charged an extra
+    /// [`limits::INTAKE_ITEM_BYTES`], so that empty items are bounded too.
     pub fn offer(
         &mut self,
-        (source, party): (u64, Submitter),
+        (source, submitter): (u64, Submitter),
         cost_bytes: usize,
         item: T,
         now: Timestamp,
@@ -160,19 +160,19 @@ impl<T> Intake<T> {
             return Err((full, item));
         }
         let new = || Queue { items: VecDeque::new(), deficit: 0, used: 0 };
-        self.queues.entry(party).or_insert_with(new).items.push_back((source, charge, item));
+        self.queues.entry(submitter).or_insert_with(new).items.push_back((source, charge, item));
         *self.held.entry(source).or_default() += charge;
         self.bytes += charge;
         self.items += 1;
-        let line = || PolicyQueue {
+        let policy_queue = || PolicyQueue {
             order: Scheduler::with_turn(Policy::default(), limits::INTAKE_QUANTUM_BYTES),
             current: None,
         };
-        let line = self.lines.entry(party.group()).or_insert_with(line);
-        if !line.order.contains(party) {
-            line.order.insert(party, Claim::default(), now);
+        let policy_queue = self.policy_queues.entry(submitter.group()).or_insert_with(policy_queue);
+        if !policy_queue.order.contains(submitter) {
+            policy_queue.order.insert(submitter, Claim::default(), now);
         }
-        self.turns.insert(party.group());
+        self.turns.insert(submitter.group());
         Ok(())
     }
 
@@ -182,26 +182,27 @@ impl<T> Intake<T> {
         self.bytes == 0 || (charge <= free && fair)
     }
 
-    /// Channels of which more than one lane waits: it matters who is next.
+    /// The channels with more than one waiting lane, where the policy matters.
     pub fn contended(&self) -> Vec<ChannelId> {
-        let lines = self.lines.iter().filter(|(_, line)| line.order.len() > 1);
-        lines.filter_map(|(channel, _)| *channel).collect()
+        let policy_queues =
+            self.policy_queues.iter().filter(|(_, policy_queue)| policy_queue.order.len() > 1);
+        policy_queues.filter_map(|(channel, _)| *channel).collect()
     }
 
-    /// The lanes of a channel that wait, since when, and what they wait with.
+    /// The waiting lanes of a channel, each with the start of its wait and its first item.
     pub fn waiting(&self, channel: ChannelId) -> Vec<(LaneId, Timestamp, &T)> {
-        let line = self.lines.get(&Some(channel)).into_iter();
-        let parties = line.flat_map(|line| line.order.waiting());
-        let head = |(party, since)| match party {
+        let policy_queue = self.policy_queues.get(&Some(channel)).into_iter();
+        let submitters = policy_queue.flat_map(|policy_queue| policy_queue.order.waiting());
+        let head = |(submitter, since)| match submitter {
             Submitter::Lane(_, lane) => {
-                self.queues.get(&party)?.items.front().map(|(.., item)| (lane, since, item))
+                self.queues.get(&submitter)?.items.front().map(|(.., item)| (lane, since, item))
             }
             Submitter::Source(_) => None,
         };
-        parties.filter_map(head).collect()
+        submitters.filter_map(head).collect()
     }
 
-    /// From now on the lanes of a channel that wait go by this policy, and with these claims.
+    /// Sets the policy of a channel and the claims of its waiting lanes.
     pub fn set_order(
         &mut self,
         channel: ChannelId,
@@ -209,12 +210,12 @@ impl<T> Intake<T> {
         claims: impl IntoIterator<Item = (LaneId, Claim)>,
         now: Timestamp,
     ) {
-        let Some(line) = self.lines.get_mut(&Some(channel)) else { return };
-        line.order.set_policy(policy);
+        let Some(policy_queue) = self.policy_queues.get_mut(&Some(channel)) else { return };
+        policy_queue.order.set_policy(policy);
         for (lane, claim) in claims {
-            let party = Submitter::Lane(channel, lane);
-            if line.order.contains(party) {
-                line.order.insert(party, claim, now);
+            let submitter = Submitter::Lane(channel, lane);
+            if policy_queue.order.contains(submitter) {
+                policy_queue.order.insert(submitter, claim, now);
             }
         }
     }
@@ -225,78 +226,80 @@ impl<T> Intake<T> {
         let mut taken = Vec::new();
         let mut room = bytes_target;
         while let (true, Some(group)) = (taken.len() < count_max, self.turns.front()) {
-            let Some(party) = self.whose_turn(group, now) else {
-                self.lines.remove(&group);
+            let Some(submitter) = self.whose_turn(group, now) else {
+                self.policy_queues.remove(&group);
                 self.turns.pop();
                 continue;
             };
             let saves_up = self.saves_up(group);
-            let Some(queue) = self.queues.get_mut(&party) else { break };
+            let Some(queue) = self.queues.get_mut(&submitter) else { break };
             let head = queue.items.front().map_or(0, |(_, charge, _)| *charge);
             let over = match saves_up {
                 true => head > queue.deficit,
                 false => queue.used >= limits::INTAKE_QUANTUM_BYTES,
             };
             if over {
-                self.end_turn(group, party, now);
+                self.end_turn(group, submitter, now);
                 continue;
             }
             if head > room && !taken.is_empty() {
                 break;
             }
-            if let Some(item) = self.pop(party) {
+            if let Some(item) = self.pop(submitter) {
                 room = room.saturating_sub(head);
                 taken.push(item);
             }
-            if self.queues.get(&party).is_some_and(|queue| queue.items.is_empty()) {
-                self.end_turn(group, party, now);
+            if self.queues.get(&submitter).is_some_and(|queue| queue.items.is_empty()) {
+                self.end_turn(group, submitter, now);
             }
         }
         taken
     }
 
-    /// Who has the turn of a group; it begins, unless it was only cut short.
+    /// The submitter that has the group's turn. Starts a new turn unless one was interrupted.
     fn whose_turn(&mut self, group: Option<ChannelId>, now: Timestamp) -> Option<Submitter> {
-        let line = self.lines.get_mut(&group)?;
-        if let Some(party) = line.current {
-            return Some(party);
+        let policy_queue = self.policy_queues.get_mut(&group)?;
+        if let Some(submitter) = policy_queue.current {
+            return Some(submitter);
         }
-        let party = line.order.front()?;
-        line.current = Some(party);
-        let since = line.order.since(party).unwrap_or(now);
-        if let Submitter::Lane(_, lane) = party {
-            let fared = self.fared.entry(lane).or_default();
-            fared.turns += 1;
-            fared.longest_wait_ms = fared.longest_wait_ms.max(millis(since, now));
-            if self.fared.len() > limits::INTAKE_LANES_TOLD_MAX {
-                self.fared.pop_first();
+        let submitter = policy_queue.order.front()?;
+        policy_queue.current = Some(submitter);
+        let since = policy_queue.order.since(submitter).unwrap_or(now);
+        if let Submitter::Lane(_, lane) = submitter {
+            let stats = self.stats.entry(lane).or_default();
+            stats.turns += 1;
+            stats.longest_wait_ms = stats.longest_wait_ms.max(millis(since, now));
+            if self.stats.len() > limits::INTAKE_LANES_TOLD_MAX {
+                self.stats.pop_first();
             }
         }
-        let queue = self.queues.get_mut(&party)?;
+        let queue = self.queues.get_mut(&submitter)?;
         queue.deficit += limits::INTAKE_QUANTUM_BYTES;
         queue.used = 0;
-        Some(party)
+        Some(submitter)
     }
 
     fn saves_up(&self, group: Option<ChannelId>) -> bool {
-        self.lines.get(&group).is_some_and(|line| line.order.policy() == Policy::RoundRobin)
+        self.policy_queues
+            .get(&group)
+            .is_some_and(|policy_queue| policy_queue.order.policy() == Policy::RoundRobin)
     }
 
-    fn end_turn(&mut self, group: Option<ChannelId>, party: Submitter, now: Timestamp) {
+    fn end_turn(&mut self, group: Option<ChannelId>, submitter: Submitter, now: Timestamp) {
         let saves_up = self.saves_up(group);
-        let Some(queue) = self.queues.get_mut(&party) else { return };
+        let Some(queue) = self.queues.get_mut(&submitter) else { return };
         let (still, used) = (!queue.items.is_empty(), queue.used as u64);
         if !saves_up {
             queue.deficit = 0;
         }
         if !still {
-            self.queues.remove(&party);
+            self.queues.remove(&submitter);
         }
-        if let Some(line) = self.lines.get_mut(&group) {
-            line.current = None;
-            line.order.served(party, used, still, now);
-            if line.order.is_empty() {
-                self.lines.remove(&group);
+        if let Some(policy_queue) = self.policy_queues.get_mut(&group) {
+            policy_queue.current = None;
+            policy_queue.order.served(submitter, used, still, now);
+            if policy_queue.order.is_empty() {
+                self.policy_queues.remove(&group);
                 self.turns.pop();
                 return;
             }
@@ -304,8 +307,8 @@ impl<T> Intake<T> {
         self.turns.rotate();
     }
 
-    fn pop(&mut self, party: Submitter) -> Option<T> {
-        let queue = self.queues.get_mut(&party)?;
+    fn pop(&mut self, submitter: Submitter) -> Option<T> {
+        let queue = self.queues.get_mut(&submitter)?;
         let (source, charge, item) = queue.items.pop_front()?;
         queue.deficit = queue.deficit.saturating_sub(charge);
         queue.used += charge;
@@ -320,12 +323,13 @@ impl<T> Intake<T> {
         Some(item)
     }
 
-    /// How a lane of a channel fared.
-    pub fn fared(&self, channel: ChannelId, lane: LaneId, now: Timestamp) -> LaneTurns {
-        let line = self.lines.get(&Some(channel));
-        let since = line.and_then(|line| line.order.since(Submitter::Lane(channel, lane)));
-        let fared = self.fared.get(&lane).copied().unwrap_or_default();
-        LaneTurns { waiting_ms: since.map_or(0, |since| millis(since, now)), ..fared }
+    /// The scheduler statistics of a lane.
+    pub fn lane_turns(&self, channel: ChannelId, lane: LaneId, now: Timestamp) -> LaneTurns {
+        let policy_queue = self.policy_queues.get(&Some(channel));
+        let since = policy_queue
+            .and_then(|policy_queue| policy_queue.order.since(Submitter::Lane(channel, lane)));
+        let stats = self.stats.get(&lane).copied().unwrap_or_default();
+        LaneTurns { waiting_ms: since.map_or(0, |since| millis(since, now)), ..stats }
     }
 
     /// Charged bytes waiting.
@@ -345,4 +349,12 @@ impl<T> Intake<T> {
 
 fn millis(since: Timestamp, now: Timestamp) -> u64 {
     now.0.saturating_sub(since.0) / 1000
+}
+
+// Former names, for programs that use them.
+#[doc(hidden)]
+impl<T> Intake<T> {
+    pub fn fared(&self, channel: ChannelId, lane: LaneId, now: Timestamp) -> LaneTurns {
+        self.lane_turns(channel, lane, now)
+    }
 }

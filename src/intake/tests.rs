@@ -221,7 +221,7 @@ fn no_lane_starves_under_any_policy() {
     // The policy changes while all wait; nobody loses its place.
     floods.intake.set_order(CHANNEL, Policy::RoundRobin, [], floods.now);
     assert!(longest_gap(&mut floods, lane(1), 100) <= (others + 1) * TURN);
-    assert!(floods.intake.fared(CHANNEL, lane(1), floods.now).longest_wait_ms >= 490);
+    assert!(floods.intake.lane_turns(CHANNEL, lane(1), floods.now).longest_wait_ms >= 490);
 
     // Due in 50 ms against those who are due at once again and again.
     let hurry = Claim { deadline: Some(Timestamp(1)), ..Claim::default() };

@@ -1,4 +1,4 @@
-//! An admin: a group of proxies, of one side of a channel, that inherit from it.
+//! Admins: groups of a channel's proxies or lanes that inherit its settings.
 
 use std::collections::BTreeMap;
 
@@ -6,20 +6,20 @@ use serde::{Deserialize, Serialize};
 
 use crate::types::{Name, Qos, Side, Subscription};
 
-/// What is set here holds for the proxies of the admin, unless they set their own. An OMG
-/// ConsumerAdmin has what consumers are connected to, a SupplierAdmin the lanes of suppliers. (One
-/// sentence of the paper has it the other way round; its figure and OMG say as here.)
+/// Settings that an admin's proxies or lanes inherit unless they set their own. An OMG
+/// ConsumerAdmin groups the proxies of consumers, a SupplierAdmin the lanes of suppliers. (One
+/// sentence of the paper has it the other way round; its figure and OMG agree with this.)
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Admin {
     pub qos: Qos,
-    /// Its proxies deliver nothing; its lanes take nothing.
+    /// Its proxies deliver no events; its lanes accept none.
     pub suspended: bool,
-    /// The types of events that its proxies get, as far as they want them themselves.
+    /// The event types that its proxies may get; each proxy can narrow them.
     pub types: Subscription,
 }
 
-/// The admins of a channel. Each side has a default one, which is written down only once something
-/// is set for it.
+/// The admins of a channel. Each side has a default admin, which is stored only once something is
+/// set on it.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Admins {
     consumer: BTreeMap<Name, Admin>,
@@ -55,18 +55,18 @@ impl Admins {
         self.written(side, name).cloned().or_else(default)
     }
 
-    /// Whether those who share the default admin of a side wait.
+    /// Whether the default admin of a side is suspended.
     pub fn is_default_suspended(&self, side: Side) -> bool {
         let default = || self.written(side, &Name::default_admin());
         !self.of(side).is_empty() && default().is_some_and(|admin| admin.suspended)
     }
 
-    /// The same, unless it is the default one and nothing was ever set for it.
+    /// The stored admin of this name; `None` for a default admin on which nothing was ever set.
     pub(super) fn written(&self, side: Side, name: &Name) -> Option<&Admin> {
         self.of(side).get(name)
     }
 
-    /// Every admin that is written down.
+    /// All stored admins.
     pub(super) fn all_written(&self) -> impl Iterator<Item = (Side, &Name, &Admin)> {
         let sides = [Side::Consumer, Side::Supplier].into_iter();
         sides.flat_map(|side| self.of(side).iter().map(move |(name, admin)| (side, name, admin)))

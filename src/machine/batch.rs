@@ -1,5 +1,5 @@
-//! The bytes of a log entry. Encoded once by the leader; the same on disk, on the way to followers
-//! and in caches. Layout, little endian:
+//! The encoding of a log entry. The leader encodes it once; disk, replication and caches all use
+//! the same bytes. Layout, little endian:
 //!
 //! ```text
 //! 0  u8   magic (0xAB)
@@ -105,7 +105,7 @@ impl Batch {
 fn body_bytes(command: &Command) -> usize {
     match command {
         Command::Publish(publish) => PUBLISH_HEADER_BYTES + publish.events.len(),
-        // Commands of ours always serialize; `put_command` would write the same nothing.
+        // Commands always serialize. If one did not, `put_command` would also write nothing.
         other => postcard::serialize_with_flavor(other, Size::default()).unwrap_or_default(),
     }
 }

@@ -1,5 +1,4 @@
-//! The events of a publish as they travel: per event a `u32` length (little endian), then its
-//! bytes.
+//! The event block of a publish: for each event a little-endian `u32` length, then its bytes.
 
 use bytes::Bytes;
 
@@ -61,7 +60,7 @@ pub fn events(publish: &Publish) -> impl Iterator<Item = Bytes> + '_ {
 /// One event of an entry, found by its position.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PayloadLocation {
-    /// Place among the events of the entry, from 0.
+    /// Position among the entry's events, from 0.
     pub position: u32,
     pub lane: LaneId,
     /// Its sequence on that lane.

@@ -1,4 +1,4 @@
-//! What can be asked of the replicated machine, and what it answers.
+//! The commands of the replicated state machine, and its replies.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -21,34 +21,34 @@ pub struct Batch {
     pub commands: Vec<Command>,
 }
 
-/// One change asked of the machine. Each is answered by one [`Reply`].
+/// One request to the machine. Each is answered by one [`Reply`].
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub enum Command {
-    /// A leader takes office; the entry's log index becomes the tenure.
+    /// Starts a leader's tenure; the entry's log index becomes the tenure.
     BeginTenure {
         node: NodeId,
     },
     CreateChannel {
         name: Name,
-        /// What is set for it from its beginning on.
+        /// The initial QoS.
         qos: Qos,
     },
     DeleteChannel {
         channel: ChannelId,
     },
-    /// Creates a durable consumer proxy. If one of that name exists with all that is asked for, the
-    /// answer is that one (attaching is idempotent); else it is `proxy_exists`.
+    /// Creates a durable consumer proxy. If one of that name exists and matches the request, it is
+    /// returned (attaching is idempotent); if it does not match, the reply is `proxy_exists`.
     CreateProxy {
         channel: ChannelId,
         name: Name,
         start: Start,
-        /// Of which consumer admin; an existing proxy must be of it, too. `None`: the default one,
-        /// or whichever an existing proxy is of.
+        /// The consumer admin, which an existing proxy must match. `None`: the default admin, or
+        /// any for an existing proxy.
         admin: Option<Name>,
-        /// What is set for the proxy itself; an existing one must have all of it.
+        /// The proxy's own QoS; an existing proxy must have the same effective values.
         qos: Qos,
-        /// The types of events that it wants, which an existing one must want, too. None named:
-        /// everything, or whatever an existing one wants.
+        /// The event types, which an existing proxy must match. Empty: all types, or any for an
+        /// existing proxy.
         types: Subscription,
     },
     DeleteProxy {
@@ -69,25 +69,26 @@ pub enum Command {
         side: Side,
         name: Name,
     },
-    /// Changes the quality of service; all of it, or nothing if a part of it cannot be.
+    /// Changes the quality of service, all or nothing.
     SetQos {
         target: Target,
         changes: Vec<QosChange>,
     },
-    /// Suspended proxies, and those of suspended admins, deliver nothing; such lanes take nothing.
+    /// Suspends or resumes an admin, proxy or lane. A suspended proxy delivers nothing, and a
+    /// suspended lane accepts nothing.
     Suspend {
         target: Target,
         suspended: bool,
     },
-    /// Opens a lane: a new one, the one of this name, or the one of this id. Raises its epoch,
-    /// which fences whoever used it before. Refused if a later opening of the same client was
-    /// applied before this one: it would fence the client by what itself has given up.
+    /// Opens a lane: a new one, or one given by name or id. Raises its epoch, which fences the
+    /// previous user. Refused if a later open of the same client was already applied, since an
+    /// abandoned request must not fence its own client.
     OpenLane {
         channel: ChannelId,
         target: LaneTarget,
         opener: Opener,
-        /// Of which supplier admin; an existing lane must be of it, too. `None`: the default one,
-        /// or whichever an existing lane is of.
+        /// The supplier admin, which an existing lane must match. `None`: the default admin, or any
+        /// for an existing lane.
         admin: Option<Name>,
     },
     /// Forgets lanes unused since before the batch's stamp minus the idle limit. Unknown or since
@@ -111,55 +112,53 @@ pub enum Command {
     },
     /// Asks for the state hash at this place of the log.
     Checkpoint,
-    /// Dead letters of a dead-letter channel go back to the channels they came from, each as a new
-    /// event with the same payload; then they are letters no more. At most
+    /// Replays dead letters to their original channels, each as a new event with the same payload,
+    /// and removes them. At most
     /// [`limits::LETTERS_PER_COMMAND_MAX`](crate::types::limits::LETTERS_PER_COMMAND_MAX).
     ReplayLetters {
         channel: ChannelId,
         sequences: SeqRanges,
         to: ReplayTo,
     },
-    /// Dead letters are given up; as many at most.
+    /// Drops dead letters; limited like `ReplayLetters`.
     DropLetters {
         channel: ChannelId,
         sequences: SeqRanges,
     },
-    /// Forgets what is too old at the batch's stamp for the history of these channels. Where
-    /// something happens anyway, that does it.
+    /// Trims history that is too old at the batch's stamp. Needed only for idle channels; others
+    /// trim as they change.
     TrimHistory {
         channels: Vec<ChannelId>,
     },
-    /// Whose turn it is to consume from an exclusive proxy. A new holder has a new fencing token,
-    /// with which what was delivered before cannot be settled any more; nobody: it keeps its token
-    /// until there is another.
+    /// Sets the holder of an exclusive proxy. A new holder gets a new fencing token, so earlier
+    /// deliveries can no longer be settled. `None` keeps the token until there is a new holder.
     Hold {
         proxy: ProxyId,
         holder: Option<ConsumerIdentity>,
     },
-    /// Changes which types of events an admin or a proxy wants (OMG `subscription_change`); what is
-    /// added and removed counts as added. It is about all events that are not settled.
+    /// Changes the event types of an admin or a proxy (OMG `subscription_change`), for all
+    /// unsettled events. A pattern in both lists is added.
     Subscribe {
         target: Target,
         add: Vec<TypePattern>,
         remove: Vec<TypePattern>,
     },
-    /// These proxies have clients, or had until just now.
+    /// Records that these proxies have, or just had, a consumer.
     MarkActive {
         proxies: Vec<ProxyId>,
     },
-    /// Deletes those of these proxies that had no client for as long as theirs may be.
+    /// Deletes those of these proxies whose inactivity limit has passed.
     ExpireProxies {
         proxies: Vec<ProxyId>,
     },
-    /// This cluster may connect with a token of its own. This and the next two since protocol
-    /// version 10.
+    /// Adds a member cluster, which connects with its own token. This and the next two commands
+    /// need protocol version 10.
     AddCluster(MemberCluster),
-    /// Its token is void.
+    /// Removes a member cluster and revokes its token.
     RemoveCluster {
         name: Name,
     },
-    /// It speaks for this cluster from now on, and for no other; `None`: for whichever it is heard of
-    /// as next.
+    /// Binds a member to one cluster id; `None` lets the next id that it reports bind.
     BindCluster {
         name: Name,
         cluster: Option<ClusterId>,
@@ -169,49 +168,49 @@ pub enum Command {
         name: Name,
         wish: Box<BridgeSpec>,
     },
-    /// Deletes a bridge with these proxies.
+    /// Deletes a bridge with its export proxies.
     DeleteBridge {
         bridge: BridgeId,
     },
-    /// A paused bridge carries nothing; what it is to export waits.
+    /// Pauses or resumes a bridge. Events to export stay pending while it is paused.
     PauseBridge {
         bridge: BridgeId,
         paused: bool,
     },
-    /// The clusters that the bridge is between, found at the first contact; refused if others are
-    /// known. `None`: it is to begin anew.
+    /// Pins the two clusters of a bridge at first contact; refused if others are pinned. `None`
+    /// unpins them.
     BindBridge {
         bridge: BridgeId,
         bond: Option<PinnedClusters>,
     },
-    /// A cluster has described itself, in at most
+    /// Stores a cluster's report about itself, of at most
     /// [`limits::CLUSTER_REPORT_BYTES_MAX`](crate::types::limits::CLUSTER_REPORT_BYTES_MAX) bytes.
     SeeCluster {
         speaker: ReporterId,
         report: Bytes,
     },
-    /// A member cluster may use these channels from now on; `None`: as before.
+    /// Sets the channels that a member cluster may use; `None` leaves a set unchanged.
     PermitCluster {
         name: Name,
         publish: Option<ChannelSet>,
         consume: Option<ChannelSet>,
     },
-    /// These events failed, and wait before they go again, whoever leads by then. At most
-    /// [`limits::ATTEMPTS_PER_COMMAND_MAX`](crate::types::limits::ATTEMPTS_PER_COMMAND_MAX). This and
-    /// the next two since protocol version 12.
+    /// Records redelivery delays, so that they survive a leader change. At most
+    /// [`limits::ATTEMPTS_PER_COMMAND_MAX`](crate::types::limits::ATTEMPTS_PER_COMMAND_MAX). This
+    /// and the next two commands need protocol version 12.
     Delay {
         proxy: ProxyId,
         events: Vec<(Seq, Delay)>,
     },
-    /// As `OpenLane`, which counts lanes for `max_suppliers`, used or not. Here the leader has counted
-    /// who is connected.
+    /// Like `OpenLane`, but the leader has checked `max_suppliers` against connected suppliers.
+    /// `OpenLane` counts all lanes, used or not.
     OpenSeatedLane {
         channel: ChannelId,
         target: LaneTarget,
         opener: Opener,
         admin: Option<Name>,
     },
-    /// The import from this channel of the cluster `peer` has found this proxy there.
+    /// Records the proxy from which an import reads channel `remote` of cluster `peer`.
     MoorImport {
         bridge: BridgeId,
         remote: Name,
@@ -220,18 +219,18 @@ pub enum Command {
     },
 }
 
-/// Who gets a dead letter that is replayed.
+/// The proxies that get a replayed dead letter.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ReplayTo {
-    /// The proxy that gave it up; for the others it ends as `skipped` at once.
+    /// Only the proxy that dead-lettered it; the others settle it as `skipped` at once.
     #[default]
     Proxy,
     /// All proxies of the channel it came from.
     All,
 }
 
-/// What is changed.
+/// The object that a command changes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Target {
     Channel(ChannelId),
@@ -249,7 +248,7 @@ pub enum LaneTarget {
     Named(Name),
     /// An existing lane; refused with `unknown_lane` if it expired.
     Existing(LaneId),
-    /// One that the opener had already; refused with `lane_fenced` if somebody else has it now.
+    /// A lane that the opener already had; refused with `lane_fenced` if another client has it now.
     Reopened(LaneId),
 }
 
@@ -268,21 +267,21 @@ pub struct Publish {
     pub events: Bytes,
 }
 
-/// Events of one proxy that came to an end. Sequences never offered to the proxy are ignored.
+/// Settlements of one proxy. Sequences never offered to the proxy are ignored.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Settle {
     pub proxy: ProxyId,
-    /// The definition revision of the proxy under which `filtered`, `expired` and `discarded` were
-    /// judged; those parts are refused if the definition changed since.
+    /// The revision of the proxy under which the policy settlements (`filtered`, `expired`,
+    /// `discarded`) were made. They are ignored if the definition has changed since.
     pub revision: u64,
-    /// Of an exclusive proxy: the token under which its consumer spoke. With another than the current
-    /// one nothing that a consumer said counts. 0: no consumer spoke, or it is not exclusive.
+    /// The fencing token under which an exclusive proxy's consumer settled; an outdated one is
+    /// refused. 0 if no consumer settled or the proxy is not exclusive.
     pub fencing: u64,
     /// Parts in order; if two name the same sequence the first wins.
     pub parts: Vec<SettlePart>,
 }
 
-/// Sequences that end the same way.
+/// Sequences with one outcome.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct SettlePart {
     pub outcome: Outcome,
@@ -322,15 +321,15 @@ pub enum Reply {
         index: u64,
         hash: u64,
     },
-    /// A definition changed. What a leader decides once it has applied the entry at `index` follows
-    /// the new one, for all events; `next_seq` is the first that had not been accepted before.
+    /// A definition changed. Once the leader has applied entry `index`, the new definition governs
+    /// all events. `next_seq` is the first sequence accepted after the change.
     Changed {
         index: u64,
         next_seq: Seq,
     },
-    /// Done, and there is nothing more to say.
+    /// Success without a result.
     Done,
-    /// What became of each dead letter that was named, in the order of the command.
+    /// The result for each dead letter, in the order of the command.
     Letters(Vec<DeadLetterRun>),
     /// The current token of an exclusive proxy.
     Held {
@@ -343,7 +342,7 @@ pub enum Reply {
     },
 }
 
-/// Consecutive dead letters to which the same happened.
+/// Consecutive dead letters with the same result.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct DeadLetterRun {
     /// Their sequences in the dead-letter channel.
@@ -351,7 +350,7 @@ pub struct DeadLetterRun {
     pub fate: DeadLetterEffect,
 }
 
-/// What became of dead letters.
+/// The result of replaying or dropping dead letters.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub enum DeadLetterEffect {
     /// They are events of `channel` again, from sequence `first` on.
@@ -360,13 +359,13 @@ pub enum DeadLetterEffect {
         first: Seq,
     },
     Dropped,
-    /// There are no such letters, or not any more.
+    /// No such dead letters exist.
     Unknown,
-    /// They are letters still.
+    /// The dead letters were left in place.
     Refused(Rejection),
 }
 
-/// What became of a publish on a known lane and epoch (else the answer is `Rejected`): answered
+/// The result of a publish on a known lane and epoch (otherwise the reply is `Rejected`): accepted
 /// runs in lane order, then possibly a refusal of the rest (`channel_full`, `out_of_sequence`).
 /// After a refusal the lane expects the first refused sequence again.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -380,22 +379,23 @@ pub struct Published {
 pub struct PublishRun {
     pub first_sequence: u64,
     pub count: u32,
-    /// Channel sequence of the first; 0 when it was accepted so long ago that its place is
-    /// forgotten (it *was* accepted).
+    /// Channel sequence of the first event; 0 if it was accepted but its sequence is no longer
+    /// known.
     pub first_seq: Seq,
     /// Accepted by an earlier command; this is its original place.
     pub duplicate: bool,
 }
 
-/// What became of a settlement.
+/// The result of a settlement.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct Settled {
     /// Events this command settled, of any outcome.
     pub settled: u64,
-    /// Sequences settled before (also by an earlier part of this command), with the winner while it
-    /// is known: as long as an event before them is unsettled.
+    /// Sequences that were already settled, perhaps by an earlier part of this command. Their
+    /// outcome is known while an earlier event is unsettled.
     pub already: Vec<(SeqRange, Option<Outcome>)>,
-    /// Judgements refused because the definition changed; they are still pending.
+    /// Events whose policy settlement was ignored because the definition changed; they are still
+    /// pending.
     pub stale: u64,
     /// Where dead letters went: the dead-letter channel and their sequences there.
     pub dead_letters: Option<(ChannelId, SeqRange)>,

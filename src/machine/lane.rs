@@ -1,4 +1,4 @@
-//! A lane: one supplier's numbered stream of publishes, and what became of the latest of them.
+//! A lane: one supplier's numbered stream of publishes, and the results of the latest ones.
 
 use std::collections::VecDeque;
 
@@ -8,12 +8,13 @@ use super::state_hash::{self, HashKind, HashSum};
 use super::{PublishRun, Published};
 use crate::types::{ChannelId, LaneId, Name, Opener, Qos, Rejection, Seq, Timestamp, limits};
 
-/// Consecutive lane sequences with a common fate.
+/// Consecutive lane sequences with the same result.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Run {
     first_sequence: u64,
     count: u64,
-    /// Channel sequence of the first; `None`: they were skipped; 0: accepted, their places unknown.
+    /// Channel sequence of the first event; `None` if they were skipped, 0 if accepted at unknown
+    /// sequences.
     first_seq: Option<Seq>,
 }
 
@@ -40,11 +41,11 @@ impl Run {
 
 /// A lane of a channel.
 ///
-/// - It has one user at a time: whoever opened it last, under the epoch that this began.
-/// - Sequences below `next_sequence` were accepted or skipped; that one and later ones were not.
-/// - The places of the last [`limits::LANE_IN_FLIGHT_MAX`] accepted events are remembered, if they are in
-///   no more than [`limits::LANE_RUNS_MAX`] runs, and the last [`limits::LANE_SKIPS_MAX`] stretches that
-///   were skipped. What is in no run counts as accepted, its place forgotten.
+/// - It has one user at a time: the last opener, under the epoch that it began.
+/// - Sequences below `next_sequence` were accepted or skipped; later ones were not.
+/// - It remembers the channel sequences of the last [`limits::LANE_IN_FLIGHT_MAX`] accepted events,
+///   in at most [`limits::LANE_RUNS_MAX`] runs, and the last [`limits::LANE_SKIPS_MAX`] skipped
+///   ranges. Anything else counts as accepted at an unknown sequence.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Lane {
     id: LaneId,
@@ -110,12 +111,12 @@ impl Lane {
         self.name.as_ref()
     }
 
-    /// The supplier admin it is of, as long as it lives.
+    /// Its supplier admin, which never changes.
     pub fn admin(&self) -> &Name {
         &self.admin
     }
 
-    /// What is set for it alone.
+    /// The QoS set on the lane itself.
     pub fn qos(&self) -> &Qos {
         &self.qos
     }
@@ -150,15 +151,15 @@ impl Lane {
         self.last_used
     }
 
-    /// Whether it has been idle for [`limits::LANE_IDLE_MS`] at `now`, and goes. One that something is set
-    /// for stays: it would come back without.
+    /// Whether it has been idle for [`limits::LANE_IDLE_MS`] and may expire. A lane with settings
+    /// never does, because it would be recreated without them.
     pub fn is_idle(&self, now: Timestamp) -> bool {
         let unset = self.qos.is_empty() && !self.suspended;
         unset && self.last_used.plus_millis(limits::LANE_IDLE_MS) <= now
     }
 
-    /// Whether it may go earlier where lanes are short: nobody can open it again by name, and whoever is
-    /// connected would have used it by `now`.
+    /// Whether it may be evicted early when lanes run short: it has no name to reopen it by, and a
+    /// connected supplier would have used it by `now`.
     pub(super) fn is_spare(&self, now: Timestamp) -> bool {
         let unset = self.qos.is_empty() && !self.suspended;
         unset && self.name.is_none() && self.last_used.plus_millis(limits::LANE_SPARE_MS) <= now
@@ -194,7 +195,7 @@ impl Lane {
         self.next_sequence = run.next_sequence();
         match self.runs.back_mut() {
             Some(last) if last.continues_in(&run) => {
-                self.sum.remove(run_fact(self.id, last));
+                self.sum.remove(run_term(self.id, last));
                 self.remembered -= last.weight();
                 last.count = last.count.saturating_add(run.count);
             }
@@ -204,10 +205,10 @@ impl Lane {
             }
         }
         if let Some(last) = self.runs.back() {
-            self.sum.add(run_fact(self.id, last));
+            self.sum.add(run_term(self.id, last));
             self.remembered += last.weight();
         }
-        // Skips stay: nobody may take them for accepted.
+        // Skipped runs stay, so that they are never mistaken for accepted.
         while let Some(oldest) = self.runs.iter().position(|run| run.first_seq.is_some())
             && self.remembers_enough_without(&self.runs[oldest])
         {
@@ -222,7 +223,8 @@ impl Lane {
         }
     }
 
-    /// A supplier among many others has a run for each of its publishes: these are bounded, too.
+    /// Whether a run can be forgotten. The number of runs is bounded too, since a supplier
+    /// interleaved with many others has one per publish.
     fn remembers_enough_without(&self, run: &Run) -> bool {
         let rest = self.remembered - run.weight();
         rest >= limits::LANE_IN_FLIGHT_MAX as u64 || rest > 0 && self.places > limits::LANE_RUNS_MAX
@@ -230,13 +232,13 @@ impl Lane {
 
     fn forget(&mut self, at: usize) {
         if let Some(run) = self.runs.remove(at) {
-            self.sum.remove(run_fact(self.id, &run));
+            self.sum.remove(run_term(self.id, &run));
             self.remembered -= run.weight();
             self.places -= usize::from(run.first_seq.is_some());
         }
     }
 
-    /// Unlearns what became of the last sequence.
+    /// Forgets the result of the last sequence. Only a planted bug calls this.
     pub(super) fn forget_last(&mut self) {
         if let Some(last) = self.runs.back_mut() {
             last.count -= 1;
@@ -276,7 +278,7 @@ impl Lane {
         }
     }
 
-    /// Hash of all facts, from the kept sum.
+    /// This part of the state hash, from the cached sum.
     pub(super) fn hash(&self) -> u64 {
         let definition =
             (self.id, self.channel, &self.name, &self.admin, &self.qos, self.suspended);
@@ -296,15 +298,15 @@ impl Lane {
             .wrapping_add(state_hash::of_words(HashKind::LaneProgress, progress))
     }
 
-    /// Computes what is kept beside the runs anew, as after decoding.
+    /// Recomputes the derived fields, as after decoding.
     pub(super) fn resum(&mut self) {
         self.remembered = self.runs.iter().fold(0, |n, run| n.saturating_add(run.weight()));
         self.places = self.runs.iter().filter(|run| run.first_seq.is_some()).count();
-        self.sum = self.runs.iter().map(|run| run_fact(self.id, run)).collect();
+        self.sum = self.runs.iter().map(|run| run_term(self.id, run)).collect();
     }
 }
 
-/// The place of the `nth` event after one at `seq`. Where that is unknown (0), so are the next.
+/// The sequence of the `nth` event after `seq`; 0 (unknown) if `seq` is 0.
 pub(super) fn seq_after(seq: Seq, nth: u64) -> Seq {
     if seq == 0 { 0 } else { seq.saturating_add(nth) }
 }
@@ -313,8 +315,8 @@ fn duplicate(first: u64, until: u64, first_seq: Seq) -> PublishRun {
     PublishRun { first_sequence: first, count: (until - first) as u32, first_seq, duplicate: true }
 }
 
-fn run_fact(lane: LaneId, run: &Run) -> u64 {
-    // Channel sequences begin at 1 and never get to the end: both are free, for skipped and unknown.
+fn run_term(lane: LaneId, run: &Run) -> u64 {
+    // No channel sequence is 0 or `Seq::MAX`, so these can stand for skipped and unknown.
     let seq = run.first_seq.map_or(0, |seq| if seq == 0 { Seq::MAX } else { seq });
     let position = u64::from(lane.position);
     state_hash::of_words(

@@ -1,45 +1,45 @@
-//! The replicated state machine: a pure function of its log.
+//! The replicated state machine: a pure function of the Raft log.
 //!
-//! `Machine::apply(index, batch) -> replies` is all there is: no I/O, clock, randomness or hash
-//! order. Time arrives as the batch's stamp, identity as the place in the log. Every replica that
-//! applied the same entries has the same [`Machine::hash`].
+//! Its one input is [`Machine::apply`]. It uses no I/O, clock, randomness or hash order: time comes
+//! from the batch's stamp, and ids from the log. Replicas that applied the same entries have the
+//! same [`Machine::hash`].
 //!
-//! It holds *facts*: channels, durable proxies, lanes; which events were accepted
-//! (as slots: payload key, size, who waits); and for each proxy which of them are settled and how.
-//! It holds no event bytes, and nothing that can be derived from facts by the leader alone:
-//! delivery order, leases, credit, filter verdicts.
+//! It holds channels, durable proxies and lanes; a *slot* for each retained event (payload key,
+//! size, number of waiting proxies); and each proxy's settlements. It holds no event bytes, and
+//! nothing that the leader alone can derive: delivery order, leases, credit or filter results.
 //!
-//! Invariants
+//! Invariants:
 //! - *Refusals are replies.* A refused command changes nothing; apply has no other failure.
-//! - *Ledger.* For each proxy, `next_seq − start_seq` = the sum of its outcome counters + its
-//!   pending events, all three kept independently: [`Machine::check_ledger`].
-//! - *Retained only shrinks.* An event that is neither in history nor waited for, and no dead
-//!   letter that is kept, never becomes retained again; a new proxy that starts before such holes
-//!   gets them settled as `skipped`.
-//! - *A letter is somewhere.* What a dead-letter channel accepted is kept there, or counted as
-//!   replayed, dropped, pushed out or lost. Only what is kept is retained there.
-//! - *Ids are never reused*: channels and proxies share one counter, lanes are named by their
-//!   place in the log.
-//! - *Time never runs backwards*: a batch with an earlier stamp is applied at the machine's own.
+//! - *The ledger adds up.* For each proxy, `next_seq − start_seq` equals its outcome counters plus
+//!   its pending events, and all three are kept independently: [`Machine::check_ledger`].
+//! - *Dropped events stay dropped.* An event that is not in the history, pending or a kept dead
+//!   letter is never retained again. A new proxy that starts before such holes settles them as
+//!   `skipped`.
+//! - *Every dead letter is accounted for.* It is kept, or counted as replayed, dropped, pushed out
+//!   or lost. A dead-letter channel retains only the kept ones.
+//! - *Ids are never reused.* Channels and proxies share one counter; a lane's id is its position in
+//!   the log.
+//! - *Time never runs backwards.* A batch with an earlier stamp is applied at the machine's time.
 //!
-//! Policies
-//! - The pending cap of a channel is judged per event, only while durable proxies exist; dead
-//!   letters pass it, since refusing them would block their proxy.
-//! - A dead-letter channel `X.dead` is created when the first letter arrives. Suppliers cannot
-//!   publish there. A letter that a proxy of `X.dead` gives up is `discarded`: there is no
-//!   `X.dead.dead`. Letters stay until they are replayed or dropped; beyond a limit the oldest are
-//!   pushed out, since refusing new ones would block their proxy, too.
-//! - A letter is replayed as a new event with the payload key of the old one, for the proxy that
-//!   gave it up alone (for the others it ends as `skipped` in the same step) or for all. Caps hold
-//!   as for a publish.
-//! - Events are of types, which have numbers in their channel while they are retained. A publish of
-//!   more types than a channel may have is refused; dead letters keep their type whatever the number.
-//! - Settlements name sequences of the proxy; those never offered to it are ignored.
+//! Policies:
+//! - A channel's limit on pending events is checked per event, and only while it has durable
+//!   proxies. Dead letters bypass it, since refusing them would block their proxy.
+//! - The dead-letter channel `X.dead` is created with its first dead letter, and suppliers cannot
+//!   publish to it. An event that one of its proxies dead-letters is `discarded`: there is no
+//!   `X.dead.dead`. Dead letters stay until replayed or dropped; beyond a limit the oldest are
+//!   pushed out, since refusing new ones would block their proxy.
+//! - A dead letter is replayed as a new event with the old payload key, either to all proxies or
+//!   only to the one that dead-lettered it (the others settle it as `skipped` in the same step).
+//!   Limits apply as to a publish.
+//! - An event type has an id in its channel while events of it are retained. A publish beyond the
+//!   channel's limit on types is refused; dead letters keep their type regardless.
+//! - Settlements of sequences that were never offered to the proxy are ignored.
 //!
-//! Left out: where payloads lie (storage), what is in flight (dispatch), who is connected.
+//! Handled elsewhere: payloads (`storage`), events in flight (`dispatch`) and connections
+//! (`session`).
 //!
-//! Clones share chunks of slots, proxies, channels and lanes until written: a snapshot is built
-//! from a clone while apply goes on.
+//! Clones share slots, proxies, channels and lanes copy-on-write, so a snapshot is built from a
+//! clone while apply continues.
 #![deny(clippy::disallowed_types, clippy::disallowed_methods)]
 
 mod admin;

@@ -23,7 +23,7 @@ pub(super) fn unknown_lane() -> Rejection {
         .hint("open a new lane; whether events not yet answered were accepted is unknown")
 }
 
-/// The channel has no room for one more event.
+/// The rejection of an event for which the channel has no room.
 pub(super) fn channel_full(channel: &Channel) -> Rejection {
     let (name, pending) = (channel.name(), channel.pending());
     let admission = channel.admission();

@@ -1,4 +1,5 @@
-//! Maps whose values are shared between clones of the machine, written as plain maps.
+//! Serde helpers that write a map of `Arc` values, shared between clones of the machine, as a plain
+//! map.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

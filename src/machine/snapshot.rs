@@ -1,16 +1,17 @@
-//! The machine as bytes, for snapshots.
+//! The machine's encoding in a snapshot.
 //!
 //! ```text
 //! 0  4    magic "AQMS"
-//! 4  u8   version (5; 7, 8 or 9 if something of these is in it)
+//! 4  u8   version: 5, or 7, 8 or 9 if the state needs their sections
 //! 5  u64  state hash, little endian
-//! 13 ..   postcard: globals; then number and items of channels, proxies, lanes; in version 7 then
-//!         bridges, and what came over those of others; in version 8 then what was said of when;
-//!         in version 9 then delays and moorings
+//! 13 ..   postcard: globals; then count and items of channels, proxies and lanes;
+//!         from version 7: bridges, member clusters, reports and hop dedup;
+//!         from version 8: sender histories and origin dedup;
+//!         from version 9: delays and import bindings
 //! ```
 //!
-//! Only facts are written. What is derived from them is computed anew, and the hash with it: an
-//! image whose facts do not add up to its hash is refused.
+//! Derived state is not written. Decoding recomputes it and the state hash, and refuses a snapshot
+//! whose contents do not match the stored hash.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -26,29 +27,29 @@ use crate::planted::{Bug, planted};
 use crate::types::{ChannelId, Delay, MemberCluster, Name, ProxyId, Seq, Tenure, Timestamp};
 
 const MAGIC: &[u8; 4] = b"AQMS";
-/// What builds before bridges read, too.
+/// The version that builds without bridges can read.
 const PLAIN: u8 = 5;
-/// What builds before protocol version 11 read, too.
+/// The latest version that builds before protocol version 11 can read.
 const BRIDGED: u8 = 7;
-/// What builds before protocol version 12 read, too.
+/// The latest version that builds before protocol version 12 can read.
 const DATED: u8 = 8;
 const RETRIED: u8 = 9;
 
-/// Why bytes are not an image of a machine.
+/// Why bytes cannot be decoded as a machine.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum SnapshotError {
-    #[error("the image is cut short or does not begin with its magic bytes")]
+    #[error("the snapshot state is cut short or does not begin with its magic bytes")]
     Magic,
     #[error(
-        "the image has version {0}, this build reads versions {PLAIN} and {BRIDGED} to {RETRIED}: \
+        "the snapshot state has version {0}, this build reads versions {PLAIN} and {BRIDGED} to {RETRIED}: \
          another build wrote it; use that build"
     )]
     Version(u8),
-    #[error("the image does not parse: {0}")]
+    #[error("the snapshot state does not parse: {0}")]
     Parse(String),
-    #[error("the image names state hash {stored:016x}, but its facts add up to {found:016x}")]
+    #[error("the snapshot state has hash {stored:016x}, but its contents hash to {found:016x}")]
     Hash { stored: u64, found: u64 },
-    #[error("the ledger of the image is wrong: {0}")]
+    #[error("the ledger of the snapshot state is wrong: {0}")]
     Ledger(String),
 }
 
@@ -60,7 +61,7 @@ struct Globals {
     last_id: u64,
 }
 
-/// What only clusters have that have bridges, or that bridges lead to.
+/// The section of version 7: state of clusters that have bridges or are their peers.
 #[derive(Default, Serialize, Deserialize)]
 struct BridgeSection {
     crossings: BTreeMap<ChannelId, HopDedup>,
@@ -72,12 +73,12 @@ struct BridgeSection {
 
 impl BridgeSection {
     fn of(machine: &Machine) -> Option<BridgeSection> {
-        let crossed = machine.channels().filter(|channel| !channel.crossings.is_empty());
+        let crossed = machine.channels().filter(|channel| !channel.hop_dedup.is_empty());
         let crossings: BTreeMap<_, _> =
-            crossed.map(|channel| (channel.id(), channel.crossings.clone())).collect();
+            crossed.map(|channel| (channel.id(), channel.hop_dedup.clone())).collect();
         let members: Vec<_> = machine.member_clusters().map(|m| MemberCluster::clone(m)).collect();
         let bridges: Vec<Bridge> = machine.bridges().cloned().collect();
-        let (sightings, spared) = (machine.sightings.clone(), machine.spared.clone());
+        let (sightings, spared) = (machine.cluster_reports.clone(), machine.spared.clone());
         let undefined = members.is_empty() && bridges.is_empty() && sightings.is_empty();
         let none = undefined && crossings.is_empty() && spared.is_empty();
         (!none).then_some(BridgeSection { crossings, members, bridges, sightings, spared })
@@ -88,18 +89,18 @@ impl BridgeSection {
         machine.member_clusters = members.collect();
         for (id, crossings) in self.crossings {
             let channel = machine.channels.get_mut(&id).filter(|_| crossings.is_sound());
-            let misshapen =
-                || SnapshotError::Parse(format!("crossings of channel {id} are misshapen"));
-            Arc::make_mut(channel.ok_or_else(misshapen)?).crossings = crossings;
+            let malformed =
+                || SnapshotError::Parse(format!("the dedup records of channel {id} are malformed"));
+            Arc::make_mut(channel.ok_or_else(malformed)?).hop_dedup = crossings;
         }
         let bridges = self.bridges.into_iter();
         machine.bridges = bridges.map(|bridge| (bridge.name().clone(), Arc::new(bridge))).collect();
-        (machine.sightings, machine.spared) = (self.sightings, self.spared);
+        (machine.cluster_reports, machine.spared) = (self.sightings, self.spared);
         Ok(())
     }
 }
 
-/// How it goes on after failures: delays by proxy, moorings by bridge.
+/// The section of version 9: delays by proxy, and import bindings by bridge.
 #[derive(Serialize, Deserialize)]
 struct RetrySection {
     delays: BTreeMap<ProxyId, BTreeMap<Seq, Delay>>,
@@ -109,34 +110,36 @@ struct RetrySection {
 impl RetrySection {
     fn of(machine: &Machine) -> Option<RetrySection> {
         let delayed = machine.all_proxies().filter(|proxy| !proxy.delays.is_empty());
-        let moored = machine.bridges().filter(|bridge| !bridge.moorings.is_empty());
+        let bound = machine.bridges().filter(|bridge| !bridge.import_bindings.is_empty());
         let retried = RetrySection {
             delays: delayed.map(|proxy| (proxy.id(), proxy.delays.clone())).collect(),
-            moorings: moored.map(|bridge| (bridge.name.clone(), bridge.moorings.clone())).collect(),
+            moorings: bound
+                .map(|bridge| (bridge.name.clone(), bridge.import_bindings.clone()))
+                .collect(),
         };
         (!retried.delays.is_empty() || !retried.moorings.is_empty()).then_some(retried)
     }
 
-    /// What belongs to nobody is missed in the hash.
+    /// Entries without an owner are dropped, which the hash check then detects.
     fn restore(mut self, machine: &mut Machine) {
         for (id, proxy) in &mut machine.proxies {
             Arc::make_mut(proxy).delays = self.delays.remove(id).unwrap_or_default();
         }
         for (name, bridge) in &mut machine.bridges {
-            Arc::make_mut(bridge).moorings = self.moorings.remove(name).unwrap_or_default();
+            Arc::make_mut(bridge).import_bindings = self.moorings.remove(name).unwrap_or_default();
         }
     }
 }
 
 impl Machine {
-    /// Encodes all facts.
+    /// Encodes the replicated state.
     pub fn encode(&self) -> Vec<u8> {
         if planted(Bug::LanesNotInSnapshot) && !self.lanes.is_empty() {
             return Machine { lanes: BTreeMap::new(), ..self.clone() }.encode();
         }
         let mut out = MAGIC.to_vec();
         let bridged = BridgeSection::of(self);
-        let dated = self.channels().map(|channel| (channel.id(), &channel.crossings.dated));
+        let dated = self.channels().map(|channel| (channel.id(), &channel.hop_dedup.dated));
         let dated: BTreeMap<ChannelId, &Dated> = dated.filter(|(_, of)| !of.is_empty()).collect();
         let retried = RetrySection::of(self);
         let version = match bridged {
@@ -165,15 +168,15 @@ impl Machine {
         out
     }
 
-    /// Decodes an image; refuses one whose facts do not add up to its hash.
-    pub fn decode(image: &[u8]) -> Result<Machine, SnapshotError> {
-        let rest = image.strip_prefix(MAGIC).ok_or(SnapshotError::Magic)?;
+    /// Decodes a machine; refuses it if its contents do not match the stored hash.
+    pub fn decode(bytes: &[u8]) -> Result<Machine, SnapshotError> {
+        let rest = bytes.strip_prefix(MAGIC).ok_or(SnapshotError::Magic)?;
         let (version, rest) = rest.split_first().ok_or(SnapshotError::Magic)?;
         if ![PLAIN, BRIDGED, DATED, RETRIED].contains(version) {
             return Err(SnapshotError::Version(*version));
         }
         let (stored, mut rest) = rest.split_first_chunk().ok_or(SnapshotError::Magic)?;
-        let mut machine = Machine::from_facts(&mut rest)?;
+        let mut machine = Machine::decode_core(&mut rest)?;
         if *version >= BRIDGED {
             let mut bridged: BridgeSection = take(&mut rest)?;
             if *version >= DATED {
@@ -202,7 +205,7 @@ impl Machine {
         Ok(machine)
     }
 
-    fn from_facts(rest: &mut &[u8]) -> Result<Machine, SnapshotError> {
+    fn decode_core(rest: &mut &[u8]) -> Result<Machine, SnapshotError> {
         let globals: Globals = take(rest)?;
         let mut machine = Machine::new();
         machine.channels.clear();
@@ -215,14 +218,14 @@ impl Machine {
         for _ in 0..take::<usize>(rest)? {
             let channel: Channel = take(rest)?;
             if !channel.is_sound() {
-                return Err(SnapshotError::Parse(format!("channel {} is misshapen", channel.id())));
+                return Err(SnapshotError::Parse(format!("channel {} is malformed", channel.id())));
             }
             machine.channels.insert(channel.id(), Arc::new(channel));
         }
         for _ in 0..take::<usize>(rest)? {
             let proxy: Proxy = take(rest)?;
             if !proxy.is_sound() {
-                return Err(SnapshotError::Parse(format!("proxy {} is misshapen", proxy.id())));
+                return Err(SnapshotError::Parse(format!("proxy {} is malformed", proxy.id())));
             }
             machine.proxies.insert(proxy.id(), Arc::new(proxy));
         }
@@ -233,7 +236,8 @@ impl Machine {
         Ok(machine)
     }
 
-    /// Finds what follows from the facts: names, who belongs to whom, who waits for what.
+    /// Rebuilds the derived state: name lookups, channel membership, effective QoS and waiting
+    /// counts.
     fn derive(&mut self) {
         let names = self.channels().map(|channel| (channel.name().clone(), channel.id()));
         self.names = names.collect();
@@ -262,7 +266,7 @@ impl Machine {
 }
 
 fn put<T: Serialize>(out: &mut Vec<u8>, value: &T) {
-    // Facts of ours always serialize; a hole would not survive the hash at decoding.
+    // The state always serializes. If it did not, the hash check would fail at decoding.
     if let Ok(longer) = postcard::to_extend(value, std::mem::take(out)) {
         *out = longer;
     }

@@ -1,4 +1,4 @@
-//! The machine's state, and views on it.
+//! The [`Machine`] type and its queries.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use crate::types::{
     SeqRange, Side, Tenure, Timestamp, TokenDigest,
 };
 
-/// The replicated machine. Cheap to clone: see the module.
+/// The replicated state machine. Clones are cheap, because they share data copy-on-write.
 #[derive(Debug, Clone)]
 pub struct Machine {
     pub(super) applied: u64,
@@ -24,20 +24,20 @@ pub struct Machine {
     pub(super) lanes: BTreeMap<LaneId, Arc<Lane>>,
     /// Clusters that may connect with a token of their own.
     pub(super) member_clusters: BTreeMap<Name, Arc<MemberCluster>>,
-    /// What was heard of clusters, members or not.
-    pub(super) sightings: BTreeMap<ReporterId, ClusterReportRecord>,
+    /// The latest report of each cluster, member or not.
+    pub(super) cluster_reports: BTreeMap<ReporterId, ClusterReportRecord>,
     pub(super) bridges: BTreeMap<Name, Arc<Bridge>>,
-    /// Bytes of events that the proxies of bridges, ours and others', did not want.
+    /// Bytes of events filtered out by the proxies of local and remote bridges.
     pub(super) spared: BTreeMap<ProxyId, u64>,
-    /// Follows from the channels.
+    /// Channels by name; derived.
     pub(super) names: BTreeMap<Name, ChannelId>,
-    /// Channels whose events stay in the leader's memory; follows from the channels.
+    /// Best-effort channels, whose events stay in the leader's memory; derived.
     pub(super) best_effort: BTreeSet<ChannelId>,
-    /// No fact: whether this is the machine of those, beside the replicated one.
+    /// Not replicated: whether this is the leader's machine for best-effort events.
     pub(super) is_transient: bool,
-    /// No fact: before this time no lane can be spare, as far as was looked.
+    /// Not replicated: no lane can be spare before this time.
     pub(super) no_spare_before: Timestamp,
-    /// No fact: what the last apply changed.
+    /// Not replicated: the channels that the last apply changed.
     pub(super) touched: BTreeSet<ChannelId>,
 }
 
@@ -59,7 +59,7 @@ impl Machine {
             proxies: BTreeMap::new(),
             lanes: BTreeMap::new(),
             member_clusters: BTreeMap::new(),
-            sightings: BTreeMap::new(),
+            cluster_reports: BTreeMap::new(),
             bridges: BTreeMap::new(),
             spared: BTreeMap::new(),
             names: BTreeMap::new(),
@@ -142,12 +142,12 @@ impl Machine {
         ids.filter_map(|id| self.lane(*id))
     }
 
-    /// What holds for a lane, its own or inherited. Refused while it takes no events: it or its
-    /// supplier admin is suspended, or its channel is full; and if there is no such lane.
+    /// The effective QoS of a lane. Refused if the lane does not exist, it or its admin is
+    /// suspended, or its channel is full.
     pub fn supply(&self, id: LaneId) -> Result<LaneQos, Rejection> {
         let lane = self.lane(id).ok_or_else(unknown_lane)?;
         let channel = self.channel(lane.channel()).ok_or_else(unknown_lane)?;
-        let supply = self.supply_of(channel, lane)?;
+        let supply = self.lane_qos(channel, lane)?;
         match channel.is_full() {
             true => Err(channel_full(channel)),
             false => Ok(supply),
@@ -159,19 +159,19 @@ impl Machine {
         self.lanes.values().map(|lane| &**lane)
     }
 
-    /// Bytes of events that the proxy of a bridge did not want, and that did not travel.
+    /// Bytes of events that a bridge's proxy filtered out, and that were therefore not sent.
     pub fn spared_bytes(&self, proxy: ProxyId) -> u64 {
         self.spared.get(&proxy).copied().unwrap_or(0)
     }
 
-    /// What clusters last said of themselves, as far as it was written down.
-    pub fn sightings(&self) -> impl Iterator<Item = (&ReporterId, &ClusterReportRecord)> {
-        self.sightings.iter()
+    /// The latest stored report of each cluster.
+    pub fn cluster_reports(&self) -> impl Iterator<Item = (&ReporterId, &ClusterReportRecord)> {
+        self.cluster_reports.iter()
     }
 
-    /// The same of one of them.
-    pub fn sighting(&self, speaker: &ReporterId) -> Option<&ClusterReportRecord> {
-        self.sightings.get(speaker)
+    /// The latest stored report of one cluster.
+    pub fn cluster_report(&self, reporter: &ReporterId) -> Option<&ClusterReportRecord> {
+        self.cluster_reports.get(reporter)
     }
 
     /// Clusters that may connect with a token of their own, by name.
@@ -179,7 +179,7 @@ impl Machine {
         self.member_clusters.values()
     }
 
-    /// The one whose token has this digest.
+    /// The member cluster whose token has this digest.
     pub fn member_cluster(&self, token: &TokenDigest) -> Option<&Arc<MemberCluster>> {
         self.member_clusters().find(|member| member.token == *token)
     }
@@ -237,7 +237,7 @@ impl Machine {
         &self.touched
     }
 
-    /// The same, handed over.
+    /// Takes the channels that the last apply changed.
     pub fn take_touched(&mut self) -> BTreeSet<ChannelId> {
         std::mem::take(&mut self.touched)
     }
@@ -253,8 +253,8 @@ impl Machine {
         let clusters = self
             .member_clusters()
             .map(|member| state_hash::of_value(HashKind::MemberCluster, &**member));
-        let sightings =
-            self.sightings().map(|seen| state_hash::of_value(HashKind::Sighting, &seen));
+        let cluster_reports =
+            self.cluster_reports().map(|seen| state_hash::of_value(HashKind::Sighting, &seen));
         let bridges = self.bridges().map(Bridge::hash);
         let spared =
             self.spared.iter().map(|(id, n)| state_hash::of_words(HashKind::Spared, [id.0, *n]));
@@ -262,20 +262,20 @@ impl Machine {
             .chain(proxies)
             .chain(lanes)
             .chain(clusters)
-            .chain(sightings)
+            .chain(cluster_reports)
             .chain(bridges)
             .chain(spared)
             .fold(state_hash::of_words(HashKind::Machine, globals), u64::wrapping_add)
     }
 
-    /// The hash computed from every single fact instead of from kept sums.
+    /// The hash computed from scratch instead of from cached sums.
     pub fn recompute_hash(&self) -> u64 {
         let mut copy = self.clone();
         copy.resum();
         copy.hash()
     }
 
-    /// Computes all kept sums anew.
+    /// Recomputes all cached sums.
     pub(super) fn resum(&mut self) {
         self.channels.values_mut().for_each(|channel| Arc::make_mut(channel).resum());
         self.proxies.values_mut().for_each(|proxy| Arc::make_mut(proxy).resum());
@@ -294,5 +294,17 @@ impl Machine {
         self.touched.insert(id);
         self.resolve(id);
         id
+    }
+}
+
+// Former names, for programs that use them.
+#[doc(hidden)]
+impl Machine {
+    pub fn sightings(&self) -> impl Iterator<Item = (&ReporterId, &ClusterReportRecord)> {
+        self.cluster_reports()
+    }
+
+    pub fn sighting(&self, reporter: &ReporterId) -> Option<&ClusterReportRecord> {
+        self.cluster_report(reporter)
     }
 }

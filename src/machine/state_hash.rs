@@ -1,10 +1,11 @@
-//! The state hash: a sum of one hash per fact, so that it does not depend on order and can be kept
-//! up to date fact by fact.
+//! The state hash: a sum of one hash *term* per item of state. A sum does not depend on order, and
+//! can be updated incrementally.
 
 use serde::Serialize;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-/// What a fact is about. The numbers are part of the state hash: never change or reuse one.
+/// The kind of item that a term covers. The numbers are part of the state hash: never change or
+/// reuse one.
 #[derive(Debug, Clone, Copy)]
 #[repr(u64)]
 pub(super) enum HashKind {
@@ -42,10 +43,10 @@ pub(super) enum HashKind {
     Mooring = 36,
 }
 
-/// Most words that a fact of numbers can have.
+/// The most words in a numeric term.
 const WORDS_MAX: usize = 12;
 
-/// Hash of a fact that consists of numbers.
+/// The term of an item that consists of numbers.
 #[inline]
 pub(super) fn of_words<const N: usize>(kind: HashKind, words: [u64; N]) -> u64 {
     const { assert!(N <= WORDS_MAX) };
@@ -56,24 +57,24 @@ pub(super) fn of_words<const N: usize>(kind: HashKind, words: [u64; N]) -> u64 {
     xxh3_64_with_seed(&bytes[..N * 8], kind as u64)
 }
 
-/// Hash of a fact that has text or nested values in it.
+/// The term of an item with text or nested values.
 pub(super) fn of_value<T: Serialize>(kind: HashKind, value: &T) -> u64 {
-    // Values of ours always serialize; a failure would be the same on every replica.
+    // These values always serialize; a failure would be the same on every replica.
     let bytes = postcard::to_stdvec(value).unwrap_or_default();
     xxh3_64_with_seed(&bytes, kind as u64)
 }
 
-/// A sum of facts, kept while facts come and go.
+/// A running sum of terms.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct HashSum(u64);
 
 impl HashSum {
-    pub fn add(&mut self, fact: u64) {
-        self.0 = self.0.wrapping_add(fact);
+    pub fn add(&mut self, term: u64) {
+        self.0 = self.0.wrapping_add(term);
     }
 
-    pub fn remove(&mut self, fact: u64) {
-        self.0 = self.0.wrapping_sub(fact);
+    pub fn remove(&mut self, term: u64) {
+        self.0 = self.0.wrapping_sub(term);
     }
 
     pub fn value(self) -> u64 {
@@ -82,9 +83,9 @@ impl HashSum {
 }
 
 impl FromIterator<u64> for HashSum {
-    fn from_iter<I: IntoIterator<Item = u64>>(facts: I) -> HashSum {
+    fn from_iter<I: IntoIterator<Item = u64>>(terms: I) -> HashSum {
         let mut sum = HashSum::default();
-        facts.into_iter().for_each(|fact| sum.add(fact));
+        terms.into_iter().for_each(|term| sum.add(term));
         sum
     }
 }

@@ -1,16 +1,16 @@
-//! The machine beside the replicated one: best-effort channels, in the leader's memory.
+//! The transient machine, which holds the events of best-effort channels in the leader's memory.
 //!
-//! A channel whose `EventReliability` is best effort is defined by facts like any other: it, its
-//! admins and proxies, the openings of its lanes. Its *events* are not: the leader of a tenure
-//! applies publishes and settlements to a machine of its own, which begins with the tenure and ends
-//! with it. So the same rules (order, limits, discards, ledger) hold for both classes.
+//! The definition of a best-effort channel is replicated like any other, with its admins, proxies
+//! and lane openings. Its *events* are not: the leader applies publishes and settlements to a
+//! second machine that lasts for one tenure. So order, limits, discards and the ledger work the
+//! same for both kinds of channel.
 //!
-//! - Sequences of a channel are above all that earlier tenures gave. To each entry of the log belongs
-//!   a block of them, so a tenure has those from its own entry on, and the leader gives none beyond
-//!   the last entry that is committed ([`Machine::sequence_ceiling`]).
-//! - A proxy waits for what is accepted from the moment this machine knows it.
-//! - A lane that this machine has not seen yet goes on wherever its supplier is: what came before
-//!   was told, or is lost.
+//! - A channel's sequences are above those of all earlier tenures. Each log entry owns a block of
+//!   sequences; a tenure uses those from its first entry on, and none beyond the last committed
+//!   entry ([`Machine::sequence_ceiling`]).
+//! - A proxy gets the events accepted after the transient machine learns of it.
+//! - A lane that the transient machine has not seen continues at its supplier's next sequence:
+//!   earlier events were answered or are lost.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,7 +21,7 @@ use super::state_hash::HashSum;
 use super::{Channel, Lane, Machine, Proxy, Publish};
 use crate::types::{BridgeId, ChannelId, LaneId, PinnedClusters, ProxyId, Seq, Tenure, Timestamp};
 
-/// Sequences that belong to one entry of the log.
+/// The number of best-effort sequences that one log entry owns.
 #[cfg(not(test))]
 pub const SEQUENCE_BLOCK: u64 = 1 << 24;
 /// Small, so that tests cross many borders.
@@ -29,7 +29,7 @@ pub const SEQUENCE_BLOCK: u64 = 1 << 24;
 pub const SEQUENCE_BLOCK: u64 = 1 << 10;
 
 impl Machine {
-    /// No best-effort sequence from this one on may be given yet, by these facts.
+    /// The first best-effort sequence that may not be assigned yet.
     pub fn sequence_ceiling(&self) -> Seq {
         self.applied.saturating_add(1).saturating_mul(SEQUENCE_BLOCK)
     }
@@ -54,50 +54,50 @@ impl Machine {
         !self.best_effort.is_empty()
     }
 
-    /// Whether this transient machine knows the best-effort channels as `facts` define them.
-    pub fn mirrors(&self, facts: &Machine) -> bool {
+    /// Whether this transient machine has the current definitions of the `replicated` one.
+    pub fn mirrors(&self, replicated: &Machine) -> bool {
         let known = |channel: &Channel| {
             let own = self.channel(channel.id());
             own.is_some_and(|own| own.definitions() == channel.definitions())
         };
-        self.channels.len() == facts.best_effort.len()
-            && facts.best_effort_channels().all(known)
-            && self.bonds().eq(facts.bonds())
-            && self.member_clusters == facts.member_clusters
+        self.channels.len() == replicated.best_effort.len()
+            && replicated.best_effort_channels().all(known)
+            && self.pinned_clusters().eq(replicated.pinned_clusters())
+            && self.member_clusters == replicated.member_clusters
     }
 
-    /// Where each bridge leads: what came from there is not for its exports.
-    fn bonds(&self) -> impl Iterator<Item = (BridgeId, Option<PinnedClusters>)> {
-        self.bridges().map(|bridge| (bridge.id(), bridge.bond()))
+    /// The pinned clusters of each bridge, which loop prevention needs.
+    fn pinned_clusters(&self) -> impl Iterator<Item = (BridgeId, Option<PinnedClusters>)> {
+        self.bridges().map(|bridge| (bridge.id(), bridge.pinned_clusters()))
     }
 
-    /// Takes over how `facts` define the best-effort channels, their admins and proxies, bridges and member
-    /// clusters.
-    pub fn mirror(&mut self, facts: &Machine) {
-        self.bridges = facts.bridges.clone();
-        self.member_clusters = facts.member_clusters.clone();
+    /// Copies from `replicated` the definitions of best-effort channels with their admins and
+    /// proxies, and all bridges and member clusters.
+    pub fn mirror(&mut self, replicated: &Machine) {
+        self.bridges = replicated.bridges.clone();
+        self.member_clusters = replicated.member_clusters.clone();
         let known: Vec<ChannelId> = self.channels.keys().copied().collect();
-        for id in known.into_iter().filter(|id| !facts.best_effort.contains(id)) {
+        for id in known.into_iter().filter(|id| !replicated.best_effort.contains(id)) {
             self.remove_channel(id);
         }
-        for channel in facts.best_effort_channels() {
+        for channel in replicated.best_effort_channels() {
             let own = self.channel(channel.id());
             if own.is_none_or(|own| own.definitions() != channel.definitions()) {
-                self.mirror_channel(facts, channel);
+                self.mirror_channel(replicated, channel);
             }
         }
     }
 
-    fn mirror_channel(&mut self, facts: &Machine, defined: &Channel) {
+    fn mirror_channel(&mut self, replicated: &Machine, defined: &Channel) {
         let (id, origin) = (defined.id(), self.tenure.0.saturating_mul(SEQUENCE_BLOCK) + 1);
         let own = self.channels.entry(id).or_insert_with(|| Arc::new(defined.begun_at(origin)));
         let own = Arc::make_mut(own);
         let (next, had) = (own.next_seq(), own.proxies.clone());
-        for gone in had.into_values().filter(|proxy| facts.proxy(*proxy).is_none()) {
+        for gone in had.into_values().filter(|proxy| replicated.proxy(*proxy).is_none()) {
             // Its channel names it, so it is there.
             let _ = self.delete_proxy(gone);
         }
-        for proxy in facts.proxies(id) {
+        for proxy in replicated.proxies(id) {
             let own = self.proxies.entry(proxy.id());
             let own = own.or_insert_with(|| Arc::new(proxy.begun_at(next)));
             Arc::make_mut(own).follow(proxy);
@@ -105,34 +105,33 @@ impl Machine {
         if let Some(own) = self.channels.get_mut(&id) {
             Arc::make_mut(own).follow(defined);
         }
-        self.lanes.retain(|lane, _| facts.lanes.contains_key(lane));
+        self.lanes.retain(|lane, _| replicated.lanes.contains_key(lane));
         let lanes: Vec<LaneId> = self.lanes.keys().copied().collect();
-        lanes.into_iter().for_each(|lane| self.mirror_lane(facts, lane));
+        lanes.into_iter().for_each(|lane| self.mirror_lane(replicated, lane));
         self.names.insert(defined.name().clone(), id);
         self.resolve(id);
         self.touched.insert(id);
     }
 
-    /// Takes over how a proxy of a best-effort channel is defined, and who holds it.
-    pub fn mirror_proxy(&mut self, facts: &Machine, id: ProxyId) {
-        if let (Some(own), Some(proxy)) = (self.proxies.get_mut(&id), facts.proxy(id)) {
+    /// Copies the definition and holder of a best-effort channel's proxy.
+    pub fn mirror_proxy(&mut self, replicated: &Machine, id: ProxyId) {
+        if let (Some(own), Some(proxy)) = (self.proxies.get_mut(&id), replicated.proxy(id)) {
             Arc::make_mut(own).follow(proxy);
             self.touched.insert(proxy.channel());
         }
     }
 
-    /// Takes over who may publish on a lane of a best-effort channel.
-    pub fn mirror_lane(&mut self, facts: &Machine, id: LaneId) {
-        let Some(lane) = facts.lane(id) else { return };
-        if self.lanes.len() > facts.lanes.len() {
-            self.lanes.retain(|id, _| facts.lanes.contains_key(id));
+    /// Copies the definition and current user of a best-effort channel's lane.
+    pub fn mirror_lane(&mut self, replicated: &Machine, id: LaneId) {
+        let Some(lane) = replicated.lane(id) else { return };
+        if self.lanes.len() > replicated.lanes.len() {
+            self.lanes.retain(|id, _| replicated.lanes.contains_key(id));
         }
         let own = self.lanes.entry(id).or_insert_with(|| Arc::new(lane.clone()));
         Arc::make_mut(own).follow(lane);
     }
 
-    /// A lane of an earlier tenure that nothing was published on yet goes on where whoever has it
-    /// now is.
+    /// Makes a lane of an earlier tenure continue at the sequence of its first publish in this one.
     pub fn begin_lane(&mut self, publish: &Publish) {
         let before = publish.first_sequence.saturating_sub(1);
         let tenure = self.tenure.0;
@@ -156,7 +155,7 @@ impl Channel {
         channel
     }
 
-    /// Is defined as `other` from now on.
+    /// Takes the definition of `other`, keeping its own events.
     fn follow(&mut self, other: &Channel) {
         let own = std::mem::replace(self, other.clone());
         self.origin = own.origin;
@@ -165,7 +164,7 @@ impl Channel {
         self.slots = own.slots;
         self.letters = own.letters;
         self.dedup = own.dedup;
-        self.crossings = own.crossings;
+        self.hop_dedup = own.hop_dedup;
     }
 }
 
@@ -179,7 +178,7 @@ impl Proxy {
         proxy
     }
 
-    /// Is defined as `other` from now on.
+    /// Takes the definition of `other`, keeping its own settlements.
     fn follow(&mut self, other: &Proxy) {
         let own = std::mem::replace(self, other.clone());
         self.start_seq = own.start_seq;
@@ -190,7 +189,7 @@ impl Proxy {
 }
 
 impl Lane {
-    /// Belongs to whom `other` belongs to from now on.
+    /// Takes the definition and user of `other`, keeping its own progress.
     fn follow(&mut self, other: &Lane) {
         let own = std::mem::replace(self, other.clone());
         self.last_used = self.last_used.max(own.last_used);

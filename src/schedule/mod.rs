@@ -1,8 +1,7 @@
-//! Scheduling policies: who is next. Shared by both sides, what comes in (`intake`) and what goes
-//! out (`dispatch`).
+//! Scheduling policies, shared by publishing (`intake`) and delivery (`dispatch`).
 //!
-//! A policy holds keys, never work: its user keeps the queues and asks only for the next key. It is
-//! deterministic: the same calls give the same order on every machine.
+//! A scheduler holds only keys: the caller keeps the work queues and asks for the next key. It is
+//! deterministic, so the same calls give the same order on every machine.
 #![deny(clippy::disallowed_types, clippy::disallowed_methods)]
 
 mod policy;

@@ -1,4 +1,4 @@
-//! Which rule decides whose turn it is, and what it promises to those who wait.
+//! The scheduling policies, and the bound on waiting that each guarantees.
 
 use std::fmt;
 use std::str::FromStr;
@@ -12,7 +12,7 @@ use crate::types::{Scheduling, Timestamp};
 pub const WEIGHT_MAX: u32 = 1_000;
 /// Aging of `priority` when none is given: a contender rises by 1 in so many milliseconds.
 pub const PRIORITY_AGING_MS: u64 = 1_000;
-/// Who has no deadline is due so many milliseconds after it began to wait.
+/// A contender without a deadline is due this many milliseconds after it began to wait.
 pub const DEADLINE_IMPLIED_MS: u64 = 1_000;
 /// A deadline counts as passed for at most so many milliseconds when its contender begins to wait.
 pub const DEADLINE_OVERDUE_MS_MAX: u64 = 1_000;
@@ -31,13 +31,13 @@ pub enum Policy {
     /// Bound: each other contender has at most one turn meanwhile.
     #[default]
     RoundRobin,
-    /// Deficit scheduling: who is furthest behind the share that its weight gives goes first. A
-    /// heavier contender has turns more often, not longer ones, so nobody waits for a long turn.
+    /// Deficit scheduling: the contender furthest behind its weighted share goes first. A heavier
+    /// contender gets more turns, not longer ones, so nobody waits for a long turn.
     ///
-    /// Share: of two contenders with weights `w` and `v` that wait or are served throughout some
-    /// period, the first takes `W` and the second `V`; then `W / w` and `V / v` differ by at most
-    /// `turn / w + turn / v`. Bound: while a contender of weight `w` waits, another of weight `v`
-    /// takes at most `turn * v / w + turn`. (A turn that took nothing counts as a full one.)
+    /// Share: if two contenders with weights `w` and `v` wait or are served throughout a period and
+    /// take `W` and `V`, then `W / w` and `V / v` differ by at most `turn / w + turn / v`. Bound:
+    /// while a contender of weight `w` waits, another of weight `v` takes at most
+    /// `turn * v / w + turn`. (A turn that took nothing counts as a full one.)
     Weighted,
     /// The highest priority goes first. It rises by 1 for each `aging_ms` waited, evenly.
     ///
@@ -45,10 +45,10 @@ pub enum Policy {
     /// turn of each other contender, where `highest` is the highest priority that contends.
     /// `aging_ms: 0` is strict: nobody rises, and there is no bound.
     Priority { aging_ms: u64 },
-    /// The earliest deadline goes first. Who has none is due [`DEADLINE_IMPLIED_MS`] after it began
-    /// to wait. A deadline that passed more than [`DEADLINE_OVERDUE_MS_MAX`] before its contender
-    /// began to wait counts as passed by just that: what is hopelessly late is served in the order
-    /// of waiting, and cannot starve the rest.
+    /// The earliest deadline goes first. A contender without one is due [`DEADLINE_IMPLIED_MS`]
+    /// after it began to wait. A deadline counts as at most [`DEADLINE_OVERDUE_MS_MAX`] before the
+    /// wait began, so very late contenders are served in order of arrival and cannot starve the
+    /// rest.
     ///
     /// Bound: a contender waits until [`DEADLINE_OVERDUE_MS_MAX`] after it is due, and then for one
     /// turn of each other contender.
@@ -112,7 +112,7 @@ impl FromStr for Policy {
     }
 }
 
-/// What a contender brings; each policy looks at its own part.
+/// A contender's scheduling parameters; each policy uses one of them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Claim {
     /// Its share in proportion to the weights of others, from 1 to [`WEIGHT_MAX`]; what lies
@@ -120,7 +120,7 @@ pub struct Claim {
     pub weight: u32,
     /// Higher goes first.
     pub priority: i16,
-    /// When its first event should have gone.
+    /// The deadline of its first event.
     pub deadline: Option<Timestamp>,
 }
 

@@ -1,7 +1,7 @@
-//! How priorities and deadlines order contenders.
+//! Converts priorities and deadlines into ranks; the lowest rank goes first.
 //!
-//! A rank is a point in time (in microseconds) that stays the same while a contender waits, so time
-//! alone never changes the order and nothing has to be sorted again. The lower rank goes first.
+//! A rank is a point in time, in microseconds, that stays constant while a contender waits. So the
+//! passing of time never changes the order, and nothing needs sorting again.
 
 use crate::types::Timestamp;
 
@@ -23,8 +23,9 @@ pub(super) fn of_priority(priority: i16, aging_ms: u64, since: Timestamp) -> i12
     }
 }
 
-/// When it is due. Never more than [`DEADLINE_OVERDUE_MS_MAX`] before `since`, so who begins to
-/// wait later than that after a contender is due ranks behind it: the bound.
+/// The time at which a contender is due, at most [`DEADLINE_OVERDUE_MS_MAX`] before `since`. A
+/// contender that begins to wait more than that after another is due ranks behind it, which gives
+/// the bound.
 pub(super) fn of_deadline(deadline: Option<Timestamp>, since: Timestamp) -> i128 {
     let since = i128::from(since.0);
     let implied = since + i128::from(DEADLINE_IMPLIED_MS) * MICROS_PER_MS;

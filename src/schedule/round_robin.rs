@@ -1,4 +1,4 @@
-//! Taking turns.
+//! A round-robin ring of keys.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -23,7 +23,7 @@ impl<K: Copy + Ord> RoundRobin<K> {
         }
     }
 
-    /// Who has the turn.
+    /// The key whose turn it is.
     pub fn front(&self) -> Option<K> {
         self.ring.front().copied()
     }

@@ -1,4 +1,4 @@
-//! Whose turn it is, under a policy that may change at any time.
+//! The [`Scheduler`]: orders contenders by a policy that can change at any time.
 
 use std::collections::BTreeMap;
 
@@ -35,12 +35,12 @@ struct Waiter {
     place: QueuePosition,
 }
 
-/// The lowest is the front.
+/// A position in the order; the lowest is the front.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct QueuePosition {
-    /// What the policy makes of claim and waiting time.
+    /// The policy's rank for the claim and the waiting time.
     rank: i128,
-    /// Which wait this is: among equals the longest goes first.
+    /// The serial number of this wait: among equal ranks the earliest goes first.
     wait: u64,
 }
 
@@ -51,13 +51,12 @@ impl<K: Copy + Ord> Default for Scheduler<K> {
 }
 
 impl<K: Copy + Ord> Scheduler<K> {
-    /// Nobody waits. Costs are events, up to [`limits::DISPATCH_TURN_EVENTS`] in a turn.
+    /// An empty scheduler whose costs are events, up to [`limits::DISPATCH_TURN_EVENTS`] per turn.
     pub fn new(policy: Policy) -> Scheduler<K> {
         Scheduler::with_turn(policy, limits::DISPATCH_TURN_EVENTS)
     }
 
-    /// Nobody waits. Costs are what the user counts (events, bytes), up to `turn_max` in a turn, at
-    /// least 1.
+    /// An empty scheduler with costs in the caller's unit, up to `turn_max` (at least 1) per turn.
     pub fn with_turn(policy: Policy, turn_max: usize) -> Scheduler<K> {
         let turn_max = turn_max.max(1);
         Scheduler {
@@ -75,8 +74,8 @@ impl<K: Copy + Ord> Scheduler<K> {
         self.policy
     }
 
-    /// From now on this policy is in force. Everybody stays, with the time waited so far; shares
-    /// are counted anew. O(n log n) for n contenders.
+    /// Changes the policy. Contenders keep the time they have waited; shares start again. O(n log
+    /// n) for n contenders.
     pub fn set_policy(&mut self, policy: Policy) {
         if policy == self.policy {
             return;
@@ -91,8 +90,8 @@ impl<K: Copy + Ord> Scheduler<K> {
         self.waiters = waiters;
     }
 
-    /// Joins, and waits from `now` on. One that is present goes on waiting as before, with this
-    /// claim from now on.
+    /// Adds a contender that waits from `now` on. One that is already present keeps its waiting
+    /// time and gets the new claim.
     pub fn insert(&mut self, key: K, claim: Claim, now: Timestamp) {
         let waiter = match self.take(key) {
             None => self.begin(claim, now, self.first_rank(claim, now)),
@@ -110,7 +109,7 @@ impl<K: Copy + Ord> Scheduler<K> {
         self.put(key, waiter);
     }
 
-    /// Who has the turn.
+    /// The contender whose turn it is.
     pub fn front(&self) -> Option<K> {
         self.order.first_key_value().map(|(_, key)| *key)
     }
@@ -121,8 +120,8 @@ impl<K: Copy + Ord> Scheduler<K> {
         self.turn_max
     }
 
-    /// A turn of the front ended, in which it took `cost`. If it is `still` there it waits again
-    /// from `now` on, else it leaves. Ignored if the contender left during its turn.
+    /// Ends a turn that cost `cost`. With `still` the contender waits again from `now` on;
+    /// otherwise it leaves. Ignored if it was removed during its turn.
     pub fn served(&mut self, key: K, cost: u64, still: bool, now: Timestamp) {
         if let (Policy::Weighted, Some((lowest, _))) = (self.policy, self.order.first_key_value()) {
             self.shares.advance(lowest.rank);
@@ -136,7 +135,7 @@ impl<K: Copy + Ord> Scheduler<K> {
         self.put(key, waiter);
     }
 
-    /// Leaves without a turn, if it is there.
+    /// Removes a contender, if present.
     pub fn remove(&mut self, key: K) {
         self.take(key);
     }
@@ -166,7 +165,7 @@ impl<K: Copy + Ord> Scheduler<K> {
         self.waiters.is_empty()
     }
 
-    /// The rank of one that has no history with this policy.
+    /// The initial rank of a contender under the current policy.
     fn first_rank(&self, claim: Claim, since: Timestamp) -> i128 {
         match self.policy {
             Policy::RoundRobin => 0,

@@ -1,17 +1,17 @@
-//! Shares in proportion to weights: deficit scheduling without a ring.
+//! Weighted fair shares: deficit scheduling without a ring.
 //!
-//! A contender's rank is what it was charged per unit of weight, and the lowest goes first: it is
-//! furthest behind its share. So turns of any cost, above a quantum or cut short, are carried over
-//! exactly, and nobody has to be passed over round after round until a debt is paid.
+//! A contender's rank is its total charge per unit of weight. The lowest rank is furthest behind
+//! its share and goes first. So turns of any cost carry over exactly, and no contender has to be
+//! skipped round after round to pay off a debt.
 //!
 //! Invariants:
-//! - Nobody ranks below `level`, which never falls.
-//! - Who joins ranks as after a full turn taken at `level`. Leaving therefore forfeits the rest of
-//!   a turn: coming back is never better than having stayed, and nobody saves up while away.
+//! - No rank is below `level`, which never falls.
+//! - A new contender ranks as if it had taken a full turn at `level`. Leaving and rejoining is
+//!   therefore never better than staying, and no credit builds up while away.
 //! - If no turn costs more than `turn`, a contender of weight `w` ranks at most `turn / w` above
 //!   `level`. Both bounds of [`Policy::Weighted`](super::Policy::Weighted) follow: between two
-//!   turns of one contender another begins its turns within a span of `turn / w`, and each moves it
-//!   on by what it took per unit of its own weight.
+//!   turns of one contender, another starts its turns within a span of `turn / w`, and each turn
+//!   advances it by its cost per unit of its own weight.
 
 use super::policy::WEIGHT_MAX;
 
@@ -19,7 +19,7 @@ use super::policy::WEIGHT_MAX;
 /// step in a turn, so it adds up to one unit of cost per unit of weight after 2^40 turns.
 pub(super) const STEPS: i128 = 1 << 40;
 
-/// Where shares are counted from.
+/// The baseline from which shares are counted.
 #[derive(Debug, Clone)]
 pub(super) struct Shares {
     turn: u64,
@@ -45,7 +45,7 @@ impl Shares {
         rank.saturating_add(span(cost, weight))
     }
 
-    /// The rank after a change of weight: what it is ahead stays the same number of events.
+    /// The rank after a change of weight; the contender's lead in units of cost stays the same.
     pub fn reweighed(&self, rank: i128, from: u32, to: u32) -> i128 {
         if from == to {
             return rank;
@@ -54,7 +54,7 @@ impl Shares {
         self.level.saturating_add(ahead / counted(to))
     }
 
-    /// A turn ends, when `lowest` is the lowest rank.
+    /// Raises the level to `lowest`, the lowest rank at the end of a turn.
     pub fn advance(&mut self, lowest: i128) {
         self.level = self.level.max(lowest);
     }

@@ -1,6 +1,8 @@
-//! A channel's events by what they ask for: shared by all its proxies, derived from the facts.
+//! An index of a channel's events by priority, start time and stop time. It is derived from the
+//! replicated state and shared by all proxies of the channel.
 //!
-//! Nearly all events ask for nothing and are in no class: those are found by their sequence. So a
+//! Only *marked* events, those with a delivery attribute, are indexed. Marked events of equal rank
+//! form a *class*. All other events have the *ordinary* rank and are found by sequence, so a
 //! channel without priorities and times costs nothing here.
 
 use std::collections::BTreeMap;
@@ -9,20 +11,21 @@ use super::interests::Interests;
 use crate::dispatch::{SlotView, StateView};
 use crate::types::{ChannelId, Order, ProxyQos, Seq, SeqRange, SeqRanges, Timestamp, limits};
 
-/// Events entered beyond twice what was there at the last clearing before the next.
+/// The index is rebuilt when the entries added exceed twice its size after the last rebuild by this
+/// many.
 const SLACK: usize = 65_536;
 
-/// A place in the order of a proxy; the lowest goes first, and of one rank the lowest sequence.
+/// A position in a proxy's delivery order. The lowest rank goes first, then the lowest sequence.
 pub(crate) type Rank = i64;
 
 /// Later stop times count as this one, whose rank is still below that of events that never end.
 const LAST_STOP: Timestamp = Timestamp(Rank::MAX as u64 - 1);
 
-/// The rank of an event for a proxy with this service.
+/// The rank of an event for a proxy with this QoS.
 pub(crate) fn rank(service: &ProxyQos, slot: &SlotView) -> Rank {
     let by_class = class_rank(service, slot);
     match (service.order, service.timeout_ms) {
-        // The proxy ends it then, if it has not ended before.
+        // The proxy's timeout may expire the event before its own stop time.
         (Order::Deadline, 1..) => {
             by_class.min(end_rank(slot.accepted.plus_millis(service.timeout_ms)))
         }
@@ -30,7 +33,7 @@ pub(crate) fn rank(service: &ProxyQos, slot: &SlotView) -> Rank {
     }
 }
 
-/// The same by what the event itself asks for: the rank of its class.
+/// The rank by the event's own attributes, without the proxy's timeout.
 pub(crate) fn class_rank(service: &ProxyQos, slot: &SlotView) -> Rank {
     match service.order {
         Order::Fifo => 0,
@@ -42,12 +45,12 @@ pub(crate) fn class_rank(service: &ProxyQos, slot: &SlotView) -> Rank {
     }
 }
 
-/// The rank of what ends then.
+/// The rank of an event that expires at `end`.
 fn end_rank(end: Timestamp) -> Rank {
     end.min(LAST_STOP).0 as Rank
 }
 
-/// The rank of events that ask for nothing.
+/// The rank of unmarked events.
 pub(crate) fn ordinary(order: Order) -> Rank {
     match order {
         Order::Fifo | Order::Priority => 0,
@@ -55,51 +58,53 @@ pub(crate) fn ordinary(order: Order) -> Rank {
     }
 }
 
-/// The marked events of a channel. Those that nobody waits for any more may be among them.
+/// The marked events of a channel. May still list events that every proxy has settled.
 #[derive(Debug, Default)]
 pub(crate) struct EventIndex {
-    /// Events before this one are in.
+    /// Events before this sequence are indexed.
     known: Seq,
-    /// The number of definitions that proxies were looked through at.
+    /// The channel's definition counter when its proxies were last read.
     pub definitions: Option<u64>,
-    /// Who wants what.
+    /// The type subscriptions of proxies and volatile consumers.
     pub interests: Interests,
-    /// Those who pick were told of events before this one.
-    told: Seq,
-    /// When what proxies do not want is settled.
-    sift_due: Option<Timestamp>,
-    /// By rank in the order of priority, but for the ordinary.
+    /// Proxies with a type filter were notified of events before this sequence.
+    notified: Seq,
+    /// When to propose the collected `filtered` settlements.
+    filter_due: Option<Timestamp>,
+    /// Events by priority rank, except those of the ordinary rank.
     priorities: BTreeMap<Rank, SeqRanges>,
     /// By stop time, until it has passed.
     stops: BTreeMap<Timestamp, SeqRanges>,
     /// By start time, until it has passed.
     starts: BTreeMap<Timestamp, SeqRanges>,
-    /// Those that started lately, likewise.
+    /// Events whose start time passed recently, by start time.
     started_lately: BTreeMap<Timestamp, SeqRanges>,
-    /// It was cleared: what is gone since then is not in it any more, and starts without a word.
-    forgot: bool,
-    /// All of them together.
+    /// The index was rebuilt: events no longer retained were dropped, so their start is never
+    /// reported.
+    rebuilt: bool,
+    /// The union of `priorities`; the next two are those of `stops` and `starts`.
     with_priority: SeqRanges,
     with_stop: SeqRanges,
     with_start: SeqRanges,
-    /// Those whose stop time has passed: to a proxy that does not heed it they are as what never ends.
+    /// Events whose stop time has passed. A proxy that ignores stop times ranks them as never
+    /// expiring.
     ended: SeqRanges,
-    /// Given up for all proxies, as long as somebody waits for them.
-    pub given_up: SeqRanges,
-    /// Events entered since the last clearing, and how many were there then.
+    /// Events being discarded for all proxies, kept until no proxy waits for them.
+    pub discarded: SeqRanges,
+    /// Entries added since the last rebuild; `kept` is the size right after it.
     entered: usize,
     kept: usize,
 }
 
 impl EventIndex {
-    /// Enters what was accepted since the last time.
-    pub fn extend(&mut self, facts: &impl StateView, channel: ChannelId) {
-        let Some(next) = facts.next_seq(channel) else { return };
+    /// Indexes the events accepted since the last call.
+    pub fn extend(&mut self, view: &impl StateView, channel: ChannelId) {
+        let Some(next) = view.next_seq(channel) else { return };
         if self.entered > 2 * self.kept + SLACK {
             self.clear();
         }
         let fresh = self.known == 0;
-        for (seq, slot) in facts.marked(channel, self.known) {
+        for (seq, slot) in view.marked(channel, self.known) {
             self.enter(seq, &slot);
         }
         self.known = next;
@@ -108,43 +113,43 @@ impl EventIndex {
         }
     }
 
-    /// Whether the events before this one are in.
+    /// Whether exactly the events before `next` are indexed.
     pub fn knows_until(&self, next: Seq) -> bool {
         self.known == next
     }
 
-    /// Those who pick were told of events before this one.
-    pub fn told(&self) -> Seq {
-        self.told
+    /// Proxies with a type filter were notified of events before this sequence.
+    pub fn notified(&self) -> Seq {
+        self.notified
     }
 
-    /// The events that those who pick are to be told of, now. Of what was there when it was looked
-    /// for the first time nobody is told.
-    pub fn untold(&mut self, next: Seq) -> Option<SeqRange> {
-        let told = std::mem::replace(&mut self.told, next);
-        (0 < told && told < next && !self.interests.is_empty())
-            .then(|| SeqRange { first: told, last: next - 1 })
+    /// Takes the new events of which proxies with a type filter must be notified. The first call
+    /// returns none: proxies scan the events that already exist.
+    pub fn unnotified(&mut self, next: Seq) -> Option<SeqRange> {
+        let notified = std::mem::replace(&mut self.notified, next);
+        (0 < notified && notified < next && !self.interests.is_empty())
+            .then(|| SeqRange { first: notified, last: next - 1 })
     }
 
-    /// What proxies do not want is settled then, at the latest.
-    pub fn sift_at(&mut self, due: Timestamp) {
-        self.sift_due = Some(self.sift_due.map_or(due, |set| set.min(due)));
+    /// Schedules `filtered` settlements to be proposed at `due` at the latest.
+    pub fn flush_filtered_at(&mut self, due: Timestamp) {
+        self.filter_due = Some(self.filter_due.map_or(due, |set| set.min(due)));
     }
 
-    /// Whether the time has come to settle what proxies do not want.
-    pub fn is_sift_due(&mut self, now: Timestamp) -> bool {
-        self.sift_due.take_if(|due| *due <= now).is_some()
+    /// Whether `filtered` settlements are due; clears the timer if so.
+    pub fn take_filter_due(&mut self, now: Timestamp) -> bool {
+        self.filter_due.take_if(|due| *due <= now).is_some()
     }
 
-    /// Whether it knows all there is.
-    pub fn is_current(&self, facts: &impl StateView, channel: ChannelId) -> bool {
-        facts.next_seq(channel) == Some(self.told)
-            && self.definitions == Some(facts.definitions(channel))
+    /// Whether the index has seen all events and definitions of the channel.
+    pub fn is_current(&self, view: &impl StateView, channel: ChannelId) -> bool {
+        view.next_seq(channel) == Some(self.notified)
+            && self.definitions == Some(view.definitions(channel))
     }
 
-    /// Forgets everything, to enter anew what is still there.
+    /// Empties the index, so that `extend` rebuilds it from the retained events.
     fn clear(&mut self) {
-        (self.known, self.entered, self.forgot) = (0, 0, true);
+        (self.known, self.entered, self.rebuilt) = (0, 0, true);
         self.priorities.clear();
         self.stops.clear();
         self.starts.clear();
@@ -193,9 +198,9 @@ impl EventIndex {
         ranges
     }
 
-    /// Whether it was cleared since the last time this was asked.
-    pub fn has_forgotten(&mut self) -> bool {
-        std::mem::take(&mut self.forgot)
+    /// Whether the index was rebuilt since the last call.
+    pub fn take_rebuilt(&mut self) -> bool {
+        std::mem::take(&mut self.rebuilt)
     }
 
     /// Whether the stop time of an event has come.
@@ -210,10 +215,10 @@ impl EventIndex {
         stopped
     }
 
-    /// When time alone next changes something.
+    /// When the next timer is due.
     pub fn next_due(&self) -> Option<Timestamp> {
         let first = |times: &BTreeMap<Timestamp, SeqRanges>| times.keys().next().copied();
-        [first(&self.starts), first(&self.stops), self.sift_due].into_iter().flatten().min()
+        [first(&self.starts), first(&self.stops), self.filter_due].into_iter().flatten().min()
     }
 
     /// The events that are not to be delivered yet.
@@ -221,11 +226,11 @@ impl EventIndex {
         &self.with_start
     }
 
-    /// The first rank from `from` on that events of the channel have, the ordinary one included, and
-    /// its events as [`EventIndex::class`] says.
+    /// The lowest rank in use at or above `from`, the ordinary rank included, with its
+    /// [`class`](EventIndex::class).
     pub fn next_class(&self, order: Order, from: Rank) -> Option<(Rank, Option<&SeqRanges>)> {
         if let Some(class) = self.class(order, from) {
-            // As a rule it is the same as the last time.
+            // Usually the rank is the same as in the last call.
             return Some((from, Some(class)));
         }
         let ordinary = Some(ordinary(order)).filter(|rank| *rank >= from).map(|rank| (rank, None));
@@ -242,7 +247,7 @@ impl EventIndex {
         marked.into_iter().chain(ordinary).min_by_key(|(rank, _)| *rank)
     }
 
-    /// The last rank up to `upto`, likewise.
+    /// The highest rank in use at or below `upto`, the ordinary rank included.
     pub fn last_rank(&self, order: Order, upto: Rank) -> Option<Rank> {
         let ordinary = Some(ordinary(order)).filter(|rank| *rank <= upto);
         let marked = match order {
@@ -252,7 +257,7 @@ impl EventIndex {
         marked.into_iter().chain(ordinary).max()
     }
 
-    /// The first place at or after `seq` where an event is that has no end ahead; `None`: there is none.
+    /// The first sequence at or after `seq` that has no stop time in the future.
     pub fn next_endless(&self, seq: Seq) -> Option<Seq> {
         let Some(run) = self.with_stop.around(seq) else { return Some(seq) };
         let ended = self.ended.next_from(seq).filter(|ended| *ended <= run.last);

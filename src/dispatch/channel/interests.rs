@@ -1,9 +1,9 @@
-//! Who wants which events of a channel: an index from types to those that pick, derived from the
-//! facts.
+//! An index from event types to the proxies and volatile consumers that filter by type. It is
+//! derived from the replicated state.
 //!
-//! A type is looked up once, when events of it first come: by its name among the patterns that pick
-//! one type, then along those with a `*`. From then on its number says who wants it. Whoever wants
-//! everything is not in here, so a channel without patterns costs nothing.
+//! A type is matched once, when its first event arrives: by name against exact patterns, then
+//! against each pattern with a `*`. After that its id gives the matching owners. Owners without a
+//! filter are not indexed, so a channel without patterns costs nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -14,11 +14,11 @@ use crate::types::{
     ChannelId, EventType, Interest, ProxyId, SeqRange, Subscription, TypeId, TypePattern,
 };
 
-/// Those who pick in one channel, and what.
+/// The type filters of one channel.
 #[derive(Debug, Default)]
 pub(crate) struct Interests {
     owners: BTreeMap<Owner, Interest>,
-    /// By the patterns that decide first: their own, or their admin's if they have none.
+    /// Owners by their leading patterns: their own, or their admin's if they have none.
     exact: BTreeMap<EventType, BTreeSet<Owner>>,
     wild: BTreeMap<TypePattern, BTreeSet<Owner>>,
     /// The types that retained events have, or had.
@@ -28,33 +28,33 @@ pub(crate) struct Interests {
 #[derive(Debug)]
 struct TypeMatches {
     name: Arc<EventType>,
-    /// Those of `owners` that want it.
+    /// The owners whose filter matches the type.
     wanted_by: BTreeSet<Owner>,
 }
 
 impl Interests {
-    /// Whether everybody wants everything.
+    /// Whether no owner has a filter.
     pub fn is_empty(&self) -> bool {
         self.owners.is_empty()
     }
 
-    /// Whether this one does not want everything.
-    pub fn picks(&self, owner: Owner) -> bool {
+    /// Whether the owner filters by type.
+    pub fn has_filter(&self, owner: Owner) -> bool {
         self.owners.contains_key(&owner)
     }
 
-    /// Whether an owner wants events of a type. Types must be known.
+    /// Whether the owner wants events of a type. The type must already be registered.
     pub fn wants(&self, owner: Owner, kind: TypeId) -> bool {
         let wanted = |known: &TypeMatches| known.wanted_by.contains(&owner);
-        !self.picks(owner) || self.types.get(&kind).is_some_and(wanted)
+        !self.has_filter(owner) || self.types.get(&kind).is_some_and(wanted)
     }
 
-    /// Those that pick events of a type.
+    /// The owners whose filter matches a type.
     pub fn wanted_by(&self, kind: TypeId) -> impl Iterator<Item = Owner> + '_ {
         self.types.get(&kind).into_iter().flat_map(|known| known.wanted_by.iter().copied())
     }
 
-    /// The durable proxies that pick.
+    /// The durable proxies that have a filter.
     pub fn proxies(&self) -> impl Iterator<Item = ProxyId> + '_ {
         self.owners.keys().filter_map(|owner| match owner {
             Owner::Proxy(proxy) => Some(*proxy),
@@ -62,13 +62,13 @@ impl Interests {
         })
     }
 
-    /// Takes in what the proxies of a channel are defined to want; those whose wishes changed.
-    pub fn define(&mut self, facts: &impl StateView, channel: ChannelId) -> Vec<ProxyId> {
+    /// Reads the subscriptions of a channel's proxies; returns the proxies whose filter changed.
+    pub fn define(&mut self, view: &impl StateView, channel: ChannelId) -> Vec<ProxyId> {
         let mut gone: BTreeSet<ProxyId> = self.proxies().collect();
         let mut changed = Vec::new();
-        for id in facts.proxies(channel) {
-            let picks = facts.proxy(id).is_some_and(|proxy| proxy.picks);
-            let interest = if picks { facts.interest(id) } else { Interest::default() };
+        for id in view.proxies(channel) {
+            let has_filter = view.proxy(id).is_some_and(|proxy| proxy.picks);
+            let interest = if has_filter { view.interest(id) } else { Interest::default() };
             gone.remove(&id);
             let owner = Owner::Proxy(id);
             if self.owners.get(&owner).unwrap_or(&Interest::default()) != &interest {
@@ -77,23 +77,23 @@ impl Interests {
             }
         }
         gone.into_iter().for_each(|id| self.set(Owner::Proxy(id), Interest::default()));
-        self.know_all(facts, channel);
+        self.register_all_types(view, channel);
         changed
     }
 
-    /// A plain subscriber wants these.
+    /// Adds the filter of a volatile consumer.
     pub fn join(
         &mut self,
-        facts: &impl StateView,
+        view: &impl StateView,
         channel: ChannelId,
         consumer: ConsumerKey,
         own: Subscription,
     ) {
         self.set(Owner::Volatile(consumer), Interest { own, ..Interest::default() });
-        self.know_all(facts, channel);
+        self.register_all_types(view, channel);
     }
 
-    /// A plain subscriber is gone.
+    /// Removes the filter of a volatile consumer.
     pub fn leave(&mut self, consumer: ConsumerKey) {
         self.set(Owner::Volatile(consumer), Interest::default());
     }
@@ -119,7 +119,7 @@ impl Interests {
         self.owners.insert(owner, interest);
     }
 
-    /// Changes who has a pattern.
+    /// Changes the set of owners of a pattern.
     fn index(&mut self, pattern: &TypePattern, change: impl FnOnce(&mut BTreeSet<Owner>) -> bool) {
         match pattern.exact() {
             Some(name) => {
@@ -139,36 +139,36 @@ impl Interests {
         }
     }
 
-    /// Takes in the types of everything that is retained.
-    fn know_all(&mut self, facts: &impl StateView, channel: ChannelId) {
+    /// Registers the types of all retained events.
+    fn register_all_types(&mut self, view: &impl StateView, channel: ChannelId) {
         if self.is_empty() {
             self.types.clear();
             return;
         }
-        for (id, name) in facts.types(channel) {
-            self.know(id, name);
+        for (id, name) in view.types(channel) {
+            self.register_type(id, name);
         }
-        self.know(TypeId::default(), &Arc::default());
+        self.register_type(TypeId::default(), &Arc::default());
     }
 
-    /// The types of these events, in stretches, each of which is known from then on.
-    pub fn learn(
+    /// Registers the types of these events; returns the events in runs of one type.
+    pub fn register_types(
         &mut self,
-        facts: &impl StateView,
+        view: &impl StateView,
         channel: ChannelId,
         range: SeqRange,
     ) -> Vec<(SeqRange, TypeId)> {
-        let stretches: Vec<(SeqRange, TypeId)> = facts.types_in(channel, range).collect();
+        let stretches: Vec<(SeqRange, TypeId)> = view.types_in(channel, range).collect();
         for (_, id) in &stretches {
-            if let Some(name) = facts.event_type(channel, *id) {
-                self.know(*id, name);
+            if let Some(name) = view.event_type(channel, *id) {
+                self.register_type(*id, name);
             }
         }
         stretches
     }
 
-    /// The number is that of this type, now.
-    fn know(&mut self, id: TypeId, name: &Arc<EventType>) {
+    /// Registers `id` as the type `name`. Ids are reused, so this may replace another type.
+    fn register_type(&mut self, id: TypeId, name: &Arc<EventType>) {
         let same = |known: &TypeMatches| Arc::ptr_eq(&known.name, name) || known.name == *name;
         if self.types.get(&id).is_some_and(same) {
             return;
@@ -184,7 +184,7 @@ impl Interests {
     }
 }
 
-/// The patterns that decide first.
+/// The patterns that an owner is indexed by: its own, or its admin's if it has none.
 fn leading(interest: &Interest) -> &Subscription {
     if interest.own.is_empty() { &interest.admin } else { &interest.own }
 }

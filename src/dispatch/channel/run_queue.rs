@@ -1,4 +1,4 @@
-//! Whose turn it is: channels take turns, and within each its scheduling policy decides.
+//! The run queue: channels take turns, and within a channel its scheduling policy picks the owner.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,7 +6,7 @@ use crate::dispatch::owner::Owner;
 use crate::schedule::{Claim, Policy, RoundRobin, Scheduler};
 use crate::types::{ChannelId, Scheduling, Timestamp};
 
-/// How a proxy fared with the scheduler.
+/// Scheduler statistics of a proxy or a volatile consumer.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct TurnStats {
     /// Turns it had in this tenure.
@@ -17,41 +17,41 @@ pub struct TurnStats {
     pub waiting_since: Option<Timestamp>,
 }
 
-/// Those that something is to be done for.
+/// The owners that have work to do.
 #[derive(Debug, Default)]
 pub(crate) struct RunQueue {
-    /// Something happened to these; they contend from the next round on.
+    /// Owners woken since the last round; they enter a scheduler in the next.
     woken: BTreeSet<Owner>,
     channels: RoundRobin<ChannelId>,
     contenders: BTreeMap<ChannelId, Scheduler<Owner>>,
     /// Turns and longest wait of each owner that had one.
-    fared: BTreeMap<Owner, TurnStats>,
+    stats: BTreeMap<Owner, TurnStats>,
 }
 
 impl RunQueue {
-    /// Something happened to this one.
+    /// Marks an owner as having work.
     pub fn wake(&mut self, owner: Owner) {
         self.woken.insert(owner);
     }
 
-    /// Takes those that something happened to.
+    /// Takes the owners woken since the last call.
     pub fn woken(&mut self) -> BTreeSet<Owner> {
         std::mem::take(&mut self.woken)
     }
 
-    /// It contends from now on.
+    /// Enters an owner into its channel's scheduler, or updates its claim.
     pub fn contend(&mut self, channel: ChannelId, owner: Owner, claim: Claim, now: Timestamp) {
         self.contenders.entry(channel).or_default().insert(owner, claim, now);
         self.channels.insert(channel);
     }
 
-    /// From now on the channel goes by this policy.
+    /// Sets the scheduling policy of a channel.
     pub fn set_policy(&mut self, channel: ChannelId, scheduling: Scheduling) {
         let policy = Policy::from(scheduling);
         self.contenders.entry(channel).or_default().set_policy(policy);
     }
 
-    /// Who has the turn, and how many events it may take.
+    /// The owner whose turn it is, and how many events it may deliver.
     pub fn front(&mut self) -> Option<(ChannelId, Owner, usize)> {
         while let Some(channel) = self.channels.front() {
             let scheduler = self.contenders.get(&channel);
@@ -65,7 +65,7 @@ impl RunQueue {
         None
     }
 
-    /// Its turn ended, with `given` events. `still`: it goes on contending.
+    /// Ends a turn that delivered `given` events. With `still` the owner queues again.
     pub fn ended(
         &mut self,
         channel: ChannelId,
@@ -76,30 +76,30 @@ impl RunQueue {
     ) {
         let Some(scheduler) = self.contenders.get_mut(&channel) else { return };
         self.channels.rotate();
-        // One that is gone by now has no turns any more.
+        // The owner may have been removed during its turn.
         let Some(since) = scheduler.since(owner) else { return };
         scheduler.served(owner, given as u64, still, now);
-        let fared = self.fared.entry(owner).or_default();
-        fared.turns += 1;
-        fared.longest_wait_ms = fared.longest_wait_ms.max(now.millis_since(since));
+        let stats = self.stats.entry(owner).or_default();
+        stats.turns += 1;
+        stats.longest_wait_ms = stats.longest_wait_ms.max(now.millis_since(since));
     }
 
-    /// Whether this one waits for its turn.
+    /// Whether the owner waits for a turn.
     pub fn waits(&self, channel: ChannelId, owner: Owner) -> bool {
         let contends = |scheduler: &Scheduler<Owner>| scheduler.contains(owner);
         self.woken.contains(&owner) || self.contenders.get(&channel).is_some_and(contends)
     }
 
-    /// It is gone.
+    /// Removes an owner.
     pub fn forget(&mut self, channel: ChannelId, owner: Owner) {
         self.woken.remove(&owner);
-        self.fared.remove(&owner);
+        self.stats.remove(&owner);
         if let Some(scheduler) = self.contenders.get_mut(&channel) {
             scheduler.remove(owner);
         }
     }
 
-    /// The channel is gone.
+    /// Removes a channel.
     pub fn forget_channel(&mut self, channel: ChannelId) {
         self.contenders.remove(&channel);
     }
@@ -109,10 +109,10 @@ impl RunQueue {
         self.woken.is_empty() && self.channels.is_empty()
     }
 
-    /// How this one fared.
+    /// The statistics of an owner.
     pub fn stats(&self, channel: ChannelId, owner: Owner) -> TurnStats {
         let waiting_since = self.contenders.get(&channel).and_then(|s| s.since(owner));
-        TurnStats { waiting_since, ..self.fared.get(&owner).copied().unwrap_or_default() }
+        TurnStats { waiting_since, ..self.stats.get(&owner).copied().unwrap_or_default() }
     }
 }
 

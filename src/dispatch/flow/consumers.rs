@@ -1,4 +1,4 @@
-//! The attached consumers: what each wants, and the batch being put together for it.
+//! The attached consumers: the demand of each, and the batch being assembled for it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,7 +7,7 @@ use crate::dispatch::owner::Owner;
 use crate::dispatch::{Action, ConsumerKey, Delivery, Mode, Pull};
 use crate::types::{ChannelId, Code, ProxyId, Rejection, Timestamp, limits};
 
-/// Whose events a consumer gets.
+/// The proxy and channel that a consumer is attached to.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Origin {
     /// `None` for a volatile consumer.
@@ -21,9 +21,9 @@ struct Consumer {
     demand: Demand,
     batch: Vec<Delivery>,
     batch_bytes: usize,
-    /// As many as the latest batch may have.
+    /// The size limit of the latest batch.
     batch_max: usize,
-    /// It got something in a round not yet ended.
+    /// The consumer got an event in the current round.
     in_round: bool,
 }
 
@@ -31,7 +31,7 @@ struct Consumer {
 #[derive(Debug, Default)]
 pub(crate) struct Consumers {
     all: BTreeMap<ConsumerKey, Consumer>,
-    /// One entry per waiting pull: when, whose, which request.
+    /// Deadline, consumer and request number of each waiting pull.
     deadlines: BTreeSet<(Timestamp, ConsumerKey, u64)>,
 }
 
@@ -62,7 +62,7 @@ impl Consumers {
         self.all.get(&key).is_some_and(|c| c.demand.wants())
     }
 
-    /// Whether it decides itself when events go.
+    /// Whether this is a pull consumer.
     pub fn pulls(&self, key: ConsumerKey) -> bool {
         self.all.get(&key).is_some_and(|c| matches!(c.demand, Demand::Pull(_)))
     }
@@ -100,9 +100,9 @@ impl Consumers {
         Ok(())
     }
 
-    /// Adds an event to the consumer's batch, which goes when it has `batch_max` events or a frame
-    /// is full. True if it is the
-    /// first of a round; the caller owes an [`Consumers::end_round`] then.
+    /// Adds an event to the consumer's batch, which is sent at `batch_max` events or a full frame.
+    /// Returns true for the first event of a round; the caller must then call
+    /// [`Consumers::end_round`].
     pub fn give(
         &mut self,
         key: ConsumerKey,
@@ -135,7 +135,7 @@ impl Consumers {
         }
     }
 
-    /// Sends what the round gave this consumer, and ends the pull that got something.
+    /// Sends the consumer's batch and ends a partly filled pull.
     pub fn end_round(&mut self, key: ConsumerKey, out: &mut Vec<Action>) {
         let Some(consumer) = self.all.get_mut(&key) else { return };
         consumer.in_round = false;
@@ -145,8 +145,8 @@ impl Consumers {
         }
     }
 
-    /// Ends the pulls whose deadline has come, but for those that got nothing yet and whose turn is still to
-    /// come: `waits`.
+    /// Ends the pulls whose deadline has passed, except empty ones whose owner still `waits` for
+    /// its turn.
     pub fn expire(
         &mut self,
         now: Timestamp,

@@ -1,11 +1,11 @@
-//! How much a consumer wants.
+//! A consumer's demand: push credit or waiting pull requests.
 
 use std::collections::VecDeque;
 
 use crate::dispatch::{Mode, Pull};
 use crate::types::limits;
 
-/// Bytes wanted or given, as a signed balance: the last event may overdraw it.
+/// Converts bytes to a signed balance, which the last event may overdraw.
 fn bytes(amount: u64) -> i64 {
     amount.min(limits::CREDIT_BYTES_MAX) as i64
 }
@@ -73,7 +73,7 @@ impl Demand {
         }
     }
 
-    /// Accounts for an event that goes; the pull it completes, if it does.
+    /// Accounts for one delivered event; returns the pull that it completes, if any.
     pub fn spend(&mut self, size: u32) -> Option<OpenPull> {
         match self {
             Demand::Push { events, bytes } => {
@@ -90,7 +90,7 @@ impl Demand {
         }
     }
 
-    /// The pull that got something and is not full, if any: it ends with its round.
+    /// Takes the partly filled pull, if any: a pull ends with its round.
     pub fn end_round(&mut self) -> Option<OpenPull> {
         let Demand::Pull(open) = self else { return None };
         open.front().is_some_and(|front| front.delivered > 0).then(|| open.pop_front()).flatten()
@@ -113,7 +113,7 @@ impl Demand {
 /// Why a pull request is refused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum RequestError {
-    /// The consumer is pushed to.
+    /// The consumer is a push consumer.
     Pushed,
     /// It has too many requests waiting.
     TooMany,

@@ -2,19 +2,19 @@
 
 use crate::types::{ProxyQos, Timestamp};
 
-/// When the batch that is being collected goes.
+/// The timer of the batch being collected.
 #[derive(Debug, Default)]
 pub(crate) struct Pacing {
-    /// Since when there is something to collect.
+    /// When collecting began.
     since: Option<Timestamp>,
     due: Option<Timestamp>,
-    /// What has not gone yet of the batch whose time has come.
+    /// Events of a released batch that are not delivered yet.
     left: u64,
 }
 
 impl Pacing {
-    /// How many of `waiting` events go now. A batch goes when it is full, or when its interval is
-    /// over.
+    /// How many of `waiting` events may be delivered now. A batch is released when it is full or
+    /// its interval is over.
     pub fn allows(&mut self, service: &ProxyQos, waiting: u64, now: Timestamp) -> u64 {
         (self.due, self.since) = (None, self.since.filter(|_| waiting > 0));
         if service.pacing_ms == 0 {
@@ -36,7 +36,7 @@ impl Pacing {
         0
     }
 
-    /// So many of them have gone.
+    /// Accounts for delivered events.
     pub fn spend(&mut self, gone: u64) {
         self.left = self.left.saturating_sub(gone);
     }

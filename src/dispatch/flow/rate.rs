@@ -1,11 +1,11 @@
-//! A limit on deliveries in a second: a bucket that fills evenly and holds a tenth of a second.
+//! The delivery rate limit: a token bucket that holds a tenth of a second.
 
 use crate::types::Timestamp;
 
-/// Parts of an event that the bucket counts in: what a rate of 1 adds in a microsecond.
+/// Units per event. A rate of one event per second adds one unit per microsecond.
 const PARTS: u64 = 1_000_000;
 
-/// How much may go now.
+/// The token bucket of one proxy.
 #[derive(Debug, Default)]
 pub(crate) struct Rate {
     parts: u64,
@@ -31,7 +31,7 @@ impl Rate {
         self.parts / PARTS
     }
 
-    /// So many went.
+    /// Accounts for delivered events.
     pub fn spend(&mut self, events: u64) {
         self.parts = self.parts.saturating_sub(events.saturating_mul(PARTS));
         self.look_ahead();
@@ -45,7 +45,7 @@ impl Rate {
         });
     }
 
-    /// When the next may go, if none may now.
+    /// When the next event may be delivered, if the bucket is empty.
     pub fn next_due(&self) -> Option<Timestamp> {
         self.due
     }

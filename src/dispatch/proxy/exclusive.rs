@@ -1,8 +1,8 @@
-//! Exclusive proxies: one of the attached consumers holds the proxy and gets all events, the others
-//! stand by.
+//! Exclusive proxies: one attached consumer holds the proxy and gets all events; the others stand
+//! by.
 //!
-//! Who holds it is a fact, and so is the token that fences off the holders before. Here it is only
-//! decided who is to be proposed, and nothing goes to anybody before the fact is there.
+//! The holder and the token that fences off earlier holders are replicated state. This module only
+//! chooses the holder to propose, and delivers nothing until that proposal is applied.
 
 use std::ops::Bound;
 
@@ -12,78 +12,89 @@ use crate::dispatch::{Action, ConsumerKey, ProxyView};
 use crate::planted::{Bug, planted};
 use crate::types::{ConsumerIdentity, Seq, Timestamp, limits};
 
-/// What is known of the holder beside the facts.
+/// Soft state about the holder of an exclusive proxy.
 #[derive(Debug, Default)]
 pub(crate) struct HolderState {
-    /// Which consumer the holder is. `None` also where all consumers get events.
+    /// The holder's consumer key. `None` if it is not attached or the proxy is not exclusive.
     active: Option<ConsumerKey>,
-    /// The holder was here in this tenure: when it goes it is replaced at once.
+    /// The holder was attached in this tenure, so it is replaced at once when it detaches.
     seen: bool,
-    /// After a change of leader it has until then to come back, since somebody first waited for that.
-    patience: Option<Timestamp>,
-    /// It gave a verdict since it was last looked at the time…
+    /// After a leader change, the time by which the holder must return. Set when a standby first
+    /// waits.
+    return_deadline: Option<Timestamp>,
+    /// The holder sent an ack, nack or touch since the last `pass_time`.
     spoke: bool,
-    /// …and that was then.
+    /// When it last did.
     heard: Option<Timestamp>,
-    /// A lease of it ended without a word from it; it has said nothing since.
+    /// One of its leases expired without any message from it, and none has come since.
     silent: bool,
-    /// A change is on its way to the log.
+    /// A change of holder is proposed and not yet answered.
     proposed: bool,
-    /// Not to be proposed again before.
+    /// No holder is proposed before this time.
     pause: Option<Timestamp>,
-    /// To be done first of all.
-    parting: Vec<Action>,
+    /// Proposals of the previous holder, which go before all other actions.
+    final_proposals: Vec<Action>,
 }
 
 impl HolderState {
-    /// Whether more is known here than the facts say.
+    /// Whether there is no soft state worth keeping.
     pub fn is_idle(&self) -> bool {
-        !self.proposed && !self.seen && self.parting.is_empty() && self.patience.is_none()
+        !self.proposed
+            && !self.seen
+            && self.final_proposals.is_empty()
+            && self.return_deadline.is_none()
     }
 
-    /// When to look again, if anybody `waits`.
+    /// The next due time. The return deadline counts only if a standby `waits`.
     pub fn next_due(&self, waits: bool) -> Option<Timestamp> {
-        self.pause.max(self.patience.filter(|_| waits))
+        self.pause.max(self.return_deadline.filter(|_| waits))
     }
 
-    /// The holder gave a verdict: it lives.
+    /// Records a sign of life from the holder.
     pub fn hear(&mut self) {
         (self.spoke, self.silent) = (true, false);
     }
 
-    /// What was said was said by now.
+    /// Timestamps the latest sign of life.
     pub fn pass_time(&mut self, now: Timestamp) {
         if std::mem::take(&mut self.spoke) {
             self.heard = Some(now);
         }
     }
 
-    /// What belongs to the holder before, to be proposed before anything else.
-    pub fn take_parting(&mut self) -> Vec<Action> {
-        std::mem::take(&mut self.parting)
+    /// Takes the previous holder's proposals, which must be proposed first.
+    pub fn take_final_proposals(&mut self) -> Vec<Action> {
+        std::mem::take(&mut self.final_proposals)
     }
 }
 
 impl Queue {
-    /// Takes in the definition as it is now. Where an exclusive proxy has another token, the former
-    /// holder's time is over: what it had goes again, and what it said is proposed under its token,
-    /// for the machine to refuse what comes too late.
-    pub fn learn(&mut self, known: ProxyView) {
-        let before = std::mem::replace(&mut self.facts, known);
-        if self.facts.fencing != before.fencing && self.facts.fencing > 0 {
+    /// Takes over the proxy's current definition. If the fencing token changed, the former holder's
+    /// events in flight are redelivered, and its settlements are proposed under its own token, so
+    /// that the machine refuses late ones.
+    pub fn update_definition(&mut self, known: ProxyView) {
+        let before = std::mem::replace(&mut self.definition, known);
+        if self.definition.fencing != before.fencing && self.definition.fencing > 0 {
             let said = (before.revision, before.fencing);
-            self.proposals.make(&mut self.verdicts, self.id, said, &mut self.holding.parting);
+            self.proposals.make(
+                &mut self.unproposed,
+                self.id,
+                said,
+                &mut self.holder_state.final_proposals,
+            );
             self.take_back(|_| true);
         }
-        if self.facts.service.exclusive != before.service.exclusive {
-            self.holding =
-                HolderState { parting: self.holding.take_parting(), ..HolderState::default() };
-            self.members.keys().for_each(|consumer| self.turns.insert(*consumer));
+        if self.definition.service.exclusive != before.service.exclusive {
+            self.holder_state = HolderState {
+                final_proposals: self.holder_state.take_final_proposals(),
+                ..HolderState::default()
+            };
+            self.attached.keys().for_each(|consumer| self.turns.insert(*consumer));
         }
         self.find_active();
     }
 
-    /// What is out at these consumers goes again.
+    /// Requeues the events in flight at these consumers.
     fn take_back(&mut self, from: impl Fn(ConsumerKey) -> bool) {
         let is_out =
             |state: &State| matches!(state, State::InFlight { consumer, .. } if from(*consumer));
@@ -92,22 +103,24 @@ impl Queue {
         out.into_iter().for_each(|seq| self.requeue(seq, None));
     }
 
-    /// Finds the consumer that the holder is: of several connections of one the latest.
+    /// Finds the holder among the attached consumers; of several connections, the latest.
     pub fn find_active(&mut self) {
-        let holder = self.facts.holder;
-        let is_holder = |member: &ConsumerIdentity| Some(*member) == holder;
-        let found = self.members.iter().rev().find(|(_, member)| is_holder(member));
+        let holder = self.definition.holder;
+        let is_holder = |identity: &ConsumerIdentity| Some(*identity) == holder;
+        let found = self.attached.iter().rev().find(|(_, identity)| is_holder(identity));
         let active = found.map(|(consumer, _)| *consumer);
-        let before = std::mem::replace(&mut self.holding.active, active);
+        let before = std::mem::replace(&mut self.holder_state.active, active);
         if before != active {
-            // It has come back before its lost connection was noticed: what went there goes again first.
+            // The holder reconnected before its old connection was seen to break: redeliver those
+            // events first.
             let mut lost =
-                before.filter(|before| active.is_some() && self.members.contains_key(before));
+                before.filter(|before| active.is_some() && self.attached.contains_key(before));
             if planted(Bug::LostIsDelivered) {
                 lost = None;
             }
             lost.into_iter().for_each(|lost| self.take_back(|at| at == lost));
-            (self.holding.spoke, self.holding.heard, self.holding.silent) = (false, None, false);
+            (self.holder_state.spoke, self.holder_state.heard, self.holder_state.silent) =
+                (false, None, false);
             active.into_iter().for_each(|consumer| self.turns.insert(consumer));
         }
     }
@@ -117,90 +130,94 @@ impl Queue {
         if planted(Bug::HolderIgnored) {
             return true;
         }
-        !self.facts.service.exclusive || self.holding.active == Some(consumer)
+        !self.definition.service.exclusive || self.holder_state.active == Some(consumer)
     }
 
     /// The consumers that get events now.
     pub fn receivers(&self) -> impl Iterator<Item = ConsumerKey> + '_ {
-        self.members.keys().copied().filter(|consumer| self.is_active(*consumer))
+        self.attached.keys().copied().filter(|consumer| self.is_active(*consumer))
     }
 
-    /// Those who wait for their turn to hold the proxy, in the order in which they came.
+    /// The standby consumers, in order of arrival.
     pub fn standby(&self) -> impl Iterator<Item = ConsumerIdentity> + '_ {
         let waits = |consumer: &ConsumerKey| !self.is_active(*consumer);
-        self.members.iter().filter(move |(consumer, _)| waits(consumer)).map(|(_, m)| *m)
+        self.attached.iter().filter(move |(consumer, _)| waits(consumer)).map(|(_, m)| *m)
     }
 
-    /// A consumer said something of its events.
+    /// Records a sign of life if `from` is the holder or is not given.
     pub fn hear_from(&mut self, from: Option<ConsumerKey>) {
-        if from.is_none_or(|consumer| self.holding.active == Some(consumer)) {
-            self.holding.hear();
+        if from.is_none_or(|consumer| self.holder_state.active == Some(consumer)) {
+            self.holder_state.hear();
         }
     }
 
-    /// A lease ended then. True: its consumer holds the proxy, said nothing as long as it lasted, and
-    /// somebody else stands by. So it is not the event that failed.
+    /// Handles a lease that expired at `due`. Returns true if its consumer is the holder, was
+    /// silent for the whole lease, and a standby exists: then the holder failed, not the event.
     pub fn falls_silent(&mut self, consumer: ConsumerKey, due: Timestamp) -> bool {
-        let ack_wait_ms = self.facts.service.ack_wait_ms;
-        let spoke = self.holding.heard.is_some_and(|heard| heard.plus_millis(ack_wait_ms) > due);
-        if self.holding.active != Some(consumer) || spoke {
+        let ack_wait_ms = self.definition.service.ack_wait_ms;
+        let spoke =
+            self.holder_state.heard.is_some_and(|heard| heard.plus_millis(ack_wait_ms) > due);
+        if self.holder_state.active != Some(consumer) || spoke {
             return false;
         }
-        self.holding.silent = true;
-        self.relief().is_some()
+        self.holder_state.silent = true;
+        self.successor().is_some()
     }
 
-    /// Who takes over from a holder that fell silent: who came next after it. Until then nothing
-    /// more goes to it.
-    pub fn relief(&self) -> Option<ConsumerIdentity> {
-        let silent = self.holding.active.filter(|_| self.holding.silent)?;
-        let later = self.members.range((Bound::Excluded(silent), Bound::Unbounded));
-        let in_turn = later.map(|(_, member)| member).chain(self.members.values());
-        in_turn.copied().find(|member| Some(*member) != self.facts.holder)
+    /// The standby that replaces a silent holder: the one that attached next after it. While there
+    /// is one, the holder gets no more events.
+    pub fn successor(&self) -> Option<ConsumerIdentity> {
+        let silent = self.holder_state.active.filter(|_| self.holder_state.silent)?;
+        let later = self.attached.range((Bound::Excluded(silent), Bound::Unbounded));
+        let in_turn = later.map(|(_, identity)| identity).chain(self.attached.values());
+        in_turn.copied().find(|identity| Some(*identity) != self.definition.holder)
     }
 
-    /// Proposes who is to hold the proxy next, if that is to change: whoever came first. A holder
-    /// that went is replaced at once, one that fell silent by who came after it; one that a new
-    /// leader has not seen yet has time to come back, which runs on while those who wait come and go.
-    pub fn succeed(&mut self, now: Timestamp) -> Option<Action> {
-        self.holding.pause = self.holding.pause.filter(|pause| *pause > now);
-        if !self.facts.service.exclusive || self.holding.proposed || self.holding.pause.is_some() {
+    /// Proposes a new holder if one is needed. A holder that detached is replaced at once by the
+    /// earliest standby, and a silent one by its successor. A holder that a new leader has not seen
+    /// yet gets time to return; that time keeps running while standbys come and go.
+    pub fn propose_holder(&mut self, now: Timestamp) -> Option<Action> {
+        self.holder_state.pause = self.holder_state.pause.filter(|pause| *pause > now);
+        if !self.definition.service.exclusive
+            || self.holder_state.proposed
+            || self.holder_state.pause.is_some()
+        {
             return None;
         }
-        if self.holding.active.is_some() {
-            (self.holding.seen, self.holding.patience) = (true, None);
-            return self.relief().map(|next| self.hold(Some(next)));
+        if self.holder_state.active.is_some() {
+            (self.holder_state.seen, self.holder_state.return_deadline) = (true, None);
+            return self.successor().map(|next| self.hold(Some(next)));
         }
-        let next = self.members.values().next().copied();
-        match (self.facts.holder, next) {
+        let next = self.attached.values().next().copied();
+        match (self.definition.holder, next) {
             (None, None) => {
-                self.holding.seen = false;
+                self.holder_state.seen = false;
                 return None;
             }
-            (Some(_), None) if !self.holding.seen => return None,
-            (Some(_), Some(_)) if !self.holding.seen => {
-                let patient = now.plus_millis(limits::HOLDER_RETURN_MS);
-                let until = *self.holding.patience.get_or_insert(patient);
+            (Some(_), None) if !self.holder_state.seen => return None,
+            (Some(_), Some(_)) if !self.holder_state.seen => {
+                let deadline = now.plus_millis(limits::HOLDER_RETURN_MS);
+                let until = *self.holder_state.return_deadline.get_or_insert(deadline);
                 if until > now {
                     return None;
                 }
             }
             _ => {}
         }
-        (self.holding.seen, self.holding.patience) = (true, None);
+        (self.holder_state.seen, self.holder_state.return_deadline) = (true, None);
         Some(self.hold(next))
     }
 
     fn hold(&mut self, holder: Option<ConsumerIdentity>) -> Action {
-        self.holding.proposed = true;
+        self.holder_state.proposed = true;
         Action::Hold { proxy: self.id, holder }
     }
 
-    /// The proposal of a holder came to its end.
+    /// Handles the result of a holder proposal.
     pub fn held(&mut self, applied: bool, now: Timestamp) {
-        self.holding.proposed = false;
+        self.holder_state.proposed = false;
         if !applied {
-            self.holding.pause = Some(now.plus_millis(limits::VERDICT_PAUSE_MS_MAX));
+            self.holder_state.pause = Some(now.plus_millis(limits::VERDICT_PAUSE_MS_MAX));
         }
     }
 }

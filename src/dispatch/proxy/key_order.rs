@@ -1,7 +1,8 @@
-//! Order by key: of the events of one key one is out at a time, and the next goes when it is settled.
+//! Ordering by key: one event per key is outstanding, and the next is delivered once it is settled.
 //!
-//! *Settled* is what the facts say, not what a consumer said. So whatever goes again after a failure, at
-//! another consumer or from another leader, nothing that follows it by its key has gone before.
+//! *Settled* here means in the replicated state, not merely acked. So when an event is redelivered
+//! after a failure, to another consumer or by another leader, no later event of its key has been
+//! delivered.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,27 +12,28 @@ use crate::dispatch::channel::index::Rank;
 use crate::planted::{Bug, planted};
 use crate::types::{OrderKey, Seq, SeqRange, limits};
 
-/// The events of a proxy whose turn it is by their keys, and those that wait for them.
+/// The events of a proxy that have their key's turn, and the events that wait behind them.
 #[derive(Debug, Default)]
 pub(crate) struct KeyOrder {
     turns: BTreeMap<Seq, Turn>,
-    lines: BTreeMap<OrderKey, KeyQueue>,
+    queues: BTreeMap<OrderKey, KeyQueue>,
     waiting: BTreeMap<Seq, Waiter>,
 }
 
 #[derive(Debug)]
 struct Turn {
     key: OrderKey,
-    /// It was delivered or concluded, and is not settled; else it is only next.
+    /// The event was delivered or is being settled. If false, it is only next in line.
     out: bool,
-    /// By a consumer: should nothing come of its end, it is out all the same.
+    /// A consumer has seen the event, so it stays outstanding even if its settlement fails.
     seen: bool,
 }
 
-/// What is known of a key.
+/// The state of one key.
 #[derive(Debug, Default)]
 struct KeyQueue {
-    /// More than one only if they were out before keys counted.
+    /// Outstanding events; more than one only if they were delivered before ordering by key was
+    /// set.
     out: u32,
     waiting: BTreeSet<(Rank, Seq)>,
 }
@@ -45,20 +47,20 @@ struct Waiter {
 }
 
 impl KeyOrder {
-    /// Whether it is the turn of this event: none of its key is out, or waits before it.
+    /// Whether the event may be delivered: none of its key is outstanding or waits before it.
     fn admits(&self, place: (Rank, Seq), key: OrderKey) -> bool {
         let is_free =
-            |line: &KeyQueue| line.out == 0 && line.waiting.first().is_none_or(|w| place < *w);
+            |queue: &KeyQueue| queue.out == 0 && queue.waiting.first().is_none_or(|w| place < *w);
         self.turns.get(&place.1).is_some_and(|turn| turn.out)
-            || self.lines.get(&key).is_none_or(is_free)
+            || self.queues.get(&key).is_none_or(is_free)
     }
 
-    /// The event is out until it is settled.
-    pub fn let_out(&mut self, seq: Seq, key: OrderKey) {
+    /// Marks an event as outstanding until it is settled.
+    pub fn mark_outstanding(&mut self, seq: Seq, key: OrderKey) {
         self.hold(seq, key, true);
     }
 
-    /// The same; `seen`: by a consumer.
+    /// Marks an event as outstanding; `seen` says whether a consumer has seen it.
     fn hold(&mut self, seq: Seq, key: OrderKey, seen: bool) {
         if key.is_none() {
             return;
@@ -66,17 +68,17 @@ impl KeyOrder {
         let turn = self.turns.entry(seq).or_insert(Turn { key, out: false, seen });
         turn.seen |= seen;
         if !std::mem::replace(&mut turn.out, true) {
-            self.lines.entry(key).or_default().out += 1;
+            self.queues.entry(key).or_default().out += 1;
         }
     }
 
     fn wait(&mut self, seq: Seq, waiter: Waiter) {
         self.turns.remove(&seq);
-        self.lines.entry(waiter.key).or_default().waiting.insert((waiter.rank, seq));
+        self.queues.entry(waiter.key).or_default().waiting.insert((waiter.rank, seq));
         self.waiting.insert(seq, waiter);
     }
 
-    /// Whether it is nobody's turn.
+    /// Whether no event has a turn.
     pub fn is_empty(&self) -> bool {
         self.turns.is_empty()
     }
@@ -91,33 +93,33 @@ impl KeyOrder {
         self.waiting.len()
     }
 
-    /// So many wait that nothing more is looked for.
+    /// Whether so many events wait that the proxy stops looking for new ones.
     pub fn is_full(&self) -> bool {
         self.waiting.len() >= limits::WAITING_FOR_KEYS_MAX
     }
 
-    /// These wait no more: they end otherwise.
+    /// Removes waiting events that are being settled without a delivery.
     pub fn forget(&mut self, range: SeqRange) {
         while !range.is_empty()
             && let Some((&seq, _)) = self.waiting.range(range.first..=range.last).next()
             && let Some(waiter) = self.waiting.remove(&seq)
-            && let Some(line) = self.lines.get_mut(&waiter.key)
+            && let Some(queue) = self.queues.get_mut(&waiter.key)
         {
-            line.waiting.remove(&(waiter.rank, seq));
+            queue.waiting.remove(&(waiter.rank, seq));
         }
     }
 
-    /// Takes its turn from an event. Whose turn it is now, and whether that may have been
+    /// Ends an event's turn. Returns the next event of its key, and whether that may have been
     /// delivered.
     fn pass_on(&mut self, seq: Seq) -> Option<(Seq, bool)> {
         let turn = self.turns.remove(&seq)?;
-        let line = self.lines.get_mut(&turn.key)?;
-        line.out = line.out.saturating_sub(turn.out.into());
-        if line.out > 0 {
+        let queue = self.queues.get_mut(&turn.key)?;
+        queue.out = queue.out.saturating_sub(turn.out.into());
+        if queue.out > 0 {
             return None;
         }
-        let Some((_, next)) = line.waiting.pop_first() else {
-            self.lines.remove(&turn.key);
+        let Some((_, next)) = queue.waiting.pop_first() else {
+            self.queues.remove(&turn.key);
             return None;
         };
         self.turns.insert(next, Turn { key: turn.key, out: false, seen: false });
@@ -126,75 +128,77 @@ impl KeyOrder {
 }
 
 impl Queue {
-    /// The facts say that these are settled: what waited for them may go.
-    pub fn let_follow(&mut self, range: SeqRange) {
-        self.succession.forget(range);
+    /// Releases the events that waited for these, which the replicated state now shows as settled.
+    pub fn release_keys(&mut self, range: SeqRange) {
+        self.key_order.forget(range);
         while !range.is_empty()
-            && let Some((&seq, _)) = self.succession.turns.range(range.first..=range.last).next()
+            && let Some((&seq, _)) = self.key_order.turns.range(range.first..=range.last).next()
         {
             self.pass_turn(seq);
         }
     }
 
-    /// These did not end after all. Those that no consumer saw are in nobody's way, and may have to wait
-    /// themselves.
-    pub fn take_back_turns(&mut self, range: SeqRange) {
-        let turns = self.succession.turns.range(range.first..=range.last);
+    /// Handles a failed settlement. Events that no consumer saw stop blocking their key, and may
+    /// have to wait themselves.
+    pub fn unblock_unseen(&mut self, range: SeqRange) {
+        let turns = self.key_order.turns.range(range.first..=range.last);
         let unseen: Vec<Seq> = turns.filter(|(_, turn)| !turn.seen).map(|(seq, _)| *seq).collect();
         unseen.into_iter().for_each(|seq| self.pass_turn(seq));
     }
 
     fn pass_turn(&mut self, seq: Seq) {
-        match self.succession.pass_on(seq) {
-            Some((next, true)) => self.behind.put_back(SeqRange::one(next)),
-            Some((next, false)) => self.behind.release(SeqRange::one(next)),
+        match self.key_order.pass_on(seq) {
+            Some((next, true)) => self.passed.put_back(SeqRange::one(next)),
+            Some((next, false)) => self.passed.release(SeqRange::one(next)),
             None => {}
         }
     }
 
-    /// These are concluded; `seen`: by a consumer. Perhaps they were never delivered in this tenure: what
-    /// follows them waits for the settlement all the same. More than can have been out are not looked for.
-    pub fn conclude_turns(&mut self, facts: &impl StateView, range: SeqRange, seen: bool) {
+    /// Blocks the keys of events that are being settled, even if they were not delivered in this
+    /// tenure. `seen` says whether a consumer settled them. Examines no more events than can have
+    /// been in flight.
+    pub fn block_keys(&mut self, view: &impl StateView, range: SeqRange, seen: bool) {
         let (mut from, mut left) = (Some(range.first), limits::CREDIT_EVENTS_MAX);
-        while self.facts.service.by_key
+        while self.definition.service.by_key
             && left > 0
-            && let Some(seq) = from.and_then(|from| facts.next_unsettled(self.id, from))
+            && let Some(seq) = from.and_then(|from| view.next_unsettled(self.id, from))
             && seq <= range.last
         {
-            self.hold_turn(facts, seq, seen);
+            self.hold_turn(view, seq, seen);
             (from, left) = (seq.checked_add(1), left - 1);
         }
     }
 
-    fn hold_turn(&mut self, facts: &impl StateView, seq: Seq, seen: bool) {
-        if let Some(slot) = facts.slot(self.facts.channel, seq) {
-            self.succession.hold(seq, slot.order_key, seen);
+    fn hold_turn(&mut self, view: &impl StateView, seq: Seq, seen: bool) {
+        if let Some(slot) = view.slot(self.definition.channel, seq) {
+            self.key_order.hold(seq, slot.order_key, seen);
         }
     }
 
-    /// The order of the proxy changed: what waited is found again.
-    pub fn succeed_anew(&mut self, facts: &impl StateView) {
-        let before = std::mem::take(&mut self.succession);
-        if self.facts.service.by_key {
+    /// Rebuilds the key state after the proxy's order changed. Waiting events are found again
+    /// later.
+    pub fn rebuild_key_order(&mut self, view: &impl StateView) {
+        let before = std::mem::take(&mut self.key_order);
+        if self.definition.service.by_key {
             let out = before.turns.into_iter().filter(|(_, turn)| turn.out);
             let out = out.map(|(seq, turn)| (seq, turn.seen));
             let delivered = self.window.iter().map(|slot| (slot.seq, true));
             let out: Vec<(Seq, bool)> = out.chain(delivered).collect();
-            out.into_iter().for_each(|(seq, seen)| self.hold_turn(facts, seq, seen));
+            out.into_iter().for_each(|(seq, seen)| self.hold_turn(view, seq, seen));
         }
     }
 
-    /// Whether it is the event's turn, by its key. If not it waits for that; `again`: it may have been
+    /// Whether the event has its key's turn; if not, queues it. `again`: it may have been
     /// delivered.
     pub fn is_in_turn(&mut self, (rank, seq): (Rank, Seq), key: OrderKey, again: bool) -> bool {
         if planted(Bug::KeysIgnored) {
             return true;
         }
-        let waits = self.facts.service.by_key
+        let waits = self.definition.service.by_key
             && !key.is_none()
-            && !self.succession.admits((rank, seq), key);
+            && !self.key_order.admits((rank, seq), key);
         if waits {
-            self.succession.wait(seq, Waiter { key, rank, again });
+            self.key_order.wait(seq, Waiter { key, rank, again });
         }
         !waits
     }

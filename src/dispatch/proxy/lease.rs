@@ -1,6 +1,7 @@
-//! Whether a delivery that somebody names is still the one that counts.
+//! Checks that a delivery named by a token is still the current one.
 //!
-//! Whoever has only a token may come late: the lease is over, and the event is at somebody else.
+//! A client that holds only a token may be late: the lease may have expired, and the event may be
+//! at another consumer.
 
 use super::window::State;
 use crate::dispatch::dispatcher::unknown_proxy;
@@ -8,7 +9,7 @@ use crate::dispatch::{ConsumerKey, Dispatcher, StateView};
 use crate::types::{Code, Lease, ProxyId, Rejection, Seq, SeqRanges};
 
 impl Dispatcher {
-    /// Refuses whoever speaks of a delivery after which there was another.
+    /// Refuses a lease if the event was delivered again since.
     pub fn check_latest(&self, proxy: ProxyId, seq: Seq, lease: Lease) -> Result<(), Rejection> {
         let slot = self.queues.get(&proxy).and_then(|queue| queue.window.get(seq));
         let Some(slot) = slot else { return Ok(()) };
@@ -21,45 +22,46 @@ impl Dispatcher {
             .hint("leave it to whoever has it now; an ack would still count"))
     }
 
-    /// Those of these events that others have than those who speak; `None` among them speaks for all.
+    /// Those of `events` that are in flight at a consumer not in `senders`. A `None` in `senders`
+    /// stands for all consumers.
     pub fn out_elsewhere(
         &self,
         proxy: ProxyId,
         events: &SeqRanges,
-        speakers: &[Option<ConsumerKey>],
+        senders: &[Option<ConsumerKey>],
     ) -> SeqRanges {
-        let queue = self.queues.get(&proxy).filter(|_| !speakers.contains(&None));
+        let queue = self.queues.get(&proxy).filter(|_| !senders.contains(&None));
         let slots = queue
             .into_iter()
             .flat_map(|queue| events.iter().flat_map(|range| queue.window.range(range)));
         let others = slots.filter(|slot| match slot.state {
-            State::InFlight { consumer, .. } => !speakers.contains(&Some(consumer)),
+            State::InFlight { consumer, .. } => !senders.contains(&Some(consumer)),
             _ => false,
         });
         others.map(|slot| slot.seq).collect()
     }
 
-    /// As [`Self::check_latest`], and refuses whoever speaks of one that is over: there is nothing to give back, and no lease
-    /// to begin again.
+    /// Like [`Self::check_latest`], and also refuses a delivery that is no longer in flight: there
+    /// is nothing to return and no lease to renew.
     pub fn check_out(
         &self,
-        facts: &impl StateView,
+        view: &impl StateView,
         proxy: ProxyId,
         seq: Seq,
         lease: Lease,
     ) -> Result<(), Rejection> {
-        facts.proxy(proxy).ok_or_else(unknown_proxy)?;
+        view.proxy(proxy).ok_or_else(unknown_proxy)?;
         self.check_latest(proxy, seq, lease)?;
         let slot = self.queues.get(&proxy).and_then(|queue| queue.window.get(seq));
         if slot.is_some_and(|slot| matches!(slot.state, State::InFlight { .. })) {
             return Ok(());
         }
-        if !facts.is_pending(proxy, seq) {
+        if !view.is_pending(proxy, seq) {
             let message = format!("event {seq} is settled");
             return Err(Rejection::new(Code::AlreadySettled, message));
         }
         let message = format!("event {seq} is not out any more");
         Err(Rejection::new(Code::LeaseEnded, message)
-            .hint("its lease ended, or it was given back, and it goes again: pull it"))
+            .hint("its lease ended or it was given back; pull to receive it again"))
     }
 }

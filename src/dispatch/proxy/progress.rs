@@ -1,9 +1,9 @@
-//! How far a proxy has come in its order: what it has considered for a first delivery, and what
-//! comes next.
+//! A proxy's position in its delivery order: which events it has considered for a first delivery,
+//! and which comes next.
 //!
-//! FIFO is a cursor. Other orders have one for each rank, and begin again where something of a
-//! lower rank arrived. What the cursors have passed is not always delivered: it can be delivered
-//! and unsettled (the window), being settled, or behind (below).
+//! FIFO order needs one cursor. Other orders have a cursor per rank, and go back when an event of a
+//! lower rank arrives. An unsettled event behind the cursors is in the window, being settled, or in
+//! [`PassedEvents`].
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,49 +12,49 @@ use crate::dispatch::channel::index::{EventIndex, Rank, class_rank, ordinary, ra
 use crate::planted::{Bug, planted};
 use crate::types::{ChannelId, Order, ProxyId, ProxyQos, Seq, SeqRange, SeqRanges, Timestamp};
 
-/// Cursors of ranks that are gone are kept up to this many.
+/// Cursors of ranks that no longer exist are dropped once there are more cursors than this.
 const CURSORS_MAX: usize = 4096;
 
-/// The cursor that goes through all events by their age, where a timeout of the proxy ends them. No event
+/// The pseudo-rank of the cursor that walks all events by age, for proxies with a timeout. No event
 /// has this rank.
 const BY_AGE: Rank = Rank::MIN;
 
 /// The cursors of one proxy.
 #[derive(Debug)]
 pub(crate) struct Progress {
-    /// What it was made for: another service passes other events.
+    /// The QoS that the cursors were made for; under another they would pass other events.
     order: Order,
     by_key: bool,
     starts: bool,
     stops: bool,
-    /// In the order of ends: after how many milliseconds the proxy ends an event; 0: never.
+    /// In deadline order, the proxy's timeout; 0 for none.
     timeout_ms: u64,
     start: Seq,
-    /// Every rank before it is exhausted, as far as is known, …
+    /// All ranks below this one are exhausted, except those in `early`.
     position: Rank,
-    /// … but for these, of which something arrived since.
+    /// Ranks below `position` that have had new events since.
     early: BTreeSet<Rank>,
-    /// Arrivals before this one are counted in.
+    /// Events before this sequence are accounted for in `early`.
     seen: Seq,
-    /// The first event that was not considered, of the rank that was asked for last …
+    /// The most recently used rank, and its first event not yet considered.
     cursor: (Rank, Seq),
-    /// … and of each other.
+    /// The first event not yet considered of every other rank.
     cursors: BTreeMap<Rank, Seq>,
-    /// So many were left when those of ranks that are gone went the last time.
+    /// The size of `cursors` after its last cleanup.
     cursors_left: usize,
-    /// Where in its class the last event was found.
+    /// A search hint: the position of the last event found within its class.
     near: usize,
-    /// The cursor that found it, and its rank.
+    /// The cursor that found the last event, and that event's rank.
     found: (Rank, Rank),
 }
 
-/// What is asked about: one proxy, its channel, and the time.
+/// The context of a search: one proxy, its channel and the time.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Scope<'a> {
     pub proxy: ProxyId,
     pub channel: ChannelId,
     pub service: &'a ProxyQos,
-    pub catalog: &'a EventIndex,
+    pub index: &'a EventIndex,
     pub now: Timestamp,
 }
 
@@ -78,7 +78,7 @@ impl Progress {
         }
     }
 
-    /// Whether it follows what the service asks for.
+    /// Whether the cursors were made for this QoS.
     pub fn fits(&self, service: &ProxyQos) -> bool {
         let heeds = (service.start_time_supported, service.stop_time_supported);
         let order = (service.order, service.by_key);
@@ -87,7 +87,8 @@ impl Progress {
             && self.timeout_ms == timeout_of(service)
     }
 
-    /// The part of a range that FIFO has passed; another order cannot tell, and says all.
+    /// The part of a range that the FIFO cursor has passed. Other orders cannot tell, and return
+    /// all of it.
     pub fn passed(&self, range: SeqRange) -> SeqRange {
         match self.order {
             Order::Fifo => {
@@ -97,13 +98,13 @@ impl Progress {
         }
     }
 
-    /// When the next event ends, in the order of ends.
+    /// In deadline order, the deadline of the next event.
     pub fn next_end(&self) -> Option<Timestamp> {
         let by_end = self.order == Order::Deadline && self.found.1 < Rank::MAX;
         by_end.then_some(Timestamp(self.found.1.unsigned_abs()))
     }
 
-    /// Whether nothing that is new can go before this one: it is behind in the order of sequences.
+    /// Whether the FIFO cursor has passed this event, so that no new event can precede it.
     pub fn is_past(&self, seq: Seq) -> bool {
         self.order == Order::Fifo && seq < self.cursor(0)
     }
@@ -122,23 +123,24 @@ impl Progress {
         }
     }
 
-    /// The next event, and its rank. `skip` says of an event that is not to be taken where to go on.
-    /// The event stays the next until it is passed.
+    /// The next event and its rank. For an event that must not be taken, `skip` returns the
+    /// sequence to continue at. The event stays next until `pass` is called.
     pub fn next(
         &mut self,
-        facts: &impl StateView,
+        view: &impl StateView,
         scope: Scope,
         skip: impl Fn(Seq) -> Option<Seq>,
     ) -> Option<(Rank, Seq)> {
-        let by_class = self.next_by_class(facts, scope, &skip);
+        let by_class = self.next_by_class(view, scope, &skip);
         let next = match self.timeout_ms {
             0 => by_class.map(|(class, seq)| (class, seq, class)),
             _ => {
-                // What ends first is the first to end by itself, or the oldest.
-                let oldest = self.next_of_rank(facts, scope, (BY_AGE, None), &skip);
+                // The earliest deadline is either the earliest stop time or the timeout of the
+                // oldest event.
+                let oldest = self.next_of_rank(view, scope, (BY_AGE, None), &skip);
                 let found = by_class.into_iter().chain(oldest.map(|seq| (BY_AGE, seq)));
                 let ranked = found.map(|(cursor, seq)| {
-                    let slot = facts.slot(scope.channel, seq);
+                    let slot = view.slot(scope.channel, seq);
                     (slot.map_or(Rank::MAX, |slot| rank(scope.service, &slot)), seq, cursor)
                 });
                 ranked.min()
@@ -150,22 +152,22 @@ impl Progress {
 
     fn next_by_class(
         &mut self,
-        facts: &impl StateView,
+        view: &impl StateView,
         scope: Scope,
         skip: &impl Fn(Seq) -> Option<Seq>,
     ) -> Option<(Rank, Seq)> {
         while let Some(&early) = self.early.first() {
-            let class = scope.catalog.next_class(self.order, early);
+            let class = scope.index.next_class(self.order, early);
             if let Some((_, class)) = class.filter(|(rank, _)| *rank == early)
-                && let Some(seq) = self.next_of_rank(facts, scope, (early, class), skip)
+                && let Some(seq) = self.next_of_rank(view, scope, (early, class), skip)
             {
                 return Some((early, seq));
             }
             self.early.pop_first();
         }
-        while let Some((rank, class)) = scope.catalog.next_class(self.order, self.position) {
+        while let Some((rank, class)) = scope.index.next_class(self.order, self.position) {
             self.position = rank;
-            if let Some(seq) = self.next_of_rank(facts, scope, (rank, class), skip) {
+            if let Some(seq) = self.next_of_rank(view, scope, (rank, class), skip) {
                 return Some((rank, seq));
             }
             if rank == Rank::MAX || self.order == Order::Fifo {
@@ -176,74 +178,74 @@ impl Progress {
         None
     }
 
-    /// The event that was found last is considered.
+    /// Advances past the event that `next` returned.
     pub fn pass(&mut self, seq: Seq) {
         self.set_cursor(self.found.0, seq + 1);
     }
 
-    /// Goes back to the lowest rank that something arrived of, before it is asked what is next.
-    pub fn count_arrivals(&mut self, facts: &impl StateView, scope: Scope) {
+    /// Notes the ranks of newly arrived events. Call it before `next`.
+    pub fn count_arrivals(&mut self, view: &impl StateView, scope: Scope) {
         if self.order == Order::Fifo {
             return;
         }
-        let Some(next) = facts.next_seq(scope.channel).filter(|next| *next > self.seen) else {
+        let Some(next) = view.next_seq(scope.channel).filter(|next| *next > self.seen) else {
             return;
         };
-        if self.position == Rank::MIN && self.timeout_ms == 0 && scope.catalog.knows_until(next) {
-            // It has not begun: that it does with the first of all, and the catalog knows which.
-            let first = scope.catalog.next_class(self.order, Rank::MIN);
+        if self.position == Rank::MIN && self.timeout_ms == 0 && scope.index.knows_until(next) {
+            // The proxy has not started yet: it starts at the lowest rank, which the index knows.
+            let first = scope.index.next_class(self.order, Rank::MIN);
             self.found.1 = self.found.1.min(first.map_or(Rank::MAX, |(rank, _)| rank));
             self.seen = next;
             return;
         }
         // Unmarked ones may be among them, and the first is the oldest.
         let ordinary_rank = ordinary(self.order);
-        let oldest = facts.slot(scope.channel, self.seen).filter(|_| self.timeout_ms > 0);
+        let oldest = view.slot(scope.channel, self.seen).filter(|_| self.timeout_ms > 0);
         let mut first = oldest.map_or(ordinary_rank, |slot| rank(scope.service, &slot));
         let mut arrived = vec![ordinary_rank];
-        for (_, slot) in facts.marked(scope.channel, self.seen) {
+        for (_, slot) in view.marked(scope.channel, self.seen) {
             arrived.push(class_rank(scope.service, &slot));
             first = first.min(rank(scope.service, &slot));
         }
         if planted(Bug::UrgentMissed) {
             (arrived, first) = (Vec::new(), Rank::MAX);
         }
-        // Where all would begin again at the lowest, each arrival would have it go through all others.
+        // Restarting at the lowest rank instead would walk through all ranks on every arrival.
         self.early.extend(arrived.into_iter().filter(|rank| *rank < self.position));
         self.found.1 = self.found.1.min(first);
         self.seen = next;
         if self.cursors.len() > CURSORS_MAX.max(2 * self.cursors_left) {
-            let gone = |rank: &Rank| scope.catalog.class(self.order, *rank).is_none();
+            let gone = |rank: &Rank| scope.index.class(self.order, *rank).is_none();
             let ordinary = ordinary(self.order);
             self.cursors.retain(|rank, _| [ordinary, BY_AGE].contains(rank) || !gone(rank));
             self.cursors_left = self.cursors.len();
         }
     }
 
-    /// The first event of a rank that is to be taken. The cursor moves over what is not.
+    /// The first deliverable event of a rank. The cursor advances over the others.
     fn next_of_rank(
         &mut self,
-        facts: &impl StateView,
+        view: &impl StateView,
         scope: Scope,
         (wanted, class): (Rank, Option<&SeqRanges>),
         skip: &impl Fn(Seq) -> Option<Seq>,
     ) -> Option<Seq> {
-        // What is in a class has its rank, if the proxy heeds that.
+        // Events in a class are known to have its rank, if the proxy honours the attribute.
         let ranked = match self.order {
             _ if wanted == BY_AGE => true,
             Order::Fifo => true,
             Order::Priority => class.is_some(),
             Order::Deadline => class.is_some() && scope.service.stop_time_supported,
         };
-        let looks = !ranked
-            || (scope.service.start_time_supported && !scope.catalog.unstarted().is_empty());
+        let must_check =
+            !ranked || (scope.service.start_time_supported && !scope.index.unstarted().is_empty());
         let mut seq = self.cursor(wanted);
         let found = loop {
             if let Some(class) = class {
                 let Some(range) = class.next_near(seq, &mut self.near) else { break None };
                 seq = seq.max(range.first);
             }
-            match facts.next_unsettled(scope.proxy, seq) {
+            match view.next_unsettled(scope.proxy, seq) {
                 None => break None,
                 Some(later) if class.is_some() && later > seq => {
                     seq = later;
@@ -255,13 +257,14 @@ impl Progress {
                 seq = after;
                 continue;
             }
-            if looks {
-                let Some(slot) = facts.slot(scope.channel, seq) else {
+            if must_check {
+                let Some(slot) = view.slot(scope.channel, seq) else {
                     seq += 1;
                     continue;
                 };
                 let early = scope.service.start_time_supported && slot.start > scope.now;
-                // Its own rank went when its end came, if the proxy did not wait for it then: it ends here.
+                // The event's class was dropped at its stop time. If the proxy did not expire it
+                // then, it does now.
                 let over = (self.order, wanted) == (Order::Deadline, ordinary(self.order))
                     && slot.stop > Timestamp(0)
                     && slot.stop <= scope.now;
@@ -278,23 +281,23 @@ impl Progress {
     }
 }
 
-/// After how many milliseconds an event ends for a proxy that goes by that; 0: it does not.
+/// The proxy's timeout in milliseconds if it orders by deadline; otherwise 0.
 fn timeout_of(service: &ProxyQos) -> u64 {
     if service.order == Order::Deadline { service.timeout_ms } else { 0 }
 }
 
-/// Events that the cursors have passed and that are nowhere else: they go (again).
+/// Events behind the cursors that are not in the window or being settled, and so need delivering.
 #[derive(Debug, Default)]
 pub(crate) struct PassedEvents {
     /// Their settlement failed.
     returned: SeqRanges,
-    /// Their start time came.
+    /// Their start time came, their key became free, or they match a changed filter.
     released: SeqRanges,
     /// All of them in the order of their ranks; only for orders that have ranks.
     ranked: BTreeSet<(Rank, Seq)>,
-    /// There are more of them than are in `ranked`.
+    /// Events were added that are not in `ranked` yet.
     unranked: bool,
-    /// Dropped, since they were settled all the same.
+    /// Events dropped because they turned out to be settled.
     settled: SeqRanges,
 }
 
@@ -332,7 +335,7 @@ impl PassedEvents {
         self.released.remove_all(events);
     }
 
-    /// Takes what was dropped because it was settled all the same.
+    /// Takes the events that were dropped because they turned out to be settled.
     pub fn take_settled(&mut self) -> SeqRanges {
         std::mem::take(&mut self.settled)
     }
@@ -342,25 +345,25 @@ impl PassedEvents {
         self.settled.insert_range(range);
     }
 
-    /// The order changed.
+    /// Forgets the ranks after the proxy's order changed.
     pub fn forget_ranks(&mut self) {
         self.ranked.clear();
         self.unranked = true;
     }
 
-    /// The first of them that is not settled. Those that are settled all the same are dropped.
-    pub fn first(&mut self, facts: &impl StateView, scope: Scope) -> Option<(Rank, Seq)> {
+    /// The first unsettled event in order. Drops settled events on the way.
+    pub fn first(&mut self, view: &impl StateView, scope: Scope) -> Option<(Rank, Seq)> {
         match scope.service.order {
-            Order::Fifo => self.first_in_sequence(facts, scope.proxy).map(|seq| (0, seq)),
-            _ => self.first_in_rank(facts, scope),
+            Order::Fifo => self.first_in_sequence(view, scope.proxy).map(|seq| (0, seq)),
+            _ => self.first_in_rank(view, scope),
         }
     }
 
-    fn first_in_sequence(&mut self, facts: &impl StateView, proxy: ProxyId) -> Option<Seq> {
+    fn first_in_sequence(&mut self, view: &impl StateView, proxy: ProxyId) -> Option<Seq> {
         let lowest =
             |set: &PassedEvents| set.returned.first().into_iter().chain(set.released.first()).min();
         while let Some(first) = lowest(self) {
-            let seq = facts.next_unsettled(proxy, first).unwrap_or(Seq::MAX);
+            let seq = view.next_unsettled(proxy, first).unwrap_or(Seq::MAX);
             if seq == first {
                 return Some(seq);
             }
@@ -369,15 +372,15 @@ impl PassedEvents {
         None
     }
 
-    fn first_in_rank(&mut self, facts: &impl StateView, scope: Scope) -> Option<(Rank, Seq)> {
+    fn first_in_rank(&mut self, view: &impl StateView, scope: Scope) -> Option<(Rank, Seq)> {
         if std::mem::take(&mut self.unranked) {
-            // Runs of those that are settled all the same would be long to go through.
-            self.first_in_sequence(facts, scope.proxy);
+            // Drop leading runs of settled events first, which would be slow to walk one by one.
+            self.first_in_sequence(view, scope.proxy);
             let all = self.returned.iter().chain(self.released.iter());
             let all = all.flat_map(|range| range.first..=range.last);
             let mut gone = SeqRanges::new();
             for seq in all {
-                match facts.slot(scope.channel, seq) {
+                match view.slot(scope.channel, seq) {
                     Some(slot) => drop(self.ranked.insert((rank(scope.service, &slot), seq))),
                     None => gone.insert(seq),
                 }
@@ -385,11 +388,11 @@ impl PassedEvents {
             gone.iter().for_each(|range| self.drop_settled(range));
         }
         while let Some(&(rank, seq)) = self.ranked.first() {
-            if self.contains(seq) && facts.is_pending(scope.proxy, seq) {
+            if self.contains(seq) && view.is_pending(scope.proxy, seq) {
                 return Some((rank, seq));
             }
             self.ranked.pop_first();
-            if !facts.is_pending(scope.proxy, seq) {
+            if !view.is_pending(scope.proxy, seq) {
                 self.drop_settled(SeqRange::one(seq));
             }
         }

@@ -1,4 +1,4 @@
-//! One durable proxy: which of its events are where.
+//! The soft state of one durable proxy, and its handling of acks, nacks and leases.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,25 +19,24 @@ use crate::types::{
     ConsumerIdentity, Delay, Outcome, ProxyId, Seq, SeqRange, SeqRanges, Tenure, Timestamp, limits,
 };
 
-/// Leases are looked through at most this often, as a part of the lease…
+/// Leases are scanned at most this many times per lease duration.
 const LEASE_GRAINS: u64 = 64;
-/// …and within these bounds, in milliseconds.
+/// Bounds on the interval between those scans, in milliseconds.
 const LEASE_GRAIN_MS: (u64, u64) = (1, 1000);
 
 /// The soft state of a durable proxy.
 ///
 /// An unsettled event is in exactly one of these places:
 /// - ahead of `progress`: not delivered in this tenure;
-/// - in `window`: delivered, and in flight, ready again, or delayed;
-/// - in `settling`: its settlement waits to be proposed, or is on the way to the log;
-/// - `behind`: that settlement failed, so it is ready again; or its start time came late, or it is
-///   wanted now;
-/// - passed over because its start time is yet to come: the channel's catalog has it;
-/// - passed over because another of its key is out: `succession` has it.
+/// - in `window`: delivered, and now in flight, ready for redelivery or delayed;
+/// - in `settling`: its settlement waits to be proposed or applied;
+/// - in `passed`: its settlement failed, its start time came late, or it matches a changed filter;
+/// - in the channel's index: skipped because its start time has not come;
+/// - in `key_order`: skipped because another event of its key is outstanding.
 #[derive(Debug)]
 pub(crate) struct Queue {
     pub(crate) id: ProxyId,
-    pub(crate) facts: ProxyView,
+    pub(crate) definition: ProxyView,
     pub(crate) tenure: Tenure,
     pub(crate) progress: Progress,
     pub(crate) window: Window,
@@ -45,86 +44,87 @@ pub(crate) struct Queue {
     pub(crate) ready: BTreeSet<(Rank, Seq)>,
     /// The slots of the window in state `Delayed`.
     delayed: BTreeSet<(Timestamp, Seq)>,
-    pub(crate) behind: PassedEvents,
-    pub(crate) succession: KeyOrder,
-    pub(crate) sieve: TypeFilter,
+    pub(crate) passed: PassedEvents,
+    pub(crate) key_order: KeyOrder,
+    pub(crate) type_filter: TypeFilter,
     pub(crate) settling: SeqRanges,
-    /// Where in it the last event was looked for.
+    /// A search hint: the position of the last lookup in `settling`.
     pub(crate) near_settling: usize,
-    /// Judged when a consumer had them: should nothing come of that, it is not their first delivery.
+    /// Events settled by policy after a delivery. If that fails, their next delivery is not the
+    /// first.
     had: SeqRanges,
-    /// Those of `settling` that had all their deliveries: they do not go again in this tenure.
+    /// Events in `settling` that reached `max_deliveries`; they are not delivered again in this
+    /// tenure.
     pub(crate) exhausted: SeqRanges,
-    pub(crate) verdicts: PendingSettlements,
+    pub(crate) unproposed: PendingSettlements,
     pub(crate) proposals: Proposals,
     pub(crate) pacing: Pacing,
     pub(crate) rate: Rate,
-    /// Events before this one have passed the timeout of the proxy, or are gone.
+    /// Events before this sequence were already checked against the proxy's timeout.
     pub(crate) timed_out: Seq,
-    /// When the next passes it.
+    /// When the next event times out.
     pub(crate) timeout_due: Option<Timestamp>,
-    /// Given back by consumers since it was last looked whether these have ended meanwhile.
+    /// Returned events that must be checked for having expired meanwhile.
     pub(crate) given_back: SeqRanges,
     /// No lease ends before this.
     lease_check: Option<Timestamp>,
-    /// Events of earlier tenures whose first delivery in this one is still to be put on record as
-    /// an attempt.
+    /// How many more events of earlier tenures get an attempt recorded at their first delivery.
     pub(crate) heads_to_count: u32,
-    pub(crate) members: BTreeMap<ConsumerKey, ConsumerIdentity>,
-    /// Those that have left, and what they had is still out.
+    pub(crate) attached: BTreeMap<ConsumerKey, ConsumerIdentity>,
+    /// Detached consumers that still have events in flight.
     left: BTreeMap<ConsumerKey, ConsumerIdentity>,
-    pub(crate) holding: HolderState,
-    /// The members that may want an event.
+    pub(crate) holder_state: HolderState,
+    /// The attached consumers that may have demand.
     pub(crate) turns: RoundRobin<ConsumerKey>,
-    /// The members that got something in a round not yet ended.
+    /// The consumers that got an event in the current round.
     pub(crate) round: Vec<ConsumerKey>,
 }
 
 impl Queue {
-    /// `handed_over`: the leader before ended in order.
-    pub fn new(id: ProxyId, facts: ProxyView, tenure: Tenure, handed_over: bool) -> Queue {
-        let sieve = TypeFilter::new(facts.start_seq, facts.start_seq);
+    /// Creates the state. `handed_over`: the previous leader handed over in order.
+    pub fn new(id: ProxyId, definition: ProxyView, tenure: Tenure, handed_over: bool) -> Queue {
+        let type_filter = TypeFilter::new(definition.start_seq, definition.start_seq);
         Queue {
             id,
             tenure,
-            progress: Progress::new(&facts.service, facts.start_seq),
-            timed_out: facts.start_seq,
+            progress: Progress::new(&definition.service, definition.start_seq),
+            timed_out: definition.start_seq,
             timeout_due: None,
             pacing: Pacing::default(),
             rate: Rate::default(),
-            heads_to_count: if handed_over { 0 } else { facts.service.max_in_flight },
-            facts,
+            heads_to_count: if handed_over { 0 } else { definition.service.max_in_flight },
+            definition,
             window: Window::default(),
             ready: BTreeSet::new(),
             delayed: BTreeSet::new(),
-            behind: PassedEvents::default(),
-            succession: KeyOrder::default(),
-            sieve,
+            passed: PassedEvents::default(),
+            key_order: KeyOrder::default(),
+            type_filter,
             settling: SeqRanges::new(),
             near_settling: 0,
             had: SeqRanges::new(),
             exhausted: SeqRanges::new(),
-            verdicts: PendingSettlements::default(),
+            unproposed: PendingSettlements::default(),
             proposals: Proposals::default(),
             given_back: SeqRanges::new(),
             lease_check: None,
-            members: BTreeMap::new(),
+            attached: BTreeMap::new(),
             left: BTreeMap::new(),
-            holding: HolderState::default(),
+            holder_state: HolderState::default(),
             turns: RoundRobin::default(),
             round: Vec::new(),
         }
     }
 
-    /// What it brings before the scheduler of its channel.
+    /// The proxy's claim in its channel's scheduler.
     pub fn claim(&self) -> Claim {
-        let service = &self.facts.service;
+        let service = &self.definition.service;
         let deadline = self.progress.next_end();
         Claim { weight: service.weight, priority: service.urgency, deadline }
     }
 
-    pub fn join(&mut self, consumer: ConsumerKey, member: ConsumerIdentity) {
-        self.members.insert(consumer, member);
+    pub fn join(&mut self, consumer: ConsumerKey, identity: ConsumerIdentity) {
+        self.attached.insert(consumer, identity);
         self.turns.insert(consumer);
         self.find_active();
     }
@@ -134,37 +134,38 @@ impl Queue {
         self.turns.insert(consumer);
     }
 
-    pub fn members(&self) -> impl Iterator<Item = ConsumerKey> + '_ {
-        self.members.keys().copied()
+    pub fn attached(&self) -> impl Iterator<Item = ConsumerKey> + '_ {
+        self.attached.keys().copied()
     }
 
-    /// Nothing is known here that the facts do not say.
+    /// Whether all of this state can be derived again from the replicated state.
     pub fn is_idle(&self) -> bool {
-        self.members.is_empty()
+        self.attached.is_empty()
             && self.window.is_empty()
             && self.settling.is_empty()
-            && self.behind.is_empty()
-            && self.succession.is_empty()
-            && self.holding.is_idle()
-            && !self.facts.acts_alone()
-            && self.verdicts.is_empty()
+            && self.passed.is_empty()
+            && self.key_order.is_empty()
+            && self.holder_state.is_idle()
+            && !self.definition.acts_alone()
+            && self.unproposed.is_empty()
             && self.proposals.is_empty()
     }
 
-    /// So much waits for a pause to end that no more may join it. What is in flight always may.
-    pub fn is_crowded(&self) -> bool {
-        let most = limits::SETTLING_RANGES_MAX + self.facts.service.max_in_flight as usize;
-        self.proposals.pause.until().is_some() && self.verdicts.range_count() >= most
+    /// Whether so many settlements wait for a pause to end that new ones are refused. The limit
+    /// leaves room for every event in flight.
+    pub fn is_backlogged(&self) -> bool {
+        let most = limits::SETTLING_RANGES_MAX + self.definition.service.max_in_flight as usize;
+        self.proposals.pause.until().is_some() && self.unproposed.range_count() >= most
     }
 
-    /// Takes a consumer out; what it had in flight is ready again at once, unless it leaves its
-    /// leases behind.
+    /// Detaches a consumer. Its events in flight become ready at once, unless it leaves its leases
+    /// behind.
     pub fn leave(&mut self, consumer: ConsumerKey, departure: Departure) {
-        let member = self.members.remove(&consumer);
+        let identity = self.attached.remove(&consumer);
         self.turns.remove(consumer);
         self.find_active();
         if departure == Departure::LeavesLeases {
-            self.left.extend(member.map(|member| (consumer, member)));
+            self.left.extend(identity.map(|identity| (consumer, identity)));
             let departed = self.departed();
             self.left.retain(|consumer, _| departed.contains(consumer));
             return;
@@ -180,15 +181,15 @@ impl Queue {
         }
     }
 
-    /// The consumer confirmed these. Events never delivered are taken too: they may have been, in an
-    /// earlier tenure.
+    /// Acknowledges events, even undelivered ones: an earlier leader may have delivered them.
     pub fn ack(&mut self, events: &SeqRanges) {
-        self.verdicts.ack(events);
+        self.unproposed.ack(events);
         self.start_settling(events);
     }
 
-    /// A consumer gave these up. Its attempts go on record first, so that the letters tell of them.
-    pub fn give_up(&mut self, facts: &impl StateView, range: SeqRange, reason: &str) {
+    /// Dead-letters events for a consumer. Attempts are recorded first, so that the dead letters
+    /// report them.
+    pub fn terminate(&mut self, view: &impl StateView, range: SeqRange, reason: &str) {
         let unrecorded = |slot: &WindowEntry| {
             let is_attempt = matches!(slot.state, State::InFlight { .. }) || slot.failed == 0;
             (slot.seq, u32::from(slot.unrecorded) + u32::from(is_attempt && !slot.counted))
@@ -198,32 +199,34 @@ impl Queue {
         let inherited = (range.first..=range.last).filter(|seq| {
             let is_known = self.window.holds(*seq) || self.settling.contains(*seq);
             !is_known
-                && facts.is_pending(self.id, *seq)
-                && facts.attempts(self.id, *seq) == 0
-                && facts.slot(self.facts.channel, *seq).is_some_and(|s| s.key.index < self.tenure.0)
+                && view.is_pending(self.id, *seq)
+                && view.attempts(self.id, *seq) == 0
+                && view
+                    .slot(self.definition.channel, *seq)
+                    .is_some_and(|s| s.key.index < self.tenure.0)
         });
-        let failed = |seq| facts.delay(self.id, seq).map_or(0, |delay| delay.failed);
+        let failed = |seq| view.delay(self.id, seq).map_or(0, |delay| delay.failed);
         attempts.extend(inherited.map(|seq| (seq, failed(seq).saturating_add(1))));
         attempts.into_iter().for_each(|(seq, count)| self.record_attempts(seq, count));
-        self.bury(range, reason);
+        self.dead_letter(range, reason);
     }
 
     /// Puts attempts on record for the dead letter that an event is about to become.
     pub fn record_attempts(&mut self, seq: Seq, count: u32) {
-        (0..count.min(limits::ATTEMPTS_TOLD_MAX)).for_each(|_| self.verdicts.count(seq));
+        (0..count.min(limits::ATTEMPTS_TOLD_MAX)).for_each(|_| self.unproposed.count(seq));
     }
 
-    /// Gives these up.
-    pub fn bury(&mut self, range: SeqRange, reason: &str) {
-        self.verdicts.bury(range, reason);
+    /// Queues a dead-letter settlement.
+    pub fn dead_letter(&mut self, range: SeqRange, reason: &str) {
+        self.unproposed.dead_letter(range, reason);
         self.start_settling(&SeqRanges::from_iter([range]));
     }
 
-    /// The definition of the proxy says that these have ended.
-    pub fn judge_ended(&mut self, range: SeqRange, outcome: Outcome) {
+    /// Queues a policy settlement under the current definition.
+    pub fn settle_by_policy(&mut self, range: SeqRange, outcome: Outcome) {
         let had = &mut self.had;
         self.window.range(range).for_each(|slot| had.insert(slot.seq));
-        self.verdicts.judge(range, outcome, self.facts.revision);
+        self.unproposed.add_policy(range, outcome, self.definition.revision);
         self.start_settling(&SeqRanges::from_iter([range]));
     }
 
@@ -251,44 +254,44 @@ impl Queue {
     }
 
     fn remember_settling(&mut self, events: &SeqRanges) {
-        self.behind.remove_all(events);
-        if self.succession.waiting() > 0 {
-            events.iter().for_each(|range| self.succession.forget(range));
+        self.passed.remove_all(events);
+        if self.key_order.waiting() > 0 {
+            events.iter().for_each(|range| self.key_order.forget(range));
         }
         self.settling.insert_all(events);
     }
 
-    /// The facts say that these are settled.
+    /// Forgets events that the replicated state shows as settled.
     pub fn settled(&mut self, events: &SeqRanges) {
         let before = self.settling.count();
         self.settling.remove_all(events);
-        // What was being settled has left the window before.
+        // Events in `settling` have already left the window.
         if before - self.settling.count() < events.count() {
             self.forget(events.iter(), |_| {});
         }
-        self.behind.remove_all(events);
-        events.iter().for_each(|range| self.let_follow(range));
+        self.passed.remove_all(events);
+        events.iter().for_each(|range| self.release_keys(range));
         self.exhausted.remove_all(events);
         self.had.remove_all(events);
     }
 
     /// Whether the event may have been delivered in this tenure, although it is not in the window.
     pub fn was_delivered(&self, seq: Seq) -> bool {
-        self.behind.was_delivered(seq) || self.had.contains(seq)
+        self.passed.was_delivered(seq) || self.had.contains(seq)
     }
 
-    /// No verdict on these is left: those still pending go again.
-    pub fn go_again(&mut self, range: SeqRange) {
+    /// Makes events deliverable again when no settlement covers them any more.
+    pub fn redeliver(&mut self, range: SeqRange) {
         let failed: Vec<SeqRange> = self.settling.overlap(range).collect();
         for part in failed {
-            self.sieve.look_again(part.first);
+            self.type_filter.rewind(part.first);
             self.settling.remove_range(part);
-            self.take_back_turns(part);
-            self.behind.put_back(self.progress.passed(part));
+            self.unblock_unseen(part);
+            self.passed.put_back(self.progress.passed(part));
         }
     }
 
-    /// Takes ascending ranges out of the window; `see` is told which of their events were there, in no
+    /// Removes ascending ranges from the window, and calls `see` for each event removed, in no
     /// particular order.
     pub fn forget(
         &mut self,
@@ -315,8 +318,8 @@ impl Queue {
         self.forget([range].into_iter(), |_| {});
     }
 
-    /// A consumer failed on these. Events in flight at somebody else are left alone; events that
-    /// wait already wait at least until `until`.
+    /// Counts a failed attempt. Events in flight at another consumer are left alone; events that
+    /// already wait are delayed until at least `until`.
     pub fn nack(
         &mut self,
         range: SeqRange,
@@ -345,14 +348,15 @@ impl Queue {
         }
     }
 
-    /// Those of these that are at this consumer go again, not before `until`; no attempt failed.
+    /// Requeues those of these events that are at this consumer, not before `until`, without
+    /// counting an attempt.
     pub fn postpone(&mut self, range: SeqRange, from: ConsumerKey, until: Timestamp) {
         let slots = self.window.range(range).filter(|slot| slot.state.is_at(from));
         let seqs: Vec<Seq> = slots.map(|slot| slot.seq).collect();
         seqs.into_iter().for_each(|seq| self.requeue(seq, Some(until)));
     }
 
-    /// Starts the lease of these anew.
+    /// Renews the leases of these events.
     pub fn touch(&mut self, range: SeqRange, from: Option<ConsumerKey>, now: Timestamp) {
         self.hear_from(from);
         let due_now = self.lease_from(now);
@@ -367,32 +371,32 @@ impl Queue {
         }
     }
 
-    /// When a lease given now ends; remembers to look then.
+    /// The end of a lease granted now; also schedules the lease scan.
     pub fn lease_from(&mut self, now: Timestamp) -> Timestamp {
-        let due = now.plus_millis(self.facts.service.ack_wait_ms);
+        let due = now.plus_millis(self.definition.service.ack_wait_ms);
         self.lease_check = Some(self.lease_check.map_or(due, |check| check.min(due)));
         due
     }
 
-    /// Until when an event waits that fails now.
+    /// The end of the backoff for an event that fails now.
     fn pause_after(&self, seq: Seq, now: Timestamp) -> Option<Timestamp> {
         let failures = self.window.get(seq)?.failed.saturating_add(1);
-        let pause = self.facts.service.backoff.after(failures);
+        let pause = self.definition.service.backoff.after(failures);
         (pause > 0).then(|| now.plus_millis(pause))
     }
 
-    /// An attempt failed: the event goes again, or to the dead letters if this was the last.
+    /// Counts a failed attempt: the event is redelivered, or dead-lettered after its last attempt.
     fn fail(&mut self, seq: Seq, until: Option<Timestamp>) {
-        let max = self.facts.service.max_deliveries;
+        let max = self.definition.service.max_deliveries;
         let Some(slot) = self.window.get_mut(seq) else { return };
         slot.failed = slot.failed.saturating_add(1);
         let counted = std::mem::take(&mut slot.counted);
         let spent = max > 0 && slot.failed >= max;
-        // The last one, too: it may be long until the event is buried.
+        // Record the last attempt too: dead-lettering may take long to commit.
         match (counted, max) {
             (true, _) => {}
             (false, 0) => slot.unrecorded = slot.unrecorded.saturating_add(1),
-            (false, _) => self.verdicts.count(seq),
+            (false, _) => self.unproposed.count(seq),
         }
         if !spent {
             return self.retry(seq, until);
@@ -402,19 +406,19 @@ impl Queue {
         self.exhaust(SeqRange::one(seq));
     }
 
-    /// An event that failed goes again; that it waits before goes on record.
+    /// Requeues a failed event and records its delay, if any.
     fn retry(&mut self, seq: Seq, until: Option<Timestamp>) {
         if let (Some(until), Some(slot)) = (until, self.window.get(seq)) {
-            self.verdicts.delay(seq, Delay { until, failed: slot.failed });
+            self.unproposed.delay(seq, Delay { until, failed: slot.failed });
         }
         self.requeue(seq, until);
     }
 
-    /// These events had all the deliveries they may have.
+    /// Dead-letters events that reached `max_deliveries`.
     pub fn exhaust(&mut self, range: SeqRange) {
-        let max = self.facts.service.max_deliveries;
+        let max = self.definition.service.max_deliveries;
         self.exhausted.insert_range(range);
-        self.bury(range, &format!("max deliveries ({max}) reached"));
+        self.dead_letter(range, &format!("max deliveries ({max}) reached"));
     }
 
     pub(crate) fn requeue(&mut self, seq: Seq, until: Option<Timestamp>) {
@@ -440,49 +444,49 @@ impl Queue {
         }
     }
 
-    /// Consumers that have left, and what they had is still out.
+    /// Detached consumers that still have events in flight.
     pub fn departed(&self) -> BTreeSet<ConsumerKey> {
         let holders = self.window.iter().filter_map(|slot| match slot.state {
             State::InFlight { consumer, .. } => Some(consumer),
             _ => None,
         });
-        holders.filter(|consumer| !self.members.contains_key(consumer)).collect()
+        holders.filter(|consumer| !self.attached.contains_key(consumer)).collect()
     }
 
-    /// What this consumer was before, over connections that have ended or will; and what others of its
-    /// client were that have left. What is out there is its own.
+    /// The keys whose events in flight this consumer may settle: its own earlier connections, and
+    /// detached consumers of the same client.
     pub fn former(&self, consumer: ConsumerKey) -> impl Iterator<Item = ConsumerKey> + '_ {
-        let member = self.members.get(&consumer).copied();
+        let identity = self.attached.get(&consumer).copied();
         // Older clients do not say who they are.
-        let client = member.map(|member| member.client).filter(|client| *client > 0);
+        let client = identity.map(|identity| identity.client).filter(|client| *client > 0);
         let is_named = client.is_some();
-        let same = move |other: &ConsumerIdentity| Some(*other) == member;
+        let same = move |other: &ConsumerIdentity| Some(*other) == identity;
         let left = self.left.iter();
         let left = left.filter(move |(_, other)| same(other) || Some(other.client) == client);
-        let here = self.members.iter().filter(move |(_, other)| is_named && same(other));
+        let here = self.attached.iter().filter(move |(_, other)| is_named && same(other));
         left.chain(here).map(|(other, _)| *other).filter(move |other| *other < consumer)
     }
 
-    /// Whether nobody is given anything: it is suspended, or waits for another holder.
-    pub fn rests(&self) -> bool {
-        self.facts.rests || self.relief().is_some()
+    /// Whether delivery is stopped: the proxy is suspended or waits for a new holder.
+    pub fn is_halted(&self) -> bool {
+        self.definition.rests || self.successor().is_some()
     }
 
-    /// When time alone next changes something.
+    /// When the next timer is due.
     pub fn next_due(&self) -> Option<Timestamp> {
         let delay = self.delayed.first().map(|(until, _)| *until);
-        let pause = self.proposals.pause.until().filter(|_| !self.verdicts.is_empty());
-        let holding = self.holding.next_due(!self.members.is_empty());
-        let own = [self.lease_check, delay, pause, self.timeout_due, holding];
-        // Nothing comes of these while it rests; serving it anew sets them anew.
+        let pause = self.proposals.pause.until().filter(|_| !self.unproposed.is_empty());
+        let holder_state = self.holder_state.next_due(!self.attached.is_empty());
+        let own = [self.lease_check, delay, pause, self.timeout_due, holder_state];
+        // These timers are moot while delivery is stopped; serving sets them again.
         let limits = [self.pacing.next_due(), self.rate.next_due()];
-        let limits = limits.into_iter().filter(|_| !self.rests());
+        let limits = limits.into_iter().filter(|_| !self.is_halted());
         own.into_iter().chain(limits).flatten().min()
     }
 
-    /// Lets delays and leases end.
+    /// Ends the delays and leases that are due.
     pub fn pass_time(&mut self, now: Timestamp) {
-        self.holding.pass_time(now);
+        self.holder_state.pass_time(now);
         while let Some(&(until, seq)) = self.delayed.first() {
             if until > now {
                 break;
@@ -494,8 +498,8 @@ impl Queue {
         }
     }
 
-    /// Looks through all leases: rare enough (see `LEASE_GRAINS`) to be cheaper than an order kept
-    /// at every delivery and touch.
+    /// Scans all leases. This is rare enough (see `LEASE_GRAINS`) to be cheaper than keeping them
+    /// sorted at every delivery and touch.
     fn expire_leases(&mut self, now: Timestamp) {
         let mut expired = Vec::new();
         let mut earliest: Option<Timestamp> = None;
@@ -511,7 +515,7 @@ impl Queue {
             }
         }
         let (least, most) = LEASE_GRAIN_MS;
-        let grain = (self.facts.service.ack_wait_ms / LEASE_GRAINS).clamp(least, most);
+        let grain = (self.definition.service.ack_wait_ms / LEASE_GRAINS).clamp(least, most);
         self.lease_check = earliest.map(|due| due.max(now.plus_millis(grain)));
         if planted(Bug::LeasesNeverEnd) {
             return;
@@ -526,20 +530,20 @@ impl Queue {
 
     /// Hands the settlements and attempts collected so far to the driver, unless they are to wait.
     pub fn flush(&mut self, now: Timestamp, out: &mut Vec<Action>) {
-        out.extend(self.holding.take_parting());
+        out.extend(self.holder_state.take_final_proposals());
         if self.proposals.pause.lasts(now) {
             return;
         }
-        match self.verdicts.only_filters() && !self.sieve.is_due(&self.verdicts) {
-            true => self.proposals.make_attempts(&mut self.verdicts, self.id, out),
+        match self.unproposed.only_filters() && !self.type_filter.is_due(&self.unproposed) {
+            true => self.proposals.make_attempts(&mut self.unproposed, self.id, out),
             false => self.flush_all(out),
         }
     }
 
-    /// The same at once.
+    /// Hands them to the driver without waiting.
     pub fn flush_all(&mut self, out: &mut Vec<Action>) {
-        out.extend(self.holding.take_parting());
-        let said = (self.facts.revision, self.facts.fencing);
-        self.proposals.make(&mut self.verdicts, self.id, said, out);
+        out.extend(self.holder_state.take_final_proposals());
+        let said = (self.definition.revision, self.definition.fencing);
+        self.proposals.make(&mut self.unproposed, self.id, said, out);
     }
 }

@@ -1,5 +1,5 @@
-//! Slots in ascending order of sequence, where nearly everything happens at the ends or in runs: a
-//! few nanoseconds each where a tree takes tens.
+//! A ring buffer of window entries, sorted by sequence. Nearly all changes are at the ends or in
+//! runs, which takes a few nanoseconds each where a tree takes tens.
 
 use std::collections::VecDeque;
 
@@ -9,7 +9,7 @@ use crate::types::{Seq, SeqRange};
 /// Vacant slots tolerated beyond the number of occupied ones before a ring is packed.
 pub(crate) const SLACK: usize = 64;
 
-/// So many slots are looked at one by one before one is searched for.
+/// Slots scanned linearly before a binary search is used.
 const NEARBY: usize = 8;
 
 /// A sorted ring of slots.
@@ -17,8 +17,8 @@ const NEARBY: usize = 8;
 pub(crate) struct Ring {
     slots: VecDeque<WindowEntry>,
     occupied: usize,
-    /// The lowest and the highest event, vacant ones included; of an empty ring 0. At hand, so that a
-    /// ring that does not matter is not looked into.
+    /// The lowest and highest sequence, vacant slots included; 0 if empty. Cached so that a lookup
+    /// can skip this ring without touching its slots.
     ends: (Seq, Seq),
 }
 
@@ -47,12 +47,12 @@ impl Ring {
         self.ends.1
     }
 
-    /// Whether the event lies above all others.
+    /// Whether all events of the ring are below `seq`.
     pub fn is_below(&self, seq: Seq) -> bool {
         self.ends.1 < seq
     }
 
-    /// Whether the event lies among the others.
+    /// Whether `seq` lies between the ring's lowest and highest event.
     pub fn spans(&self, seq: Seq) -> bool {
         self.ends.0 <= seq && seq <= self.ends.1
     }
@@ -70,15 +70,15 @@ impl Ring {
         self.slots.iter().filter(|slot| slot.state != State::Vacant)
     }
 
-    /// The same, to be changed but for their sequences and whether they are vacant.
+    /// The occupied slots, mutable. Callers must not change a sequence or vacate a slot.
     pub fn iter_mut(&mut self) -> impl Iterator<Item = &mut WindowEntry> {
         self.slots.iter_mut().filter(|slot| slot.state != State::Vacant)
     }
 
-    /// Where the run of events ends that follow each other from `seq` on and are `so`.
-    pub fn run_end(&self, seq: Seq, so: impl Fn(&WindowEntry) -> bool) -> Seq {
+    /// The sequence after the run of consecutive events from `seq` on that satisfy the predicate.
+    pub fn run_end(&self, seq: Seq, predicate: impl Fn(&WindowEntry) -> bool) -> Seq {
         let slots = self.slots.range(self.position(seq)..).zip(seq..);
-        seq + slots.take_while(|(slot, seq)| slot.seq == *seq && so(slot)).count() as Seq
+        seq + slots.take_while(|(slot, seq)| slot.seq == *seq && predicate(slot)).count() as Seq
     }
 
     /// The slot of this event.
@@ -87,7 +87,7 @@ impl Ring {
         slot.filter(|slot| slot.state != State::Vacant)
     }
 
-    /// The same, to be changed.
+    /// The slot of this event, mutable.
     pub fn get_mut(&mut self, seq: Seq) -> Option<&mut WindowEntry> {
         let at = self.position(seq);
         let slot = self.slots.get_mut(at).filter(|slot| slot.seq == seq);
@@ -101,7 +101,7 @@ impl Ring {
         within.filter(|slot| slot.state != State::Vacant)
     }
 
-    /// Vacates the slots of ascending ranges, showing each as it was.
+    /// Vacates the slots of ascending ranges, passing each to `see` first.
     pub fn vacate(
         &mut self,
         ranges: impl Iterator<Item = SeqRange>,
@@ -130,7 +130,8 @@ impl Ring {
         self.pack();
     }
 
-    /// Drops vacant slots at the ends, and all of them when they prevail; constant time amortized.
+    /// Drops vacant slots at the ends, and all of them once they are the majority. Amortized
+    /// constant time.
     fn pack(&mut self) {
         let vacant =
             |slot: Option<&WindowEntry>| slot.is_some_and(|slot| slot.state == State::Vacant);

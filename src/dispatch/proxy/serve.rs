@@ -1,7 +1,7 @@
-//! Which event goes next, and to whom: the order of one durable proxy.
+//! Chooses a durable proxy's next event and the consumer that gets it.
 //!
-//! [`Queue::next`] is the only place that chooses; pacing and suspension go before it, in
-//! [`Queue::serve`].
+//! Only [`Queue::next`] chooses events. [`Queue::serve`] applies suspension, pacing and the rate
+//! limit before it.
 
 use std::cell::Cell;
 
@@ -15,7 +15,7 @@ use crate::dispatch::{Action, ConsumerKey, Delivery, SlotView, StateView};
 use crate::planted::{Bug, planted};
 use crate::types::{Outcome, ProxyQos, Seq, SeqRange, Timestamp, limits};
 
-/// An event whose turn it is, before it is judged.
+/// The next event in order, not yet checked for being deliverable.
 struct Next {
     seq: Seq,
     rank: Rank,
@@ -29,42 +29,44 @@ struct Next {
     unrecorded: u8,
 }
 
-/// An event that may go.
+/// A deliverable event.
 struct Candidate {
     next: Next,
-    facts: SlotView,
+    event: SlotView,
 }
 
-/// What serving looks at: the facts, the channel's catalog, and the time.
+/// The inputs of serving: the replicated state, the channel's index and the time.
 #[derive(Debug)]
 pub(crate) struct DispatchContext<'a, F> {
-    pub facts: &'a F,
-    pub catalog: &'a EventIndex,
+    pub view: &'a F,
+    pub index: &'a EventIndex,
     pub now: Timestamp,
 }
 
 impl Queue {
-    /// Delivers up to `events_max` events; how many went. Fewer mean that nothing more can go now.
+    /// Delivers up to `events_max` events; returns how many. Fewer means that nothing more can be
+    /// delivered now.
     pub fn serve<F: StateView>(
         &mut self,
-        sight: &DispatchContext<F>,
+        context: &DispatchContext<F>,
         events_max: usize,
         consumers: &mut Consumers,
         out: &mut Vec<Action>,
     ) -> usize {
         let mut given = 0;
         let may_deliver = self.may_deliver();
-        self.count_arrivals(sight);
-        let settled = self.settled_unheard(sight);
+        self.count_arrivals(context);
+        let settled = self.settled_unreported(context);
         while may_deliver && given < events_max {
-            let paced = self.allowance(sight, consumers, settled);
-            let allowed = paced.min(self.rate.allows(self.facts.service.rate, sight.now));
+            let paced = self.allowance(context, consumers, settled);
+            let allowed = paced.min(self.rate.allows(self.definition.service.rate, context.now));
             let batch = (events_max - given).min(usize::try_from(allowed).unwrap_or(usize::MAX));
-            let gone = self.deliver(sight, batch, consumers, out);
+            let gone = self.deliver(context, batch, consumers, out);
             self.rate.spend(gone as u64);
             self.pacing.spend(gone as u64);
             if gone < batch && self.turns.front().is_some() && self.may_grow() {
-                // The rest of the batch may not go yet; when it may, it is collected anew.
+                // The rest of the batch is not deliverable yet; it will be collected into a new
+                // batch.
                 self.pacing.spend(u64::MAX);
             }
             given += gone;
@@ -79,11 +81,11 @@ impl Queue {
         given
     }
 
-    /// Learns of what has arrived, if anybody wants it: its order may begin with that.
-    pub fn count_arrivals<F: StateView>(&mut self, sight: &DispatchContext<F>) {
+    /// Notes newly arrived events if a consumer has demand, since they may come first in the order.
+    pub fn count_arrivals<F: StateView>(&mut self, context: &DispatchContext<F>) {
         if self.may_deliver() && self.turns.front().is_some() {
-            let service = self.facts.service;
-            self.progress.count_arrivals(sight.facts, self.scope(sight, &service));
+            let service = self.definition.service;
+            self.progress.count_arrivals(context.view, self.scope(context, &service));
         }
     }
 
@@ -91,61 +93,61 @@ impl Queue {
         if planted(Bug::SuspensionIgnored) {
             return true;
         }
-        !self.rests()
+        !self.is_halted()
     }
 
-    fn scope<'a, F>(&self, sight: &DispatchContext<'a, F>, service: &'a ProxyQos) -> Scope<'a> {
-        let DispatchContext { catalog, now, .. } = *sight;
-        Scope { proxy: self.id, channel: self.facts.channel, service, catalog, now }
+    fn scope<'a, F>(&self, context: &DispatchContext<'a, F>, service: &'a ProxyQos) -> Scope<'a> {
+        let DispatchContext { index, now, .. } = *context;
+        Scope { proxy: self.id, channel: self.definition.channel, service, index, now }
     }
 
     fn end_round(&mut self, consumers: &mut Consumers, out: &mut Vec<Action>) {
         self.round.drain(..).for_each(|consumer| consumers.end_round(consumer, out));
     }
 
-    /// How many events are settled already and still count as being settled here; of use where batches are
-    /// collected.
-    fn settled_unheard<F: StateView>(&self, sight: &DispatchContext<F>) -> u64 {
-        match self.facts.service.pacing_ms {
+    /// How many events in `settling` the replicated state already shows as settled. Only pacing
+    /// needs this.
+    fn settled_unreported<F: StateView>(&self, context: &DispatchContext<F>) -> u64 {
+        match self.definition.service.pacing_ms {
             0 => 0,
             _ => {
-                let pending = sight.facts.unsettled_among(self.id, &self.settling).count();
+                let pending = context.view.unsettled_among(self.id, &self.settling).count();
                 self.settling.count() - pending
             }
         }
     }
 
-    /// How many events may go now. Who pulls decides about that alone. `settled`: see
-    /// [`Queue::settled_unheard`].
+    /// How many events pacing allows now; unlimited if a consumer pulls. `settled` comes from
+    /// [`Queue::settled_unreported`].
     fn allowance<F: StateView>(
         &mut self,
-        sight: &DispatchContext<F>,
+        context: &DispatchContext<F>,
         consumers: &Consumers,
         settled: u64,
     ) -> u64 {
-        let service = self.facts.service;
+        let service = self.definition.service;
         if service.pacing_ms == 0 || self.receivers().any(|consumer| consumers.pulls(consumer)) {
             self.pacing = Pacing::default();
             return u64::MAX;
         }
-        let out = self.window.len() - self.ready.len() + self.succession.waiting();
+        let out = self.window.len() - self.ready.len() + self.key_order.waiting();
         let elsewhere = out as u64 + self.settling.count() - settled;
         let early = match service.start_time_supported {
-            true => sight.facts.unsettled_among(self.id, sight.catalog.unstarted()).count(),
+            true => context.view.unsettled_among(self.id, context.index.unstarted()).count(),
             false => 0,
         };
-        let waiting = sight.facts.pending(self.id).saturating_sub(elsewhere + early);
-        self.pacing.allows(&service, waiting, sight.now)
+        let waiting = context.view.pending(self.id).saturating_sub(elsewhere + early);
+        self.pacing.allows(&service, waiting, context.now)
     }
 
     fn deliver<F: StateView>(
         &mut self,
-        sight: &DispatchContext<F>,
+        context: &DispatchContext<F>,
         events_max: usize,
         consumers: &mut Consumers,
         out: &mut Vec<Action>,
     ) -> usize {
-        let batch_max = self.facts.service.batch_max as usize;
+        let batch_max = self.definition.service.batch_max as usize;
         let mut given = 0;
         while given < events_max {
             let Some(consumer) = self.turns.front() else { break };
@@ -153,8 +155,8 @@ impl Queue {
                 self.turns.pop();
                 continue;
             }
-            let Some(candidate) = self.candidate(sight) else { break };
-            let delivery = self.lease(candidate, consumer, sight.now);
+            let Some(candidate) = self.candidate(context) else { break };
+            let delivery = self.lease(candidate, consumer, context.now);
             if consumers.give(consumer, delivery, batch_max, out) {
                 self.round.push(consumer);
             }
@@ -164,28 +166,28 @@ impl Queue {
         given
     }
 
-    /// The first event in order that may go. What turns out to be settled, ended or exhausted on
-    /// the way is dealt with.
-    fn candidate<F: StateView>(&mut self, sight: &DispatchContext<F>) -> Option<Candidate> {
+    /// The first deliverable event in order. Settled, expired and exhausted events on the way are
+    /// dealt with.
+    fn candidate<F: StateView>(&mut self, context: &DispatchContext<F>) -> Option<Candidate> {
         loop {
-            let next = self.next(sight)?;
-            if let Some(candidate) = self.judge(sight, next) {
+            let next = self.next(context)?;
+            if let Some(candidate) = self.check_deliverable(context, next) {
                 return Some(candidate);
             }
         }
     }
 
-    /// Takes the next event in order: of those that go again and those that are new the first.
-    fn next<F: StateView>(&mut self, sight: &DispatchContext<F>) -> Option<Next> {
+    /// Takes the first event in order, whether a redelivery or a new one.
+    fn next<F: StateView>(&mut self, context: &DispatchContext<F>) -> Option<Next> {
         let grows = self.may_grow();
-        let service = self.facts.service;
-        let (facts, scope) = (sight.facts, self.scope(sight, &service));
+        let service = self.definition.service;
+        let (view, scope) = (context.view, self.scope(context, &service));
         let ready = self.ready.first().copied();
-        let behind = grows.then(|| self.next_behind(facts, scope)).flatten();
-        let again = ready.into_iter().chain(behind).min();
+        let passed = grows.then(|| self.next_passed(view, scope)).flatten();
+        let again = ready.into_iter().chain(passed).min();
         let fresh = match again {
             Some((_, seq)) if self.progress.is_past(seq) => None,
-            _ => grows.then(|| self.next_new(facts, scope)).flatten(),
+            _ => grows.then(|| self.next_new(view, scope)).flatten(),
         };
         let (rank, seq) = again.into_iter().chain(fresh).min()?;
         if ready == Some((rank, seq)) {
@@ -195,33 +197,33 @@ impl Queue {
             return Some(Next { seq, rank, delivered: delivery, failed, counted, unrecorded });
         }
         let delivered = u32::from(self.was_delivered(seq));
-        match behind == Some((rank, seq)) {
-            true => self.behind.remove(SeqRange::one(seq)),
+        match passed == Some((rank, seq)) {
+            true => self.passed.remove(SeqRange::one(seq)),
             false => self.progress.pass(seq),
         }
         Some(Next { seq, rank, delivered, failed: 0, counted: false, unrecorded: 0 })
     }
 
-    /// The first of those behind. What turns out to be settled lets others follow.
-    fn next_behind(&mut self, facts: &impl StateView, scope: Scope) -> Option<(Rank, Seq)> {
+    /// The first of the passed events. Those found to be settled release their keys.
+    fn next_passed(&mut self, view: &impl StateView, scope: Scope) -> Option<(Rank, Seq)> {
         loop {
-            let first = self.behind.first(facts, scope);
-            let settled = self.behind.take_settled();
+            let first = self.passed.first(view, scope);
+            let settled = self.passed.take_settled();
             if settled.is_empty() {
                 return first;
             }
-            settled.iter().for_each(|range| self.let_follow(range));
+            settled.iter().for_each(|range| self.release_keys(range));
         }
     }
 
     /// The next event not delivered in this tenure. Its settlement may be on the way already, when
     /// a consumer repeats acks after a failover.
-    fn next_new(&mut self, facts: &impl StateView, scope: Scope) -> Option<(Rank, Seq)> {
-        if self.succession.is_full() {
+    fn next_new(&mut self, view: &impl StateView, scope: Scope) -> Option<(Rank, Seq)> {
+        if self.key_order.is_full() {
             return None;
         }
-        let (settling, window, behind) = (&self.settling, &self.window, &self.behind);
-        let succession = &self.succession;
+        let (settling, window, passed) = (&self.settling, &self.window, &self.passed);
+        let key_order = &self.key_order;
         let tenure = self.tenure.0;
         let near = Cell::new(self.near_settling);
         let skip = |seq: Seq| {
@@ -232,74 +234,77 @@ impl Queue {
                 return Some(range.last + 1);
             }
             if planted(Bug::InFlightSkipped)
-                && facts.slot(scope.channel, seq).is_some_and(|s| s.key.index < tenure)
+                && view.slot(scope.channel, seq).is_some_and(|s| s.key.index < tenure)
             {
                 return Some(seq + 1);
             }
-            let known = window.holds(seq) || behind.contains(seq) || succession.waits(seq);
+            let known = window.holds(seq) || passed.contains(seq) || key_order.waits(seq);
             known.then_some(seq + 1)
         };
-        let next = self.progress.next(facts, scope, skip);
+        let next = self.progress.next(view, scope, skip);
         self.near_settling = near.get();
         next
     }
 
     /// Whether the window has room for one more event.
     fn may_grow(&self) -> bool {
-        // Acks must not crowd out judgements, nor pile up while the log refuses them.
-        let most = match self.facts.acts_alone() || self.proposals.pause.until().is_some() {
+        // Acks must leave room for policy settlements, and must not pile up while the log refuses
+        // them.
+        let most = match self.definition.acts_alone() || self.proposals.pause.until().is_some() {
             true => limits::SETTLING_RANGES_MAX,
             false => limits::UNCONFIRMED_RANGES_MAX,
         };
-        self.window.len() < self.facts.service.max_in_flight as usize
+        self.window.len() < self.definition.service.max_in_flight as usize
             && self.settling.range_count() < most
     }
 
-    /// Completes what is known of an event, unless it may not be delivered (any more).
-    fn judge<F: StateView>(
+    /// Checks that an event is deliverable and adds its recorded attempts. Otherwise settles or
+    /// defers it and returns `None`.
+    fn check_deliverable<F: StateView>(
         &mut self,
-        sight: &DispatchContext<F>,
+        context: &DispatchContext<F>,
         mut next: Next,
     ) -> Option<Candidate> {
-        let (seq, facts) = (next.seq, sight.facts);
-        let gone = next.delivered > 0 && !facts.is_pending(self.id, seq);
-        let slot = facts.slot(self.facts.channel, seq).filter(|_| !gone);
+        let (seq, view) = (next.seq, context.view);
+        let gone = next.delivered > 0 && !view.is_pending(self.id, seq);
+        let slot = view.slot(self.definition.channel, seq).filter(|_| !gone);
         let Some(slot) = slot else {
             self.forget_range(SeqRange::one(seq));
-            self.let_follow(SeqRange::one(seq));
+            self.release_keys(SeqRange::one(seq));
             return None;
         };
-        if !self.wants(sight.catalog, &slot) {
-            self.refuse(seq);
+        if !self.wants(context.index, &slot) {
+            self.filter_out(seq);
             return None;
         }
-        // The catalog releases it when its time has come. What was delivered once goes again.
-        let early = self.facts.service.start_time_supported && slot.start > sight.now;
+        // The index releases the event at its start time. One that was already delivered is
+        // redelivered regardless.
+        let early = self.definition.service.start_time_supported && slot.start > context.now;
         if early && !self.window.holds(seq) {
             return None;
         }
-        if self.has_ended(&slot, sight.now) {
-            self.end(facts, SeqRange::one(seq), Outcome::Expired);
+        if self.has_ended(&slot, context.now) {
+            self.end(view, SeqRange::one(seq), Outcome::Expired);
             return None;
         }
         if !self.is_in_turn((next.rank, seq), slot.order_key, next.delivered > 0) {
             return None;
         }
         let is_inherited = slot.key.index < self.tenure.0 && !self.window.holds(seq);
-        let delay = is_inherited.then(|| facts.delay(self.id, seq)).flatten().unwrap_or_default();
+        let delay = is_inherited.then(|| view.delay(self.id, seq)).flatten().unwrap_or_default();
         next.failed = next.failed.max(delay.failed);
         if delay.failed > 0 {
-            let unrecorded = delay.failed.saturating_sub(facts.attempts(self.id, seq));
+            let unrecorded = delay.failed.saturating_sub(view.attempts(self.id, seq));
             next.unrecorded = unrecorded.try_into().unwrap_or(u8::MAX);
         }
-        let max = self.facts.service.max_deliveries;
+        let max = self.definition.service.max_deliveries;
         if max > 0 {
-            let recorded = facts.attempts(self.id, seq).saturating_sub(next.counted.into());
+            let recorded = view.attempts(self.id, seq).saturating_sub(next.counted.into());
             next.failed = next.failed.max(recorded);
             if next.failed >= max {
-                if self.facts.service.by_key {
-                    // What follows it by its key waits until it is buried.
-                    self.succession.let_out(seq, slot.order_key);
+                if self.definition.service.by_key {
+                    // Later events of its key wait until it is dead-lettered.
+                    self.key_order.mark_outstanding(seq, slot.order_key);
                 }
                 self.record_attempts(seq, next.unrecorded.into());
                 self.exhaust(SeqRange::one(seq));
@@ -307,20 +312,20 @@ impl Queue {
             }
         }
         if planted(Bug::DelayForgotten) {
-            return Some(Candidate { next, facts: slot });
+            return Some(Candidate { next, event: slot });
         }
-        if delay.until > sight.now {
+        if delay.until > context.now {
             self.keep_delay(&next, &slot, delay.until);
             return None;
         }
-        Some(Candidate { next, facts: slot })
+        Some(Candidate { next, event: slot })
     }
 
-    /// An earlier leader has delayed this event: it waits as if this one had.
+    /// Honours a delay that an earlier leader recorded.
     fn keep_delay(&mut self, next: &Next, event: &SlotView, until: Timestamp) {
         let Next { seq, rank, failed, counted, unrecorded, .. } = *next;
-        if self.facts.service.by_key {
-            self.succession.let_out(seq, event.order_key);
+        if self.definition.service.by_key {
+            self.key_order.mark_outstanding(seq, event.order_key);
         }
         let delivery = failed.max(1);
         let state = State::Ready;
@@ -330,13 +335,13 @@ impl Queue {
 
     /// Puts the event in flight.
     fn lease(&mut self, candidate: Candidate, consumer: ConsumerKey, now: Timestamp) -> Delivery {
-        let Candidate { next, facts } = candidate;
+        let Candidate { next, event } = candidate;
         let Next { seq, rank, delivered, failed, counted, unrecorded } = next;
-        let mut earlier_tenure = facts.key.index < self.tenure.0;
+        let mut earlier_tenure = event.key.index < self.tenure.0;
         let counted = counted || (delivered == 0 && earlier_tenure && self.count_head(seq));
         let delivery = delivered.max(failed).saturating_add(1);
-        if self.facts.service.by_key {
-            self.succession.let_out(seq, facts.order_key);
+        if self.definition.service.by_key {
+            self.key_order.mark_outstanding(seq, event.order_key);
         }
         let due = self.lease_from(now);
         let state = State::InFlight { consumer, due };
@@ -348,20 +353,20 @@ impl Queue {
         if planted(Bug::RedeliveryUnmarked) {
             earlier_tenure = false;
         }
-        let maybe_redelivered = earlier_tenure || facts.again || delivery > 1;
-        let SlotView { key, size, again, accepted, .. } = facts;
-        let fencing = self.facts.fencing;
+        let maybe_redelivered = earlier_tenure || event.again || delivery > 1;
+        let SlotView { key, size, again, accepted, .. } = event;
+        let fencing = self.definition.fencing;
         Delivery { seq, key, size, delivery, maybe_redelivered, again, accepted, fencing }
     }
 
-    /// After a failover the first window is put on record as attempted, before anything fails: an
-    /// event that kills leaders leaves no other trace.
+    /// After a failover, records an attempt for each event of the first window before it fails: an
+    /// event that crashes leaders leaves no other trace.
     fn count_head(&mut self, seq: Seq) -> bool {
-        if self.facts.service.max_deliveries == 0 || self.heads_to_count == 0 {
+        if self.definition.service.max_deliveries == 0 || self.heads_to_count == 0 {
             return false;
         }
         self.heads_to_count -= 1;
-        self.verdicts.count(seq);
+        self.unproposed.count(seq);
         true
     }
 }

@@ -1,10 +1,10 @@
-//! When each proxy next has to be looked at.
+//! The next wake-up time of each proxy.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::types::{ProxyId, Timestamp};
 
-/// One time for each proxy, at most.
+/// At most one due time per proxy.
 #[derive(Debug, Default)]
 pub(crate) struct ProxyTimers {
     by_time: BTreeSet<(Timestamp, ProxyId)>,
@@ -12,7 +12,7 @@ pub(crate) struct ProxyTimers {
 }
 
 impl ProxyTimers {
-    /// The proxy is due then, or no more.
+    /// Sets or clears a proxy's due time.
     pub fn set(&mut self, proxy: ProxyId, due: Option<Timestamp>) {
         let old = match due {
             Some(due) => self.by_proxy.insert(proxy, due),

@@ -1,4 +1,4 @@
-//! The events of a proxy that were delivered in this tenure and are not settled.
+//! A proxy's window: the events that were delivered in this tenure and are not settled.
 
 use std::collections::BTreeMap;
 
@@ -15,17 +15,17 @@ pub(crate) struct WindowEntry {
     pub delivery: u32,
     /// Failed attempts known before that delivery, or after it if it failed.
     pub failed: u32,
-    /// An attempt is on record, or on its way there, that has not failed: it was written down in advance.
+    /// An attempt was recorded in advance and has not failed yet.
     pub counted: bool,
     /// Failed attempts that were not put on record, because deliveries had no limit then. They are
     /// recorded if the event becomes a dead letter.
     pub unrecorded: u8,
-    /// Its place in the order of the proxy.
+    /// Its rank in the proxy's order.
     pub rank: Rank,
     pub state: State,
 }
 
-/// Where such an event is.
+/// The state of an event in the window.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum State {
     /// At a consumer, until `due`.
@@ -34,7 +34,7 @@ pub(crate) enum State {
     Ready,
     /// Not to be delivered before `until`.
     Delayed { until: Timestamp },
-    /// Nowhere: settled, its slot not yet packed away.
+    /// Settled; the slot is not reclaimed yet.
     Vacant,
 }
 
@@ -45,15 +45,15 @@ impl State {
     }
 }
 
-/// Rings of a window: what would go into one more is in the tree.
+/// Rings per window. Entries that would need another ring go into the tree.
 const RINGS: usize = 12;
 
-/// Slots by sequence.
+/// Window entries by sequence.
 ///
-/// In the order of sequences one ring has them all but for what goes again. An order of priorities
-/// goes through the sequences once for each priority, and begins another ring each time, while the one
-/// before runs empty; one of deadlines goes through several stretches at once. What fits at the end of
-/// none is in a tree.
+/// In FIFO order one ring holds everything except redeliveries. Priority order walks the sequences
+/// once per priority and starts another ring each time, while the previous one drains. Deadline
+/// order walks several stretches at once. An entry that fits at the end of no ring goes into a
+/// tree.
 #[derive(Debug, Default)]
 pub(crate) struct Window {
     rings: [Ring; RINGS],
@@ -75,7 +75,7 @@ impl Window {
         self.rings.iter().flat_map(Ring::iter).chain(self.tree.values())
     }
 
-    /// The same, to be changed but for their sequences and whether they are vacant.
+    /// The occupied slots, mutable. Callers must not change a sequence or vacate a slot.
     pub fn iter_mut(&mut self) -> impl Iterator<Item = &mut WindowEntry> {
         self.rings.iter_mut().flat_map(Ring::iter_mut).chain(self.tree.values_mut())
     }
@@ -85,7 +85,8 @@ impl Window {
         self.get(seq).is_some()
     }
 
-    /// The first event from this one on that is at no consumer, as far as a look at its neighbours tells.
+    /// Skips the run of events in flight that starts at `seq`. The result may still be in flight in
+    /// another ring.
     pub fn next_not_out(&self, seq: Seq) -> Seq {
         let is_out = |slot: &WindowEntry| matches!(slot.state, State::InFlight { .. });
         let rings = self.rings.iter().filter(|ring| ring.spans(seq));
@@ -123,7 +124,8 @@ impl Window {
     /// Adds an event that is not in the window. Constant time above all others of a ring.
     pub fn add(&mut self, slot: WindowEntry) {
         debug_assert!(!self.holds(slot.seq), "{} is in the window already", slot.seq);
-        // The one that ends nearest before it leaves the others to lower ones, as in patience sorting.
+        // Choosing the ring that ends closest below keeps the others for lower sequences, as in
+        // patience sorting.
         let below = self.rings.iter_mut().filter(|ring| ring.is_below(slot.seq));
         match below.max_by_key(|ring| ring.last()) {
             Some(ring) => ring.push(slot),
@@ -131,7 +133,7 @@ impl Window {
         }
     }
 
-    /// Vacates the slots of ascending ranges, showing each as it was, in no particular order.
+    /// Vacates the slots of ascending ranges, passing each to `see` first, in no particular order.
     pub fn vacate(
         &mut self,
         ranges: impl Iterator<Item = SeqRange> + Clone,

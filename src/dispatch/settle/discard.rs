@@ -1,13 +1,13 @@
-//! Which events go when there are too many (OMG DiscardPolicy).
+//! Chooses the events to discard when too many are pending (OMG DiscardPolicy).
 
 use crate::dispatch::SlotView;
 use crate::dispatch::channel::index::{EventIndex, Rank};
 use crate::types::{Discard, Order, Seq, SeqRanges, Timestamp};
 
-/// Events of the wanted rank that are looked at for one choice; the rest is chosen the next time.
-const LOOKS_MAX: usize = 65_536;
+/// The most events examined in one call; the rest are chosen in the next.
+const EXAMINED_MAX: usize = 65_536;
 
-/// The events among which some are to go: those that one proxy, or any, waits for.
+/// The events to choose from: those pending for one proxy, or for any proxy of a channel.
 pub(crate) trait DiscardCandidates {
     /// The first of them at or after `seq`.
     fn first_from(&self, seq: Seq) -> Option<Seq>;
@@ -17,56 +17,57 @@ pub(crate) trait DiscardCandidates {
 
     fn slot(&self, seq: Seq) -> Option<SlotView>;
 
-    /// After how many milliseconds any of them ends; 0: never.
+    /// The timeout that applies to all of them, in milliseconds; 0 for none.
     fn timeout_ms(&self) -> u64;
 
-    /// This event if it may go: it is not at a consumer now, and not going already. Else a later one,
-    /// before which none may.
+    /// Returns `seq` if it may be discarded: it is neither in flight nor being settled. Otherwise a
+    /// later sequence, before which none may.
     fn next_free(&self, seq: Seq) -> Seq;
 }
 
-/// Chooses `count` events by the policy, or fewer if no more may go.
+/// Chooses `count` events by the policy, or fewer if no more may be discarded.
 pub(crate) fn choose(
-    shelf: &impl DiscardCandidates,
-    catalog: &EventIndex,
+    candidates: &impl DiscardCandidates,
+    index: &EventIndex,
     policy: Discard,
     count: u64,
 ) -> SeqRanges {
-    let mut choice = Choice { shelf, chosen: SeqRanges::new(), left: count, looks: LOOKS_MAX };
+    let mut choice =
+        Choice { candidates, chosen: SeqRanges::new(), left: count, budget: EXAMINED_MAX };
     match policy {
         Discard::Fifo => drop(choice.oldest(Some(0), |_| Eligibility::Yes)),
         Discard::Lifo => choice.newest(|_| Eligibility::Yes),
-        Discard::Priority => choice.lowest_priorities(catalog),
-        Discard::Deadline => choice.earliest_ends(catalog),
+        Discard::Priority => choice.lowest_priorities(index),
+        Discard::Deadline => choice.earliest_ends(index),
     }
     choice.chosen
 }
 
-/// Whether an event is one of those that are looked for.
+/// Whether an event belongs to the group being searched.
 enum Eligibility {
     Yes,
-    /// The next that may be one; `None`: there is none.
+    /// It does not; holds the next sequence that might, if any.
     No(Option<Seq>),
-    /// Not now, and nor are those behind it.
+    /// Neither it nor any event after it does yet.
     NotYet,
 }
 
 struct Choice<'a, S> {
-    shelf: &'a S,
+    candidates: &'a S,
     chosen: SeqRanges,
     left: u64,
-    looks: usize,
+    budget: usize,
 }
 
 impl<S: DiscardCandidates> Choice<'_, S> {
     fn is_done(&self) -> bool {
-        self.left == 0 || self.looks == 0
+        self.left == 0 || self.budget == 0
     }
 
-    /// Chooses it, if it may go. Returns where to look on.
-    fn look(&mut self, seq: Seq) -> Seq {
-        self.looks -= 1;
-        let free = self.shelf.next_free(seq);
+    /// Chooses the event if it may be discarded. Returns the next sequence to examine.
+    fn examine(&mut self, seq: Seq) -> Seq {
+        self.budget -= 1;
+        let free = self.candidates.next_free(seq);
         if free == seq && !self.chosen.contains(seq) {
             self.chosen.insert(seq);
             self.left -= 1;
@@ -74,12 +75,12 @@ impl<S: DiscardCandidates> Choice<'_, S> {
         free.max(seq + 1)
     }
 
-    /// Looks at those that fit from `from` on, the oldest first. Where it stopped.
+    /// Examines eligible events from `from` on, oldest first. Returns where it stopped.
     fn oldest(&mut self, mut from: Option<Seq>, fits: impl Fn(Seq) -> Eligibility) -> Option<Seq> {
         while !self.is_done() {
-            let seq = self.shelf.first_from(from?)?;
+            let seq = self.candidates.first_from(from?)?;
             from = match fits(seq) {
-                Eligibility::Yes => Some(self.look(seq)),
+                Eligibility::Yes => Some(self.examine(seq)),
                 Eligibility::No(next) => next,
                 Eligibility::NotYet => return Some(seq),
             };
@@ -87,15 +88,15 @@ impl<S: DiscardCandidates> Choice<'_, S> {
         from
     }
 
-    /// Looks at those that fit, the newest first.
+    /// Examines eligible events, newest first.
     fn newest(&mut self, fits: impl Fn(Seq) -> Eligibility) {
         let mut upto = Some(Seq::MAX);
         while !self.is_done()
-            && let Some(seq) = upto.and_then(|upto| self.shelf.last_upto(upto))
+            && let Some(seq) = upto.and_then(|upto| self.candidates.last_upto(upto))
         {
             upto = match fits(seq) {
                 Eligibility::Yes => {
-                    self.look(seq);
+                    self.examine(seq);
                     seq.checked_sub(1)
                 }
                 Eligibility::No(next) => next,
@@ -104,17 +105,17 @@ impl<S: DiscardCandidates> Choice<'_, S> {
         }
     }
 
-    /// Of each rank, from the lowest priority up, the newest first: so a newcomer that is not
-    /// higher goes itself.
-    fn lowest_priorities(&mut self, catalog: &EventIndex) {
+    /// Chooses from the lowest priority up, newest first within each. So a new event is itself
+    /// discarded unless its priority is higher.
+    fn lowest_priorities(&mut self, index: &EventIndex) {
         let order = Order::Priority;
         let mut upto = Rank::MAX;
-        while let Some(rank) = catalog.last_rank(order, upto)
+        while let Some(rank) = index.last_rank(order, upto)
             && !self.is_done()
         {
-            let fits = |seq| match catalog.class(order, rank) {
+            let fits = |seq| match index.class(order, rank) {
                 Some(class) => member(seq, class.last_upto(seq)),
-                None => match catalog.marked(order).around(seq) {
+                None => match index.marked(order).around(seq) {
                     Some(run) => Eligibility::No(run.first.checked_sub(1)),
                     None => Eligibility::Yes,
                 },
@@ -124,16 +125,17 @@ impl<S: DiscardCandidates> Choice<'_, S> {
         }
     }
 
-    /// Of each end, from the earliest on, the oldest first. What ends by its age alone goes in between.
-    fn earliest_ends(&mut self, catalog: &EventIndex) {
+    /// Chooses from the earliest deadline on, oldest first within each. Events that expire only by
+    /// the timeout are merged in by age.
+    fn earliest_ends(&mut self, index: &EventIndex) {
         let order = Order::Deadline;
-        let (shelf, timeout_ms) = (self.shelf, self.shelf.timeout_ms());
+        let (candidates, timeout_ms) = (self.candidates, self.candidates.timeout_ms());
         let (mut from, mut aged) = (Rank::MIN, Some(0).filter(|_| timeout_ms > 0));
-        while let Some((rank, class)) = catalog.next_class(order, from)
+        while let Some((rank, class)) = index.next_class(order, from)
             && !self.is_done()
         {
             let ends_before = |seq| {
-                let end = shelf.slot(seq).map(|slot| slot.accepted.plus_millis(timeout_ms));
+                let end = candidates.slot(seq).map(|slot| slot.accepted.plus_millis(timeout_ms));
                 match end.is_some_and(|end| end <= Timestamp(rank.unsigned_abs())) {
                     true => Eligibility::Yes,
                     false => Eligibility::NotYet,
@@ -141,7 +143,7 @@ impl<S: DiscardCandidates> Choice<'_, S> {
             };
             let fits = |seq| match class {
                 Some(class) => member(seq, class.next_from(seq)),
-                None => member(seq, catalog.next_endless(seq)),
+                None => member(seq, index.next_endless(seq)),
             };
             aged = self.oldest(aged, ends_before);
             self.oldest(Some(0), fits);
@@ -151,7 +153,7 @@ impl<S: DiscardCandidates> Choice<'_, S> {
     }
 }
 
-/// Whether an event is the nearest member of a set.
+/// Eligible if `seq` is itself the `nearest` member of a set.
 fn member(seq: Seq, nearest: Option<Seq>) -> Eligibility {
     if nearest == Some(seq) { Eligibility::Yes } else { Eligibility::No(nearest) }
 }

@@ -1,5 +1,5 @@
-//! Which events of a proxy come to an end without a consumer: because it does not want them (`sieve`),
-//! by their stop time, by a timeout, or because there are too many.
+//! Policy settlements of one proxy: events that end without a consumer because of their stop time,
+//! a timeout, or too long a backlog. Also runs the filter in `type_filter`.
 
 use super::discard::{self, DiscardCandidates};
 use crate::dispatch::channel::index::{EventIndex, rank};
@@ -12,40 +12,40 @@ use crate::planted::{Bug, planted};
 use crate::types::{Outcome, ProxyId, Seq, SeqRange, SeqRanges, Timestamp, limits};
 
 impl Queue {
-    /// Judges what can be judged without a consumer. True: there is more to do at once.
-    pub fn judge_all(
+    /// Makes the policy settlements that are due. Returns true if more are due at once.
+    pub fn settle_unattended(
         &mut self,
-        facts: &impl StateView,
-        catalog: &EventIndex,
+        view: &impl StateView,
+        index: &EventIndex,
         now: Timestamp,
     ) -> bool {
-        if !self.progress.fits(&self.facts.service) {
-            self.reorder(facts);
+        if !self.progress.fits(&self.definition.service) {
+            self.reorder(view);
         }
-        let unsifted = self.sift(facts, catalog);
-        self.end_given_back(facts, catalog, now);
-        let timeouts = self.expire_old(facts, now);
-        let excess = self.discard_excess(facts, catalog);
-        unsifted || timeouts || excess
+        let unfiltered = self.apply_filter(view, index);
+        self.end_given_back(view, index, now);
+        let timeouts = self.expire_old(view, now);
+        let excess = self.discard_excess(view, index);
+        unfiltered || timeouts || excess
     }
 
-    /// Takes up the order that the definition asks for now. What was delivered stays where it is;
-    /// all else is considered again.
-    fn reorder(&mut self, facts: &impl StateView) {
-        let service = self.facts.service;
-        self.progress = Progress::new(&service, self.facts.start_seq);
-        self.behind.forget_ranks();
+    /// Switches to the order of the current definition. Delivered events keep their state; all
+    /// others are considered again.
+    fn reorder(&mut self, view: &impl StateView) {
+        let service = self.definition.service;
+        self.progress = Progress::new(&service, self.definition.start_seq);
+        self.passed.forget_ranks();
         if planted(Bug::OrderDropsWindow) {
             self.forget_range(SeqRange { first: 0, last: Seq::MAX });
         }
         for slot in self.window.iter_mut() {
-            if let Some(known) = facts.slot(self.facts.channel, slot.seq) {
+            if let Some(known) = view.slot(self.definition.channel, slot.seq) {
                 slot.rank = rank(&service, &known);
             }
         }
         let ready = self.window.iter().filter(|slot| slot.state == State::Ready);
         self.ready = ready.map(|slot| (slot.rank, slot.seq)).collect();
-        self.succeed_anew(facts);
+        self.rebuild_key_order(view);
     }
 
     /// Whether an event has ended for this proxy by its stop time or a timeout.
@@ -53,52 +53,52 @@ impl Queue {
         if planted(Bug::ExpiredDelivered) {
             return false;
         }
-        let service = &self.facts.service;
+        let service = &self.definition.service;
         let stopped = service.stop_time_supported && slot.stop > Timestamp(0) && slot.stop <= now;
         let old = service.timeout_ms > 0 && slot.accepted.plus_millis(service.timeout_ms) <= now;
         stopped || old
     }
 
-    /// These have ended without a consumer. What follows them by their keys waits until that is a fact:
-    /// another leader may still find time or room for them. What is not wanted holds up nobody.
-    pub fn end(&mut self, facts: &impl StateView, range: SeqRange, outcome: Outcome) {
+    /// Settles events by policy. Later events of their keys wait until that is committed, because
+    /// another leader might still deliver these. Filtered events block no key.
+    pub fn end(&mut self, view: &impl StateView, range: SeqRange, outcome: Outcome) {
         if outcome != Outcome::Filtered {
-            self.conclude_turns(facts, range, false);
+            self.block_keys(view, range, false);
         }
-        self.judge_ended(range, outcome);
+        self.settle_by_policy(range, outcome);
     }
 
-    /// The stop time of these events has come: those not at a consumer end.
-    pub fn stopped(&mut self, facts: &impl StateView, events: &SeqRanges) {
-        if self.facts.service.stop_time_supported {
-            events.iter().for_each(|range| self.end_pending(facts, range, Outcome::Expired));
+    /// Expires the events whose stop time has come, except those in flight.
+    pub fn stopped(&mut self, view: &impl StateView, events: &SeqRanges) {
+        if self.definition.service.stop_time_supported {
+            events.iter().for_each(|range| self.end_pending(view, range, Outcome::Expired));
         }
     }
 
-    /// The start time of these events has come: those that were passed over go now.
+    /// Releases the skipped events whose start time has come.
     pub fn started(&mut self, events: &SeqRanges) {
         for range in events.iter() {
             let passed = self.progress.passed(range);
             let idle = (passed.first..=passed.last).filter(|seq| {
                 let settling = self.settling.contains(*seq);
-                !settling && !self.window.holds(*seq) && !self.succession.waits(*seq)
+                !settling && !self.window.holds(*seq) && !self.key_order.waits(*seq)
             });
             let idle: SeqRanges = idle.collect();
-            idle.iter().for_each(|range| self.behind.release(range));
+            idle.iter().for_each(|range| self.passed.release(range));
         }
     }
 
     /// Whether the proxy wants the event, by its type.
-    pub fn wants(&self, catalog: &EventIndex, slot: &SlotView) -> bool {
-        !self.facts.picks || catalog.interests.wants(Owner::Proxy(self.id), slot.kind)
+    pub fn wants(&self, index: &EventIndex, slot: &SlotView) -> bool {
+        !self.definition.picks || index.interests.wants(Owner::Proxy(self.id), slot.kind)
     }
 
-    /// What ended while it was at a consumer or on its way to another end, or is wanted no more, ends
-    /// when it is given back.
-    fn end_given_back(&mut self, facts: &impl StateView, catalog: &EventIndex, now: Timestamp) {
+    /// Settles returned events that expired or stopped matching the filter while they were in
+    /// flight or being settled.
+    fn end_given_back(&mut self, view: &impl StateView, index: &EventIndex, now: Timestamp) {
         for range in std::mem::take(&mut self.given_back).iter() {
             let (mut ended, mut from) = (SeqRanges::new(), Some(range.first));
-            while let Some(seq) = from.and_then(|from| facts.next_unsettled(self.id, from))
+            while let Some(seq) = from.and_then(|from| view.next_unsettled(self.id, from))
                 && seq <= range.last
             {
                 from = seq.checked_add(1);
@@ -107,23 +107,23 @@ impl Queue {
                 if is_out || self.settling.contains(seq) {
                     continue;
                 }
-                let Some(slot) = facts.slot(self.facts.channel, seq) else { continue };
-                match self.wants(catalog, &slot) {
-                    false if place.is_some() => self.refuse(seq),
+                let Some(slot) = view.slot(self.definition.channel, seq) else { continue };
+                match self.wants(index, &slot) {
+                    false if place.is_some() => self.filter_out(seq),
                     false => {}
                     true if self.has_ended(&slot, now) => ended.insert(seq),
-                    // Its timeout may be longer than it was.
+                    // The proxy's timeout may have been raised.
                     true => self.timed_out = self.timed_out.min(seq),
                 }
             }
-            ended.iter().for_each(|range| self.end(facts, range, Outcome::Expired));
+            ended.iter().for_each(|range| self.end(view, range, Outcome::Expired));
         }
     }
 
-    /// Ends those of a range that the proxy waits for and no consumer has.
-    pub fn end_pending(&mut self, facts: &impl StateView, range: SeqRange, outcome: Outcome) {
+    /// Settles by policy the events of a range that are pending and not in flight.
+    pub fn end_pending(&mut self, view: &impl StateView, range: SeqRange, outcome: Outcome) {
         let mut from = Some(range.first);
-        while let Some(run) = from.and_then(|from| facts.unsettled_from(self.id, from))
+        while let Some(run) = from.and_then(|from| view.unsettled_from(self.id, from))
             && run.first <= range.last
         {
             let run = SeqRange { last: run.last.min(range.last), ..run };
@@ -131,75 +131,75 @@ impl Queue {
             let kept = self.window.range(run).filter(|s| matches!(s.state, State::InFlight { .. }));
             kept.for_each(|slot| ended.remove_range(SeqRange::one(slot.seq)));
             self.settling.overlap(run).for_each(|settling| ended.remove_range(settling));
-            ended.iter().for_each(|range| self.end(facts, range, outcome));
+            ended.iter().for_each(|range| self.end(view, range, outcome));
             from = run.last.checked_add(1);
         }
     }
 
-    /// Ends what waits longer than the timeout of the proxy. Events are accepted in the order of
-    /// their sequences, so the first that may wait on ends the search.
-    fn expire_old(&mut self, facts: &impl StateView, now: Timestamp) -> bool {
-        let timeout_ms = self.facts.service.timeout_ms;
+    /// Expires events older than the proxy's timeout. Acceptance times rise with the sequence, so
+    /// the search stops at the first event that is young enough.
+    fn expire_old(&mut self, view: &impl StateView, now: Timestamp) -> bool {
+        let timeout_ms = self.definition.service.timeout_ms;
         self.timeout_due = None;
         if timeout_ms == 0 {
-            self.timed_out = self.facts.start_seq;
+            self.timed_out = self.definition.start_seq;
             return false;
         }
         for _ in 0..limits::DISPATCH_EVENTS_MAX {
-            let Some(seq) = facts.next_unsettled(self.id, self.timed_out) else { return false };
-            let Some(slot) = facts.slot(self.facts.channel, seq) else { return false };
+            let Some(seq) = view.next_unsettled(self.id, self.timed_out) else { return false };
+            let Some(slot) = view.slot(self.definition.channel, seq) else { return false };
             let due = slot.accepted.plus_millis(timeout_ms);
             if due > now {
                 self.timeout_due = Some(due);
                 return false;
             }
-            self.end_pending(facts, SeqRange::one(seq), Outcome::Expired);
+            self.end_pending(view, SeqRange::one(seq), Outcome::Expired);
             self.timed_out = seq + 1;
         }
         true
     }
 
-    /// Ends what exceeds the number of events that the proxy may have.
-    fn discard_excess(&mut self, facts: &impl StateView, catalog: &EventIndex) -> bool {
-        let service = self.facts.service;
+    /// Discards events beyond the proxy's `max_events`.
+    fn discard_excess(&mut self, view: &impl StateView, index: &EventIndex) -> bool {
+        let service = self.definition.service;
         if service.max_events == 0 {
             return false;
         }
-        let pending = facts.pending(self.id).saturating_sub(self.settling.count());
+        let pending = view.pending(self.id).saturating_sub(self.settling.count());
         let excess = pending.saturating_sub(service.max_events);
-        // What finds no room there is chosen again when some of it is settled.
+        // Events that do not fit into `settling` are chosen again once it has room.
         let room = limits::SETTLING_RANGES_MAX.saturating_sub(self.settling.range_count());
         if excess == 0 || room == 0 {
             return false;
         }
-        let shelf = ProxyBacklog { facts, queue: self };
-        let chosen = discard::choose(&shelf, catalog, service.discard, excess);
-        chosen.iter().take(room).for_each(|range| self.end(facts, range, Outcome::Discarded));
+        let candidates = ProxyBacklog { view, queue: self };
+        let chosen = discard::choose(&candidates, index, service.discard, excess);
+        chosen.iter().take(room).for_each(|range| self.end(view, range, Outcome::Discarded));
         !chosen.is_empty() && chosen.count() < excess && chosen.range_count() <= room
     }
 }
 
-/// What one proxy waits for.
+/// The events pending for one proxy.
 struct ProxyBacklog<'a, F> {
-    facts: &'a F,
+    view: &'a F,
     queue: &'a Queue,
 }
 
 impl<F: StateView> DiscardCandidates for ProxyBacklog<'_, F> {
     fn first_from(&self, seq: Seq) -> Option<Seq> {
-        self.facts.next_unsettled(self.queue.id, seq)
+        self.view.next_unsettled(self.queue.id, seq)
     }
 
     fn last_upto(&self, seq: Seq) -> Option<Seq> {
-        self.facts.last_unsettled(self.queue.id, seq)
+        self.view.last_unsettled(self.queue.id, seq)
     }
 
     fn slot(&self, seq: Seq) -> Option<SlotView> {
-        self.facts.slot(self.queue.facts.channel, seq)
+        self.view.slot(self.queue.definition.channel, seq)
     }
 
     fn timeout_ms(&self) -> u64 {
-        self.queue.facts.service.timeout_ms
+        self.queue.definition.service.timeout_ms
     }
 
     fn next_free(&self, seq: Seq) -> Seq {
@@ -211,26 +211,26 @@ impl<F: StateView> DiscardCandidates for ProxyBacklog<'_, F> {
     }
 }
 
-/// What any proxy of a channel waits for.
+/// The events pending for any proxy of a channel.
 pub(crate) struct ChannelBacklog<'a, F> {
-    pub facts: &'a F,
+    pub view: &'a F,
     /// With their soft state, if there is any.
     pub proxies: Vec<(ProxyId, Option<&'a Queue>)>,
     pub channel: crate::types::ChannelId,
-    pub given_up: &'a SeqRanges,
+    pub discarded: &'a SeqRanges,
 }
 
 impl<F: StateView> DiscardCandidates for ChannelBacklog<'_, F> {
     fn first_from(&self, seq: Seq) -> Option<Seq> {
-        self.proxies.iter().filter_map(|(id, _)| self.facts.next_unsettled(*id, seq)).min()
+        self.proxies.iter().filter_map(|(id, _)| self.view.next_unsettled(*id, seq)).min()
     }
 
     fn last_upto(&self, seq: Seq) -> Option<Seq> {
-        self.proxies.iter().filter_map(|(id, _)| self.facts.last_unsettled(*id, seq)).max()
+        self.proxies.iter().filter_map(|(id, _)| self.view.last_unsettled(*id, seq)).max()
     }
 
     fn slot(&self, seq: Seq) -> Option<SlotView> {
-        self.facts.slot(self.channel, seq)
+        self.view.slot(self.channel, seq)
     }
 
     fn timeout_ms(&self) -> u64 {
@@ -240,11 +240,11 @@ impl<F: StateView> DiscardCandidates for ChannelBacklog<'_, F> {
     fn next_free(&self, seq: Seq) -> Seq {
         let queues = self.proxies.iter().filter_map(|(_, queue)| *queue);
         let inside = queues.map(|queue| queue.window.next_not_out(seq)).max();
-        inside.unwrap_or(seq).max(after(self.given_up, seq))
+        inside.unwrap_or(seq).max(after(self.discarded, seq))
     }
 }
 
-/// The event itself, or the first after the range of the set that it is in.
+/// Returns `seq`, or if it is in the set, the sequence after its range.
 fn after(set: &SeqRanges, seq: Seq) -> Seq {
     set.around(seq).map_or(seq, |range| range.last + 1)
 }

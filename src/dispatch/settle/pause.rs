@@ -1,4 +1,4 @@
-//! When a proxy may propose again after the log had no room for it.
+//! The backoff before a proxy proposes again after the log had no room.
 
 use crate::types::{Timestamp, limits};
 
@@ -13,7 +13,7 @@ pub(crate) struct Pause {
 }
 
 impl Pause {
-    /// A proposal was refused. Further ones refused meanwhile count as the same time.
+    /// Starts a pause after a refusal. Refusals during a pause do not double it.
     pub fn start(&mut self, now: Timestamp) {
         if self.until.is_none_or(|until| until <= now) {
             self.refusals = self.refusals.saturating_add(1);
@@ -24,8 +24,8 @@ impl Pause {
         self.until = self.until.max(Some(until));
     }
 
-    /// A proposal was applied: the next pause is a short one. The one under way goes on, since what
-    /// was applied had been taken before the refusal.
+    /// Resets the backoff after a proposal was applied. A running pause continues, because that
+    /// proposal was accepted before the refusal.
     pub fn shorten(&mut self) {
         self.refusals = 0;
     }
@@ -36,7 +36,7 @@ impl Pause {
         self.until.is_some()
     }
 
-    /// When it ends, if it was not found to be over.
+    /// The end of the pause, until `lasts` finds it over.
     pub fn until(&self) -> Option<Timestamp> {
         self.until
     }

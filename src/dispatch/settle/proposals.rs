@@ -1,8 +1,9 @@
-//! From a verdict to what became of it: a proxy's proposals.
+//! A proxy's proposals, and the handling of their results.
 //!
-//! Verdicts wait for the end of a round, or of a pause; then they are proposed, and remembered
-//! until the driver reports. What was refused for now goes back to those that wait, so there is one
-//! proposal of a kind per pause, however much is refused.
+//! Settlements wait for the end of a round or of a pause. They are then proposed, and remembered
+//! until the driver reports the result. A proposal that was refused for now is merged back into the
+//! waiting settlements, so each pause is followed by one proposal of each kind, however many were
+//! refused.
 
 use std::collections::BTreeMap;
 
@@ -12,13 +13,13 @@ use crate::dispatch::proxy::queue::Queue;
 use crate::dispatch::{Action, Settlement};
 use crate::types::{Delay, Outcome, ProxyId, Seq, SeqRange, SeqRanges, Timestamp, limits};
 
-/// What was proposed.
+/// The content of a proposal in flight.
 #[derive(Debug)]
 enum Proposal {
     Settle {
-        /// Of the definition that it was judged under.
+        /// The revision of the definition under which its policy settlements were made.
         revision: u64,
-        /// The token of the holder who said it.
+        /// The fencing token of the holder that settled.
         fencing: u64,
         parts: Vec<Settlement>,
     },
@@ -27,10 +28,10 @@ enum Proposal {
 }
 
 impl Proposal {
-    /// Whether it says that events have ended without their consumer.
-    fn judges(&self) -> bool {
+    /// Whether it contains a policy settlement.
+    fn has_policy_outcome(&self) -> bool {
         let parts = if let Proposal::Settle { parts, .. } = self { parts.as_slice() } else { &[] };
-        parts.iter().any(|part| is_judgement(part.outcome))
+        parts.iter().any(|part| is_policy_outcome(part.outcome))
     }
 
     /// What it settles.
@@ -40,16 +41,16 @@ impl Proposal {
     }
 }
 
-/// What of a refused proposal is said again.
+/// How much of a refused proposal will be proposed again.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Retry {
     All,
-    /// All but what was judged under an earlier definition.
+    /// All except policy settlements made under an earlier definition.
     Part,
     Nothing,
 }
 
-/// The proposals of a proxy that nothing was heard of yet, and when it may make more.
+/// A proxy's unanswered proposals, and the pause before it may make more.
 #[derive(Debug, Default)]
 pub(crate) struct Proposals {
     under_way: BTreeMap<u64, Proposal>,
@@ -67,109 +68,109 @@ impl Proposals {
         self.under_way.values().flat_map(Proposal::ranges)
     }
 
-    /// Hands everything that waits to the driver. Attempts come first: once an event is settled
-    /// they would not count. They were said under this token, and judged under this revision, or
-    /// under an earlier one: then the machine counts no judgement, and they are judged anew.
+    /// Hands everything that waits to the driver. Attempts go first, because they would not count
+    /// once the event is settled. Policy settlements made before `revision` carry their own
+    /// revision, so the machine ignores them and they are decided again.
     pub fn make(
         &mut self,
-        verdicts: &mut PendingSettlements,
+        unproposed: &mut PendingSettlements,
         proxy: ProxyId,
         (revision, fencing): (u64, u64),
         out: &mut Vec<Action>,
     ) {
-        self.make_attempts(verdicts, proxy, out);
-        let (judged_under, parts) = verdicts.take_settlements();
-        let revision = judged_under.unwrap_or(revision);
+        self.make_attempts(unproposed, proxy, out);
+        let (policy_revision, parts) = unproposed.take_settlements();
+        let revision = policy_revision.unwrap_or(revision);
         if !parts.is_empty() {
             let said = Proposal::Settle { revision, fencing, parts: parts.clone() };
-            let proposal = self.launch(said);
+            let proposal = self.register(said);
             out.push(Action::Settle { proxy, proposal, revision, fencing, parts });
         }
     }
 
-    /// The same for attempts and delays alone.
+    /// Hands only the attempts and delays to the driver.
     pub fn make_attempts(
         &mut self,
-        verdicts: &mut PendingSettlements,
+        unproposed: &mut PendingSettlements,
         proxy: ProxyId,
         out: &mut Vec<Action>,
     ) {
-        for sequences in verdicts.take_attempts() {
-            let proposal = self.launch(Proposal::Count(sequences.clone()));
+        for sequences in unproposed.take_attempts() {
+            let proposal = self.register(Proposal::Count(sequences.clone()));
             out.push(Action::CountAttempts { proxy, proposal, sequences });
         }
-        for events in verdicts.take_delays().chunks(limits::ATTEMPTS_PER_COMMAND_MAX as usize) {
-            let proposal = self.launch(Proposal::Delay(events.to_vec()));
+        for events in unproposed.take_delays().chunks(limits::ATTEMPTS_PER_COMMAND_MAX as usize) {
+            let proposal = self.register(Proposal::Delay(events.to_vec()));
             out.push(Action::Delay { proxy, proposal, events: events.to_vec() });
         }
     }
 
-    fn launch(&mut self, proposal: Proposal) -> u64 {
+    fn register(&mut self, proposal: Proposal) -> u64 {
         self.latest += 1;
         self.under_way.insert(self.latest, proposal);
         self.latest
     }
 
-    fn land(&mut self, proposal: u64) -> Option<Proposal> {
+    fn take(&mut self, proposal: u64) -> Option<Proposal> {
         self.under_way.remove(&proposal)
     }
 }
 
 /// Whether an outcome is decided by the definition of the proxy, and not by its consumer.
-fn is_judgement(outcome: Outcome) -> bool {
+fn is_policy_outcome(outcome: Outcome) -> bool {
     matches!(outcome, Outcome::Expired | Outcome::Discarded | Outcome::Filtered)
 }
 
-/// What the driver reports of proposals.
+/// Handling of the results that the driver reports.
 impl Queue {
-    /// The facts say what it said, or what had been said before. `stale`: but for judgements made
-    /// under an earlier definition, which did not count.
+    /// The proposal was applied, so its events are settled. With `stale`, its policy settlements
+    /// were ignored.
     pub fn applied(&mut self, proposal: u64, stale: bool, now: Timestamp) {
-        let Some(applied) = self.proposals.land(proposal) else { return };
+        let Some(applied) = self.proposals.take(proposal) else { return };
         self.proposals.pause.shorten();
         let Proposal::Settle { parts, .. } = applied else { return };
-        let counts = |part: &Settlement| !stale || !is_judgement(part.outcome);
+        let counts = |part: &Settlement| !stale || !is_policy_outcome(part.outcome);
         let (said, lost): (Vec<_>, Vec<_>) = parts.into_iter().partition(counts);
         said.iter().for_each(|part| self.settled(&part.sequences));
         self.lose(lost, now);
     }
 
-    /// It is in no log: what it said is said again after a pause, but for judgements made under an
-    /// earlier definition. Nothing is if it is unknown, or was said under a token that is not the
-    /// current one any more.
+    /// The proposal is in no log. It is repeated after a pause, except for policy settlements made
+    /// under an earlier definition. Nothing is repeated if it is unknown or its fencing token is
+    /// out of date.
     pub fn refused(&mut self, proposal: u64, now: Timestamp) -> Retry {
-        let Some(refused) = self.proposals.land(proposal) else { return Retry::Nothing };
+        let Some(refused) = self.proposals.take(proposal) else { return Retry::Nothing };
         let mut again = Retry::All;
         match refused {
-            Proposal::Settle { fencing, parts, .. } if fencing != self.facts.fencing => {
+            Proposal::Settle { fencing, parts, .. } if fencing != self.definition.fencing => {
                 self.lose(parts, now);
                 return Retry::Nothing;
             }
             Proposal::Settle { revision, parts, .. } => {
-                let old = revision != self.facts.revision;
-                let unfit = |part: &Settlement| old && is_judgement(part.outcome);
+                let old = revision != self.definition.revision;
+                let unfit = |part: &Settlement| old && is_policy_outcome(part.outcome);
                 let (lost, kept): (Vec<_>, Vec<_>) = parts.into_iter().partition(unfit);
                 again = if lost.is_empty() { Retry::All } else { Retry::Part };
-                self.verdicts.settle_again(&kept, revision);
+                self.unproposed.settle_again(&kept, revision);
                 self.lose(lost, now);
-                self.sieve.press();
+                self.type_filter.request_flush();
             }
-            Proposal::Count(sequences) => self.verdicts.count_again(&sequences),
+            Proposal::Count(sequences) => self.unproposed.count_again(&sequences),
             Proposal::Delay(events) => {
-                events.into_iter().for_each(|(seq, delay)| self.verdicts.delay(seq, delay));
+                events.into_iter().for_each(|(seq, delay)| self.unproposed.delay(seq, delay));
             }
         }
         self.proposals.pause.start(now);
         again
     }
 
-    /// It did not make it, or nobody knows: what of it is still pending goes again, but for what
-    /// another verdict of the proxy settles. What was judged is judged again, after a pause. An
-    /// exhausted event must not go again: it is buried again.
+    /// The proposal failed or its outcome is unknown. Its pending events are redelivered unless
+    /// another settlement covers them. Policy settlements are decided again after a pause, and
+    /// exhausted events are dead-lettered again.
     pub fn failed(&mut self, proposal: u64, now: Timestamp) {
-        let Some(failed) = self.proposals.land(proposal) else { return };
-        if failed.judges() {
-            // It is judged again at once, and would fail again at once.
+        let Some(failed) = self.proposals.take(proposal) else { return };
+        if failed.has_policy_outcome() {
+            // Without a pause the settlement would be made again at once, and fail again.
             self.proposals.pause.start(now);
         }
         if let Proposal::Settle { parts, .. } = failed {
@@ -177,7 +178,7 @@ impl Queue {
         }
     }
 
-    /// Nothing has come of these settlements. Whether an event is wanted is asked again.
+    /// Undoes settlements that had no effect. Filtered events are matched again.
     fn lose(&mut self, parts: Vec<Settlement>, now: Timestamp) {
         let filters = |part: &Settlement| part.outcome == Outcome::Filtered;
         let (filtered, others): (Vec<_>, Vec<_>) = parts.into_iter().partition(filters);
@@ -188,9 +189,10 @@ impl Queue {
         self.reconsider(ranges(&filtered));
     }
 
-    /// No settlement of these has come of a proposal.
+    /// Makes the events of a lost settlement deliverable again, unless another covers them or they
+    /// are exhausted.
     fn give_back(&mut self, mut lost: SeqRanges, now: Timestamp) {
-        self.verdicts.ranges().for_each(|range| lost.remove_range(range));
+        self.unproposed.ranges().for_each(|range| lost.remove_range(range));
         self.proposals.ranges().for_each(|range| lost.remove_range(range));
         let spent: Vec<SeqRange> =
             lost.iter().flat_map(|range| self.exhausted.overlap(range)).collect();
@@ -199,8 +201,8 @@ impl Queue {
             self.exhaust(range);
             self.proposals.pause.start(now);
         }
-        lost.iter().for_each(|range| self.go_again(range));
-        // What had ended has still ended, whether a consumer comes or not.
+        lost.iter().for_each(|range| self.redeliver(range));
+        // Expired events must be settled again even if no consumer attaches.
         lost.iter().for_each(|range| self.given_back.insert_range(range));
     }
 }

@@ -1,4 +1,4 @@
-//! What shows only with many events.
+//! Behaviour that shows only with many events.
 
 use super::fake::FakeFacts;
 use crate::dispatch::proxy::queue::Queue;
@@ -104,7 +104,7 @@ fn a_pull_ends_after_its_events() {
 }
 
 /// What is judged beyond the room for settlements is forgotten, and may be at a consumer by the time that
-/// the verdict comes to nothing.
+/// the settlement fails.
 #[test]
 fn what_is_at_a_consumer_goes_to_nobody_else_when_a_verdict_on_it_falls() {
     let facts = facts(2, ProxyQos::default());
@@ -121,7 +121,7 @@ fn what_is_at_a_consumer_goes_to_nobody_else_when_a_verdict_on_it_falls() {
     });
     queue.progress.pass(2);
     queue.reconsider(SeqRanges::from_iter([SeqRange { first: 1, last: 2 }]));
-    assert!(!queue.behind.contains(1) && queue.behind.contains(2));
+    assert!(!queue.passed.contains(1) && queue.passed.contains(2));
 }
 
 /// The rounds before are full of others.

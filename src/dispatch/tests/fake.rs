@@ -1,4 +1,4 @@
-//! Facts as a test wants them.
+//! A fake `StateView` that tests control directly.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

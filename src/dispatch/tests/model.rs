@@ -1,5 +1,5 @@
-//! The rules of dispatch, told naively: every event of a proxy has a state, every consumer a
-//! demand, and all is found by searching. It does not predict deliveries; it judges them.
+//! A naive model of dispatch: every event of a proxy has a state, every consumer a
+//! demand, and all is found by searching. It does not predict deliveries; it checks them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -119,7 +119,7 @@ pub struct ProxyModel {
     pub tenure: u64,
     /// What the dispatcher says is delayed: when it comes upon an inherited delay is its own business.
     pub kept: Vec<Seq>,
-    /// Settled by a verdict that waits to be proposed.
+    /// Settled by a settlement that waits to be proposed.
     judged: BTreeSet<Seq>,
     /// The same, by one that says that it is not wanted.
     filtered: BTreeSet<Seq>,
@@ -523,7 +523,7 @@ impl ProxyModel {
         }
     }
 
-    /// A consumer gave a verdict; `None`: whoever may.
+    /// A consumer acked, nacked or touched; `None`: any consumer that may.
     pub fn hear(&mut self, from: Option<ConsumerKey>) {
         if from.is_none_or(|consumer| self.active == Some(consumer)) {
             (self.spoke, self.silent) = (true, false);

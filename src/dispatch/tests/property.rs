@@ -1,4 +1,4 @@
-//! Random inputs; the model judges what comes out.
+//! Feeds the dispatcher random inputs and checks its actions against the model.
 
 use proptest::prelude::*;
 
@@ -23,7 +23,7 @@ struct World {
     proposed: Vec<Action>,
     next_consumer: u64,
     next_request: u64,
-    /// The facts changed, and the dispatcher was not told.
+    /// The state changed, and the dispatcher was not told.
     untold: bool,
 }
 

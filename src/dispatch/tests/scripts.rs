@@ -1,7 +1,7 @@
 //! Scenarios as text: `scripts/*.script`. `UPDATE_GOLDENFILES=1` writes the traces anew.
 //!
 //! Time is in milliseconds and moves only by `at`. After each command that is not an input to the
-//! facts alone, the dispatcher is polled and its actions are printed. Settlements and attempts wait
+//! state alone, the dispatcher is polled and its actions are printed. Settlements and attempts wait
 //! until `commit` applies them, `refuse` refuses them for now, or `fail` for good; all of them, or
 //! the one of this number.
 

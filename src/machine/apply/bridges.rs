@@ -1,10 +1,10 @@
-//! Defining bridges, and what becomes of them.
+//! Commands that define, pause, bind and delete bridges.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::Answer;
-use super::define::{ProxyRequest, check_number};
+use super::define::{ProxyRequest, check_proxy_limit};
 use super::qos::check_qos;
 use super::settle::offered;
 use super::subscribe::check_types;
@@ -17,9 +17,9 @@ use crate::types::{
 };
 
 impl Machine {
-    /// Defines a bridge, and creates the proxies of its exports in the same step: what is published
-    /// from here on waits for it.
-    pub(super) fn define_bridge(&mut self, name: &Name, wish: &BridgeSpec) -> Answer {
+    /// Defines a bridge and creates its export proxies in the same step, so that they hold every
+    /// event published from now on.
+    pub(super) fn define_bridge(&mut self, name: &Name, spec: &BridgeSpec) -> Answer {
         if self.bridges.contains_key(name) {
             let message = format!("bridge '{name}' exists already");
             return Err(Rejection::new(Code::BridgeExists, message)
@@ -27,19 +27,19 @@ impl Machine {
         }
         if self.bridges.len() >= limits::BRIDGES_MAX {
             let message =
-                format!("the cluster has {} bridges, as many as it may", self.bridges.len());
+                format!("the cluster has {} bridges, which is the limit", self.bridges.len());
             return Err(Rejection::new(Code::TooManyBridges, message));
         }
-        let wish = match &wish.standby_for {
-            Some(first) => &self.stand_by(wish, first)?,
-            None => wish,
+        let spec = match &spec.standby_for {
+            Some(first) => &self.standby_spec(spec, first)?,
+            None => spec,
         };
-        check_wish(name, wish)?;
-        // The proxies of what it stands by for are there.
-        let own = |leg: &&Leg| leg.way == Direction::Import || wish.standby_for.is_none();
+        check_spec(name, spec)?;
+        // A standby uses the export proxies of its primary.
+        let own = |leg: &&Leg| leg.way == Direction::Import || spec.standby_for.is_none();
         let legs: Result<Vec<(ChannelId, &Leg)>, Rejection> =
-            wish.legs.iter().filter(own).map(|leg| Ok((self.check_leg(name, leg)?, leg))).collect();
-        let (proxy, qos) = (export_proxy(name), wish.proxy_qos());
+            spec.legs.iter().filter(own).map(|leg| Ok((self.check_leg(name, leg)?, leg))).collect();
+        let (proxy, qos) = (export_proxy(name), spec.proxy_qos());
         for (channel, leg) in legs?.into_iter().filter(|(_, leg)| leg.way == Direction::Export) {
             let asked = ProxyRequest {
                 name: &proxy,
@@ -51,19 +51,19 @@ impl Machine {
             self.create_proxy(channel, &asked)?;
         }
         let id = BridgeId(self.next_id());
-        self.bridges.insert(name.clone(), Arc::new(Bridge::new(id, name.clone(), wish.clone())));
+        self.bridges.insert(name.clone(), Arc::new(Bridge::new(id, name.clone(), spec.clone())));
         Ok(Reply::BridgeDefined { bridge: id })
     }
 
-    /// The wish of a bridge that stands by for another, with the exports of that.
-    fn stand_by(&self, wish: &BridgeSpec, first: &Name) -> Result<BridgeSpec, Rejection> {
+    /// The spec of a standby bridge, with the exports of its primary added.
+    fn standby_spec(&self, spec: &BridgeSpec, first: &Name) -> Result<BridgeSpec, Rejection> {
         let bridge = self.bridge(first).ok_or_else(|| {
             let message = format!("there is no bridge '{first}' to stand by for");
             Rejection::new(Code::UnknownBridge, message).hint("define it first")
         })?;
         let exports = |leg: &&Leg| leg.way == Direction::Export;
-        let why = if wish.legs.iter().any(|leg| exports(&leg)) {
-            "whoever does carries its exports, and none of its own".into()
+        let why = if spec.legs.iter().any(|leg| exports(&leg)) {
+            "a standby carries its exports, and must have none of its own".into()
         } else if let Some(other) = &bridge.wish.standby_for {
             format!("it stands by for '{other}' itself")
         } else if let Some(other) = self.standby_of(first) {
@@ -71,11 +71,11 @@ impl Machine {
         } else if !bridge.wish.legs.iter().any(|leg| exports(&leg)) {
             "it exports nothing".into()
         } else {
-            let mut wish = wish.clone();
-            wish.legs.extend(bridge.wish.legs.iter().filter(exports).cloned());
-            return Ok(wish);
+            let mut spec = spec.clone();
+            spec.legs.extend(bridge.wish.legs.iter().filter(exports).cloned());
+            return Ok(spec);
         };
-        let message = format!("no bridge can stand by for '{first}' so: {why}");
+        let message = format!("this bridge cannot stand by for '{first}': {why}");
         Err(Rejection::new(Code::NotAllowed, message))
     }
 
@@ -83,7 +83,7 @@ impl Machine {
         self.bridges().find(|bridge| bridge.stands_by_for(first))
     }
 
-    /// The local channel of a leg that can be.
+    /// Validates a leg; returns its local channel.
     fn check_leg(&self, name: &Name, leg: &Leg) -> Result<ChannelId, Rejection> {
         let channel = self.channel_by_name(&leg.local).ok_or_else(|| {
             let (way, name) = (leg.way, &leg.local);
@@ -99,7 +99,7 @@ impl Machine {
             let message = format!("channel '{}' has a proxy '{proxy}' already", leg.local);
             return Err(Rejection::new(Code::ProxyExists, message).hint("remove it first"));
         }
-        check_number(channel)?;
+        check_proxy_limit(channel)?;
         Ok(channel.id())
     }
 
@@ -113,7 +113,7 @@ impl Machine {
         }
         let Some(bridge) = self.bridges.remove(&name) else { return Ok(Reply::Done) };
         let proxy = export_proxy(&name);
-        // Who stands by for another has none.
+        // A standby has no proxies of its own.
         let owns = bridge.wish.standby_for.is_none();
         let exported = self.channels().filter(|channel| owns && bridge.exports(channel.name()));
         let found: Vec<ProxyId> = exported.filter_map(|channel| channel.proxy(&proxy)).collect();
@@ -128,7 +128,7 @@ impl Machine {
         Ok(Reply::Done)
     }
 
-    /// Writes down the clusters that a bridge is between, once; or forgets them.
+    /// Pins the two clusters of a bridge, which cannot change afterwards; `None` unpins them.
     pub(super) fn bind_bridge(&mut self, id: BridgeId, bond: Option<PinnedClusters>) -> Answer {
         let bridge = self.bridge_mut(id)?;
         if let (Some(known), Some(found)) = (bridge.bond, bond)
@@ -137,32 +137,33 @@ impl Machine {
             let PinnedClusters { home, peer } = known;
             let message = format!("bridge '{}' is between clusters {home} and {peer}", bridge.name);
             return Err(Rejection::new(Code::NotAllowed, message)
-                .hint("`aqueduct bridge reseed` lets it begin anew with others"));
+                .hint("`aqueduct bridge reseed` lets it connect other clusters"));
         }
         bridge.bond = bond;
         Ok(Reply::Done)
     }
 
-    /// Writes down which proxy of which cluster an import consumes from.
-    pub(super) fn moor_import(
+    /// Records which remote proxy an import consumes from.
+    pub(super) fn bind_import(
         &mut self,
         id: BridgeId,
         remote: &Name,
         at: (ClusterId, ProxyId),
     ) -> Answer {
         let now = self.stamp;
-        let own = self.bridge_mut(id)?.moorings.remove(remote);
+        let own = self.bridge_mut(id)?.import_bindings.remove(remote);
         let others =
-            self.bridges.values_mut().flat_map(|of| Arc::make_mut(of).moorings.values_mut());
+            self.bridges.values_mut().flat_map(|of| Arc::make_mut(of).import_bindings.values_mut());
         others.for_each(|other| other.give_up(at));
         let mut own = own.unwrap_or_else(|| ImportBinding::new(at, now));
         own.move_to(at, now);
-        self.bridge_mut(id)?.moorings.insert(remote.clone(), own);
+        self.bridge_mut(id)?.import_bindings.insert(remote.clone(), own);
         Ok(Reply::Done)
     }
 
-    /// This is a cluster made of another: whatever a bridge has not met, that one may have since.
-    pub fn part_bridges(&mut self) {
+    /// In a cluster restored from another, pins every unpinned bridge to a null pair of clusters:
+    /// the original may have connected that bridge since.
+    pub fn block_unpinned_bridges(&mut self) {
         let nobody = PinnedClusters { home: ClusterId(0), peer: ClusterId(0) };
         for bridge in self.bridges.values_mut().filter(|bridge| bridge.bond.is_none()) {
             Arc::make_mut(bridge).bond = Some(nobody);
@@ -173,20 +174,21 @@ impl Machine {
         let found = self.bridges.values_mut().find(|bridge| bridge.id == id);
         found.map(Arc::make_mut).ok_or_else(|| {
             Rejection::new(Code::UnknownBridge, "the bridge does not exist any more")
-                .hint("it may have been removed; `aqueduct bridge ls` lists those there are")
+                .hint("it may have been removed; `aqueduct bridge ls` lists the bridges")
         })
     }
 
-    /// A proxy of a bridge goes with it, not before: what waits there is to travel.
+    /// Refuses to delete a bridge's proxy on its own: its pending events are still to be exported.
     pub(super) fn check_unbridged(&self, id: ProxyId) -> Result<(), Rejection> {
         let proxy = self.proxy(id).ok_or_else(unknown_proxy)?;
         let Some(bridge) = self.bridge_of(proxy) else { return Ok(()) };
-        let message = format!("proxy '{}' is that of a bridge", proxy.name());
+        let message = format!("proxy '{}' belongs to a bridge", proxy.name());
         Err(Rejection::new(Code::NotAllowed, message)
             .hint(format!("remove the bridge: `aqueduct bridge rm {}`", bridge.name)))
     }
 
-    /// The bridge that a proxy is of. Consumers may have such names where it exports nothing.
+    /// The bridge that owns a proxy. A consumer may use such a name in a channel that the bridge
+    /// does not export.
     fn bridge_of(&self, proxy: &Proxy) -> Option<&Bridge> {
         if self.bridges.is_empty() {
             return None;
@@ -197,8 +199,8 @@ impl Machine {
         Some(bridge)
     }
 
-    /// What a settlement spares a bridge, whichever cluster it is of: the bytes of events that it did not
-    /// want.
+    /// The bytes that this settlement filters out for a bridge's proxy, local or remote, and that
+    /// therefore need not be sent.
     pub(super) fn spared(&self, settle: &Settle) -> u64 {
         let proxy = self.proxy(settle.proxy).filter(|proxy| is_of_bridge(proxy.name()));
         let channel = proxy.and_then(|proxy| self.channel(proxy.channel()));
@@ -220,26 +222,36 @@ impl Machine {
     }
 }
 
-fn check_wish(name: &Name, wish: &BridgeSpec) -> Result<(), Rejection> {
+fn check_spec(name: &Name, spec: &BridgeSpec) -> Result<(), Rejection> {
     let malformed = |message: String| Err(Rejection::new(Code::BadRequest, message));
     if name.as_str().len() > limits::BRIDGE_NAME_BYTES_MAX {
         let max = limits::BRIDGE_NAME_BYTES_MAX;
         return malformed(format!("the name of a bridge has at most {max} bytes"));
     }
-    if wish.servers.is_empty() || wish.legs.is_empty() {
-        return malformed(format!("bridge '{name}' needs an address and something to carry"));
+    if spec.servers.is_empty() || spec.legs.is_empty() {
+        return malformed(format!(
+            "bridge '{name}' needs an address and at least one export or import"
+        ));
     }
-    if wish.legs.len() > limits::BRIDGE_LEGS_MAX || wish.token.len() > limits::TOKEN_BYTES_MAX {
+    if spec.legs.len() > limits::BRIDGE_LEGS_MAX || spec.token.len() > limits::TOKEN_BYTES_MAX {
         let (legs, token) = (limits::BRIDGE_LEGS_MAX, limits::TOKEN_BYTES_MAX);
         return malformed(format!(
             "a bridge has at most {legs} legs, and a token of {token} bytes"
         ));
     }
     let sources: BTreeSet<(Direction, &Name)> =
-        wish.legs.iter().map(|leg| (leg.way, leg.source())).collect();
-    if sources.len() < wish.legs.len() {
+        spec.legs.iter().map(|leg| (leg.way, leg.source())).collect();
+    if sources.len() < spec.legs.len() {
         return malformed(format!("bridge '{name}' has two legs from one channel"));
     }
-    check_qos(&wish.proxy_qos(), Level::Proxy, &format!("bridge '{name}'"))?;
-    wish.legs.iter().try_for_each(|leg| check_types(&leg.types, Side::Consumer))
+    check_qos(&spec.proxy_qos(), Level::Proxy, &format!("bridge '{name}'"))?;
+    spec.legs.iter().try_for_each(|leg| check_types(&leg.types, Side::Consumer))
+}
+
+// Former names, for programs that use them.
+#[doc(hidden)]
+impl Machine {
+    pub fn part_bridges(&mut self) {
+        self.block_unpinned_bridges();
+    }
 }

@@ -1,10 +1,10 @@
-//! Dead letters that are replayed or given up.
+//! Commands that replay or drop dead letters.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::Answer;
-use super::publish::lacks;
+use super::publish::limit_rejection;
 use super::settle::offered;
 use crate::machine::rejections::unknown_channel;
 use crate::machine::{
@@ -14,29 +14,29 @@ use crate::types::{
     ChannelId, Code, EventType, Outcome, ProxyId, Rejection, Seq, SeqRange, SeqRanges, limits,
 };
 
-/// A letter that is kept, with its type.
+/// A kept dead letter with its slot and type.
 type Letter = (Slot, Arc<EventType>, Arc<DeadLetter>);
 
 /// What a command has done so far.
 #[derive(Default)]
 struct Work {
     runs: Vec<DeadLetterRun>,
-    /// Letters that are letters no more.
+    /// Dead letters that were replayed or dropped.
     taken: SeqRanges,
     /// New events by channel, and by the only proxy that gets them, if there is one.
     replayed: BTreeMap<(ChannelId, Option<ProxyId>), SeqRanges>,
-    /// A channel was full. What follows is refused, too, so that letters do not overtake each other.
+    /// Set once a channel is full. The remaining dead letters are refused too, to keep their order.
     full: Option<Rejection>,
 }
 
 impl Machine {
-    pub(super) fn replay_letters(
+    pub(super) fn replay_dead_letters(
         &mut self,
         id: ChannelId,
         sequences: &SeqRanges,
         to: ReplayTo,
     ) -> Answer {
-        self.check_letters_named(id, sequences)?;
+        self.check_dead_letter_request(id, sequences)?;
         let mut work = Work::default();
         for seq in sequences.iter().flat_map(|range| range.first..=range.last) {
             let fate = match self.letter(id, seq).filter(|_| !work.taken.contains(seq)) {
@@ -53,14 +53,14 @@ impl Machine {
         for ((channel, only), sequences) in &work.replayed {
             self.settle_replayed(*channel, *only, sequences);
         }
-        self.end_letters(id, &work.taken, |channel, count| {
+        self.end_dead_letters(id, &work.taken, |channel, count| {
             channel.letters.counts.replayed += count
         });
         Ok(Reply::Letters(work.runs))
     }
 
-    pub(super) fn drop_letters(&mut self, id: ChannelId, sequences: &SeqRanges) -> Answer {
-        self.check_letters_named(id, sequences)?;
+    pub(super) fn drop_dead_letters(&mut self, id: ChannelId, sequences: &SeqRanges) -> Answer {
+        self.check_dead_letter_request(id, sequences)?;
         let mut work = Work::default();
         for seq in sequences.iter().flat_map(|range| range.first..=range.last) {
             let known = self.letter(id, seq).is_some() && !work.taken.contains(seq);
@@ -70,18 +70,22 @@ impl Machine {
             let fate = if known { DeadLetterEffect::Dropped } else { DeadLetterEffect::Unknown };
             push_run(&mut work.runs, seq, fate);
         }
-        self.end_letters(id, &work.taken, |channel, count| channel.letters.counts.dropped += count);
+        self.end_dead_letters(id, &work.taken, |channel, count| {
+            channel.letters.counts.dropped += count
+        });
         Ok(Reply::Letters(work.runs))
     }
 
-    fn check_letters_named(&self, id: ChannelId, sequences: &SeqRanges) -> Result<(), Rejection> {
+    fn check_dead_letter_request(
+        &self,
+        id: ChannelId,
+        sequences: &SeqRanges,
+    ) -> Result<(), Rejection> {
         let channel = self.channel(id).ok_or_else(unknown_channel)?;
         if !channel.is_dead_letters() {
             let message = format!("channel '{}' holds no dead letters", channel.name());
-            return Err(Rejection::new(Code::NotAllowed, message).hint(format!(
-                "those of its consumers are in '{}'",
-                channel.name().dead_letter()
-            )));
+            return Err(Rejection::new(Code::NotAllowed, message)
+                .hint(format!("its dead letters are in '{}'", channel.name().dead_letter())));
         }
         let count = sequences.iter().fold(0u64, |sum, range| sum.saturating_add(range.len()));
         if count > limits::LETTERS_PER_COMMAND_MAX {
@@ -98,7 +102,7 @@ impl Machine {
         Some((slot, channel.type_of(&slot), channel.letters.get(seq)?.clone()))
     }
 
-    /// Makes a letter an event of its channel again.
+    /// Appends a dead letter to its original channel as a new event.
     fn replay(
         &mut self,
         (slot, kind, letter): Letter,
@@ -117,10 +121,10 @@ impl Machine {
         let origin = self.channels.get_mut(&letter.channel);
         let origin = Arc::make_mut(origin.ok_or_else(origin_gone)?);
         if origin.proxies.is_empty() {
-            return Err(nobody_there(origin));
+            return Err(no_proxy_to_replay_to(origin));
         }
-        let first = origin.append_replayed((&slot, kind.borrow()), now).map_err(|lack| {
-            let refusal = lacks(origin, lack);
+        let first = origin.append_replayed((&slot, kind.borrow()), now).map_err(|exceeded| {
+            let refusal = limit_rejection(origin, exceeded);
             work.full = Some(refusal.clone());
             refusal
         })?;
@@ -128,7 +132,7 @@ impl Machine {
         Ok(DeadLetterEffect::Replayed { channel: letter.channel, first })
     }
 
-    /// Events that were just replayed are for `only` this proxy: for the others they end here.
+    /// With `only`, settles the replayed events as `skipped` for all other proxies.
     fn settle_replayed(&mut self, id: ChannelId, only: Option<ProxyId>, sequences: &SeqRanges) {
         if let Some(only) = only {
             self.skip(id, sequences, Outcome::Skipped, |proxy| proxy != only);
@@ -139,8 +143,8 @@ impl Machine {
         self.touched.insert(id);
     }
 
-    /// Letters that were replayed or dropped leave their channel.
-    fn end_letters(
+    /// Removes and counts dead letters that were replayed or dropped.
+    fn end_dead_letters(
         &mut self,
         id: ChannelId,
         taken: &SeqRanges,
@@ -149,22 +153,22 @@ impl Machine {
         if taken.is_empty() {
             return;
         }
-        self.take_letters(id, taken, Outcome::Skipped);
+        self.take_dead_letters(id, taken, Outcome::Skipped);
         if let Some(channel) = self.channels.get_mut(&id) {
             count(Arc::make_mut(channel), taken.count());
         }
         self.touched.insert(id);
     }
 
-    /// Letters leave their channel: for the proxies of it that wait for them they end so.
-    pub(super) fn take_letters(&mut self, id: ChannelId, taken: &SeqRanges, outcome: Outcome) {
+    /// Removes dead letters, settling them with `outcome` for the proxies that wait for them.
+    pub(super) fn take_dead_letters(&mut self, id: ChannelId, taken: &SeqRanges, outcome: Outcome) {
         self.skip(id, taken, outcome, |_| true);
         if let Some(channel) = self.channels.get_mut(&id) {
-            Arc::make_mut(channel).remove_letters(taken);
+            Arc::make_mut(channel).remove_dead_letters(taken);
         }
     }
 
-    /// Ends events for those of a channel's proxies that wait for them and are meant.
+    /// Settles pending events for those of a channel's proxies that the predicate selects.
     pub(super) fn skip(
         &mut self,
         id: ChannelId,
@@ -191,11 +195,11 @@ impl Machine {
     }
 }
 
-/// Adds what became of one more letter.
+/// Adds the result for one dead letter, extending the last run if possible.
 fn push_run(runs: &mut Vec<DeadLetterRun>, seq: Seq, fate: DeadLetterEffect) {
     if let Some(last) = runs.last_mut()
         && last.letters.last.checked_add(1) == Some(seq)
-        && goes_on(last, &fate)
+        && continues(last, &fate)
     {
         last.letters.last = seq;
         return;
@@ -203,7 +207,7 @@ fn push_run(runs: &mut Vec<DeadLetterRun>, seq: Seq, fate: DeadLetterEffect) {
     runs.push(DeadLetterRun { letters: SeqRange::one(seq), fate });
 }
 
-fn goes_on(run: &DeadLetterRun, next: &DeadLetterEffect) -> bool {
+fn continues(run: &DeadLetterRun, next: &DeadLetterEffect) -> bool {
     match (&run.fate, next) {
         (
             DeadLetterEffect::Replayed { channel, first },
@@ -219,12 +223,12 @@ fn origin_gone() -> Rejection {
 }
 
 fn proxy_gone(letter: &DeadLetter) -> Rejection {
-    let message = format!("proxy '{}', which gave it up, was deleted", letter.proxy_name);
+    let message = format!("proxy '{}', which dead-lettered it, was deleted", letter.proxy_name);
     Rejection::new(Code::UnknownProxy, message)
         .hint("replay it to all proxies of the channel it comes from, or drop it")
 }
 
-fn nobody_there(origin: &Channel) -> Rejection {
+fn no_proxy_to_replay_to(origin: &Channel) -> Rejection {
     let message = format!("channel '{}' has no durable proxy that would get it", origin.name());
     Rejection::new(Code::NotAllowed, message).hint("create a proxy first, or drop it")
 }

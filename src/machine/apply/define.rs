@@ -12,7 +12,7 @@ use crate::types::{
     Subscription, Timestamp, limits,
 };
 
-/// What is asked of a proxy.
+/// The arguments of a request to create a proxy.
 pub(super) struct ProxyRequest<'a> {
     pub name: &'a Name,
     pub start: Start,
@@ -27,7 +27,9 @@ impl Machine {
         if name.as_str().ends_with(limits::DEAD_LETTER_SUFFIX) {
             return Err(Rejection::new(
                 Code::NotAllowed,
-                format!("'{name}' is a name for dead letters: such channels make themselves"),
+                format!(
+                    "'{name}' is a name for dead letters: such channels are created automatically"
+                ),
             )
             .hint(format!("choose a name that does not end in '{}'", limits::DEAD_LETTER_SUFFIX)));
         }
@@ -38,7 +40,7 @@ impl Machine {
         if self.channels.len() >= limits::CHANNELS_MAX {
             return Err(Rejection::new(
                 Code::TooManyChannels,
-                format!("the cluster has {} channels, as many as it may", self.channels.len()),
+                format!("the cluster has {} channels, which is the limit", self.channels.len()),
             )
             .hint("delete channels that nobody uses"));
         }
@@ -52,11 +54,11 @@ impl Machine {
             return Err(Rejection::new(Code::NotAllowed, message));
         }
         let exports = |leg: &Leg| leg.way == Direction::Export && leg.local == *channel.name();
-        if let Some(bridge) = self.bridges().find(|bridge| bridge.wish().legs.iter().any(exports)) {
+        if let Some(bridge) = self.bridges().find(|bridge| bridge.spec().legs.iter().any(exports)) {
             let message =
                 format!("bridge '{}' exports from channel '{}'", bridge.name(), channel.name());
             return Err(Rejection::new(Code::NotAllowed, message)
-                .hint("what waits there is to travel; remove the bridge first"));
+                .hint("its pending events are still to be exported; remove the bridge first"));
         }
         self.remove_channel(id);
         Ok(Reply::Done)
@@ -74,38 +76,43 @@ impl Machine {
         self.touched.insert(id);
     }
 
-    pub(super) fn create_proxy(&mut self, channel: ChannelId, wish: &ProxyRequest) -> Answer {
-        check_qos(wish.qos, Level::Proxy, &format!("proxy '{}'", wish.name))?;
-        check_types(wish.types, Side::Consumer)?;
+    pub(super) fn create_proxy(&mut self, channel: ChannelId, request: &ProxyRequest) -> Answer {
+        check_qos(request.qos, Level::Proxy, &format!("proxy '{}'", request.name))?;
+        check_types(request.types, Side::Consumer)?;
         let found = self.channel(channel).ok_or_else(unknown_channel)?;
-        if let Some(proxy) = found.proxy(wish.name).and_then(|id| self.proxy(id)) {
-            return self.existing(proxy, wish);
+        if let Some(proxy) = found.proxy(request.name).and_then(|id| self.proxy(id)) {
+            return self.existing(proxy, request);
         }
         if let Some(admin) =
-            wish.admin.filter(|admin| found.admins.get(Side::Consumer, admin).is_none())
+            request.admin.filter(|admin| found.admins.get(Side::Consumer, admin).is_none())
         {
             return Err(unknown_admin(found, Side::Consumer, admin));
         }
-        check_number(found)?;
+        check_proxy_limit(found)?;
         let id = ProxyId(self.next_id());
-        let reply = self.add_proxy(id, channel, wish);
+        let reply = self.add_proxy(id, channel, request);
         reply.ok_or_else(unknown_channel)
     }
 
     /// Adds a proxy that waits for every retained event from its start on. Events after its start
     /// that are gone already end as `skipped`.
-    fn add_proxy(&mut self, id: ProxyId, channel: ChannelId, wish: &ProxyRequest) -> Option<Reply> {
+    fn add_proxy(
+        &mut self,
+        id: ProxyId,
+        channel: ChannelId,
+        request: &ProxyRequest,
+    ) -> Option<Reply> {
         let host = Arc::make_mut(self.channels.get_mut(&channel)?);
         let next = host.next_seq();
-        let start_seq = match wish.start {
+        let start_seq = match request.start {
             Start::New => next,
             Start::All => host.first_retained(),
             Start::Seq(seq) => host.next_retained(seq).unwrap_or(next),
             Start::Time(ms) => host.retained_since(Timestamp(0).plus_millis(ms)).unwrap_or(next),
         };
-        let admin = wish.admin.cloned().unwrap_or_else(Name::default_admin);
-        let mut proxy = Proxy::new(id, (channel, admin), wish.name.clone(), start_seq);
-        (proxy.qos, proxy.types) = (wish.qos.clone(), wish.types.clone());
+        let admin = request.admin.cloned().unwrap_or_else(Name::default_admin);
+        let mut proxy = Proxy::new(id, (channel, admin), request.name.clone(), start_seq);
+        (proxy.qos, proxy.types) = (request.qos.clone(), request.types.clone());
         proxy.last_active = self.stamp;
         for hole in host.slots.holes(start_seq) {
             proxy.settled.settle(hole, Outcome::Skipped);
@@ -113,7 +120,7 @@ impl Machine {
         for range in proxy.settled.unsettled(start_seq, next - 1) {
             host.slots.wait(range);
         }
-        host.proxies.insert(wish.name.clone(), id);
+        host.proxies.insert(request.name.clone(), id);
         host.definitions += 1;
         self.touched.insert(channel);
         let revision = proxy.revision();
@@ -146,18 +153,18 @@ impl Machine {
 }
 
 impl Machine {
-    /// A proxy that is there will do if it is what is asked for, by itself or by inheritance.
-    fn existing(&self, proxy: &Proxy, wish: &ProxyRequest) -> Answer {
+    /// Answers with an existing proxy if its own or inherited settings match the request.
+    fn existing(&self, proxy: &Proxy, request: &ProxyRequest) -> Answer {
         let name = proxy.name();
         let other = |what: String| {
             Err(Rejection::new(
                 Code::ProxyExists,
                 format!("proxy '{name}' exists with other {what}"),
             )
-            .hint("attach with what it has, or delete it first; `qos set` changes its properties"))
+            .hint("attach with its current settings, or delete it first; `qos set` changes its properties"))
         };
-        if let Some(asked) = wish.admin.filter(|admin| *admin != proxy.admin()) {
-            return other(format!("admin: it is of '{}', not of '{asked}'", proxy.admin()));
+        if let Some(asked) = request.admin.filter(|admin| *admin != proxy.admin()) {
+            return other(format!("admin: it belongs to '{}', not to '{asked}'", proxy.admin()));
         }
         let channel = self.channel(proxy.channel());
         let admin = channel.and_then(|channel| channel.admins.get(Side::Consumer, proxy.admin()));
@@ -168,21 +175,21 @@ impl Machine {
             channel.map_or(&nothing, |channel| channel.qos()),
         ];
         let has = |property| Qos::resolve(&levels, property);
-        if let Some((property, value)) = wish.qos.iter().find(|(p, value)| has(*p) != *value) {
+        if let Some((property, value)) = request.qos.iter().find(|(p, value)| has(*p) != *value) {
             let show = |value: i64| property.spec().domain.show(value);
             let (has, asked) = (show(has(property)), show(value));
-            return other(format!("quality: its {property} is {has}; asked for was {asked}"));
+            return other(format!("quality: its {property} is {has}; the request has {asked}"));
         }
-        if !wish.types.is_empty() && wish.types != proxy.types() {
-            let (has, asked) = (proxy.types(), wish.types);
+        if !request.types.is_empty() && request.types != proxy.types() {
+            let (has, asked) = (proxy.types(), request.types);
             return Err(Rejection::new(
                 Code::ProxyExists,
                 format!(
-                    "proxy '{name}' exists with other types: it wants {has}; asked for were {asked}"
+                    "proxy '{name}' exists with other types: it wants {has}; the request has {asked}"
                 ),
             )
             .hint(
-                "attach with what it has, or change it with `proxy subscribe` and `unsubscribe`",
+                "attach with its current settings, or change it with `proxy subscribe` and `unsubscribe`",
             ));
         }
         Ok(Reply::ProxyReady {
@@ -195,7 +202,7 @@ impl Machine {
 }
 
 /// Refuses one more proxy than a channel may have.
-pub(super) fn check_number(channel: &Channel) -> Result<(), Rejection> {
+pub(super) fn check_proxy_limit(channel: &Channel) -> Result<(), Rejection> {
     let (name, has) = (channel.name(), channel.proxies.len());
     let max = channel.admission().max_consumers as usize;
     if max > 0 && has >= max {

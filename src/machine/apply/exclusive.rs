@@ -1,4 +1,4 @@
-//! Who consumes from an exclusive proxy.
+//! The command that sets the holder of an exclusive proxy.
 
 use std::sync::Arc;
 
@@ -8,8 +8,8 @@ use crate::machine::{Machine, Reply};
 use crate::types::{Code, ConsumerIdentity, ProxyId, Rejection};
 
 impl Machine {
-    /// A new holder has a token above all before; without one the token stays as it is, for what is
-    /// still out.
+    /// Sets the holder. A new holder gets a higher fencing token. With no holder the token stays,
+    /// so events still in flight can be settled.
     pub(super) fn hold(&mut self, id: ProxyId, holder: Option<ConsumerIdentity>) -> Answer {
         let applied = self.applied;
         let proxy = self.proxies.get_mut(&id).ok_or_else(unknown_proxy)?;

@@ -1,4 +1,4 @@
-//! Proxies that nobody consumes from: when somebody last did, and their end.
+//! Commands that record when proxies last had a consumer, and that delete inactive proxies.
 
 use std::sync::Arc;
 
@@ -17,7 +17,8 @@ impl Machine {
         Ok(Reply::Done)
     }
 
-    /// Whatever the leader thought: as far as is on record nobody was there for so long.
+    /// Deletes those of the proxies that the replicated state shows as inactive, whatever the
+    /// leader assumed.
     pub(super) fn expire_proxies(&mut self, proxies: &[ProxyId]) -> Answer {
         let mut expired = Vec::new();
         for id in proxies {

@@ -10,13 +10,13 @@ use crate::types::{
     ChannelId, Code, LaneId, LaneQos, Name, Opener, Property, Rejection, Side, limits,
 };
 
-/// What is asked of a lane.
+/// The arguments of a request to open a lane.
 pub(super) struct Opening<'a> {
     pub target: &'a LaneTarget,
     pub opener: Opener,
     pub admin: Option<&'a Name>,
-    /// The leader has judged `max_suppliers`.
-    pub seated: bool,
+    /// The leader has already checked `max_suppliers`.
+    pub limit_checked: bool,
 }
 
 impl Machine {
@@ -53,8 +53,8 @@ impl Machine {
         asked: &Opening,
     ) -> Answer {
         let admin = asked.admin.cloned().unwrap_or_else(Name::default_admin);
-        self.thin_out_lanes();
-        self.check_lanes(channel, &admin, asked.seated)?;
+        self.evict_spare_lanes();
+        self.check_lanes(channel, &admin, asked.limit_checked)?;
         let id = LaneId { index: place.index, position: place.command };
         if let Some(channel) = self.channels.get_mut(&channel) {
             Arc::make_mut(channel).add_lane(id, name);
@@ -65,39 +65,44 @@ impl Machine {
         Ok(reply)
     }
 
-    /// Where the cluster has as many lanes as it may, those go before their day is over that nobody can
-    /// miss, the longest unused first: a program that publishes once and ends leaves one each time.
-    fn thin_out_lanes(&mut self) {
+    /// At the cluster's lane limit, evicts spare lanes before their idle time is over, least
+    /// recently used first. A program that publishes once and exits leaves such a lane each time.
+    fn evict_spare_lanes(&mut self) {
         if self.lanes.len() < limits::LANES_MAX || self.stamp < self.no_spare_before {
             return;
         }
-        // What is published on a lane of a best-effort channel is no fact.
+        // Publishes on best-effort lanes are not replicated, so their last use is unknown.
         let known = |lane: &&Arc<Lane>| !self.best_effort.contains(&lane.channel());
         let spare = self.lanes.values().filter(known).filter(|lane| lane.is_spare(self.stamp));
         let mut spare: Vec<_> = spare.map(|lane| (lane.last_used(), lane.id())).collect();
         spare.sort_unstable();
         let gone: Vec<LaneId> = spare.iter().take(limits::LANES_THINNED).map(|at| at.1).collect();
         self.forget_lanes(&gone);
-        // Whatever is said of them, the others are not unused for long enough before. Looking earlier would
-        // change nothing, so it does not matter who has looked.
+        // No remaining lane can become spare before this time. An earlier scan would find nothing,
+        // so replicas agree whether or not they cached it.
         let nameless = self.lanes.values().filter(|lane| lane.name().is_none());
         let oldest = nameless.map(|lane| lane.last_used()).min().unwrap_or(self.stamp);
         self.no_spare_before = oldest.plus_millis(limits::LANE_SPARE_MS);
     }
 
     /// Refuses one more lane than the cluster, a channel or a supplier admin may have.
-    fn check_lanes(&self, id: ChannelId, admin: &Name, seated: bool) -> Result<(), Rejection> {
+    fn check_lanes(
+        &self,
+        id: ChannelId,
+        admin: &Name,
+        limit_checked: bool,
+    ) -> Result<(), Rejection> {
         if self.lanes.len() >= limits::LANES_MAX {
             return Err(Rejection::new(
                 Code::TooManyLanes,
-                format!("the cluster has {} lanes, as many as it may", self.lanes.len()),
+                format!("the cluster has {} lanes, which is the limit", self.lanes.len()),
             )
             .hint("reuse named lanes; unused ones expire after a day"));
         }
         let channel = self.channel(id).ok_or_else(unknown_channel)?;
         let set = channel.admins.get(Side::Supplier, admin);
         let set = set.ok_or_else(|| unknown_admin(channel, Side::Supplier, admin))?;
-        if seated {
+        if limit_checked {
             return Ok(());
         }
         let check = |max: u64, what: String, lanes: usize| match max > 0 && lanes as u64 >= max {
@@ -119,8 +124,8 @@ impl Machine {
         }
     }
 
-    /// What holds for a lane, its own or inherited; refused if it is suspended.
-    pub(in crate::machine) fn supply_of(
+    /// The effective QoS of a lane; refused if the lane or its admin is suspended.
+    pub(in crate::machine) fn lane_qos(
         &self,
         channel: &Channel,
         lane: &Lane,
@@ -143,18 +148,21 @@ impl Machine {
         let lane = self.lanes.get_mut(&id).filter(|lane| lane.channel() == channel);
         let lane = lane.ok_or_else(unknown_lane)?;
         if let Some(admin) = asked.admin.filter(|admin| *admin != lane.admin()) {
-            let message =
-                format!("{} is of supplier admin '{}', not '{admin}'", label(lane), lane.admin());
+            let message = format!(
+                "{} belongs to supplier admin '{}', not '{admin}'",
+                label(lane),
+                lane.admin()
+            );
             return Err(Rejection::new(Code::LaneExists, message)
                 .hint("open it without naming an admin, or choose another name"));
         }
-        // It was sent over a connection that the client has left: nobody hears the answer, and
-        // whoever uses the lane now is that client.
+        // The request came over a connection that the client has left. Nobody reads the answer, and
+        // the same client now uses the lane.
         if lane.opener().overtakes(opener) {
             let message = "this opening was overtaken by a later one of the same supplier";
             return Err(Rejection::new(Code::LaneFenced, message));
         }
-        // Its former user, who comes back by itself and knows of nothing, takes it from nobody.
+        // An automatic reopen must not take the lane from another client.
         if matches!(asked.target, LaneTarget::Reopened(_)) && lane.opener().client != opener.client
         {
             return Err(fenced_by_other(lane));
@@ -193,7 +201,7 @@ impl Machine {
         Ok(Reply::Done)
     }
 
-    /// These lanes are no more. Their ids are never used again, so nobody can publish on them.
+    /// Removes lanes. Their ids are never reused, so nobody can publish on them again.
     pub(super) fn forget_lanes(&mut self, gone: &[LaneId]) {
         for lane in gone.iter().filter_map(|id| self.lanes.remove(id)) {
             if let Some(channel) = self.channels.get_mut(&lane.channel()) {
@@ -209,7 +217,7 @@ fn opened(lane: &Lane) -> Reply {
     Reply::LaneOpened { lane, epoch, held_since, last_sequence }
 }
 
-/// What messages call a lane: its name, or else the id that `proxy ls` shows.
+/// How messages name a lane: by its name, or else by the id that `proxy ls` shows.
 pub(super) fn label(lane: &Lane) -> String {
     lane.name().map_or_else(|| format!("lane {}", lane.id()), |name| format!("lane '{name}'"))
 }

@@ -1,5 +1,5 @@
-//! Events that came over a bridge are not for bridges that lead back to where they have been: exports of
-//! this cluster, and imports of member clusters.
+//! Loop prevention: an event that came over a bridge is skipped for every bridge to a cluster that
+//! it has already passed. This covers local exports and the imports of member clusters.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,21 +10,21 @@ use crate::machine::{Bridge, Machine, Publish, Published, block};
 use crate::types::{ChannelId, ClusterId, Name, Outcome, ProxyId, Route, Seq, SeqRanges};
 
 impl Machine {
-    /// Ends what was just accepted for the proxies that lead back: behind what a bridge cannot send it
-    /// would wait for nothing, and take the room of others.
-    pub(super) fn skip_echoes(&mut self, publish: &Publish, answer: &Published) {
-        let ways_out = self.ways_out(publish);
-        if ways_out.is_empty() {
+    /// Settles newly accepted events as `skipped` for the proxies that lead back. Left pending
+    /// behind a stalled bridge, they would take up room for nothing.
+    pub(super) fn skip_loops(&mut self, publish: &Publish, answer: &Published) {
+        let outbound_proxies = self.outbound_proxies(publish);
+        if outbound_proxies.is_empty() {
             return;
         }
         let placed = placed(publish, answer);
-        for (proxy, peer) in ways_out {
+        for (proxy, peer) in outbound_proxies {
             let back = placed.iter().filter(|(_, route)| has_passed(route, peer));
-            let echoes: SeqRanges = back.map(|(seq, _)| *seq).collect();
-            if echoes.is_empty() {
+            let looping: SeqRanges = back.map(|(seq, _)| *seq).collect();
+            if looping.is_empty() {
                 continue;
             }
-            self.skip(publish.channel, &echoes, Outcome::Skipped, |other| other == proxy);
+            self.skip(publish.channel, &looping, Outcome::Skipped, |other| other == proxy);
         }
         if let Some(channel) =
             self.channels.get_mut(&publish.channel).filter(|_| !placed.is_empty())
@@ -33,11 +33,12 @@ impl Machine {
         }
     }
 
-    /// The proxies of exports from the channel, with the clusters they lead to.
-    fn ways_out(&self, publish: &Publish) -> Vec<(ProxyId, ClusterId)> {
+    /// The bridge proxies of the channel, each with the cluster that it leads to.
+    fn outbound_proxies(&self, publish: &Publish) -> Vec<(ProxyId, ClusterId)> {
         let Some(channel) = self.channel(publish.channel) else { return Vec::new() };
-        let way_out =
-            |bridge: &Bridge| Some((channel.proxy(&bridge.export_proxy())?, bridge.bond()?.peer));
+        let way_out = |bridge: &Bridge| {
+            Some((channel.proxy(&bridge.export_proxy())?, bridge.pinned_clusters()?.peer))
+        };
         let out = self.bridges().filter(|bridge| bridge.exports(channel.name()));
         let mut ways: Vec<_> = out.filter_map(way_out).collect();
         if !self.member_clusters.is_empty()
@@ -57,7 +58,7 @@ impl Machine {
     }
 }
 
-/// Where the events of a publish that came over a bridge were placed, and the ways they took.
+/// The sequences and routes of the newly accepted events that came over a bridge.
 fn placed(publish: &Publish, answer: &Published) -> Vec<(Seq, Route)> {
     let places = answer.runs.iter().flat_map(|run| {
         (0..run.count).map(|i| (!run.duplicate).then(|| run.first_seq.saturating_add(i.into())))

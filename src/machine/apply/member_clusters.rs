@@ -1,4 +1,4 @@
-//! Which clusters may connect here with a token of their own.
+//! Commands about member clusters, which connect with their own tokens, and about cluster reports.
 
 use std::sync::Arc;
 
@@ -16,7 +16,7 @@ impl Machine {
                 Code::ClusterExists,
                 format!("there is a member cluster '{name}', or one with this token"),
             )
-            .hint("remove it first: then its token is void"));
+            .hint("remove it first, which revokes its token"));
         }
         if let Err(error) = Name::new(member.admin().as_str()) {
             let message = format!("member cluster '{name}' has an admin in each channel: {error}");
@@ -25,9 +25,9 @@ impl Machine {
         let fits = member.publish.fits() && member.consume.fits();
         if !fits || self.member_clusters.len() >= limits::MEMBER_CLUSTERS_MAX {
             let (clusters, patterns) = (limits::MEMBER_CLUSTERS_MAX, limits::PATTERNS_MAX);
-            let message = format!("member cluster '{name}' is beyond what a cluster takes");
+            let message = format!("member cluster '{name}' exceeds a limit");
             return Err(Rejection::new(Code::NotAllowed, message).hint(format!(
-                "{clusters} member clusters, {patterns} patterns of channels each"
+                "use at most {clusters} member clusters with {patterns} channel patterns each"
             )));
         }
         self.member_clusters.insert(name.clone(), Arc::new(member.clone()));
@@ -42,7 +42,7 @@ impl Machine {
     ) -> Answer {
         let member = self.member_clusters.get_mut(name).ok_or_else(|| unknown_cluster(name))?;
         if !publish.into_iter().chain(consume).all(ChannelSet::fits) {
-            let message = format!("more channels for member cluster '{name}' than a member has");
+            let message = format!("too many channel patterns for member cluster '{name}'");
             return Err(Rejection::new(Code::NotAllowed, message)
                 .hint(format!("use at most {} patterns", limits::PATTERNS_MAX)));
         }
@@ -55,39 +55,41 @@ impl Machine {
     pub(super) fn remove_cluster(&mut self, name: &Name) -> Answer {
         let removed = self.member_clusters.remove(name);
         let token = removed.as_ref().map(|member| member.token);
-        let before = self.sightings.len();
-        // Of another one it is all that there is.
-        self.sightings.retain(|(of, known), _| *of != token || (token.is_none() && known != name));
-        match removed.is_some() || self.sightings.len() < before {
+        let before = self.cluster_reports.len();
+        // For a cluster that is not a member, its report is all there is to remove.
+        self.cluster_reports
+            .retain(|(of, known), _| *of != token || (token.is_none() && known != name));
+        match removed.is_some() || self.cluster_reports.len() < before {
             true => Ok(Reply::Done),
             false => Err(unknown_cluster(name)),
         }
     }
 
-    /// Remembers what a cluster says of itself. Of too many the one that was silent for longest is
-    /// forgotten, members last.
-    pub(super) fn see_cluster(&mut self, speaker: &ReporterId, report: &Bytes) -> Answer {
+    /// Stores a cluster's report. Beyond the limit the oldest report is dropped, those of members
+    /// last.
+    pub(super) fn record_report(&mut self, reporter: &ReporterId, report: &Bytes) -> Answer {
         if report.len() > limits::CLUSTER_REPORT_BYTES_MAX {
             let message = format!("a report of {} bytes about a cluster", report.len());
             return Err(Rejection::new(Code::BadRequest, message));
         }
-        if speaker.0.is_some_and(|token| self.member_cluster(&token).is_none()) {
-            return Err(unknown_cluster(&speaker.1));
+        if reporter.0.is_some_and(|token| self.member_cluster(&token).is_none()) {
+            return Err(unknown_cluster(&reporter.1));
         }
-        // A copy: what arrived is a piece of a whole log entry.
+        // Copy, because the report is a slice that would keep the whole log entry alive.
         let report = Bytes::copy_from_slice(report);
-        self.sightings.insert(speaker.clone(), ClusterReportRecord { at: self.stamp, report });
-        while self.sightings.len() > limits::MEMBER_CLUSTERS_MAX {
+        self.cluster_reports
+            .insert(reporter.clone(), ClusterReportRecord { at: self.stamp, report });
+        while self.cluster_reports.len() > limits::MEMBER_CLUSTERS_MAX {
             let oldest =
-                self.sightings.iter().min_by_key(|((of, _), seen)| (of.is_some(), seen.at));
+                self.cluster_reports.iter().min_by_key(|((of, _), seen)| (of.is_some(), seen.at));
             let Some((oldest, _)) = oldest else { break };
             let oldest = oldest.clone();
-            self.sightings.remove(&oldest);
+            self.cluster_reports.remove(&oldest);
         }
         Ok(Reply::Done)
     }
 
-    /// Which cluster it speaks for; `None`: whichever it is heard of as next.
+    /// Binds a member to a cluster id; `None` lets the next id that it reports bind.
     pub(super) fn bind_cluster(&mut self, name: &Name, cluster: Option<ClusterId>) -> Answer {
         let member = self.member_clusters.get(name).ok_or_else(|| unknown_cluster(name))?;
         if let (Some(known), Some(other)) = (member.cluster, cluster)
@@ -102,7 +104,7 @@ impl Machine {
         {
             let message = format!("cluster {id} is member cluster '{}', not '{name}'", other.name);
             return Err(Rejection::new(Code::NotAllowed, message)
-                .hint("each member speaks for itself; remove one of the two"));
+                .hint("a cluster can be only one member; remove one of the two"));
         }
         if let Some(member) = self.member_clusters.get_mut(name) {
             Arc::make_mut(member).cluster = cluster;

@@ -1,4 +1,5 @@
-//! Applying a batch: each command changes facts and is answered, in order.
+//! Applies a batch: runs its commands in order and produces one reply for each. The submodules
+//! implement the commands.
 
 mod bridges;
 mod dead_letters;
@@ -18,14 +19,14 @@ use crate::types::{Code, PayloadKey, Rejection, Tenure};
 use define::ProxyRequest;
 use lanes::Opening;
 
-/// Where in the log a command stands.
+/// The position of a command in the log.
 #[derive(Debug, Clone, Copy)]
 struct LogPosition {
     /// Index of the entry.
     index: u64,
-    /// Place among its commands.
+    /// Position among the entry's commands.
     command: u32,
-    /// Place of the command's first event among the events of the entry.
+    /// Position of the command's first event among the entry's events.
     event: u32,
 }
 
@@ -35,7 +36,7 @@ impl LogPosition {
     }
 }
 
-/// What a command comes to; an error is the refusal it is answered with.
+/// The result of a command; an error becomes [`Reply::Rejected`].
 type Answer = Result<Reply, Rejection>;
 
 impl Machine {
@@ -94,8 +95,9 @@ impl Machine {
             Command::Suspend { target, suspended } => self.suspend(target, *suspended),
             Command::OpenLane { channel, target, opener, admin }
             | Command::OpenSeatedLane { channel, target, opener, admin } => {
-                let seated = matches!(command, Command::OpenSeatedLane { .. });
-                let asked = Opening { target, opener: *opener, admin: admin.as_ref(), seated };
+                let limit_checked = matches!(command, Command::OpenSeatedLane { .. });
+                let asked =
+                    Opening { target, opener: *opener, admin: admin.as_ref(), limit_checked };
                 self.open_lane(place, *channel, &asked)
             }
             Command::ExpireLanes { lanes } => self.expire_lanes(lanes),
@@ -108,9 +110,11 @@ impl Machine {
             Command::Delay { proxy, events } => self.delay(*proxy, events),
             Command::Checkpoint => Ok(Reply::Checkpoint { index: place.index, hash: self.hash() }),
             Command::ReplayLetters { channel, sequences, to } => {
-                self.replay_letters(*channel, sequences, *to)
+                self.replay_dead_letters(*channel, sequences, *to)
             }
-            Command::DropLetters { channel, sequences } => self.drop_letters(*channel, sequences),
+            Command::DropLetters { channel, sequences } => {
+                self.drop_dead_letters(*channel, sequences)
+            }
             Command::TrimHistory { channels } => self.trim_history(channels),
             Command::Hold { proxy, holder } => self.hold(*proxy, *holder),
             Command::Subscribe { target, add, remove } => self.subscribe(target, add, remove),
@@ -124,9 +128,9 @@ impl Machine {
             Command::PauseBridge { bridge, paused } => self.pause_bridge(*bridge, *paused),
             Command::BindBridge { bridge, bond } => self.bind_bridge(*bridge, *bond),
             Command::MoorImport { bridge, remote, peer, proxy } => {
-                self.moor_import(*bridge, remote, (*peer, *proxy))
+                self.bind_import(*bridge, remote, (*peer, *proxy))
             }
-            Command::SeeCluster { speaker, report } => self.see_cluster(speaker, report),
+            Command::SeeCluster { speaker, report } => self.record_report(speaker, report),
             Command::PermitCluster { name, publish, consume } => {
                 self.permit_cluster(name, publish.as_ref(), consume.as_ref())
             }
@@ -139,5 +143,5 @@ fn tenure_lost(proposed: Tenure, current: Tenure) -> Rejection {
         Code::TenureLost,
         format!("proposed in tenure {proposed}, but tenure {current} has begun"),
     )
-    .hint("nothing of it took effect; ask the current leader again")
+    .hint("the request had no effect; send it again to the current leader")
 }

@@ -1,4 +1,5 @@
-//! Accepting events: the rules of lanes and the channel's cap.
+//! The publish command: checks the lane, removes duplicates and appends events within the channel's
+//! limits.
 
 use std::sync::Arc;
 
@@ -20,8 +21,10 @@ impl Machine {
         let channel = self.channel(publish.channel);
         let channel = channel.ok_or_else(unknown_channel)?;
         if channel.admission.best_effort && !self.is_transient {
-            let message =
-                format!("events of best-effort channel '{}' enter no log", channel.name());
+            let message = format!(
+                "events of best-effort channel '{}' are not written to the log",
+                channel.name()
+            );
             return Err(Rejection::new(Code::NotAllowed, message));
         }
         let lane = self.lane(publish.lane).filter(|lane| lane.channel() == publish.channel);
@@ -37,7 +40,7 @@ impl Machine {
                 "lane sequences count from 1 to 2^64 - 2",
             ));
         }
-        let supply = self.supply_of(channel, lane);
+        let supply = self.lane_qos(channel, lane);
         let mut answer = Published::default();
         let repeated = repeat(lane, publish, &mut answer);
         let (Some(lane), Some(channel)) =
@@ -54,21 +57,21 @@ impl Machine {
             accept(lane, channel, publish, repeated, (place, supply), &mut answer);
             if answer.runs.iter().any(|run| !run.duplicate) {
                 self.touched.insert(publish.channel);
-                self.skip_echoes(publish, &answer);
+                self.skip_loops(publish, &answer);
             }
         }
         Ok(Reply::Published(answer))
     }
 }
 
-/// Whether repeats of any event of a publish are told by the event itself.
-fn tells_repeats(publish: &Publish) -> bool {
+/// Whether any event of the publish carries a dedup key or a route.
+fn needs_dedup(publish: &Publish) -> bool {
     let mut events = Lengths::of(&publish.events);
     events.any(|(start, _)| publish.events.get(start..).is_some_and(EventBytes::tells_repeats))
 }
 
-/// Appends events one by one. One that repeats another, whatever lane it came on, is answered with the
-/// place of that if it is told by its key, and without one (0) if by its route.
+/// Appends events one by one, deduplicating across lanes. A duplicate by key is answered with the
+/// original's sequence, a duplicate by route with 0.
 fn accept_once<'a>(
     lane: &mut Lane,
     channel: &mut Channel,
@@ -98,8 +101,8 @@ fn accept_once<'a>(
                     channel.cross(route, now);
                 }
                 let passed = route.as_ref().map_or(0, |route| route.path.len());
-                if let (_, Some(lack)) = channel.append((place, now), (supply, passed), one) {
-                    answer.refused = Some(lacks(channel, lack));
+                if let (_, Some(exceeded)) = channel.append((place, now), (supply, passed), one) {
+                    answer.refused = Some(limit_rejection(channel, exceeded));
                     return;
                 }
                 if let Some(dedup) = dedup {
@@ -168,23 +171,23 @@ fn accept(
     let events = lengths.take(offered as usize).map(|(start, length)| {
         (length, publish.events.get(start..start + length as usize).unwrap_or_default())
     });
-    if tells_repeats(publish) {
+    if needs_dedup(publish) {
         return accept_once(lane, channel, (place, &supply), events, answer);
     }
     let first_seq = channel.next_seq();
-    let (count, lack) = channel.append(place, (&supply, 0), events);
+    let (count, exceeded) = channel.append(place, (&supply, 0), events);
     if count > 0 {
         lane.accepted(count, first_seq);
         let run =
             PublishRun { first_sequence: first, count: count as u32, first_seq, duplicate: false };
         answer.runs.push(run);
     }
-    answer.refused = lack.map(|lack| lacks(channel, lack));
+    answer.refused = exceeded.map(|exceeded| limit_rejection(channel, exceeded));
 }
 
-/// The channel cannot take one more event.
-pub(super) fn lacks(channel: &Channel, lack: ExceededLimit) -> Rejection {
-    match lack {
+/// The rejection for an exceeded channel limit.
+pub(super) fn limit_rejection(channel: &Channel, exceeded: ExceededLimit) -> Rejection {
+    match exceeded {
         ExceededLimit::Room if channel.pending().events == 0 => {
             let (name, max) = (channel.name(), channel.admission().max_queue_bytes);
             let message = format!("channel '{name}' takes {max} bytes at most (max_queue_bytes)");
@@ -195,7 +198,7 @@ pub(super) fn lacks(channel: &Channel, lack: ExceededLimit) -> Rejection {
         ExceededLimit::Types => {
             let (name, types) = (channel.name(), channel.offered_types().count());
             let message =
-                format!("the events of channel '{name}' have {types} types, as many as they may");
+                format!("the events of channel '{name}' have {types} types, which is the limit");
             Rejection::new(Code::TooManyTypes, message).hint(
                 "resend when events of some types were consumed; put what differs from event to \
                  event in the name or the fields, not in domain or type",

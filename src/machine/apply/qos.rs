@@ -1,4 +1,5 @@
-//! Admins, and what is set for channels, admins and proxies.
+//! Commands that create and delete admins, set QoS and suspend, and the resolution of inherited
+//! settings.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -12,7 +13,7 @@ use crate::types::{
     Qos, QosChange, Rejection, Side, Subscription, limits,
 };
 
-/// What is about events that are published, and their history: dead letters are neither.
+/// Properties about publishing and history, which do not apply to a dead-letter channel.
 const OF_SUPPLIERS: [Property; 14] = [
     Property::HistoryEvents,
     Property::HistoryBytes,
@@ -47,13 +48,17 @@ impl Machine {
             let message = format!("{level} '{name}' exists in channel '{}'", channel.name());
             return Err(Rejection::new(Code::AdminExists, message));
         }
-        // Those of member clusters make themselves, and are counted apart.
-        let guests = MemberCluster::has_admin(name);
-        let alike = |(other, _): &(Name, Admin)| MemberCluster::has_admin(other) == guests;
-        let max = if guests { limits::MEMBER_CLUSTERS_MAX } else { limits::ADMINS_PER_CHANNEL_MAX };
+        // Admins of member clusters are created automatically and have a limit of their own.
+        let is_member_admin = MemberCluster::has_admin(name);
+        let alike = |(other, _): &(Name, Admin)| MemberCluster::has_admin(other) == is_member_admin;
+        let max = if is_member_admin {
+            limits::MEMBER_CLUSTERS_MAX
+        } else {
+            limits::ADMINS_PER_CHANNEL_MAX
+        };
         if channel.admins.iter(side).filter(alike).count() >= max {
             let name = channel.name();
-            let message = format!("channel '{name}' has as many {side} admins as it may");
+            let message = format!("channel '{name}' has reached the limit of {side} admins");
             return Err(
                 Rejection::new(Code::TooManyAdmins, message).hint("delete admins that nobody uses")
             );
@@ -88,17 +93,17 @@ impl Machine {
         Ok(self.changed(id, side))
     }
 
-    /// Whether properties of a target could be set so now.
+    /// Checks a QoS change without applying it.
     ///
     /// # Errors
-    /// Why not; nothing is changed in any case.
+    /// The rejection that the change would get now.
     pub fn check_change(&self, target: &Target, changes: &[QosChange]) -> Result<(), Rejection> {
         let found = self.find(target)?;
         let mut asked = Qos::default();
         asked.change(changes);
         check_qos(&asked, found.level, &found.what)?;
         if let Target::Channel(id) = target {
-            self.check_letters(*id, changes)?;
+            self.check_dead_letters(*id, changes)?;
             self.check_reliability(*id, changes)?;
         }
         Ok(())
@@ -127,8 +132,8 @@ impl Machine {
         Ok(self.changed(found.channel, found.side))
     }
 
-    /// Events of both classes in one channel would have no common order: the class is chosen while
-    /// the channel is new.
+    /// Allows `event_reliability` to change only while the channel is unused: reliable and
+    /// best-effort events would have no common order.
     fn check_reliability(&self, id: ChannelId, changes: &[QosChange]) -> Result<(), Rejection> {
         let channel = self.channel(id).ok_or_else(unknown_channel)?;
         let mut changes = changes.iter().rev();
@@ -200,19 +205,21 @@ impl Machine {
         })
     }
 
-    /// Dead letters have no history, and nobody publishes them: they are kept until somebody replays or
-    /// drops them.
-    fn check_letters(&self, id: ChannelId, changes: &[QosChange]) -> Result<(), Rejection> {
+    /// Refuses publishing and history properties on a dead-letter channel, whose events stay until
+    /// they are replayed or dropped.
+    fn check_dead_letters(&self, id: ChannelId, changes: &[QosChange]) -> Result<(), Rejection> {
         let channel = self.channel(id).filter(|channel| channel.is_dead_letters());
         let changed = changes.iter().find(|(property, _)| OF_SUPPLIERS.contains(property));
         let (Some(channel), Some((property, _))) = (channel, changed) else { return Ok(()) };
-        let message =
-            format!("{property} of channel '{}': dead letters heed no such thing", channel.name());
+        let message = format!(
+            "{property} of channel '{}': it does not apply to dead letters",
+            channel.name()
+        );
         Err(Rejection::new(Code::InvalidQos, message)
             .hint("they are kept until they are replayed or dropped"))
     }
 
-    /// An admin to be changed; from then on the default one is written down, too.
+    /// An admin, mutable. A default admin is stored from this call on.
     pub(super) fn admin_mut(
         &mut self,
         id: ChannelId,
@@ -226,8 +233,9 @@ impl Machine {
         Ok(Arc::make_mut(channel).admins.of_mut(side).entry(name.clone()).or_default())
     }
 
-    /// Something in this channel is defined anew. If it is on the side of consumers, judgements
-    /// made before count no more; suppliers have no say in events that are accepted already.
+    /// Handles a changed definition in a channel. A change on the consumer side raises the proxies'
+    /// revisions, which invalidates earlier policy settlements. A change on the supplier side does
+    /// not affect accepted events.
     pub(super) fn changed(&mut self, id: ChannelId, side: Side) -> Reply {
         if side == Side::Consumer {
             let (applied, now) = (self.applied, self.stamp);
@@ -238,7 +246,7 @@ impl Machine {
                 if let Some(proxy) = self.proxies.get_mut(&proxy) {
                     let proxy = Arc::make_mut(proxy);
                     proxy.revision += 1;
-                    // Nobody took notes before.
+                    // Activity was not recorded while the proxy had no inactivity limit.
                     if proxy.service.inactivity_ms > 0 && lasting.contains(&proxy.id()) {
                         proxy.last_active = now;
                     }
@@ -262,7 +270,7 @@ impl Machine {
         found.map(|channel| channel.proxies.values().copied().collect()).unwrap_or_default()
     }
 
-    /// Finds anew what the settings of a channel, its admins and proxies come to.
+    /// Recomputes the effective settings of a channel and its proxies.
     pub(crate) fn resolve(&mut self, id: ChannelId) {
         let Some(channel) = self.channels.get_mut(&id) else { return };
         let admission = ChannelQos::new(&channel.qos);
@@ -277,16 +285,19 @@ impl Machine {
             let Some(proxy) = self.proxies.get_mut(proxy) else { continue };
             let admin = channel.admins.get(Side::Consumer, &proxy.admin).unwrap_or_default();
             let service = ProxyQos::new(&proxy.qos, &admin.qos, &channel.qos);
-            let rests = proxy.suspended || admin.suspended;
-            let picks = !proxy.types.is_empty() || !admin.types.is_empty();
-            if (proxy.service, proxy.rests, proxy.picks) != (service, rests, picks) {
+            let delivery_suspended = proxy.suspended || admin.suspended;
+            let has_filter = !proxy.types.is_empty() || !admin.types.is_empty();
+            if (proxy.service, proxy.delivery_suspended, proxy.has_filter)
+                != (service, delivery_suspended, has_filter)
+            {
                 let proxy = Arc::make_mut(proxy);
-                (proxy.service, proxy.rests, proxy.picks) = (service, rests, picks);
+                (proxy.service, proxy.delivery_suspended, proxy.has_filter) =
+                    (service, delivery_suspended, has_filter);
             }
         }
     }
 
-    /// One more definition of this channel.
+    /// Raises the channel's definition counter.
     pub(super) fn redefined(&mut self, id: ChannelId) {
         if let Some(channel) = self.channels.get_mut(&id) {
             Arc::make_mut(channel).definitions += 1;
@@ -294,17 +305,17 @@ impl Machine {
     }
 }
 
-/// What a target is.
+/// A target that was looked up.
 pub(super) struct ResolvedTarget {
     pub channel: ChannelId,
-    /// Whom a change concerns.
+    /// The side that a change affects.
     pub side: Side,
     level: Level,
-    /// In words.
+    /// The target as messages name it.
     what: String,
 }
 
-/// Refuses what cannot be set, with everything that is wrong with it.
+/// Refuses invalid QoS, listing every problem.
 pub(super) fn check_qos(qos: &Qos, level: Level, what: &str) -> Result<(), Rejection> {
     let wrong: Vec<String> = qos.check(level).iter().map(ToString::to_string).collect();
     if wrong.is_empty() {

@@ -1,4 +1,4 @@
-//! Settling events and counting attempts.
+//! Commands that settle events and record delivery attempts and delays.
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ use crate::types::{
     limits,
 };
 
-/// So many ranges are settled together, if they can be.
+/// Acks with at least this many ranges are settled in bulk if possible.
 const MANY_RANGES: usize = if cfg!(test) { 2 } else { 8 };
 
 /// A dead letter on its way to its channel, with its type.
@@ -26,7 +26,7 @@ impl Machine {
         check_fencing(proxy, settle)?;
         let (mut answer, mut letters) = (Settled::default(), Vec::new());
         for part in &settle.parts {
-            if is_judgement(part.outcome) && settle.revision != proxy.revision() {
+            if is_policy_outcome(part.outcome) && settle.revision != proxy.revision() {
                 answer.stale += pending_of(proxy, channel, part);
                 continue;
             }
@@ -36,14 +36,14 @@ impl Machine {
         if answer.settled > 0 {
             self.touched.insert(channel);
         }
-        answer.dead_letters = self.append_letters(channel, letters);
+        answer.dead_letters = self.append_dead_letters(channel, letters);
         if spared > 0 {
             *self.spared.entry(settle.proxy).or_default() += spared;
         }
         Ok(Reply::Settled(answer))
     }
 
-    /// Both ends of a settlement, to be written.
+    /// A proxy and its channel, both mutable.
     fn proxy_and_channel(&mut self, id: ProxyId) -> Result<(&mut Proxy, &mut Channel), Rejection> {
         let proxy = self.proxies.get_mut(&id).ok_or_else(unknown_proxy)?;
         let channel = self.channels.get_mut(&proxy.channel());
@@ -52,7 +52,7 @@ impl Machine {
     }
 
     /// Appends dead letters of channel `origin` to its dead-letter channel, made if need be.
-    fn append_letters(
+    fn append_dead_letters(
         &mut self,
         origin: ChannelId,
         letters: Vec<Letter>,
@@ -69,14 +69,14 @@ impl Machine {
         let channel = Arc::make_mut(self.channels.get_mut(&id)?);
         let first = channel.next_seq();
         for (slot, kind, letter) in letters {
-            channel.append_letter((&slot, kind.borrow()), letter, now);
+            channel.append_dead_letter((&slot, kind.borrow()), letter, now);
         }
         channel.trim(now);
         let last = channel.next_seq() - 1;
-        let excess = channel.excess_letters();
+        let excess = channel.excess_dead_letters();
         if !excess.is_empty() {
             channel.letters.counts.pushed_out += excess.count();
-            self.take_letters(id, &excess, Outcome::Discarded);
+            self.take_dead_letters(id, &excess, Outcome::Discarded);
         }
         self.touched.insert(id);
         Some((id, SeqRange { first, last }))
@@ -118,12 +118,12 @@ fn check_attempts(events: u64) -> Result<(), Rejection> {
         .hint(format!("count at most {} at once", limits::ATTEMPTS_PER_COMMAND_MAX)))
 }
 
-/// Refuses what a consumer said that does not hold an exclusive proxy any more.
+/// Refuses a consumer's settlements under an outdated fencing token of an exclusive proxy.
 fn check_fencing(proxy: &Proxy, settle: &Settle) -> Result<(), Rejection> {
     if planted(Bug::StaleTokenTaken) {
         return Ok(());
     }
-    let said = settle.parts.iter().any(|part| !is_judgement(part.outcome));
+    let said = settle.parts.iter().any(|part| !is_policy_outcome(part.outcome));
     let is_current = settle.fencing == proxy.fencing();
     if !said || !proxy.service().exclusive || is_current {
         return Ok(());
@@ -132,7 +132,7 @@ fn check_fencing(proxy: &Proxy, settle: &Settle) -> Result<(), Rejection> {
 }
 
 /// Outcomes decided by the definition of the proxy rather than by its consumer.
-fn is_judgement(outcome: Outcome) -> bool {
+fn is_policy_outcome(outcome: Outcome) -> bool {
     matches!(outcome, Outcome::Filtered | Outcome::Expired | Outcome::Discarded)
 }
 
@@ -160,7 +160,8 @@ fn settle_part(
     answer: &mut Settled,
     letters: &mut Vec<Letter>,
 ) {
-    // Dead letters end here: giving one up discards it. So does what is in no log.
+    // Dead-letter and best-effort channels have no dead-letter channel: their dead letters are
+    // discarded.
     let ends_here = channel.is_dead_letters() || channel.admission().best_effort;
     let outcome = match part.outcome {
         Outcome::DeadLettered if ends_here => Outcome::Discarded,
@@ -188,7 +189,7 @@ fn settle_part(
             }
             let Some(found) = found else { break };
             if outcome == Outcome::DeadLettered {
-                collect_letters(proxy, channel, found, &part.reason, letters);
+                collect_dead_letters(proxy, channel, found, &part.reason, letters);
             }
             proxy.settled.settle(found, outcome);
             proxy.drop_attempts([found]);
@@ -200,7 +201,7 @@ fn settle_part(
     channel.slots.release(released.into_iter());
 }
 
-fn collect_letters(
+fn collect_dead_letters(
     proxy: &Proxy,
     channel: &Channel,
     range: SeqRange,

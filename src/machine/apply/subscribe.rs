@@ -1,4 +1,4 @@
-//! Which types of events admins and proxies want.
+//! The command that changes the type subscriptions of admins and proxies.
 
 use std::sync::Arc;
 

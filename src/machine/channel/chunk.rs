@@ -1,6 +1,7 @@
-//! A stretch of slots, packed: consecutive positions of one log entry are one run, and a column of
-//! equal values is one value. So a million pending events of one size cost little more than the
-//! entries that brought them.
+//! A compact run of consecutive slots.
+//!
+//! Consecutive positions of one log entry are stored as one run, and a column of equal values as
+//! one value. So a million pending events of one size cost little more than one record per entry.
 
 use std::ops::Range;
 
@@ -11,29 +12,28 @@ use super::slot::{DeliveryAttributes, Slot};
 use crate::machine::state_hash::HashSum;
 use crate::types::{OrderKey, PayloadKey, Timestamp, TypeId};
 
-/// Slots in consecutive order. How many it may hold is the business of [`super::slots`].
+/// Consecutive slots, addressed by offset (`place`). [`super::slots`] limits their number.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Chunk {
     len: u32,
     runs: Vec<Run>,
     sizes: Column<u32>,
     marks: Column<DeliveryAttributes>,
-    /// Of those that are retained.
+    /// Types of the retained events.
     kinds: Column<TypeId>,
     order_keys: Column<OrderKey>,
-    /// Durable proxies that have not settled each. Follows from the proxies' facts.
+    /// For each slot, how many durable proxies have not settled it. Derived from the proxies.
     #[serde(skip)]
     waiting: Column<u32>,
     /// Slots somebody waits for.
     #[serde(skip)]
     awaited: u32,
-    /// Sum of the facts of all slots.
+    /// Sum of the hash terms of all slots.
     #[serde(skip)]
     pub sum: HashSum,
 }
 
-/// Slots from place `first` on, as far as the next run, whose events follow each other in one
-/// entry.
+/// The slots from offset `first` up to the next run; their events are consecutive in one entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 struct Run {
     first: u32,
@@ -99,12 +99,12 @@ impl Chunk {
 
     pub fn push(&mut self, slot: Slot) {
         let place = self.len;
-        let goes_on = self.runs.last().is_some_and(|run| {
+        let continues = self.runs.last().is_some_and(|run| {
             (run.index, run.accepted) == (slot.index, slot.accepted)
                 && u64::from(run.position) + u64::from(place - run.first)
                     == u64::from(slot.position)
         });
-        if !goes_on {
+        if !continues {
             let Slot { index, position, accepted, .. } = slot;
             self.runs.push(Run { first: place, index, position, accepted });
         }
@@ -122,7 +122,7 @@ impl Chunk {
         self.runs.last().map(|run| run.accepted)
     }
 
-    /// Whether some slot asks for something.
+    /// Whether any slot has a delivery attribute.
     pub fn has_marks(&self) -> bool {
         !self.marks.each.is_empty() || self.marks.same != DeliveryAttributes::default()
     }
@@ -141,14 +141,14 @@ impl Chunk {
         })
     }
 
-    /// A slot has no type any more.
+    /// Clears the type of a slot.
     pub fn forget_kind(&mut self, place: usize) {
         if place < self.len() {
             self.kinds.change(place..place + 1, self.len(), |_| TypeId::default());
         }
     }
 
-    /// One more waits for each of these slots.
+    /// Adds one waiting proxy to each of these slots.
     pub fn wait(&mut self, places: Range<usize>) {
         let places = places.start..places.end.min(self.len());
         let mut unawaited = Vec::new();
@@ -157,11 +157,12 @@ impl Chunk {
         self.waiting.change(places, self.len(), |waiting| waiting.saturating_add(1));
     }
 
-    /// One fewer waits for each of these slots. Adds the places of those that nobody waits for any
-    /// more.
+    /// Removes one waiting proxy from each of these slots. Adds to `unawaited` the offsets that
+    /// have none left.
     pub fn release(&mut self, places: Range<usize>, unawaited: &mut Vec<usize>) {
         let places = places.start..places.end.min(self.len());
-        // An order of priorities leaves single events. The last of a column may leave it even.
+        // Fast path for the single events of priority order. The last slot takes the slow path,
+        // which may compact the column.
         if places.len() == 1
             && places.end < self.len()
             && let Some(waiting) = self.waiting.each.get_mut(places.start)
@@ -179,7 +180,7 @@ impl Chunk {
         self.waiting.change(places, self.len(), |waiting| waiting.saturating_sub(1));
     }
 
-    /// Nobody waits for anything here, as far as is known.
+    /// Resets all waiting counts to zero.
     pub fn forget_waiting(&mut self) {
         (self.waiting, self.awaited) = (Column::default(), 0);
     }
@@ -240,8 +241,8 @@ impl<T: Copy + Default + PartialEq> Column<T> {
         }
     }
 
-    /// Adds the places among these that have this value. Where a thousand proxies take turns to settle
-    /// a stretch, nearly always none.
+    /// Adds the offsets among `places` that have this value. With a thousand proxies settling a
+    /// range in turn there are nearly always none.
     fn find(&self, places: Range<usize>, value: T, found: &mut Vec<usize>) {
         let start = places.start;
         match self.each.get(places.clone()) {
@@ -270,7 +271,7 @@ impl<T: Copy + Default + PartialEq> Column<T> {
         let ends = places.end == len;
         let values = self.spread(len).get_mut(places).unwrap_or_default();
         values.iter_mut().for_each(|value| *value = to(*value));
-        // Whoever goes through a column in order ends here, and may leave it even.
+        // An in-order pass ends at the last slot, and may have made all values equal.
         if ends
             && let Some(first) = self.each.first()
             && self.each.iter().all(|value| value == first)

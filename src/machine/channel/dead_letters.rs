@@ -1,8 +1,8 @@
-//! What dead letters say of themselves, beside the slots of their channel, and what became of those
-//! that are not there any more.
+//! The metadata of dead letters, stored beside their channel's slots, and counters of those that
+//! are gone.
 //!
-//! A letter is kept until somebody replays or drops it, whoever has read it. Only where there are
-//! more than a channel may keep the oldest are pushed out, and counted.
+//! A dead letter is kept until it is replayed or dropped, whether or not it was consumed. Only when
+//! the channel exceeds its limit are the oldest pushed out, and counted.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -27,33 +27,33 @@ const DEAD_LETTER_BYTES_MAX: u64 = 150;
 pub struct DeadLetter {
     /// The channel it was published in.
     pub channel: ChannelId,
-    /// The proxy that gave it up.
+    /// The proxy that dead-lettered it.
     pub proxy: ProxyId,
     pub proxy_name: Name,
     /// Its sequence in the origin channel.
     pub seq: Seq,
-    /// Deliveries counted as facts.
+    /// Recorded delivery attempts.
     pub attempts: u32,
     /// In words, at most [`DEAD_LETTER_REASON_BYTES_MAX`](crate::types::limits::DEAD_LETTER_REASON_BYTES_MAX) bytes.
     pub reason: String,
 }
 
 impl DeadLetter {
-    /// What is set for the channels of dead letters: no history, since they are kept until they are
-    /// replayed or dropped.
+    /// The QoS of a dead-letter channel: no history, since its events are kept until replayed or
+    /// dropped.
     pub(crate) fn qos() -> Qos {
         Qos::from([(Property::HistoryEvents, 0), (Property::HistoryBytes, 0)])
     }
 }
 
-/// What became of letters that are not in their channel any more.
+/// Counts of the dead letters that have left their channel, by cause.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeadLetterCounts {
-    /// Went back to the channel they came from.
+    /// Replayed to their original channel.
     pub replayed: u64,
-    /// Somebody gave them up.
+    /// Dropped on request.
     pub dropped: u64,
-    /// Were the oldest when there were more than a channel may keep.
+    /// Evicted as the oldest when the channel exceeded its limit.
     pub pushed_out: u64,
     /// Their bytes were lost with a majority of the nodes.
     pub lost: u64,
@@ -98,18 +98,18 @@ impl DeadLetters {
     }
 
     pub fn insert(&mut self, seq: Seq, letter: DeadLetter) {
-        self.sum.add(self.fact(seq, &letter));
+        self.sum.add(self.term(seq, &letter));
         self.letters.insert(seq, Arc::new(letter));
     }
 
     pub fn remove(&mut self, seq: Seq) {
         if let Some(letter) = self.letters.remove(&seq) {
-            self.sum.remove(self.fact(seq, &letter));
+            self.sum.remove(self.term(seq, &letter));
         }
     }
 
-    /// How many of the oldest there are too many; `sizes` has those of all, oldest first. The newest
-    /// is always kept.
+    /// How many of the oldest dead letters exceed the limits. `sizes` lists all, oldest first. The
+    /// newest is always kept.
     pub fn excess(&self, mut kept: Tally, sizes: impl Iterator<Item = u32>) -> usize {
         let too_many = |size: &u32| {
             let over = kept.events > DEAD_LETTERS_MAX || kept.bytes > DEAD_LETTER_BYTES_MAX;
@@ -119,11 +119,11 @@ impl DeadLetters {
         sizes.take_while(too_many).count()
     }
 
-    fn fact(&self, seq: Seq, letter: &DeadLetter) -> u64 {
+    fn term(&self, seq: Seq, letter: &DeadLetter) -> u64 {
         state_hash::of_value(HashKind::DeadLetter, &(self.channel, seq, letter))
     }
 
-    /// Hash of all facts, from the kept sum.
+    /// This part of the state hash, from the cached sum.
     pub fn hash(&self) -> u64 {
         let DeadLetterCounts { replayed, dropped, pushed_out, lost } = self.counts;
         let counts = [self.channel.0, replayed, dropped, pushed_out, lost];
@@ -146,8 +146,8 @@ impl DeadLetters {
         self.resum();
     }
 
-    /// Computes the kept sum anew, as after decoding.
+    /// Recomputes the cached hash sum, as after decoding.
     pub fn resum(&mut self) {
-        self.sum = self.letters.iter().map(|(seq, letter)| self.fact(*seq, letter)).collect();
+        self.sum = self.letters.iter().map(|(seq, letter)| self.term(*seq, letter)).collect();
     }
 }

@@ -1,4 +1,5 @@
-//! The latest events that had a dedup key: a repeat of one of them is no new event.
+//! Deduplication by key: a channel remembers recent dedup keys and does not accept their repeats as
+//! new events.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -15,8 +16,8 @@ struct Seen {
     accepted: Timestamp,
 }
 
-/// What a channel has seen, oldest first: at most [`limits::DEDUP_KEYS_MAX`], beyond which the oldest
-/// are forgotten. Those older than the channel's window count for nothing.
+/// A channel's recent dedup keys, oldest first. Beyond [`limits::DEDUP_KEYS_MAX`] the oldest are
+/// forgotten; keys older than the channel's window are ignored.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct Dedup {
     seen: VecDeque<Seen>,
@@ -33,7 +34,7 @@ impl Dedup {
         (accepted.plus_millis(window_ms) > now).then_some(seq)
     }
 
-    /// An event with this key was accepted; older ones are forgotten.
+    /// Records an accepted key, and forgets expired ones.
     pub fn remember(
         &mut self,
         channel: ChannelId,
@@ -44,8 +45,8 @@ impl Dedup {
         let old = |seen: &Seen| seen.accepted.plus_millis(window_ms) <= now;
         while self.seen.len() >= limits::DEDUP_KEYS_MAX || self.seen.front().is_some_and(old) {
             let Some(gone) = self.seen.pop_front() else { break };
-            self.sum.remove(seen_fact(channel, &gone));
-            // It may have come again since.
+            self.sum.remove(seen_term(channel, &gone));
+            // The key may have been accepted again since.
             if self.places.get(&gone.key).is_some_and(|(seq, _)| *seq == gone.seq) {
                 self.places.remove(&gone.key);
             }
@@ -54,15 +55,15 @@ impl Dedup {
             return;
         }
         let seen = Seen { key, seq, accepted: now };
-        self.sum.add(seen_fact(channel, &seen));
+        self.sum.add(seen_term(channel, &seen));
         self.places.insert(key, (seq, now));
         self.seen.push_back(seen);
     }
 
-    /// Computes what follows from the facts anew.
+    /// Recomputes the lookup map and the hash sum.
     pub fn resum(&mut self, channel: ChannelId) {
         self.places = self.seen.iter().map(|seen| (seen.key, (seen.seq, seen.accepted))).collect();
-        self.sum = self.seen.iter().map(|seen| seen_fact(channel, seen)).collect();
+        self.sum = self.seen.iter().map(|seen| seen_term(channel, seen)).collect();
     }
 
     /// Whether decoded keys are ones that this code can have written.
@@ -78,7 +79,7 @@ impl Dedup {
     }
 }
 
-fn seen_fact(channel: ChannelId, seen: &Seen) -> u64 {
+fn seen_term(channel: ChannelId, seen: &Seen) -> u64 {
     let (high, low) = ((seen.key.0 >> 64) as u64, seen.key.0 as u64);
     state_hash::of_words(HashKind::Seen, [channel.0, high, low, seen.seq, seen.accepted.0])
 }

@@ -1,4 +1,4 @@
-//! Which payloads somebody may still ask for.
+//! Lists the payloads that retained events still need.
 
 use crate::machine::Machine;
 use crate::types::PayloadKey;
@@ -20,8 +20,9 @@ impl LiveRun {
 }
 
 impl Machine {
-    /// The payloads of all retained events, in no order; one that several events share comes for each.
-    /// A backlog of which nothing is settled takes as long as it has entries, not events: every snapshot asks.
+    /// The payloads of all retained events, unordered; a shared payload appears once per event.
+    /// Every snapshot calls this, so a wholly unsettled backlog costs time per log entry, not per
+    /// event.
     pub fn live_runs(&self) -> impl Iterator<Item = LiveRun> {
         self.channels().flat_map(|channel| channel.slots.live_runs())
     }

@@ -1,7 +1,7 @@
-//! Events whose bytes are gone for good.
+//! Writes off events whose payloads are lost for good.
 //!
-//! The one change to a machine that no entry of the log brings: made while nobody else has this
-//! machine, when a new incarnation of a cluster is made of what is left of the old one.
+//! This change does not come from the log. It is made offline, when a new incarnation of a cluster
+//! is built from the remains of the old one.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -9,7 +9,7 @@ use std::sync::Arc;
 use crate::machine::{Machine, Settle, SettlePart};
 use crate::types::{ChannelId, Name, Outcome, PayloadKey, ProxyId, Seq, SeqRanges};
 
-/// What a channel lost.
+/// The events that one channel lost.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Loss {
     pub channel: ChannelId,
@@ -21,9 +21,9 @@ pub struct Loss {
 }
 
 impl Machine {
-    /// Gives up the events whose payloads are `lost`: for the durable proxies that wait for them
-    /// they end as `discarded`, so every ledger still adds up, and the history of their channel
-    /// begins after the last of them.
+    /// Writes off the events whose payloads are `lost`. They are settled as `discarded` for the
+    /// proxies that wait for them, so every ledger still adds up, and their channel's history
+    /// restarts after the last of them.
     pub fn give_up(&mut self, lost: &BTreeSet<PayloadKey>) -> Vec<Loss> {
         let channels: Vec<ChannelId> = self.channels.keys().copied().collect();
         channels.into_iter().filter_map(|channel| self.give_up_in(channel, lost)).collect()
@@ -43,13 +43,13 @@ impl Machine {
             waited.extend((pending > 0).then_some((proxy, pending)));
         }
         match self.channel(id)?.is_dead_letters() {
-            true => self.lose_letters(id, &sequences),
+            true => self.lose_dead_letters(id, &sequences),
             false => self.begin_history_after(id, last),
         }
         Some(Loss { channel: id, name, sequences, waited })
     }
 
-    /// Settles what the proxy waits for among `sequences`; how many that were.
+    /// Discards the proxy's pending events among `sequences`; returns how many.
     fn discard(&mut self, id: ProxyId, sequences: &SeqRanges) -> u64 {
         let Some(proxy) = self.proxy(id) else { return 0 };
         let before = proxy.counts().get(Outcome::Discarded);
@@ -60,15 +60,15 @@ impl Machine {
         };
         let settle =
             Settle { proxy: id, revision: proxy.revision(), fencing: 0, parts: vec![part] };
-        // The proxy and its revision are those of this moment: there is nothing to refuse.
+        // The proxy exists and the revision is current, so this cannot be refused.
         let _ = self.settle(&settle);
         self.proxy(id).map_or(0, |proxy| proxy.counts().get(Outcome::Discarded) - before)
     }
 
-    fn lose_letters(&mut self, id: ChannelId, sequences: &SeqRanges) {
+    fn lose_dead_letters(&mut self, id: ChannelId, sequences: &SeqRanges) {
         let Some(channel) = self.channels.get_mut(&id) else { return };
         let channel = Arc::make_mut(channel);
-        channel.remove_letters(sequences);
+        channel.remove_dead_letters(sequences);
         channel.letters.counts.lost += sequences.count();
     }
 

@@ -1,4 +1,4 @@
-//! A channel: its definition, its retained events, and what dead letters say of themselves.
+//! A channel: its definition, its retained events and its dead-letter metadata.
 
 pub mod chunk;
 pub mod dead_letters;
@@ -34,9 +34,10 @@ pub struct Channel {
     name: Name,
     pub(super) qos: Qos,
     pub(super) admins: Admins,
-    /// Raised whenever it, an admin, a proxy or a lane of it is defined anew.
+    /// Rises whenever the definition of the channel or of one of its admins, proxies or lanes
+    /// changes.
     pub(super) definitions: u64,
-    /// What its settings come to.
+    /// The effective QoS, derived from `qos`.
     #[serde(skip)]
     pub(super) admission: ChannelQos,
     pub(super) accepted: u64,
@@ -49,16 +50,16 @@ pub struct Channel {
     pub(super) slots: Slots,
     pub(super) letters: DeadLetters,
     pub(super) dedup: Dedup,
-    /// Written apart: only channels that a bridge leads into have any.
+    /// Serialized in a separate snapshot section: only the target channel of a bridge has any.
     #[serde(skip)]
-    pub(super) crossings: HopDedup,
-    /// Its proxies; follows from the proxies themselves.
+    pub(super) hop_dedup: HopDedup,
+    /// Its proxies by name; derived.
     #[serde(skip)]
     pub(super) proxies: BTreeMap<Name, ProxyId>,
-    /// Its lanes; follows from the lanes themselves.
+    /// Its lanes; derived.
     #[serde(skip)]
     pub(super) lanes: BTreeSet<LaneId>,
-    /// Those that have a name.
+    /// Its named lanes; derived.
     #[serde(skip)]
     pub(super) lane_names: BTreeMap<Name, LaneId>,
 }
@@ -79,7 +80,7 @@ impl Channel {
             slots: Slots::new(id),
             letters: DeadLetters::new(id),
             dedup: Dedup::default(),
-            crossings: HopDedup::default(),
+            hop_dedup: HopDedup::default(),
             proxies: BTreeMap::new(),
             lanes: BTreeSet::new(),
             lane_names: BTreeMap::new(),
@@ -94,17 +95,17 @@ impl Channel {
         &self.name
     }
 
-    /// What is set for it.
+    /// The QoS set on the channel.
     pub fn qos(&self) -> &Qos {
         &self.qos
     }
 
-    /// What that comes to for its events.
+    /// The effective QoS for accepting and retaining events.
     pub fn admission(&self) -> &ChannelQos {
         &self.admission
     }
 
-    /// Rises whenever the channel, an admin, a proxy or a lane of it is defined anew.
+    /// Rises whenever the definition of the channel or of an admin, proxy or lane changes.
     pub fn definitions(&self) -> u64 {
         self.definitions
     }
@@ -134,7 +135,7 @@ impl Channel {
         self.origin.max(1)
     }
 
-    /// Proxies deleted because nobody consumed from them for so long.
+    /// Proxies deleted for inactivity.
     pub fn expired_proxies(&self) -> u64 {
         self.expired_proxies
     }
@@ -176,7 +177,7 @@ impl Channel {
         self.slots.iter_from(from).next().map(|(seq, _)| seq)
     }
 
-    /// What is known of a dead letter that is kept.
+    /// The metadata of a kept dead letter.
     pub fn dead_letter(&self, seq: Seq) -> Option<&DeadLetter> {
         self.letters.get(seq).map(|letter| &**letter)
     }
@@ -191,12 +192,12 @@ impl Channel {
         self.letters.len()
     }
 
-    /// What became of the dead letters that are not kept any more.
-    pub fn letter_counts(&self) -> &DeadLetterCounts {
+    /// Counts of the dead letters that are no longer kept.
+    pub fn dead_letter_counts(&self) -> &DeadLetterCounts {
         &self.letters.counts
     }
 
-    /// The retained events at or after `from` that ask for something of their delivery.
+    /// The retained events at or after `from` that have a delivery attribute.
     pub fn marked_from(&self, from: Seq) -> impl Iterator<Item = (Seq, Slot)> {
         self.slots.marked_from(from)
     }
@@ -221,7 +222,7 @@ impl Channel {
         self.proxies.get(name).copied()
     }
 
-    /// Takes note of a lane of its own.
+    /// Registers a lane.
     pub(super) fn add_lane(&mut self, lane: LaneId, name: Option<&Name>) {
         self.lanes.insert(lane);
         if let Some(name) = name {
@@ -229,7 +230,7 @@ impl Channel {
         }
     }
 
-    /// A lane of its own is no more.
+    /// Unregisters a lane.
     pub(super) fn remove_lane(&mut self, lane: LaneId, name: Option<&Name>) {
         self.lanes.remove(&lane);
         if let Some(name) = name {
@@ -242,8 +243,7 @@ impl Channel {
         self.lane_names.get(name).copied()
     }
 
-    /// The types of its retained events that have one (OMG `obtain_offered_types`), each with how
-    /// many are of it.
+    /// The types of its retained events (OMG `obtain_offered_types`), each with its event count.
     pub fn offered_types(&self) -> impl Iterator<Item = (TypeId, &Arc<EventType>, u64)> {
         self.slots.offered.iter()
     }
@@ -258,9 +258,10 @@ impl Channel {
         self.slots.kinds(range)
     }
 
-    /// Accepts events with consecutive payload positions from `key` on, each given as its size and
-    /// its bytes, until one lacks something; returns how many, and what that is. What they do not
-    /// ask for themselves the supply says. They passed so many clusters on their way here.
+    /// Appends events, given as size and bytes, with consecutive payload positions from `key` on.
+    /// Stops at the first that exceeds a limit; returns the count and that limit. `supply` has the
+    /// default delivery attributes, and `passed` is the number of clusters that the events have
+    /// passed.
     pub(super) fn append<'a>(
         &mut self,
         (key, now): (PayloadKey, Timestamp),
@@ -274,7 +275,7 @@ impl Channel {
             kind: TypeRef::read(bytes),
             order_key: OrderKey::read(bytes),
         });
-        let (count, lack) = self.slots.append((key, now), waiting, self.room(passed), arrivals);
+        let (count, exceeded) = self.slots.append((key, now), waiting, self.room(passed), arrivals);
         self.accepted += count;
         if waiting == 0 {
             self.no_interest += count;
@@ -282,7 +283,7 @@ impl Channel {
         if count > 0 {
             self.trim(now);
         }
-        (count, lack)
+        (count, exceeded)
     }
 
     /// The event of this key, if it was accepted within the window.
@@ -290,19 +291,19 @@ impl Channel {
         self.dedup.find(key, self.admission.dedup_ms, now)
     }
 
-    /// An event with this key was accepted.
+    /// Records the dedup key of an accepted event.
     pub(super) fn remember(&mut self, key: DedupKey, seq: Seq, now: Timestamp) {
         self.dedup.remember(self.id, key, seq, (self.admission.dedup_ms, now));
     }
 
     /// Whether the event that came on this route is a repeat.
     pub fn crossed(&self, route: &Route) -> bool {
-        self.crossings.has(route)
+        self.hop_dedup.has(route)
     }
 
-    /// The event that came on this route was accepted, now or before.
+    /// Records that the event of this route was accepted, now or before.
     pub(super) fn cross(&mut self, route: &Route, now: Timestamp) {
-        self.crossings.take(route, now);
+        self.hop_dedup.take(route, now);
     }
 
     /// Whether not even an empty event finds room.
@@ -310,8 +311,8 @@ impl Channel {
         !self.proxies.is_empty() && self.room(0).is_full(self.pending(), 0)
     }
 
-    /// What there is room for. The further events have come the more: clusters that are full of events
-    /// for each other would wait for each other for ever, if those at their last stop found no room.
+    /// The queue limit for events that have passed `passed` clusters. It grows with each hop:
+    /// otherwise clusters full of events for each other would deadlock.
     fn room(&self, passed: usize) -> QueueLimit {
         let events = self.admission.events_max();
         let times = 1 + passed as u64;
@@ -321,7 +322,7 @@ impl Channel {
 
     /// Accepts a dead letter, whatever the caps; the caller trims. It keeps its priority
     /// and key, and has no times any more.
-    pub(super) fn append_letter(
+    pub(super) fn append_dead_letter(
         &mut self,
         (slot, kind): (&Slot, TypeRef),
         letter: DeadLetter,
@@ -342,9 +343,8 @@ impl Channel {
         }
     }
 
-    /// Accepts what lies in `slot` of the dead-letter channel as a new event, if there is room; the
-    /// caller trims. It keeps its priority and key, and has no times of its own, but the timeout of the
-    /// channel.
+    /// Appends a replayed dead letter as a new event if there is room; the caller trims. The event
+    /// keeps its priority and key, loses its own times, and gets the channel's timeout.
     pub(super) fn append_replayed(
         &mut self,
         (slot, kind): (&Slot, TypeRef),
@@ -360,9 +360,10 @@ impl Channel {
             ..DeliveryAttributes::default()
         };
         let arrival = std::iter::once(slot.arrival(mark, kind));
-        let (count, lack) = self.slots.append((slot.key(), now), waiting, self.room(0), arrival);
+        let (count, exceeded) =
+            self.slots.append((slot.key(), now), waiting, self.room(0), arrival);
         self.accepted += count;
-        lack.map_or(Ok(seq), Err)
+        exceeded.map_or(Ok(seq), Err)
     }
 
     /// The type of a retained event.
@@ -371,14 +372,14 @@ impl Channel {
     }
 
     /// The oldest dead letters, as far as there are more than may be kept.
-    pub(super) fn excess_letters(&self) -> SeqRanges {
+    pub(super) fn excess_dead_letters(&self) -> SeqRanges {
         let sizes = self.slots.iter_from(0).map(|(_, slot)| slot.size);
         let excess = self.letters.excess(self.retained(), sizes);
         self.letters.iter_from(0).take(excess).map(|(seq, _)| seq).collect()
     }
 
-    /// Dead letters that nobody waits for (any more) are gone.
-    pub(super) fn remove_letters(&mut self, sequences: &SeqRanges) {
+    /// Removes dead letters that no proxy waits for any more.
+    pub(super) fn remove_dead_letters(&mut self, sequences: &SeqRanges) {
         for seq in sequences.iter().flat_map(|range| range.first..=range.last) {
             self.letters.remove(seq);
             self.slots.let_go(seq);
@@ -395,7 +396,7 @@ impl Channel {
         self.slots.has_old(&self.admission.history, now)
     }
 
-    /// Computes all kept sums anew.
+    /// Recomputes all cached sums.
     pub(super) fn resum(&mut self) {
         self.dedup.resum(self.id);
         self.letters.resum();
@@ -409,7 +410,7 @@ impl Channel {
             && self.dedup.is_sound(self.next_seq())
     }
 
-    /// Hash of all facts, from the kept sums.
+    /// This part of the state hash, from the cached sums.
     pub(super) fn hash(&self) -> u64 {
         let definition = (self.id, &self.name);
         let counters = [
@@ -430,6 +431,14 @@ impl Channel {
             .wrapping_add(self.slots.hash())
             .wrapping_add(self.letters.hash())
             .wrapping_add(self.dedup.hash())
-            .wrapping_add(self.crossings.hash(self.id))
+            .wrapping_add(self.hop_dedup.hash(self.id))
+    }
+}
+
+// Former names, for programs that use them.
+#[doc(hidden)]
+impl Channel {
+    pub fn letter_counts(&self) -> &DeadLetterCounts {
+        self.dead_letter_counts()
     }
 }

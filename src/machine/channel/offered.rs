@@ -1,8 +1,8 @@
-//! The types of a channel's retained events (OMG `obtain_offered_types`), each under a number that
-//! its slots bear.
+//! The types of a channel's retained events (OMG `obtain_offered_types`), and the ids by which
+//! slots refer to them.
 //!
-//! A type has a number while events of it are retained; then the number is free, and the next new
-//! type takes the lowest that is. So numbers follow from the log, and are as many as types.
+//! A type has an id while events of it are retained. A new type takes the lowest free id, so ids
+//! are determined by the log and stay dense.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -18,7 +18,7 @@ use crate::types::{EventType, TypeId, TypeRef};
 #[cfg(test)]
 const TYPES_PER_CHANNEL_MAX: usize = 5;
 
-/// More than there are ever in use: a channel of dead letters has one for each letter, at most.
+/// An upper bound on ids in use: a dead-letter channel has at most one type per dead letter.
 const NUMBERS_MAX: u32 = 1 << 20;
 
 /// The types of one channel. Those without a name have number 0 and are not in here.
@@ -34,7 +34,7 @@ pub(crate) struct Offered {
 #[derive(Debug, Clone)]
 struct Offer {
     name: Arc<EventType>,
-    /// Of the name: what a slot's fact has of it.
+    /// The hash of the name, which goes into each slot's hash term.
     hash: u64,
     retained: u64,
 }
@@ -47,8 +47,8 @@ impl Offer {
 }
 
 impl Offered {
-    /// The number of this type, given if it has none; `None` if there are too many, unless it is to
-    /// be `forced`.
+    /// The id of a type, assigned if it is new. `None` if there are too many types, unless
+    /// `forced`.
     pub fn number(&mut self, of: TypeRef, forced: bool) -> Option<TypeId> {
         if of.is_empty() {
             return Some(TypeId::default());
@@ -70,14 +70,15 @@ impl Offered {
         self.by_id.insert(id, offer);
     }
 
-    /// One more retained event is of this type. What its slot's fact has of the type.
+    /// Counts one more retained event of a type; returns the type's hash.
     pub fn retain(&mut self, id: TypeId) -> Option<u64> {
         let offer = self.by_id.get_mut(&id)?;
         offer.retained += 1;
         Some(offer.hash)
     }
 
-    /// One fewer, likewise; without any the type is forgotten.
+    /// Counts one retained event less, and forgets a type that has none left; returns the type's
+    /// hash.
     pub fn release(&mut self, id: TypeId) -> Option<u64> {
         let offer = self.by_id.get_mut(&id)?;
         offer.retained = offer.retained.saturating_sub(1);
@@ -103,7 +104,7 @@ impl Offered {
         }
     }
 
-    /// What a slot's fact has of a type.
+    /// The hash of a type's name.
     pub fn hash(&self, id: TypeId) -> Option<u64> {
         self.by_id.get(&id).map(|offer| offer.hash)
     }
@@ -123,13 +124,13 @@ impl Offered {
         self.by_id.iter().map(|(id, offer)| (*id, &offer.name, offer.retained))
     }
 
-    /// Nothing is known to be retained.
+    /// Resets all event counts to zero.
     pub fn forget_counts(&mut self) {
         self.by_id.values_mut().for_each(|offer| offer.retained = 0);
     }
 }
 
-/// Numbers and names; all else follows from them and the slots.
+/// Only ids and names are serialized; the rest is derived from them and the slots.
 impl Serialize for Offered {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.collect_map(self.by_id.iter().map(|(id, offer)| (id, &*offer.name)))

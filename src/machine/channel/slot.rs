@@ -1,4 +1,4 @@
-//! What is known of one event, and the tallies over many.
+//! A slot, the metadata of one retained event, and tallies of events.
 
 use serde::{Deserialize, Serialize};
 
@@ -22,23 +22,23 @@ pub struct Slot {
     pub waiting: u32,
 }
 
-/// What an event asks of its delivery, once what its supplier's side says is counted in. Fixed when it is
-/// accepted; all 0 for nearly all events.
+/// An event's priority and times, with its lane's defaults applied. Fixed on acceptance; all zero
+/// for most events.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeliveryAttributes {
     /// Greater is more urgent.
     pub priority: i16,
     /// Not to be delivered before; 0: at once.
     pub start: Timestamp,
-    /// It expires then, of stop time and timeout the earlier; 0: never.
+    /// The earlier of its stop time and its timeout; 0: never.
     pub stop: Timestamp,
-    /// A dead letter that was replayed: somebody may have had it before, and its payload is older
-    /// than what lies before it in the channel.
+    /// The event is a replayed dead letter: it may have been delivered before, and its payload is
+    /// older than those of the events before it.
     pub again: bool,
 }
 
 impl DeliveryAttributes {
-    /// What an event asks for, accepted `now`; what it does not say its supply does.
+    /// The attributes of an event accepted `now`; `supply` has the defaults.
     pub(crate) fn new(asks: EventQos, supply: &LaneQos, now: Timestamp) -> DeliveryAttributes {
         let timeout_ms = match asks.timeout_ms {
             0 => supply.timeout_ms,
@@ -65,20 +65,20 @@ pub(crate) struct Arrival<'a> {
     pub order_key: OrderKey,
 }
 
-/// What must not be exceeded while somebody waits; 0 events: no limit.
+/// Limits on pending events, which apply while a proxy waits; 0 events: no limit.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct QueueLimit {
     pub bytes: u64,
     pub events: u64,
-    /// Whether there may be more types than a channel may have.
+    /// Whether the limit on types may be exceeded.
     pub types: bool,
 }
 
-/// What an event did not find in its channel.
+/// The limit that an event exceeded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ExceededLimit {
     Room,
-    /// A number for its type.
+    /// The number of distinct types.
     Types,
 }
 
@@ -90,7 +90,7 @@ impl QueueLimit {
 }
 
 impl Slot {
-    /// The same event on its way into another place, where it asks for this.
+    /// This event as an arrival in another channel, with new attributes.
     pub(crate) fn arrival<'a>(&self, mark: DeliveryAttributes, kind: TypeRef<'a>) -> Arrival<'a> {
         Arrival { size: self.size, mark, kind, order_key: self.order_key }
     }

@@ -1,10 +1,11 @@
-//! The retained events of one channel: not their bytes, only where those are and who waits.
+//! The retained events of one channel: where their payloads are and how many proxies wait for them.
 //!
-//! An event is *retained* while it is in the history (the newest events up to the channel's
-//! limits), or *kept* (a dead letter that nobody has replayed or dropped), or a durable proxy still
-//! waits for it. Once it is not, it never is again, so whoever keeps payloads may forget it
-//! (docs/ARCHITECTURE.md, "Where events lie"). Slots lie in chunks; a chunk goes when none of its
-//! events is retained. Chunks are shared between clones and copied when written.
+//! An event is *retained* while it is in the history (the newest events, up to the channel's
+//! limits), or is *kept* (a dead letter not yet replayed or dropped), or a durable proxy waits for
+//! it. An event never becomes retained again, so storage may then delete its payload.
+//!
+//! Slots are stored in chunks, and a chunk is dropped when none of its events is retained. Clones
+//! share chunks, which are copied on write.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -40,7 +41,7 @@ pub(crate) struct Slots {
     /// The types of what is retained.
     pub offered: Offered,
     // What follows is derived from the above, the dead letters and the proxies: see `resum` and `wait`.
-    /// Retained until they are let go.
+    /// Dead letters, retained until `let_go`.
     #[serde(skip)]
     kept: SeqSet,
     #[serde(skip)]
@@ -68,25 +69,25 @@ fn last_of(chunk: u64) -> Seq {
     first_of(chunk).saturating_add(CHUNK_SLOTS - 1)
 }
 
-/// What an event's type adds to its fact while it is retained.
-fn type_fact(channel: ChannelId, seq: Seq, hash: Option<u64>) -> u64 {
+/// The hash term for the type of a retained event.
+fn type_term(channel: ChannelId, seq: Seq, hash: Option<u64>) -> u64 {
     hash.map_or(0, |hash| state_hash::of_words(HashKind::SlotType, [channel.0, seq, hash]))
 }
 
-fn slot_fact(channel: ChannelId, seq: Seq, slot: &Slot) -> u64 {
+fn slot_term(channel: ChannelId, seq: Seq, slot: &Slot) -> u64 {
     let place = u64::from(slot.position) << 32 | u64::from(slot.size);
-    let mut slot_fact =
+    let mut slot_term =
         state_hash::of_words(HashKind::Slot, [channel.0, seq, slot.index, place, slot.accepted.0]);
     if !slot.order_key.is_none() {
         let words = [channel.0, seq, slot.order_key.0.into()];
-        slot_fact = slot_fact.wrapping_add(state_hash::of_words(HashKind::OrderKey, words));
+        slot_term = slot_term.wrapping_add(state_hash::of_words(HashKind::OrderKey, words));
     }
     if slot.mark == DeliveryAttributes::default() {
-        return slot_fact;
+        return slot_term;
     }
     let DeliveryAttributes { priority, start, stop, again } = slot.mark;
     let words = [channel.0, seq, priority as u64, start.0, stop.0, u64::from(again)];
-    slot_fact.wrapping_add(state_hash::of_words(HashKind::Mark, words))
+    slot_term.wrapping_add(state_hash::of_words(HashKind::Mark, words))
 }
 
 impl Slots {
@@ -106,7 +107,7 @@ impl Slots {
         }
     }
 
-    /// No events yet; the first gets `origin`, or what follows it next where a chunk begins.
+    /// Empty slots whose first sequence is `origin`, rounded up to the start of a chunk.
     pub fn begun_at(channel: ChannelId, origin: Seq) -> Slots {
         let next_seq = first_of(origin.saturating_sub(1).div_ceil(CHUNK_SLOTS));
         let first = next_seq.min(u64::MAX / 2);
@@ -143,7 +144,7 @@ impl Slots {
         self.retained
     }
 
-    /// Sum of the facts of all slots.
+    /// Sum of the hash terms of all slots.
     pub fn hash(&self) -> u64 {
         self.sum.value()
     }
@@ -155,7 +156,7 @@ impl Slots {
         (seq > 0 && (slot.waiting > 0 || self.stays(seq))).then_some(slot)
     }
 
-    /// Whether it is retained whoever waits for it.
+    /// Whether the event is retained even if no proxy waits for it.
     fn stays(&self, seq: Seq) -> bool {
         seq >= self.history_start || self.kept.contains(seq)
     }
@@ -172,7 +173,7 @@ impl Slots {
         })
     }
 
-    /// The payloads of the retained events. Only a chunk of which some are not is gone through slot by slot.
+    /// The payloads of the retained events. Only partly retained chunks are walked slot by slot.
     pub fn live_runs(&self) -> impl Iterator<Item = LiveRun> {
         self.chunks.iter().flat_map(move |(number, chunk)| {
             let first = first_of(*number);
@@ -193,8 +194,8 @@ impl Slots {
         slots.find(|(_, slot)| slot.accepted >= accepted).map(|(seq, _)| seq)
     }
 
-    /// The retained events at or after `from` that ask for something, ascending. Costs nothing for
-    /// chunks without such.
+    /// The retained events at or after `from` that have a delivery attribute, ascending. Chunks
+    /// without any are skipped.
     pub fn marked_from(&self, from: Seq) -> impl Iterator<Item = (Seq, Slot)> {
         let (start, offset) = place(from);
         let chunks = self.chunks.range(start..).filter(|(_, chunk)| chunk.has_marks());
@@ -228,9 +229,9 @@ impl Slots {
         )
     }
 
-    /// Appends events accepted `now` with consecutive payload positions from `key` on, for each of
-    /// which `waiting` proxies wait, until `arrivals` ends or one finds no room. Returns how many
-    /// were appended, and what the next lacked. History gives way to a new type; else the caller trims.
+    /// Appends events accepted `now`, with consecutive payload positions from `key` on and
+    /// `waiting` proxies each, until one exceeds a limit. Returns the count and that limit. History
+    /// is trimmed to free an id for a new type; all other trimming is the caller's job.
     pub fn append<'a>(
         &mut self,
         (mut key, now): (PayloadKey, Timestamp),
@@ -240,27 +241,27 @@ impl Slots {
     ) -> (u64, Option<ExceededLimit>) {
         let start = self.next_seq;
         let mut arrivals = arrivals.peekable();
-        let mut lack = None;
-        while lack.is_none() && arrivals.peek().is_some() {
+        let mut exceeded = None;
+        while exceeded.is_none() && arrivals.peek().is_some() {
             let chunk = Arc::make_mut(self.chunks.entry(place(self.next_seq).0).or_default());
             while (chunk.len() as u64) < CHUNK_SLOTS
                 && let Some(&Arrival { size, mark, kind, order_key }) = arrivals.peek()
             {
                 if waiting > 0 && room.is_full(self.pending, size) {
-                    lack = Some(ExceededLimit::Room);
+                    exceeded = Some(ExceededLimit::Room);
                     break;
                 }
                 let Some(kind) = self.offered.number(kind, room.types) else {
-                    lack = Some(ExceededLimit::Types);
+                    exceeded = Some(ExceededLimit::Types);
                     break;
                 };
                 let PayloadKey { index, position } = key;
                 let accepted = now;
                 let slot = Slot { index, position, size, accepted, mark, kind, order_key, waiting };
-                let of_type = type_fact(self.channel, self.next_seq, self.offered.retain(kind));
-                let fact = slot_fact(self.channel, self.next_seq, &slot).wrapping_add(of_type);
-                chunk.sum.add(fact);
-                self.sum.add(fact);
+                let of_type = type_term(self.channel, self.next_seq, self.offered.retain(kind));
+                let term = slot_term(self.channel, self.next_seq, &slot).wrapping_add(of_type);
+                chunk.sum.add(term);
+                self.sum.add(term);
                 chunk.push(slot);
                 self.next_seq += 1;
                 self.history_bytes += u64::from(size);
@@ -271,11 +272,11 @@ impl Slots {
                 key.position = key.position.saturating_add(1);
                 arrivals.next();
             }
-            if lack == Some(ExceededLimit::Types) && self.free_a_type() {
-                lack = None;
+            if exceeded == Some(ExceededLimit::Types) && self.free_a_type() {
+                exceeded = None;
             }
         }
-        (self.next_seq - start, lack)
+        (self.next_seq - start, exceeded)
     }
 
     /// Moves the start of the history forward until it is within the channel's limits.
@@ -308,15 +309,15 @@ impl Slots {
         first.map_or(self.next_seq, |(place, _)| first_of(*found) + place as u64)
     }
 
-    /// Moves the start of the history forward until a type less is retained. False: that does not
-    /// help, and nothing was moved.
+    /// Trims the history until a type is no longer retained. Returns false, and trims nothing, if
+    /// that is impossible.
     pub fn free_a_type(&mut self) -> bool {
         let Some(last) = self.last_to_free_a_type() else { return false };
         self.begin_history_after(last);
         true
     }
 
-    /// The event of the history with which the first type would go.
+    /// The earliest event up to which trimming would free a type.
     fn last_to_free_a_type(&self) -> Option<Seq> {
         let mut going = BTreeMap::<TypeId, u64>::new();
         self.iter_from(self.history_start).find_map(|(seq, slot)| {
@@ -334,7 +335,7 @@ impl Slots {
         self.trim_while(|start, _| start <= last);
     }
 
-    /// Moves the start of the history forward while its place and its bytes say so.
+    /// Advances the start of the history while `more(start, bytes)` holds.
     fn trim_while(&mut self, more: impl Fn(Seq, u64) -> bool) {
         while more(self.history_start, self.history_bytes) {
             let (number, offset) = place(self.history_start);
@@ -357,12 +358,12 @@ impl Slots {
         self.advance_first();
     }
 
-    /// The event, just appended, is retained until it is let go.
+    /// Keeps a newly appended event retained until `let_go`.
     pub fn keep(&mut self, seq: Seq) {
         self.kept.insert(SeqRange::one(seq));
     }
 
-    /// A kept event is retained no longer than any other.
+    /// Stops keeping an event.
     pub fn let_go(&mut self, seq: Seq) {
         let (number, offset) = place(seq);
         self.kept.remove(SeqRange::one(seq));
@@ -375,8 +376,8 @@ impl Slots {
         self.advance_first();
     }
 
-    /// One proxy no longer waits for these events (it did for each of them): ascending ranges. Where
-    /// events end in another order than they came in there are many, and each chunk is looked up once.
+    /// Removes one waiting proxy from each event of these ascending ranges. Out-of-order settling
+    /// gives many ranges, so each chunk is looked up only once.
     pub fn release(&mut self, ranges: impl Iterator<Item = SeqRange>) {
         let cut = |SeqRange { first, last }: SeqRange| {
             let parts = place(first).0..=place(last).0;
@@ -413,16 +414,16 @@ impl Slots {
         self.forget_kinds(number, &gone);
     }
 
-    /// What is retained no more has no type any more.
+    /// Clears the types of events that are no longer retained.
     fn forget_kinds(&mut self, number: u64, gone: &[usize]) {
         let Some(chunk) = self.chunks.get_mut(&number).filter(|_| !gone.is_empty()) else { return };
         let chunk = Arc::make_mut(chunk);
         for place in gone {
             let Some(slot) = chunk.get(*place) else { continue };
             let hash = self.offered.release(slot.kind);
-            let fact = type_fact(self.channel, first_of(number) + *place as u64, hash);
-            chunk.sum.remove(fact);
-            self.sum.remove(fact);
+            let term = type_term(self.channel, first_of(number) + *place as u64, hash);
+            chunk.sum.remove(term);
+            self.sum.remove(term);
             chunk.forget_kind(*place);
         }
     }
@@ -441,7 +442,7 @@ impl Slots {
     fn wait_in(&mut self, number: u64, offset: usize, count: usize) {
         let Some(chunk) = self.chunks.get_mut(&number) else { return };
         let first = first_of(number);
-        // A backlog that others wait for, too, is not looked through.
+        // If other proxies already wait for the whole chunk, no tally changes.
         let count_new = if chunk.is_all_awaited() { 0 } else { count };
         let new = chunk.iter(offset).take(count_new).filter(|(_, slot)| slot.waiting == 0);
         for (place, slot) in new {
@@ -536,8 +537,8 @@ impl Slots {
         self.channel == channel && numbered && self.chunks.iter().all(chunk_fits)
     }
 
-    /// Computes what is kept beside the chunks anew, as after decoding; nobody waits until `wait`.
-    /// `letters` are retained until they are let go.
+    /// Recomputes the derived fields, as after decoding. Waiting counts are zero until `wait` is
+    /// called. `letters` are the kept dead letters.
     pub fn resum(&mut self, letters: impl Iterator<Item = Seq>) {
         self.kept = SeqSet::default();
         letters.for_each(|seq| self.kept.insert(SeqRange::one(seq)));
@@ -550,8 +551,8 @@ impl Slots {
             chunk.forget_waiting();
             let mut sum = HashSum::default();
             for (seq, (_, slot)) in (first_of(*number)..).zip(chunk.iter(0)) {
-                sum.add(slot_fact(channel, seq, &slot));
-                sum.add(type_fact(channel, seq, self.offered.hash(slot.kind)));
+                sum.add(slot_term(channel, seq, &slot));
+                sum.add(type_term(channel, seq, self.offered.hash(slot.kind)));
                 if seq >= history_start {
                     self.history_bytes = self.history_bytes.saturating_add(u64::from(slot.size));
                 }

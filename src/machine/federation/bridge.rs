@@ -1,4 +1,4 @@
-//! A bridge: which events other clusters get, and which of theirs come here.
+//! The replicated definition of a bridge, and the names of its proxies and lanes.
 
 use std::collections::BTreeMap;
 
@@ -11,24 +11,24 @@ use crate::types::{BridgeId, BridgeSpec, Direction, Leg, Name, PinnedClusters};
 /// What the name of a bridge's proxies begins with.
 const PROXY_PREFIX: &str = "bridge.";
 
-/// A bridge as it is defined. The leader runs it; how that goes is no fact.
+/// The definition of a bridge. The leader runs it; its runtime status is not replicated.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Bridge {
     pub(crate) id: BridgeId,
     pub(crate) name: Name,
     pub(crate) wish: BridgeSpec,
     pub(crate) paused: bool,
-    /// Known from the first contact on.
+    /// The pinned clusters, set at first contact.
     pub(crate) bond: Option<PinnedClusters>,
-    /// Of its imports, by their channels at the peer. Written apart: builds of before protocol version
-    /// 12 know of none.
+    /// By remote channel. Serialized in a separate snapshot section, which builds before protocol
+    /// version 12 lack.
     #[serde(skip)]
-    pub(crate) moorings: BTreeMap<Name, ImportBinding>,
+    pub(crate) import_bindings: BTreeMap<Name, ImportBinding>,
 }
 
 impl Bridge {
     pub(crate) fn new(id: BridgeId, name: Name, wish: BridgeSpec) -> Bridge {
-        Bridge { id, name, wish, paused: false, bond: None, moorings: BTreeMap::new() }
+        Bridge { id, name, wish, paused: false, bond: None, import_bindings: BTreeMap::new() }
     }
 
     pub fn id(&self) -> BridgeId {
@@ -39,8 +39,8 @@ impl Bridge {
         &self.name
     }
 
-    /// What was asked for.
-    pub fn wish(&self) -> &BridgeSpec {
+    /// The settings that the bridge was defined with.
+    pub fn spec(&self) -> &BridgeSpec {
         &self.wish
     }
 
@@ -48,23 +48,23 @@ impl Bridge {
         self.paused
     }
 
-    /// The clusters that it is between; `None` before the first contact, and when it is to begin anew.
-    pub fn bond(&self) -> Option<PinnedClusters> {
+    /// The two clusters that it connects; `None` before first contact and after a reseed.
+    pub fn pinned_clusters(&self) -> Option<PinnedClusters> {
         self.bond
     }
 
-    /// Where an import is tied to the peer; `None` before it has been there, and of exports.
-    pub fn mooring(&self, leg: &Leg) -> Option<&ImportBinding> {
-        self.moorings.get(&leg.remote).filter(|_| leg.way == Direction::Import)
+    /// The remote proxy of an import; `None` before its first attach, and for exports.
+    pub fn import_binding(&self, leg: &Leg) -> Option<&ImportBinding> {
+        self.import_bindings.get(&leg.remote).filter(|_| leg.way == Direction::Import)
     }
 
-    /// Whether it stands by for the bridge of this name.
+    /// Whether it is the standby of the bridge of this name.
     pub fn stands_by_for(&self, first: &Name) -> bool {
         self.wish.standby_for.as_ref() == Some(first)
     }
 
-    /// The proxy that the events of a leg wait at: here for what goes out, at the peer for what comes
-    /// in, where the tag tells whose it is.
+    /// The name of a leg's proxy: local for an export, at the peer for an import, where the tag
+    /// makes it unique.
     pub fn proxy_name(&self, leg: &Leg) -> Name {
         match leg.way {
             Direction::Export => self.export_proxy(),
@@ -74,14 +74,14 @@ impl Bridge {
         }
     }
 
-    /// The lane that the events of a leg take into their destination. It has a name so that however often
-    /// the leg begins anew there is one.
+    /// The name of a leg's lane at its destination. The lane is named so that restarts of the leg
+    /// reuse it.
     pub fn lane_name(&self, leg: &Leg) -> Name {
         let place = self.wish.legs.iter().position(|other| other == leg).unwrap_or_default();
         Name::made(format!("{PROXY_PREFIX}{:016x}.{place}", self.wish.tag))
     }
 
-    /// The proxy that its exports wait at, in each channel that has any.
+    /// The name of its proxy in each exported channel.
     pub(crate) fn export_proxy(&self) -> Name {
         export_proxy(self.wish.standby_for.as_ref().unwrap_or(&self.name))
     }
@@ -91,11 +91,13 @@ impl Bridge {
         self.wish.legs.iter().any(|leg| leg.way == Direction::Export && leg.local == *channel)
     }
 
-    /// Hash of all its facts.
+    /// This part of the state hash.
     pub(crate) fn hash(&self) -> u64 {
-        let moorings =
-            self.moorings.iter().map(|of| state_hash::of_value(HashKind::Mooring, &(self.id, of)));
-        moorings.fold(state_hash::of_value(HashKind::Bridge, self), u64::wrapping_add)
+        let import_bindings = self
+            .import_bindings
+            .iter()
+            .map(|of| state_hash::of_value(HashKind::Mooring, &(self.id, of)));
+        import_bindings.fold(state_hash::of_value(HashKind::Bridge, self), u64::wrapping_add)
     }
 }
 
@@ -112,4 +114,20 @@ pub(crate) fn is_of_bridge(proxy: &Name) -> bool {
 /// The bridge whose proxy has this name, if it is one.
 pub(crate) fn bridge_of(proxy: &Name) -> Option<Name> {
     Name::new(proxy.as_str().strip_prefix(PROXY_PREFIX)?).ok()
+}
+
+// Former names, for programs that use them.
+#[doc(hidden)]
+impl Bridge {
+    pub fn wish(&self) -> &BridgeSpec {
+        self.spec()
+    }
+
+    pub fn bond(&self) -> Option<PinnedClusters> {
+        self.pinned_clusters()
+    }
+
+    pub fn mooring(&self, leg: &Leg) -> Option<&ImportBinding> {
+        self.import_binding(leg)
+    }
 }

@@ -1,20 +1,20 @@
-//! The histories of a proxy in another cluster.
+//! Detects that a sending cluster was rolled back and reuses sequences.
 //!
-//! A cluster whose disks were put back to an earlier state gives out sequences anew. Its own clock tells:
-//! of two events the one with the higher sequence was not accepted earlier, unless they are of two
-//! histories. What is known of the last one before is kept, as it may still be repeated.
+//! A cluster whose disks were restored to an earlier state starts a new *history* of sequences. Its
+//! clock reveals this: within one history, a higher sequence never has an earlier acceptance time.
+//! The dedup state of the previous history is kept, because its events may still be repeated.
 
 use serde::{Deserialize, Serialize};
 
 use crate::planted::{Bug, planted};
 use crate::types::{Seq, Timestamp};
 
-/// Where the present history is, and what is known of the one before.
+/// The position of a sender's current history, and the dedup state `T` of the previous one.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct SenderHistory<T> {
-    /// The latest event that was taken, and when it was accepted there.
+    /// The latest event received, and when the sender accepted it.
     latest: (Seq, Timestamp),
-    /// When the latest one of the history before was accepted, and what is known of that.
+    /// The acceptance time of the previous history's last event, and its dedup state.
     former: Option<(Timestamp, T)>,
 }
 
@@ -38,12 +38,12 @@ impl<T> SenderHistory<T> {
         accepted <= self.latest.1
     }
 
-    /// Whether an event is of the history before.
+    /// Whether an event belongs to the previous history.
     fn is_past(&self, accepted: Timestamp) -> bool {
         self.former.as_ref().is_some_and(|(end, _)| accepted <= *end)
     }
 
-    /// Whether an event, which is not of the one before, shows that this one has ended, too.
+    /// Whether an event that is not of the previous history starts a new one.
     fn ends_with(&self, seq: Seq, accepted: Timestamp) -> bool {
         if planted(Bug::OneHistory) {
             return false;
@@ -51,7 +51,7 @@ impl<T> SenderHistory<T> {
         seq <= self.latest.0 && accepted > self.latest.1
     }
 
-    /// What is known of the history that an event is of; `None` if it is the first one of its own.
+    /// The dedup state of an event's history; `None` if the event starts a new history.
     pub fn of<'a>(&'a self, present: &'a T, seq: Seq, accepted: Timestamp) -> Option<&'a T> {
         if self.is_past(accepted) {
             return self.former();
@@ -59,8 +59,8 @@ impl<T> SenderHistory<T> {
         (!self.ends_with(seq, accepted)).then_some(present)
     }
 
-    /// The same for an event that was taken. If it is the first one of its own, `present` becomes what is
-    /// known of the former history, and `nothing` of this one.
+    /// Records an event and returns the dedup state of its history. If it starts a new history,
+    /// `present` becomes the previous state and is replaced by `nothing`.
     pub fn enter<'a>(
         &'a mut self,
         present: &'a mut T,

@@ -1,8 +1,9 @@
-//! Events that came over bridges: a channel takes each of them once.
+//! Deduplication of bridged events by their last hop, so that a channel accepts each once.
 //!
-//! A *crossing* leads from a durable proxy of another cluster into this channel. Its sender repeats
-//! what it has no answer for, over other lanes and after any failure of either side; so what was taken
-//! is a fact here. Below a floor all is told: the sender's proxy has settled it there, or it was taken.
+//! A *hop* leads from a durable proxy of another cluster into this channel. The sender repeats
+//! unanswered events, on other lanes and after any failure of either side, so the accepted
+//! sequences are replicated state. Every sequence below a floor is done: the sender's proxy has
+//! settled it, or it was accepted here.
 
 use std::collections::BTreeMap;
 
@@ -22,15 +23,15 @@ const CROSSINGS_MAX: usize = 3;
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 struct HopRecord {
-    /// By sequences of the sender's proxy: `acked` was taken here, `skipped` never came.
+    /// By the sender's sequences: `acked` were accepted here, `skipped` never arrived.
     taken: Settled,
     used: Timestamp,
 }
 
-/// Who sends: a cluster, and its proxy.
+/// A sending cluster and its proxy.
 type Sender = (ClusterId, ProxyId);
 
-/// What is known only of senders that say when they accepted their events.
+/// State kept only for senders that report their acceptance times.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct Dated {
     histories: BTreeMap<Sender, SenderHistory<Settled>>,
@@ -43,11 +44,11 @@ impl Dated {
     }
 }
 
-/// The crossings into one channel.
+/// The dedup state of all hops into one channel.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct HopDedup {
     present: BTreeMap<Sender, HopRecord>,
-    /// Written apart: builds of before protocol version 11 know of none.
+    /// Serialized in a separate snapshot section, which builds before protocol version 11 lack.
     #[serde(skip)]
     pub(crate) dated: Dated,
 }
@@ -57,39 +58,41 @@ impl HopDedup {
         self.present.is_empty()
     }
 
-    /// Whether the event of this route was taken before, whatever way it came, or needs not be any more.
+    /// Whether the event of this route is a duplicate: it was accepted over any path, or is below
+    /// the sender's floor.
     pub fn has(&self, route: &Route) -> bool {
         let Route { proxy, seq, accepted, floor, .. } = *route;
         let sender = (route.sender(), proxy);
-        let taken = self.present.get(&sender).map(|crossing| &crossing.taken);
+        let taken = self.present.get(&sender).map(|hop| &hop.taken);
         let taken = match self.dated.histories.get(&sender).filter(|_| accepted > Timestamp(0)) {
             Some(history) => taken.and_then(|taken| history.of(taken, seq, accepted)),
             None => taken,
         };
-        // The floor is about this way alone: what came another way to the cluster before may be new here.
+        // The floor covers only this hop: an event that reached the sender over another path may be
+        // new here.
         seq < floor
             || taken.is_some_and(|taken| taken.is_settled(seq))
             || route.first_place().is_some_and(|(first, at)| self.dated.origins.has(first, at))
     }
 
-    /// Whether a proxy that is gone was done with this event. One that was accepted after all that it
-    /// brought is unknown to it, whatever its sequence: the channel may have been made anew.
+    /// Whether a former proxy had already delivered or skipped this event. An event accepted later
+    /// than all that it delivered is new whatever its sequence, because the channel may have been
+    /// recreated.
     pub fn passed(&self, sender: Sender, seq: Seq, accepted: Timestamp) -> bool {
         let history = self.dated.histories.get(&sender).filter(|known| known.reaches(accepted));
         let known = history.zip(self.present.get(&sender));
-        let taken =
-            known.and_then(|(history, crossing)| history.of(&crossing.taken, seq, accepted));
+        let taken = known.and_then(|(history, hop)| history.of(&hop.taken, seq, accepted));
         taken.is_some_and(|taken| taken.is_settled(seq))
     }
 
-    /// The event of this route was answered as accepted. Beyond [`limits::CROSSINGS_MAX`] the
-    /// crossing used longest ago is forgotten.
+    /// Records the event of a route as accepted. Beyond [`limits::CROSSINGS_MAX`] the least
+    /// recently used hop is forgotten.
     ///
     /// [`limits::CROSSINGS_MAX`]: crate::types::limits::CROSSINGS_MAX
     pub fn take(&mut self, route: &Route, now: Timestamp) {
         let sender = (route.sender(), route.proxy);
         if !self.present.contains_key(&sender) && self.present.len() >= CROSSINGS_MAX {
-            let oldest = self.present.iter().min_by_key(|(key, crossing)| (crossing.used, **key));
+            let oldest = self.present.iter().min_by_key(|(key, hop)| (hop.used, **key));
             if let Some(oldest) = oldest.map(|(key, _)| *key) {
                 self.present.remove(&oldest);
                 self.dated.histories.remove(&oldest);
@@ -111,9 +114,9 @@ impl HopDedup {
         }
     }
 
-    /// Whether decoded crossings are ones that this code can have written.
+    /// Whether the decoded state is one that this code can have written.
     pub fn is_sound(&self) -> bool {
-        let sound = |(key, crossing): (&Sender, &HopRecord)| crossing.taken.is_sound(key.1);
+        let sound = |(key, hop): (&Sender, &HopRecord)| hop.taken.is_sound(key.1);
         let sound_former = |(key, history): (&Sender, &SenderHistory<Settled>)| {
             self.present.contains_key(key)
                 && history.former().is_none_or(|former| former.is_sound(key.1))
@@ -124,10 +127,10 @@ impl HopDedup {
             && self.dated.origins.is_sound()
     }
 
-    /// Hash of all facts.
+    /// This part of the state hash.
     pub fn hash(&self, channel: ChannelId) -> u64 {
-        let fact = |((sender, proxy), crossing): (&Sender, &HopRecord)| {
-            let words = [channel.0, sender.0, proxy.0, crossing.used.0, crossing.taken.hash()];
+        let term = |((sender, proxy), hop): (&Sender, &HopRecord)| {
+            let words = [channel.0, sender.0, proxy.0, hop.used.0, hop.taken.hash()];
             state_hash::of_words(HashKind::Crossing, words)
         };
         let history = |((sender, proxy), history): (&Sender, &SenderHistory<Settled>)| {
@@ -136,13 +139,13 @@ impl HopDedup {
             let words = [channel.0, sender.0, proxy.0, seq, accepted, end, former];
             state_hash::of_words(HashKind::History, words)
         };
-        let present = self.present.iter().map(fact).fold(0, u64::wrapping_add);
+        let present = self.present.iter().map(term).fold(0, u64::wrapping_add);
         let histories = self.dated.histories.iter().map(history).fold(present, u64::wrapping_add);
         histories.wrapping_add(self.dated.origins.hash(channel))
     }
 }
 
-/// Writes down that the event of a route was taken, and that nothing below its floor is to come.
+/// Marks the event of a route as accepted, and everything below its floor as done.
 fn note(taken: &mut Settled, route: &Route) {
     while let Some(range) = taken.unsettled_from(0, route.floor.saturating_sub(1)) {
         taken.settle(range, Outcome::Skipped);
@@ -166,10 +169,10 @@ mod tests {
             first: Some(place),
             ..Route::plain(&[1, global], 3, seq)
         };
-        let mut crossings = HopDedup::default();
-        crossings.take(&over(2, 40), Timestamp(1));
-        assert!(crossings.has(&over(4, 8)));
-        assert!(crossings.has(&Route { accepted: Timestamp(7), ..Route::plain(&[1], 1, 5) }));
-        assert!(!crossings.has(&Route { first: None, ..over(4, 8) }), "nobody knows which it is");
+        let mut hop_dedup = HopDedup::default();
+        hop_dedup.take(&over(2, 40), Timestamp(1));
+        assert!(hop_dedup.has(&over(4, 8)));
+        assert!(hop_dedup.has(&Route { accepted: Timestamp(7), ..Route::plain(&[1], 1, 5) }));
+        assert!(!hop_dedup.has(&Route { first: None, ..over(4, 8) }), "nobody knows which it is");
     }
 }

@@ -1,8 +1,8 @@
-//! Where an import is tied to the other cluster: its proxy there, and those it had before.
+//! Records the remote proxy that an import reads, and the proxies it read before.
 //!
-//! That proxy is not ours to keep. It goes with `proxy rm`, with its channel, or with disks that are
-//! put back, and asking for it by name makes another. The *mooring* tells the new one from the old:
-//! it is made to begin where the import began, and what came from the former ones is passed over.
+//! The remote proxy can vanish: through `proxy rm`, with its channel, or when the peer's disks are
+//! restored. Attaching by name then creates a new one. The binding detects this, so that the new
+//! proxy starts where the import began and events already received from former proxies are skipped.
 
 use std::collections::VecDeque;
 
@@ -19,11 +19,11 @@ pub struct ImportBinding {
     pub peer: ClusterId,
     /// The present one, unless it is known to be gone.
     pub proxy: Option<ProxyId>,
-    /// How often one was gone, and with it what the peer kept for it alone.
+    /// How often the proxy was lost, along with the events that only it retained.
     pub lost: u64,
-    /// When the present one was found, by the time here.
+    /// When the current proxy was bound, by this cluster's clock.
     pub found: Timestamp,
-    /// When the first one was.
+    /// When the first proxy was bound.
     began: Timestamp,
     /// The last [`limits::FORMER_PROXIES_MAX`] that are gone.
     former: VecDeque<ProxyId>,
@@ -51,8 +51,8 @@ impl ImportBinding {
             self.former.extend(before);
             (self.lost, self.found) = (self.lost + 1, now);
         }
-        // Ids only rise. Where they do not, disks were put back, and what later proxies passed over may be
-        // there again.
+        // Ids only rise. If one did not, the peer's disks were restored, and events that later
+        // proxies skipped may exist again.
         let is_same_peer = std::mem::replace(&mut self.peer, peer) == peer;
         self.former.retain(|former| is_same_peer && *former < proxy);
         if self.former.len() > limits::FORMER_PROXIES_MAX {
@@ -60,7 +60,7 @@ impl ImportBinding {
         }
     }
 
-    /// Another import consumes from this proxy: a peer whose disks were put back gives out ids anew.
+    /// Forgets a proxy id that another import now uses: a restored peer reuses ids.
     pub(crate) fn give_up(&mut self, (peer, proxy): (ClusterId, ProxyId)) {
         if peer == self.peer {
             self.proxy.take_if(|own| *own == proxy);
@@ -68,8 +68,8 @@ impl ImportBinding {
         }
     }
 
-    /// Where a proxy is to begin that takes the place of the present one. By time: sequences begin
-    /// anew with a channel.
+    /// Where a replacement proxy must start. This is a time, because a recreated channel restarts
+    /// its sequences.
     pub fn start(&self) -> Start {
         if planted(Bug::ImportBeginsAnew) {
             return Start::New;
@@ -77,10 +77,10 @@ impl ImportBinding {
         Start::Time(self.began.millis_since(Timestamp(0)).saturating_sub(limits::PEER_SKEW_MS))
     }
 
-    /// Whether a former proxy was done with the event that the peer accepted as `seq` at that time.
-    /// `into`: the channel here.
+    /// Whether a former proxy had already delivered or skipped the event that the peer accepted as
+    /// `seq` at that time. `into` is the local channel.
     pub fn had(&self, into: &Channel, seq: Seq, accepted: Timestamp) -> bool {
-        self.former.iter().any(|proxy| into.crossings.passed((self.peer, *proxy), seq, accepted))
+        self.former.iter().any(|proxy| into.hop_dedup.passed((self.peer, *proxy), seq, accepted))
     }
 }
 
@@ -91,15 +91,19 @@ mod tests {
     #[test]
     fn proxies_of_a_history_that_was_undone_vouch_for_nothing() {
         let at = |peer, proxy| (ClusterId(peer), ProxyId(proxy));
-        let mut mooring = ImportBinding::new(at(1, 3), Timestamp(1));
+        let mut import_binding = ImportBinding::new(at(1, 3), Timestamp(1));
         for proxy in [4, 5, 6, 5] {
-            mooring.move_to(at(1, proxy), Timestamp(2));
+            import_binding.move_to(at(1, proxy), Timestamp(2));
         }
-        assert_eq!(mooring.former, [3, 4].map(ProxyId), "5 is back, so 6 never was");
-        [at(1, 4), at(1, 5), at(2, 3)].into_iter().for_each(|taken| mooring.give_up(taken));
-        mooring.move_to(at(1, 7), Timestamp(3));
-        assert_eq!(mooring.former, [ProxyId(3)], "4 and 5 bring the events of others now");
-        mooring.move_to(at(2, 7), Timestamp(4));
-        assert_eq!((mooring.former.len(), mooring.lost), (0, 5), "restored, with the proxy");
+        assert_eq!(import_binding.former, [3, 4].map(ProxyId), "5 is back, so 6 never was");
+        [at(1, 4), at(1, 5), at(2, 3)].into_iter().for_each(|taken| import_binding.give_up(taken));
+        import_binding.move_to(at(1, 7), Timestamp(3));
+        assert_eq!(import_binding.former, [ProxyId(3)], "4 and 5 bring the events of others now");
+        import_binding.move_to(at(2, 7), Timestamp(4));
+        assert_eq!(
+            (import_binding.former.len(), import_binding.lost),
+            (0, 5),
+            "restored, with the proxy"
+        );
     }
 }

@@ -10,7 +10,7 @@ pub mod reports;
 use crate::planted::{Bug, planted};
 use crate::types::{ClusterId, Route};
 
-/// Whether an event with this route has been in `cluster`. All loop prevention asks this.
+/// Whether an event with this route has passed `cluster`. All loop prevention uses this.
 pub(crate) fn has_passed(route: &Route, cluster: ClusterId) -> bool {
     if planted(Bug::OriginOnly) {
         return route.origin() == cluster;

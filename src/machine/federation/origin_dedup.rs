@@ -1,8 +1,10 @@
-//! Events by where they were published first: one that comes over two ways is taken once.
+//! Deduplication of bridged events by their origin, so that an event arriving over two paths is
+//! accepted once.
 //!
-//! Where two global channels lead from cluster to cluster, the second carries what the first has not
-//! confirmed, and what that had comes later, maybe much. Neither knows of the other, so nobody can say
-//! below which sequence all has come; what was taken is kept as runs, of which there are few.
+//! When two global channels connect two clusters, the second carries the events that the first has
+//! not confirmed, and the first may deliver its copies much later. Neither knows of the other, so
+//! there is no floor below which everything has arrived. Accepted sequences are stored as runs
+//! instead, of which there are few.
 
 use std::collections::BTreeMap;
 
@@ -26,7 +28,7 @@ struct OriginRecord {
     used: Timestamp,
 }
 
-/// What a channel took, by the proxies that it left its first clusters from.
+/// The events that a channel accepted, by origin cluster and the proxy through which they left it.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct OriginDedup(BTreeMap<(ClusterId, ProxyId), OriginRecord>);
 
@@ -35,15 +37,15 @@ impl OriginDedup {
         self.0.is_empty()
     }
 
-    /// Whether the event that had this place in its first cluster was taken.
+    /// Whether the event with this position in its origin cluster was accepted.
     pub fn has(&self, cluster: ClusterId, place: HopPosition) -> bool {
         let Some(origin) = self.0.get(&(cluster, place.proxy)) else { return false };
         let taken = origin.history.of(&origin.taken, place.seq, place.accepted);
         taken.is_some_and(|taken| taken.contains(place.seq))
     }
 
-    /// It was taken. Beyond the limits what was used longest ago is forgotten, and the older half of an
-    /// origin's runs.
+    /// Records an accepted event. Beyond the limits, the least recently used origin or the older
+    /// half of an origin's runs is forgotten.
     pub fn take(&mut self, cluster: ClusterId, place: HopPosition, now: Timestamp) {
         let HopPosition { proxy, seq, accepted } = place;
         if !self.0.contains_key(&(cluster, proxy)) && self.0.len() >= CROSSINGS_MAX {
@@ -71,11 +73,11 @@ impl OriginDedup {
         self.0.len() <= CROSSINGS_MAX
     }
 
-    /// Hash of all facts.
+    /// This part of the state hash.
     pub fn hash(&self, channel: ChannelId) -> u64 {
-        let facts =
+        let terms =
             self.0.iter().map(|origin| state_hash::of_value(HashKind::Origin, &(channel, origin)));
-        facts.fold(0, u64::wrapping_add)
+        terms.fold(0, u64::wrapping_add)
     }
 }
 

@@ -1,14 +1,15 @@
-//! What clusters last said of themselves, so that whoever leads next knows it of those that are cut off.
+//! The latest report of each cluster, replicated so that a new leader also knows about clusters
+//! that are unreachable.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::types::{Name, Timestamp, TokenDigest};
 
-/// Who speaks: a member cluster, by its token, or another by the name that it gives itself.
+/// The sender of a report: a member cluster's token digest, if it has one, and its name.
 pub type ReporterId = (Option<TokenDigest>, Name);
 
-/// A report that is remembered.
+/// A stored report and the time when it was stored.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClusterReportRecord {
     pub at: Timestamp,

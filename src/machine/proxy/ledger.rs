@@ -1,4 +1,4 @@
-//! The ledger: every event offered to a proxy is either pending or ended exactly once.
+//! Checks the ledger: every event offered to a proxy is pending or was settled exactly once.
 
 use std::collections::BTreeMap;
 
@@ -6,10 +6,9 @@ use crate::machine::{Channel, Machine, Proxy, Tally};
 use crate::types::{Seq, TypeId};
 
 impl Machine {
-    /// Compares, for each proxy, the events offered with outcomes plus pending ones, for each
-    /// channel its kept tallies with what its slots and proxies say, and its dead letters with what
-    /// became of all it ever had. Walks every retained event.
-    /// The error names the first difference.
+    /// Checks that each proxy's offered events equal its outcomes plus its pending events, that
+    /// each channel's tallies match its slots and proxies, and that every dead letter is accounted
+    /// for. Walks every retained event. The error names the first difference.
     pub fn check_ledger(&self) -> Result<(), String> {
         self.channels().try_for_each(|channel| self.check_channel(channel))?;
         match self.proxies.values().find(|proxy| self.channel(proxy.channel()).is_none()) {
@@ -25,7 +24,7 @@ impl Machine {
             let counted = channel.accepted();
             return Err(format!("channel {name}: {counted} accepted, but {accepted} numbered"));
         }
-        check_letters(channel)?;
+        check_dead_letters(channel)?;
         check_types(channel)?;
         let mut waits = Waits::default();
         for proxy in self.proxies(channel.id()) {
@@ -59,9 +58,9 @@ impl Machine {
     }
 }
 
-fn check_letters(channel: &Channel) -> Result<(), String> {
+fn check_dead_letters(channel: &Channel) -> Result<(), String> {
     let name = channel.name();
-    let (kept, ended) = (channel.dead_letter_count(), channel.letter_counts().total());
+    let (kept, ended) = (channel.dead_letter_count(), channel.dead_letter_counts().total());
     let accepted = if channel.is_dead_letters() { channel.accepted() } else { 0 };
     if accepted != kept.saturating_add(ended) {
         return Err(format!(
@@ -79,7 +78,7 @@ fn check_letters(channel: &Channel) -> Result<(), String> {
     Ok(())
 }
 
-/// Each type is offered by as many events as are retained of it, and by one at least.
+/// Checks that each type's count equals its retained events and is not zero.
 fn check_types(channel: &Channel) -> Result<(), String> {
     let mut found: BTreeMap<TypeId, u64> = BTreeMap::new();
     let typed = channel.slots.iter_from(0).map(|(_, slot)| slot.kind);

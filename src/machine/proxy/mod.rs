@@ -21,29 +21,30 @@ pub struct Proxy {
     id: ProxyId,
     channel: ChannelId,
     name: Name,
-    /// The consumer admin it is of.
+    /// Its consumer admin.
     pub(super) admin: Name,
-    /// What is set for it alone.
+    /// The QoS set on the proxy itself.
     pub(super) qos: Qos,
     pub(super) suspended: bool,
     /// The types of events that it wants itself; its admin may want fewer.
     pub(super) types: Subscription,
-    /// What its own settings, its admin's and its channel's come to.
+    /// The effective QoS, derived from the proxy, its admin and its channel.
     #[serde(skip)]
     pub(super) service: ProxyQos,
-    /// Whether it delivers nothing, by its own definition or its admin's.
+    /// Whether the proxy or its admin is suspended.
     #[serde(skip)]
-    pub(super) rests: bool,
-    /// Whether it does not want every event, by its own subscription or its admin's.
+    pub(super) delivery_suspended: bool,
+    /// Whether the proxy or its admin filters by type.
     #[serde(skip)]
-    pub(super) picks: bool,
-    /// Of an exclusive proxy: whose turn it is, if anybody's.
+    pub(super) has_filter: bool,
+    /// The holder of an exclusive proxy, if any.
     pub(super) holder: Option<ConsumerIdentity>,
     /// The token of the latest holder; 0: there was none.
     fencing: u64,
     /// When somebody last consumed, as far as is on record.
     pub(super) last_active: Timestamp,
-    /// Raised whenever the definition changes; settlements name the one they were judged under.
+    /// Rises whenever the definition changes; policy settlements name the revision they were made
+    /// under.
     pub(super) revision: u64,
     pub(super) start_seq: Seq,
     pub(super) settled: Settled,
@@ -51,7 +52,8 @@ pub struct Proxy {
     pub(super) attempts: BTreeMap<Seq, u32>,
     #[serde(skip)]
     pub(super) attempts_sum: HashSum,
-    /// Of unsettled events. Written apart: builds of before protocol version 12 know of none.
+    /// Redelivery delays of unsettled events. Serialized in a separate snapshot section, which
+    /// builds before protocol version 12 lack.
     #[serde(skip)]
     pub(super) delays: BTreeMap<Seq, Delay>,
 }
@@ -72,8 +74,8 @@ impl Proxy {
             suspended: false,
             types: Subscription::default(),
             service: ProxyQos::default(),
-            rests: false,
-            picks: false,
+            delivery_suspended: false,
+            has_filter: false,
             holder: None,
             fencing: 0,
             last_active: Timestamp::default(),
@@ -98,17 +100,17 @@ impl Proxy {
         &self.name
     }
 
-    /// The consumer admin it is of.
+    /// Its consumer admin.
     pub fn admin(&self) -> &Name {
         &self.admin
     }
 
-    /// What is set for it alone.
+    /// The QoS set on the proxy itself.
     pub fn qos(&self) -> &Qos {
         &self.qos
     }
 
-    /// What holds for it, inherited or its own.
+    /// The effective QoS, with inherited values.
     pub fn service(&self) -> &ProxyQos {
         &self.service
     }
@@ -118,9 +120,9 @@ impl Proxy {
         self.suspended
     }
 
-    /// Whether it delivers nothing: it is suspended, or its admin is.
-    pub fn rests(&self) -> bool {
-        self.rests
+    /// Whether the proxy or its admin is suspended.
+    pub fn is_delivery_suspended(&self) -> bool {
+        self.delivery_suspended
     }
 
     /// The types of events that it wants itself. Its admin must want them, too.
@@ -128,12 +130,12 @@ impl Proxy {
         &self.types
     }
 
-    /// Whether it does not want every event, by its own subscription or its admin's.
-    pub fn picks(&self) -> bool {
-        self.picks
+    /// Whether the proxy or its admin filters by type.
+    pub fn has_filter(&self) -> bool {
+        self.has_filter
     }
 
-    /// Of an exclusive proxy: whose turn it is, if anybody's.
+    /// The holder of an exclusive proxy, if any.
     pub fn holder(&self) -> Option<ConsumerIdentity> {
         self.holder
     }
@@ -143,17 +145,17 @@ impl Proxy {
         self.fencing
     }
 
-    /// From now on, the entry at this index, no earlier token counts.
+    /// Issues a new fencing token at log entry `index`, which invalidates all earlier ones.
     pub(super) fn fence(&mut self, index: u64) {
         self.fencing = index.max(self.fencing + 1);
     }
 
-    /// When somebody last consumed from it, as far as is on record; at first, when it was created.
+    /// The last recorded time at which it had a consumer; initially its creation time.
     pub fn last_active(&self) -> Timestamp {
         self.last_active
     }
 
-    /// Whether it had no consumer for as long as it may be without, as far as is on record.
+    /// Whether its inactivity limit has passed since the last recorded activity.
     pub fn is_inactive(&self, now: Timestamp) -> bool {
         let patience = self.service.inactivity_ms;
         patience > 0 && self.last_active.plus_millis(patience) <= now
@@ -179,7 +181,7 @@ impl Proxy {
         self.settled.counts()
     }
 
-    /// Deliveries of `seq` counted as facts.
+    /// The recorded delivery attempts of `seq`.
     pub fn attempts(&self, seq: Seq) -> u32 {
         self.attempts.get(&seq).copied().unwrap_or(0)
     }
@@ -193,10 +195,10 @@ impl Proxy {
     pub(super) fn count_attempt(&mut self, seq: Seq) {
         let count = self.attempts.entry(seq).or_insert(0);
         if *count > 0 {
-            self.attempts_sum.remove(attempts_fact(self.id, seq, *count));
+            self.attempts_sum.remove(attempts_term(self.id, seq, *count));
         }
         *count = count.saturating_add(1);
-        self.attempts_sum.add(attempts_fact(self.id, seq, *count));
+        self.attempts_sum.add(attempts_term(self.id, seq, *count));
     }
 
     /// Forgets attempts and delays of events that were just settled.
@@ -206,7 +208,7 @@ impl Proxy {
         }
         for range in ranges.into_iter().filter(|range| !range.is_empty()) {
             while let Some((&seq, &count)) = self.attempts.range(range.first..=range.last).next() {
-                self.attempts_sum.remove(attempts_fact(self.id, seq, count));
+                self.attempts_sum.remove(attempts_term(self.id, seq, count));
                 self.attempts.remove(&seq);
             }
             while let Some((&seq, _)) = self.delays.range(range.first..=range.last).next() {
@@ -220,7 +222,7 @@ impl Proxy {
         self.start_seq > 0 && self.settled.is_sound(self.id)
     }
 
-    /// Hash of all facts.
+    /// This part of the state hash.
     pub(super) fn hash(&self) -> u64 {
         let definition = (self.id, self.channel, &self.name, self.revision, self.start_seq);
         let qos = (self.id, &self.admin, &self.qos, self.suspended, &self.types);
@@ -248,13 +250,25 @@ impl Proxy {
         self.resum();
     }
 
-    /// Computes the kept sum anew, as after decoding.
+    /// Recomputes the cached hash sum, as after decoding.
     pub(super) fn resum(&mut self) {
-        let facts = self.attempts.iter().map(|(seq, n)| attempts_fact(self.id, *seq, *n));
-        self.attempts_sum = facts.collect();
+        let terms = self.attempts.iter().map(|(seq, n)| attempts_term(self.id, *seq, *n));
+        self.attempts_sum = terms.collect();
     }
 }
 
-fn attempts_fact(proxy: ProxyId, seq: Seq, count: u32) -> u64 {
+fn attempts_term(proxy: ProxyId, seq: Seq, count: u32) -> u64 {
     state_hash::of_words(HashKind::Attempts, [proxy.0, seq, u64::from(count)])
+}
+
+// Former names, for programs that use them.
+#[doc(hidden)]
+impl Proxy {
+    pub fn rests(&self) -> bool {
+        self.is_delivery_suspended()
+    }
+
+    pub fn picks(&self) -> bool {
+        self.has_filter()
+    }
 }

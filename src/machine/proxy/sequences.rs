@@ -1,4 +1,4 @@
-//! A large set of sequences, compressed.
+//! A compressed set of sequences, backed by a roaring bitmap.
 
 use roaring::{RoaringBitmap, RoaringTreemap};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de, ser};
@@ -122,7 +122,7 @@ impl From<&SeqRanges> for SeqSet {
             .map(|(first, last)| (high(first), high(last)));
         let is_sparse = ranges.count() < 2 * ranges.range_count() as u64;
         if let Some((high, _)) = ends.filter(|(first, last)| is_sparse && first == last) {
-            // Quicker than to look for the place of each, which is the end.
+            // Building from sorted input avoids a search for each member.
             let low = ranges.iter().flat_map(|r| r.first..=r.last).map(|seq| seq as u32);
             if let Ok(bitmap) = RoaringBitmap::from_sorted_iter(low) {
                 return SeqSet(RoaringTreemap::from_bitmaps([(high, bitmap)]));

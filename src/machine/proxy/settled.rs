@@ -1,4 +1,4 @@
-//! Which of a proxy's events have come to an end, and how.
+//! The set of a proxy's settled events, with their outcomes.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use crate::machine::state_hash::{self, HashKind, HashSum};
 use crate::planted::{Bug, planted};
 use crate::types::{Counts, Outcome, ProxyId, Seq, SeqRange, SeqRanges};
 
-/// An end of a run of events that ended alike.
+/// The first or last event of a run with one outcome.
 #[derive(Debug, Clone, Copy)]
 enum Border {
     First = 0,
@@ -18,12 +18,13 @@ enum Border {
 
 /// The settled events of one proxy.
 ///
-/// - Everything below `floor` is settled; above it, exactly the members of `above`. `floor` itself
-///   never is.
-/// - The winner of a settled event is known while it lies above the floor: `acked` unless a set in
-///   `others` has it. Below the floor only the counters remember.
-/// - Above the floor the facts are the borders of runs of one outcome. They are summed up when somebody
-///   asks for the hash: an order of priorities settles a million single events, and hardly anybody asks.
+/// - Every event below `floor` is settled, and above it exactly the members of `above`. `floor`
+///   itself is unsettled.
+/// - Above the floor an event's outcome is known: `acked` unless a set in `others` has it. Below
+///   the floor only the counters remain.
+/// - Above the floor the hash terms are the borders of runs of one outcome. They are summed on
+///   demand, because priority order settles millions of single events and the hash is rarely
+///   needed.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Settled {
     pub proxy: ProxyId,
@@ -97,7 +98,7 @@ impl Settled {
         })
     }
 
-    /// How the settled range `first..=last` ended, piece by piece.
+    /// The outcomes of a settled range, in pieces; `None` below the floor.
     pub fn winners(&self, range: SeqRange) -> Vec<(SeqRange, Option<Outcome>)> {
         let mut pieces = Vec::new();
         let mut first = range.first;
@@ -115,7 +116,7 @@ impl Settled {
         pieces
     }
 
-    /// How `first`, above the floor, ended, and the last sequence up to `last` that ended so too.
+    /// The outcome of `first`, which is above the floor, and the end of its run, up to `last`.
     fn winner_run(&self, first: Seq, last: Seq) -> (Outcome, Seq) {
         let mut end = last;
         for (outcome, set) in &self.others {
@@ -128,11 +129,10 @@ impl Settled {
         (Outcome::Acked, end)
     }
 
-    /// Settles all of these as acked; or nothing, if one of them was settled before or is not among those
-    /// `offered`. Quicker than range by range where an order of priorities leaves thousands of single
-    /// events.
+    /// Acks all of these events, or none if one is already settled or not `offered`. Faster than
+    /// range by range when priority order leaves thousands of single events.
     pub fn ack_all(&mut self, events: &SeqRanges, offered: SeqRange) -> bool {
-        // Entries can say what none of ours do: ranges that overlap, or are longer than memory.
+        // A decoded entry may hold ranges that overlap or are too long for memory.
         let mut next = Some(offered.first.max(self.floor));
         let fits = |range: SeqRange| {
             let begins = next.is_some_and(|next| next <= range.first);
@@ -191,14 +191,14 @@ impl Settled {
     }
 
     /// Hash of the floor and the counters.
-    fn progress_fact(&self) -> u64 {
+    fn progress_term(&self) -> u64 {
         let [a, b, c, d, e, f] = Outcome::ALL.map(|outcome| self.counts.get(outcome));
         state_hash::of_words(HashKind::ProxyProgress, [self.proxy.0, self.floor, a, b, c, d, e, f])
     }
 
-    /// Hash of all facts. Costs some nanoseconds for each run above the floor.
+    /// This part of the state hash. Costs some nanoseconds per run above the floor.
     pub fn hash(&self) -> u64 {
-        self.progress_fact().wrapping_add(self.borders().value())
+        self.progress_term().wrapping_add(self.borders().value())
     }
 
     fn borders(&self) -> HashSum {

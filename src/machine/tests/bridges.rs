@@ -1,4 +1,4 @@
-//! Bridges as facts: all of a definition or nothing, one bond, bytes saved, images.
+//! Bridge state: atomic definitions, pinned clusters, filtered bytes and snapshots.
 
 use bytes::{BufMut, Bytes, BytesMut};
 
@@ -105,7 +105,7 @@ fn a_bridge_is_between_two_clusters_until_it_begins_anew() {
     ] {
         assert_eq!(world.apply(Command::BindBridge { bridge, bond }), expected, "{bond:?}");
     }
-    assert_eq!(world.machine.bridge(&name("a")).unwrap().bond(), bond(3));
+    assert_eq!(world.machine.bridge(&name("a")).unwrap().pinned_clusters(), bond(3));
 }
 
 #[test]
@@ -306,7 +306,7 @@ fn a_bridge_that_stands_by_has_the_exports_and_proxies_of_the_first() {
     };
     assert_eq!(stand_by(&mut world, "b", "a", vec![]), Err(Code::UnknownBridge));
     let first = world.define("a", &[(Direction::Export, "default", "k1")]).unwrap();
-    let export = world.machine.bridge(&name("a")).unwrap().wish().legs[0].clone();
+    let export = world.machine.bridge(&name("a")).unwrap().spec().legs[0].clone();
     world.define("only-imports", &[(Direction::Import, "default", "")]).unwrap();
     for (first, legs) in [("a", vec![export.clone()]), ("only-imports", vec![])] {
         assert_eq!(stand_by(&mut world, "b", first, legs), Err(Code::NotAllowed), "{first}");
@@ -316,7 +316,7 @@ fn a_bridge_that_stands_by_has_the_exports_and_proxies_of_the_first() {
     };
     assert_eq!(world.proxies(), ["bridge.a"]);
     let second = world.machine.bridge(&name("b")).unwrap();
-    assert_eq!(second.wish().legs, std::slice::from_ref(&export));
+    assert_eq!(second.spec().legs, std::slice::from_ref(&export));
     assert_eq!(second.proxy_name(&export), name("bridge.a"));
     for first in ["a", "b"] {
         assert_eq!(stand_by(&mut world, "c", first, vec![]), Err(Code::NotAllowed), "{first}");
@@ -329,7 +329,7 @@ fn a_bridge_that_stands_by_has_the_exports_and_proxies_of_the_first() {
 }
 
 #[test]
-fn a_mooring_counts_lost_proxies_and_is_in_the_image() {
+fn a_binding_counts_lost_proxies_and_is_in_the_image() {
     let mut world = World::new();
     let bridge = world.define("a", &[(Direction::Import, "default", "")]).unwrap();
     for (peer, proxy, lost) in [(2, 5, 0), (2, 5, 0), (2, 6, 1), (2, 5, 2), (3, 9, 3)] {
@@ -337,7 +337,7 @@ fn a_mooring_counts_lost_proxies_and_is_in_the_image() {
         world.apply(Command::MoorImport { bridge, remote: name("default"), peer, proxy }).unwrap();
         let copy = Machine::decode(&world.machine.encode()).unwrap();
         let bridge = copy.bridge(&name("a")).unwrap();
-        let mooring = bridge.mooring(&bridge.wish().legs[0]).unwrap();
-        assert_eq!((mooring.proxy, mooring.lost), (Some(proxy), lost));
+        let binding = bridge.import_binding(&bridge.spec().legs[0]).unwrap();
+        assert_eq!((binding.proxy, binding.lost), (Some(proxy), lost));
     }
 }

@@ -1,4 +1,4 @@
-//! Batches and images as bytes: golden, and damaged.
+//! The encodings of batches and snapshots: golden bytes, and damaged input.
 
 use bytes::Bytes;
 use proptest::prelude::*;
@@ -279,7 +279,7 @@ fn bridged_machine() -> Machine {
     machine
 }
 
-/// The state hash and the image are shared between replicas and kept on disk: they change only
+/// The state hash and the snapshot are shared between replicas and kept on disk: they change only
 /// with the version.
 #[test]
 fn image_golden_hash() {

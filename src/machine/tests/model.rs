@@ -1,4 +1,4 @@
-//! The machine as one would write it without any thought of cost.
+//! A naive reference model of the machine, written without regard to cost.
 
 use std::collections::{BTreeMap, BTreeSet};
 

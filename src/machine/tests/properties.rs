@@ -21,7 +21,7 @@ struct Entry {
     late: bool,
     /// Minutes since the last entry.
     minutes: u16,
-    /// The machine goes through its image first, as a node that restarts.
+    /// The machine goes through its snapshot first, as a node that restarts.
     restart: bool,
 }
 
@@ -115,7 +115,7 @@ fn compare_channel(machine: &Machine, model: &Model, id: ChannelId) {
     assert_eq!(channel.history_start(), expected.history_start());
     assert_eq!(channel.pending(), model.pending(id));
     assert_eq!(channel.retained().events, retained.len() as u64);
-    assert_eq!(channel.letter_counts(), &expected.counts);
+    assert_eq!(channel.dead_letter_counts(), &expected.counts);
     let offered = channel.offered_types().map(|(_, name, count)| ((**name).clone(), count));
     assert_eq!(offered.collect::<BTreeMap<_, _>>(), expected.offered());
     let first = retained.keys().next().copied().unwrap_or(expected.next_seq());
@@ -140,11 +140,11 @@ fn compare_proxies(machine: &Machine, model: &Model) {
         let next = channel.next_seq();
         let (admin, rests) = &channel.admins[&(Side::Consumer, expected.admin.clone())];
         assert_eq!(*proxy.service(), ProxyQos::new(&expected.qos, admin, &channel.qos));
-        assert_eq!(proxy.rests(), *rests || expected.suspended);
+        assert_eq!(proxy.is_delivery_suspended(), *rests || expected.suspended);
         let admin_types = channel.admin_types.get(&expected.admin).cloned().unwrap_or_default();
         let interest = Interest { own: expected.types.clone(), admin: admin_types };
         assert_eq!(machine.interest(proxy), interest);
-        assert_eq!(proxy.picks(), !interest.is_whole());
+        assert_eq!(proxy.has_filter(), !interest.is_whole());
         assert_eq!(proxy.revision(), expected.revision());
         assert_eq!((proxy.holder(), proxy.fencing()), (expected.holder, expected.fencing));
         assert_eq!(proxy.last_active(), expected.last_active);

@@ -1,4 +1,4 @@
-//! Random commands: aimed at what exists, often at its borders, now and then at nothing.
+//! Generates random commands: mostly valid, often at a boundary, sometimes about unknown objects.
 
 use proptest::prelude::*;
 use proptest::sample::select;

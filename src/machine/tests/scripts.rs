@@ -180,7 +180,7 @@ enum Line {
     Attempt { path: String, ranges: Vec<String> },
     /// Time passes.
     Hours(u64),
-    /// The machine goes through its image, as in a restart or a transfer.
+    /// The machine goes through its snapshot, as in a restart or a transfer.
     Restart,
     /// Asks for the hash.
     Checkpoint,
@@ -218,7 +218,7 @@ impl goldenscript::Runner for Runner {
                     let who = if token.is_some() { "member" } else { "other" };
                     format!("\n{who} {name} at {}: {:?}", seen.at, seen.report)
                 };
-                let seen: String = self.machine.sightings().map(seen).collect();
+                let seen: String = self.machine.cluster_reports().map(seen).collect();
                 return Ok(format!("{}{seen}", clusters.join("; ")));
             }
             Line::Types(channel) => return Ok(say_types(self.channel(channel)?)),
@@ -565,8 +565,9 @@ impl Runner {
                 )?;
             }
         }
-        let DeadLetterCounts { replayed, dropped, pushed_out, lost } = *channel.letter_counts();
-        if channel.letter_counts().total() > 0 {
+        let DeadLetterCounts { replayed, dropped, pushed_out, lost } =
+            *channel.dead_letter_counts();
+        if channel.dead_letter_counts().total() > 0 {
             writeln!(
                 out,
                 "  letters: {replayed} replayed, {dropped} dropped, {pushed_out} pushed out, {lost} lost"

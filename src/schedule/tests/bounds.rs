@@ -1,4 +1,4 @@
-//! What each policy promises to those who wait, however the others come, go and take.
+//! Checks each policy's bound on waiting while other contenders join, leave and take turns.
 //!
 //! A crowd of contenders is served for some hundred turns. After each turn random steps let some
 //! leave and others come; claims stay as they are. No formula of the scheduler is used here.
