@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::Answer;
 use super::define::{ProxyRequest, check_proxy_limit};
 use super::qos::check_qos;
 use super::settle::offered;
+use super::step::Answer;
 use super::subscribe::check_types;
 use crate::machine::federation::bridge::{bridge_of, export_proxy, is_of_bridge};
 use crate::machine::rejections::unknown_proxy;

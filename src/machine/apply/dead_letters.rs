@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::Answer;
 use super::publish::limit_rejection;
 use super::settle::offered;
+use super::step::Answer;
 use crate::machine::rejections::unknown_channel;
 use crate::machine::{
     Channel, DeadLetter, DeadLetterEffect, DeadLetterRun, Machine, ReplayTo, Reply, Slot,

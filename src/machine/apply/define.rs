@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use super::Answer;
 use super::qos::check_qos;
+use super::step::Answer;
 use super::subscribe::check_types;
 use crate::machine::rejections::{unknown_admin, unknown_channel, unknown_proxy};
 use crate::machine::{Channel, Machine, Proxy, Reply};

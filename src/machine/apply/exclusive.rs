@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::Answer;
+use super::step::Answer;
 use crate::machine::rejections::unknown_proxy;
 use crate::machine::{Machine, Reply};
 use crate::types::{Code, ConsumerIdentity, ProxyId, Rejection};

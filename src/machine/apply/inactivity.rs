@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::Answer;
+use super::step::Answer;
 use crate::machine::{Machine, Reply};
 use crate::types::ProxyId;
 

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::{Answer, LogPosition};
+use super::step::{Answer, LogPosition};
 use crate::machine::rejections::{unknown_admin, unknown_channel, unknown_lane};
 use crate::machine::{Admin, Channel, Lane, LaneTarget, Machine, Reply};
 use crate::planted::{Bug, planted};

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::Answer;
+use super::step::Answer;
 use crate::machine::{ClusterReportRecord, Machine, Reply, ReporterId};
 use crate::types::{ChannelSet, ClusterId, Code, MemberCluster, Name, Rejection, limits};
 

@@ -12,32 +12,14 @@ mod member_clusters;
 mod publish;
 mod qos;
 mod settle;
+mod step;
 mod subscribe;
 
 use super::{Batch, Command, Machine, Reply};
-use crate::types::{Code, PayloadKey, Rejection, Tenure};
+use crate::types::{Code, Rejection, Tenure};
 use define::ProxyRequest;
 use lanes::Opening;
-
-/// The position of a command in the log.
-#[derive(Debug, Clone, Copy)]
-struct LogPosition {
-    /// Index of the entry.
-    index: u64,
-    /// Position among the entry's commands.
-    command: u32,
-    /// Position of the command's first event among the entry's events.
-    event: u32,
-}
-
-impl LogPosition {
-    fn payload_key(self) -> PayloadKey {
-        PayloadKey { index: self.index, position: self.event }
-    }
-}
-
-/// The result of a command; an error becomes [`Reply::Rejected`].
-type Answer = Result<Reply, Rejection>;
+use step::{Answer, LogPosition};
 
 impl Machine {
     /// Applies the entry at `index`; one reply per command.

@@ -3,8 +3,8 @@
 
 use std::sync::Arc;
 
-use super::Answer;
 use super::lanes::fenced;
+use super::step::Answer;
 use crate::machine::block::Lengths;
 use crate::machine::channel::slot::ExceededLimit;
 use crate::machine::lane::seq_after;

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::Answer;
+use super::step::Answer;
 use super::subscribe::check_types;
 use crate::machine::rejections::{unknown_admin, unknown_channel, unknown_lane, unknown_proxy};
 use crate::machine::{Admin, Channel, Lane, Machine, Proxy, Reply, Target};

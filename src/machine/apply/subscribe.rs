@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use super::Answer;
 use super::qos::ResolvedTarget;
+use super::step::Answer;
 use crate::machine::rejections::unknown_proxy;
 use crate::machine::{Machine, Target};
 use crate::types::{Code, Rejection, Side, Subscription, TypePattern, limits};
