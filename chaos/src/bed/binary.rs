@@ -2,9 +2,9 @@
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::sync::Mutex;
 
 use anyhow::{Context, Result, bail};
+use parking_lot::Mutex;
 
 /// Names the program to use instead of the one in the target directory.
 const VARIABLE: &str = "AQUEDUCT_BINARY";
@@ -33,7 +33,7 @@ pub fn find(chosen: Option<&Path>) -> Result<PathBuf> {
 /// The same, for tests: builds the program with cargo if it is missing.
 pub fn find_or_build() -> Result<PathBuf> {
     static BUILDING: Mutex<()> = Mutex::new(());
-    let _one_at_a_time = BUILDING.lock().unwrap_or_else(|poisoned| poisoned.into_inner());
+    let _one_at_a_time = BUILDING.lock();
     if let Ok(found) = find(None) {
         return Ok(found);
     }

@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::path::PathBuf;
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
 
 use anyhow::{Context, Result};
 use clap::Args;
+use parking_lot::Mutex;
 use serde::Serialize;
 use serde_json::Value;
 
@@ -197,7 +197,7 @@ fn many<P: Playable>(args: &SimArgs, draw: impl Fn(u64) -> P + Sync) -> Result<S
                         next.store(end, Ordering::Relaxed);
                     }
                     let failed = !found.failed.is_empty();
-                    let mut total = total.lock().unwrap_or_else(|poisoned| poisoned.into_inner());
+                    let mut total = total.lock();
                     total.0.join(found);
                     total.1.insert(seed, hash);
                     progress(&total.0, args.seeds, started, failed.then_some(seed));
@@ -205,7 +205,7 @@ fn many<P: Playable>(args: &SimArgs, draw: impl Fn(u64) -> P + Sync) -> Result<S
             });
         }
     });
-    let (mut summary, hashes) = total.into_inner().unwrap_or_else(|poisoned| poisoned.into_inner());
+    let (mut summary, hashes) = total.into_inner();
     let bytes: Vec<u8> = hashes.values().flat_map(|hash: &u64| hash.to_le_bytes()).collect();
     summary.trace_hash = format!("{:016x}", xxhash_rust::xxh3::xxh3_64(&bytes));
     summary.seconds = started.elapsed().as_secs_f64();
