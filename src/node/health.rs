@@ -170,7 +170,7 @@ impl<N: Net> Services<N> {
     async fn gather(&self, sample: &mut Sample) {
         self.replica_metrics(sample);
         self.connection_metrics(sample);
-        self.admin_context.look(|machines| channel_metrics(&machines, sample));
+        self.admin_context.read_state(|machines| channel_metrics(&machines, sample));
         if self.admin_context.leadership().tenure.is_some() {
             bridge_metrics(&self.admin_context.bridges().bridges, sample);
         }

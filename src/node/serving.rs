@@ -205,7 +205,7 @@ impl RunningNode {
                 Box::pin(async move { admin_context.describe().await })
             }),
         };
-        bridge::keep_with_protocol(home, self.replica.protocol_version())
+        bridge::supervise_with_protocol(home, self.replica.protocol_version())
     }
 
     /// Serves until the node is asked to stop, is removed or fails; then shuts down gracefully.
