@@ -12,6 +12,7 @@ macro_rules! bugs {
     ($($bug:ident, $name:literal, $shows:expr, $mistake:literal, $caught:literal;)*) => {
         /// A planted bug: what its author got wrong, and what should find it.
         #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+        #[allow(clippy::manual_non_exhaustive, reason = "the hidden variant is a retired bug")]
         pub enum Bug {
             $(
                 #[doc = $mistake]
