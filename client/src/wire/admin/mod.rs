@@ -16,6 +16,7 @@ mod dead_letters;
 mod operation;
 mod qos;
 mod server;
+#[allow(dead_code, reason = "tarpc also generates a stub trait, which is not used")]
 mod service;
 mod transport;
 mod values;
