@@ -78,7 +78,7 @@ struct Shared {
 struct Inner {
     next_id: u64,
     waiting: BTreeMap<u64, oneshot::Sender<Answer>>,
-    /// When the first request after the last sign of life was made.
+    /// When the wait for the next response began, if requests are pending.
     asked_at: Option<Duration>,
     /// How long the last large request was waited for.
     large_took: Duration,

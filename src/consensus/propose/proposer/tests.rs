@@ -133,7 +133,7 @@ async fn settlements_ride_with_what_somebody_waits_for() {
     bench.submit(settle());
     tokio::task::yield_now().await;
     assert!(bench.written.try_recv().is_err());
-    time.advance(RIDE_PAUSE.as_millis() as u64);
+    time.advance(PIGGYBACK_PAUSE.as_millis() as u64);
     assert_eq!(bench.next().await.batch.commands.len(), 1, "none came");
 }
 
@@ -299,7 +299,7 @@ async fn lanes_of_a_channel_go_by_its_policy() {
         };
         assert!(entry.commands.len() > 50, "{} publishes", entry.commands.len());
         assert!(shares.0.contains(&of(1)) && shares.1.contains(&of(3)), "{} : {}", of(1), of(3));
-        let fared = bench.proposer.fared(&lanes);
+        let fared = bench.proposer.lane_turns(&lanes);
         assert!(fared.iter().all(|lane| lane.turns > 0), "{fared:?}");
     }
 }
