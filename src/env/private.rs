@@ -1,4 +1,5 @@
-//! Files and directories that only their owner can read. They hold events and the tokens of bridges.
+//! Files and directories that only their owner can read. They hold events and the tokens of
+//! bridges.
 
 use std::fs::{self, DirBuilder, File, OpenOptions, Permissions};
 use std::io;

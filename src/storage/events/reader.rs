@@ -145,7 +145,8 @@ impl EventStore {
         found
     }
 
-    /// Reads payloads from these segments; `None` where one is in none of them. Damage makes a segment
+    /// Reads payloads from these segments; `None` where one is in none of them. Damage makes a
+    /// segment
     /// a suspect.
     pub(super) fn read_in(
         &self,

@@ -190,7 +190,8 @@ impl Segment {
         self.layout.block_of(key, &self.keys)
     }
 
-    /// The part of the file that holds the first of these ascending keys; see [`Layout::blocks_of`].
+    /// The part of the file that holds the first of these ascending keys; see
+    /// [`Layout::blocks_of`].
     pub fn blocks_of(&self, wanted: &[PayloadKey], most: u64) -> Option<Range<u64>> {
         self.layout.blocks_of(wanted, most, &self.keys)
     }

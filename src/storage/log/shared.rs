@@ -1,4 +1,5 @@
-//! State shared by the log's handles and its writer: the tail, the vote and the queue of operations.
+//! State shared by the log's handles and its writer: the tail, the vote and the queue of
+//! operations.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, OnceLock};

@@ -3,7 +3,8 @@
 use super::*;
 use crate::storage::SpillSegments;
 
-/// Many blocks, in some of which an event is larger than a block; two thirds of them with priorities.
+/// Many blocks, in some of which an event is larger than a block; two thirds of them with
+/// priorities.
 fn scattered() -> Model {
     let size = |n: u64| if n.is_multiple_of(97) { 20_000 } else { 50 + n as usize * 37 % 700 };
     let one = |n: u64| {

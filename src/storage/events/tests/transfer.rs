@@ -44,7 +44,8 @@ fn bring_file(pinned: &Pinned, staging: &mut Staging, file: &FileInfo) -> Result
     Ok(())
 }
 
-/// In the order of keys, and from a sender whose segments interleave; of one priority, and of several.
+/// In the order of keys, and from a sender whose segments interleave; of one priority, and of
+/// several.
 #[test]
 fn events_go_to_the_disk_as_they_arrive_and_make_one_segment() {
     for (interleaved, priorities) in [(false, 1), (false, 3), (true, 1), (true, 3)] {
@@ -108,7 +109,8 @@ fn transfer_files(from: &EventStore, to: &EventStore) -> SnapshotInfo {
     staging.complete().unwrap().install().unwrap()
 }
 
-/// `recover` and `restore` both write as node 0: the backup of a recovered node has files of such names.
+/// `recover` and `restore` both write as node 0: the backup of a recovered node has files of such
+/// names.
 #[test]
 fn a_store_gives_out_no_name_that_came_with_a_backup() {
     let ((_, from), (disk, to)) = (create(0), create(0));
@@ -122,7 +124,8 @@ fn a_store_gives_out_no_name_that_came_with_a_backup() {
     check_holds(&reopen(&disk.crash(Keep::Nothing, 0), 1), &model(&all[..103]));
 }
 
-/// Each sender has other segments, and the state has gone on; what came from one counts for the next.
+/// Each sender has other segments, and the state has gone on; what came from one counts for the
+/// next.
 #[test]
 fn another_sender_brings_what_the_first_did_not() {
     let (_, first) = create(1);
