@@ -12,14 +12,14 @@ use crate::scenarios::Interruption;
 pub struct Interrupt {
     int: Signal,
     term: Signal,
-    told: Told,
+    received: ReceivedSignal,
 }
 
 /// Which signal came, if one did.
 #[derive(Debug, Clone, Default)]
-pub struct Told(Arc<AtomicU8>);
+pub struct ReceivedSignal(Arc<AtomicU8>);
 
-impl Told {
+impl ReceivedSignal {
     /// The exit code of a process that a signal ended.
     pub fn exit_code(&self) -> Option<u8> {
         let code = self.0.load(Ordering::Relaxed);
@@ -32,17 +32,17 @@ impl Interrupt {
     pub fn listen() -> Result<Interrupt> {
         let listen = |kind| signal(kind).context("listen for signals");
         let (int, term) = (listen(SignalKind::interrupt())?, listen(SignalKind::terminate())?);
-        Ok(Interrupt { int, term, told: Told::default() })
+        Ok(Interrupt { int, term, received: ReceivedSignal::default() })
     }
 
-    pub fn told(&self) -> Told {
-        self.told.clone()
+    pub fn received(&self) -> ReceivedSignal {
+        self.received.clone()
     }
 
     /// Waits for a signal.
     pub async fn wait(mut self) -> Interruption {
         let (code, how) = self.next().await;
-        self.told.0.store(code, Ordering::Relaxed);
+        self.received.0.store(code, Ordering::Relaxed);
         tracing::warn!("{how}: taking the nodes down; once more to leave them behind");
         tokio::spawn(async move {
             let (code, _) = self.next().await;

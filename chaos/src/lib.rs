@@ -3,7 +3,7 @@
 //! ```text
 //! workloads ─► records ─► history ─► invariants ─► verdict ─► report
 //!                 ▲
-//!   sim (virtual time, network, disk)   or   scenarios + faults + bed (processes, disks)
+//!   sim (virtual time, network, disk)   or   scenarios + faults + testbed (processes, disks)
 //! ```
 //!
 //! Both halves write the same [`history::Record`]s and are judged by the same [`invariants`], one
@@ -17,8 +17,8 @@ pub mod invariants;
 pub mod report;
 pub mod verdict;
 
-pub mod bed;
 pub mod faults;
+pub mod testbed;
 pub mod workloads;
 
 pub mod global;

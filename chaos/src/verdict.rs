@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::history::{Judgement, Outcome, Record, Stage, What};
+use crate::history::{DropReason, Outcome, Record, Stage, What};
 
 /// Something that must hold and did not.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -18,7 +18,7 @@ pub struct Violation {
 /// The one word.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Word {
+pub enum RunResult {
     /// Everything held, and the run did what it is for.
     Pass,
     /// Something did not hold.
@@ -27,23 +27,23 @@ pub enum Word {
     Unknown,
 }
 
-impl Word {
+impl RunResult {
     /// The process's exit code.
     pub fn exit_code(self) -> u8 {
         match self {
-            Word::Pass => 0,
-            Word::Fail => 1,
-            Word::Unknown => 2,
+            RunResult::Pass => 0,
+            RunResult::Fail => 1,
+            RunResult::Unknown => 2,
         }
     }
 }
 
-impl std::fmt::Display for Word {
+impl std::fmt::Display for RunResult {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.pad(match self {
-            Word::Pass => "pass",
-            Word::Fail => "fail",
-            Word::Unknown => "unknown",
+            RunResult::Pass => "pass",
+            RunResult::Fail => "fail",
+            RunResult::Unknown => "unknown",
         })
     }
 }
@@ -56,7 +56,7 @@ pub struct Verdict {
     pub nodes: usize,
     /// How long the faults were to go on.
     pub seconds: u64,
-    pub verdict: Word,
+    pub verdict: RunResult,
     /// Events acknowledged.
     pub acked: u64,
     /// Acknowledged events that some durable consumer never got.
@@ -108,8 +108,8 @@ impl Verdict {
     /// Something went wrong with the run, so that it cannot pass.
     pub fn doubt(&mut self, why: &str) {
         self.error.get_or_insert_with(|| why.into());
-        if self.verdict == Word::Pass {
-            self.verdict = Word::Unknown;
+        if self.verdict == RunResult::Pass {
+            self.verdict = RunResult::Unknown;
         }
     }
 
@@ -155,8 +155,8 @@ pub fn cover(coverage: &mut Coverage, record: &Record) {
         What::StateHash { .. } => "hashes",
         What::Judged { judgement, seqs, .. } => {
             let key = match judgement {
-                Judgement::Expired => "judged_expired",
-                Judgement::Discarded => "judged_discarded",
+                DropReason::Expired => "judged_expired",
+                DropReason::Discarded => "judged_discarded",
             };
             *coverage.entry(key.into()).or_default() += seqs.len() as u64;
             return;
@@ -176,12 +176,12 @@ pub fn cover(coverage: &mut Coverage, record: &Record) {
 }
 
 /// Judges a run: any violation fails it; what it was to do and did not makes it unknown.
-pub fn word(violations: &[Violation], coverage: &Coverage, required: &Coverage) -> Word {
+pub fn word(violations: &[Violation], coverage: &Coverage, required: &Coverage) -> RunResult {
     let did = |(key, least): (&String, &u64)| coverage.get(key).is_some_and(|count| count >= least);
     match violations {
-        [_, ..] => Word::Fail,
-        [] if required.iter().all(did) => Word::Pass,
-        [] => Word::Unknown,
+        [_, ..] => RunResult::Fail,
+        [] if required.iter().all(did) => RunResult::Pass,
+        [] => RunResult::Unknown,
     }
 }
 
@@ -193,10 +193,10 @@ mod tests {
     fn a_run_that_did_nothing_does_not_pass() {
         let required = Coverage::from([("leader_kills".into(), 2)]);
         let did = |count| Coverage::from([("leader_kills".to_string(), count)]);
-        assert_eq!(word(&[], &did(2), &required), Word::Pass);
-        assert_eq!(word(&[], &did(1), &required), Word::Unknown);
-        assert_eq!(word(&[], &Coverage::new(), &required), Word::Unknown);
+        assert_eq!(word(&[], &did(2), &required), RunResult::Pass);
+        assert_eq!(word(&[], &did(1), &required), RunResult::Unknown);
+        assert_eq!(word(&[], &Coverage::new(), &required), RunResult::Unknown);
         let violation = Violation { invariant: "x".into(), at: 0, detail: String::new() };
-        assert_eq!(word(&[violation], &did(2), &required), Word::Fail);
+        assert_eq!(word(&[violation], &did(2), &required), RunResult::Fail);
     }
 }

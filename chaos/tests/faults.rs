@@ -5,18 +5,19 @@ use std::time::Duration;
 
 use aqueduct::client::{Client, LaneChoice, Options, SubscribeOptions};
 use aqueduct::types::{Event, Name};
-use aqueduct_chaos::bed::{self, Bed, BedOptions, DiskKind, NetworkKind, Shape, State};
 use aqueduct_chaos::faults::damage::{Copies, Expect, Part};
 use aqueduct_chaos::faults::membership::{Change, Membership};
 use aqueduct_chaos::faults::partition::{Cut, Partition};
 use aqueduct_chaos::faults::rollback::{Old, Rollback};
-use aqueduct_chaos::faults::whom::Whom;
+use aqueduct_chaos::faults::target::Target;
 use aqueduct_chaos::faults::{
-    Fault, Scene, clock::Clock, disk_full::DiskFull, failing_sync::FailingSync, flip, flip::Flip,
-    flood::Flood, frames::Frames, kill::Kill, link::Link, newer_format::NewerFormat, pause::Pause,
-    power_cut::PowerCut, rolling_restart::RollingRestart, slow_disk::SlowDisk, truncate,
+    Fault, FaultContext, clock::Clock, disk_full::DiskFull, failing_sync::FailingSync, flip,
+    flip::Flip, flood::Flood, frames::Frames, kill::Kill, link::Link, newer_format::NewerFormat,
+    pause::Pause, power_cut::PowerCut, rolling_restart::RollingRestart, slow_disk::SlowDisk,
+    truncate,
 };
 use aqueduct_chaos::history::{Recorder, Stage, What};
+use aqueduct_chaos::testbed::{self, DiskKind, NetworkKind, Shape, State, Testbed, TestbedOptions};
 use parking_lot::Mutex;
 
 /// What a history would have.
@@ -55,8 +56,8 @@ impl Seen {
     }
 }
 
-fn options(nodes: usize, dir: &Path) -> BedOptions {
-    let mut options = BedOptions::new(nodes, dir, bed::binary::find_or_build().unwrap());
+fn options(nodes: usize, dir: &Path) -> TestbedOptions {
+    let mut options = TestbedOptions::new(nodes, dir, testbed::binary::find_or_build().unwrap());
     (options.network, options.disks) = (NetworkKind::Proxies, DiskKind::Plain);
     options.node_config = "snapshot_log_bytes = \"1MiB\"\n".into();
     options
@@ -77,24 +78,24 @@ async fn try_publish(servers: Vec<String>, count: u64) -> anyhow::Result<()> {
     Ok(())
 }
 
-async fn publish(bed: &Bed, count: u64) {
-    try_publish(bed.servers(), count).await.unwrap();
+async fn publish(testbed: &Testbed, count: u64) {
+    try_publish(testbed.servers(), count).await.unwrap();
 }
 
 /// Damages a stopped node's directory many times, each time from the same beginning.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_damaged_node_starts_or_refuses_as_expected() {
     let dir = tempfile::tempdir().unwrap();
-    let mut bed = Bed::start(options(1, dir.path())).await.unwrap();
+    let mut testbed = Testbed::start(options(1, dir.path())).await.unwrap();
     for _ in 0..3 {
-        publish(&bed, 1500).await;
+        publish(&testbed, 1500).await;
     }
     // Stopped in order, then killed, so that the end of the log is like after a crash.
-    bed.terminate(&[1]).await.unwrap();
-    bed.restart(1).await.unwrap();
-    publish(&bed, 300).await;
-    bed.kill(&[1]).await.unwrap();
-    let data = bed.node(1).unwrap().data_dir;
+    testbed.terminate(&[1]).await.unwrap();
+    testbed.restart(1).await.unwrap();
+    publish(&testbed, 300).await;
+    testbed.kill(&[1]).await.unwrap();
+    let data = testbed.node(1).unwrap().data_dir;
     let whole = data.with_extension("whole");
     copy(&data, &whole);
 
@@ -108,7 +109,7 @@ async fn a_damaged_node_starts_or_refuses_as_expected() {
                 let is_cut = (round + usize::from(copies == Copies::All)) % 2 == 1;
                 let damage = if is_cut { truncate::truncate } else { flip::flip };
                 let done = damage(&data, part, copies, rng).unwrap();
-                let state = bed.restart(1).await.unwrap();
+                let state = testbed.restart(1).await.unwrap();
                 let found = format!("{done:?}: {state:?}");
                 println!("{found}");
                 match done[0].2 {
@@ -119,7 +120,7 @@ async fn a_damaged_node_starts_or_refuses_as_expected() {
                     _ => assert!(matches!(state, State::Ready | State::Quarantined(_)), "{found}"),
                 }
                 quarantined += usize::from(matches!(state, State::Quarantined(_)));
-                bed.kill(&[1]).await.unwrap();
+                testbed.kill(&[1]).await.unwrap();
                 std::fs::remove_dir_all(&data).unwrap();
                 copy(&whole, &data);
             }
@@ -142,24 +143,24 @@ fn copy(from: &Path, to: &Path) {
 
 /// Lets a fault happen and end; afterwards the cluster is whole, and whoever was published to
 /// before can still be published to.
-async fn survive(bed: &mut Bed, seen: &Seen, fault: Fault) {
-    if let Some(lack) = fault.lacks(bed) {
+async fn survive(testbed: &mut Testbed, seen: &Seen, fault: Fault) {
+    if let Some(lack) = fault.lacks(testbed) {
         println!("SKIPPED, {}: it needs {lack}", fault.name());
         return;
     }
     let started = std::time::Instant::now();
-    let members = bed.nodes().iter().filter(|node| node.member).count();
+    let members = testbed.nodes().iter().filter(|node| node.member).count();
     let rng = &mut fastrand::Rng::with_seed(3);
     // A fault that nobody meets is none. What becomes of these events is not looked at here.
     let mut load = tokio::task::JoinSet::new();
-    load.spawn(try_publish(bed.servers(), 1_000_000));
-    let running = fault.begin(&mut Scene { bed, rng, recorder: seen }).await.unwrap();
+    load.spawn(try_publish(testbed.servers(), 1_000_000));
+    let running = fault.begin(&mut FaultContext { testbed, rng, recorder: seen }).await.unwrap();
     tokio::time::sleep(Duration::from_millis(1500)).await;
     load.shutdown().await;
-    let scene = &mut Scene { bed, rng, recorder: seen };
+    let scene = &mut FaultContext { testbed, rng, recorder: seen };
     running.end(scene).await.unwrap_or_else(|error| panic!("{error:#}"));
-    bed.voters(members).await.unwrap();
-    publish(bed, 100).await;
+    testbed.voters(members).await.unwrap();
+    publish(testbed, 100).await;
     let detail = seen.last_end();
     println!("{} was survived in {:?}: {detail}", fault.name(), started.elapsed());
     assert!(!detail.starts_with("0 "), "it did nothing: {detail}");
@@ -173,11 +174,11 @@ fn read(text: &str) -> Fault {
 
 #[test]
 fn faults_are_data() {
-    let kill = Fault::Kill(Kill { whom: Whom::Leader });
+    let kill = Fault::Kill(Kill { whom: Target::Leader });
     assert_eq!(read(r#"{"fault": "kill", "whom": "leader"}"#), kill);
     let cut = Fault::Partition(Partition { cut: Cut::MajorityRing });
     assert_eq!(read(r#"{"fault": "partition", "cut": "majority_ring"}"#), cut);
-    let flip = Flip { whom: Whom::Minority, part: Part::Log, copies: Copies::One };
+    let flip = Flip { whom: Target::Minority, part: Part::Log, copies: Copies::One };
     assert_eq!(read(r#"{"fault": "flip", "whom": "minority", "part": "log"}"#), Fault::Flip(flip));
     assert_eq!(kill.name(), "kill(leader)");
 }
@@ -188,23 +189,23 @@ async fn processes_and_disks_fail_and_a_cluster_survives() {
     let mut options = options(3, dir.path());
     (options.disks, options.shim) = (DiskKind::Auto, true);
     options.disk_bytes = 1 << 30;
-    let mut bed = Bed::start(options).await.unwrap();
-    println!("left out: {:?}", bed.left_out());
+    let mut testbed = Testbed::start(options).await.unwrap();
+    println!("left out: {:?}", testbed.left_out());
     let seen = Seen::default();
-    publish(&bed, 500).await;
+    publish(&testbed, 500).await;
     for fault in [
-        Fault::Kill(Kill { whom: Whom::All }),
-        Fault::Pause(Pause { whom: Whom::Leader }),
-        Fault::PowerCut(PowerCut { whom: Whom::Majority }),
-        Fault::PowerCut(PowerCut { whom: Whom::All }),
-        Fault::DiskFull(DiskFull { whom: Whom::Follower, leave: 0 }),
-        Fault::FailingSync(FailingSync { whom: Whom::Leader, count: 1, late: false }),
-        Fault::NewerFormat(NewerFormat { whom: Whom::Follower, register: "vote".into() }),
-        Fault::SlowDisk(SlowDisk { whom: Whom::Follower, sync_ms: 20 }),
-        Fault::Clock(Clock { whom: Whom::Leader, jump_ms: -3_600_000 }),
+        Fault::Kill(Kill { whom: Target::All }),
+        Fault::Pause(Pause { whom: Target::Leader }),
+        Fault::PowerCut(PowerCut { whom: Target::Majority }),
+        Fault::PowerCut(PowerCut { whom: Target::All }),
+        Fault::DiskFull(DiskFull { whom: Target::Follower, leave: 0 }),
+        Fault::FailingSync(FailingSync { whom: Target::Leader, count: 1, late: false }),
+        Fault::NewerFormat(NewerFormat { whom: Target::Follower, register: "vote".into() }),
+        Fault::SlowDisk(SlowDisk { whom: Target::Follower, sync_ms: 20 }),
+        Fault::Clock(Clock { whom: Target::Leader, jump_ms: -3_600_000 }),
         Fault::RollingRestart(RollingRestart {}),
     ] {
-        survive(&mut bed, &seen, fault).await;
+        survive(&mut testbed, &seen, fault).await;
     }
     let refused = |what: &What| matches!(what, What::NewerMet { refusal: Some(_), kept: true, .. });
     assert_eq!(seen.count(refused), 1);
@@ -215,41 +216,41 @@ async fn networks_and_members_change_and_a_cluster_survives() {
     let dir = tempfile::tempdir().unwrap();
     let mut options = options(3, dir.path());
     options.network = NetworkKind::Auto;
-    let mut bed = Bed::start(options).await.unwrap();
-    println!("left out: {:?}", bed.left_out());
+    let mut testbed = Testbed::start(options).await.unwrap();
+    println!("left out: {:?}", testbed.left_out());
     let seen = Seen::default();
     let spoilt = Shape { loss: 0.05, duplicate: 0.05, delay_ms: 5, jitter_ms: 5, rate: 0 };
-    publish(&bed, 500).await;
+    publish(&testbed, 500).await;
     for fault in [
         Fault::Partition(Partition { cut: Cut::IsolateLeader }),
         Fault::Partition(Partition { cut: Cut::DeafLeader }),
         Fault::Partition(Partition { cut: Cut::MuteLeader }),
         Fault::Partition(Partition { cut: Cut::Partial }),
         Fault::Partition(Partition { cut: Cut::MajorityRing }),
-        Fault::Link(Link { whom: Whom::All, shape: spoilt, clients: true }),
-        Fault::Flood(Flood { whom: Whom::All, connections: 100 }),
-        Fault::Frames(Frames { whom: Whom::All }),
+        Fault::Link(Link { whom: Target::All, shape: spoilt, clients: true }),
+        Fault::Flood(Flood { whom: Target::All, connections: 100 }),
+        Fault::Frames(Frames { whom: Target::All }),
         Fault::Membership(Membership { change: Change::Transfer }),
         Fault::Membership(Membership { change: Change::Grow }),
-        Fault::Membership(Membership { change: Change::Leave(Whom::Leader) }),
-        Fault::Membership(Membership { change: Change::Remove(Whom::Follower) }),
+        Fault::Membership(Membership { change: Change::Leave(Target::Leader) }),
+        Fault::Membership(Membership { change: Change::Remove(Target::Follower) }),
     ] {
-        survive(&mut bed, &seen, fault).await;
+        survive(&mut testbed, &seen, fault).await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn damaged_nodes_are_replaced() {
     let dir = tempfile::tempdir().unwrap();
-    let mut bed = Bed::start(options(3, dir.path())).await.unwrap();
+    let mut testbed = Testbed::start(options(3, dir.path())).await.unwrap();
     let seen = Seen::default();
-    publish(&bed, 1500).await;
-    let flip = Flip { whom: Whom::Minority, part: Part::Log, copies: Copies::One };
-    survive(&mut bed, &seen, Fault::Flip(flip)).await;
+    publish(&testbed, 1500).await;
+    let flip = Flip { whom: Target::Minority, part: Part::Log, copies: Copies::One };
+    survive(&mut testbed, &seen, Fault::Flip(flip)).await;
     assert_eq!(seen.count(|what| matches!(what, What::Damaged { .. })), 1);
     assert_eq!(seen.count(|what| matches!(what, What::Wiped { .. })), 1);
-    let old = |what, copies| Rollback { whom: Whom::Follower, what, copies, age_ms: 500 };
-    survive(&mut bed, &seen, Fault::Rollback(old(Old::Vote, Copies::One))).await;
-    survive(&mut bed, &seen, Fault::Rollback(old(Old::Log, Copies::One))).await;
-    survive(&mut bed, &seen, Fault::Rollback(old(Old::Manifest, Copies::One))).await;
+    let old = |what, copies| Rollback { whom: Target::Follower, what, copies, age_ms: 500 };
+    survive(&mut testbed, &seen, Fault::Rollback(old(Old::Vote, Copies::One))).await;
+    survive(&mut testbed, &seen, Fault::Rollback(old(Old::Log, Copies::One))).await;
+    survive(&mut testbed, &seen, Fault::Rollback(old(Old::Manifest, Copies::One))).await;
 }

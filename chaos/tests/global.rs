@@ -2,16 +2,16 @@
 
 use std::io::Write;
 
-use aqueduct_chaos::bed::binary;
-use aqueduct_chaos::global::{self, Scenario, Trouble, Where};
+use aqueduct_chaos::global::{self, GlobalFault, Scenario, Scope};
 use aqueduct_chaos::scenarios::Options;
-use aqueduct_chaos::verdict::Word;
+use aqueduct_chaos::testbed::binary;
+use aqueduct_chaos::verdict::RunResult;
 
 static SHORT: Scenario = Scenario {
     name: "global-short",
     guards: "events cross between private networks, while the link is cut and every node dies",
     seconds: 8,
-    troubles: &[Trouble::Cut { ms: 1_500 }, Trouble::Kill(Where::Everywhere)],
+    faults: &[GlobalFault::Cut { ms: 1_500 }, GlobalFault::Kill(Scope::Everywhere)],
 };
 
 #[tokio::test(flavor = "multi_thread")]
@@ -25,5 +25,5 @@ async fn events_cross_between_private_networks_and_nothing_else_does() {
         writeln!(std::io::stderr(), "SKIPPED, private networks: {why}").unwrap();
         return;
     }
-    assert_eq!(verdict.verdict, Word::Pass, "{verdict:#?}");
+    assert_eq!(verdict.verdict, RunResult::Pass, "{verdict:#?}");
 }

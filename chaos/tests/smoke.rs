@@ -1,13 +1,13 @@
 //! A short run of a scenario on real processes, as `aqueduct-chaos run` does it: needs no root.
 
-use aqueduct_chaos::bed::binary;
-use aqueduct_chaos::scenarios::{self, Options, Refusal};
-use aqueduct_chaos::verdict::Word;
+use aqueduct_chaos::scenarios::{self, Options, StartError};
+use aqueduct_chaos::testbed::binary;
+use aqueduct_chaos::verdict::RunResult;
 
 /// A second run in its directory is refused, and does not disturb the first, which is then told to
 /// end.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_interrupted_run_is_unknown_and_leaves_no_bed() {
+async fn an_interrupted_run_is_unknown_and_leaves_no_testbed() {
     let dir = tempfile::tempdir().unwrap();
     let binary = tokio::task::spawn_blocking(binary::find_or_build).await.unwrap().unwrap();
     let options = Options { seconds: Some(8), binary: Some(binary), ..Options::new(3, dir.path()) };
@@ -17,12 +17,12 @@ async fn an_interrupted_run_is_unknown_and_leaves_no_bed() {
     let interrupted = async {
         assert!(!stale.exists(), "its data would be that of this run's nodes");
         let second = scenarios::run(scenario, &options, std::future::pending()).await;
-        let refusal = second.unwrap_err().downcast::<Refusal>().unwrap();
-        assert!(matches!(refusal, Refusal::InUse(_)), "{refusal}");
+        let refusal = second.unwrap_err().downcast::<StartError>().unwrap();
+        assert!(matches!(refusal, StartError::InUse(_)), "{refusal}");
         "a test"
     };
     let verdict = scenarios::run(scenario, &options, interrupted).await.unwrap();
-    assert_eq!(verdict.verdict, Word::Unknown);
+    assert_eq!(verdict.verdict, RunResult::Unknown);
     assert_eq!(verdict.doubts(), ["interrupted by a test"]);
     assert!(!dir.path().join("bed").exists());
 }
@@ -34,7 +34,7 @@ async fn leaders_die_and_nothing_acknowledged_is_lost() {
     let options = Options { seconds: Some(8), binary: Some(binary), ..Options::new(3, dir.path()) };
     let scenario = scenarios::find("leader-kills").unwrap();
     let verdict = scenarios::run(scenario, &options, std::future::pending()).await.unwrap();
-    assert_eq!(verdict.verdict, Word::Pass, "{verdict:#?}");
+    assert_eq!(verdict.verdict, RunResult::Pass, "{verdict:#?}");
     assert_eq!(verdict.lost, 0);
     assert!(verdict.acked > 200, "{verdict:#?}");
     assert!(verdict.coverage["fault:kill(leader)"] >= 2, "{verdict:#?}");
@@ -52,5 +52,5 @@ async fn leaders_die_and_nothing_acknowledged_is_lost() {
     assert!(forged.len() < history.len());
     std::fs::write(&path, forged).unwrap();
     let forged = scenarios::judge_again(dir.path()).unwrap();
-    assert_eq!((forged.verdict, forged.lost), (Word::Fail, 1), "{forged:#?}");
+    assert_eq!((forged.verdict, forged.lost), (RunResult::Fail, 1), "{forged:#?}");
 }

@@ -26,7 +26,7 @@ pub fn list(output: Output) -> Result<u8> {
             nodes: scenario.nodes,
             seconds: scenario.seconds,
             smoke: scenario.smoke,
-            needs: scenario.bed.describe(),
+            needs: scenario.testbed.describe(),
         })
         .chain(global::all().map(|scenario| Listed {
             name: scenario.name,

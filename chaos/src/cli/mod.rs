@@ -10,9 +10,9 @@ use std::process::ExitCode;
 use anyhow::Result;
 use clap::{Parser, Subcommand, ValueEnum};
 
-use crate::scenarios::{self, Refusal};
-use crate::sim::{SimArgs, Usage, simulate};
-use crate::verdict::Word;
+use crate::scenarios::{self, StartError};
+use crate::sim::{SimArgs, UsageError, simulate};
+use crate::verdict::RunResult;
 use runs::{AllArgs, RunArgs};
 
 /// Finds bugs in aqueduct before its users do: simulates whole clusters by seed, and breaks real
@@ -80,23 +80,23 @@ pub fn main() -> ExitCode {
 
 /// Whether it was asked for something that makes no sense, or something went wrong.
 fn exit_code(error: &anyhow::Error) -> u8 {
-    match error.is::<Refusal>() || error.is::<Misused>() || error.is::<Usage>() {
+    match error.is::<StartError>() || error.is::<MissingFile>() || error.is::<UsageError>() {
         true => USAGE,
-        false => Word::Unknown.exit_code(),
+        false => RunResult::Unknown.exit_code(),
     }
 }
 
 /// A file that was named is not there.
 #[derive(Debug, thiserror::Error)]
 #[error("{file} is not there; {hint}")]
-struct Misused {
+struct MissingFile {
     file: String,
     hint: &'static str,
 }
 
-fn must_exist(path: &Path, hint: &'static str) -> Result<(), Misused> {
+fn must_exist(path: &Path, hint: &'static str) -> Result<(), MissingFile> {
     let file = path.display().to_string();
-    if path.exists() { Ok(()) } else { Err(Misused { file, hint }) }
+    if path.exists() { Ok(()) } else { Err(MissingFile { file, hint }) }
 }
 
 impl Cli {
@@ -197,6 +197,6 @@ mod tests {
             runs::one(runs::Run::Cluster(scenario), &common(), None, 1, dir.path()).unwrap_err();
         assert_eq!(exit_code(&refused), USAGE);
         assert!(format!("{refused:#}").contains("at least 3 nodes"), "{refused:#}");
-        assert_eq!(exit_code(&anyhow::anyhow!("the disk is full")), Word::Unknown.exit_code());
+        assert_eq!(exit_code(&anyhow::anyhow!("the disk is full")), RunResult::Unknown.exit_code());
     }
 }

@@ -10,13 +10,13 @@ use serde::Serialize;
 
 use super::Output;
 use crate::global;
-use crate::interrupt::{Interrupt, Told};
+use crate::interrupt::{Interrupt, ReceivedSignal};
 use crate::scenarios::{self, Options, Scenario};
-use crate::verdict::{Verdict, Word};
+use crate::verdict::{RunResult, Verdict};
 
 /// What all runs have in common.
 #[derive(Debug, Args)]
-pub struct Common {
+pub struct CommonArgs {
     /// Nodes; default: as the scenario has it
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=9))]
     pub nodes: Option<u8>,
@@ -44,7 +44,7 @@ pub struct RunArgs {
     #[arg(value_parser = PossibleValuesParser::new(Run::all().map(Run::name)), hide_possible_values = true)]
     pub scenario: String,
     #[command(flatten)]
-    pub common: Common,
+    pub common: CommonArgs,
     /// Directory of the run [default: chaos-runs/SCENARIO-SEED]
     #[arg(long, value_name = "DIR")]
     pub out: Option<PathBuf>,
@@ -56,7 +56,7 @@ pub struct AllArgs {
     #[arg(long)]
     pub smoke: bool,
     #[command(flatten)]
-    pub common: Common,
+    pub common: CommonArgs,
     /// Directory of the runs, one directory each
     #[arg(long, value_name = "DIR", default_value = "chaos-runs")]
     pub out: PathBuf,
@@ -97,19 +97,19 @@ pub fn run(args: &RunArgs, output: Output) -> Result<u8> {
     let seed = args.common.seed.unwrap_or_else(any_seed);
     let place = || Path::new("chaos-runs").join(format!("{}-{seed}", scenario.name()));
     let out = args.out.clone().unwrap_or_else(place);
-    let (verdict, told) = one(scenario, &args.common, args.common.seconds, seed, &out)?;
+    let (verdict, received) = one(scenario, &args.common, args.common.seconds, seed, &out)?;
     print(&verdict, &out, output)?;
-    Ok(told.exit_code().unwrap_or(verdict.verdict.exit_code()))
+    Ok(received.exit_code().unwrap_or(verdict.verdict.exit_code()))
 }
 
 /// Runs a scenario; its verdict, and whether it was told to end.
 pub fn one(
     scenario: Run,
-    common: &Common,
+    common: &CommonArgs,
     seconds: Option<u64>,
     seed: u64,
     out: &Path,
-) -> Result<(Verdict, Told)> {
+) -> Result<(Verdict, ReceivedSignal)> {
     let options = Options {
         nodes: common.nodes.map(usize::from),
         seconds,
@@ -119,24 +119,24 @@ pub fn one(
         ..Options::new(seed, out)
     };
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
-    let (verdict, told) = runtime.block_on(async {
+    let (verdict, received) = runtime.block_on(async {
         let interrupt = Interrupt::listen()?;
-        let told = interrupt.told();
+        let received = interrupt.received();
         let verdict = match scenario {
             Run::Cluster(scenario) => scenarios::run(scenario, &options, interrupt.wait()).await,
             Run::Global(scenario) => global::run(scenario, &options, interrupt.wait()).await,
         };
-        anyhow::Ok((verdict, told))
+        anyhow::Ok((verdict, received))
     })?;
     runtime.shutdown_timeout(std::time::Duration::from_secs(5));
-    Ok((verdict?, told))
+    Ok((verdict?, received))
 }
 
 /// One line of the summary of many runs.
 #[derive(Debug, Serialize)]
 struct Line {
     scenario: &'static str,
-    verdict: Word,
+    verdict: RunResult,
     acked: u64,
     violations: usize,
     doubts: Vec<String>,
@@ -158,8 +158,8 @@ pub fn all(args: &AllArgs, output: Output) -> Result<u8> {
     let seconds = args.common.seconds.or(args.smoke.then_some(SMOKE_SECONDS));
     for scenario in Run::all().filter(|run| run.is_smoke() || !args.smoke) {
         let out = args.out.join(scenario.name());
-        let (verdict, told) = one(scenario, &args.common, seconds, seed, &out)?;
-        interrupted = told.exit_code();
+        let (verdict, received) = one(scenario, &args.common, seconds, seed, &out)?;
+        interrupted = received.exit_code();
         if output == Output::Table {
             print(&verdict, &out, output)?;
         }
@@ -186,9 +186,9 @@ pub fn all(args: &AllArgs, output: Output) -> Result<u8> {
     }
     let word = |wanted| summary.runs.iter().any(|line| line.verdict == wanted);
     Ok(match () {
-        () if word(Word::Fail) => Word::Fail,
-        () if word(Word::Unknown) || summary.runs.is_empty() => Word::Unknown,
-        () => Word::Pass,
+        () if word(RunResult::Fail) => RunResult::Fail,
+        () if word(RunResult::Unknown) || summary.runs.is_empty() => RunResult::Unknown,
+        () => RunResult::Pass,
     }
     .exit_code())
 }
@@ -214,7 +214,7 @@ pub fn print(verdict: &Verdict, dir: &Path, output: Output) -> Result<()> {
     if !verdict.nothing_to_judge.is_empty() {
         println!("    nothing to judge: {}", verdict.nothing_to_judge.join(", "));
     }
-    if verdict.verdict != Word::Pass {
+    if verdict.verdict != RunResult::Pass {
         println!("    again: {}", verdict.reproduce);
     }
     Ok(())

@@ -12,8 +12,8 @@ use aqueduct::wire::admin::SnapshotReport;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 
-use super::whom::Whom;
-use super::{Begun, Inject, Scene};
+use super::target::Target;
+use super::{FaultContext, FaultState, Inject};
 use crate::history::What;
 
 /// How long the node may take until a snapshot is under way, and until it has arrived.
@@ -37,28 +37,28 @@ impl Inject for Absence {
         "absence".into()
     }
 
-    async fn begin(&self, scene: &mut Scene<'_>) -> Result<Begun> {
-        let targets = Whom::Follower.choose(scene).await?;
+    async fn begin(&self, scene: &mut FaultContext<'_>) -> Result<FaultState> {
+        let targets = Target::Follower.choose(scene).await?;
         let begun = scene.announce(self.name(), &targets, "");
-        scene.bed.kill(&targets).await?;
+        scene.testbed.kill(&targets).await?;
         Ok(begun)
     }
 
-    async fn end(&self, begun: &mut Begun, scene: &mut Scene<'_>) -> Result<String> {
+    async fn end(&self, begun: &mut FaultState, scene: &mut FaultContext<'_>) -> Result<String> {
         let [away] = begun.targets[..] else { bail!("one node was to be away") };
-        let leader = scene.bed.leader().await?;
-        let data_dir = scene.bed.node(away)?.data_dir;
+        let leader = scene.testbed.leader().await?;
+        let data_dir = scene.testbed.node(away)?.data_dir;
         let had = event_files(&data_dir)?;
-        if !scene.bed.node(away)?.state.is_running() {
+        if !scene.testbed.node(away)?.state.is_running() {
             // It is not waited for: everything may be over when it is ready.
-            scene.bed.launch(away)?;
+            scene.testbed.launch(away)?;
         }
-        let admin = scene.bed.admin_at(away)?;
+        let admin = scene.testbed.admin_at(away)?;
         let under_way = |seen: &SnapshotReport| {
             seen.received > 0 || seen.receiving.is_some_and(|here| here >= self.sender_dies_at)
         };
         let before = until(&admin, under_way).await.context("wait for a snapshot")?;
-        scene.bed.kill(&[leader]).await?;
+        scene.testbed.kill(&[leader]).await?;
         let seen = admin.node_status().await?.snapshots;
         if let (Some(here), 0) = (before.receiving, seen.received) {
             let bytes = seen.received_bytes;

@@ -8,8 +8,8 @@ use std::path::Path;
 use anyhow::{Context, Result, bail};
 use serde::{Deserialize, Serialize};
 
-use super::whom::Whom;
-use super::{Begun, Inject, Scene};
+use super::target::Target;
+use super::{FaultContext, FaultState, Inject};
 use crate::history::{Outcome, What};
 
 /// A note's key.
@@ -21,7 +21,7 @@ const ASKS_FROM: u64 = 1 << 40;
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Backup {
     /// Through which node.
-    pub whom: Whom,
+    pub whom: Target,
 }
 
 impl Inject for Backup {
@@ -29,12 +29,12 @@ impl Inject for Backup {
         format!("backup({})", self.whom)
     }
 
-    async fn begin(&self, scene: &mut Scene<'_>) -> Result<Begun> {
+    async fn begin(&self, scene: &mut FaultContext<'_>) -> Result<FaultState> {
         let targets = self.whom.choose(scene).await?;
         let begun = scene.announce(self.name(), &targets, "");
         let via = *targets.first().context("there is nobody to ask for a backup")?;
         let ask = ASKS_FROM + scene.rng.u64(..ASKS_FROM);
-        let dir = scene.bed.options().dir.join(format!("backup-{ask}"));
+        let dir = scene.testbed.options().dir.join(format!("backup-{ask}"));
         std::fs::create_dir(&dir).with_context(|| format!("create {}", dir.display()))?;
         scene.record(What::AskStatus { ask, via });
         let outcome = match restored(scene, via, &dir).await {
@@ -51,14 +51,18 @@ impl Inject for Backup {
         Ok(begun)
     }
 
-    async fn end(&self, _: &mut Begun, _: &mut Scene<'_>) -> Result<String> {
+    async fn end(&self, _: &mut FaultState, _: &mut FaultContext<'_>) -> Result<String> {
         Ok(String::new())
     }
 }
 
-async fn restored(scene: &Scene<'_>, via: u64, dir: &Path) -> Result<crate::history::ClusterView> {
+async fn restored(
+    scene: &FaultContext<'_>,
+    via: u64,
+    dir: &Path,
+) -> Result<crate::history::ClusterView> {
     let (file, data) = (dir.join("it"), dir.join("data"));
-    scene.bed.back_up(via, &file).await?;
-    scene.bed.restore(&file, &data).await?;
-    scene.bed.state_in(&data).await
+    scene.testbed.back_up(via, &file).await?;
+    scene.testbed.restore(&file, &data).await?;
+    scene.testbed.state_in(&data).await
 }

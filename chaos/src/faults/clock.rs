@@ -3,14 +3,14 @@
 use anyhow::Result;
 use serde::{Deserialize, Serialize};
 
-use super::whom::Whom;
-use super::{Begun, Inject, Scene};
-use crate::bed::Bed;
+use super::target::Target;
+use super::{FaultContext, FaultState, Inject};
+use crate::testbed::Testbed;
 
 /// Makes the wall clocks of nodes jump; back again when it ends.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Clock {
-    pub whom: Whom,
+    pub whom: Target,
     /// Milliseconds, forward or back.
     pub jump_ms: i64,
 }
@@ -20,23 +20,23 @@ impl Inject for Clock {
         format!("clock({}, {:+} ms)", self.whom, self.jump_ms)
     }
 
-    fn lacks(&self, bed: &Bed) -> Option<String> {
-        (!bed.options().shim).then(|| "the shim".into())
+    fn lacks(&self, testbed: &Testbed) -> Option<String> {
+        (!testbed.options().shim).then(|| "the shim".into())
     }
 
-    async fn begin(&self, scene: &mut Scene<'_>) -> Result<Begun> {
+    async fn begin(&self, scene: &mut FaultContext<'_>) -> Result<FaultState> {
         let targets = self.whom.choose(scene).await?;
         let begun = scene.announce(self.name(), &targets, "");
         for id in &targets {
-            scene.bed.shim(*id)?.shift_clock(self.jump_ms)?;
+            scene.testbed.shim(*id)?.shift_clock(self.jump_ms)?;
         }
         Ok(begun)
     }
 
-    async fn end(&self, begun: &mut Begun, scene: &mut Scene<'_>) -> Result<String> {
+    async fn end(&self, begun: &mut FaultState, scene: &mut FaultContext<'_>) -> Result<String> {
         let mut shifted = 0;
         for id in &begun.targets {
-            let shim = scene.bed.shim(*id)?;
+            let shim = scene.testbed.shim(*id)?;
             shim.shift_clock(0)?;
             shifted += shim.counts()?.shifted_reads;
         }

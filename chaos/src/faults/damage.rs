@@ -8,10 +8,10 @@ use std::time::{Duration, Instant};
 use anyhow::Result;
 use serde::{Deserialize, Serialize};
 
-use super::whom::Whom;
-use super::{Begun, Scene};
-use crate::bed::State;
+use super::target::Target;
+use super::{FaultContext, FaultState};
 use crate::history::What;
+use crate::testbed::State;
 
 /// A note's key. Count: milliseconds from the start of a damaged node to its refusal to serve.
 pub const REFUSED: &str = "refused_after_ms";
@@ -108,16 +108,16 @@ pub type Done = Vec<(String, String, Expect)>;
 /// Kills the chosen nodes, has `work` damage their directories, records that, and starts them
 /// again.
 pub(super) async fn inflict(
-    scene: &mut Scene<'_>,
+    scene: &mut FaultContext<'_>,
     name: String,
-    whom: &Whom,
+    whom: &Target,
     work: impl Fn(&Path, &mut fastrand::Rng) -> Result<Done>,
-) -> Result<Begun> {
+) -> Result<FaultState> {
     let targets = whom.choose(scene).await?;
     let mut begun = scene.announce(name, &targets, "");
-    scene.bed.kill(&targets).await?;
+    scene.testbed.kill(&targets).await?;
     for node in &targets {
-        let dir = scene.bed.node(*node)?.data_dir;
+        let dir = scene.testbed.node(*node)?.data_dir;
         let done = work(&dir, scene.rng)?;
         note(scene, &mut begun, *node, done);
     }
@@ -126,7 +126,7 @@ pub(super) async fn inflict(
 }
 
 /// Records what was done to a stopped node.
-pub(super) fn note(scene: &Scene<'_>, begun: &mut Begun, node: u64, done: Done) {
+pub(super) fn note(scene: &FaultContext<'_>, begun: &mut FaultState, node: u64, done: Done) {
     for (file, how, expect) in done {
         let damage = Damage { node, file, how, expect };
         scene.record(match expect {
@@ -145,13 +145,13 @@ pub(super) fn note(scene: &Scene<'_>, begun: &mut Begun, node: u64, done: Done) 
 }
 
 /// Starts the targets, and notes what they say.
-pub(super) async fn observe(scene: &mut Scene<'_>, begun: &mut Begun) -> Result<()> {
+pub(super) async fn observe(scene: &mut FaultContext<'_>, begun: &mut FaultState) -> Result<()> {
     for node in begun.targets.clone() {
         let start = Instant::now();
-        let mut state = scene.bed.restart(node).await?;
+        let mut state = scene.testbed.restart(node).await?;
         let after_ms = start.elapsed().as_millis() as u64;
         // It may have gone on already.
-        let heir = scene.bed.roster().heir(node)?;
+        let heir = scene.testbed.registry().heir(node)?;
         if heir.cleared.last() == Some(&node) {
             state = State::Quarantined("it has given its data up since".into());
         }
@@ -172,13 +172,13 @@ pub(super) async fn observe(scene: &mut Scene<'_>, begun: &mut Begun) -> Result<
 }
 
 /// Has nodes that are quarantined, or do not start, become whole again: by themselves if that is how
-/// the bed is set up, else by an operator.
-pub(super) async fn restore(begun: &Begun, scene: &mut Scene<'_>) -> Result<String> {
+/// the testbed is set up, else by an operator.
+pub(super) async fn restore(begun: &FaultState, scene: &mut FaultContext<'_>) -> Result<String> {
     let mut done = Vec::new();
     for Observed { node, state, start, .. } in &begun.observed {
         done.extend(match state {
             State::Ready => None,
-            State::Quarantined(_) if scene.bed.options().rejoins => {
+            State::Quarantined(_) if scene.testbed.options().rejoins => {
                 Some(rejoin(*node, *start, scene).await?)
             }
             _ => Some(replace(*node, scene).await?),
@@ -188,25 +188,25 @@ pub(super) async fn restore(begun: &Begun, scene: &mut Scene<'_>) -> Result<Stri
 }
 
 /// Does what an operator does: takes the node out, wipes it and lets it join again under a new id.
-async fn replace(node: u64, scene: &mut Scene<'_>) -> Result<String> {
-    scene.bed.kill(&[node]).await?;
-    scene.bed.remove(node).await?;
-    let new = scene.bed.replace(node).await?;
+async fn replace(node: u64, scene: &mut FaultContext<'_>) -> Result<String> {
+    scene.testbed.kill(&[node]).await?;
+    scene.testbed.remove(node).await?;
+    let new = scene.testbed.replace(node).await?;
     scene.record(What::Wiped { node });
     Ok(format!("node {node} was replaced by node {new}"))
 }
 
 /// Waits until the node votes again under a new id; now and then it is killed on its way.
-async fn rejoin(node: u64, start: Instant, scene: &mut Scene<'_>) -> Result<String> {
+async fn rejoin(node: u64, start: Instant, scene: &mut FaultContext<'_>) -> Result<String> {
     if scene.rng.bool() {
         let moment = Duration::from_millis(scene.rng.u64(..MIDWAY_MS));
         tokio::time::sleep(moment).await;
-        if scene.bed.start_over(node).await? {
+        if scene.testbed.start_over(node).await? {
             let text = format!("node {node}, {:?} after its start", start.elapsed());
             scene.record(What::Note { key: KILLED_MIDWAY.into(), count: 1, text });
         }
     }
-    let (new, ready_at) = scene.bed.rejoined(node).await?;
+    let (new, ready_at) = scene.testbed.rejoined(node).await?;
     let took = ready_at.saturating_duration_since(start).as_millis() as u64;
     let text = format!("node {node} is node {new}");
     scene.record(What::Note { key: REJOINED.into(), count: took, text });

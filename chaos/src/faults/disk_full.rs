@@ -3,15 +3,15 @@
 use anyhow::Result;
 use serde::{Deserialize, Serialize};
 
-use super::whom::{Whom, members};
-use super::{Begun, Inject, Scene};
-use crate::bed::Bed;
+use super::target::{Target, members};
+use super::{FaultContext, FaultState, Inject};
 use crate::history::What;
+use crate::testbed::Testbed;
 
 /// Fills the disks of nodes: for real if they have disks of their own, else by the shim.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct DiskFull {
-    pub whom: Whom,
+    pub whom: Target,
     /// Bytes that stay free. The shim leaves none.
     #[serde(default)]
     pub leave: u64,
@@ -22,34 +22,35 @@ impl Inject for DiskFull {
         format!("disk_full({}, {} kB left)", self.whom, self.leave / 1000)
     }
 
-    fn lacks(&self, bed: &Bed) -> Option<String> {
-        let by_shim = bed.options().shim && self.leave == 0;
-        let for_real = bed.nodes().iter().all(|n| bed.disk(n.id).is_ok_and(|d| d.can_be_full()));
+    fn lacks(&self, testbed: &Testbed) -> Option<String> {
+        let by_shim = testbed.options().shim && self.leave == 0;
+        let for_real =
+            testbed.nodes().iter().all(|n| testbed.disk(n.id).is_ok_and(|d| d.can_be_full()));
         (!by_shim && !for_real).then(|| "disks of limited size (as root), or the shim".into())
     }
 
-    async fn begin(&self, scene: &mut Scene<'_>) -> Result<Begun> {
+    async fn begin(&self, scene: &mut FaultContext<'_>) -> Result<FaultState> {
         let targets = self.whom.choose(scene).await?;
         let begun = scene.announce(self.name(), &targets, "");
         for id in &targets {
-            match scene.bed.disk(*id)? {
+            match scene.testbed.disk(*id)? {
                 disk if disk.can_be_full() => disk.fill(self.leave)?,
-                _ => scene.bed.shim(*id)?.fill_disk(true)?,
+                _ => scene.testbed.shim(*id)?.fill_disk(true)?,
             }
         }
         scene.record(What::Filled { nodes: targets, of: members(scene).len() });
         Ok(begun)
     }
 
-    async fn end(&self, begun: &mut Begun, scene: &mut Scene<'_>) -> Result<String> {
+    async fn end(&self, begun: &mut FaultState, scene: &mut FaultContext<'_>) -> Result<String> {
         scene.record(What::Filled { nodes: Vec::new(), of: members(scene).len() });
         for id in &begun.targets {
-            scene.bed.disk(*id)?.relieve()?;
-            if let Ok(shim) = scene.bed.shim(*id) {
+            scene.testbed.disk(*id)?.relieve()?;
+            if let Ok(shim) = scene.testbed.shim(*id) {
                 shim.fill_disk(false)?;
             }
         }
-        let waited = scene.bed.room_returned(&begun.targets).await?;
+        let waited = scene.testbed.room_returned(&begun.targets).await?;
         // Only those of other faults: who ends of a full disk is found out by an invariant.
         let ended = scene.restart_ended(&begun.targets).await?;
         Ok(format!("nodes {waited:?} have waited for room; nodes {ended:?} had ended"))

@@ -4,15 +4,15 @@
 use anyhow::Result;
 use serde::{Deserialize, Serialize};
 
-use super::whom::Whom;
-use super::{Begun, Inject, Scene};
-use crate::bed::Bed;
+use super::target::Target;
+use super::{FaultContext, FaultState, Inject};
 use crate::history::What;
+use crate::testbed::Testbed;
 
 /// Makes syncs of nodes fail with EIO.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct FailingSync {
-    pub whom: Whom,
+    pub whom: Target,
     /// How many syncs of each node; 0: all until the end.
     #[serde(default)]
     pub count: u32,
@@ -30,26 +30,26 @@ impl Inject for FailingSync {
         }
     }
 
-    fn lacks(&self, bed: &Bed) -> Option<String> {
-        (!bed.options().shim).then(|| "the shim".into())
+    fn lacks(&self, testbed: &Testbed) -> Option<String> {
+        (!testbed.options().shim).then(|| "the shim".into())
     }
 
-    async fn begin(&self, scene: &mut Scene<'_>) -> Result<Begun> {
+    async fn begin(&self, scene: &mut FaultContext<'_>) -> Result<FaultState> {
         let targets = self.whom.choose(scene).await?;
         let begun = scene.announce(self.name(), &targets, "");
         let count = if self.count == 0 { u32::MAX } else { self.count };
         for id in &targets {
-            let shim = scene.bed.shim(*id)?;
+            let shim = scene.testbed.shim(*id)?;
             shim.fail_late(self.late)?;
             shim.fail_syncs(count)?;
         }
         Ok(begun)
     }
 
-    async fn end(&self, begun: &mut Begun, scene: &mut Scene<'_>) -> Result<String> {
+    async fn end(&self, begun: &mut FaultState, scene: &mut FaultContext<'_>) -> Result<String> {
         let mut failed = 0;
         for id in &begun.targets {
-            let shim = scene.bed.shim(*id)?;
+            let shim = scene.testbed.shim(*id)?;
             shim.fail_syncs(0)?;
             let counts = shim.counts()?;
             failed += counts.failed_syncs;

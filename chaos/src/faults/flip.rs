@@ -5,15 +5,15 @@ use std::path::Path;
 use anyhow::{Context, Result};
 use serde::{Deserialize, Serialize};
 
-use super::anatomy::{self, events, log, register};
 use super::damage::{self, Copies, Done, Expect, Part};
-use super::whom::Whom;
-use super::{Begun, Inject, Scene};
+use super::layout::{self, events, log, register};
+use super::target::Target;
+use super::{FaultContext, FaultState, Inject};
 
 /// Flips a bit in a file of each target.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Flip {
-    pub whom: Whom,
+    pub whom: Target,
     pub part: Part,
     #[serde(default)]
     pub copies: Copies,
@@ -24,12 +24,12 @@ impl Inject for Flip {
         format!("flip({}, {} of {})", self.whom, self.copies, self.part)
     }
 
-    async fn begin(&self, scene: &mut Scene<'_>) -> Result<Begun> {
+    async fn begin(&self, scene: &mut FaultContext<'_>) -> Result<FaultState> {
         let work = |dir: &Path, rng: &mut fastrand::Rng| flip(dir, self.part, self.copies, rng);
         damage::inflict(scene, self.name(), &self.whom, work).await
     }
 
-    async fn end(&self, begun: &mut Begun, scene: &mut Scene<'_>) -> Result<String> {
+    async fn end(&self, begun: &mut FaultState, scene: &mut FaultContext<'_>) -> Result<String> {
         damage::restore(begun, scene).await
     }
 }
@@ -147,6 +147,6 @@ fn hit(
     what: &str,
     expect: Expect,
 ) -> Result<(String, String, Expect)> {
-    anatomy::flip(path, offset, bit)?;
+    layout::flip(path, offset, bit)?;
     Ok((below(dir, path), format!("bit {bit} of byte {offset} flipped{what}"), expect))
 }

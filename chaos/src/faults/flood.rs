@@ -9,8 +9,8 @@ use serde::{Deserialize, Serialize};
 use tokio::io::AsyncReadExt;
 use tokio::net::TcpStream;
 
-use super::whom::Whom;
-use super::{Begun, Inject, Scene};
+use super::target::Target;
+use super::{FaultContext, FaultState, Inject};
 
 /// Before a refused stranger tries again.
 const PAUSE: Duration = Duration::from_millis(50);
@@ -20,7 +20,7 @@ const SPARE_DESCRIPTORS: u64 = 512;
 /// Floods the client and peer ports of nodes with connections until it ends.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Flood {
-    pub whom: Whom,
+    pub whom: Target,
     /// Connections held at a time, to each port.
     pub connections: u32,
 }
@@ -30,13 +30,13 @@ impl Inject for Flood {
         format!("flood({}, {} connections)", self.whom, self.connections)
     }
 
-    async fn begin(&self, scene: &mut Scene<'_>) -> Result<Begun> {
+    async fn begin(&self, scene: &mut FaultContext<'_>) -> Result<FaultState> {
         let targets = self.whom.choose(scene).await?;
         let mut begun = scene.announce(self.name(), &targets, "");
         let ports = 2 * targets.len() as u64;
         let room = descriptors().saturating_sub(SPARE_DESCRIPTORS) / ports.max(1);
         for id in targets {
-            let node = scene.bed.node(id)?;
+            let node = scene.testbed.node(id)?;
             for addr in [node.client_addr, node.peer_addr] {
                 for _ in 0..u64::from(self.connections).min(room) {
                     begun.background.spawn(hold(addr.clone(), begun.count.clone()));
@@ -46,7 +46,7 @@ impl Inject for Flood {
         Ok(begun)
     }
 
-    async fn end(&self, begun: &mut Begun, _: &mut Scene<'_>) -> Result<String> {
+    async fn end(&self, begun: &mut FaultState, _: &mut FaultContext<'_>) -> Result<String> {
         begun.background.shutdown().await;
         Ok(format!("{} connections were made", begun.count.load(Ordering::Relaxed)))
     }

@@ -9,8 +9,8 @@ use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-use super::whom::Whom;
-use super::{Begun, Inject, Scene};
+use super::target::Target;
+use super::{FaultContext, FaultState, Inject};
 
 /// How long a node may take to hang up.
 const PATIENCE: Duration = Duration::from_secs(5);
@@ -22,7 +22,7 @@ const PAUSE: Duration = Duration::from_millis(10);
 /// Sends nonsense to all ports of nodes until it ends.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Frames {
-    pub whom: Whom,
+    pub whom: Target,
 }
 
 impl Inject for Frames {
@@ -30,11 +30,11 @@ impl Inject for Frames {
         format!("frames({})", self.whom)
     }
 
-    async fn begin(&self, scene: &mut Scene<'_>) -> Result<Begun> {
+    async fn begin(&self, scene: &mut FaultContext<'_>) -> Result<FaultState> {
         let targets = self.whom.choose(scene).await?;
         let mut begun = scene.announce(self.name(), &targets, "");
         for id in targets {
-            let node = scene.bed.node(id)?;
+            let node = scene.testbed.node(id)?;
             for addr in [node.client_addr, node.peer_addr, node.admin_addr, node.http_addr] {
                 begun.background.spawn(babble(addr, scene.rng.fork(), begun.count.clone()));
             }
@@ -42,7 +42,7 @@ impl Inject for Frames {
         Ok(begun)
     }
 
-    async fn end(&self, begun: &mut Begun, scene: &mut Scene<'_>) -> Result<String> {
+    async fn end(&self, begun: &mut FaultState, scene: &mut FaultContext<'_>) -> Result<String> {
         begun.background.shutdown().await;
         let ended = scene.restart_ended(&begun.targets).await?;
         let sent = begun.count.load(Ordering::Relaxed);

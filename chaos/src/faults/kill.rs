@@ -4,8 +4,8 @@ use anyhow::Result;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
-use super::whom::Whom;
-use super::{Begun, Inject, Scene};
+use super::target::Target;
+use super::{FaultContext, FaultState, Inject};
 use crate::history::What;
 
 /// The note of nodes that were started again; count: milliseconds until the first word of all.
@@ -14,7 +14,7 @@ pub const RESTARTED: &str = "restarted_after_ms";
 /// Kills nodes, all at once.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Kill {
-    pub whom: Whom,
+    pub whom: Target,
 }
 
 impl Inject for Kill {
@@ -22,14 +22,14 @@ impl Inject for Kill {
         format!("kill({})", self.whom)
     }
 
-    async fn begin(&self, scene: &mut Scene<'_>) -> Result<Begun> {
+    async fn begin(&self, scene: &mut FaultContext<'_>) -> Result<FaultState> {
         let targets = self.whom.choose(scene).await?;
         let begun = scene.announce(self.name(), &targets, "");
-        scene.bed.kill(&targets).await?;
+        scene.testbed.kill(&targets).await?;
         Ok(begun)
     }
 
-    async fn end(&self, begun: &mut Begun, scene: &mut Scene<'_>) -> Result<String> {
+    async fn end(&self, begun: &mut FaultState, scene: &mut FaultContext<'_>) -> Result<String> {
         let began = Instant::now();
         let restarted = scene.restart_ended(&begun.targets).await;
         // Also of nodes that were waited for in vain: they are the latest of all.

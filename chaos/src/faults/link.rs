@@ -4,14 +4,14 @@ use anyhow::Result;
 use serde::{Deserialize, Serialize};
 
 use super::partition::host;
-use super::whom::{Whom, members};
-use super::{Begun, Inject, Scene};
-use crate::bed::{Bed, Host, Shape};
+use super::target::{Target, members};
+use super::{FaultContext, FaultState, Inject};
+use crate::testbed::{Host, Shape, Testbed};
 
 /// Spoils all that goes between its targets and everybody else, both ways.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Link {
-    pub whom: Whom,
+    pub whom: Target,
     pub shape: Shape,
     /// Whether clients suffer, too.
     #[serde(default)]
@@ -35,24 +35,24 @@ impl Inject for Link {
         format!("link({})", parts.join(", "))
     }
 
-    fn lacks(&self, bed: &Bed) -> Option<String> {
+    fn lacks(&self, testbed: &Testbed) -> Option<String> {
         let needs_packets = self.shape.loss > 0.0 || self.shape.duplicate > 0.0;
-        (needs_packets && !bed.network().has_packets())
+        (needs_packets && !testbed.network().has_packets())
             .then(|| "packets to lose: network namespaces, as root".into())
     }
 
-    async fn begin(&self, scene: &mut Scene<'_>) -> Result<Begun> {
+    async fn begin(&self, scene: &mut FaultContext<'_>) -> Result<FaultState> {
         let targets = self.whom.choose(scene).await?;
         let mut others = Vec::from_iter(self.clients.then_some(Host::CLIENTS));
         for id in members(scene) {
-            others.push(host(scene.bed, id)?);
+            others.push(host(scene.testbed, id)?);
         }
         let mut begun = scene.announce(self.name(), &targets, "");
         for id in targets {
-            let target = host(scene.bed, id)?;
+            let target = host(scene.testbed, id)?;
             for other in others.iter().filter(|other| **other != target) {
                 for (from, to) in [(target, *other), (*other, target)] {
-                    scene.bed.network().shape(from, to, self.shape);
+                    scene.testbed.network().shape(from, to, self.shape);
                     begun.links.push((from, to));
                 }
             }
@@ -60,8 +60,8 @@ impl Inject for Link {
         Ok(begun)
     }
 
-    async fn end(&self, begun: &mut Begun, scene: &mut Scene<'_>) -> Result<String> {
-        let network = scene.bed.network();
+    async fn end(&self, begun: &mut FaultState, scene: &mut FaultContext<'_>) -> Result<String> {
+        let network = scene.testbed.network();
         let count = network.links().total();
         for (from, to) in begun.links.drain(..) {
             network.shape(from, to, Shape::default());

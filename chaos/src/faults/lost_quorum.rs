@@ -11,9 +11,9 @@ use anyhow::{Context, Result};
 use serde::{Deserialize, Serialize};
 
 use super::damage;
+use super::target::{Target, members};
 use super::vanish::vanish;
-use super::whom::{Whom, members};
-use super::{Begun, Inject, Scene};
+use super::{FaultContext, FaultState, Inject};
 use crate::history::What;
 
 /// A note's key. Count: milliseconds from the beginning of the recovery until all nodes vote again.
@@ -37,28 +37,28 @@ impl Inject for LostQuorum {
         }
     }
 
-    async fn begin(&self, scene: &mut Scene<'_>) -> Result<Begun> {
-        let all = Whom::All.choose(scene).await?;
+    async fn begin(&self, scene: &mut FaultContext<'_>) -> Result<FaultState> {
+        let all = Target::All.choose(scene).await?;
         let mut begun = scene.announce(self.name(), &all, "");
-        scene.bed.kill(&all).await?;
+        scene.testbed.kill(&all).await?;
         let spared = farthest(scene, &all).await?;
         begun.targets = all.iter().copied().filter(|id| *id != spared).collect();
         for lost in begun.targets.clone() {
             if self.damaged_first {
-                let done = vanish(&scene.bed.node(lost)?.data_dir)?;
+                let done = vanish(&scene.testbed.node(lost)?.data_dir)?;
                 damage::note(scene, &mut begun, lost, done);
             } else {
-                scene.bed.wipe(lost).await?;
+                scene.testbed.wipe(lost).await?;
             }
         }
         if self.damaged_first {
             damage::observe(scene, &mut begun).await?;
-            scene.bed.launch(spared)?;
+            scene.testbed.launch(spared)?;
         }
         Ok(begun)
     }
 
-    async fn end(&self, begun: &mut Begun, scene: &mut Scene<'_>) -> Result<String> {
+    async fn end(&self, begun: &mut FaultState, scene: &mut FaultContext<'_>) -> Result<String> {
         let lost = begun.targets.clone();
         if self.damaged_first {
             let left = members(scene);
@@ -70,17 +70,17 @@ impl Inject for LostQuorum {
             scene.record(What::Note { key, count: 1, text });
         }
         let started = std::time::Instant::now();
-        scene.bed.kill(&members(scene)).await?;
+        scene.testbed.kill(&members(scene)).await?;
         let spared = members(scene).into_iter().find(|id| !lost.contains(id));
         let spared = spared.context("nobody was spared")?;
-        scene.bed.recover(spared).await?;
-        scene.bed.restart(spared).await?;
+        scene.testbed.recover(spared).await?;
+        scene.testbed.restart(spared).await?;
         let mut joined = Vec::new();
         for id in lost {
-            joined.push(scene.bed.replace(id).await?);
+            joined.push(scene.testbed.replace(id).await?);
             scene.record(What::Wiped { node: id });
         }
-        scene.bed.voters(joined.len() + 1).await?;
+        scene.testbed.voters(joined.len() + 1).await?;
         let count = started.elapsed().as_millis() as u64;
         let text = format!("out of node {spared}; nodes {joined:?} have joined");
         scene.record(What::Note { key: RECOVERED.into(), count, text: text.clone() });
@@ -89,10 +89,10 @@ impl Inject for LostQuorum {
 }
 
 /// The stopped node whose log goes farthest: by term, then by index.
-async fn farthest(scene: &Scene<'_>, nodes: &[u64]) -> Result<u64> {
+async fn farthest(scene: &FaultContext<'_>, nodes: &[u64]) -> Result<u64> {
     let mut ends = Vec::new();
     for id in nodes {
-        ends.push((scene.bed.log_end(*id).await?, *id));
+        ends.push((scene.testbed.log_end(*id).await?, *id));
     }
     let farthest = ends.into_iter().max().context("there are no nodes")?;
     Ok(farthest.1)

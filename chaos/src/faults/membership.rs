@@ -3,8 +3,8 @@
 use anyhow::Result;
 use serde::{Deserialize, Serialize};
 
-use super::whom::Whom;
-use super::{Begun, Demand, Inject, Scene};
+use super::target::Target;
+use super::{FaultContext, FaultState, Inject, QuorumDemand};
 use crate::history::What;
 
 /// What changes.
@@ -14,9 +14,9 @@ pub enum Change {
     /// A node joins; it leaves at the end.
     Grow,
     /// Nodes leave on their own account; wiped, they join again at the end.
-    Leave(Whom),
+    Leave(Target),
     /// Nodes are removed while they run; wiped, they join again at the end.
-    Remove(Whom),
+    Remove(Target),
     /// Another node leads.
     Transfer,
 }
@@ -29,9 +29,9 @@ pub struct Membership {
 
 impl Membership {
     /// What it asks of the cluster when it begins.
-    pub(super) fn demands(&self) -> Demand {
+    pub(super) fn demands(&self) -> QuorumDemand {
         let leaving = usize::from(matches!(self.change, Change::Leave(_) | Change::Remove(_)));
-        Demand { leaving, ..Demand::default() }
+        QuorumDemand { leaving, ..QuorumDemand::default() }
     }
 }
 
@@ -45,18 +45,18 @@ impl Inject for Membership {
         }
     }
 
-    async fn begin(&self, scene: &mut Scene<'_>) -> Result<Begun> {
+    async fn begin(&self, scene: &mut FaultContext<'_>) -> Result<FaultState> {
         match &self.change {
             Change::Grow => {
                 let mut begun = scene.announce(self.name(), &[], "");
-                begun.added.push(scene.bed.grow().await?);
+                begun.added.push(scene.testbed.grow().await?);
                 Ok(begun)
             }
             Change::Leave(whom) => {
                 let targets = whom.choose(scene).await?;
                 let begun = scene.announce(self.name(), &targets, "");
                 for id in targets {
-                    scene.bed.leave(id).await?;
+                    scene.testbed.leave(id).await?;
                 }
                 Ok(begun)
             }
@@ -64,31 +64,31 @@ impl Inject for Membership {
                 let targets = whom.choose(scene).await?;
                 let begun = scene.announce(self.name(), &targets, "");
                 for id in targets {
-                    scene.bed.remove(id).await?;
+                    scene.testbed.remove(id).await?;
                 }
                 Ok(begun)
             }
             Change::Transfer => {
-                let leader = scene.bed.leader().await?;
+                let leader = scene.testbed.leader().await?;
                 let begun = scene.announce(self.name(), &[leader], "");
-                scene.bed.transfer(None).await?;
+                scene.testbed.transfer(None).await?;
                 Ok(begun)
             }
         }
     }
 
-    async fn end(&self, begun: &mut Begun, scene: &mut Scene<'_>) -> Result<String> {
+    async fn end(&self, begun: &mut FaultState, scene: &mut FaultContext<'_>) -> Result<String> {
         for id in begun.added.drain(..) {
-            scene.bed.leave(id).await?;
-            scene.bed.terminate(&[id]).await?;
+            scene.testbed.leave(id).await?;
+            scene.testbed.terminate(&[id]).await?;
         }
         if matches!(self.change, Change::Grow | Change::Transfer) {
             return Ok(String::new());
         }
         let mut joined = Vec::new();
         for id in &begun.targets {
-            scene.bed.terminate(&[*id]).await?;
-            joined.push(scene.bed.replace(*id).await?);
+            scene.testbed.terminate(&[*id]).await?;
+            joined.push(scene.testbed.replace(*id).await?);
             scene.record(What::Wiped { node: *id });
         }
         Ok(format!("nodes {joined:?} have joined instead"))

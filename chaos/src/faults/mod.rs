@@ -1,11 +1,11 @@
 //! What goes wrong, one file each. A fault is data; a scenario is a list of them.
 //!
 //! ```no_run
-//! # use aqueduct_chaos::{bed::Bed, faults::{Fault, Scene, kill::Kill, whom::Whom}};
-//! # async fn example(bed: &mut Bed, recorder: &dyn aqueduct_chaos::history::Recorder) -> anyhow::Result<()> {
+//! # use aqueduct_chaos::{testbed::Testbed, faults::{Fault, FaultContext, kill::Kill, target::Target}};
+//! # async fn example(testbed: &mut Testbed, recorder: &dyn aqueduct_chaos::history::Recorder) -> anyhow::Result<()> {
 //! let mut rng = fastrand::Rng::with_seed(1);
-//! let mut scene = Scene { bed, rng: &mut rng, recorder };
-//! let fault = Fault::Kill(Kill { whom: Whom::Leader });
+//! let mut scene = FaultContext { testbed, rng: &mut rng, recorder };
+//! let fault = Fault::Kill(Kill { whom: Target::Leader });
 //! let running = fault.begin(&mut scene).await?; // the leader is dead, the history says so
 //! running.end(&mut scene).await?; // it has been started again
 //! # Ok(())
@@ -16,7 +16,6 @@
 //! never in the history before it. Ending a fault undoes it as far as an operator would.
 
 pub mod absence;
-pub mod anatomy;
 pub mod backup;
 pub mod clock;
 pub mod damage;
@@ -26,6 +25,7 @@ pub mod flip;
 pub mod flood;
 pub mod frames;
 pub mod kill;
+pub mod layout;
 pub mod link;
 pub mod lost_quorum;
 pub mod membership;
@@ -38,9 +38,9 @@ pub mod rollback;
 pub mod rolling_restart;
 pub mod rot;
 pub mod slow_disk;
+pub mod target;
 pub mod truncate;
 pub mod vanish;
-pub mod whom;
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -49,22 +49,22 @@ use anyhow::{Context, Result};
 use serde::{Deserialize, Serialize};
 use tokio::task::JoinSet;
 
-use crate::bed::{Bed, Host};
 use crate::history::{Recorder, Stage, What};
+use crate::testbed::{Host, Testbed};
 
 /// Who does all this, in histories.
 pub const NEMESIS: &str = "nemesis";
 
 /// What a fault acts on.
-pub struct Scene<'a> {
-    pub bed: &'a mut Bed,
+pub struct FaultContext<'a> {
+    pub testbed: &'a mut Testbed,
     pub rng: &'a mut fastrand::Rng,
     pub recorder: &'a dyn Recorder,
 }
 
 /// A fault that has begun: what it hit, and what there is to undo.
 #[derive(Debug, Default)]
-pub struct Begun {
+pub struct FaultState {
     name: String,
     /// Ids of the nodes it hit.
     pub targets: Vec<u64>,
@@ -86,7 +86,7 @@ pub struct Begun {
 
 /// What a fault asks of a cluster that has a leader and a majority.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Demand {
+pub struct QuorumDemand {
     /// Members that are to leave,
     pub leavers: Vec<u64>,
     /// and how many more, not chosen yet.
@@ -98,17 +98,17 @@ trait Inject {
     /// Its name in histories, such as `kill(leader)`.
     fn name(&self) -> String;
 
-    /// What this bed lacks for it, if anything.
-    fn lacks(&self, bed: &Bed) -> Option<String> {
-        let _ = bed;
+    /// What this testbed lacks for it, if anything.
+    fn lacks(&self, testbed: &Testbed) -> Option<String> {
+        let _ = testbed;
         None
     }
 
-    /// Chooses targets, announces itself by [`Scene::announce`], and acts.
-    async fn begin(&self, scene: &mut Scene<'_>) -> Result<Begun>;
+    /// Chooses targets, announces itself by [`FaultContext::announce`], and acts.
+    async fn begin(&self, scene: &mut FaultContext<'_>) -> Result<FaultState>;
 
     /// Undoes what `begin` did; says what came of it, if there is anything to say.
-    async fn end(&self, begun: &mut Begun, scene: &mut Scene<'_>) -> Result<String>;
+    async fn end(&self, begun: &mut FaultState, scene: &mut FaultContext<'_>) -> Result<String>;
 }
 
 macro_rules! faults {
@@ -126,16 +126,16 @@ macro_rules! faults {
                 match self { $(Fault::$variant(fault) => fault.name(),)* }
             }
 
-            /// What this bed lacks for it, if anything: then it is to be left out.
-            pub fn lacks(&self, bed: &Bed) -> Option<String> {
-                match self { $(Fault::$variant(fault) => fault.lacks(bed),)* }
+            /// What this testbed lacks for it, if anything: then it is to be left out.
+            pub fn lacks(&self, testbed: &Testbed) -> Option<String> {
+                match self { $(Fault::$variant(fault) => fault.lacks(testbed),)* }
             }
 
-            async fn inject(&self, scene: &mut Scene<'_>) -> Result<Begun> {
+            async fn inject(&self, scene: &mut FaultContext<'_>) -> Result<FaultState> {
                 match self { $(Fault::$variant(fault) => fault.begin(scene).await,)* }
             }
 
-            async fn undo(&self, begun: &mut Begun, scene: &mut Scene<'_>) -> Result<String> {
+            async fn undo(&self, begun: &mut FaultState, scene: &mut FaultContext<'_>) -> Result<String> {
                 match self { $(Fault::$variant(fault) => fault.end(begun, scene).await,)* }
             }
         }
@@ -172,12 +172,12 @@ faults! {
 #[derive(Debug)]
 pub struct Running {
     fault: Fault,
-    begun: Begun,
+    begun: FaultState,
 }
 
 impl Fault {
     /// What it asks of the cluster when it begins.
-    pub fn demands(&self) -> Option<Demand> {
+    pub fn demands(&self) -> Option<QuorumDemand> {
         match self {
             Fault::Membership(membership) => Some(membership.demands()),
             _ => None,
@@ -187,9 +187,9 @@ impl Fault {
     /// Begins the fault; the history says so before anything happens.
     ///
     /// # Errors
-    /// If the bed lacks what it needs, or something does not work; it may have happened in part.
-    pub async fn begin(&self, scene: &mut Scene<'_>) -> Result<Running> {
-        if let Some(lack) = self.lacks(scene.bed) {
+    /// If the testbed lacks what it needs, or something does not work; it may have happened in part.
+    pub async fn begin(&self, scene: &mut FaultContext<'_>) -> Result<Running> {
+        if let Some(lack) = self.lacks(scene.testbed) {
             anyhow::bail!("{} needs {lack}", self.name());
         }
         let begun = self.inject(scene).await.with_context(|| format!("begin {}", self.name()))?;
@@ -199,14 +199,14 @@ impl Fault {
 
 impl Running {
     /// What it hit.
-    pub fn begun(&self) -> &Begun {
+    pub fn begun(&self) -> &FaultState {
         &self.begun
     }
 
     /// What it asks of the cluster when it ends.
-    pub fn demands(&self) -> Option<Demand> {
+    pub fn demands(&self) -> Option<QuorumDemand> {
         let leavers = self.begun.added.clone();
-        self.fault.demands().map(|_| Demand { leavers, leaving: 0 })
+        self.fault.demands().map(|_| QuorumDemand { leavers, leaving: 0 })
     }
 
     /// The nodes that it keeps from the others although they run.
@@ -218,7 +218,7 @@ impl Running {
     }
 
     /// Ends the fault: what was broken is whole again, nodes run, and the history says so.
-    pub async fn end(mut self, scene: &mut Scene<'_>) -> Result<()> {
+    pub async fn end(mut self, scene: &mut FaultContext<'_>) -> Result<()> {
         let name = self.begun.name.clone();
         let undone = self.fault.undo(&mut self.begun, scene).await;
         let detail = undone.with_context(|| format!("end {name}"))?;
@@ -228,9 +228,9 @@ impl Running {
     }
 }
 
-impl Scene<'_> {
+impl FaultContext<'_> {
     /// Records that a fault begins now. The caller acts next.
-    fn announce(&self, name: String, targets: &[u64], detail: impl Into<String>) -> Begun {
+    fn announce(&self, name: String, targets: &[u64], detail: impl Into<String>) -> FaultState {
         let (targets, detail) = (targets.to_vec(), detail.into());
         self.record(What::Fault {
             fault: name.clone(),
@@ -238,7 +238,7 @@ impl Scene<'_> {
             stage: Stage::Begin,
             detail: detail.clone(),
         });
-        Begun { name, targets, detail, ..Begun::default() }
+        FaultState { name, targets, detail, ..FaultState::default() }
     }
 
     fn record(&self, what: What) {
@@ -247,10 +247,10 @@ impl Scene<'_> {
 
     /// Starts again those of the nodes that have no process.
     async fn restart_ended(&mut self, ids: &[u64]) -> Result<Vec<u64>> {
-        let nodes = self.bed.nodes();
+        let nodes = self.testbed.nodes();
         let ended = nodes.iter().filter(|n| ids.contains(&n.id) && !n.state.is_running());
         let ended: Vec<u64> = ended.map(|node| node.id).collect();
-        self.bed.restart_all(&ended).await?;
+        self.testbed.restart_all(&ended).await?;
         Ok(ended)
     }
 }

@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 use anyhow::{Context, Result, bail};
 use serde::{Deserialize, Serialize};
 
-use super::whom::{Whom, members};
-use super::{Begun, Inject, Scene};
-use crate::bed::{Bed, Host};
+use super::target::{Target, members};
+use super::{FaultContext, FaultState, Inject};
+use crate::testbed::{Host, Testbed};
 
 /// Who does not hear whom.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -46,24 +46,24 @@ impl Inject for Partition {
         format!("partition({})", cut.as_str().unwrap_or_default())
     }
 
-    async fn begin(&self, scene: &mut Scene<'_>) -> Result<Begun> {
+    async fn begin(&self, scene: &mut FaultContext<'_>) -> Result<FaultState> {
         let mut nodes = members(scene);
         scene.rng.shuffle(&mut nodes);
         let (targets, pairs) = match self.cut {
             Cut::Split => {
-                let side = Whom::Minority.choose(scene).await?;
+                let side = Target::Minority.choose(scene).await?;
                 let pairs = both_ways(&across(&side, &nodes));
                 (side, pairs)
             }
             Cut::OneWay => {
-                let side = Whom::One.choose(scene).await?;
+                let side = Target::One.choose(scene).await?;
                 let pairs = across(&side, &nodes);
                 (side, pairs)
             }
             Cut::Bridge => (nodes.clone(), bridge(&nodes)),
             Cut::MajorityRing => (nodes.clone(), majority_ring(&nodes)),
             Cut::IsolateLeader | Cut::DeafLeader | Cut::MuteLeader | Cut::Partial => {
-                let leader = vec![scene.bed.leader().await?];
+                let leader = vec![scene.testbed.leader().await?];
                 let pairs = around_leader(self.cut, &leader, &nodes);
                 (leader, pairs)
             }
@@ -74,15 +74,15 @@ impl Inject for Partition {
         let detail: Vec<_> = pairs.iter().map(|(from, to)| format!("{from}→{to}")).collect();
         let mut begun = scene.announce(self.name(), &targets, detail.join(" "));
         for (from, to) in pairs {
-            let link = (host(scene.bed, from)?, host(scene.bed, to)?);
-            scene.bed.network().block(link.0, link.1);
+            let link = (host(scene.testbed, from)?, host(scene.testbed, to)?);
+            scene.testbed.network().block(link.0, link.1);
             begun.links.push(link);
         }
         Ok(begun)
     }
 
-    async fn end(&self, begun: &mut Begun, scene: &mut Scene<'_>) -> Result<String> {
-        let links = scene.bed.network().links();
+    async fn end(&self, begun: &mut FaultState, scene: &mut FaultContext<'_>) -> Result<String> {
+        let links = scene.testbed.network().links();
         let lost = begun.links.iter().map(|(from, to)| links.count(*from, *to).lost).sum::<u64>();
         for (from, to) in begun.links.drain(..) {
             links.unblock(from, to);
@@ -92,8 +92,8 @@ impl Inject for Partition {
 }
 
 /// Where a node is in the network.
-pub(super) fn host(bed: &Bed, id: u64) -> Result<Host> {
-    Ok(bed.node(id).context("find a node in the network")?.host)
+pub(super) fn host(testbed: &Testbed, id: u64) -> Result<Host> {
+    Ok(testbed.node(id).context("find a node in the network")?.host)
 }
 
 /// From each of `side` to each of the others.

@@ -3,13 +3,13 @@
 use anyhow::Result;
 use serde::{Deserialize, Serialize};
 
-use super::whom::Whom;
-use super::{Begun, Inject, Scene};
+use super::target::Target;
+use super::{FaultContext, FaultState, Inject};
 
 /// Stops nodes; they go on when it ends.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Pause {
-    pub whom: Whom,
+    pub whom: Target,
 }
 
 impl Inject for Pause {
@@ -17,15 +17,15 @@ impl Inject for Pause {
         format!("pause({})", self.whom)
     }
 
-    async fn begin(&self, scene: &mut Scene<'_>) -> Result<Begun> {
+    async fn begin(&self, scene: &mut FaultContext<'_>) -> Result<FaultState> {
         let targets = self.whom.choose(scene).await?;
         let begun = scene.announce(self.name(), &targets, "");
-        scene.bed.pause(&targets)?;
+        scene.testbed.pause(&targets)?;
         Ok(begun)
     }
 
-    async fn end(&self, begun: &mut Begun, scene: &mut Scene<'_>) -> Result<String> {
-        scene.bed.resume(&begun.targets)?;
+    async fn end(&self, begun: &mut FaultState, scene: &mut FaultContext<'_>) -> Result<String> {
+        scene.testbed.resume(&begun.targets)?;
         Ok(String::new())
     }
 }

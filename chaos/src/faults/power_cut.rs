@@ -3,14 +3,14 @@
 use anyhow::Result;
 use serde::{Deserialize, Serialize};
 
-use super::whom::Whom;
-use super::{Begun, Inject, Scene};
-use crate::bed::{Bed, DiskKind};
+use super::target::Target;
+use super::{FaultContext, FaultState, Inject};
+use crate::testbed::{DiskKind, Testbed};
 
 /// Cuts the power of nodes; they start again when it ends.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct PowerCut {
-    pub whom: Whom,
+    pub whom: Target,
 }
 
 impl Inject for PowerCut {
@@ -18,19 +18,19 @@ impl Inject for PowerCut {
         format!("power_cut({})", self.whom)
     }
 
-    fn lacks(&self, bed: &Bed) -> Option<String> {
-        (bed.options().disks != DiskKind::Ext4Images)
+    fn lacks(&self, testbed: &Testbed) -> Option<String> {
+        (testbed.options().disks != DiskKind::Ext4Images)
             .then(|| "disks with a power of their own: ext4 images, as root".into())
     }
 
-    async fn begin(&self, scene: &mut Scene<'_>) -> Result<Begun> {
+    async fn begin(&self, scene: &mut FaultContext<'_>) -> Result<FaultState> {
         let targets = self.whom.choose(scene).await?;
         let begun = scene.announce(self.name(), &targets, "");
-        scene.bed.power_cut(&targets).await?;
+        scene.testbed.power_cut(&targets).await?;
         Ok(begun)
     }
 
-    async fn end(&self, begun: &mut Begun, scene: &mut Scene<'_>) -> Result<String> {
+    async fn end(&self, begun: &mut FaultState, scene: &mut FaultContext<'_>) -> Result<String> {
         scene.restart_ended(&begun.targets).await?;
         Ok(String::new())
     }

@@ -4,14 +4,14 @@ use anyhow::Result;
 use serde::{Deserialize, Serialize};
 
 use super::partition::host;
-use super::whom::Whom;
-use super::{Begun, Inject, Scene};
-use crate::bed::Bed;
+use super::target::Target;
+use super::{FaultContext, FaultState, Inject};
+use crate::testbed::Testbed;
 
 /// Ends all connections that its targets have made, at once. New ones can be made.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Reset {
-    pub whom: Whom,
+    pub whom: Target,
 }
 
 impl Inject for Reset {
@@ -19,20 +19,20 @@ impl Inject for Reset {
         format!("reset({})", self.whom)
     }
 
-    fn lacks(&self, bed: &Bed) -> Option<String> {
-        bed.network().has_packets().then(|| "connections to end: a network of proxies".into())
+    fn lacks(&self, testbed: &Testbed) -> Option<String> {
+        testbed.network().has_packets().then(|| "connections to end: a network of proxies".into())
     }
 
-    async fn begin(&self, scene: &mut Scene<'_>) -> Result<Begun> {
+    async fn begin(&self, scene: &mut FaultContext<'_>) -> Result<FaultState> {
         let targets = self.whom.choose(scene).await?;
         let begun = scene.announce(self.name(), &targets, "");
         for id in targets {
-            scene.bed.network().links().reset(host(scene.bed, id)?);
+            scene.testbed.network().links().reset(host(scene.testbed, id)?);
         }
         Ok(begun)
     }
 
-    async fn end(&self, _: &mut Begun, _: &mut Scene<'_>) -> Result<String> {
+    async fn end(&self, _: &mut FaultState, _: &mut FaultContext<'_>) -> Result<String> {
         Ok(String::new())
     }
 }

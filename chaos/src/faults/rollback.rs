@@ -6,11 +6,11 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use serde::{Deserialize, Serialize};
 
-use super::anatomy::{events, log, register};
 use super::damage::{self, Copies, Done, Expect};
 use super::flip::loss_of_log;
-use super::whom::Whom;
-use super::{Begun, Inject, Scene};
+use super::layout::{events, log, register};
+use super::target::Target;
+use super::{FaultContext, FaultState, Inject};
 
 /// What is restored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -26,7 +26,7 @@ pub enum Old {
 /// Copies something of each target, lets it go on, and restores the copy.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Rollback {
-    pub whom: Whom,
+    pub whom: Target,
     pub what: Old,
     /// Of the slots of the vote.
     #[serde(default)]
@@ -45,21 +45,21 @@ impl Inject for Rollback {
         }
     }
 
-    async fn begin(&self, scene: &mut Scene<'_>) -> Result<Begun> {
+    async fn begin(&self, scene: &mut FaultContext<'_>) -> Result<FaultState> {
         let targets = self.whom.choose(scene).await?;
         let mut begun = scene.announce(self.name(), &targets, "");
-        scene.bed.kill(&targets).await?;
+        scene.testbed.kill(&targets).await?;
         for node in &targets {
-            let dir = scene.bed.node(*node)?.data_dir;
+            let dir = scene.testbed.node(*node)?.data_dir;
             for path in self.paths(&dir) {
                 copy(&path, &backup(&dir, &path)?)?;
             }
         }
-        scene.bed.restart_all(&targets).await?;
+        scene.testbed.restart_all(&targets).await?;
         tokio::time::sleep(Duration::from_millis(self.age_ms)).await;
-        scene.bed.kill(&targets).await?;
+        scene.testbed.kill(&targets).await?;
         for node in &targets {
-            let dir = scene.bed.node(*node)?.data_dir;
+            let dir = scene.testbed.node(*node)?.data_dir;
             let done = self.restore(&dir)?;
             damage::note(scene, &mut begun, *node, done);
         }
@@ -67,7 +67,7 @@ impl Inject for Rollback {
         Ok(begun)
     }
 
-    async fn end(&self, begun: &mut Begun, scene: &mut Scene<'_>) -> Result<String> {
+    async fn end(&self, begun: &mut FaultState, scene: &mut FaultContext<'_>) -> Result<String> {
         damage::restore(begun, scene).await
     }
 }

@@ -3,9 +3,9 @@
 use anyhow::{Result, ensure};
 use serde::{Deserialize, Serialize};
 
-use super::whom::members;
-use super::{Begun, Inject, Scene};
-use crate::bed::State;
+use super::target::members;
+use super::{FaultContext, FaultState, Inject};
+use crate::testbed::State;
 
 /// Restarts all nodes, one after the other; each must vote before the next is stopped. All of it
 /// happens at its beginning.
@@ -17,20 +17,20 @@ impl Inject for RollingRestart {
         "rolling_restart".into()
     }
 
-    async fn begin(&self, scene: &mut Scene<'_>) -> Result<Begun> {
+    async fn begin(&self, scene: &mut FaultContext<'_>) -> Result<FaultState> {
         let targets = members(scene);
         let begun = scene.announce(self.name(), &targets, "");
-        scene.bed.upgrade();
+        scene.testbed.upgrade();
         for id in &targets {
-            scene.bed.terminate(&[*id]).await?;
-            let state = scene.bed.restart(*id).await?;
+            scene.testbed.terminate(&[*id]).await?;
+            let state = scene.testbed.restart(*id).await?;
             ensure!(state == State::Ready, "node {id} is {state:?} after an orderly restart");
-            scene.bed.voters(targets.len()).await?;
+            scene.testbed.voters(targets.len()).await?;
         }
         Ok(begun)
     }
 
-    async fn end(&self, _: &mut Begun, _: &mut Scene<'_>) -> Result<String> {
+    async fn end(&self, _: &mut FaultState, _: &mut FaultContext<'_>) -> Result<String> {
         Ok(String::new())
     }
 }

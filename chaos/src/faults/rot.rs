@@ -9,10 +9,10 @@ use aqueduct::types::limits::SCRUB_BYTES_PER_S;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 
-use super::anatomy::{self, events, register};
 use super::damage::{self, Expect};
-use super::whom::Whom;
-use super::{Begun, Inject, Scene, flip};
+use super::layout::{self, events, register};
+use super::target::Target;
+use super::{FaultContext, FaultState, Inject, flip};
 use crate::history::What;
 
 /// How long a repair may take, beyond twice the time of a round of the scrub; and how long the log
@@ -29,17 +29,17 @@ impl Inject for Rot {
         "rot".into()
     }
 
-    async fn begin(&self, scene: &mut Scene<'_>) -> Result<Begun> {
-        let targets = Whom::Follower.choose(scene).await?;
+    async fn begin(&self, scene: &mut FaultContext<'_>) -> Result<FaultState> {
+        let targets = Target::Follower.choose(scene).await?;
         let node = *targets.first().context("there is no follower")?;
-        let dir = scene.bed.node(node)?.data_dir;
+        let dir = scene.testbed.node(node)?.data_dir;
         within(WITHIN, || Ok(!purged(&dir)?.is_empty())).await;
         let mut begun = scene.announce(self.name(), &targets, "");
-        scene.bed.kill(&targets).await?;
+        scene.testbed.kill(&targets).await?;
 
         let event = scene.rng.choice(purged(&dir)?).context("no event has left the log yet")?;
         let offset = event.offset + scene.rng.u64(..event.bytes.len() as u64);
-        anatomy::flip(&event.path, offset, scene.rng.u8(..8))?;
+        layout::flip(&event.path, offset, scene.rng.u8(..8))?;
         let (file, how) = (flip::below(&dir, &event.path), format!("byte {offset} has rotted"));
         damage::note(scene, &mut begun, node, vec![(file.clone(), how, Expect::Repair)]);
         let stored: u64 = events::manifest(&dir)?.segments.iter().map(|s| s.file.len).sum();
@@ -52,7 +52,7 @@ impl Inject for Rot {
         Ok(begun)
     }
 
-    async fn end(&self, begun: &mut Begun, scene: &mut Scene<'_>) -> Result<String> {
+    async fn end(&self, begun: &mut FaultState, scene: &mut FaultContext<'_>) -> Result<String> {
         damage::restore(begun, scene).await
     }
 }

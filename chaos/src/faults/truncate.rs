@@ -5,16 +5,16 @@ use std::path::Path;
 use anyhow::{Context, Result};
 use serde::{Deserialize, Serialize};
 
-use super::anatomy::{self, events, register};
 use super::damage::{self, Copies, Done, Expect, Part};
 use super::flip::{below, choose_copies, durable_record, segment, snapshots};
-use super::whom::Whom;
-use super::{Begun, Inject, Scene};
+use super::layout::{self, events, register};
+use super::target::Target;
+use super::{FaultContext, FaultState, Inject};
 
 /// Cuts off a file of each target.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Truncate {
-    pub whom: Whom,
+    pub whom: Target,
     pub part: Part,
     #[serde(default)]
     pub copies: Copies,
@@ -25,12 +25,12 @@ impl Inject for Truncate {
         format!("truncate({}, {} of {})", self.whom, self.copies, self.part)
     }
 
-    async fn begin(&self, scene: &mut Scene<'_>) -> Result<Begun> {
+    async fn begin(&self, scene: &mut FaultContext<'_>) -> Result<FaultState> {
         let work = |dir: &Path, rng: &mut fastrand::Rng| truncate(dir, self.part, self.copies, rng);
         damage::inflict(scene, self.name(), &self.whom, work).await
     }
 
-    async fn end(&self, begun: &mut Begun, scene: &mut Scene<'_>) -> Result<String> {
+    async fn end(&self, begun: &mut FaultState, scene: &mut FaultContext<'_>) -> Result<String> {
         damage::restore(begun, scene).await
     }
 }
@@ -77,6 +77,6 @@ pub fn truncate(dir: &Path, part: Part, copies: Copies, rng: &mut fastrand::Rng)
 }
 
 fn shorten(dir: &Path, path: &Path, len: u64, expect: Expect) -> Result<(String, String, Expect)> {
-    anatomy::truncate(path, len)?;
+    layout::truncate(path, len)?;
     Ok((below(dir, path), format!("cut off after {len} bytes"), expect))
 }

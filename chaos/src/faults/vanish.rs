@@ -5,16 +5,16 @@ use std::path::Path;
 use anyhow::{Context, Result};
 use serde::{Deserialize, Serialize};
 
-use super::anatomy::register;
 use super::damage::{self, Done};
 use super::flip::loss_of_log;
-use super::whom::Whom;
-use super::{Begun, Inject, Scene};
+use super::layout::register;
+use super::target::Target;
+use super::{FaultContext, FaultState, Inject};
 
 /// Removes the log of each target.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Vanish {
-    pub whom: Whom,
+    pub whom: Target,
 }
 
 impl Inject for Vanish {
@@ -22,11 +22,11 @@ impl Inject for Vanish {
         format!("vanish({}, log)", self.whom)
     }
 
-    async fn begin(&self, scene: &mut Scene<'_>) -> Result<Begun> {
+    async fn begin(&self, scene: &mut FaultContext<'_>) -> Result<FaultState> {
         damage::inflict(scene, self.name(), &self.whom, |dir, _| vanish(dir)).await
     }
 
-    async fn end(&self, begun: &mut Begun, scene: &mut Scene<'_>) -> Result<String> {
+    async fn end(&self, begun: &mut FaultState, scene: &mut FaultContext<'_>) -> Result<String> {
         damage::restore(begun, scene).await
     }
 }

@@ -9,19 +9,19 @@
 //! Both publish into their own channel, which a bridge exports and imports, so each event must be in
 //! all three clusters in the end: once, and in the order of its supplier. Needs network namespaces.
 
+mod fault;
 pub mod judge;
 mod run;
 mod table;
 pub mod traffic;
-mod trouble;
 mod world;
 
 /// Nodes of each cluster.
 pub const NODES: usize = 3;
 
+pub use fault::{GlobalFault, Scope};
 pub use run::run;
 pub use table::all;
-pub use trouble::{Trouble, Where};
 
 /// What a run is for, and what goes wrong in it, again and again until its time is over.
 pub struct Scenario {
@@ -29,5 +29,5 @@ pub struct Scenario {
     /// What it guards; of others, the failure that was published.
     pub guards: &'static str,
     pub seconds: u64,
-    pub troubles: &'static [Trouble],
+    pub faults: &'static [GlobalFault],
 }

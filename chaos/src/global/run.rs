@@ -12,10 +12,10 @@ use aqueduct::types::Name;
 use super::judge::{self, judge, missing};
 use super::traffic::{Pace, Published, Reader, supply};
 use super::world::{CHANNEL, NAMES, READER, World};
-use super::{NODES, Scenario, Trouble};
-use crate::bed::{Bed, binary};
+use super::{GlobalFault, NODES, Scenario};
 use crate::scenarios::{Interruption, Options};
-use crate::verdict::{Coverage, Verdict, Word, word};
+use crate::testbed::{Testbed, binary};
+use crate::verdict::{Coverage, RunResult, Verdict, word};
 
 /// Between two troubles.
 const PAUSE: Duration = Duration::from_secs(2);
@@ -49,7 +49,7 @@ pub async fn run(
         seed: options.seed,
         nodes: options.nodes.unwrap_or(NODES),
         seconds,
-        verdict: Word::Unknown,
+        verdict: RunResult::Unknown,
         acked: 0,
         lost: 0,
         unknown: 0,
@@ -83,7 +83,7 @@ pub async fn run(
         Err(error) => verdict.error = Some(format!("{error:#}")),
     }
     write(&options.out, &verdict)?;
-    if verdict.verdict == Word::Pass && !options.keep {
+    if verdict.verdict == RunResult::Pass && !options.keep {
         NAMES.iter().try_for_each(|name| std::fs::remove_dir_all(options.out.join(name)))?;
     }
     Ok(verdict)
@@ -91,8 +91,8 @@ pub async fn run(
 
 /// What a run must have done to pass.
 fn required(scenario: &Scenario) -> Coverage {
-    let troubles = scenario.troubles.iter().map(|trouble| (trouble.key().to_string(), 1));
-    let mut required: Coverage = troubles.collect();
+    let faults = scenario.faults.iter().map(|trouble| (trouble.key().to_string(), 1));
+    let mut required: Coverage = faults.collect();
     let acked = ACKED_MIN * scenario.seconds;
     required.extend([("acked_least".into(), acked), ("isolated".into(), 2)]);
     required
@@ -124,15 +124,15 @@ async fn play(
     count("isolated", 1);
     let (stop, stopped) = watch(false);
     let (mut suppliers, mut readers, mut tasks) = (BTreeMap::new(), BTreeMap::new(), Vec::new());
-    for (bed, name) in world.beds().iter().zip(NAMES) {
-        let (client, channel) = client(bed, READER).await?;
+    for (testbed, name) in world.testbeds().iter().zip(NAMES) {
+        let (client, channel) = client(testbed, READER).await?;
         let durable = SubscribeOptions::durable(Name::new(READER).context("a name")?);
         let reader = Reader::new(&client);
         readers.insert(name, reader.clone());
         tasks.push(tokio::spawn(reader.read(client.subscribe(channel, durable).await?)));
     }
-    for (bed, name) in world.members().iter().zip(&NAMES[1..]) {
-        let (client, channel) = client(bed, "supplier").await?;
+    for (testbed, name) in world.members().iter().zip(&NAMES[1..]) {
+        let (client, channel) = client(testbed, "supplier").await?;
         let publisher = client.publisher(channel, LaneChoice::Fresh).await?;
         let env = TokioRuntime::new();
         let supplier = supply(env, publisher, name.to_string(), PACE, stopped.clone());
@@ -140,15 +140,15 @@ async fn play(
     }
     let until = Instant::now() + Duration::from_secs(seconds);
     let mut played = 0;
-    while played < scenario.troubles.len() || Instant::now() < until {
+    while played < scenario.faults.len() || Instant::now() < until {
         tokio::time::sleep(PAUSE).await;
-        let trouble: Trouble = scenario.troubles[played % scenario.troubles.len()];
+        let trouble: GlobalFault = scenario.faults[played % scenario.faults.len()];
         tracing::info!("{}", trouble.key());
         trouble.befall(&mut world).await.with_context(|| trouble.key())?;
         count(trouble.key(), 1);
         played += 1;
     }
-    world.members().iter().for_each(|bed| bed.network().heal_all());
+    world.members().iter().for_each(|testbed| testbed.network().heal_all());
     stop.set(true);
     let mut published = BTreeMap::new();
     for (name, supplier) in suppliers {
@@ -168,8 +168,8 @@ async fn play(
     Ok(seen)
 }
 
-async fn client(bed: &Bed, name: &str) -> Result<(Client, Name)> {
-    let client = Client::connect(ClientOptions::new(bed.servers()).name(name)).await?;
+async fn client(testbed: &Testbed, name: &str) -> Result<(Client, Name)> {
+    let client = Client::connect(ClientOptions::new(testbed.servers()).name(name)).await?;
     Ok((client, Name::new(CHANNEL).context("the channel's name")?))
 }
 

@@ -7,8 +7,8 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail};
 use tokio::process::Command;
 
-use crate::bed::network::Gateway;
-use crate::bed::{Bed, BedOptions, DiskKind, Host, NetworkKind};
+use crate::testbed::network::Gateway;
+use crate::testbed::{DiskKind, Host, NetworkKind, Testbed, TestbedOptions};
 
 /// The channel that everybody has.
 pub const CHANNEL: &str = "news";
@@ -22,9 +22,9 @@ const NEVER: Duration = Duration::from_millis(500);
 /// Names of the clusters: the global one first.
 pub const NAMES: [&str; 3] = ["global", "north", "south"];
 
-/// See the module. The global cluster is the first bed.
+/// See the module. The global cluster is the first testbed.
 pub struct World {
-    beds: Vec<Bed>,
+    testbeds: Vec<Testbed>,
     gateways: Vec<Gateway>,
     binary: PathBuf,
 }
@@ -32,49 +32,50 @@ pub struct World {
 impl World {
     /// Starts all clusters and lets the members' bridges dial out.
     pub async fn start(binary: &Path, out: &Path, nodes: usize, seed: u64) -> Result<World> {
-        let mut beds: Vec<Bed> = Vec::new();
+        let mut testbeds: Vec<Testbed> = Vec::new();
         let mut gateways = Vec::new();
         for (site, name) in (0u8..).zip(NAMES) {
-            let options = BedOptions {
+            let options = TestbedOptions {
                 network: NetworkKind::Namespaces,
                 disks: DiskKind::Plain,
                 seed: seed.wrapping_add(u64::from(site)),
-                ..BedOptions::new(nodes, out.join(name), binary)
+                ..TestbedOptions::new(nodes, out.join(name), binary)
             };
-            let bed = Bed::start(options).await.with_context(|| format!("start cluster {name}"))?;
-            if let Some(public) = beds.first() {
-                gateways.push(bed.network().behind(public.network(), site, PORT)?);
+            let testbed =
+                Testbed::start(options).await.with_context(|| format!("start cluster {name}"))?;
+            if let Some(public) = testbeds.first() {
+                gateways.push(testbed.network().behind(public.network(), site, PORT)?);
             }
-            beds.push(bed);
+            testbeds.push(testbed);
         }
-        let world = World { beds, gateways, binary: binary.into() };
-        for (bed, name) in world.beds.iter().zip(NAMES) {
-            world.command(bed, &["channel", "create", CHANNEL]).await?;
+        let world = World { testbeds, gateways, binary: binary.into() };
+        for (testbed, name) in world.testbeds.iter().zip(NAMES) {
+            world.command(testbed, &["channel", "create", CHANNEL]).await?;
             let reader = ["proxy", "create", CHANNEL, READER];
-            world.command(bed, &reader).await.with_context(|| format!("prepare {name}"))?;
+            world.command(testbed, &reader).await.with_context(|| format!("prepare {name}"))?;
         }
-        let global = world.beds[0].servers().join(",");
-        for bed in world.members() {
+        let global = world.testbeds[0].servers().join(",");
+        for testbed in world.members() {
             let add =
                 ["bridge", "add", "up", "--to", &global, "--export", CHANNEL, "--import", CHANNEL];
-            world.command(bed, &add).await?;
+            world.command(testbed, &add).await?;
         }
         Ok(world)
     }
 
     /// The clusters behind gateways.
-    pub fn members(&self) -> &[Bed] {
-        &self.beds[1..]
+    pub fn members(&self) -> &[Testbed] {
+        &self.testbeds[1..]
     }
 
     /// All clusters, the global one first.
-    pub fn beds(&self) -> &[Bed] {
-        &self.beds
+    pub fn testbeds(&self) -> &[Testbed] {
+        &self.testbeds
     }
 
     /// The same, to do something to their nodes.
-    pub fn beds_mut(&mut self) -> impl Iterator<Item = &mut Bed> {
-        self.beds.iter_mut()
+    pub fn beds_mut(&mut self) -> impl Iterator<Item = &mut Testbed> {
+        self.testbeds.iter_mut()
     }
 
     /// Packets that crossed gateways, and that did not.
@@ -85,35 +86,36 @@ impl World {
 
     /// Does something (`pause`, `resume`) to the bridge of every member.
     pub async fn bridges(&self, verb: &str) -> Result<()> {
-        for bed in self.members() {
-            self.command(bed, &["bridge", verb, "up"]).await?;
+        for testbed in self.members() {
+            self.command(testbed, &["bridge", verb, "up"]).await?;
         }
         Ok(())
     }
 
     /// Lets the global channel fill up: one event waits there, nobody takes it, and no other is accepted.
     pub async fn fill_global(&self) -> Result<()> {
-        self.command(&self.beds[0], &["proxy", "suspend", CHANNEL, READER]).await?;
-        self.command(&self.beds[0], &["qos", "set", CHANNEL, "max_queue_length=1"]).await
+        self.command(&self.testbeds[0], &["proxy", "suspend", CHANNEL, READER]).await?;
+        self.command(&self.testbeds[0], &["qos", "set", CHANNEL, "max_queue_length=1"]).await
     }
 
     /// It has room again.
     pub async fn relieve_global(&self) -> Result<()> {
-        self.command(&self.beds[0], &["qos", "set", CHANNEL, "max_queue_length=inherit"]).await?;
-        self.command(&self.beds[0], &["proxy", "resume", CHANNEL, READER]).await
+        self.command(&self.testbeds[0], &["qos", "set", CHANNEL, "max_queue_length=inherit"])
+            .await?;
+        self.command(&self.testbeds[0], &["proxy", "resume", CHANNEL, READER]).await
     }
 
     /// Makes sure that nodes of a member reach the one port of the global channel, and nothing else:
     /// neither its other ports, nor the other member, nor it them.
     pub async fn check_isolation(&self) -> Result<()> {
-        let addr = |bed: &Bed, port: u16| -> Result<SocketAddr> {
-            let nodes = bed.nodes();
+        let addr = |testbed: &Testbed, port: u16| -> Result<SocketAddr> {
+            let nodes = testbed.nodes();
             let node = nodes.first().context("a cluster without nodes")?;
             let mut addr: SocketAddr = node.client_addr.parse().context("an address of a node")?;
             addr.set_port(port);
             Ok(addr)
         };
-        let [global, north, south] = &self.beds[..] else { bail!("three clusters are needed") };
+        let [global, north, south] = &self.testbeds[..] else { bail!("three clusters are needed") };
         for (from, to, wanted) in [
             (north, addr(global, PORT)?, true),
             (north, addr(global, PORT + 2)?, false),
@@ -130,9 +132,9 @@ impl World {
         Ok(())
     }
 
-    async fn command(&self, bed: &Bed, words: &[&str]) -> Result<()> {
+    async fn command(&self, testbed: &Testbed, words: &[&str]) -> Result<()> {
         let mut command = Command::new(&self.binary);
-        command.args(words).arg("--servers").arg(bed.servers().join(",")).kill_on_drop(true);
+        command.args(words).arg("--servers").arg(testbed.servers().join(",")).kill_on_drop(true);
         let done = command.output().await.context("run a command")?;
         if !done.status.success() {
             let said = String::from_utf8_lossy(&done.stderr);
@@ -143,7 +145,7 @@ impl World {
 }
 
 /// Whether a node of a cluster gets a connection to an address.
-async fn reaches(from: &Bed, to: SocketAddr) -> Result<bool> {
+async fn reaches(from: &Testbed, to: SocketAddr) -> Result<bool> {
     let runtime = tokio::runtime::Handle::current();
     let socket = from.network().inside(Host(1), || {
         let _context = runtime.enter();

@@ -10,7 +10,7 @@ mod quality;
 use serde::{Deserialize, Serialize};
 
 pub use file::{Writer, is_torn, read};
-pub use quality::{Asks, Cut, Definition, Judgement, Wish, is_exclusive};
+pub use quality::{Cut, Definition, DropReason, EventQos, QosProperties, is_exclusive};
 
 /// Names an event across the whole run; the first eight bytes of its body, little endian.
 pub type EventId = u64;
@@ -45,7 +45,7 @@ pub enum What {
         digest: u64,
         bytes: u32,
         #[serde(default, skip_serializing_if = "Asks::is_none")]
-        asks: Asks,
+        asks: EventQos,
     },
     /// How that ended.
     Published {
@@ -66,7 +66,7 @@ pub enum What {
         max_in_flight: u32,
         /// What is set for its proxy.
         #[serde(default, skip_serializing_if = "Wish::is_empty")]
-        qos: Wish,
+        qos: QosProperties,
     },
     /// An operator is about to define the consumer's proxy anew.
     Redefine {
@@ -185,7 +185,7 @@ pub enum What {
         /// Of the entry, by the time of the cluster, in microseconds.
         stamp_us: u64,
         consumer: String,
-        judgement: Judgement,
+        judgement: DropReason,
         seqs: Vec<u64>,
     },
     /// What a node reads of an event that it retains; `problem`: why it cannot.

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 /// epoch, by the time of the cluster.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Asks {
+pub struct EventQos {
     pub priority: i16,
     /// After it was accepted, in milliseconds.
     pub timeout_ms: u32,
@@ -16,10 +16,10 @@ pub struct Asks {
     pub stop_ms: u64,
 }
 
-impl Asks {
+impl EventQos {
     /// Whether it asks for nothing.
     pub fn is_none(&self) -> bool {
-        *self == Asks::default()
+        *self == EventQos::default()
     }
 
     /// Whether it ends by itself, for every consumer.
@@ -42,10 +42,10 @@ impl Asks {
 }
 
 /// Properties of the quality of service and their values, as `aqueduct qos set` takes them.
-pub type Wish = BTreeMap<String, String>;
+pub type QosProperties = BTreeMap<String, String>;
 
 /// Whether a consumer with these is exclusive.
-pub fn is_exclusive(qos: &Wish) -> bool {
+pub fn is_exclusive(qos: &QosProperties) -> bool {
     qos.get("exclusive_consumer").is_some_and(|value| value == "true")
 }
 
@@ -53,7 +53,7 @@ pub fn is_exclusive(qos: &Wish) -> bool {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Definition {
-    Qos(Wish),
+    Qos(QosProperties),
     Suspended(bool),
 }
 
@@ -69,7 +69,7 @@ pub struct Cut {
 /// How a leader says that an event ended without a consumer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Judgement {
+pub enum DropReason {
     Expired,
     Discarded,
 }

@@ -121,7 +121,7 @@ mod tests {
     }
 
     /// Two clients have it, one of them acks it.
-    fn acked() -> Story {
+    fn acked() -> HistoryBuilder {
         let story = story().attached().by("w/2").attached().publish(1).publish(2);
         story.delivered(1, 1).acks(&[1])
     }

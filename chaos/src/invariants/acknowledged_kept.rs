@@ -242,7 +242,7 @@ impl Consumer {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::history::{Asks, Wish};
+    use crate::history::{EventQos, QosProperties};
     use crate::invariants::testing::*;
 
     fn one() -> AcknowledgedKept {
@@ -265,7 +265,7 @@ mod tests {
         assert_eq!(lost.figures(), [("lost", 1)]);
     }
 
-    fn judge_in(one: &mut AcknowledgedKept, story: Story) {
+    fn judge_in(one: &mut AcknowledgedKept, story: HistoryBuilder) {
         story.records.iter().for_each(|record| one.observe(record).unwrap());
         one.finish(true);
     }
@@ -281,9 +281,10 @@ mod tests {
 
     #[test]
     fn expiry_excuses_only_what_can_end() {
-        let stops = Asks { stop_ms: 7, ..Asks::default() };
-        let expired =
-            |story: Story| story.status(view(2, &[ProxyView { expired: 1, ..proxy(1, 0) }]));
+        let stops = EventQos { stop_ms: 7, ..EventQos::default() };
+        let expired = |story: HistoryBuilder| {
+            story.status(view(2, &[ProxyView { expired: 1, ..proxy(1, 0) }]))
+        };
         let mortal = story().subscribed(0).asking(1, stops).published(1, 1).event(2, 2);
         holds(one(), expired(mortal.clone().delivered(2, 2)));
         catches(one(), expired(mortal.delivered(1, 1)), "such as [2]; its ledger accounts for 0");
@@ -291,11 +292,11 @@ mod tests {
         holds(one(), expired(all));
     }
 
-    fn dead(story: Story, seq: u64) -> Story {
+    fn dead(story: HistoryBuilder, seq: u64) -> HistoryBuilder {
         story.then(What::DeadLetter { consumer: "w".into(), channel: "c".into(), seq })
     }
 
-    fn limited(story: Story) -> Story {
+    fn limited(story: HistoryBuilder) -> HistoryBuilder {
         let (consumer, channel) = ("w".into(), "c".into());
         let (max_deliveries, ack_wait_ms, max_in_flight) = (Some(3), 1_000, 4_096);
         story.then(What::Subscribed {
@@ -305,7 +306,7 @@ mod tests {
             max_deliveries,
             ack_wait_ms,
             max_in_flight,
-            qos: Wish::new(),
+            qos: QosProperties::new(),
         })
     }
 

@@ -127,26 +127,26 @@ mod tests {
         ClearedAfterRemoval::default()
     }
 
-    fn names(story: Story, ask: u64, voters: &[u64], learners: &[u64]) -> Story {
+    fn names(story: HistoryBuilder, ask: u64, voters: &[u64], learners: &[u64]) -> HistoryBuilder {
         let (voters, learners) = (voters.to_vec(), learners.to_vec());
         let view = MembersView { answered_by: 1, linearizable: true, voters, learners };
         story.then(What::Members { ask, outcome: Outcome::Ok(view) })
     }
 
-    fn asks(story: Story, ask: u64) -> Story {
+    fn asks(story: HistoryBuilder, ask: u64) -> HistoryBuilder {
         story.then(What::AskMembers { ask, via: 1 })
     }
 
-    fn damaged(story: Story, node: u64) -> Story {
+    fn damaged(story: HistoryBuilder, node: u64) -> HistoryBuilder {
         story.then(What::Damaged { node, file: "log".into(), how: "bit flip".into() })
     }
 
-    fn cleared(story: Story, node: u64) -> Story {
+    fn cleared(story: HistoryBuilder, node: u64) -> HistoryBuilder {
         story.then(What::Cleared { node })
     }
 
     /// Three voters, one of them damaged.
-    fn begun() -> Story {
+    fn begun() -> HistoryBuilder {
         damaged(names(asks(story(), 1), 1, &[1, 2, 3], &[]), 3)
     }
 

@@ -108,13 +108,13 @@ mod tests {
         CommittedImmutable::new(&Rules::default())
     }
 
-    fn entries(all: &[(u64, u64, u64, u64)]) -> Story {
+    fn entries(all: &[(u64, u64, u64, u64)]) -> HistoryBuilder {
         all.iter().fold(story(), |story, &(node, index, term, digest)| {
             story.then(What::Committed { node, index, term, digest })
         })
     }
 
-    fn shows(story: Story, life: u64, applied: u64, committed: u64) -> Story {
+    fn shows(story: HistoryBuilder, life: u64, applied: u64, committed: u64) -> HistoryBuilder {
         story.node(1, NodeView { life, applied, committed, ..NodeView::default() })
     }
 

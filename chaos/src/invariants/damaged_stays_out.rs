@@ -96,11 +96,11 @@ mod tests {
         DamagedStaysOut::new(&Rules::default())
     }
 
-    fn is(story: Story, life: u64, role: &str) -> Story {
+    fn is(story: HistoryBuilder, life: u64, role: &str) -> HistoryBuilder {
         story.node(2, NodeView { life, role: role.into(), ..NodeView::default() })
     }
 
-    fn damaged() -> Story {
+    fn damaged() -> HistoryBuilder {
         let damaged = What::Damaged { node: 2, file: "log".into(), how: "bit flip".into() };
         is(story(), 1, "leader").then(damaged)
     }

@@ -169,13 +169,13 @@ fn number(value: &str) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::testing::{Story, story, wish};
+    use crate::invariants::testing::{HistoryBuilder, story, wish};
 
     fn set(order: &str) -> Definition {
         Definition::Qos(wish(&[("order_policy", order)]))
     }
 
-    fn of(story: Story) -> Definitions {
+    fn of(story: HistoryBuilder) -> Definitions {
         let mut definitions = Definitions::default();
         story.records.iter().for_each(|r| definitions.observe(r.at, &r.what));
         definitions

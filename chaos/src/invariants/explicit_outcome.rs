@@ -135,7 +135,7 @@ mod tests {
         assert!(judge(one(), unanswered(), false).is_empty());
     }
 
-    fn unanswered() -> Story {
+    fn unanswered() -> HistoryBuilder {
         story().publish(1).publish(3).publish(3).publish_unknown(3)
     }
 

@@ -23,7 +23,9 @@ use std::collections::{BTreeMap, HashMap};
 use super::definitions::Definitions;
 use super::rules::micros;
 use super::{Invariant, Rules};
-use crate::history::{Asks, EventId, Judgement, Outcome, Place, ProxyView, Record, Stage, What};
+use crate::history::{
+    DropReason, EventId, EventQos, Outcome, Place, ProxyView, Record, Stage, What,
+};
 use crate::table::{Set, Table, entry};
 
 pub(super) struct JudgedRightly {
@@ -49,7 +51,7 @@ pub(super) struct JudgedRightly {
 struct Published {
     at: u64,
     channel: usize,
-    asks: Asks,
+    asks: EventQos,
     /// It was not accepted before this stamp.
     floor: u64,
 }
@@ -102,7 +104,7 @@ impl JudgedRightly {
         }
     }
 
-    fn publish(&mut self, at: u64, event: EventId, channel: &str, asks: Asks) {
+    fn publish(&mut self, at: u64, event: EventId, channel: &str, asks: EventQos) {
         if !self.published.contains_key(&event) {
             let channel = self.place(channel);
             self.published.insert(event, Published { at, channel, asks, floor: self.stamp });
@@ -135,7 +137,7 @@ impl JudgedRightly {
         &mut self,
         at: u64,
         name: &str,
-        judgement: Judgement,
+        judgement: DropReason,
         (tenure, stamp): (u64, u64),
         seqs: &[u64],
     ) -> Result<(), String> {
@@ -159,10 +161,10 @@ impl JudgedRightly {
             return Err(format!("seq {seq} of {name} was {judgement:?} while a client had it"));
         }
         match judgement {
-            Judgement::Expired => consumer.expired.extend(seqs),
-            Judgement::Discarded => consumer.discarded.extend(seqs),
+            DropReason::Expired => consumer.expired.extend(seqs),
+            DropReason::Discarded => consumer.discarded.extend(seqs),
         }
-        if judgement == Judgement::Discarded {
+        if judgement == DropReason::Discarded {
             return match limited {
                 true => Ok(()),
                 false => Err(format!("{seqs:?} of {name} were discarded, which has no limit")),
@@ -320,25 +322,30 @@ impl Invariant for JudgedRightly {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::history::{Asks, Verdict};
+    use crate::history::{EventQos, Verdict};
     use crate::invariants::testing::*;
 
     fn one() -> JudgedRightly {
         JudgedRightly::new(&Rules::default())
     }
 
-    fn judge_as(story: Story, judgement: Judgement, stamp_ms: u64, seqs: &[u64]) -> Story {
+    fn judge_as(
+        story: HistoryBuilder,
+        judgement: DropReason,
+        stamp_ms: u64,
+        seqs: &[u64],
+    ) -> HistoryBuilder {
         let (index, tenure, seqs) = (9, 7, seqs.to_vec());
         let (consumer, stamp_us) = ("w".into(), stamp_ms * 1000);
         story.then(What::Judged { index, tenure, stamp_us, consumer, judgement, seqs })
     }
 
-    fn expires(story: Story, stamp_ms: u64, seqs: &[u64]) -> Story {
-        judge_as(story, Judgement::Expired, stamp_ms, seqs)
+    fn expires(story: HistoryBuilder, stamp_ms: u64, seqs: &[u64]) -> HistoryBuilder {
+        judge_as(story, DropReason::Expired, stamp_ms, seqs)
     }
 
-    fn stops_at(ms: u64) -> Asks {
-        Asks { stop_ms: ms, ..Asks::default() }
+    fn stops_at(ms: u64) -> EventQos {
+        EventQos { stop_ms: ms, ..EventQos::default() }
     }
 
     #[test]
@@ -353,7 +360,7 @@ mod tests {
 
     #[test]
     fn a_timeout_runs_from_a_stamp_seen_before_or_from_a_delivery() {
-        let timeout = Asks { timeout_ms: 500, ..Asks::default() };
+        let timeout = EventQos { timeout_ms: 500, ..EventQos::default() };
         let story = story().subscribed(0).event(1, 1).delivered_in(7, 1, 1, 1_000);
         let story = story.settle(&[1], Verdict::Ack).asking(2, timeout).published(2, 2);
         catches(one(), expires(story.clone(), 1_499, &[2]), "before its end");
@@ -367,7 +374,8 @@ mod tests {
     #[test]
     fn without_a_limit_nothing_is_discarded() {
         let limit = [("max_events_per_consumer", "5")];
-        let discarded = |story: Story| judge_as(story.event(1, 1), Judgement::Discarded, 1, &[1]);
+        let discarded =
+            |story: HistoryBuilder| judge_as(story.event(1, 1), DropReason::Discarded, 1, &[1]);
         holds(one(), discarded(story().subscribed_as(0, &limit)));
         catches(one(), discarded(story().subscribed(0)), "which has no limit");
         let counted = view(1, &[ProxyView { discarded: 1, ..proxy(0, 0) }]);
@@ -379,12 +387,12 @@ mod tests {
         let limit = [("max_events_per_consumer", "5")];
         let got = story().subscribed_as(0, &limit).wait(60_000).event(1, 1);
         let got = got.delivered_in(7, 1, 1, 1_000);
-        let discarded = |story| judge_as(story, Judgement::Discarded, 30_999, &[1]);
+        let discarded = |story| judge_as(story, DropReason::Discarded, 30_999, &[1]);
         catches(one(), discarded(got.clone()), "seq 1 of w was Discarded while a client had it");
         holds(one(), discarded(got.clone().settle(&[1], Verdict::Nack)));
         holds(one(), discarded(got.clone().detached()));
         holds(one(), discarded(got.clone().fault(Stage::Begin)));
-        holds(one(), judge_as(got, Judgement::Discarded, 31_000, &[1]));
+        holds(one(), judge_as(got, DropReason::Discarded, 31_000, &[1]));
     }
 
     #[test]

@@ -171,7 +171,7 @@ mod tests {
 
     /// Found at once, and again at the end.
     #[track_caller]
-    fn catches_order(story: Story) {
+    fn catches_order(story: HistoryBuilder) {
         let found = judge(one(), story, false);
         assert!(found[0].contains("out of order"), "{found:?}");
     }

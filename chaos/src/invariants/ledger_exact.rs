@@ -196,12 +196,12 @@ mod tests {
     }
 
     /// Two events for a consumer from the first on, one of them acked.
-    fn two() -> Story {
+    fn two() -> HistoryBuilder {
         let story = story().subscribed(0).event(1, 1).event(2, 2);
         story.settle(&[1], Verdict::Ack)
     }
 
-    fn drained(story: Story) -> Story {
+    fn drained(story: HistoryBuilder) -> HistoryBuilder {
         story.settle(&[2], Verdict::Ack).phase(Phase::Drain).status(view(2, &[proxy(2, 0)]))
     }
 

@@ -213,7 +213,7 @@ mod tests {
     use crate::history::{Phase, Stage};
 
     /// Two events, one failover, one justified duplicate.
-    fn a_good_run() -> super::testing::Story {
+    fn a_good_run() -> super::testing::HistoryBuilder {
         let story = story().phase(Phase::Setup).leads(1, 1).subscribed(0).attached();
         let story = story.phase(Phase::Faults).event(1, 1).delivered(1, 1);
         let story = story.fault(Stage::Begin).fault(Stage::End).leads(2, 2).redelivered(1, 1, 1);

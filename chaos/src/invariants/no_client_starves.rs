@@ -134,13 +134,13 @@ mod tests {
         NoClientStarves::new(&Rules::default())
     }
 
-    fn two_clients() -> Story {
+    fn two_clients() -> HistoryBuilder {
         let story = story().subscribed(0).by("w/2").attached().by("w/1").attached();
         story.wait(9_000).phase(Phase::Heal)
     }
 
     /// The first client gets so many events in so many milliseconds.
-    fn feast(story: Story, events: u64, ms: u64) -> Story {
+    fn feast(story: HistoryBuilder, events: u64, ms: u64) -> HistoryBuilder {
         (1..=events).fold(story.by("w/1").wait(ms), |story, event| story.delivered(event, event))
     }
 

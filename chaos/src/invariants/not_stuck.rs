@@ -166,18 +166,18 @@ impl Invariant for NotStuck {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::history::Asks;
+    use crate::history::EventQos;
     use crate::invariants::testing::*;
 
     fn one() -> NotStuck {
         NotStuck::new(&Rules::default())
     }
 
-    fn healed() -> Story {
+    fn healed() -> HistoryBuilder {
         story().subscribed(0).attached().event(1, 1).wait(10_000).phase(Phase::Heal).wait(2000)
     }
 
-    fn waits(story: Story) -> Story {
+    fn waits(story: HistoryBuilder) -> HistoryBuilder {
         story.status(view(1, &[proxy(0, 1)]))
     }
 
@@ -189,7 +189,7 @@ mod tests {
 
     #[test]
     fn holds_without_a_reason_to_progress() {
-        let done = |story: Story| story.status(view(1, &[proxy(1, 0)]));
+        let done = |story: HistoryBuilder| story.status(view(1, &[proxy(1, 0)]));
         holds(one(), waits(done(done(healed().wait(9000)).wait(9000)).wait(2000)));
         holds(one(), waits(healed().detached().wait(9000)));
         let faults = story().attached().wait(10_000);
@@ -217,7 +217,7 @@ mod tests {
         let resumed = suspended.wait(9000).redefine(2, Definition::Suspended(false));
         holds(one(), waits(resumed.clone().wait(9000)));
         catches(one(), waits(resumed.redefined(2, 10, 7).wait(3001)), "got nothing for 3001 ms");
-        let starts = healed().asking(2, Asks { start_ms: 700, ..Asks::default() });
+        let starts = healed().asking(2, EventQos { start_ms: 700, ..EventQos::default() });
         holds(one(), waits(starts.clone().delivered_in(7, 1, 1, 699).wait(9000)));
         let started = starts.delivered_in(7, 1, 1, 700).wait(3001);
         catches(one(), waits(started), "got nothing for 3001 ms");

@@ -113,7 +113,7 @@ impl Invariant for NothingInvented {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::history::Asks;
+    use crate::history::EventQos;
     use crate::invariants::testing::*;
 
     fn one() -> NothingInvented {
@@ -123,7 +123,7 @@ mod tests {
     /// An event whose digest is large enough to differ in its upper half.
     const EVENT: EventId = 1 << 50;
 
-    fn with(change: impl Fn(&mut What)) -> Story {
+    fn with(change: impl Fn(&mut What)) -> HistoryBuilder {
         let mut what = delivery(EVENT, 1);
         change(&mut what);
         story().publish(EVENT).then(what)
@@ -190,7 +190,7 @@ mod tests {
             number: 2,
             digest: 0,
             bytes: 8,
-            asks: Asks::default(),
+            asks: EventQos::default(),
         };
         catches(one(), story().publish(EVENT).then(other), "two events under the id");
     }

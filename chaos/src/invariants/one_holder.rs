@@ -103,7 +103,7 @@ mod tests {
         OneHolder::default()
     }
 
-    fn exclusive() -> Story {
+    fn exclusive() -> HistoryBuilder {
         story().subscribed_as(0, &[("exclusive_consumer", "true")])
     }
 

@@ -24,7 +24,7 @@ use std::collections::BTreeMap;
 use super::Invariant;
 use super::definitions::{Definitions, Moment, Order};
 use super::publishes::{Publish, Publishes};
-use crate::history::{Asks, EventId, Record, What};
+use crate::history::{EventId, EventQos, Record, What};
 use crate::table::entry;
 
 /// Place in an order: the lowest goes first.
@@ -67,7 +67,7 @@ struct Reached {
 struct First {
     seq: u64,
     accepted: u64,
-    asks: Asks,
+    asks: EventQos,
     /// 0: at once.
     start: u64,
 }
@@ -204,12 +204,12 @@ mod tests {
 
     /// Event 1 has priority 0, event 2 priority 5, event 3 starts at 900 ms, event 4 ends at 2000 ms
     /// and event 5 at 1000 ms.
-    fn events(order: &str) -> Story {
+    fn events(order: &str) -> HistoryBuilder {
         let story = story().subscribed_as(0, &[("order_policy", order)]).publish(1);
-        let story = story.asking(2, Asks { priority: 5, ..Asks::default() });
-        let story = story.asking(3, Asks { start_ms: 900, ..Asks::default() });
-        let story = story.asking(4, Asks { stop_ms: 2_000, ..Asks::default() });
-        story.asking(5, Asks { timeout_ms: 500, ..Asks::default() })
+        let story = story.asking(2, EventQos { priority: 5, ..EventQos::default() });
+        let story = story.asking(3, EventQos { start_ms: 900, ..EventQos::default() });
+        let story = story.asking(4, EventQos { stop_ms: 2_000, ..EventQos::default() });
+        story.asking(5, EventQos { timeout_ms: 500, ..EventQos::default() })
     }
 
     #[test]
@@ -252,7 +252,7 @@ mod tests {
         let story = story().subscribed_as(0, &qos).publish(1);
         // It ends by itself before the first is too old, or after that.
         for (stop_ms, first) in [(800, 2), (1_500, 1)] {
-            let story = story.clone().asking(2, Asks { stop_ms, ..Asks::default() });
+            let story = story.clone().asking(2, EventQos { stop_ms, ..EventQos::default() });
             let story = story.delivered_in(7, 2, 2, 200).delivered_in(7, 1, 1, 100);
             match first {
                 2 => holds(one(), story),
@@ -275,7 +275,8 @@ mod tests {
     fn under_a_doubtful_order_nothing_is_judged() {
         let story =
             events("priority").redefine(1, Definition::Qos(wish(&[("order_policy", "fifo")])));
-        let after = |story: Story| story.delivered_in(7, 4, 4, 400).delivered_in(7, 2, 2, 200);
+        let after =
+            |story: HistoryBuilder| story.delivered_in(7, 4, 4, 400).delivered_in(7, 2, 2, 200);
         holds(one(), after(story.clone()));
         holds(one(), after(story.clone().redefined(1, 9, 7)));
         let known = story.redefined(1, 9, 7).publish(6).delivered_in(7, 6, 3, 350);
@@ -284,10 +285,11 @@ mod tests {
 
     #[test]
     fn a_listener_gets_everything_by_sequence() {
-        let story = story().asking(1, Asks { priority: -5, ..Asks::default() }).publish(2);
+        let story = story().asking(1, EventQos { priority: -5, ..EventQos::default() }).publish(2);
         let story = story.delivered_in(7, 2, 2, 200).delivered_in(7, 1, 1, 100);
         catches(one(), story, "seq 1 of w after 2");
-        let story = self::story().asking(1, Asks { start_ms: 900, ..Asks::default() }).publish(2);
+        let story =
+            self::story().asking(1, EventQos { start_ms: 900, ..EventQos::default() }).publish(2);
         holds(one(), story.delivered_in(7, 2, 2, 200).delivered_in(7, 1, 1, 100));
     }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::{HashMap, VecDeque};
 
-use crate::history::{Asks, EventId};
+use crate::history::{EventId, EventQos};
 
 /// Events remembered. Of an older one nothing is concluded.
 const REMEMBERED: usize = 200_000;
@@ -11,7 +11,7 @@ const REMEMBERED: usize = 200_000;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Publish {
     pub at: u64,
-    pub asks: Asks,
+    pub asks: EventQos,
 }
 
 #[derive(Default)]
@@ -47,7 +47,7 @@ mod tests {
     #[test]
     fn the_first_publish_counts_and_the_oldest_are_forgotten() {
         let mut publishes = Publishes::default();
-        let asks = Asks::default();
+        let asks = EventQos::default();
         let most = REMEMBERED as u64;
         (0..most + 10).for_each(|event| publishes.add(event, Publish { at: event, asks }));
         publishes.add(most, Publish { at: 1, asks });

@@ -127,7 +127,7 @@ mod tests {
     use crate::invariants::testing::*;
 
     /// One answer is on its way when each fault begins; the next comes so much later, after its end.
-    fn gaps(faults: &[(&str, u64)]) -> Story {
+    fn gaps(faults: &[(&str, u64)]) -> HistoryBuilder {
         faults.iter().fold(story(), |story, (name, ms)| {
             let fault = |stage| What::Fault {
                 fault: name.to_string(),

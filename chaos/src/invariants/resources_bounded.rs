@@ -111,7 +111,12 @@ mod tests {
         ResourcesBounded::new(&Rules::default())
     }
 
-    fn uses(story: Story, rss_bytes: u64, descriptors: u64, disk_bytes: u64) -> Story {
+    fn uses(
+        story: HistoryBuilder,
+        rss_bytes: u64,
+        descriptors: u64,
+        disk_bytes: u64,
+    ) -> HistoryBuilder {
         story.then(What::Usage { node: 1, rss_bytes, descriptors, disk_bytes })
     }
 

@@ -120,7 +120,7 @@ mod tests {
         RoomSpared::new(&Rules { filled_is_short: true, ..Rules::default() })
     }
 
-    fn filled(story: Story, nodes: &[u64]) -> Story {
+    fn filled(story: HistoryBuilder, nodes: &[u64]) -> HistoryBuilder {
         story.then(What::Filled { nodes: nodes.to_vec(), of: 3 })
     }
 

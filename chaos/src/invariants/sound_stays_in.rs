@@ -97,11 +97,11 @@ mod tests {
     use crate::history::NodeView;
     use crate::invariants::testing::*;
 
-    fn quarantined(story: Story) -> Story {
+    fn quarantined(story: HistoryBuilder) -> HistoryBuilder {
         story.node(2, NodeView { role: "quarantined".into(), ..NodeView::default() })
     }
 
-    fn exits(story: Story) -> Story {
+    fn exits(story: HistoryBuilder) -> HistoryBuilder {
         story.then(What::Exited { node: 2, how: "code 1".into() })
     }
 
@@ -109,7 +109,7 @@ mod tests {
         What::Touched { node, file: "log".into(), how: "bit flip".into(), harmless }
     }
 
-    fn fault(story: Story, stage: Stage) -> Story {
+    fn fault(story: HistoryBuilder, stage: Stage) -> HistoryBuilder {
         let (fault, targets, detail) = ("failing-sync".into(), vec![2], String::new());
         story.then(What::Fault { fault, targets, stage, detail })
     }

@@ -39,7 +39,7 @@ mod tests {
     use super::*;
     use crate::invariants::testing::*;
 
-    fn hashes(all: &[(u64, u64, u64, bool)]) -> Story {
+    fn hashes(all: &[(u64, u64, u64, bool)]) -> HistoryBuilder {
         all.iter().fold(story(), |story, &(node, index, hash, ledger_ok)| {
             story.then(What::StateHash { node, index, hash, ledger_ok })
         })

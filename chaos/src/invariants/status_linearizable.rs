@@ -186,7 +186,7 @@ mod tests {
         StatusLinearizable::default()
     }
 
-    fn acked() -> Story {
+    fn acked() -> HistoryBuilder {
         story().event(1, 1).event(2, 2).acks(&[1])
     }
 
@@ -234,7 +234,7 @@ mod tests {
         catches(one(), story.status(view(2, &[proxy(1, 1)])), "c ends at 2, and reached 3");
     }
 
-    fn three_shown() -> Story {
+    fn three_shown() -> HistoryBuilder {
         acked().status(view(3, &[proxy(1, 2)]))
     }
 }

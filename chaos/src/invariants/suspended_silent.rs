@@ -64,7 +64,7 @@ mod tests {
         SuspendedSilent::default()
     }
 
-    fn suspended() -> Story {
+    fn suspended() -> HistoryBuilder {
         let story = story().subscribed(0).publish(1).redefine(1, Definition::Suspended(true));
         story.wait(5).redefined(1, 25, 20).wait(5)
     }

@@ -6,7 +6,7 @@ use crate::history::*;
 /// A history in the making. Unless said otherwise the channel is `c`, the lane `l`, the consumer
 /// `w`, its client `w/1`, an event's number on its lane is its id, and its digest ten times that.
 #[derive(Clone)]
-pub(super) struct Story {
+pub(super) struct HistoryBuilder {
     at: u64,
     by: String,
     asks: u64,
@@ -14,8 +14,8 @@ pub(super) struct Story {
 }
 
 /// A story at its beginning.
-pub(super) fn story() -> Story {
-    Story { at: 1_000_000, by: "w/1".into(), asks: 0, records: Vec::new() }
+pub(super) fn story() -> HistoryBuilder {
+    HistoryBuilder { at: 1_000_000, by: "w/1".into(), asks: 0, records: Vec::new() }
 }
 
 /// A linearizable view with one channel.
@@ -63,75 +63,75 @@ pub(super) fn in_tenure(mut what: What, of: u64, accepted_ms: u64) -> What {
 }
 
 /// Properties and values.
-pub(super) fn wish(qos: &[(&str, &str)]) -> Wish {
+pub(super) fn wish(qos: &[(&str, &str)]) -> QosProperties {
     qos.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect()
 }
 
-impl Story {
+impl HistoryBuilder {
     /// Time passes.
-    pub fn wait(mut self, ms: u64) -> Story {
+    pub fn wait(mut self, ms: u64) -> HistoryBuilder {
         self.at += ms * 1000;
         self
     }
 
     /// Who does what follows.
-    pub fn by(mut self, by: &str) -> Story {
+    pub fn by(mut self, by: &str) -> HistoryBuilder {
         self.by = by.into();
         self
     }
 
-    pub fn then(mut self, what: What) -> Story {
+    pub fn then(mut self, what: What) -> HistoryBuilder {
         self.at += 1;
         self.records.push(Record { at: self.at, by: self.by.clone(), what });
         self
     }
 
-    pub fn phase(self, phase: Phase) -> Story {
+    pub fn phase(self, phase: Phase) -> HistoryBuilder {
         self.then(What::Phase { phase })
     }
 
-    pub fn publish(self, event: EventId) -> Story {
+    pub fn publish(self, event: EventId) -> HistoryBuilder {
         self.publish_on("l", event, event)
     }
 
-    pub fn publish_on(self, lane: &str, number: u64, event: EventId) -> Story {
-        self.asking_on(lane, number, event, Asks::default())
+    pub fn publish_on(self, lane: &str, number: u64, event: EventId) -> HistoryBuilder {
+        self.asking_on(lane, number, event, EventQos::default())
     }
 
     /// Published with a wish.
-    pub fn asking(self, event: EventId, asks: Asks) -> Story {
+    pub fn asking(self, event: EventId, asks: EventQos) -> HistoryBuilder {
         self.asking_on("l", event, event, asks)
     }
 
-    fn asking_on(self, lane: &str, number: u64, event: EventId, asks: Asks) -> Story {
+    fn asking_on(self, lane: &str, number: u64, event: EventId, asks: EventQos) -> HistoryBuilder {
         let (channel, lane, digest) = ("c".into(), lane.into(), event * 10);
         self.then(What::Publish { event, channel, lane, number, digest, bytes: 100, asks })
     }
 
-    pub fn published(self, event: EventId, seq: u64) -> Story {
+    pub fn published(self, event: EventId, seq: u64) -> HistoryBuilder {
         let outcome = Outcome::Ok(Place { seq, duplicate: false });
         self.then(What::Published { event, outcome })
     }
 
-    pub fn publish_fails(self, event: EventId, code: &str) -> Story {
+    pub fn publish_fails(self, event: EventId, code: &str) -> HistoryBuilder {
         self.then(What::Published { event, outcome: Outcome::Fail(code.into()) })
     }
 
-    pub fn publish_unknown(self, event: EventId) -> Story {
+    pub fn publish_unknown(self, event: EventId) -> HistoryBuilder {
         self.then(What::Published { event, outcome: Outcome::Unknown("timeout".into()) })
     }
 
     /// Published and acknowledged.
-    pub fn event(self, event: EventId, seq: u64) -> Story {
+    pub fn event(self, event: EventId, seq: u64) -> HistoryBuilder {
         self.publish(event).published(event, seq)
     }
 
-    pub fn subscribed(self, after: u64) -> Story {
+    pub fn subscribed(self, after: u64) -> HistoryBuilder {
         self.subscribed_as(after, &[])
     }
 
     /// With this set for its proxy.
-    pub fn subscribed_as(self, after: u64, qos: &[(&str, &str)]) -> Story {
+    pub fn subscribed_as(self, after: u64, qos: &[(&str, &str)]) -> HistoryBuilder {
         let qos = wish(qos);
         let (consumer, channel) = ("w".into(), "c".into());
         let (max_deliveries, ack_wait_ms, max_in_flight) = (None, 30_000, 4_096);
@@ -146,20 +146,20 @@ impl Story {
         })
     }
 
-    pub fn attached(self) -> Story {
+    pub fn attached(self) -> HistoryBuilder {
         self.then(What::Attached { consumer: "w".into() })
     }
 
-    pub fn detached(self) -> Story {
+    pub fn detached(self) -> HistoryBuilder {
         self.then(What::Detached { consumer: "w".into(), why: "closed".into() })
     }
 
-    pub fn delivered(self, event: EventId, seq: u64) -> Story {
+    pub fn delivered(self, event: EventId, seq: u64) -> HistoryBuilder {
         self.then(delivery(event, seq))
     }
 
     /// Delivered as the `nth`, and marked.
-    pub fn redelivered(self, event: EventId, seq: u64, nth: u32) -> Story {
+    pub fn redelivered(self, event: EventId, seq: u64, nth: u32) -> HistoryBuilder {
         let mut what = delivery(event, seq);
         if let What::Delivered { delivery, marked, .. } = &mut what {
             (*delivery, *marked) = (nth, true);
@@ -168,7 +168,7 @@ impl Story {
     }
 
     /// Delivered to whoever has this token.
-    pub fn held(self, token: u64, seq: u64) -> Story {
+    pub fn held(self, token: u64, seq: u64) -> HistoryBuilder {
         let mut what = delivery(seq, seq);
         if let What::Delivered { fencing, .. } = &mut what {
             *fencing = token;
@@ -177,66 +177,72 @@ impl Story {
     }
 
     /// Delivered for the first time in this tenure, accepted at this millisecond.
-    pub fn delivered_in(self, tenure: u64, event: EventId, seq: u64, accepted_ms: u64) -> Story {
+    pub fn delivered_in(
+        self,
+        tenure: u64,
+        event: EventId,
+        seq: u64,
+        accepted_ms: u64,
+    ) -> HistoryBuilder {
         self.then(in_tenure(delivery(event, seq), tenure, accepted_ms))
     }
 
     /// An operator asks for a change.
-    pub fn redefine(self, ask: u64, to: Definition) -> Story {
+    pub fn redefine(self, ask: u64, to: Definition) -> HistoryBuilder {
         self.then(What::Redefine { ask, consumer: "w".into(), to })
     }
 
     /// Which was committed at this place of the log.
-    pub fn redefined(self, ask: u64, index: u64, tenure: u64) -> Story {
+    pub fn redefined(self, ask: u64, index: u64, tenure: u64) -> HistoryBuilder {
         self.then(What::Redefined { ask, outcome: Outcome::Ok(Cut { index, tenure }) })
     }
 
-    pub fn settle(self, seqs: &[u64], verdict: Verdict) -> Story {
+    pub fn settle(self, seqs: &[u64], verdict: Verdict) -> HistoryBuilder {
         self.then(What::Settle { consumer: "w".into(), seqs: seqs.to_vec(), verdict })
     }
 
-    pub fn settled(self, seqs: &[u64], verdict: Verdict, outcome: Outcome<()>) -> Story {
+    pub fn settled(self, seqs: &[u64], verdict: Verdict, outcome: Outcome<()>) -> HistoryBuilder {
         self.then(What::Settled { consumer: "w".into(), seqs: seqs.to_vec(), verdict, outcome })
     }
 
     /// Acked and confirmed.
-    pub fn acks(self, seqs: &[u64]) -> Story {
+    pub fn acks(self, seqs: &[u64]) -> HistoryBuilder {
         self.settle(seqs, Verdict::Ack).settled(seqs, Verdict::Ack, Outcome::Ok(()))
     }
 
-    pub fn ask(self, ask: u64) -> Story {
+    pub fn ask(self, ask: u64) -> HistoryBuilder {
         self.then(What::AskStatus { ask, via: 1 })
     }
 
-    pub fn answer(self, ask: u64, view: ClusterView) -> Story {
+    pub fn answer(self, ask: u64, view: ClusterView) -> HistoryBuilder {
         self.then(What::Status { ask, outcome: Outcome::Ok(view) })
     }
 
     /// Asked and answered.
-    pub fn status(mut self, view: ClusterView) -> Story {
+    pub fn status(mut self, view: ClusterView) -> HistoryBuilder {
         self.asks += 1;
         let ask = 1000 + self.asks;
         self.ask(ask).answer(ask, view)
     }
 
-    pub fn node(self, node: u64, view: NodeView) -> Story {
+    pub fn node(self, node: u64, view: NodeView) -> HistoryBuilder {
         self.then(What::Node { node, view })
     }
 
     /// A node that leads in a term, and serves the tenure of ten times that number.
-    pub fn leads(self, node: u64, term: u64) -> Story {
+    pub fn leads(self, node: u64, term: u64) -> HistoryBuilder {
         let (role, leader, tenure) = ("leader".into(), Some(node), Some(term * 10));
         self.node(node, NodeView { role, term, leader, tenure, life: 1, ..NodeView::default() })
     }
 
-    pub fn fault(self, stage: Stage) -> Story {
+    pub fn fault(self, stage: Stage) -> HistoryBuilder {
         let (fault, detail) = ("kill".into(), String::new());
         self.then(What::Fault { fault, targets: vec![1], stage, detail })
     }
 }
 
 /// What an invariant says of a history.
-pub(super) fn judge(mut one: impl Invariant, story: Story, drained: bool) -> Vec<String> {
+pub(super) fn judge(mut one: impl Invariant, story: HistoryBuilder, drained: bool) -> Vec<String> {
     let seen = |record: &Record| one.observe(record).err();
     let mut found: Vec<String> = story.records.iter().filter_map(seen).collect();
     found.extend(one.finish(drained));
@@ -245,19 +251,19 @@ pub(super) fn judge(mut one: impl Invariant, story: Story, drained: bool) -> Vec
 
 /// The invariant holds for a history.
 #[track_caller]
-pub(super) fn holds(one: impl Invariant, story: Story) {
+pub(super) fn holds(one: impl Invariant, story: HistoryBuilder) {
     assert_eq!(judge(one, story, true), Vec::<String>::new());
 }
 
 /// The invariant finds exactly one thing wrong, and says so.
 #[track_caller]
-pub(super) fn catches(one: impl Invariant, story: Story, says: &str) {
+pub(super) fn catches(one: impl Invariant, story: HistoryBuilder, says: &str) {
     let found = judge(one, story, true);
     assert!(matches!(&found[..], [one] if one.contains(says)), "{found:?}");
 }
 
 /// Which invariants a history breaks.
-pub(super) fn broken(story: &Story, rules: Rules) -> Vec<String> {
+pub(super) fn broken(story: &HistoryBuilder, rules: Rules) -> Vec<String> {
     let mut judge = Judge::new(rules);
     story.records.iter().for_each(|record| drop(judge.observe(record)));
     let mut names: Vec<String> = judge.finish(true).into_iter().map(|v| v.invariant).collect();

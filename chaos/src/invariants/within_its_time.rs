@@ -149,15 +149,15 @@ impl Invariant for WithinItsTime {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::history::Asks;
+    use crate::history::EventQos;
     use crate::invariants::testing::*;
 
     fn one() -> WithinItsTime {
         WithinItsTime::default()
     }
 
-    fn starts_at(ms: u64) -> Story {
-        story().subscribed(0).asking(1, Asks { start_ms: ms, ..Asks::default() })
+    fn starts_at(ms: u64) -> HistoryBuilder {
+        story().subscribed(0).asking(1, EventQos { start_ms: ms, ..EventQos::default() })
     }
 
     #[test]
@@ -179,23 +179,27 @@ mod tests {
         let before = starts_at(900).publish(2).delivered_in(7, 1, 1, 100);
         holds(one(), before.delivered_in(7, 2, 2, 500));
         let listener = crate::invariants::testing::story()
-            .asking(1, Asks { start_ms: 900, ..Asks::default() });
+            .asking(1, EventQos { start_ms: 900, ..EventQos::default() });
         let early = listener.delivered_in(7, 1, 1, 100).publish(2).delivered_in(7, 2, 2, 200);
         catches(one(), early, "before its start");
     }
 
-    fn ends(asks: Asks, qos: &[(&str, &str)]) -> Story {
+    fn ends(asks: EventQos, qos: &[(&str, &str)]) -> HistoryBuilder {
         story().subscribed_as(0, qos).asking(1, asks).publish(2).delivered_in(7, 2, 2, 900)
     }
 
     #[test]
     fn an_earlier_stamp_shows_what_went_too_late() {
-        let stops = Asks { stop_ms: 800, ..Asks::default() };
-        let too_late = |story: Story| story.delivered_in(7, 1, 1, 100);
+        let stops = EventQos { stop_ms: 800, ..EventQos::default() };
+        let too_late = |story: HistoryBuilder| story.delivered_in(7, 1, 1, 100);
         catches(one(), too_late(ends(stops, &[])), "100000 us or more after its end");
-        holds(one(), too_late(ends(Asks { stop_ms: 901, ..stops }, &[])));
-        catches(one(), too_late(ends(Asks { timeout_ms: 800, ..Asks::default() }, &[])), "seq 1");
-        catches(one(), too_late(ends(Asks::default(), &[("timeout", "700")])), "seq 1 of w");
+        holds(one(), too_late(ends(EventQos { stop_ms: 901, ..stops }, &[])));
+        catches(
+            one(),
+            too_late(ends(EventQos { timeout_ms: 800, ..EventQos::default() }, &[])),
+            "seq 1",
+        );
+        catches(one(), too_late(ends(EventQos::default(), &[("timeout", "700")])), "seq 1 of w");
         holds(one(), too_late(ends(stops, &[]).by("w/2")));
         holds(one(), ends(stops, &[]).delivered_in(8, 1, 1, 100));
     }

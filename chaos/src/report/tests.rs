@@ -4,7 +4,7 @@
 use std::path::PathBuf;
 
 use crate::history::*;
-use crate::verdict::{Coverage, Verdict as Judged, Violation, Word};
+use crate::verdict::{Coverage, RunResult, Verdict as Judged, Violation};
 
 const SECOND: u64 = 1_000_000;
 
@@ -68,7 +68,7 @@ fn history(events: u64) -> Vec<Record> {
             max_deliveries,
             ack_wait_ms,
             max_in_flight,
-            qos: Wish::new(),
+            qos: QosProperties::new(),
         };
         recorder.add(SECOND, "setup", what);
     }
@@ -109,7 +109,7 @@ fn publish(recorder: &mut Recorder, random: &mut fastrand::Rng, event: u64, even
         number: event,
         digest: 0,
         bytes: 256,
-        asks: Asks::default(),
+        asks: EventQos::default(),
     };
     recorder.add(at, by, what);
     let outcome = Outcome::Ok(Place { seq: event, duplicate: false });
@@ -160,7 +160,7 @@ fn statuses(recorder: &mut Recorder) {
     }
 }
 
-fn summary(verdict: Word) -> Judged {
+fn summary(verdict: RunResult) -> Judged {
     let coverage = [("leader_kills", 3), ("acked", 9_999), ("power_cuts", 1), ("restarts", 7)];
     let required = [("leader_kills", 3), ("acked", 5_000), ("power_cuts", 2)];
     let named = |all: &[(&str, u64)]| -> Coverage {
@@ -204,7 +204,7 @@ fn a_report_says_what_happened() {
     let events = if kept.is_some() { 100_000 } else { 10_000 };
     history(events).iter().for_each(|record| writer.write(record).unwrap());
     writer.finish().unwrap();
-    super::write(&dir, &summary(Word::Fail)).unwrap();
+    super::write(&dir, &summary(RunResult::Fail)).unwrap();
 
     let gathered = super::gather(&dir.join("history.jsonl")).unwrap();
     assert_eq!(gathered.acks.buckets.iter().sum::<u64>(), events);
@@ -246,7 +246,7 @@ fn an_empty_history_has_a_report() {
     let dir = tempfile::tempdir().unwrap();
     std::fs::write(dir.path().join("history.jsonl"), "").unwrap();
     let error = Some("no node came up <at all>".into());
-    let run = Judged { violations: Vec::new(), error, ..summary(Word::Unknown) };
+    let run = Judged { violations: Vec::new(), error, ..summary(RunResult::Unknown) };
     super::write(dir.path(), &run).unwrap();
     let html = std::fs::read_to_string(dir.path().join("report.html")).unwrap();
     assert!(

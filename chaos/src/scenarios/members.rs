@@ -7,8 +7,8 @@ use std::time::Duration;
 use aqueduct::client::{AdminClient, AdminError, AdminOptions};
 use aqueduct::wire::admin::{Answer, Members, Role};
 
-use crate::bed::{NodeInfo, Roster, State};
 use crate::history::{MembersView, Outcome, Recorder, What};
+use crate::testbed::{NodeInfo, NodeRegistry, State};
 
 /// Who asks, in histories.
 const BY: &str = "census";
@@ -18,10 +18,10 @@ const EVERY: Duration = Duration::from_millis(300);
 const WITHIN: Duration = Duration::from_secs(3);
 
 /// Asks for ever, through one node after the other.
-pub async fn watch(roster: Roster, recorder: Arc<dyn Recorder>) {
+pub async fn watch(registry: NodeRegistry, recorder: Arc<dyn Recorder>) {
     for ask in 0.. {
         let ready = |node: &NodeInfo| node.state == State::Ready && !node.paused;
-        let nodes: Vec<NodeInfo> = roster.nodes().into_iter().filter(ready).collect();
+        let nodes: Vec<NodeInfo> = registry.nodes().into_iter().filter(ready).collect();
         if let Some(via) = nodes.get(ask % nodes.len().max(1)) {
             let ask = ask as u64;
             recorder.record(BY, What::AskMembers { ask, via: via.id });

@@ -1,7 +1,7 @@
 //! Runs on real processes, each named after what it guards.
 //!
 //! ```text
-//! Scenario (data) ─► run ─► bed + load + plan of faults ─► tape ─► history.jsonl
+//! Scenario (data) ─► run ─► testbed + load + plan of faults ─► tape ─► history.jsonl
 //!                                                           └─► judge ─► verdict.json, report
 //! ```
 //!
@@ -9,27 +9,27 @@
 //! everything), end (state hashes). A scenario that cannot do its thing on this machine says what
 //! it left out and is unknown, never passed.
 
-mod doomed;
-mod eyes;
-mod hands;
-mod judgement;
-mod machine;
+mod control;
+mod evaluation;
 mod members;
 mod nemesis;
+mod pending_kill;
 mod plan;
+mod probe;
 mod quorum;
+mod recording;
 mod report;
 mod run;
+mod stall_monitor;
 mod table;
-mod tape;
 
-use crate::bed::{DiskKind, NetworkKind};
 use crate::invariants::Rules;
+use crate::testbed::{DiskKind, NetworkKind};
 use crate::workloads::Load;
 
-pub use plan::{Act, Plan, Round};
+pub use plan::{Plan, Round, TimedFault};
 pub use report::judge_again;
-pub use run::{Interruption, Options, Refusal, run};
+pub use run::{Interruption, Options, StartError, run};
 pub use table::{all, find};
 
 /// What a run is for, and what it consists of.
@@ -45,7 +45,7 @@ pub struct Scenario {
     pub seconds: u64,
     /// Whether it belongs to the quick check of everything.
     pub smoke: bool,
-    pub bed: BedNeeds,
+    pub testbed: TestbedNeeds,
     pub load: fn(&mut fastrand::Rng) -> Load,
     pub plan: fn(&mut fastrand::Rng) -> Plan,
     /// Changes to the thresholds by which it is judged.
@@ -63,9 +63,9 @@ impl Scenario {
     }
 }
 
-/// What a scenario needs of its bed.
+/// What a scenario needs of its testbed.
 #[derive(Debug, Clone)]
-pub struct BedNeeds {
+pub struct TestbedNeeds {
     pub network: NetworkKind,
     pub disks: DiskKind,
     /// Size of a disk image or tmpfs.
@@ -77,7 +77,7 @@ pub struct BedNeeds {
     pub config: &'static str,
 }
 
-impl BedNeeds {
+impl TestbedNeeds {
     /// What in the machine it cannot do without, for people.
     pub fn describe(&self) -> String {
         let parts = [

@@ -6,33 +6,33 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::doomed::{self, Doomed, LEADER_DIES};
-use super::judgement::note;
-use super::plan::{Cue, Plan, Round};
-use super::quorum::Standing;
-use crate::bed::{Bed, State};
-use crate::faults::{Demand, Fault, NEMESIS, Running, Scene};
+use super::evaluation::note;
+use super::pending_kill::{self, LEADER_DIES, PendingKill};
+use super::plan::{Plan, Round, Transition};
+use super::quorum::Quorum;
+use crate::faults::{Fault, FaultContext, NEMESIS, QuorumDemand, Running};
 use crate::history::{Recorder, Stage, What};
+use crate::testbed::{State, Testbed};
 
-/// Plays faults on a bed.
+/// Plays faults on a testbed.
 pub struct Nemesis<'a> {
-    pub bed: &'a mut Bed,
+    pub testbed: &'a mut Testbed,
     pub rng: fastrand::Rng,
     pub recorder: Arc<dyn Recorder>,
 }
 
 impl Nemesis<'_> {
-    fn scene(&mut self) -> Scene<'_> {
-        Scene { bed: self.bed, rng: &mut self.rng, recorder: &*self.recorder }
+    fn scene(&mut self) -> FaultContext<'_> {
+        FaultContext { testbed: self.testbed, rng: &mut self.rng, recorder: &*self.recorder }
     }
 
     fn note(&self, key: &str, text: String) {
         self.recorder.record(NEMESIS, What::Note { key: key.into(), count: 1, text });
     }
 
-    /// Takes out of the plan what the bed lacks the means for; says what.
+    /// Takes out of the plan what the testbed lacks the means for; says what.
     pub fn leave_out(&self, plan: &mut Plan) -> Vec<String> {
-        let lacks = |fault: &Fault| fault.lacks(self.bed).map(|lack| (fault.name(), lack));
+        let lacks = |fault: &Fault| fault.lacks(self.testbed).map(|lack| (fault.name(), lack));
         let left_out = plan.faults().filter_map(lacks);
         let left_out = left_out.map(|(name, lack)| format!("{name}: it needs {lack}")).collect();
         plan.rounds.retain(|round| round.acts.iter().all(|act| lacks(&act.fault).is_none()));
@@ -66,7 +66,7 @@ impl Nemesis<'_> {
         };
         let began = Instant::now();
         let mut running = BTreeMap::<usize, Running>::new();
-        for Cue { at, act, ends } in cues {
+        for Transition { at, act, ends } in cues {
             tokio::time::sleep_until(began + at).await;
             let fault = &round.acts[act].fault;
             let demand =
@@ -82,7 +82,7 @@ impl Nemesis<'_> {
             } else if let Some(begun) = running.remove(&act) {
                 self.end(begun).await;
             }
-            dying.iter().for_each(Doomed::nothing_is_asked);
+            dying.iter().for_each(PendingKill::nothing_is_asked);
         }
         if let Some(dying) = dying {
             self.bury(dying).await;
@@ -99,15 +99,15 @@ impl Nemesis<'_> {
     /// majority for it, they end.
     async fn make_way(
         &mut self,
-        demand: &Demand,
+        demand: &QuorumDemand,
         act: usize,
         running: &mut BTreeMap<usize, Running>,
-        dying: &mut Option<Doomed>,
+        dying: &mut Option<PendingKill>,
     ) {
         let out = running.values().flat_map(Running::cuts_off).copied();
         let mut out: BTreeSet<u64> = out.collect();
-        out.extend(dying.as_ref().and_then(|doomed| doomed.asks(demand.clone(), &out)));
-        if Standing::of(&self.bed.nodes(), &out).meets(demand) {
+        out.extend(dying.as_ref().and_then(|pending_kill| pending_kill.asks(demand.clone(), &out)));
+        if Quorum::of(&self.testbed.nodes(), &out).meets(demand) {
             return;
         }
         let kept = running.remove(&act);
@@ -115,8 +115,8 @@ impl Nemesis<'_> {
             self.end(other).await;
         }
         running.extend(kept.map(|kept| (act, kept)));
-        if let Some(doomed) = dying.take_if(|doomed| doomed.is_dead()) {
-            self.bury(doomed).await;
+        if let Some(pending_kill) = dying.take_if(|pending_kill| pending_kill.is_dead()) {
+            self.bury(pending_kill).await;
         }
         if let Err(error) = self.restart().await {
             self.failed(&error).await;
@@ -124,9 +124,11 @@ impl Nemesis<'_> {
     }
 
     /// Has the leader die after `delay`, in the background.
-    async fn doom_the_leader(&self, delay: Duration) -> Option<Doomed> {
-        match self.bed.leader().await.and_then(|id| self.bed.node(id)) {
-            Ok(node) => Doomed::after(delay, &node, self.bed.roster(), self.recorder.clone()),
+    async fn doom_the_leader(&self, delay: Duration) -> Option<PendingKill> {
+        match self.testbed.leader().await.and_then(|id| self.testbed.node(id)) {
+            Ok(node) => {
+                PendingKill::after(delay, &node, self.testbed.registry(), self.recorder.clone())
+            }
             Err(error) => {
                 self.note(note::FAULT_FAILED, format!("{LEADER_DIES}: {error:#}"));
                 None
@@ -135,8 +137,8 @@ impl Nemesis<'_> {
     }
 
     /// Starts what died again; other faults may have done so, or have taken it out.
-    async fn bury(&mut self, doomed: Doomed) {
-        let (node, died) = doomed.end(&self.bed.roster()).await;
+    async fn bury(&mut self, pending_kill: PendingKill) {
+        let (node, died) = pending_kill.end(&self.testbed.registry()).await;
         match died {
             Ok(true) => {}
             Ok(false) => return,
@@ -145,7 +147,7 @@ impl Nemesis<'_> {
         if let Err(error) = self.restart().await {
             self.failed(&error).await;
         }
-        self.recorder.record(NEMESIS, doomed::leader_dies(node, Stage::End));
+        self.recorder.record(NEMESIS, pending_kill::leader_dies(node, Stage::End));
     }
 
     /// A fault that went wrong may have killed nodes and not started them again.
@@ -163,41 +165,41 @@ impl Nemesis<'_> {
     /// A node that failed to join again is wiped and tries once more; what is left of its first
     /// attempt is taken out.
     async fn admit_again(&mut self) -> anyhow::Result<()> {
-        let nodes = self.bed.nodes();
+        let nodes = self.testbed.nodes();
         if nodes.iter().all(|node| node.id != 0) {
             return Ok(());
         }
-        self.bed.kill(&[0]).await?;
+        self.testbed.kill(&[0]).await?;
         let known = |id: u64| nodes.iter().any(|node| node.id == id);
-        for member in self.bed.admin().cluster().await?.value.members {
+        for member in self.testbed.admin().cluster().await?.value.members {
             if !known(member.id.0) {
-                self.bed.admin().remove(member.id).await?;
+                self.testbed.admin().remove(member.id).await?;
             }
         }
-        self.bed.replace(0).await.map(drop)
+        self.testbed.replace(0).await.map(drop)
     }
 
     /// Starts all members that have no process.
     async fn restart(&mut self) -> anyhow::Result<()> {
-        let nodes = self.bed.nodes();
+        let nodes = self.testbed.nodes();
         let down = nodes.iter().filter(|node| node.member && !node.state.is_running());
         let down: Vec<u64> = down.map(|node| node.id).collect();
-        self.bed.restart_all(&down).await
+        self.testbed.restart_all(&down).await
     }
 
     /// Does what an operator does with members that do not take part: takes them out, wipes them
     /// and lets them join again.
     async fn replace(&mut self) -> anyhow::Result<()> {
-        let nodes = self.bed.nodes();
+        let nodes = self.testbed.nodes();
         for node in nodes.iter().filter(|node| node.member && node.state != State::Ready) {
             let text = format!("node {} {}", node.id, node.state);
             self.note("replaced_at_the_end", text);
-            self.bed.kill(&[node.id]).await?;
+            self.testbed.kill(&[node.id]).await?;
             // It may have been taken out before.
-            if let Err(error) = self.bed.remove(node.id).await {
+            if let Err(error) = self.testbed.remove(node.id).await {
                 tracing::info!("node {} could not be removed: {error:#}", node.id);
             }
-            self.bed.replace(node.id).await?;
+            self.testbed.replace(node.id).await?;
             self.recorder.record(NEMESIS, What::Wiped { node: node.id });
         }
         Ok(())
@@ -207,26 +209,26 @@ impl Nemesis<'_> {
     /// Says what did not recover.
     pub async fn heal(&mut self) -> Result<(), String> {
         let failed = |what: &str, error: anyhow::Error| format!("{what}: {error:#}");
-        self.bed.network().heal_all();
-        let nodes = self.bed.nodes();
+        self.testbed.network().heal_all();
+        let nodes = self.testbed.nodes();
         let paused: Vec<u64> = nodes.iter().filter(|n| n.paused).map(|n| n.id).collect();
-        self.bed.resume(&paused).map_err(|e| failed("go on with paused nodes", e))?;
+        self.testbed.resume(&paused).map_err(|e| failed("go on with paused nodes", e))?;
         for node in nodes.iter().filter(|node| node.id != 0) {
-            if let Ok(shim) = self.bed.shim(node.id) {
+            if let Ok(shim) = self.testbed.shim(node.id) {
                 shim.reset().map_err(|e| failed("reset the shim", e))?;
             }
         }
         let ids: Vec<u64> = nodes.iter().map(|node| node.id).collect();
-        for disk in ids.iter().filter_map(|id| self.bed.disk(*id).ok()) {
+        for disk in ids.iter().filter_map(|id| self.testbed.disk(*id).ok()) {
             disk.relieve().map_err(|e| failed("empty a disk", e))?;
         }
-        let returned = self.bed.room_returned(&ids).await;
+        let returned = self.testbed.room_returned(&ids).await;
         returned.map_err(|e| failed("find room on their disks again", e))?;
         self.restart().await.map_err(|e| failed("start again", e))?;
-        if self.bed.options().rejoins {
-            self.bed.all_ready().await.map_err(|e| failed("take back damaged nodes", e))?;
+        if self.testbed.options().rejoins {
+            self.testbed.all_ready().await.map_err(|e| failed("take back damaged nodes", e))?;
         }
-        self.bed.leader().await.map_err(|e| failed("have a leader again", e))?;
+        self.testbed.leader().await.map_err(|e| failed("have a leader again", e))?;
         self.admit_again().await.map_err(|e| failed("let a node join again", e))?;
         self.replace().await.map_err(|e| failed("take back nodes that were out", e))?;
         Ok(())

@@ -23,7 +23,7 @@ pub struct Plan {
 /// Faults that belong together and may overlap.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct Round {
-    pub acts: Vec<Act>,
+    pub acts: Vec<TimedFault>,
     /// The leader that there was when the round began dies at this moment of it, whatever is going
     /// on then: in the middle of a change of membership, say. It is back after the round.
     pub leader_dies: Option<Span>,
@@ -31,7 +31,7 @@ pub struct Round {
 
 /// One fault of a round.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct Act {
+pub struct TimedFault {
     /// When it begins, in milliseconds after the round's beginning.
     pub at: Span,
     pub fault: Fault,
@@ -41,7 +41,7 @@ pub struct Act {
 
 /// One moment of a round: the act of this number begins, or ends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Cue {
+pub struct Transition {
     pub at: Duration,
     pub act: usize,
     pub ends: bool,
@@ -84,12 +84,12 @@ impl Plan {
 impl Round {
     /// A round of one fault.
     pub fn one(fault: Fault, lasts: Span) -> Round {
-        Round { acts: vec![Act { at: Span::ms(0, 0), fault, lasts }], leader_dies: None }
+        Round { acts: vec![TimedFault { at: Span::ms(0, 0), fault, lasts }], leader_dies: None }
     }
 
     /// The same with another fault, beginning later.
     pub fn and(mut self, at: Span, fault: Fault, lasts: Span) -> Round {
-        self.acts.push(Act { at, fault, lasts });
+        self.acts.push(TimedFault { at, fault, lasts });
         self
     }
 
@@ -100,13 +100,13 @@ impl Round {
     }
 
     /// Draws when everything begins and ends, in order of time.
-    pub fn cues(&self, rng: &mut fastrand::Rng) -> Vec<Cue> {
+    pub fn cues(&self, rng: &mut fastrand::Rng) -> Vec<Transition> {
         let mut cues = Vec::new();
-        for (act, Act { at, lasts, .. }) in self.acts.iter().enumerate() {
+        for (act, TimedFault { at, lasts, .. }) in self.acts.iter().enumerate() {
             let begins = at.draw_ms(rng);
             let ends = begins + lasts.draw_ms(rng);
-            cues.push(Cue { at: begins, act, ends: false });
-            cues.push(Cue { at: ends, act, ends: true });
+            cues.push(Transition { at: begins, act, ends: false });
+            cues.push(Transition { at: ends, act, ends: true });
         }
         cues.sort_by_key(|cue| (cue.at, cue.ends));
         cues
@@ -118,12 +118,12 @@ mod tests {
     use super::*;
     use crate::faults::kill::Kill;
     use crate::faults::pause::Pause;
-    use crate::faults::whom::Whom;
+    use crate::faults::target::Target;
 
     #[test]
     fn what_begins_ends_later_and_a_seed_repeats_it() {
-        let pause = Fault::Pause(Pause { whom: Whom::Leader });
-        let kill = Fault::Kill(Kill { whom: Whom::Follower });
+        let pause = Fault::Pause(Pause { whom: Target::Leader });
+        let kill = Fault::Kill(Kill { whom: Target::Follower });
         let round = Round::one(pause, Span::ms(500, 3_000)).and(
             Span::ms(0, 1_000),
             kill,

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use anyhow::{Context, Result};
 
-use super::judgement::{Judgement, note};
+use super::evaluation::{Evaluation, note};
 use super::{Scenario, find};
 use crate::history;
 use crate::verdict::Verdict;
@@ -27,12 +27,12 @@ pub fn judge_again(dir: &Path) -> Result<Verdict> {
         Some(Ok(first)) => scenario_of(first)?,
         _ => anyhow::bail!("{} does not begin as a run's history does", path.display()),
     };
-    let mut judgement = Judgement::new(scenario);
+    let mut evaluation = Evaluation::new(scenario);
     let torn = history::is_torn(&path).with_context(|| format!("read {}", path.display()))?;
     for record in records {
-        judgement.observe(&record.with_context(|| format!("read {}", path.display()))?);
+        evaluation.observe(&record.with_context(|| format!("read {}", path.display()))?);
     }
-    let mut verdict = judgement.conclude();
+    let mut verdict = evaluation.conclude();
     if torn {
         let text =
             "the history ends within a line, as the run was cut short; that line is left out";

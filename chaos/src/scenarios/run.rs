@@ -13,16 +13,18 @@ use aqueduct::transport::TcpNet;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use super::eyes::RealEyes;
-use super::judgement::{Judgement, note};
-use super::machine::Machine;
+use super::evaluation::{Evaluation, note};
 use super::nemesis::Nemesis;
+use super::probe::AdminProbe;
+use super::recording::Recording;
 use super::report::{self, HISTORY};
-use super::tape::Tape;
+use super::stall_monitor::StallMonitor;
 use super::{Plan, Scenario, members};
-use crate::bed::{self, Bed, BedOptions, Host, NetworkKind, Roster, State, binary};
 use crate::history::{Phase, Recorder, What};
-use crate::verdict::{Verdict, Word};
+use crate::testbed::{
+    self, Host, NetworkKind, NodeRegistry, State, Testbed, TestbedOptions, binary,
+};
+use crate::verdict::{RunResult, Verdict};
 use crate::workloads::{Load, Running, World};
 
 /// How often each node is looked at, and a linearizable status is asked for.
@@ -89,7 +91,7 @@ struct Run<'a> {
 
 /// Why a run does not begin: it makes no sense as it was asked for.
 #[derive(Debug, thiserror::Error)]
-pub enum Refusal {
+pub enum StartError {
     #[error(
         "'{name}' needs at least {least} nodes, or its faults have nothing to hit; got {nodes}"
     )]
@@ -104,13 +106,13 @@ pub enum Refusal {
     Binary(String),
 }
 
-impl Refusal {
-    fn directory(dir: &Path, error: io::Error) -> Refusal {
+impl StartError {
+    fn directory(dir: &Path, error: io::Error) -> StartError {
         let hint = match error.kind() {
             std::io::ErrorKind::PermissionDenied => " (runs as root leave directories of root's)",
             _ => "",
         };
-        Refusal::Directory { dir: dir.display().to_string(), error, hint }
+        StartError::Directory { dir: dir.display().to_string(), error, hint }
     }
 }
 
@@ -122,27 +124,27 @@ impl Options {
     ///
     /// # Errors
     /// With what makes no sense.
-    pub fn check(&self, scenario: &Scenario) -> Result<PathBuf, Refusal> {
+    pub fn check(&self, scenario: &Scenario) -> Result<PathBuf, StartError> {
         let (name, least) = (scenario.name, scenario.nodes_min);
         match self.nodes {
-            Some(nodes) if nodes < least => Err(Refusal::TooFewNodes { name, least, nodes }),
+            Some(nodes) if nodes < least => Err(StartError::TooFewNodes { name, least, nodes }),
             _ => {
                 let next = self.next_binary.as_deref().map(|next| binary::find(Some(next)));
                 let found = next.transpose().and_then(|_| binary::find(self.binary.as_deref()));
-                found.map_err(|error| Refusal::Binary(format!("{error:#}")))
+                found.map_err(|error| StartError::Binary(format!("{error:#}")))
             }
         }
     }
 
     /// Takes the run's directory, which is this run's alone until what is returned is dropped.
-    fn occupy(&self) -> Result<File, Refusal> {
-        let refused = |error| Refusal::directory(&self.out, error);
+    fn occupy(&self) -> Result<File, StartError> {
+        let refused = |error| StartError::directory(&self.out, error);
         std::fs::create_dir_all(&self.out).map_err(refused)?;
         let dir = File::open(&self.out).map_err(refused)?;
         match dir.try_lock() {
             Ok(()) => {}
             Err(TryLockError::WouldBlock) => {
-                return Err(Refusal::InUse(self.out.display().to_string()));
+                return Err(StartError::InUse(self.out.display().to_string()));
             }
             Err(TryLockError::Error(error)) => return Err(refused(error)),
         }
@@ -168,22 +170,22 @@ pub async fn run(
     let mut rng = fastrand::Rng::with_seed(options.seed);
     let load = (scenario.load)(&mut rng);
     let plan = (scenario.plan)(&mut rng);
-    let tape = Tape::start(&dir.join(HISTORY), Judgement::new(scenario))?;
+    let recording = Recording::start(&dir.join(HISTORY), Evaluation::new(scenario))?;
     let run = Run {
         scenario,
         nodes: options.nodes.unwrap_or(scenario.nodes),
         seconds: options.seconds.unwrap_or(scenario.seconds),
         seed: options.seed,
         next_binary: options.next_binary.clone(),
-        recorder: tape.recorder(),
+        recorder: recording.recorder(),
     };
     run.introduce();
-    let bed_dir = dir.join("bed");
+    let testbed_dir = dir.join("bed");
     let mut was_interrupted = false;
-    make_empty(&bed_dir).with_context(|| format!("make room in {}", bed_dir.display()))?;
-    // What is given up halfway takes the bed down with it.
+    make_empty(&testbed_dir).with_context(|| format!("make room in {}", testbed_dir.display()))?;
+    // What is given up halfway takes the testbed down with it.
     let done = tokio::select! {
-        done = run.carry_out(&bed_dir, binary, load, plan, rng, &tape) => done,
+        done = run.carry_out(&testbed_dir, binary, load, plan, rng, &recording) => done,
         how = interrupted => {
             was_interrupted = true;
             Err(anyhow::anyhow!("interrupted by {how}"))
@@ -193,20 +195,22 @@ pub async fn run(
         tracing::error!("{}: the run breaks off: {error:#}", scenario.name);
         run.note(note::ERROR, 1, format!("{error:#}"));
     }
-    let judging = tokio::task::spawn_blocking(move || tape.finish());
+    let judging = tokio::task::spawn_blocking(move || recording.finish());
     let verdict = judging.await.context("judge the run")??.conclude();
     report::write(dir, &verdict)?;
-    if (verdict.verdict == Word::Pass || was_interrupted) && !options.keep {
+    if (verdict.verdict == RunResult::Pass || was_interrupted) && !options.keep {
         // Data of runs that nobody wants to look into would fill the disk.
-        let _ = std::fs::remove_dir_all(&bed_dir);
+        let _ = std::fs::remove_dir_all(&testbed_dir);
     }
     Ok(verdict)
 }
 
-/// Makes an empty directory for a bed. What an earlier run left there, for whoever looks into it,
+/// Makes an empty directory for a testbed. What an earlier run left there, for whoever looks into it,
 /// would be the data of this one's nodes.
 fn make_empty(dir: &Path) -> io::Result<()> {
-    bed::sweep().iter().for_each(|line| tracing::warn!("left behind by an earlier run: {line}"));
+    testbed::sweep()
+        .iter()
+        .for_each(|line| tracing::warn!("left behind by an earlier run: {line}"));
     match std::fs::remove_dir_all(dir) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
         _ => std::fs::create_dir(dir),
@@ -232,7 +236,7 @@ impl Run<'_> {
         self.note(note::SECONDS, self.seconds, "");
     }
 
-    /// `dir`: for everything of the bed.
+    /// `dir`: for everything of the testbed.
     async fn carry_out(
         &self,
         dir: &Path,
@@ -240,12 +244,12 @@ impl Run<'_> {
         load: Load,
         mut plan: Plan,
         rng: fastrand::Rng,
-        tape: &Tape,
+        recording: &Recording,
     ) -> Result<()> {
         self.phase(Phase::Setup);
-        let _machine = Machine::watch(dir, self.recorder.clone())?;
-        let needs = &self.scenario.bed;
-        let mut bed = Bed::start(BedOptions {
+        let _machine = StallMonitor::watch(dir, self.recorder.clone())?;
+        let needs = &self.scenario.testbed;
+        let mut testbed = Testbed::start(TestbedOptions {
             network: needs.network,
             disks: needs.disks,
             disk_bytes: needs.disk_bytes,
@@ -254,18 +258,18 @@ impl Run<'_> {
             rejoins: needs.rejoins,
             seed: self.seed,
             next_binary: self.next_binary.clone(),
-            ..BedOptions::new(self.nodes, dir, binary)
+            ..TestbedOptions::new(self.nodes, dir, binary)
         })
         .await
         .context("start the nodes")?;
-        bed.voters(self.nodes).await.context("form a cluster")?;
-        let mut nemesis = Nemesis { bed: &mut bed, rng, recorder: self.recorder.clone() };
+        testbed.voters(self.nodes).await.context("form a cluster")?;
+        let mut nemesis = Nemesis { testbed: &mut testbed, rng, recorder: self.recorder.clone() };
         let had_faults = !plan.rounds.is_empty();
         for what in nemesis.leave_out(&mut plan) {
             self.note(note::LEFT_OUT, 1, what);
         }
-        let of_network = nemesis.bed.network().left_out();
-        for what in nemesis.bed.left_out() {
+        let of_network = nemesis.testbed.network().left_out();
+        for what in nemesis.testbed.left_out() {
             // Proxies are no lack where proxies were asked for.
             if needs.network == NetworkKind::Auto || !of_network.contains(what) {
                 self.note(note::LEFT_OUT, 1, what);
@@ -274,11 +278,11 @@ impl Run<'_> {
         if had_faults && plan.rounds.is_empty() {
             bail!("none of its faults can be had on this machine");
         }
-        let eyes = Arc::new(RealEyes::new(nemesis.bed.roster()));
-        let running = self.begin_load(nemesis.bed, load, &eyes).await?;
-        let mut watching = Watching {
-            roster: nemesis.bed.roster(),
-            eyes,
+        let probe = Arc::new(AdminProbe::new(nemesis.testbed.registry()));
+        let running = self.begin_load(nemesis.testbed, load, &probe).await?;
+        let mut watching = NodeWatcher {
+            registry: nemesis.testbed.registry(),
+            probe,
             recorder: self.recorder.clone(),
             known: BTreeSet::new(),
             told: BTreeMap::new(),
@@ -287,38 +291,43 @@ impl Run<'_> {
         // Goes on until the end of the run.
         let mut census = JoinSet::new();
         if needs.rejoins {
-            census.spawn(members::watch(nemesis.bed.roster(), self.recorder.clone()));
+            census.spawn(members::watch(nemesis.testbed.registry(), self.recorder.clone()));
         }
         tokio::select! {
-            () = self.play(&mut nemesis, &plan, tape) => {}
+            () = self.play(&mut nemesis, &plan, recording) => {}
             () = watching.follow(&running) => {}
         }
         self.settle(&mut nemesis, running, watching).await
     }
 
-    async fn begin_load(&self, bed: &Bed, load: Load, eyes: &Arc<RealEyes>) -> Result<RealLoad> {
+    async fn begin_load(
+        &self,
+        testbed: &Testbed,
+        load: Load,
+        probe: &Arc<AdminProbe>,
+    ) -> Result<RealLoad> {
         let world = World {
             net: Arc::new(|_: &str| TcpNet),
             env: TokioRuntime::new(),
-            servers: bed.servers(),
+            servers: testbed.servers(),
             token: String::new(),
             recorder: self.recorder.clone(),
         };
         let running = load.start(world, self.seed).await.context("start the load")?;
-        running.watch(eyes, &[], LOOK_EVERY, ASK_EVERY);
-        running.operate(eyes);
+        running.watch(probe, &[], LOOK_EVERY, ASK_EVERY);
+        running.operate(probe);
         Ok(running)
     }
 
     /// Faults, under load.
-    async fn play(&self, nemesis: &mut Nemesis<'_>, plan: &Plan, tape: &Tape) {
+    async fn play(&self, nemesis: &mut Nemesis<'_>, plan: &Plan, recording: &Recording) {
         self.phase(Phase::Faults);
         let began = Instant::now();
         let until = began + Duration::from_secs(self.seconds);
         let progress = async {
             loop {
                 tokio::time::sleep(PROGRESS_EVERY).await;
-                let (passed, answers) = (began.elapsed().as_secs(), tape.published());
+                let (passed, answers) = (began.elapsed().as_secs(), recording.published());
                 if Instant::now() < until {
                     tracing::info!("{passed} of {} s, {answers} publishes answered", self.seconds);
                 } else {
@@ -338,7 +347,7 @@ impl Run<'_> {
         &self,
         nemesis: &mut Nemesis<'_>,
         mut running: RealLoad,
-        mut watching: Watching,
+        mut watching: NodeWatcher,
     ) -> Result<()> {
         if let Err(what) = nemesis.heal().await {
             self.note(note::UNRECOVERED, 1, format!("the cluster did not {what}"));
@@ -350,7 +359,7 @@ impl Run<'_> {
         tokio::time::sleep(HEAL_FOR).await;
         let quiet = running.quiet(QUIET_WITHIN).await;
         self.phase(Phase::Drain);
-        let drained = running.drain(DRAIN_WITHIN, &*watching.eyes).await;
+        let drained = running.drain(DRAIN_WITHIN, &*watching.probe).await;
         match (quiet, drained) {
             (true, true) => self.note(note::DRAINED, 1, ""),
             (false, _) => {
@@ -365,22 +374,23 @@ impl Run<'_> {
             }
         }
         if let Some(most) = self.scenario.rules().drained_disk_bytes_max {
-            let usage = watching.eyes.usage_once_within(most, SPACE_WITHIN).await;
+            let usage = watching.probe.usage_once_within(most, SPACE_WITHIN).await;
             usage.into_iter().for_each(|used| self.recorder.record("run", used));
         }
         watching.look_around(&running);
         self.phase(Phase::End);
-        let audited = self.audit(nemesis.bed).await;
+        let audited = self.audit(nemesis.testbed).await;
         running.stop().await;
         audited
     }
 
     /// Compares the states of the nodes that take part.
-    async fn audit(&self, bed: &Bed) -> Result<()> {
+    async fn audit(&self, testbed: &Testbed) -> Result<()> {
         let deadline = Instant::now() + AUDIT_WITHIN;
         loop {
-            let audit = bed.admin().audit().await.context("audit the nodes")?.value;
-            let ready = bed.nodes().iter().filter(|n| n.member && n.state == State::Ready).count();
+            let audit = testbed.admin().audit().await.context("audit the nodes")?.value;
+            let ready =
+                testbed.nodes().iter().filter(|n| n.member && n.state == State::Ready).count();
             let hashed = audit.nodes.iter().filter(|node| node.hash.is_some()).count();
             if hashed < ready && Instant::now() < deadline {
                 tokio::time::sleep(LOOK_EVERY).await;
@@ -399,9 +409,9 @@ impl Run<'_> {
 }
 
 /// Has nodes looked at that were not there before, and tells of processes that end by themselves.
-struct Watching {
-    roster: Roster,
-    eyes: Arc<RealEyes>,
+struct NodeWatcher {
+    registry: NodeRegistry,
+    probe: Arc<AdminProbe>,
     recorder: Arc<dyn Recorder>,
     known: BTreeSet<u64>,
     /// How many ids given up, and ends, at each host are recorded.
@@ -410,9 +420,9 @@ struct Watching {
     waits: BTreeMap<Host, u64>,
 }
 
-impl Watching {
+impl NodeWatcher {
     fn look_around(&mut self, running: &RealLoad) {
-        for node in self.roster.nodes() {
+        for node in self.registry.nodes() {
             let told = self.told.entry(node.host).or_default();
             for id in node.cleared.iter().skip(told.0) {
                 self.recorder.record(&format!("node-{id}"), What::Cleared { node: *id });
@@ -429,7 +439,7 @@ impl Watching {
                 self.recorder.record("run", What::Note { key, count: more, text });
             }
             if node.id != 0 && self.known.insert(node.id) {
-                running.watch_node(&self.eyes, node.id, LOOK_EVERY);
+                running.watch_node(&self.probe, node.id, LOOK_EVERY);
             }
         }
     }

@@ -1,7 +1,7 @@
 //! A simulated cluster: its nodes, their disks and the network between them, and the hands that
 //! start, kill and look at them.
 
-mod looking;
+mod inspect;
 
 use std::collections::BTreeMap;
 use std::pin::Pin;
@@ -15,11 +15,11 @@ use openraft_rt::AsyncRuntime;
 use openraft_rt_sim::SimRuntime;
 use parking_lot::{Mutex, MutexGuard};
 
-use super::env::{Chance, SimEnv};
+use super::env::{SharedRng, SimEnv};
 use super::net::Fabric;
 use super::node::{self, Process, Started};
 use super::plan::{Founding, Left, Sizes};
-use super::recorder::Scribe;
+use super::recorder::SimRecorder;
 use super::site::Site;
 use crate::history::{NodeView, Recorder, What};
 
@@ -36,8 +36,8 @@ pub struct Cluster(Arc<Inner>);
 struct Inner {
     site: Site,
     fabric: Fabric,
-    chance: Chance,
-    scribe: Scribe,
+    chance: SharedRng,
+    scribe: SimRecorder,
     sizes: Sizes,
     founders: u64,
     hosts: Mutex<BTreeMap<u64, Host>>,
@@ -92,8 +92,8 @@ impl Cluster {
         site: Site,
         founding: &Founding,
         fabric: Fabric,
-        chance: Chance,
-        scribe: Scribe,
+        chance: SharedRng,
+        scribe: SimRecorder,
     ) -> Cluster {
         let cluster = Cluster(Arc::new(Inner {
             site,
@@ -132,7 +132,7 @@ impl Cluster {
         &self.0.fabric
     }
 
-    pub fn chance(&self) -> &Chance {
+    pub fn chance(&self) -> &SharedRng {
         &self.0.chance
     }
 

@@ -15,10 +15,10 @@ use serde_json::Value;
 use super::coverage;
 use super::global;
 use super::plan;
-use super::plan_file::{self, Usage};
-use super::run::{Playable, Ran, run, watch_panics};
+use super::plan_file::{self, UsageError};
+use super::run::{RunOutcome, Simulation, run, watch_panics};
 use super::shrink::shorten;
-use crate::verdict::{Coverage, Violation, Word};
+use crate::verdict::{Coverage, RunResult, Violation};
 
 /// Runs that shortening a schedule may take.
 const SHORTEN_RUNS: usize = 80;
@@ -81,7 +81,7 @@ pub struct Summary {
 /// A seed that failed.
 #[derive(Debug, Serialize)]
 pub struct Failure {
-    #[serde(serialize_with = "super::exact::serialize")]
+    #[serde(serialize_with = "super::json_u64::serialize")]
     pub seed: u64,
     /// Virtual time of the first violation, in microseconds since the run began.
     pub at: u64,
@@ -98,7 +98,7 @@ pub struct Failure {
 
 /// The plan as JSON, if it is all that is asked for.
 pub fn shown(args: &SimArgs) -> Result<Option<String>> {
-    fn text(plan: Option<impl Playable>) -> Result<Option<String>> {
+    fn text(plan: Option<impl Simulation>) -> Result<Option<String>> {
         Ok(plan.map(|plan| serde_json::to_string_pretty(&plan)).transpose()?)
     }
     match (args.show, args.global) {
@@ -117,7 +117,7 @@ pub fn simulate(args: &SimArgs) -> Result<Summary> {
     }
 }
 
-fn play<P: Playable>(args: &SimArgs, draw: impl Fn(u64) -> P + Sync) -> Result<Summary> {
+fn play<P: Simulation>(args: &SimArgs, draw: impl Fn(u64) -> P + Sync) -> Result<Summary> {
     match chosen(args, &draw)? {
         Some(plan) => one(args, &plan),
         None => many(args, draw),
@@ -125,7 +125,7 @@ fn play<P: Playable>(args: &SimArgs, draw: impl Fn(u64) -> P + Sync) -> Result<S
 }
 
 /// The one plan that is asked for, if it is one.
-fn chosen<P: Playable>(args: &SimArgs, draw: impl Fn(u64) -> P) -> Result<Option<P>> {
+fn chosen<P: Simulation>(args: &SimArgs, draw: impl Fn(u64) -> P) -> Result<Option<P>> {
     Ok(match (&args.plan, args.seed) {
         (Some(path), _) => Some(plan_file::read(path)?),
         (None, seed) => seed.map(draw),
@@ -144,7 +144,7 @@ fn how(args: &SimArgs, seed: u64) -> String {
     }
 }
 
-fn one<P: Playable>(args: &SimArgs, plan: &P) -> Result<Summary> {
+fn one<P: Simulation>(args: &SimArgs, plan: &P) -> Result<Summary> {
     let trace = match &args.trace {
         Some(path) => {
             Some(File::create(path).with_context(|| format!("create {}", path.display()))?)
@@ -165,7 +165,7 @@ fn one<P: Playable>(args: &SimArgs, plan: &P) -> Result<Summary> {
     Ok(summary)
 }
 
-fn many<P: Playable>(args: &SimArgs, draw: impl Fn(u64) -> P + Sync) -> Result<Summary> {
+fn many<P: Simulation>(args: &SimArgs, draw: impl Fn(u64) -> P + Sync) -> Result<Summary> {
     let started = Instant::now();
     // The workers count a little beyond the end.
     let end =
@@ -173,7 +173,7 @@ fn many<P: Playable>(args: &SimArgs, draw: impl Fn(u64) -> P + Sync) -> Result<S
     let Some(end) = end else {
         let (from, seeds) = (args.from, args.seeds);
         return Err(
-            Usage(format!("--from {from} --seeds {seeds} goes beyond the last seed")).into()
+            UsageError(format!("--from {from} --seeds {seeds} goes beyond the last seed")).into()
         );
     };
     let next = AtomicU64::new(args.from);
@@ -231,11 +231,11 @@ fn progress(summary: &Summary, seeds: u64, started: Instant, failed: Option<u64>
 
 impl Summary {
     /// The one word for it.
-    pub fn word(&self) -> Word {
+    pub fn word(&self) -> RunResult {
         match (&self.failed[..], &self.missed[..]) {
-            ([_, ..], _) => Word::Fail,
-            ([], [_, ..]) => Word::Unknown,
-            ([], []) => Word::Pass,
+            ([_, ..], _) => RunResult::Fail,
+            ([], [_, ..]) => RunResult::Unknown,
+            ([], []) => RunResult::Pass,
         }
     }
 
@@ -256,12 +256,12 @@ impl Summary {
         lines
     }
 
-    fn judge_coverage<P: Playable>(&mut self) {
+    fn judge_coverage<P: Simulation>(&mut self) {
         let missed = P::COVERAGE.missed(&self.coverage, self.seeds);
         self.missed = missed.into_iter().map(String::from).collect();
     }
 
-    fn add<P: Playable>(&mut self, plan: &P, ran: Ran, how: &str, shortening: bool) {
+    fn add<P: Simulation>(&mut self, plan: &P, ran: RunOutcome, how: &str, shortening: bool) {
         self.seeds += 1;
         self.simulated_seconds += ran.lasted.as_secs_f64();
         for (key, count) in &ran.findings.coverage {

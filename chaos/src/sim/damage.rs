@@ -5,7 +5,7 @@ use aqueduct::storage::BALLAST;
 
 use super::cluster::{Cluster, Slot};
 use super::plan::Left;
-use crate::faults::anatomy::{EntryId, register};
+use crate::faults::layout::{EntryId, register};
 use crate::history::What;
 
 impl Cluster {

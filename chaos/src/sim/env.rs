@@ -23,11 +23,11 @@ pub fn now() -> Duration {
 
 /// The one source of chance of a simulation; clones share it.
 #[derive(Clone)]
-pub struct Chance(Arc<Mutex<fastrand::Rng>>);
+pub struct SharedRng(Arc<Mutex<fastrand::Rng>>);
 
-impl Chance {
-    pub fn new(seed: u64) -> Chance {
-        Chance(Arc::new(Mutex::new(fastrand::Rng::with_seed(seed))))
+impl SharedRng {
+    pub fn new(seed: u64) -> SharedRng {
+        SharedRng(Arc::new(Mutex::new(fastrand::Rng::with_seed(seed))))
     }
 
     pub fn draw<T>(&self, draw: impl FnOnce(&mut fastrand::Rng) -> T) -> T {
@@ -37,11 +37,11 @@ impl Chance {
 
 /// One life of one process: its runtime ends with it.
 #[derive(Clone)]
-pub struct SimEnv(Arc<Life>);
+pub struct SimEnv(Arc<ProcessState>);
 
-struct Life {
+struct ProcessState {
     born: Duration,
-    chance: Chance,
+    chance: SharedRng,
     alive: AtomicBool,
     /// Parts per million by which its clocks run fast.
     drift_ppm: i64,
@@ -53,8 +53,8 @@ struct Life {
 
 impl SimEnv {
     /// A process that is born now.
-    pub fn new(chance: Chance, drift_ppm: i64, ahead_ms: i64) -> SimEnv {
-        SimEnv(Arc::new(Life {
+    pub fn new(chance: SharedRng, drift_ppm: i64, ahead_ms: i64) -> SimEnv {
+        SimEnv(Arc::new(ProcessState {
             born: now(),
             chance,
             alive: AtomicBool::new(true),

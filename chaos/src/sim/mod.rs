@@ -13,13 +13,13 @@
 
 mod cluster;
 mod command;
+mod control;
 pub mod coverage;
 mod damage;
 mod env;
-mod exact;
-mod eyes;
 mod global;
-mod hands;
+mod json_u64;
+mod link_profile;
 mod membership;
 mod nemesis;
 mod net;
@@ -28,14 +28,14 @@ mod observer;
 mod pipe;
 pub mod plan;
 mod plan_file;
+mod probe;
 mod recorder;
 mod run;
 mod shrink;
 mod site;
 mod stream;
-mod weather;
 
 pub use command::{Failure, SimArgs, Summary, shown, simulate};
 pub use global::draw as draw_world;
-pub use plan_file::Usage;
-pub use run::{Playable, Ran, run, watch_panics};
+pub use plan_file::UsageError;
+pub use run::{RunOutcome, Simulation, run, watch_panics};

@@ -6,9 +6,9 @@ use openraft_rt::AsyncRuntime;
 use openraft_rt_sim::SimRuntime;
 
 use super::cluster::{Cluster, Slot};
+use super::link_profile::LinkProfile;
 use super::net::Link;
 use super::plan::{Cut, Left, Step, Timed};
-use super::weather::Weather;
 use crate::history::{Stage, What};
 
 /// Fewer voters are never left by a removal.
@@ -78,7 +78,7 @@ impl Cluster {
                 self.fabric().unblock(links);
             }
             Step::Storm { weather, for_ms } => {
-                self.fabric().set_weather(weather);
+                self.fabric().set_profile(weather);
                 SimRuntime::sleep(ms(for_ms)).await;
                 self.fabric().clear_up();
             }
@@ -206,7 +206,7 @@ impl Cluster {
         links
     }
 
-    async fn bad_links(&self, slots: &[Slot], weather: Weather, for_ms: u64) {
+    async fn bad_links(&self, slots: &[Slot], weather: LinkProfile, for_ms: u64) {
         let host = |slot| self.site().node(slot);
         let links: Vec<Link> = (self.slots().into_iter())
             .flat_map(|other| slots.iter().map(move |slot| (other, *slot)))

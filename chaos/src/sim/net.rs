@@ -17,10 +17,10 @@ use openraft_rt_sim::SimRuntime;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::mpsc;
 
-use super::env::{Chance, now};
+use super::env::{SharedRng, now};
+use super::link_profile::LinkProfile;
 use super::pipe::{End, Pipe};
 use super::stream::SimStream;
-use super::weather::Weather;
 
 /// A dial into silence gives up after this long.
 const DIAL_MAX: Duration = Duration::from_secs(3);
@@ -43,12 +43,12 @@ pub struct SimNet {
 pub struct Fabric(Arc<Mutex<State>>);
 
 pub(super) struct State {
-    chance: Chance,
+    chance: SharedRng,
     /// Without any fault.
-    calm: Weather,
-    weather: Weather,
+    calm: LinkProfile,
+    weather: LinkProfile,
     /// Links that differ from the rest.
-    local: BTreeMap<Link, Weather>,
+    local: BTreeMap<Link, LinkProfile>,
     /// Blocked links, and how many times over.
     blocked: BTreeMap<Link, u32>,
     /// Hosts that do not even refuse.
@@ -75,7 +75,7 @@ fn domain_of(host: &str) -> &str {
 }
 
 impl Fabric {
-    pub fn new(chance: Chance, weather: Weather) -> Fabric {
+    pub fn new(chance: SharedRng, weather: LinkProfile) -> Fabric {
         Fabric(Arc::new(Mutex::new(State {
             chance,
             calm: weather,
@@ -107,7 +107,7 @@ impl Fabric {
     }
 
     /// Changes the weather everywhere but where it was set locally.
-    pub fn set_weather(&self, weather: Weather) {
+    pub fn set_profile(&self, weather: LinkProfile) {
         self.lock().weather = weather;
     }
 
@@ -118,7 +118,7 @@ impl Fabric {
     }
 
     /// Changes the weather of one directed link; `None`: to that of all the others.
-    pub fn set_link(&self, link: Link, weather: Option<Weather>) {
+    pub fn set_link(&self, link: Link, weather: Option<LinkProfile>) {
         let mut state = self.lock();
         match weather {
             Some(weather) => state.local.insert(link, weather),

@@ -61,7 +61,7 @@ pub enum Started {
 
 /// Which node lives where.
 #[derive(Debug, Clone)]
-pub struct Place {
+pub struct NodeLocation {
     pub site: Site,
     /// The number of its host.
     pub slot: u64,
@@ -72,13 +72,13 @@ pub struct Place {
 
 /// Starts a node's process over its disk.
 pub async fn start(
-    place: Place,
+    place: NodeLocation,
     disk: &MemDisk,
     sizes: Sizes,
     net: SimNet,
     env: SimEnv,
 ) -> Started {
-    let Place { site, slot, id, founding } = place;
+    let NodeLocation { site, slot, id, founding } = place;
     let owner = founding.then_some(Owner { cluster: site.cluster, node: NodeId(id) });
     let options =
         storage::Options { tail_bytes: sizes.tail_bytes, database_bytes: sizes.database_bytes };
@@ -121,7 +121,7 @@ pub async fn start(
         describe: Arc::new(|| Box::pin(std::future::pending())),
     });
     let (goodbye, leaving) = watch(false);
-    let desk = Desk(Arc::new(Services {
+    let desk = ConnectionHandler(Arc::new(Services {
         identity,
         replica: replica.clone(),
         relay: Relay {
@@ -177,23 +177,23 @@ struct Services<E: RaftRuntime> {
 }
 
 #[derive(Clone)]
-struct Desk(Arc<Services<SimEnv>>);
+struct ConnectionHandler(Arc<Services<SimEnv>>);
 
 /// A caller that said hello and was not answered yet.
-struct Visitor {
+struct Connection {
     hello: Hello,
     reader: Reader<SimStream>,
     writer: Writer<SimStream>,
 }
 
-impl Visitor {
+impl Connection {
     async fn refuse(mut self, rejection: Rejection) {
         let _ = self.writer.write([Greeting::Refused(rejection).encode().into()]).await;
         let _ = self.writer.close().await;
     }
 }
 
-impl Desk {
+impl ConnectionHandler {
     async fn open(self, mut listener: impl Listener<Stream = SimStream>, env: SimEnv) {
         while let Ok((stream, _)) = listener.accept().await {
             let (desk, clock) = (self.clone(), env.clone());
@@ -209,48 +209,52 @@ impl Desk {
         };
         let Ok(Some(frame)) = said else { return };
         let Ok(hello) = Hello::decode(frame.kind, frame.body) else { return };
-        let visitor = Visitor { hello, reader, writer };
+        let connection = Connection { hello, reader, writer };
         let home = self.0.identity.cluster;
-        if visitor.hello.cluster.is_some_and(|cluster| cluster != home) {
+        if connection.hello.cluster.is_some_and(|cluster| cluster != home) {
             let message = format!("this is a node of cluster {home}");
-            return visitor.refuse(Rejection::new(Code::WrongCluster, message)).await;
+            return connection.refuse(Rejection::new(Code::WrongCluster, message)).await;
         }
-        match visitor.hello.service {
-            Service::Data => self.client(visitor, &env).await,
-            Service::RelayData => match route(&env, &self.0.replica.leadership(), RELAYED_WAIT)
-                .await
-            {
-                Ok(ClientRoute::Here) => self.session(visitor).await,
-                Ok(ClientRoute::Elsewhere(_)) => {
-                    visitor.refuse(Rejection::new(Code::NoLeader, "this node does not lead")).await;
+        match connection.hello.service {
+            Service::Data => self.client(connection, &env).await,
+            Service::RelayData => {
+                match route(&env, &self.0.replica.leadership(), RELAYED_WAIT).await {
+                    Ok(ClientRoute::Here) => self.session(connection).await,
+                    Ok(ClientRoute::Elsewhere(_)) => {
+                        connection
+                            .refuse(Rejection::new(Code::NoLeader, "this node does not lead"))
+                            .await;
+                    }
+                    Err(rejection) => connection.refuse(rejection).await,
                 }
-                Err(rejection) => visitor.refuse(rejection).await,
-            },
-            Service::Peer => self.peer(visitor).await,
+            }
+            Service::Peer => self.peer(connection).await,
             Service::Admin | Service::RelayAdmin => {
-                visitor.refuse(Rejection::new(Code::NotAllowed, "nobody administrates here")).await;
+                connection
+                    .refuse(Rejection::new(Code::NotAllowed, "nobody administrates here"))
+                    .await;
             }
         }
     }
 
-    async fn client(&self, visitor: Visitor, env: &SimEnv) {
+    async fn client(&self, connection: Connection, env: &SimEnv) {
         let leadership = self.0.replica.leadership();
         match route(env, &leadership, LEADER_WAIT).await {
-            Ok(ClientRoute::Here) => self.session(visitor).await,
+            Ok(ClientRoute::Here) => self.session(connection).await,
             Ok(ClientRoute::Elsewhere(leader)) => {
-                let client = (visitor.hello, visitor.reader, visitor.writer);
+                let client = (connection.hello, connection.reader, connection.writer);
                 let mut leaving = self.0.sessions.shutdown.clone();
                 tokio::select! { biased;
                     _ = leaving.wait_for(|leaving| *leaving) => {}
                     () = self.0.relay.carry(env, &leadership, &leader, client) => {}
                 }
             }
-            Err(rejection) => visitor.refuse(rejection).await,
+            Err(rejection) => connection.refuse(rejection).await,
         }
     }
 
-    async fn session(&self, visitor: Visitor) {
-        let Some(Visitor { hello, mut reader, mut writer, .. }) = self.welcome(visitor).await
+    async fn session(&self, connection: Connection) {
+        let Some(Connection { hello, mut reader, mut writer, .. }) = self.welcome(connection).await
         else {
             return;
         };
@@ -259,17 +263,17 @@ impl Desk {
         let _end = session::serve(reader, writer, &hello, self.0.sessions.clone()).await;
     }
 
-    async fn peer(&self, visitor: Visitor) {
-        let Some(Visitor { hello, reader, writer, .. }) = self.welcome(visitor).await else {
+    async fn peer(&self, connection: Connection) {
+        let Some(Connection { hello, reader, writer, .. }) = self.welcome(connection).await else {
             return;
         };
         let _ended = serve_peer(self.0.replica.clone(), &hello, reader, writer).await;
     }
 
-    async fn welcome(&self, mut visitor: Visitor) -> Option<Visitor> {
+    async fn welcome(&self, mut connection: Connection) -> Option<Connection> {
         let identity = self.0.identity;
         let welcome = Welcome {
-            version: visitor.hello.version(),
+            version: connection.hello.version(),
             cluster: identity.cluster,
             node: identity.node,
             incarnation: identity.incarnation,
@@ -278,7 +282,7 @@ impl Desk {
             lane_in_flight_max: limits::LANE_IN_FLIGHT_MAX as u32,
             newest: 1,
         };
-        visitor.writer.write([Greeting::Welcome(welcome).encode().into()]).await.ok()?;
-        Some(visitor)
+        connection.writer.write([Greeting::Welcome(welcome).encode().into()]).await.ok()?;
+        Some(connection)
     }
 }

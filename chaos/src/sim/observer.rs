@@ -8,7 +8,7 @@ use bytes::Bytes;
 
 use super::cluster::{Cluster, Slot};
 use super::env::SimEnv;
-use crate::history::{Judgement, NodeView, What, body};
+use crate::history::{DropReason, NodeView, What, body};
 
 /// Bytes of log looked at in one go.
 const LOOK_BYTES: usize = 1 << 20;
@@ -76,8 +76,8 @@ impl Cluster {
             let Some(consumer) = replica.read(name) else { continue };
             for part in &settle.parts {
                 let judgement = match part.outcome {
-                    Outcome::Expired => Judgement::Expired,
-                    Outcome::Discarded => Judgement::Discarded,
+                    Outcome::Expired => DropReason::Expired,
+                    Outcome::Discarded => DropReason::Discarded,
                     _ => continue,
                 };
                 let seqs = part.sequences.iter().flat_map(|range| range.first..=range.last);

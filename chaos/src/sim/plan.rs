@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::weather::Weather;
+use super::link_profile::LinkProfile;
 use crate::workloads::{
-    Behaviour, ConsumerSpec, LaneKind, ListenerSpec, Load, Mode, OperatorSpec, Span, SupplierSpec,
-    Wants, draw_beginning,
+    Behaviour, ConsumerSpec, EventQosSpec, LaneKind, ListenerSpec, Load, Mode, OperatorSpec, Span,
+    SupplierSpec, draw_beginning,
 };
 
 /// Faults end, and healing begins, this long after the load began.
@@ -22,10 +22,10 @@ pub const DRAIN_MAX: Duration = Duration::from_secs(40);
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Plan {
-    #[serde(with = "super::exact")]
+    #[serde(with = "super::json_u64")]
     pub seed: u64,
     pub cluster: Founding,
-    pub weather: Weather,
+    pub weather: LinkProfile,
     pub load: Load,
     pub steps: Vec<Timed>,
 }
@@ -141,13 +141,13 @@ pub enum Step {
         for_ms: u64,
     },
     Storm {
-        weather: Weather,
+        weather: LinkProfile,
         for_ms: u64,
     },
     /// One node's links are bad.
     BadLink {
         who: Who,
-        weather: Weather,
+        weather: LinkProfile,
         for_ms: u64,
     },
     SlowDisk {
@@ -169,7 +169,7 @@ pub enum Step {
     /// A process dies, one bit on its disk flips, and it is started again.
     FlipBit {
         who: Who,
-        #[serde(with = "super::exact")]
+        #[serde(with = "super::json_u64")]
         choice: u64,
     },
     /// A process dies, its whole log vanishes from the disk, and it is started again.
@@ -233,8 +233,11 @@ pub fn draw(seed: u64) -> Plan {
     let mut rng = fastrand::Rng::with_seed(seed ^ 0xa9_0e_dc_75);
     let rng = &mut rng;
     let nodes = *pick(rng, &[3, 3, 3, 5]);
-    let calm =
-        Weather { latency_us: rng.u64(50..1500), jitter_us: rng.u64(0..1500), loss_per_mille: 0 };
+    let calm = LinkProfile {
+        latency_us: rng.u64(50..1500),
+        jitter_us: rng.u64(0..1500),
+        loss_per_mille: 0,
+    };
     Plan {
         seed,
         cluster: founding(rng, nodes),
@@ -308,7 +311,8 @@ fn qualified(mut load: Load, seed: u64) -> Load {
     }
     let rng = &mut fastrand::Rng::with_seed(seed ^ 0x0a_5c_ed_09);
     for supplier in &mut load.suppliers {
-        supplier.asks = if rng.u8(..4) > 0 { Wants::mixed() } else { Wants::default() };
+        supplier.asks =
+            if rng.u8(..4) > 0 { EventQosSpec::mixed() } else { EventQosSpec::default() };
     }
     for consumer in &mut load.consumers {
         consumer.qos = draw_beginning(rng);
@@ -446,15 +450,15 @@ fn partition(rng: &mut fastrand::Rng) -> Step {
 }
 
 fn storm(rng: &mut fastrand::Rng) -> Step {
-    Step::Storm { weather: bad_weather(rng), for_ms: rng.u64(200..4_000) }
+    Step::Storm { weather: bad_profile(rng), for_ms: rng.u64(200..4_000) }
 }
 
 fn bad_link(rng: &mut fastrand::Rng) -> Step {
-    Step::BadLink { who: one(rng), weather: bad_weather(rng), for_ms: rng.u64(200..4_000) }
+    Step::BadLink { who: one(rng), weather: bad_profile(rng), for_ms: rng.u64(200..4_000) }
 }
 
-fn bad_weather(rng: &mut fastrand::Rng) -> Weather {
-    Weather {
+fn bad_profile(rng: &mut fastrand::Rng) -> LinkProfile {
+    LinkProfile {
         latency_us: *pick(rng, &[200, 5_000, 60_000]),
         jitter_us: *pick(rng, &[100, 20_000, 150_000]),
         loss_per_mille: *pick(rng, &[0, 10, 100, 300]),

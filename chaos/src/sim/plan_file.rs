@@ -5,12 +5,12 @@ use std::path::Path;
 use anyhow::Result;
 use serde_json::Value;
 
-use super::run::Playable;
+use super::run::Simulation;
 
 /// What the command line asks for makes no sense.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
-pub struct Usage(pub String);
+pub struct UsageError(pub String);
 
 /// Least and most that a number may be, by the end of its path; the first that fits counts. Beyond
 /// these a run hangs, or fails for reasons that are not the product's.
@@ -77,22 +77,22 @@ const LENGTHS: &[(&str, usize, usize)] = &[
 ];
 
 /// Reads a plan and checks it.
-pub fn read<P: Playable>(path: &Path) -> Result<P, Usage> {
+pub fn read<P: Simulation>(path: &Path) -> Result<P, UsageError> {
     let shown = path.display();
     let text = std::fs::read_to_string(path)
-        .map_err(|error| Usage(format!("cannot read the plan {shown}: {error}")))?;
+        .map_err(|error| UsageError(format!("cannot read the plan {shown}: {error}")))?;
     let advice = "`sim --seed S --show` prints a plan to begin with";
     let plan: P = serde_json::from_str(&text)
-        .map_err(|error| Usage(format!("{shown} is not a plan: {error}; {advice}")))?;
+        .map_err(|error| UsageError(format!("{shown} is not a plan: {error}; {advice}")))?;
     let faults = faults(&plan);
     if faults.is_empty() {
         return Ok(plan);
     }
-    Err(Usage(format!("{shown} cannot be run:\n  {}", faults.join("\n  "))))
+    Err(UsageError(format!("{shown} cannot be run:\n  {}", faults.join("\n  "))))
 }
 
 /// What is wrong with a plan, a line each.
-fn faults(plan: &impl Playable) -> Vec<String> {
+fn faults(plan: &impl Simulation) -> Vec<String> {
     let mut faults = Vec::new();
     // It was read from JSON, and can be written as such.
     walk("", &serde_json::to_value(plan).unwrap_or_default(), &mut faults);

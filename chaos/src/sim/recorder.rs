@@ -15,13 +15,13 @@ use crate::verdict::{Coverage, Violation, cover};
 
 /// The recorder of a simulation, or of one of its clusters. Clones share it.
 #[derive(Clone)]
-pub struct Scribe {
+pub struct SimRecorder {
     /// The cluster's name; empty: there is only one.
     cluster: String,
-    notes: Arc<Mutex<Notes>>,
+    notes: Arc<Mutex<RecorderState>>,
 }
 
-struct Notes {
+struct RecorderState {
     /// Found by others.
     accused: Vec<Violation>,
     /// Each cluster is judged by itself.
@@ -44,10 +44,10 @@ pub struct Findings {
     pub records: u64,
 }
 
-impl Scribe {
+impl SimRecorder {
     /// With a trace, every record is also written there, a line each.
-    pub fn new(rules: Rules, trace: Option<File>) -> Scribe {
-        let notes = Notes {
+    pub fn new(rules: Rules, trace: Option<File>) -> SimRecorder {
+        let notes = RecorderState {
             accused: Vec::new(),
             judges: BTreeMap::new(),
             rules,
@@ -58,12 +58,12 @@ impl Scribe {
             first: None,
             line: Vec::new(),
         };
-        Scribe { cluster: String::new(), notes: Arc::new(Mutex::new(notes)) }
+        SimRecorder { cluster: String::new(), notes: Arc::new(Mutex::new(notes)) }
     }
 
     /// For one of several clusters.
-    pub fn of(&self, cluster: &str) -> Scribe {
-        Scribe { cluster: cluster.into(), notes: self.notes.clone() }
+    pub fn of(&self, cluster: &str) -> SimRecorder {
+        SimRecorder { cluster: cluster.into(), notes: self.notes.clone() }
     }
 
     /// Takes down what somebody else found wrong.
@@ -101,7 +101,7 @@ impl Scribe {
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, Notes> {
+    fn lock(&self) -> MutexGuard<'_, RecorderState> {
         self.notes.lock()
     }
 }
@@ -113,7 +113,7 @@ fn in_cluster(cluster: &str, violation: Violation) -> Violation {
     }
 }
 
-impl Recorder for Scribe {
+impl Recorder for SimRecorder {
     fn record(&self, by: &str, what: What) {
         let by = if self.cluster.is_empty() { by.into() } else { format!("{}/{by}", self.cluster) };
         let record = Record { at: now().as_micros() as u64, by, what };
@@ -121,7 +121,7 @@ impl Recorder for Scribe {
     }
 }
 
-impl Notes {
+impl RecorderState {
     fn take(&mut self, cluster: &str, record: &Record) {
         self.line.clear();
         // Numbers, strings and lists of them: it cannot fail.

@@ -14,11 +14,11 @@ use serde::de::DeserializeOwned;
 
 use super::cluster::{Cluster, until};
 use super::coverage::{self, Needed};
-use super::env::{Chance, SimEnv, now};
+use super::env::{SharedRng, SimEnv, now};
 use super::nemesis::unleash;
 use super::net::Fabric;
 use super::plan::{DRAIN_MAX, FAULTS_FOR, HEAL_FOR, Plan, Timed};
-use super::recorder::{Findings, Scribe};
+use super::recorder::{Findings, SimRecorder};
 use super::site::Site;
 use crate::history::{Phase, What};
 use crate::invariants::Rules;
@@ -35,7 +35,7 @@ const LAST_ASK: u64 = 1 << 32;
 const CONVERGE_MAX: Duration = Duration::from_secs(20);
 
 /// What became of a run.
-pub struct Ran {
+pub struct RunOutcome {
     pub findings: Findings,
     /// Virtual time it took.
     pub lasted: Duration,
@@ -58,7 +58,7 @@ pub fn watch_panics() {
 }
 
 /// Something that can be simulated, and again with fewer faults.
-pub trait Playable: Clone + Serialize + DeserializeOwned + Sync {
+pub trait Simulation: Clone + Serialize + DeserializeOwned + Sync {
     /// A fault and when it begins.
     type Step: Clone + Serialize;
     /// What seeds of it must meet with.
@@ -72,13 +72,13 @@ pub trait Playable: Clone + Serialize + DeserializeOwned + Sync {
     fn with_steps(&self, steps: Vec<Self::Step>) -> Self;
 
     /// From the first moment to the last.
-    fn play(&self, scribe: Scribe) -> impl Future<Output = Ended>;
+    fn play(&self, scribe: SimRecorder) -> impl Future<Output = Ended>;
 }
 
 /// Runs a plan. With a trace, every record is written there.
-pub fn run<P: Playable>(plan: &P, trace: Option<File>) -> Ran {
+pub fn run<P: Simulation>(plan: &P, trace: Option<File>) -> RunOutcome {
     PANICS.set(Some(Vec::new()));
-    let scribe = Scribe::new(rules(), trace);
+    let scribe = SimRecorder::new(rules(), trace);
     let played = {
         let scribe = scribe.clone();
         // The executor panics when everything is stuck, or spins.
@@ -99,7 +99,7 @@ pub fn run<P: Playable>(plan: &P, trace: Option<File>) -> Ran {
     if let Ended::Stuck(what) = ended {
         violated("converges", what);
     }
-    Ran { findings, lasted }
+    RunOutcome { findings, lasted }
 }
 
 /// How a run ended.
@@ -123,7 +123,7 @@ fn rules() -> Rules {
     }
 }
 
-impl Playable for Plan {
+impl Simulation for Plan {
     type Step = Timed;
     const COVERAGE: Needed = coverage::OF_CLUSTERS;
 
@@ -139,13 +139,13 @@ impl Playable for Plan {
         Plan { steps, ..self.clone() }
     }
 
-    async fn play(&self, scribe: Scribe) -> Ended {
+    async fn play(&self, scribe: SimRecorder) -> Ended {
         play(self, scribe).await
     }
 }
 
-async fn play(plan: &Plan, scribe: Scribe) -> Ended {
-    let chance = Chance::new(plan.seed);
+async fn play(plan: &Plan, scribe: SimRecorder) -> Ended {
+    let chance = SharedRng::new(plan.seed);
     let fabric = Fabric::new(chance.clone(), plan.weather);
     let cluster = Cluster::new(Site::alone(), &plan.cluster, fabric, chance, scribe.clone());
     let phase = |phase| cluster.record("nemesis", What::Phase { phase });
@@ -159,9 +159,9 @@ async fn play(plan: &Plan, scribe: Scribe) -> Ended {
         Err(error) => return Ended::Stuck(format!("the load did not begin: {error:#}")),
     };
     let slots: Vec<u64> = Vec::new();
-    let eyes_and_hands = Arc::new(cluster.clone());
-    running.watch(&eyes_and_hands, &slots, ASK_EVERY, ASK_EVERY);
-    running.operate(&eyes_and_hands);
+    let probe_and_control = Arc::new(cluster.clone());
+    running.watch(&probe_and_control, &slots, ASK_EVERY, ASK_EVERY);
+    running.operate(&probe_and_control);
     phase(Phase::Faults);
     unleash(&cluster, &plan.steps);
     if alarmed_within(&scribe, FAULTS_FOR).await {
@@ -193,7 +193,7 @@ async fn play(plan: &Plan, scribe: Scribe) -> Ended {
 
 type Loaded = Running<super::net::SimNet, SimEnv>;
 
-async fn begin(plan: &Plan, cluster: &Cluster, scribe: &Scribe) -> anyhow::Result<Loaded> {
+async fn begin(plan: &Plan, cluster: &Cluster, scribe: &SimRecorder) -> anyhow::Result<Loaded> {
     let fabric = cluster.fabric().clone();
     let load = workloads::World {
         net: Arc::new(move |by: &str| fabric.host(format!("c-{by}"))),
@@ -213,7 +213,7 @@ async fn look(cluster: Cluster) {
 }
 
 /// Waits, unless something is found wrong before.
-async fn alarmed_within(scribe: &Scribe, time: Duration) -> bool {
+async fn alarmed_within(scribe: &SimRecorder, time: Duration) -> bool {
     until(time, || scribe.is_alarmed()).await
 }
 

@@ -1,10 +1,10 @@
 //! Shortens the schedule of a failing run to the steps it needs (delta debugging, after Zeller and
 //! Hildebrandt, "Simplifying and Isolating Failure-Inducing Input").
 
-use super::run::Playable;
+use super::run::Simulation;
 
 /// Leaves out whatever can be left out while `fails` still says yes, with at most `runs` tries.
-pub fn shorten<P: Playable>(plan: &P, mut runs: usize, mut fails: impl FnMut(&P) -> bool) -> P {
+pub fn shorten<P: Simulation>(plan: &P, mut runs: usize, mut fails: impl FnMut(&P) -> bool) -> P {
     let mut steps = plan.steps().to_vec();
     let mut parts = 2;
     while !steps.is_empty() && runs > 0 {

@@ -6,12 +6,12 @@ use aqueduct::client::Client;
 use aqueduct::env::{Runtime, Watch};
 use aqueduct::transport::Net;
 
-use super::{Patience, World};
+use super::{ClientTimeouts, World};
 use crate::history::What;
 
 /// How far a load has come.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Course {
+pub enum LoadPhase {
     Load,
     /// Suppliers finish.
     Quiet,
@@ -26,9 +26,9 @@ pub struct Actor<N, E> {
     pub world: World<N, E>,
     /// Its name in records.
     pub by: String,
-    pub patience: Patience,
+    pub patience: ClientTimeouts,
     pub rng: fastrand::Rng,
-    pub course: Watch<Course>,
+    pub course: Watch<LoadPhase>,
 }
 
 /// Pause before a client that could not be made is tried again.
@@ -49,12 +49,12 @@ impl<N: Net, E: Runtime> Actor<N, E> {
     }
 
     /// Whether the load has come so far, or nobody steers it any more.
-    pub fn reached(&self, course: Course) -> bool {
+    pub fn reached(&self, course: LoadPhase) -> bool {
         self.course.peek() >= course
     }
 
     /// Waits until the load has come so far; also ends if nobody steers it any more.
-    pub fn until(&self, course: Course) -> impl Future<Output = ()> + Send + 'static {
+    pub fn until(&self, course: LoadPhase) -> impl Future<Output = ()> + Send + 'static {
         let mut news = self.course.clone();
         async move {
             // `None` means that the load was dropped, which ends everything.
@@ -63,7 +63,7 @@ impl<N: Net, E: Runtime> Actor<N, E> {
     }
 
     /// Sleeps; wakes early and says no if the load comes so far before.
-    pub async fn pause(&self, time: Duration, course: Course) -> bool {
+    pub async fn pause(&self, time: Duration, course: LoadPhase) -> bool {
         tokio::select! {
             biased;
             () = self.until(course) => false,
@@ -72,7 +72,7 @@ impl<N: Net, E: Runtime> Actor<N, E> {
     }
 
     /// A client, tried for until there is one. `None`: the load came so far before.
-    pub async fn client(&self, course: Course) -> Option<Client> {
+    pub async fn client(&self, course: LoadPhase) -> Option<Client> {
         let connecting = async {
             loop {
                 match self.world.client(&self.by, &self.patience).await {

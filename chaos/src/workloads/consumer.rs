@@ -7,13 +7,13 @@ use aqueduct::env::Runtime;
 use aqueduct::transport::Net;
 use aqueduct::types::Rejection;
 
-use super::actor::{Actor, Course, after};
-use super::tap::Tap;
+use super::actor::{Actor, LoadPhase, after};
+use super::attachment::Attachment;
 use super::{ConsumerSpec, lane_number};
 use crate::history::{Outcome, Verdict, What, body};
 
 /// See the module.
-pub struct Member<N, E> {
+pub struct ConsumerClient<N, E> {
     actor: Actor<N, E>,
     spec: ConsumerSpec,
     /// Events without a verdict, for the drain. Lost when the client goes.
@@ -51,20 +51,20 @@ pub fn delivered(consumer: &str, channel: &str, delivery: &Delivery) -> What {
     }
 }
 
-impl<N: Net, E: Runtime> Member<N, E> {
-    pub fn new(actor: Actor<N, E>, spec: ConsumerSpec) -> Member<N, E> {
-        Member { actor, spec, held: Vec::new() }
+impl<N: Net, E: Runtime> ConsumerClient<N, E> {
+    pub fn new(actor: Actor<N, E>, spec: ConsumerSpec) -> ConsumerClient<N, E> {
+        ConsumerClient { actor, spec, held: Vec::new() }
     }
 
     /// Comes, and comes again, until the load stops.
     pub async fn run(mut self) {
-        while let Some(client) = self.actor.client(Course::Stop).await {
-            let vanish = match self.actor.reached(Course::Drain) {
+        while let Some(client) = self.actor.client(LoadPhase::Stop).await {
+            let vanish = match self.actor.reached(LoadPhase::Drain) {
                 true => None,
                 false => self.spec.behaviour.vanish_every,
             };
             let vanish = vanish.map(|span| span.draw_ms(&mut self.actor.rng));
-            let (env, stop) = (self.actor.world.env.clone(), self.actor.until(Course::Stop));
+            let (env, stop) = (self.actor.world.env.clone(), self.actor.until(LoadPhase::Stop));
             let why = tokio::select! {
                 biased;
                 () = stop => "the load stops".to_string(),
@@ -81,22 +81,22 @@ impl<N: Net, E: Runtime> Member<N, E> {
                 Some(_) => self.spec.behaviour.away.draw_ms(&mut self.actor.rng),
                 None => AGAIN,
             };
-            self.actor.pause(away, Course::Stop).await;
+            self.actor.pause(away, LoadPhase::Stop).await;
         }
     }
 
     /// Takes and settles; ends only when the client is of no more use.
     async fn life(&mut self, client: &client::Client) -> Result<(), Rejection> {
-        let mut tap = Tap::open(client, &self.spec).await?;
+        let mut attachment = Attachment::open(client, &self.spec).await?;
         self.actor.record(What::Attached { consumer: self.spec.name.clone() });
-        let settler = tap.settler();
+        let settler = attachment.settler();
         loop {
-            let drain = self.actor.until(Course::Drain);
-            let draining = self.actor.reached(Course::Drain);
+            let drain = self.actor.until(LoadPhase::Drain);
+            let draining = self.actor.reached(LoadPhase::Drain);
             let batch = tokio::select! {
                 biased;
                 () = drain, if !draining => Vec::new(),
-                batch = tap.next() => batch?,
+                batch = attachment.next() => batch?,
             };
             for delivery in &batch {
                 self.actor.record(delivered(&self.spec.name, &self.spec.channel, delivery));
@@ -107,11 +107,11 @@ impl<N: Net, E: Runtime> Member<N, E> {
 
     /// Verdicts on a batch, each as it is drawn.
     async fn work(&mut self, batch: &[Delivery], settler: &Settler) -> Result<(), Rejection> {
-        let draining = self.actor.reached(Course::Drain);
+        let draining = self.actor.reached(LoadPhase::Drain);
         if !draining && !batch.is_empty() {
             let work = self.spec.behaviour.work.draw_ms(&mut self.actor.rng);
             if work > Duration::ZERO {
-                self.actor.pause(work, Course::Drain).await;
+                self.actor.pause(work, LoadPhase::Drain).await;
             }
         }
         let mut groups = self.draw(batch);
@@ -125,14 +125,14 @@ impl<N: Net, E: Runtime> Member<N, E> {
         if !draining && self.actor.rng.f64() < self.spec.behaviour.stall && !batch.is_empty() {
             self.actor.note("consumers_stalled", "");
             let time = self.spec.behaviour.stall_time.draw_ms(&mut self.actor.rng);
-            self.actor.pause(time, Course::Drain).await;
+            self.actor.pause(time, LoadPhase::Drain).await;
         }
         Ok(())
     }
 
     fn draw(&mut self, batch: &[Delivery]) -> Vec<Group> {
         let behaviour = &self.spec.behaviour;
-        let draining = self.actor.reached(Course::Drain);
+        let draining = self.actor.reached(LoadPhase::Drain);
         let (mut acks, mut nacks, mut terms) = (Vec::new(), Vec::new(), Vec::new());
         for delivery in batch {
             let drawn = if draining { 1.0 } else { self.actor.rng.f64() };

@@ -8,7 +8,7 @@ use aqueduct::transport::Net;
 use aqueduct::types::Rejection;
 
 use super::ListenerSpec;
-use super::actor::{Actor, Course};
+use super::actor::{Actor, LoadPhase};
 use super::consumer::delivered;
 use super::supplier::valid;
 use crate::history::What;
@@ -25,8 +25,8 @@ pub struct Listener<N, E> {
 impl<N: Net, E: Runtime> Listener<N, E> {
     /// Listens until the load stops.
     pub async fn run(self) {
-        while let Some(client) = self.actor.client(Course::Stop).await {
-            let stop = self.actor.until(Course::Stop);
+        while let Some(client) = self.actor.client(LoadPhase::Stop).await {
+            let stop = self.actor.until(LoadPhase::Stop);
             let why = tokio::select! {
                 biased;
                 () = stop => "the load stops".to_string(),
@@ -34,7 +34,7 @@ impl<N: Net, E: Runtime> Listener<N, E> {
             };
             client.close();
             self.actor.record(What::Detached { consumer: self.spec.name.clone(), why });
-            self.actor.pause(AGAIN, Course::Stop).await;
+            self.actor.pause(AGAIN, LoadPhase::Stop).await;
         }
     }
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::history::{Asks, Wish};
+use crate::history::{EventQos, QosProperties};
 
 /// Who publishes and who consumes, and how they behave.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -18,7 +18,7 @@ pub struct Load {
     /// Somebody who changes the durable consumers while they work.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub operator: Option<OperatorSpec>,
-    pub patience: Patience,
+    pub patience: ClientTimeouts,
 }
 
 impl Default for Load {
@@ -36,7 +36,7 @@ impl Default for Load {
             consumers: vec![ConsumerSpec::new("worker"), audit],
             listeners: vec![ListenerSpec::new("tail")],
             operator: None,
-            patience: Patience::default(),
+            patience: ClientTimeouts::default(),
         }
     }
 }
@@ -102,7 +102,7 @@ pub struct SupplierSpec {
     pub events_max: u64,
     /// What its events ask for.
     #[serde(skip_serializing_if = "Wants::is_none")]
-    pub asks: Wants,
+    pub asks: EventQosSpec,
 }
 
 impl Default for SupplierSpec {
@@ -116,7 +116,7 @@ impl Default for SupplierSpec {
             deadline_ms: 5_000,
             crash_every: None,
             events_max: 0,
-            asks: Wants::default(),
+            asks: EventQosSpec::default(),
         }
     }
 }
@@ -124,7 +124,7 @@ impl Default for SupplierSpec {
 /// What events ask for, each by its own chance.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-pub struct Wants {
+pub struct EventQosSpec {
     /// The share of them that has a priority, from -3 to 3.
     pub priority: f64,
     /// The share that has a timeout, and which, in milliseconds.
@@ -138,10 +138,10 @@ pub struct Wants {
     pub stop_in: Span,
 }
 
-impl Wants {
+impl EventQosSpec {
     /// Something of everything.
-    pub fn mixed() -> Wants {
-        Wants {
+    pub fn mixed() -> EventQosSpec {
+        EventQosSpec {
             priority: 0.5,
             timeout: 0.1,
             timeout_ms: Span::ms(50, 3_000),
@@ -153,13 +153,13 @@ impl Wants {
     }
 
     fn is_none(&self) -> bool {
-        *self == Wants::default()
+        *self == EventQosSpec::default()
     }
 
     /// What one event asks for, made up at this moment of the wall clock. Nothing is drawn where
     /// nothing is wanted.
-    pub fn draw(&self, rng: &mut fastrand::Rng, now: Duration) -> Asks {
-        let mut asks = Asks::default();
+    pub fn draw(&self, rng: &mut fastrand::Rng, now: Duration) -> EventQos {
+        let mut asks = EventQos::default();
         if self.is_none() {
             return asks;
         }
@@ -217,7 +217,7 @@ pub struct ConsumerSpec {
     pub behaviour: Behaviour,
     /// What is set for its proxy from the beginning.
     #[serde(default, skip_serializing_if = "Wish::is_empty")]
-    pub qos: Wish,
+    pub qos: QosProperties,
 }
 
 impl ConsumerSpec {
@@ -233,7 +233,7 @@ impl ConsumerSpec {
             max_in_flight: 4_096,
             credit: 512,
             behaviour: Behaviour::default(),
-            qos: Wish::new(),
+            qos: QosProperties::new(),
         }
     }
 }
@@ -307,14 +307,14 @@ impl ListenerSpec {
 /// How patient the clients are with a server; see the product's client options.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-pub struct Patience {
+pub struct ClientTimeouts {
     pub connect_ms: u64,
     pub ping_ms: u64,
     pub silence_ms: u64,
 }
 
-impl Default for Patience {
-    fn default() -> Patience {
-        Patience { connect_ms: 5_000, ping_ms: 500, silence_ms: 1_500 }
+impl Default for ClientTimeouts {
+    fn default() -> ClientTimeouts {
+        ClientTimeouts { connect_ms: 5_000, ping_ms: 500, silence_ms: 1_500 }
     }
 }

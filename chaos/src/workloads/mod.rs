@@ -26,17 +26,17 @@
 //!   confirmed, which includes those that came too late.
 
 mod actor;
+mod attachment;
 mod consumer;
 mod dead_letters;
+mod journal;
 mod listener;
 mod load;
-mod notebook;
 mod observer;
 mod operator;
 mod pacer;
 mod running;
 mod supplier;
-mod tap;
 #[cfg(test)]
 mod tests;
 
@@ -49,11 +49,11 @@ use aqueduct::transport::Net;
 use aqueduct::types::{LaneId, Rejection};
 
 pub use load::{
-    Behaviour, ConsumerSpec, LaneKind, ListenerSpec, Load, Mode, OperatorSpec, Patience, Span,
-    SupplierSpec, Wants,
+    Behaviour, ClientTimeouts, ConsumerSpec, EventQosSpec, LaneKind, ListenerSpec, Load, Mode,
+    OperatorSpec, Span, SupplierSpec,
 };
-pub use observer::{Eyes, ask};
-pub use operator::{Hands, changes, draw_beginning};
+pub use observer::{Probe, ask};
+pub use operator::{Control, changes, draw_beginning};
 pub use running::Running;
 
 use crate::history::Recorder;
@@ -84,7 +84,7 @@ impl<N, E: Clone> Clone for World<N, E> {
 
 impl<N: Net, E: Runtime> World<N, E> {
     /// A new client called `by`.
-    async fn client(&self, by: &str, patience: &Patience) -> Result<Client, Rejection> {
+    async fn client(&self, by: &str, patience: &ClientTimeouts) -> Result<Client, Rejection> {
         // Every other client goes through whichever node answers first, so that relays have something to do.
         let seek_leader = by.bytes().fold(0, |sum, byte| sum ^ byte) & 1 == 0;
         let options = Options {

@@ -7,12 +7,12 @@ use std::time::Duration;
 use aqueduct::env::Runtime;
 use aqueduct::transport::Net;
 
-use super::actor::{Actor, Course};
+use super::actor::{Actor, LoadPhase};
 use crate::history::{ClusterView, Outcome, Recorder, What};
 
 /// How nodes are looked at: over the admin service on real nodes, directly in the simulation.
 /// Every answer comes in bounded time.
-pub trait Eyes: Send + Sync + 'static {
+pub trait Probe: Send + Sync + 'static {
     /// The nodes to look at now: those that are there, and those that should be.
     fn nodes(&self) -> Vec<u64>;
 
@@ -26,7 +26,7 @@ pub trait Eyes: Send + Sync + 'static {
 
 /// Asks for a linearizable status through a node, on the record.
 pub async fn ask(
-    eyes: &impl Eyes,
+    probe: &impl Probe,
     recorder: &dyn Recorder,
     by: &str,
     asks: &AtomicU64,
@@ -34,7 +34,7 @@ pub async fn ask(
 ) -> Option<ClusterView> {
     let ask = asks.fetch_add(1, Ordering::Relaxed) + 1;
     recorder.record(by, What::AskStatus { ask, via });
-    let outcome = eyes.status(via).await;
+    let outcome = probe.status(via).await;
     let view = match &outcome {
         Outcome::Ok(view) => Some(view.clone()),
         _ => None,
@@ -44,44 +44,44 @@ pub async fn ask(
 }
 
 /// Asks for linearizable statuses, through one node after the other.
-pub struct Asker<N, E, Y> {
+pub struct StatusPoller<N, E, Y> {
     pub actor: Actor<N, E>,
-    pub eyes: Arc<Y>,
+    pub probe: Arc<Y>,
     pub asks: Arc<AtomicU64>,
     pub every: Duration,
 }
 
-impl<N: Net, E: Runtime, Y: Eyes> Asker<N, E, Y> {
+impl<N: Net, E: Runtime, Y: Probe> StatusPoller<N, E, Y> {
     /// Asks until the load stops.
     pub async fn run(self) {
         let recorder = self.actor.world.recorder.clone();
         for turn in 0.. {
-            if !self.actor.pause(self.every, Course::Stop).await {
+            if !self.actor.pause(self.every, LoadPhase::Stop).await {
                 return;
             }
-            let nodes = self.eyes.nodes();
+            let nodes = self.probe.nodes();
             let Some(&via) = nodes.get(turn % nodes.len().max(1)) else { continue };
-            ask(&*self.eyes, &*recorder, &self.actor.by, &self.asks, via).await;
+            ask(&*self.probe, &*recorder, &self.actor.by, &self.asks, via).await;
         }
     }
 }
 
 /// Looks at one node.
-pub struct Looker<N, E, Y> {
+pub struct NodePoller<N, E, Y> {
     pub actor: Actor<N, E>,
-    pub eyes: Arc<Y>,
+    pub probe: Arc<Y>,
     pub every: Duration,
     pub node: u64,
 }
 
-impl<N: Net, E: Runtime, Y: Eyes> Looker<N, E, Y> {
+impl<N: Net, E: Runtime, Y: Probe> NodePoller<N, E, Y> {
     /// Looks until the load stops.
     pub async fn run(self) {
-        while self.actor.pause(self.every, Course::Stop).await {
-            if !self.eyes.nodes().contains(&self.node) {
+        while self.actor.pause(self.every, LoadPhase::Stop).await {
+            if !self.probe.nodes().contains(&self.node) {
                 continue;
             }
-            for what in self.eyes.look(self.node).await {
+            for what in self.probe.look(self.node).await {
                 self.actor.record(what);
             }
         }

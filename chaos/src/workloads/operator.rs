@@ -10,16 +10,16 @@ use aqueduct::transport::Net;
 use aqueduct::types::{Code, Level, QosChange, Rejection};
 use aqueduct::wire::admin::read_wish;
 
-use super::actor::{Actor, Course};
+use super::actor::{Actor, LoadPhase};
 use super::{ConsumerSpec, OperatorSpec};
-use crate::history::{Cut, Definition, Outcome, What, Wish};
+use crate::history::{Cut, Definition, Outcome, QosProperties, What};
 
 /// Pause before a change that did not certainly happen is asked for again.
 const AGAIN: Duration = Duration::from_millis(100);
 
 /// How consumers are defined anew: over the admin service on real nodes, directly in the
 /// simulation. Every answer comes in bounded time.
-pub trait Hands: Send + Sync + 'static {
+pub trait Control: Send + Sync + 'static {
     /// Changes the proxy of this name.
     fn redefine(
         &self,
@@ -33,7 +33,7 @@ pub trait Hands: Send + Sync + 'static {
 ///
 /// # Errors
 /// There is no such property for a proxy, or it cannot have that value.
-pub fn changes(wish: &Wish) -> Result<Vec<QosChange>, Rejection> {
+pub fn changes(wish: &QosProperties) -> Result<Vec<QosChange>, Rejection> {
     read_wish(Level::Proxy, wish).map_err(|faults| {
         let faults: Vec<String> = faults.into_iter().map(|fault| fault.message).collect();
         Rejection::new(Code::InvalidQos, faults.join("; "))
@@ -43,7 +43,7 @@ pub fn changes(wish: &Wish) -> Result<Vec<QosChange>, Rejection> {
 /// See the module.
 pub struct Operator<N, E, H> {
     actor: Actor<N, E>,
-    hands: Arc<H>,
+    control: Arc<H>,
     spec: OperatorSpec,
     consumers: Vec<ConsumerSpec>,
     asks: u64,
@@ -51,21 +51,21 @@ pub struct Operator<N, E, H> {
     suspended: BTreeSet<usize>,
 }
 
-impl<N: Net, E: Runtime, H: Hands> Operator<N, E, H> {
+impl<N: Net, E: Runtime, H: Control> Operator<N, E, H> {
     pub fn new(
         actor: Actor<N, E>,
-        hands: Arc<H>,
+        control: Arc<H>,
         spec: OperatorSpec,
         consumers: Vec<ConsumerSpec>,
     ) -> Operator<N, E, H> {
-        Operator { actor, hands, spec, consumers, asks: 0, suspended: BTreeSet::new() }
+        Operator { actor, control, spec, consumers, asks: 0, suspended: BTreeSet::new() }
     }
 
     /// Works until the load is quiet.
     pub async fn run(mut self) {
         loop {
             let wait = self.spec.every.draw_ms(&mut self.actor.rng);
-            if !self.actor.pause(wait, Course::Quiet).await {
+            if !self.actor.pause(wait, LoadPhase::Quiet).await {
                 break;
             }
             let whom = self.actor.rng.usize(..self.consumers.len().max(1));
@@ -78,7 +78,7 @@ impl<N: Net, E: Runtime, H: Hands> Operator<N, E, H> {
         }
         while let Some(whom) = self.suspended.first().copied() {
             self.resume(whom).await;
-            if self.actor.reached(Course::Stop) {
+            if self.actor.reached(LoadPhase::Stop) {
                 break;
             }
         }
@@ -89,14 +89,14 @@ impl<N: Net, E: Runtime, H: Hands> Operator<N, E, H> {
         self.suspended.insert(whom);
         if self.redefine(whom, Definition::Suspended(true)).await {
             let time = self.spec.suspended.draw_ms(&mut self.actor.rng);
-            self.actor.pause(time, Course::Quiet).await;
+            self.actor.pause(time, LoadPhase::Quiet).await;
         }
         self.resume(whom).await;
     }
 
     async fn resume(&mut self, whom: usize) {
         while !self.redefine(whom, Definition::Suspended(false)).await {
-            if !self.actor.pause(AGAIN, Course::Stop).await {
+            if !self.actor.pause(AGAIN, LoadPhase::Stop).await {
                 return;
             }
         }
@@ -109,7 +109,7 @@ impl<N: Net, E: Runtime, H: Hands> Operator<N, E, H> {
         self.asks += 1;
         let (ask, consumer) = (self.asks, spec.name.clone());
         self.actor.record(What::Redefine { ask, consumer, to: to.clone() });
-        let outcome = self.hands.redefine(&spec.channel, &spec.name, &to).await;
+        let outcome = self.control.redefine(&spec.channel, &spec.name, &to).await;
         let done = matches!(outcome, Outcome::Ok(_));
         self.actor.record(What::Redefined { ask, outcome });
         if done {
@@ -123,7 +123,7 @@ impl<N: Net, E: Runtime, H: Hands> Operator<N, E, H> {
 }
 
 /// What an operator may think of.
-fn draw(rng: &mut fastrand::Rng) -> Wish {
+fn draw(rng: &mut fastrand::Rng) -> QosProperties {
     let choices: &[(&str, &[&str])] = &[
         ("order_policy", &["fifo", "priority", "deadline", "inherit"]),
         ("order_policy", &["fifo", "priority", "deadline", "priority"]),
@@ -136,7 +136,7 @@ fn draw(rng: &mut fastrand::Rng) -> Wish {
         ("rate_limit", &["inherit", "inherit", "500", "2000"]),
         ("redelivery_delay", &["inherit", "10/100/800", "50", "200/400"]),
     ];
-    let mut wish = Wish::new();
+    let mut wish = QosProperties::new();
     for _ in 0..rng.usize(1..3) {
         let (name, values) = choices[rng.usize(..choices.len())];
         let value = values[rng.usize(..values.len())];
@@ -146,7 +146,7 @@ fn draw(rng: &mut fastrand::Rng) -> Wish {
 }
 
 /// Properties that a consumer of the load may begin with.
-pub fn draw_beginning(rng: &mut fastrand::Rng) -> Wish {
+pub fn draw_beginning(rng: &mut fastrand::Rng) -> QosProperties {
     let mut wish = draw(rng);
     wish.retain(|_, value| value != "inherit");
     wish

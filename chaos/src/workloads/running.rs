@@ -10,14 +10,14 @@ use aqueduct::env::{Runtime, Watch, WatchSender, watch};
 use aqueduct::transport::Net;
 use tokio::sync::mpsc;
 
-use super::actor::{Actor, Course};
-use super::consumer::Member;
+use super::actor::{Actor, LoadPhase};
+use super::attachment::Attachment;
+use super::consumer::ConsumerClient;
 use super::listener::Listener;
-use super::observer::{Asker, Eyes, Looker, ask};
-use super::operator::{Hands, Operator};
+use super::observer::{NodePoller, Probe, StatusPoller, ask};
+use super::operator::{Control, Operator};
 use super::supplier::Supplier;
-use super::tap::Tap;
-use super::{Load, Patience, World, dead_letters};
+use super::{ClientTimeouts, Load, World, dead_letters};
 use crate::history::{ClusterView, What};
 
 /// How long creating the durable consumers may take.
@@ -34,30 +34,30 @@ pub struct Running<N, E> {
     load: Load,
     seed: u64,
     /// Not tokio's, which wakes in an order of chance.
-    course: WatchSender<Course>,
-    news: Watch<Course>,
+    course: WatchSender<LoadPhase>,
+    news: Watch<LoadPhase>,
     /// Everybody holds a sender for as long as it lives.
-    suppliers: Crowd,
-    others: Crowd,
+    suppliers: WaitGroup,
+    others: WaitGroup,
     asks: Arc<AtomicU64>,
 }
 
 impl<N, E> Drop for Running<N, E> {
     fn drop(&mut self) {
-        self.course.set(Course::Stop);
+        self.course.set(LoadPhase::Stop);
     }
 }
 
 /// Tells when the last of many is gone.
-struct Crowd {
+struct WaitGroup {
     ticket: Option<mpsc::Sender<()>>,
     gone: mpsc::Receiver<()>,
 }
 
-impl Crowd {
-    fn new() -> Crowd {
+impl WaitGroup {
+    fn new() -> WaitGroup {
         let (ticket, gone) = mpsc::channel(1);
-        Crowd { ticket: Some(ticket), gone }
+        WaitGroup { ticket: Some(ticket), gone }
     }
 
     /// Waits until all are gone; nobody may come any more.
@@ -77,15 +77,15 @@ impl Load {
         world: World<N, E>,
         seed: u64,
     ) -> anyhow::Result<Running<N, E>> {
-        let (course, news) = watch(Course::Load);
+        let (course, news) = watch(LoadPhase::Load);
         let mut running = Running {
             world,
             load: self,
             seed,
             course,
             news,
-            suppliers: Crowd::new(),
-            others: Crowd::new(),
+            suppliers: WaitGroup::new(),
+            others: WaitGroup::new(),
             asks: Arc::default(),
         };
         running.prepare().await?;
@@ -140,7 +140,7 @@ impl<N: Net, E: Runtime> Running<N, E> {
 
     async fn create(&self, by: &str, spec: &super::ConsumerSpec) -> anyhow::Result<()> {
         let client = self.world.client(by, &self.load.patience).await.context("connect")?;
-        let opened = Tap::create(&client, spec).await;
+        let opened = Attachment::create(&client, spec).await;
         client.close();
         opened.map(|_| ()).context("attach")
     }
@@ -150,7 +150,7 @@ impl<N: Net, E: Runtime> Running<N, E> {
         for spec in load.consumers {
             for client in 1..=spec.clients.max(1) {
                 let actor = self.actor(format!("{}/{client}", spec.name));
-                self.spawn(Member::new(actor, spec.clone()).run());
+                self.spawn(ConsumerClient::new(actor, spec.clone()).run());
             }
         }
         for spec in load.listeners {
@@ -176,30 +176,30 @@ impl<N: Net, E: Runtime> Running<N, E> {
     }
 
     /// Lets the operator of the load begin, if it has one.
-    pub fn operate<H: Hands>(&self, hands: &Arc<H>) {
+    pub fn operate<H: Control>(&self, control: &Arc<H>) {
         if let Some(spec) = self.load.operator.clone() {
             let (actor, consumers) = (self.actor("operator".into()), self.load.consumers.clone());
-            self.spawn(Operator::new(actor, hands.clone(), spec, consumers).run());
+            self.spawn(Operator::new(actor, control.clone(), spec, consumers).run());
         }
     }
 
     /// Looks at these nodes, each every `look`, and asks for a status every `ask`, until the end.
-    pub fn watch<Y: Eyes>(&self, eyes: &Arc<Y>, nodes: &[u64], look: Duration, ask: Duration) {
+    pub fn watch<Y: Probe>(&self, probe: &Arc<Y>, nodes: &[u64], look: Duration, ask: Duration) {
         let (asks, actor) = (self.asks.clone(), self.actor("observer".into()));
-        self.spawn(Asker { actor, eyes: eyes.clone(), asks, every: ask }.run());
-        nodes.iter().for_each(|&node| self.watch_node(eyes, node, look));
+        self.spawn(StatusPoller { actor, probe: probe.clone(), asks, every: ask }.run());
+        nodes.iter().for_each(|&node| self.watch_node(probe, node, look));
     }
 
     /// Looks at one more node.
-    pub fn watch_node<Y: Eyes>(&self, eyes: &Arc<Y>, node: u64, every: Duration) {
+    pub fn watch_node<Y: Probe>(&self, probe: &Arc<Y>, node: u64, every: Duration) {
         let actor = self.actor(format!("node-{node}"));
-        self.spawn(Looker { actor, eyes: eyes.clone(), every, node }.run());
+        self.spawn(NodePoller { actor, probe: probe.clone(), every, node }.run());
     }
 
     /// No new events from here on; waits until every supplier has the answers it can get, at most
     /// so long. Says whether they all ended.
     pub async fn quiet(&mut self, within: Duration) -> bool {
-        self.course.set(Course::Quiet);
+        self.course.set(LoadPhase::Quiet);
         tokio::select! {
             biased;
             () = self.suppliers.gone() => true,
@@ -209,14 +209,14 @@ impl<N: Net, E: Runtime> Running<N, E> {
 
     /// Everybody behaves and settles; waits until nothing is pending for any durable consumer of
     /// the load, at most so long. Says whether it came to that.
-    pub async fn drain(&mut self, within: Duration, eyes: &impl Eyes) -> bool {
-        self.course.set(Course::Drain);
+    pub async fn drain(&mut self, within: Duration, probe: &impl Probe) -> bool {
+        self.course.set(LoadPhase::Drain);
         let until = self.world.env.monotonic() + within;
         let recorder = self.world.recorder.clone();
         for turn in 0.. {
-            let nodes = eyes.nodes();
+            let nodes = probe.nodes();
             if let Some(&via) = nodes.get(turn % nodes.len().max(1)) {
-                let view = ask(eyes, &*recorder, "drain", &self.asks, via).await;
+                let view = ask(probe, &*recorder, "drain", &self.asks, via).await;
                 if let Some(view) = view.filter(|view| self.is_drained(view)) {
                     self.read_dead_letters(&view).await;
                     return true;
@@ -258,7 +258,7 @@ impl<N: Net, E: Runtime> Running<N, E> {
 
     /// Ends everybody, and waits for it.
     pub async fn stop(mut self) {
-        self.course.set(Course::Stop);
+        self.course.set(LoadPhase::Stop);
         self.suppliers.gone().await;
         self.others.gone().await;
     }
@@ -269,7 +269,7 @@ impl<N: Net, E: Runtime> Running<N, E> {
     }
 
     /// How patient its clients are.
-    pub fn patience(&self) -> &Patience {
+    pub fn patience(&self) -> &ClientTimeouts {
         &self.load.patience
     }
 }

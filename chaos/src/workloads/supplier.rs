@@ -10,12 +10,12 @@ use aqueduct::types::{Event, EventBytes, Name, Rejection};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::mpsc;
 
-use super::actor::{Actor, Course, after};
+use super::actor::{Actor, LoadPhase, after};
+use super::journal::{Entry, LaneJournal, PublishState, Resume};
 use super::lane_number;
-use super::notebook::{Entry, Known, Notebook, Resume};
 use super::pacer::Pacer;
 use super::{LaneKind, SupplierSpec};
-use crate::history::{Asks, EventId, Outcome, Place, What, body};
+use crate::history::{EventId, EventQos, Outcome, Place, What, body};
 
 /// Pause after a life that could not begin.
 const AGAIN: Duration = Duration::from_millis(100);
@@ -29,20 +29,20 @@ pub struct Supplier<N, E> {
     /// Events made up so far.
     made: u64,
     pacer: Pacer,
-    notebook: Pages,
+    journal: SharedJournal,
     /// Whether everything in doubt was repeated at the end.
     reconciled: bool,
 }
 
 /// The notebook, shared by who gives events and who hears the answers.
-type Pages = Arc<Mutex<Notebook>>;
+type SharedJournal = Arc<Mutex<LaneJournal>>;
 
-fn open(pages: &Pages) -> MutexGuard<'_, Notebook> {
+fn open(pages: &SharedJournal) -> MutexGuard<'_, LaneJournal> {
     pages.lock()
 }
 
 /// An event given to the client.
-struct Given {
+struct SubmittedEvent {
     number: u64,
     event: EventId,
     receipt: Receipt,
@@ -51,35 +51,35 @@ struct Given {
 impl<N: Net, E: Runtime> Supplier<N, E> {
     pub fn new(actor: Actor<N, E>, spec: SupplierSpec, number: u32) -> Supplier<N, E> {
         let pacer = Pacer::new(spec.rate);
-        let notebook = Pages::default();
-        Supplier { actor, spec, number, made: 0, pacer, notebook, reconciled: false }
+        let journal = SharedJournal::default();
+        Supplier { actor, spec, number, made: 0, pacer, journal, reconciled: false }
     }
 
     /// Lives until the load is quiet and nothing is left to find out.
     pub async fn run(mut self) {
-        while !self.actor.reached(Course::Stop) && !self.is_finished() {
+        while !self.actor.reached(LoadPhase::Stop) && !self.is_finished() {
             self.life().await;
         }
     }
 
     fn is_done_making(&self) -> bool {
         let max = self.spec.events_max;
-        self.actor.reached(Course::Quiet) || (max > 0 && self.made >= max)
+        self.actor.reached(LoadPhase::Quiet) || (max > 0 && self.made >= max)
     }
 
     fn is_finished(&self) -> bool {
         let clear = match self.spec.lane {
             LaneKind::Fresh => true,
-            LaneKind::Named(_) => self.reconciled && !open(&self.notebook).has_open(),
+            LaneKind::Named(_) => self.reconciled && !open(&self.journal).has_open(),
         };
         self.is_done_making() && clear
     }
 
     /// One client, from its making to its end or crash.
     async fn life(&mut self) {
-        let Some(client) = self.actor.client(Course::Stop).await else { return };
+        let Some(client) = self.actor.client(LoadPhase::Stop).await else { return };
         let crash = self.spec.crash_every.map(|span| span.draw_ms(&mut self.actor.rng));
-        let (env, stop) = (self.actor.world.env.clone(), self.actor.until(Course::Stop));
+        let (env, stop) = (self.actor.world.env.clone(), self.actor.until(LoadPhase::Stop));
         let crashed = tokio::select! {
             biased;
             () = stop => false,
@@ -88,7 +88,7 @@ impl<N: Net, E: Runtime> Supplier<N, E> {
         };
         // Whoever waited for answers is gone: they are not heard any more.
         client.close();
-        for event in open(&self.notebook).abandon() {
+        for event in open(&self.journal).abandon() {
             let outcome = Outcome::Unknown("the supplier is gone".into());
             self.actor.record(What::Published { event, outcome });
         }
@@ -96,19 +96,19 @@ impl<N: Net, E: Runtime> Supplier<N, E> {
             self.actor.note("supplier_crashes", "");
         }
         if self.spec.lane == LaneKind::Fresh {
-            self.notebook = Pages::default();
+            self.journal = SharedJournal::default();
         }
     }
 
     async fn publish(&mut self, client: &Client) {
         let Some(publisher) = self.open_lane(client).await else {
-            self.actor.pause(AGAIN, Course::Stop).await;
+            self.actor.pause(AGAIN, LoadPhase::Stop).await;
             return;
         };
         let (sender, given) = mpsc::channel(self.spec.in_flight.max(1));
         let recorder = self.actor.world.recorder.clone();
-        let (by, notebook) = (self.actor.by.clone(), self.notebook.clone());
-        let hear = hear(given, notebook, move |what| recorder.record(&by, what));
+        let (by, journal) = (self.actor.by.clone(), self.journal.clone());
+        let hear = hear(given, journal, move |what| recorder.record(&by, what));
         tokio::join!(self.give(&publisher, sender), hear);
     }
 
@@ -121,7 +121,7 @@ impl<N: Net, E: Runtime> Supplier<N, E> {
             _ => Resume::Open,
         };
         self.reconciled = self.is_done_making();
-        let first = open(&self.notebook).first(resume);
+        let first = open(&self.journal).first(resume);
         let opened = match self.try_open(client, first).await {
             // Numbers before it never arrived, and never will: they are repeated, too.
             Err(rejection) if first.is_some() && rejection.expected.is_some() => {
@@ -160,11 +160,11 @@ impl<N: Net, E: Runtime> Supplier<N, E> {
     }
 
     /// Gives events to the lane: first what is repeated, then new ones at their pace.
-    async fn give(&mut self, publisher: &Publisher, given: mpsc::Sender<Given>) {
+    async fn give(&mut self, publisher: &Publisher, given: mpsc::Sender<SubmittedEvent>) {
         let lane = lane_number(publisher.lane()).to_string();
         loop {
             let number = publisher.next_sequence();
-            let before = open(&self.notebook).get(number);
+            let before = open(&self.journal).get(number);
             let (event, bytes, asks) = match before {
                 Some(entry) => (entry.event, entry.bytes, entry.asks),
                 None => match self.make().await {
@@ -174,14 +174,14 @@ impl<N: Net, E: Runtime> Supplier<N, E> {
             };
             let announced = self.announce(&lane, number, event, bytes, asks);
             let Some(encoded) = announced else { return };
-            open(&self.notebook).give(number, event, bytes, asks);
+            open(&self.journal).give(number, event, bytes, asks);
             match publisher.send(encoded).await {
                 Ok(receipt) => {
                     if before.is_some() {
                         self.actor.note("events_repeated", "");
                     }
                     let number = receipt.sequence();
-                    if given.send(Given { number, event, receipt }).await.is_err() {
+                    if given.send(SubmittedEvent { number, event, receipt }).await.is_err() {
                         return;
                     }
                 }
@@ -191,14 +191,14 @@ impl<N: Net, E: Runtime> Supplier<N, E> {
     }
 
     /// A new event when it is due. `None`: there are to be no more.
-    async fn make(&mut self) -> Option<(EventId, usize, Asks)> {
+    async fn make(&mut self) -> Option<(EventId, usize, EventQos)> {
         loop {
             if self.is_done_making() {
                 return None;
             }
             match self.pacer.next(self.actor.now()) {
                 Duration::ZERO => break,
-                wait => self.actor.pause(wait, Course::Quiet).await,
+                wait => self.actor.pause(wait, LoadPhase::Quiet).await,
             };
         }
         self.made += 1;
@@ -216,7 +216,7 @@ impl<N: Net, E: Runtime> Supplier<N, E> {
         number: u64,
         event: EventId,
         bytes: usize,
-        asks: Asks,
+        asks: EventQos,
     ) -> Option<EventBytes> {
         let body = body::make(event, bytes);
         self.actor.record(What::Publish {
@@ -228,7 +228,7 @@ impl<N: Net, E: Runtime> Supplier<N, E> {
             bytes: body.len() as u32,
             asks,
         });
-        let Asks { priority, timeout_ms, start_ms, stop_ms } = asks;
+        let EventQos { priority, timeout_ms, start_ms, stop_ms } = asks;
         let event = Event { priority, timeout_ms, start_ms, stop_ms, ..Event::of_body(body) };
         event.encode().ok()
     }
@@ -236,10 +236,10 @@ impl<N: Net, E: Runtime> Supplier<N, E> {
     /// The client did not take the event, which says nothing about earlier attempts.
     fn not_given(&self, number: u64, event: EventId, before: Option<Entry>, error: &PublishError) {
         let reason = error.rejection().code.to_string();
-        let known = before.map_or(Known::Refused, |entry| entry.known);
-        open(&self.notebook).note(number, known);
+        let known = before.map_or(PublishState::Refused, |entry| entry.known);
+        open(&self.journal).note(number, known);
         let outcome = match known {
-            Known::Refused => Outcome::Fail(reason),
+            PublishState::Refused => Outcome::Fail(reason),
             _ => Outcome::Unknown(reason),
         };
         self.actor.record(What::Published { event, outcome });
@@ -247,21 +247,25 @@ impl<N: Net, E: Runtime> Supplier<N, E> {
 }
 
 /// Hears the answers, which come in lane order.
-async fn hear(mut given: mpsc::Receiver<Given>, notebook: Pages, record: impl Fn(What)) {
-    while let Some(Given { number, event, receipt }) = given.recv().await {
+async fn hear(
+    mut given: mpsc::Receiver<SubmittedEvent>,
+    journal: SharedJournal,
+    record: impl Fn(What),
+) {
+    while let Some(SubmittedEvent { number, event, receipt }) = given.recv().await {
         let (known, outcome) = match receipt.await {
             Ok(ack) => {
                 let place = Place { seq: ack.seq, duplicate: ack.duplicate };
-                (Known::Accepted, Outcome::Ok(place))
+                (PublishState::Accepted, Outcome::Ok(place))
             }
             Err(PublishError::Refused(rejection)) => {
-                (Known::Refused, Outcome::Fail(rejection.code.to_string()))
+                (PublishState::Refused, Outcome::Fail(rejection.code.to_string()))
             }
             Err(PublishError::Unknown(rejection)) => {
-                (Known::Unknown, Outcome::Unknown(rejection.code.to_string()))
+                (PublishState::Unknown, Outcome::Unknown(rejection.code.to_string()))
             }
         };
-        open(&notebook).note(number, known);
+        open(&journal).note(number, known);
         record(What::Published { event, outcome });
     }
 }

@@ -42,7 +42,7 @@ struct OneNode {
     admin: AdminClient,
 }
 
-impl Eyes for OneNode {
+impl Probe for OneNode {
     fn nodes(&self) -> Vec<u64> {
         vec![1]
     }
@@ -115,15 +115,15 @@ fn a_free_address() -> String {
 
 /// What became of each event and each consumer, as the history has it.
 #[derive(Default)]
-struct Told {
+struct Outcomes {
     accepted: BTreeSet<EventId>,
     got: BTreeMap<String, BTreeSet<EventId>>,
     acked: BTreeMap<String, BTreeSet<u64>>,
     notes: BTreeMap<String, u64>,
 }
 
-fn tell(records: &[(String, What)]) -> Told {
-    let mut told = Told::default();
+fn tell(records: &[(String, What)]) -> Outcomes {
+    let mut told = Outcomes::default();
     let mut numbers = BTreeMap::new();
     let mut open = BTreeMap::<EventId, u32>::new();
     for (by, what) in records {
@@ -174,15 +174,15 @@ async fn a_load_survives_a_restart_and_ends_with_everything_settled() {
         consumer.ack_wait_ms = 500;
     });
     let mut running = load.start(world, 7).await.unwrap();
-    let eyes = Arc::new(OneNode { admin: AdminClient::new(AdminOptions::new([addr.clone()])) });
-    running.watch(&eyes, &[1], Duration::from_millis(200), Duration::from_millis(200));
+    let probe = Arc::new(OneNode { admin: AdminClient::new(AdminOptions::new([addr.clone()])) });
+    running.watch(&probe, &[1], Duration::from_millis(200), Duration::from_millis(200));
 
     tokio::time::sleep(Duration::from_millis(1_500)).await;
     node.stop().await;
     let node = Node::start(dir.path(), &addr);
     tokio::time::sleep(Duration::from_millis(1_500)).await;
     assert!(running.quiet(Duration::from_secs(20)).await, "{}", memory.ends());
-    assert!(running.drain(Duration::from_secs(20), &*eyes).await);
+    assert!(running.drain(Duration::from_secs(20), &*probe).await);
     running.stop().await;
     node.stop().await;
 

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use aqueduct_chaos::sim::coverage::OF_CLUSTERS;
 use aqueduct_chaos::sim::plan::{self, Plan};
-use aqueduct_chaos::sim::{Playable, draw_world, run, watch_panics};
+use aqueduct_chaos::sim::{Simulation, draw_world, run, watch_panics};
 use aqueduct_chaos::verdict::Coverage;
 use parking_lot::Mutex;
 
@@ -28,7 +28,7 @@ struct Found {
 }
 
 /// Runs all plans, several at a time.
-fn run_all(plans: &[impl Playable]) -> Found {
+fn run_all(plans: &[impl Simulation]) -> Found {
     watch_panics();
     let (next, found) = (AtomicUsize::new(0), Mutex::new(Found::default()));
     let cores = std::thread::available_parallelism().map_or(1, |cores| cores.get());
@@ -76,7 +76,7 @@ fn events_cross_between_simulated_clusters() {
 }
 
 /// The plans in a directory.
-fn plans_in<P: Playable>(dir: &str) -> Vec<P> {
+fn plans_in<P: Simulation>(dir: &str) -> Vec<P> {
     let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join(dir);
     let mut plans = Vec::new();
     for entry in std::fs::read_dir(&dir).unwrap() {

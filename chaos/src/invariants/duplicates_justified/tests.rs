@@ -1,5 +1,5 @@
 use super::*;
-use crate::history::Wish;
+use crate::history::QosProperties;
 use crate::invariants::testing::*;
 
 fn one() -> DuplicatesJustified {
@@ -10,7 +10,7 @@ fn one() -> DuplicatesJustified {
 const LONG: u64 = 20_000;
 
 /// One event, delivered once, in a cluster at peace.
-fn once() -> Story {
+fn once() -> HistoryBuilder {
     story().leads(1, 1).subscribed(0).attached().wait(LONG).delivered(1, 1).wait(10)
 }
 
@@ -57,7 +57,7 @@ fn a_cause_may_be_noticed_later() {
 
 #[test]
 fn a_fault_under_way_justifies_any_number() {
-    let again = |story: Story| story.redelivered(1, 1, 2).redelivered(1, 1, 3);
+    let again = |story: HistoryBuilder| story.redelivered(1, 1, 2).redelivered(1, 1, 3);
     holds(one(), again(once().fault(Stage::Begin)));
     holds(one(), again(once().fault(Stage::Begin).fault(Stage::Begin).fault(Stage::End)));
     holds(one(), again(once().fault(Stage::Begin).fault(Stage::End).wait(14_000)));
@@ -85,7 +85,7 @@ fn catches_more_deliveries_than_allowed() {
         max_deliveries,
         ack_wait_ms,
         max_in_flight,
-        qos: Wish::new(),
+        qos: QosProperties::new(),
     };
     let story = once().then(subscribed).settle(&[1], Verdict::Nack).redelivered(1, 1, 2);
     holds(one(), story.clone());

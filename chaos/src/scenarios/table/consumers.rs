@@ -2,7 +2,7 @@
 
 use super::crashes::kill;
 use super::{BUSY_SNAPSHOTS, DEFAULT};
-use crate::faults::whom::Whom;
+use crate::faults::target::Target;
 use crate::scenarios::{Plan, Scenario};
 use crate::workloads::{
     Behaviour, ConsumerSpec, LaneKind, ListenerSpec, Load, Mode, Span, SupplierSpec,
@@ -15,7 +15,7 @@ pub const ALL: &[Scenario] = &[
                  rabbitmq-server #17317): many consumers, many kills, each goes on in time",
         smoke: true,
         load: many_consumers,
-        plan: |_| Plan::of(Span::ms(1_500, 3_000), [(kill(Whom::Leader), Span::ms(300, 1_500))]),
+        plan: |_| Plan::of(Span::ms(1_500, 3_000), [(kill(Target::Leader), Span::ms(300, 1_500))]),
         required: &[("fault:kill(leader)", 2), ("duplicates", 1)],
         ..DEFAULT
     },
@@ -24,7 +24,7 @@ pub const ALL: &[Scenario] = &[
         guards: "consumers that are slow, stall for seconds, hold events and vanish: each event \
                  comes again until it is settled, and the others are not held up",
         load: misfits,
-        plan: |_| Plan::of(Span::ms(4_000, 9_000), [(kill(Whom::One), Span::ms(500, 2_000))]),
+        plan: |_| Plan::of(Span::ms(4_000, 9_000), [(kill(Target::One), Span::ms(500, 2_000))]),
         required: &[("consumers_vanished", 3), ("consumers_stalled", 3), ("duplicates", 10)],
         ..DEFAULT
     },
@@ -32,9 +32,9 @@ pub const ALL: &[Scenario] = &[
         name: "unacked-events-do-not-fill-the-disk",
         guards: "events that one consumer never settles must not keep everybody's log \
                  (nats-server #15473): disk use follows what is pending, not what was published",
-        bed: BUSY_SNAPSHOTS,
+        testbed: BUSY_SNAPSHOTS,
         load: one_never_acks,
-        plan: |_| Plan::of(Span::ms(10_000, 15_000), [(kill(Whom::Leader), Span::ms(0, 500))]),
+        plan: |_| Plan::of(Span::ms(10_000, 15_000), [(kill(Target::Leader), Span::ms(0, 500))]),
         seconds: 90,
         // Held is a hundredth of what is published. A node's own needs are some databases of the log,
         // the history and two snapshots.
@@ -49,7 +49,8 @@ pub const ALL: &[Scenario] = &[
                  afterwards; then the disk is free again",
         load: one_sleeps,
         plan: |_| {
-            let kills = [Whom::Leader, Whom::Follower].map(|whom| (kill(whom), Span::ms(0, 2_000)));
+            let kills =
+                [Target::Leader, Target::Follower].map(|whom| (kill(whom), Span::ms(0, 2_000)));
             Plan::of(Span::ms(8_000, 12_000), kills)
         },
         rules: |rules| {

@@ -6,8 +6,8 @@ use crate::faults::Fault;
 use crate::faults::absence::Absence;
 use crate::faults::kill::Kill;
 use crate::faults::pause::Pause;
-use crate::faults::whom::Whom;
-use crate::scenarios::{BedNeeds, Plan, Round, Scenario};
+use crate::faults::target::Target;
+use crate::scenarios::{Plan, Round, Scenario, TestbedNeeds};
 use crate::workloads::{Load, Span, SupplierSpec};
 
 pub const ALL: &[Scenario] = &[
@@ -16,7 +16,7 @@ pub const ALL: &[Scenario] = &[
         guards: "every failover: nothing acknowledged is lost, nothing is published twice, and \
                  the time from a kill of the leader to the next acknowledgement",
         smoke: true,
-        plan: |_| Plan::of(Span::ms(600, 1_800), [(kill(Whom::Leader), Span::ms(0, 1_200))]),
+        plan: |_| Plan::of(Span::ms(600, 1_800), [(kill(Target::Leader), Span::ms(0, 1_200))]),
         required: &[("fault:kill(leader)", 2), ("events_repeated", 1)],
         ..DEFAULT
     },
@@ -25,10 +25,11 @@ pub const ALL: &[Scenario] = &[
         guards: "deaths of anybody at any time: a follower, a minority, a majority, all at once, \
                  with snapshots being taken all the time",
         nodes: 5,
-        bed: BUSY_SNAPSHOTS,
+        testbed: BUSY_SNAPSHOTS,
         plan: |_| {
             let short = Span::ms(0, 2_500);
-            let whom = [Whom::Leader, Whom::Follower, Whom::Minority, Whom::Majority, Whom::All];
+            let whom =
+                [Target::Leader, Target::Follower, Target::Minority, Target::Majority, Target::All];
             Plan::of(Span::ms(300, 2_000), whom.map(|whom| (kill(whom), short))).shuffled()
         },
         required: &[("fault:kill(majority)", 1), ("fault:kill(all)", 1)],
@@ -39,7 +40,7 @@ pub const ALL: &[Scenario] = &[
         guards: "a leader that dies and is back before anybody noticed: it must not serve in the \
                  term it had, and its new life is not mistaken for the old one",
         // The others miss no heartbeat for long if nothing else delays it.
-        plan: |_| Plan::of(Span::ms(800, 2_000), [(kill(Whom::Leader), Span::ms(0, 0))]),
+        plan: |_| Plan::of(Span::ms(800, 2_000), [(kill(Target::Leader), Span::ms(0, 0))]),
         required: &[("fault:kill(leader)", 3)],
         ..DEFAULT
     },
@@ -47,7 +48,7 @@ pub const ALL: &[Scenario] = &[
         name: "streamed-catch-up",
         guards: "a node that was away longer than the log reaches gets a snapshot with its events \
                  while the leader serves; the leader dies on the way, and the next one goes on",
-        bed: BUSY_SNAPSHOTS,
+        testbed: BUSY_SNAPSHOTS,
         load: bulky,
         plan: |rng| {
             // Late first: the less is missing, the more there is to lose.
@@ -66,18 +67,18 @@ pub const ALL: &[Scenario] = &[
                  (Jepsen: NATS 2.12.1, Redpanda 21.10, Bufstream 0.1.0)",
         smoke: true,
         nodes: 5,
-        bed: BedNeeds { ..PLAIN },
+        testbed: TestbedNeeds { ..PLAIN },
         plan: |_| choreography(),
         required: &[("fault:pause(leader)", 1), ("fault:kill(leader)", 1)],
         ..DEFAULT
     },
 ];
 
-pub fn kill(whom: Whom) -> Fault {
+pub fn kill(whom: Target) -> Fault {
     Fault::Kill(Kill { whom })
 }
 
-pub fn pause(whom: Whom) -> Fault {
+pub fn pause(whom: Target) -> Fault {
     Fault::Pause(Pause { whom })
 }
 
@@ -98,23 +99,23 @@ fn bulky(_: &mut fastrand::Rng) -> Load {
 fn choreography() -> Plan {
     let rounds = vec![
         // The leader sleeps through its deposition; its successor dies; it wakes up.
-        Round::one(pause(Whom::Leader), Span::ms(1_500, 4_000)).and(
+        Round::one(pause(Target::Leader), Span::ms(1_500, 4_000)).and(
             Span::ms(1_000, 1_400),
-            kill(Whom::Leader),
+            kill(Target::Leader),
             Span::ms(0, 3_000),
         ),
         // Shorter than an election takes: it may still believe that it leads.
-        Round::one(pause(Whom::Leader), Span::ms(100, 700)),
+        Round::one(pause(Target::Leader), Span::ms(100, 700)),
         // A majority sleeps, and the leader that is alone dies.
-        Round::one(pause(Whom::Minority), Span::ms(500, 3_000)).and(
+        Round::one(pause(Target::Minority), Span::ms(500, 3_000)).and(
             Span::ms(200, 800),
-            kill(Whom::Leader),
+            kill(Target::Leader),
             Span::ms(200, 2_000),
         ),
-        Round::one(pause(Whom::All), Span::ms(200, 3_000)),
-        Round::one(pause(Whom::Follower), Span::ms(200, 4_000)).and(
+        Round::one(pause(Target::All), Span::ms(200, 3_000)),
+        Round::one(pause(Target::Follower), Span::ms(200, 4_000)).and(
             Span::ms(100, 500),
-            pause(Whom::Follower),
+            pause(Target::Follower),
             Span::ms(200, 4_000),
         ),
     ];

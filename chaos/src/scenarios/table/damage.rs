@@ -9,10 +9,10 @@ use crate::faults::flip::Flip;
 use crate::faults::lost_quorum::LostQuorum;
 use crate::faults::rollback::{Old, Rollback};
 use crate::faults::rot::Rot;
+use crate::faults::target::Target;
 use crate::faults::truncate::Truncate;
 use crate::faults::vanish::Vanish;
-use crate::faults::whom::Whom;
-use crate::scenarios::{BedNeeds, Plan, Round, Scenario};
+use crate::scenarios::{Plan, Round, Scenario, TestbedNeeds};
 use crate::workloads::{Load, Span, SupplierSpec};
 
 /// Snapshots and segments must have been made before they can be damaged.
@@ -27,7 +27,7 @@ pub const ALL: &[Scenario] = &[
                  minority: NATS 2.12.1 lost up to 49.7 % of what it had acknowledged \
                  (Jepsen, 2025-12)",
         smoke: true,
-        bed: BUSY_SNAPSHOTS,
+        testbed: BUSY_SNAPSHOTS,
         load: snapshots_soon,
         plan: |_| {
             let both = [Copies::One, Copies::All];
@@ -36,7 +36,7 @@ pub const ALL: &[Scenario] = &[
             let others = [Part::Log, Part::Segment, Part::Manifest, Part::Log];
             let all = others.map(|part| (part, Copies::One)).into_iter();
             let flips = all.chain(votes).chain(snapshots).map(|(part, copies)| {
-                (Fault::Flip(Flip { whom: Whom::Minority, part, copies }), WATCHED)
+                (Fault::Flip(Flip { whom: Target::Minority, part, copies }), WATCHED)
             });
             Plan::of(SOON, flips)
         },
@@ -48,7 +48,7 @@ pub const ALL: &[Scenario] = &[
         guards: "snapshots and their segments are damaged on a minority: the node falls back to \
                  what is whole or stays out, and damage does not travel to the others \
                  (Jepsen: NATS 2.12.1, Redpanda 21.10)",
-        bed: BUSY_SNAPSHOTS,
+        testbed: BUSY_SNAPSHOTS,
         load: snapshots_soon,
         plan: |_| {
             let parts = [
@@ -57,8 +57,9 @@ pub const ALL: &[Scenario] = &[
                 (Part::Segment, Copies::One),
                 (Part::Manifest, Copies::One),
             ];
-            let flip = |(part, copies)| Fault::Flip(Flip { whom: Whom::Follower, part, copies });
-            let cut = |(part, copies)| Fault::Truncate(Truncate { whom: Whom::One, part, copies });
+            let flip = |(part, copies)| Fault::Flip(Flip { whom: Target::Follower, part, copies });
+            let cut =
+                |(part, copies)| Fault::Truncate(Truncate { whom: Target::One, part, copies });
             let faults = parts.into_iter().flat_map(|part| [flip(part), cut(part)]);
             Plan::of(SOON, faults.map(|fault| (fault, WATCHED))).shuffled()
         },
@@ -69,7 +70,7 @@ pub const ALL: &[Scenario] = &[
         name: "rot-in-a-backlog",
         guards: "a bit rots in a pending event on a follower, where nobody reads it: the scrub finds \
                  it, and a peer sends the event again",
-        bed: BUSY_SNAPSHOTS,
+        testbed: BUSY_SNAPSHOTS,
         load: |rng| {
             let mut load = snapshots_soon(rng);
             load.consumers.push(sleeping());
@@ -83,7 +84,7 @@ pub const ALL: &[Scenario] = &[
         name: "truncated-files",
         guards: "files that have lost their ends: an acknowledged end must be missed, a torn tail \
                  must not",
-        bed: BUSY_SNAPSHOTS,
+        testbed: BUSY_SNAPSHOTS,
         load: snapshots_soon,
         plan: |_| {
             let parts = [
@@ -95,7 +96,7 @@ pub const ALL: &[Scenario] = &[
                 (Part::Segment, Copies::One),
             ];
             let cut = |(part, copies)| {
-                let fault = Truncate { whom: Whom::Minority, part, copies };
+                let fault = Truncate { whom: Target::Minority, part, copies };
                 (Fault::Truncate(fault), WATCHED)
             };
             Plan::of(SOON, parts.map(cut))
@@ -107,11 +108,11 @@ pub const ALL: &[Scenario] = &[
         name: "old-copies-restored",
         guards: "a file is replaced by an old copy of itself, as a careless restore does: lost \
                  acknowledgements and forgotten votes must be noticed where they can be",
-        bed: BUSY_SNAPSHOTS,
+        testbed: BUSY_SNAPSHOTS,
         load: snapshots_soon,
         plan: |_| {
             let old = |(what, copies)| {
-                let fault = Rollback { whom: Whom::Minority, what, copies, age_ms: 3_000 };
+                let fault = Rollback { whom: Target::Minority, what, copies, age_ms: 3_000 };
                 (Fault::Rollback(fault), WATCHED)
             };
             let parts =
@@ -125,7 +126,7 @@ pub const ALL: &[Scenario] = &[
         name: "rejoin-after-damage",
         guards: "a node whose log or vote is damaged is let go, gives its data up only then, and is \
                  whole again within a minute, by itself: as a learner, then as a voter",
-        bed: BedNeeds { rejoins: true, ..BUSY_SNAPSHOTS },
+        testbed: TestbedNeeds { rejoins: true, ..BUSY_SNAPSHOTS },
         load: snapshots_soon,
         plan: |_| losses(),
         required: &[("quarantined", 4), ("cleared", 4), ("rejoined", 4)],
@@ -136,7 +137,7 @@ pub const ALL: &[Scenario] = &[
         guards: "a majority is gone for good, at once or damaged first: damaged nodes that no majority \
                  lets go keep what they have, and a new incarnation out of the farthest log has \
                  everything that was acknowledged",
-        bed: BedNeeds { rejoins: true, ..BUSY_SNAPSHOTS },
+        testbed: TestbedNeeds { rejoins: true, ..BUSY_SNAPSHOTS },
         load: snapshots_soon,
         plan: |_| {
             let lost = |damaged_first| Fault::LostQuorum(LostQuorum { damaged_first });
@@ -150,7 +151,7 @@ pub const ALL: &[Scenario] = &[
 
 /// Everything that has a node quarantined, by itself and while the leader is dead for a moment.
 fn losses() -> Plan {
-    let whom = Whom::Minority;
+    let whom = Target::Minority;
     let losses = [
         Fault::Flip(Flip { whom: whom.clone(), part: Part::Log, copies: Copies::One }),
         Fault::Flip(Flip { whom: whom.clone(), part: Part::Vote, copies: Copies::All }),
@@ -160,7 +161,7 @@ fn losses() -> Plan {
     let rounds = losses.into_iter().flat_map(|loss| {
         let alone = Round::one(loss.clone(), Span::ms(0, 500));
         // The wait for the damaged node comes last: it may need the leader that was killed.
-        let kill = (Span::ms(0, 900), kill(Whom::Leader), Span::ms(300, 1_500));
+        let kill = (Span::ms(0, 900), kill(Target::Leader), Span::ms(300, 1_500));
         [alone, Round::one(loss, Span::ms(2_600, 3_000)).and(kill.0, kill.1, kill.2)]
     });
     Plan { rounds: rounds.collect(), pause: SOON, drawn: true, rounds_max: 0 }

@@ -9,8 +9,8 @@ use crate::faults::membership::{Change, Membership};
 use crate::faults::partition::Cut;
 use crate::faults::reset::Reset;
 use crate::faults::slow_disk::SlowDisk;
-use crate::faults::whom::Whom;
-use crate::scenarios::{BedNeeds, Plan, Round, Scenario};
+use crate::faults::target::Target;
+use crate::scenarios::{Plan, Round, Scenario, TestbedNeeds};
 use crate::workloads::{Behaviour, ConsumerSpec, Load, Mode, Span, SupplierSpec};
 
 pub const ALL: &[Scenario] = &[
@@ -18,7 +18,9 @@ pub const ALL: &[Scenario] = &[
         name: "quick-failovers",
         guards: "a leader whose process is gone is replaced by that evidence, not after a timeout",
         // It stays away longer than timeouts take.
-        plan: |_| Plan::of(Span::ms(1_000, 2_000), [(kill(Whom::Leader), Span::ms(1_500, 2_000))]),
+        plan: |_| {
+            Plan::of(Span::ms(1_000, 2_000), [(kill(Target::Leader), Span::ms(1_500, 2_000))])
+        },
         // Through the proxies of this network it takes some 200 ms; by timeout, 600 and more.
         rules: |rules| rules.failover_ms_max = Some(300),
         required: &[("fault:kill(leader)", 3)],
@@ -27,9 +29,11 @@ pub const ALL: &[Scenario] = &[
     Scenario {
         name: "failovers-with-a-backlog",
         guards: "a new leader serves each consumer at once, although up to a million events wait for it",
-        bed: NETWORK,
+        testbed: NETWORK,
         load: outpaced,
-        plan: |_| Plan::of(Span::ms(4_000, 6_000), [(kill(Whom::Leader), Span::ms(1_500, 2_000))]),
+        plan: |_| {
+            Plan::of(Span::ms(4_000, 6_000), [(kill(Target::Leader), Span::ms(1_500, 2_000))])
+        },
         // The failover itself, and as much again.
         rules: |rules| rules.delivery_ms_max = Some(600),
         required: &[("fault:kill(leader)", 3), ("acked", 1_000_000)],
@@ -38,9 +42,9 @@ pub const ALL: &[Scenario] = &[
     Scenario {
         name: "silent-leaders",
         guards: "a leader that hangs or is cut off is replaced within one and a half seconds",
-        bed: NETWORK,
+        testbed: NETWORK,
         plan: |_| {
-            let faults = [pause(Whom::Leader), part(Cut::IsolateLeader)];
+            let faults = [pause(Target::Leader), part(Cut::IsolateLeader)];
             Plan::of(Span::ms(2_000, 3_000), faults.map(|fault| (fault, Span::ms(2_500, 3_000))))
         },
         rules: |rules| rules.failover_ms_max = Some(1_500),
@@ -51,7 +55,7 @@ pub const ALL: &[Scenario] = &[
         name: "quick-transfers",
         guards: "a hand-over of the leadership holds suppliers up for a tenth of a second at most",
         // A proxy takes milliseconds to find out who connects, and here everybody does.
-        bed: NETWORK,
+        testbed: NETWORK,
         plan: |_| {
             let transfer = Fault::Membership(Membership { change: Change::Transfer });
             Plan::of(Span::ms(1_000, 2_000), [(transfer, Span::ms(0, 0))])
@@ -64,10 +68,10 @@ pub const ALL: &[Scenario] = &[
         name: "slow-follower-at-full-load",
         guards: "suppliers that publish all they can, and a follower whose disk does not keep up, \
                  are no reason for an election",
-        bed: BedNeeds { shim: true, ..PLAIN },
+        testbed: TestbedNeeds { shim: true, ..PLAIN },
         load: heavy,
         plan: |_| {
-            let slow = Fault::SlowDisk(SlowDisk { whom: Whom::Follower, sync_ms: 100 });
+            let slow = Fault::SlowDisk(SlowDisk { whom: Target::Follower, sync_ms: 100 });
             Plan::of(Span::ms(0, 0), [(slow, Span::ms(30_000, 30_000))])
         },
         rules: |rules| rules.leader_stays = true,
@@ -78,10 +82,10 @@ pub const ALL: &[Scenario] = &[
         name: "false-alarms",
         guards: "a leader that loses all its connections at once, or has a follower with a slow \
                  disk, is not deposed",
-        bed: BedNeeds { shim: true, ..PLAIN },
+        testbed: TestbedNeeds { shim: true, ..PLAIN },
         plan: |_| {
-            let reset = Round::one(Fault::Reset(Reset { whom: Whom::Leader }), Span::ms(0, 0));
-            let slow = Fault::SlowDisk(SlowDisk { whom: Whom::Follower, sync_ms: 200 });
+            let reset = Round::one(Fault::Reset(Reset { whom: Target::Leader }), Span::ms(0, 0));
+            let slow = Fault::SlowDisk(SlowDisk { whom: Target::Follower, sync_ms: 200 });
             let mut plan = Plan::of(Span::ms(500, 1_000), [(slow, Span::ms(2_000, 4_000))]);
             plan.rounds.extend(vec![reset; 8]);
             plan

@@ -1,15 +1,15 @@
 //! Networks that are cut, slow or lossy.
 
 use super::{DEFAULT, PLAIN};
-use crate::bed::{NetworkKind, Shape};
 use crate::faults::Fault;
 use crate::faults::link::Link;
 use crate::faults::partition::{Cut, Partition};
-use crate::faults::whom::Whom;
-use crate::scenarios::{BedNeeds, Plan, Scenario};
+use crate::faults::target::Target;
+use crate::scenarios::{Plan, Scenario, TestbedNeeds};
+use crate::testbed::{NetworkKind, Shape};
 use crate::workloads::{Load, Span, SupplierSpec};
 
-pub const NETWORK: BedNeeds = BedNeeds { network: NetworkKind::Auto, ..PLAIN };
+pub const NETWORK: TestbedNeeds = TestbedNeeds { network: NetworkKind::Auto, ..PLAIN };
 
 pub const ALL: &[Scenario] = &[
     Scenario {
@@ -17,7 +17,7 @@ pub const ALL: &[Scenario] = &[
         guards: "partitions of every form: split, isolated leader, one-way, bridge, majority ring",
         smoke: true,
         nodes: 5,
-        bed: NETWORK,
+        testbed: NETWORK,
         plan: |_| {
             let cuts = [
                 Cut::Split,
@@ -40,7 +40,7 @@ pub const ALL: &[Scenario] = &[
         guards: "a partial partition that keeps the old leader's heartbeats alive: those who hear \
                  it have no reason to elect, those who do not must not disturb for ever, and a \
                  leader that hears nobody must not go on serving",
-        bed: NETWORK,
+        testbed: NETWORK,
         plan: |_| {
             let cuts = [Cut::Partial, Cut::DeafLeader, Cut::MuteLeader];
             let lasts = Span::ms(2_000, 6_000);
@@ -53,7 +53,7 @@ pub const ALL: &[Scenario] = &[
         name: "bad-links",
         guards: "links that lose, double, reorder and delay packets, or carry few of them: slower, \
                  but nothing lost and nobody stuck",
-        bed: NETWORK,
+        testbed: NETWORK,
         plan: |_| {
             let shapes = [
                 Shape { loss: 0.05, ..Shape::default() },
@@ -62,7 +62,7 @@ pub const ALL: &[Scenario] = &[
                 Shape { rate: 200_000, ..Shape::default() },
             ];
             let links = shapes.into_iter().flat_map(|shape| {
-                [(Whom::Leader, false), (Whom::One, true)]
+                [(Target::Leader, false), (Target::One, true)]
                     .map(|(whom, clients)| Fault::Link(Link { whom, shape, clients }))
             });
             let lasts = Span::ms(2_000, 6_000);
@@ -77,7 +77,7 @@ pub const ALL: &[Scenario] = &[
         load: now_and_then_large,
         plan: |_| {
             let shape = Shape { rate: 400_000, ..Shape::default() };
-            let narrow = Fault::Link(Link { whom: Whom::All, shape, clients: false });
+            let narrow = Fault::Link(Link { whom: Target::All, shape, clients: false });
             Plan::of(Span::ms(2_000, 3_000), [(narrow, Span::ms(25_000, 25_000))])
         },
         rules: |rules| rules.failover_ms_max = Some(15_000),

@@ -11,8 +11,8 @@ use crate::faults::membership::{Change, Membership};
 use crate::faults::newer_format::NewerFormat;
 use crate::faults::partition::{Cut, Partition};
 use crate::faults::rolling_restart::RollingRestart;
-use crate::faults::whom::Whom;
-use crate::scenarios::{BedNeeds, Plan, Round, Scenario};
+use crate::faults::target::Target;
+use crate::scenarios::{Plan, Round, Scenario, TestbedNeeds};
 use crate::workloads::Span;
 
 const NOW: Span = Span::ms(0, 0);
@@ -24,7 +24,7 @@ pub const ALL: &[Scenario] = &[
                  place where majorities stop to overlap (Jepsen: Redpanda 21.10)",
         // So many that a majority is left when one is taken out and another dies.
         nodes: 5,
-        bed: BUSY_SNAPSHOTS,
+        testbed: BUSY_SNAPSHOTS,
         plan: |_| reconfigurations(),
         required: &[
             ("fault:membership(grow)", 1),
@@ -37,7 +37,7 @@ pub const ALL: &[Scenario] = &[
         name: "rolling-restart",
         guards: "an upgrade under load: each node is stopped and started in turn, and nobody \
                  notices more than a pause",
-        bed: BUSY_SNAPSHOTS,
+        testbed: BUSY_SNAPSHOTS,
         plan: |_| {
             Plan::of(Span::ms(1_000, 2_000), [(Fault::RollingRestart(RollingRestart {}), NOW)])
         },
@@ -48,10 +48,10 @@ pub const ALL: &[Scenario] = &[
         name: "newer-formats",
         guards: "an upgrade that is taken back too late: a node refuses what a newer build wrote, says \
                  so, and does not take it for damage to be repaired",
-        bed: BUSY_SNAPSHOTS,
+        testbed: BUSY_SNAPSHOTS,
         plan: |_| {
             let faults = ["identity", "vote", "mark", "floor"].map(|register| {
-                Fault::NewerFormat(NewerFormat { whom: Whom::One, register: register.into() })
+                Fault::NewerFormat(NewerFormat { whom: Target::One, register: register.into() })
             });
             Plan::of(Span::ms(1_000, 2_000), faults.map(|fault| (fault, Span::ms(0, 500))))
         },
@@ -62,17 +62,17 @@ pub const ALL: &[Scenario] = &[
         name: "backups-under-load",
         guards: "a backup taken while events flow and leaders die has all that was acknowledged before \
                  it was asked for, at one place of the log, and can be restored",
-        bed: BUSY_SNAPSHOTS,
+        testbed: BUSY_SNAPSHOTS,
         plan: |_| {
             let backup = |whom| Fault::Backup(Backup { whom });
             let rounds = vec![
-                Round::one(backup(Whom::Leader), NOW),
-                Round::one(kill(Whom::Leader), Span::ms(1_000, 2_500)).and(
+                Round::one(backup(Target::Leader), NOW),
+                Round::one(kill(Target::Leader), Span::ms(1_000, 2_500)).and(
                     Span::ms(0, 900),
-                    backup(Whom::One),
+                    backup(Target::One),
                     NOW,
                 ),
-                Round::one(backup(Whom::Follower), NOW),
+                Round::one(backup(Target::Follower), NOW),
             ];
             Plan { rounds, pause: Span::ms(500, 1_500), drawn: false, rounds_max: 0 }
         },
@@ -84,7 +84,7 @@ pub const ALL: &[Scenario] = &[
         guards: "leadership is handed over under load, with and without a death on the way",
         plan: |_| {
             let transfer = change(Change::Transfer);
-            let after_a_kill = Round::one(kill(Whom::Follower), Span::ms(300, 1_500)).and(
+            let after_a_kill = Round::one(kill(Target::Follower), Span::ms(300, 1_500)).and(
                 Span::ms(50, 250),
                 transfer.clone(),
                 NOW,
@@ -99,21 +99,21 @@ pub const ALL: &[Scenario] = &[
         name: "clock-jumps",
         guards: "wall clocks that jump by seconds and hours, forward and back: no event is lost, \
                  no lease ends too early, states stay equal",
-        bed: BedNeeds { shim: true, ..PLAIN },
+        testbed: TestbedNeeds { shim: true, ..PLAIN },
         plan: |_| {
             let jumps = [
-                (Whom::Leader, 30_000),
-                (Whom::Leader, -30_000),
-                (Whom::One, 86_400_000),
-                (Whom::All, -3_600_000),
-                (Whom::Minority, 700),
+                (Target::Leader, 30_000),
+                (Target::Leader, -30_000),
+                (Target::One, 86_400_000),
+                (Target::All, -3_600_000),
+                (Target::Minority, 700),
             ];
             let clocks = jumps.map(|(whom, jump_ms)| Fault::Clock(Clock { whom, jump_ms }));
             let rounds = clocks.into_iter().map(|clock| {
                 let lasts = Span::ms(2_000, 4_000);
                 Round::one(clock, lasts).and(
                     Span::ms(500, 1_500),
-                    kill(Whom::Leader),
+                    kill(Target::Leader),
                     Span::ms(0, 800),
                 )
             });
@@ -128,7 +128,7 @@ pub const ALL: &[Scenario] = &[
                  in bounded memory and descriptors",
         plan: |_| {
             let flood = |whom, connections| Fault::Flood(Flood { whom, connections });
-            let faults = [flood(Whom::All, 300), flood(Whom::Leader, 3_000)];
+            let faults = [flood(Target::All, 300), flood(Target::Leader, 3_000)];
             Plan::of(Span::ms(1_000, 2_000), faults.map(|fault| (fault, Span::ms(3_000, 6_000))))
         },
         required: &[("fault:flood(all, 300 connections)", 1)],
@@ -140,7 +140,7 @@ pub const ALL: &[Scenario] = &[
                  speak of, no harm to anybody else",
         smoke: true,
         plan: |_| {
-            let frames = Fault::Frames(Frames { whom: Whom::All });
+            let frames = Fault::Frames(Frames { whom: Target::All });
             Plan::of(Span::ms(500, 1_000), [(frames, Span::ms(4_000, 8_000))])
         },
         required: &[("fault:frames(all)", 1)],
@@ -157,15 +157,15 @@ fn reconfigurations() -> Plan {
     let (soon, short, long) = (Span::ms(0, 900), Span::ms(200, 800), Span::ms(1_000, 3_000));
     let during = |first: Fault, change| Round::one(first, long).and(short, change, short);
     let rounds = vec![
-        Round::one(change(Change::Grow), short).and(short, kill(Whom::Leader), long),
+        Round::one(change(Change::Grow), short).and(short, kill(Target::Leader), long),
         Round::one(change(Change::Grow), short).while_the_leader_dies(soon),
-        Round::one(change(Change::Remove(Whom::Follower)), short).while_the_leader_dies(soon),
-        during(kill(Whom::Leader), change(Change::Grow)),
+        Round::one(change(Change::Remove(Target::Follower)), short).while_the_leader_dies(soon),
+        during(kill(Target::Leader), change(Change::Grow)),
         during(cut(Cut::IsolateLeader), change(Change::Transfer)),
-        Round::one(change(Change::Remove(Whom::One)), short),
+        Round::one(change(Change::Remove(Target::One)), short),
         Round::one(change(Change::Grow), long).and(short, cut(Cut::Split), short),
-        Round::one(change(Change::Leave(Whom::Follower)), short),
-        Round::one(change(Change::Leave(Whom::Leader)), short),
+        Round::one(change(Change::Leave(Target::Follower)), short),
+        Round::one(change(Change::Leave(Target::Leader)), short),
     ];
     Plan { rounds, pause: Span::ms(500, 1_500), drawn: true, rounds_max: 0 }
 }

@@ -9,8 +9,8 @@ mod members;
 mod power;
 mod quality;
 
-use super::{BedNeeds, Plan, Scenario};
-use crate::bed::{DiskKind, NetworkKind};
+use super::{Plan, Scenario, TestbedNeeds};
+use crate::testbed::{DiskKind, NetworkKind};
 use crate::workloads::{Load, Span};
 
 /// All scenarios, in the order in which they are listed.
@@ -33,8 +33,8 @@ pub fn find(name: &str) -> Option<&'static Scenario> {
     all().find(|scenario| scenario.name == name)
 }
 
-/// A bed of plain directories and proxies, with default settings.
-const PLAIN: BedNeeds = BedNeeds {
+/// A testbed of plain directories and proxies, with default settings.
+const PLAIN: TestbedNeeds = TestbedNeeds {
     network: NetworkKind::Proxies,
     disks: DiskKind::Plain,
     disk_bytes: 2 << 30,
@@ -44,7 +44,7 @@ const PLAIN: BedNeeds = BedNeeds {
 };
 
 /// The same with a log so short that snapshots and segments come all the time.
-const BUSY_SNAPSHOTS: BedNeeds = BedNeeds { config: SHORT_LOG, ..PLAIN };
+const BUSY_SNAPSHOTS: TestbedNeeds = TestbedNeeds { config: SHORT_LOG, ..PLAIN };
 
 /// Makes snapshots frequent.
 const SHORT_LOG: &str = "snapshot_log_bytes = \"1MiB\"\nfree_space_floor = \"16MiB\"\n";
@@ -57,7 +57,7 @@ const DEFAULT: Scenario = Scenario {
     nodes_min: 3,
     seconds: 60,
     smoke: false,
-    bed: PLAIN,
+    testbed: PLAIN,
     load: mixed,
     plan: nothing,
     rules: |_| {},

@@ -2,20 +2,20 @@
 
 use super::crashes::kill;
 use super::{DEFAULT, PLAIN, SHORT_LOG};
-use crate::bed::DiskKind;
 use crate::faults::Fault;
 use crate::faults::disk_full::DiskFull;
 use crate::faults::failing_sync::FailingSync;
 use crate::faults::power_cut::PowerCut;
 use crate::faults::slow_disk::SlowDisk;
-use crate::faults::whom::Whom;
-use crate::scenarios::{BedNeeds, Plan, Scenario};
+use crate::faults::target::Target;
+use crate::scenarios::{Plan, Scenario, TestbedNeeds};
+use crate::testbed::DiskKind;
 use crate::workloads::{Behaviour, ConsumerSpec, LaneKind, Load, Mode, Span, SupplierSpec};
 
 /// Disks with a power of their own; nodes with default settings.
-const IMAGES: BedNeeds = BedNeeds { disks: DiskKind::Auto, ..PLAIN };
+const IMAGES: TestbedNeeds = TestbedNeeds { disks: DiskKind::Auto, ..PLAIN };
 /// Disks that can be full, and nodes that see it coming.
-const SMALL: BedNeeds = BedNeeds {
+const SMALL: TestbedNeeds = TestbedNeeds {
     disks: DiskKind::Auto,
     disk_bytes: 512 << 20,
     config: "free_space_floor = \"48MiB\"\nsnapshot_log_bytes = \"8MiB\"\n",
@@ -25,9 +25,9 @@ const SMALL: BedNeeds = BedNeeds {
 const NO_BALLAST: &str =
     "free_space_floor = \"48MiB\"\nsnapshot_log_bytes = \"8MiB\"\nballast = \"0MiB\"\n";
 /// Disks whose floor is more than their nodes can give back.
-const HIGH_FLOOR: BedNeeds =
-    BedNeeds { disk_bytes: 1 << 30, config: "free_space_floor = \"384MiB\"\n", ..IMAGES };
-const SHIMMED: BedNeeds = BedNeeds { shim: true, config: SHORT_LOG, ..PLAIN };
+const HIGH_FLOOR: TestbedNeeds =
+    TestbedNeeds { disk_bytes: 1 << 30, config: "free_space_floor = \"384MiB\"\n", ..IMAGES };
+const SHIMMED: TestbedNeeds = TestbedNeeds { shim: true, config: SHORT_LOG, ..PLAIN };
 
 /// Snapshots every few seconds of the load; and a log that is polled, however quiet the host.
 const FREQUENT_SNAPSHOTS: &str =
@@ -39,9 +39,9 @@ pub const ALL: &[Scenario] = &[
         guards: "all nodes lose power at one moment, with default settings: NATS 2.12.1 lost 14 % \
                  of what it had acknowledged (Jepsen, 2025-12)",
         smoke: true,
-        bed: IMAGES,
+        testbed: IMAGES,
         load: heavy,
-        plan: |_| Plan::of(Span::ms(2_000, 5_000), [(cut(Whom::All), Span::ms(0, 500))]),
+        plan: |_| Plan::of(Span::ms(2_000, 5_000), [(cut(Target::All), Span::ms(0, 500))]),
         required: &[("fault:power_cut(all)", 1), ("acked", 2_000)],
         ..DEFAULT
     },
@@ -50,10 +50,10 @@ pub const ALL: &[Scenario] = &[
         guards: "power cuts of one node, a majority and all, while snapshots are taken all the \
                  time",
         nodes: 5,
-        bed: BedNeeds { config: FREQUENT_SNAPSHOTS, ..IMAGES },
+        testbed: TestbedNeeds { config: FREQUENT_SNAPSHOTS, ..IMAGES },
         load: steady,
         plan: |_| {
-            let whom = [Whom::One, Whom::Leader, Whom::Majority, Whom::All];
+            let whom = [Target::One, Target::Leader, Target::Majority, Target::All];
             let cuts = whom.map(|whom| (cut(whom), Span::ms(0, 1_500)));
             Plan::of(Span::ms(1_000, 3_000), cuts).shuffled()
         },
@@ -64,13 +64,13 @@ pub const ALL: &[Scenario] = &[
         name: "power-cuts-in-a-used-log",
         guards: "power cuts while the log goes round in files that it has filled before: what these \
                  held does not come back, and what was synced over it stays",
-        bed: BedNeeds { config: FREQUENT_SNAPSHOTS, ..IMAGES },
+        testbed: TestbedNeeds { config: FREQUENT_SNAPSHOTS, ..IMAGES },
         load: |rng| {
             let mut load = bulky(rng);
             load.suppliers.iter_mut().for_each(|supplier| supplier.rate = 500);
             load
         },
-        plan: |_| Plan::of(Span::ms(3_000, 6_000), [(cut(Whom::All), Span::ms(0, 500))]),
+        plan: |_| Plan::of(Span::ms(3_000, 6_000), [(cut(Target::All), Span::ms(0, 500))]),
         // Ten databases.
         required: &[("fault:power_cut(all)", 3), ("acked", 10_000)],
         ..DEFAULT
@@ -80,13 +80,13 @@ pub const ALL: &[Scenario] = &[
         guards: "fsync that fails: what was written then may be gone, and no retry brings it back, \
                  so the node must not acknowledge anything after it",
         smoke: true,
-        bed: SHIMMED,
+        testbed: SHIMMED,
         plan: |_| {
             let faults = [
-                (Whom::Leader, 1, false),
-                (Whom::Follower, 1, true),
-                (Whom::Leader, 1, true),
-                (Whom::One, 0, false),
+                (Target::Leader, 1, false),
+                (Target::Follower, 1, true),
+                (Target::Leader, 1, true),
+                (Target::One, 0, false),
             ]
             .map(|(whom, count, late)| Fault::FailingSync(FailingSync { whom, count, late }));
             Plan::of(Span::ms(1_000, 2_500), faults.map(|fault| (fault, Span::ms(500, 2_500))))
@@ -98,9 +98,9 @@ pub const ALL: &[Scenario] = &[
         name: "slow-disks",
         guards: "a disk that takes its time: a slow follower holds nobody up, a slow leader is \
                  slow and not wrong",
-        bed: SHIMMED,
+        testbed: SHIMMED,
         plan: |_| {
-            let faults = [(Whom::Follower, 200), (Whom::Leader, 60), (Whom::All, 30)]
+            let faults = [(Target::Follower, 200), (Target::Leader, 60), (Target::All, 30)]
                 .map(|(whom, sync_ms)| Fault::SlowDisk(SlowDisk { whom, sync_ms }));
             Plan::of(Span::ms(1_000, 2_000), faults.map(|fault| (fault, Span::ms(3_000, 6_000))))
         },
@@ -111,12 +111,12 @@ pub const ALL: &[Scenario] = &[
         name: "short-disks",
         guards: "a disk that is nearly full is spared: its node hands the leadership over, and where \
                  no majority has room nothing is accepted, while consumers go on settling",
-        bed: HIGH_FLOOR,
+        testbed: HIGH_FLOOR,
         load: lagging,
         plan: |_| {
             let short = |whom| Fault::DiskFull(DiskFull { whom, leave: 128 << 20 });
             let faults =
-                [Whom::Leader, Whom::All].map(|whom| (short(whom), Span::ms(9_000, 11_000)));
+                [Target::Leader, Target::All].map(|whom| (short(whom), Span::ms(9_000, 11_000)));
             Plan::of(Span::ms(3_000, 4_000), faults)
         },
         rules: |rules| rules.filled_is_short = true,
@@ -128,7 +128,7 @@ pub const ALL: &[Scenario] = &[
         name: "full-disks",
         guards: "a disk that fills up: publishes are refused with a reason before anything breaks, \
                  and nothing acknowledged is lost",
-        bed: SMALL,
+        testbed: SMALL,
         load: heavy,
         plan: |_| {
             let full = |whom, leave| Fault::DiskFull(DiskFull { whom, leave });
@@ -138,10 +138,10 @@ pub const ALL: &[Scenario] = &[
                 soon,
                 [
                     // Longer than a supplier tries on.
-                    (full(Whom::All, some), Span::ms(7_000, 10_000)),
-                    (full(Whom::Follower, 0), lasts),
-                    (full(Whom::Leader, some), lasts),
-                    (kill(Whom::Leader), Span::ms(0, 500)),
+                    (full(Target::All, some), Span::ms(7_000, 10_000)),
+                    (full(Target::Follower, 0), lasts),
+                    (full(Target::Leader, some), lasts),
+                    (kill(Target::Leader), Span::ms(0, 500)),
                 ],
             )
         },
@@ -152,7 +152,7 @@ pub const ALL: &[Scenario] = &[
         name: "recovery-from-a-full-disk",
         guards: "a node whose disk was full to the last byte takes part again once there is room, \
                  without a restart by hand",
-        bed: BedNeeds { config: NO_BALLAST, ..SMALL },
+        testbed: TestbedNeeds { config: NO_BALLAST, ..SMALL },
         load: bulky,
         plan: |_| {
             let full = |whom, leave| Fault::DiskFull(DiskFull { whom, leave });
@@ -160,10 +160,10 @@ pub const ALL: &[Scenario] = &[
             Plan::of(
                 soon,
                 [
-                    (full(Whom::Follower, 0), lasts),
-                    (full(Whom::Leader, 0), lasts),
-                    (full(Whom::All, 0), lasts),
-                    (full(Whom::All, 40 << 20), Span::ms(6_000, 9_000)),
+                    (full(Target::Follower, 0), lasts),
+                    (full(Target::Leader, 0), lasts),
+                    (full(Target::All, 0), lasts),
+                    (full(Target::All, 40 << 20), Span::ms(6_000, 9_000)),
                 ],
             )
         },
@@ -173,7 +173,7 @@ pub const ALL: &[Scenario] = &[
     },
 ];
 
-fn cut(whom: Whom) -> Fault {
+fn cut(whom: Target) -> Fault {
     Fault::PowerCut(PowerCut { whom })
 }
 

@@ -6,10 +6,11 @@ use super::crashes::kill;
 use super::{DEFAULT, PLAIN};
 use crate::faults::Fault;
 use crate::faults::clock::Clock;
-use crate::faults::whom::Whom;
-use crate::scenarios::{BedNeeds, Plan, Round, Scenario};
+use crate::faults::target::Target;
+use crate::scenarios::{Plan, Round, Scenario, TestbedNeeds};
 use crate::workloads::{
-    Behaviour, ConsumerSpec, ListenerSpec, Load, Mode, OperatorSpec, Span, SupplierSpec, Wants,
+    Behaviour, ConsumerSpec, EventQosSpec, ListenerSpec, Load, Mode, OperatorSpec, Span,
+    SupplierSpec,
 };
 
 pub const ALL: &[Scenario] = &[QUALITY, EXCLUSIVE];
@@ -20,7 +21,7 @@ const EXCLUSIVE: Scenario = Scenario {
              loses its leader another takes over, and what it says later does not count",
     load: exclusive,
     plan: |_| {
-        let kills = [Whom::Leader, Whom::One].map(|whom| (kill(whom), Span::ms(0, 1_500)));
+        let kills = [Target::Leader, Target::One].map(|whom| (kill(whom), Span::ms(0, 1_500)));
         Plan::of(Span::ms(2_000, 5_000), kills)
     },
     required: &[("fault:kill(leader)", 1), ("holders", 20), ("late_verdicts_judged", 1)],
@@ -32,20 +33,20 @@ const QUALITY: Scenario = Scenario {
     guards: "events go in the order of their proxy, within their times, and end as they may, while \
              an operator changes orders and limits and suspends consumers, leaders die and wall \
              clocks jump",
-    bed: BedNeeds { shim: true, ..PLAIN },
+    testbed: TestbedNeeds { shim: true, ..PLAIN },
     load: qualified,
     plan: |_| {
         let jump = |whom, jump_ms| Fault::Clock(Clock { whom, jump_ms });
         let lasts = Span::ms(0, 1_200);
-        let jumps = [jump(Whom::Leader, 30_000), jump(Whom::All, -30_000)];
+        let jumps = [jump(Target::Leader, 30_000), jump(Target::All, -30_000)];
         let under = |clock| {
             Round::one(clock, Span::ms(2_000, 4_000)).and(
                 Span::ms(300, 1_500),
-                kill(Whom::Leader),
+                kill(Target::Leader),
                 lasts,
             )
         };
-        let mut rounds = vec![Round::one(kill(Whom::Leader), lasts)];
+        let mut rounds = vec![Round::one(kill(Target::Leader), lasts)];
         rounds.extend(jumps.map(under));
         Plan { rounds, pause: Span::ms(600, 1_800), drawn: false, rounds_max: 0 }
     },
@@ -83,7 +84,7 @@ fn exclusive(_: &mut fastrand::Rng) -> Load {
 
 /// A consumer for each order, one that is good to its events and has none, and a listener.
 fn qualified(_: &mut fastrand::Rng) -> Load {
-    let supplier = SupplierSpec { asks: Wants::mixed(), ..SupplierSpec::default() };
+    let supplier = SupplierSpec { asks: EventQosSpec::mixed(), ..SupplierSpec::default() };
     let consumer = |name: &str, qos: &[(&str, &str)]| ConsumerSpec {
         qos: qos.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect(),
         ..ConsumerSpec::new(name)

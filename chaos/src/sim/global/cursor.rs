@@ -84,11 +84,12 @@ impl Cursors {
         let judge = |leg: &Leg| {
             let early = leg.missing.iter().filter_map(|(seq, at)| {
                 let event = events[leg.from].get(seq)?;
-                let cargo = match leg.from {
+                let selections = match leg.from {
                     0 => plan.clusters[leg.to].imports,
                     from => plan.clusters[from].exports,
                 };
-                let goes = cargo.has(event.number) && !event.path.contains(&reads[leg.to].home);
+                let goes =
+                    selections.has(event.number) && !event.path.contains(&reads[leg.to].home);
                 goes.then_some((*at, event.body))
             });
             let early: Vec<(u64, &str)> = early.collect();

@@ -11,9 +11,9 @@
 //! source what the other cluster does not have ([`cursor`]).
 
 mod cursor;
+mod fault;
 mod plan;
 mod run;
-mod trouble;
 mod world;
 
 pub use plan::draw;

@@ -3,8 +3,8 @@
 use serde::{Deserialize, Serialize};
 
 use crate::global::traffic::is_rare;
+use crate::sim::link_profile::LinkProfile;
 use crate::sim::plan::{Founding, Left, OUTAGES, Step, Who, founding, pick};
-use crate::sim::weather::Weather;
 
 /// Faults end, and healing begins, this long after the load began.
 pub const FAULTS_FOR_MS: u64 = 10_000;
@@ -13,9 +13,9 @@ pub const FAULTS_FOR_MS: u64 = 10_000;
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Plan {
-    #[serde(with = "crate::sim::exact")]
+    #[serde(with = "crate::sim::json_u64")]
     pub seed: u64,
-    pub weather: Weather,
+    pub weather: LinkProfile,
     /// The global cluster first.
     pub clusters: Vec<Member>,
     pub steps: Vec<Timed>,
@@ -33,15 +33,15 @@ pub struct Member {
     /// As many events wait in its channel at most; more are refused until some are settled. 0: no limit.
     pub queue: i64,
     /// What goes from it to the global one.
-    pub exports: Cargo,
+    pub exports: EventSelection,
     /// What comes to it from there.
-    pub imports: Cargo,
+    pub imports: EventSelection,
 }
 
 /// Which events travel.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Cargo {
+pub enum EventSelection {
     Nothing,
     /// Those of a type that one in four has.
     Rare,
@@ -54,13 +54,13 @@ pub enum Cargo {
 pub struct Timed {
     /// After the load began.
     pub at_ms: u64,
-    pub trouble: Trouble,
+    pub trouble: GlobalFault,
 }
 
 /// What can go wrong, with its own end.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
-pub enum Trouble {
+pub enum GlobalFault {
     /// The same befalls clusters at one moment.
     Within { place: Place, step: Step },
     /// Segments between members and the global cluster are held up.
@@ -92,13 +92,13 @@ pub enum Direction {
     In,
 }
 
-impl Cargo {
+impl EventSelection {
     /// Whether the event of this number is among them.
     pub fn has(self, number: u64) -> bool {
         match self {
-            Cargo::Nothing => false,
-            Cargo::Rare => is_rare(number),
-            Cargo::Everything => true,
+            EventSelection::Nothing => false,
+            EventSelection::Rare => is_rare(number),
+            EventSelection::Everything => true,
         }
     }
 }
@@ -125,8 +125,11 @@ impl Plan {
 /// Draws the plan of a seed; with this many members, of a node each, if the number is given.
 pub fn draw(seed: u64, members: Option<u16>) -> Plan {
     let rng = &mut fastrand::Rng::with_seed(seed ^ 0x91_0b_a1);
-    let weather =
-        Weather { latency_us: rng.u64(50..5_000), jitter_us: rng.u64(0..2_000), loss_per_mille: 0 };
+    let weather = LinkProfile {
+        latency_us: rng.u64(50..5_000),
+        jitter_us: rng.u64(0..2_000),
+        loss_per_mille: 0,
+    };
     let clusters = match members {
         Some(members) => crowd(rng, members),
         None => few(rng),
@@ -140,11 +143,13 @@ fn few(rng: &mut fastrand::Rng) -> Vec<Member> {
         let nodes = *pick(rng, &[1, 1, 3]);
         let nodes = if number == 0 { *pick(rng, &[1, 3]) } else { nodes };
         // The first two always have something to tell each other.
-        let cargo: &[Cargo] = match number {
-            0..=2 => &[Cargo::Everything, Cargo::Everything, Cargo::Rare],
-            _ => &[Cargo::Everything, Cargo::Rare, Cargo::Nothing],
+        let selections: &[EventSelection] = match number {
+            0..=2 => {
+                &[EventSelection::Everything, EventSelection::Everything, EventSelection::Rare]
+            }
+            _ => &[EventSelection::Everything, EventSelection::Rare, EventSelection::Nothing],
         };
-        let exports = *pick(rng, cargo);
+        let exports = *pick(rng, selections);
         Member {
             cluster: busy(founding(rng, nodes), rng),
             ballast: *pick(rng, &[0, 200, 1_500]),
@@ -154,7 +159,11 @@ fn few(rng: &mut fastrand::Rng) -> Vec<Member> {
             },
             queue: *pick(rng, &[0, 0, 0, 100, 400]),
             exports,
-            imports: if exports == Cargo::Nothing { Cargo::Everything } else { *pick(rng, cargo) },
+            imports: if exports == EventSelection::Nothing {
+                EventSelection::Everything
+            } else {
+                *pick(rng, selections)
+            },
         }
     };
     (0..=members).map(member).collect()
@@ -173,8 +182,8 @@ fn crowd(rng: &mut fastrand::Rng, members: u16) -> Vec<Member> {
         pause_ms: 5 * u64::from(members),
         ballast: 0,
         queue: 0,
-        exports: Cargo::Everything,
-        imports: Cargo::Everything,
+        exports: EventSelection::Everything,
+        imports: EventSelection::Everything,
     };
     let mut clusters: Vec<Member> = (0..=members).map(member).collect();
     clusters[0].pause_ms = 0;
@@ -183,7 +192,7 @@ fn crowd(rng: &mut fastrand::Rng, members: u16) -> Vec<Member> {
 
 /// Which kinds of trouble a run has, each by its own draw, and how often they come.
 fn steps(rng: &mut fastrand::Rng) -> Vec<Timed> {
-    let mut kinds: Vec<fn(&mut fastrand::Rng) -> Trouble> = Vec::new();
+    let mut kinds: Vec<fn(&mut fastrand::Rng) -> GlobalFault> = Vec::new();
     for kind in KINDS {
         if rng.u8(0..100) < 40 {
             kinds.push(*kind);
@@ -200,16 +209,16 @@ fn steps(rng: &mut fastrand::Rng) -> Vec<Timed> {
     steps
 }
 
-const KINDS: &[fn(&mut fastrand::Rng) -> Trouble] = &[
+const KINDS: &[fn(&mut fastrand::Rng) -> GlobalFault] = &[
     leaders_at_once,
-    |rng| Trouble::Within { place: place(rng), step: pick(rng, OUTAGES)(rng) },
-    |rng| Trouble::Within { place: place(rng), step: pick(rng, OUTAGES)(rng) },
+    |rng| GlobalFault::Within { place: place(rng), step: pick(rng, OUTAGES)(rng) },
+    |rng| GlobalFault::Within { place: place(rng), step: pick(rng, OUTAGES)(rng) },
     cut,
     cut,
     absence,
-    |rng| Trouble::Within { place: place(rng), step: Step::Grow },
-    |rng| Trouble::Pause { place: member(rng), for_ms: rng.u64(1..2_000) },
-    |rng| Trouble::LoseProxy { place: member(rng) },
+    |rng| GlobalFault::Within { place: place(rng), step: Step::Grow },
+    |rng| GlobalFault::Pause { place: member(rng), for_ms: rng.u64(1..2_000) },
+    |rng| GlobalFault::LoseProxy { place: member(rng) },
 ];
 
 fn member(rng: &mut fastrand::Rng) -> Place {
@@ -224,30 +233,30 @@ fn place(rng: &mut fastrand::Rng) -> Place {
     }
 }
 
-fn leaders_at_once(rng: &mut fastrand::Rng) -> Trouble {
+fn leaders_at_once(rng: &mut fastrand::Rng) -> GlobalFault {
     let step = Step::Crash {
         who: Who::Leader,
         left: *pick(rng, &[Left::Everything, Left::Nothing, Left::Some]),
         silent: rng.bool(),
         for_ms: rng.u64(1..3_000),
     };
-    Trouble::Within { place: *pick(rng, &[Place::Everywhere, Place::Members]), step }
+    GlobalFault::Within { place: *pick(rng, &[Place::Everywhere, Place::Members]), step }
 }
 
 /// A node is away for so long that it may need a snapshot.
-fn absence(rng: &mut fastrand::Rng) -> Trouble {
+fn absence(rng: &mut fastrand::Rng) -> GlobalFault {
     let step = Step::Crash {
         who: Who::Follower(rng.u64(0..8)),
         left: Left::Everything,
         silent: false,
         for_ms: rng.u64(3_000..8_000),
     };
-    Trouble::Within { place: Place::Everywhere, step }
+    GlobalFault::Within { place: Place::Everywhere, step }
 }
 
-fn cut(rng: &mut fastrand::Rng) -> Trouble {
+fn cut(rng: &mut fastrand::Rng) -> GlobalFault {
     let for_ms = rng.u64(100..9_000);
-    Trouble::Cut {
+    GlobalFault::Cut {
         place: member(rng),
         way: *pick(rng, &[Direction::Both, Direction::Both, Direction::Out, Direction::In]),
         for_ms,

@@ -11,8 +11,8 @@ use openraft_rt_sim::SimRuntime;
 use parking_lot::{Mutex, MutexGuard};
 
 use super::cursor::Cursors;
+use super::fault::inject;
 use super::plan::{FAULTS_FOR_MS, Plan, Timed};
-use super::trouble::unleash;
 use super::world::{World, name};
 use crate::global::judge;
 use crate::global::traffic::{Pace, Published, Read, Reader, supply};
@@ -20,8 +20,8 @@ use crate::history::{Phase, Recorder, What};
 use crate::sim::cluster::until;
 use crate::sim::coverage::{self, Needed};
 use crate::sim::env::now;
-use crate::sim::recorder::Scribe;
-use crate::sim::run::{Ended, Playable, recover};
+use crate::sim::recorder::SimRecorder;
+use crate::sim::run::{Ended, Simulation, recover};
 use crate::verdict::Violation;
 
 /// Time between looks at all nodes.
@@ -38,7 +38,7 @@ const AFTERMATH: Duration = Duration::from_secs(1);
 /// A healed cluster agrees after this long.
 const AGREE_MAX: Duration = Duration::from_secs(20);
 
-impl Playable for Plan {
+impl Simulation for Plan {
     type Step = Timed;
     const COVERAGE: Needed = coverage::OF_WORLDS;
 
@@ -54,7 +54,7 @@ impl Playable for Plan {
         Plan { steps, ..self.clone() }
     }
 
-    async fn play(&self, scribe: Scribe) -> Ended {
+    async fn play(&self, scribe: SimRecorder) -> Ended {
         let phase = |phase| scribe.record("nemesis", What::Phase { phase });
         phase(Phase::Setup);
         let world = match World::found(self, &scribe).await {
@@ -67,7 +67,7 @@ impl Playable for Plan {
             Err(rejection) => return Ended::Stuck(format!("the load did not begin: {rejection}")),
         };
         phase(Phase::Faults);
-        unleash(&world, self, &scribe);
+        inject(&world, self, &scribe);
         if until(Duration::from_millis(FAULTS_FOR_MS), || scribe.is_alarmed()).await {
             return Ended::Alarmed;
         }
@@ -180,7 +180,7 @@ impl Traffic {
     }
 
     /// Waits until everything is everywhere; what does not arrive in time is found missing.
-    async fn arrive(&self, plan: &Plan, scribe: &Scribe) {
+    async fn arrive(&self, plan: &Plan, scribe: &SimRecorder) {
         let deadline = now() + ARRIVE_MAX;
         while !self.is_complete(plan) && !scribe.is_alarmed() && now() < deadline {
             SimRuntime::sleep(ARRIVED_EVERY).await;
@@ -196,7 +196,7 @@ impl Traffic {
         complete
     }
 
-    fn judge(&self, plan: &Plan, scribe: &Scribe) {
+    fn judge(&self, plan: &Plan, scribe: &SimRecorder) {
         let count = |key: &str, count: usize| {
             let (key, count) = (key.into(), count as u64);
             scribe.record("judge", What::Note { key, count, text: String::new() });

@@ -10,12 +10,12 @@ use aqueduct::types::{
     BridgeSpec, Code, Direction, Leg, Name, Property, Rejection, Subscription, TypePattern,
 };
 
-use super::plan::{Cargo, Member, Plan};
+use super::plan::{EventSelection, Member, Plan};
 use crate::global::traffic::RARE;
 use crate::sim::cluster::{Cluster, until};
-use crate::sim::env::{Chance, SimEnv};
+use crate::sim::env::{SharedRng, SimEnv};
 use crate::sim::net::Fabric;
-use crate::sim::recorder::Scribe;
+use crate::sim::recorder::SimRecorder;
 use crate::sim::site::Site;
 
 /// The name of every member's bridge.
@@ -41,8 +41,8 @@ impl World {
     ///
     /// # Errors
     /// Says what does not come about.
-    pub async fn found(plan: &Plan, scribe: &Scribe) -> Result<World, String> {
-        let chance = Chance::new(plan.seed);
+    pub async fn found(plan: &Plan, scribe: &SimRecorder) -> Result<World, String> {
+        let chance = SharedRng::new(plan.seed);
         let fabric = Fabric::new(chance.clone(), plan.weather);
         fabric.publish(&name(0));
         let mut clusters = Vec::new();
@@ -94,11 +94,11 @@ impl World {
     }
 
     async fn define_bridge(&self, number: usize, member: &Member) -> Result<Bridge, String> {
-        let leg = |way, cargo| {
-            let patterns: Vec<TypePattern> = match cargo {
-                Cargo::Nothing => return None,
-                Cargo::Rare => RARE.parse().into_iter().collect(),
-                Cargo::Everything => Vec::new(),
+        let leg = |way, selections| {
+            let patterns: Vec<TypePattern> = match selections {
+                EventSelection::Nothing => return None,
+                EventSelection::Rare => RARE.parse().into_iter().collect(),
+                EventSelection::Everything => Vec::new(),
             };
             let (local, remote) = (Name::default_channel(), Name::default_channel());
             Some(Leg { way, local, remote, types: Subscription::from_iter(patterns) })

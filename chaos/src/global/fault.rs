@@ -1,0 +1,130 @@
+//! What goes wrong between clusters, and how it is done.
+
+use std::time::Duration;
+
+use anyhow::Result;
+
+use super::world::World;
+use crate::testbed::{Host, Shape};
+
+/// One thing that goes wrong, and is mended.
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub enum GlobalFault {
+    /// Leaders die at one moment, and come back.
+    Kill(Scope),
+    /// No packet passes the gateways for so long.
+    Cut { ms: u64 },
+    /// The same, and the members' leaders die meanwhile.
+    CutAndKill { ms: u64 },
+    /// Packets through the gateways are late, and some are lost, from now on.
+    Spoil { delay_ms: u32, loss: f64 },
+    /// The global channel takes nothing for so long, and all leaders die meanwhile.
+    Fill { ms: u64 },
+    /// All bridges are paused and resumed.
+    Reload,
+    /// Leadership moves, everywhere.
+    Transfer,
+}
+
+/// Whose leaders.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Scope {
+    Members,
+    Global,
+    Everywhere,
+}
+
+/// How long a killed leader stays away.
+const AWAY: Duration = Duration::from_millis(1_500);
+
+impl GlobalFault {
+    /// Its name in the coverage of a run.
+    pub fn key(self) -> &'static str {
+        match self {
+            GlobalFault::Kill(Scope::Members) => "members_leaders_killed",
+            GlobalFault::Kill(Scope::Global) => "global_leader_killed",
+            GlobalFault::Kill(Scope::Everywhere) => "all_leaders_killed",
+            GlobalFault::Cut { .. } => "links_cut",
+            GlobalFault::CutAndKill { .. } => "links_cut_and_leaders_killed",
+            GlobalFault::Spoil { .. } => "links_spoilt",
+            GlobalFault::Fill { .. } => "global_channel_full",
+            GlobalFault::Reload => "bridges_reloaded",
+            GlobalFault::Transfer => "leaderships_moved",
+        }
+    }
+
+    /// Does it, and mends what is to be mended.
+    pub async fn befall(self, world: &mut World) -> Result<()> {
+        match self {
+            GlobalFault::Kill(place) => kill(world, place).await,
+            GlobalFault::Cut { ms } => {
+                links(world, |links, from, to| links.block(from, to));
+                tokio::time::sleep(Duration::from_millis(ms)).await;
+                links(world, |links, from, to| links.unblock(from, to));
+                Ok(())
+            }
+            GlobalFault::CutAndKill { ms } => {
+                links(world, |links, from, to| links.block(from, to));
+                let killed = kill(world, Scope::Members).await;
+                tokio::time::sleep(Duration::from_millis(ms)).await;
+                links(world, |links, from, to| links.unblock(from, to));
+                killed
+            }
+            GlobalFault::Spoil { delay_ms, loss } => {
+                let shape = Shape { delay_ms, loss, ..Shape::default() };
+                links(world, |links, from, to| links.shape(from, to, shape));
+                Ok(())
+            }
+            GlobalFault::Fill { ms } => {
+                world.fill_global().await?;
+                let killed = kill(world, Scope::Everywhere).await;
+                tokio::time::sleep(Duration::from_millis(ms)).await;
+                world.relieve_global().await?;
+                killed
+            }
+            GlobalFault::Reload => {
+                world.bridges("pause").await?;
+                world.bridges("resume").await
+            }
+            GlobalFault::Transfer => {
+                for testbed in world.beds_mut() {
+                    testbed.transfer(None).await?;
+                }
+                Ok(())
+            }
+        }
+    }
+}
+
+async fn kill(world: &mut World, place: Scope) -> Result<()> {
+    let mut killed = Vec::new();
+    for (number, testbed) in world.beds_mut().enumerate() {
+        let is_global = number == 0;
+        if place == Scope::Everywhere || is_global == (place == Scope::Global) {
+            killed.push((number, testbed.leader().await?));
+        }
+    }
+    for (number, testbed) in world.beds_mut().enumerate() {
+        for (_, leader) in killed.iter().filter(|(of, _)| *of == number) {
+            testbed.kill(&[*leader]).await?;
+        }
+    }
+    tokio::time::sleep(AWAY).await;
+    for (number, testbed) in world.beds_mut().enumerate() {
+        for (_, leader) in killed.iter().filter(|(of, _)| *of == number) {
+            testbed.restart(*leader).await?;
+        }
+    }
+    Ok(())
+}
+
+/// Changes every link between a member's nodes and its gateway.
+fn links(world: &World, change: impl Fn(&crate::testbed::Links, Host, Host)) {
+    for testbed in world.members() {
+        for node in testbed.nodes() {
+            let links = testbed.network().links();
+            change(links, node.host, Host::GATEWAY);
+            change(links, Host::GATEWAY, node.host);
+        }
+    }
+}

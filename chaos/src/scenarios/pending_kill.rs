@@ -1,0 +1,105 @@
+//! A leader that dies in the middle of something else.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+use parking_lot::{Mutex, MutexGuard};
+use rustix::process::{Pid, Signal, kill_process};
+use tokio::task::JoinHandle;
+
+use super::quorum::Quorum;
+use crate::faults::{NEMESIS, QuorumDemand};
+use crate::history::{Recorder, Stage, What};
+use crate::testbed::{NodeInfo, NodeRegistry};
+
+/// Its name in histories.
+pub const LEADER_DIES: &str = "kill(leader, meanwhile)";
+/// Coverage: deaths that would have left no majority for what was just going on.
+const SPARED: &str = "leader_spared";
+/// How long a killed process may take to be gone.
+const GONE_WITHIN: Duration = Duration::from_secs(10);
+
+/// A node that is about to die, and does so unless what is asked of the cluster just then could
+/// never be answered without it.
+pub struct PendingKill {
+    node: u64,
+    pid: u32,
+    state: Arc<Mutex<KillState>>,
+    death: JoinHandle<Result<()>>,
+}
+
+#[derive(Default)]
+struct KillState {
+    /// What is being asked of the cluster, and which nodes are out of reach meanwhile.
+    asked: Option<(QuorumDemand, BTreeSet<u64>)>,
+    dead: bool,
+}
+
+pub fn leader_dies(node: u64, stage: Stage) -> What {
+    let (fault, detail) = (LEADER_DIES.into(), String::new());
+    What::Fault { fault, targets: vec![node], stage, detail }
+}
+
+fn lock(state: &Mutex<KillState>) -> MutexGuard<'_, KillState> {
+    state.lock()
+}
+
+impl PendingKill {
+    /// Has `node` die after `delay`; `None` if it is dead already.
+    pub fn after(
+        delay: Duration,
+        node: &NodeInfo,
+        registry: NodeRegistry,
+        recorder: Arc<dyn Recorder>,
+    ) -> Option<PendingKill> {
+        let (id, pid) = (node.id, node.pid?);
+        let state = Arc::<Mutex<KillState>>::default();
+        let own = state.clone();
+        let death = tokio::spawn(async move {
+            tokio::time::sleep(delay).await;
+            let mut state = lock(&own);
+            let spared = state.asked.as_ref().is_some_and(|(demand, out)| {
+                !Quorum::of(&registry.nodes(), out).without(id).meets(demand)
+            });
+            if spared {
+                let text = "a membership change was waiting for it".into();
+                let key = SPARED.into();
+                recorder.record(NEMESIS, What::Note { key, count: 1, text });
+                return Ok(());
+            }
+            state.dead = true;
+            recorder.record(NEMESIS, leader_dies(id, Stage::Begin));
+            let raw = Pid::from_raw(pid as i32).context("a process has the id 0")?;
+            kill_process(raw, Signal::KILL).context("kill the leader")
+        });
+        Some(PendingKill { node: id, pid, state, death })
+    }
+
+    /// Something is asked of the cluster from now on; the node if it is dead already.
+    pub fn asks(&self, demand: QuorumDemand, out: &BTreeSet<u64>) -> Option<u64> {
+        let mut state = lock(&self.state);
+        state.asked = Some((demand, out.clone()));
+        state.dead.then_some(self.node)
+    }
+
+    pub fn nothing_is_asked(&self) {
+        lock(&self.state).asked = None;
+    }
+
+    pub fn is_dead(&self) -> bool {
+        lock(&self.state).dead
+    }
+
+    /// Waits until it was its time and it is gone; whether it died, or could not be killed.
+    pub async fn end(self, registry: &NodeRegistry) -> (u64, Result<bool>) {
+        let died = self.death.await.context("the death panicked").flatten();
+        if died.is_err() || !lock(&self.state).dead {
+            return (self.node, died.map(|()| false));
+        }
+        let gone = |nodes: &[NodeInfo]| nodes.iter().all(|node| node.pid != Some(self.pid));
+        let gone = registry.until("the killed leader is gone", GONE_WITHIN, gone).await;
+        (self.node, gone.map(|_| true))
+    }
+}

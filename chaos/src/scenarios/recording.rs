@@ -1,0 +1,95 @@
+//! The recorder of a run: one clock, one file, judged as it happens.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::mpsc::{SyncSender, sync_channel};
+use std::thread::JoinHandle;
+use std::time::Instant;
+
+use anyhow::{Context, Result};
+use parking_lot::Mutex;
+
+use super::evaluation::Evaluation;
+use crate::history::{Outcome, Record, Recorder, What, Writer};
+
+/// Records that may wait to be written; beyond it those who record wait.
+const WAITING_MAX: usize = 1 << 16;
+
+/// Takes down a run. Ends with [`Recording::finish`].
+pub struct Recording {
+    recorder: Arc<QueueRecorder>,
+    scribe: JoinHandle<Result<Evaluation>>,
+}
+
+/// The side of those who record.
+struct QueueRecorder {
+    began: Instant,
+    /// Held while a record is stamped and queued, so that the file is in the order of time.
+    /// `None`: the tape is finished, and what comes late is dropped.
+    queue: Mutex<Option<SyncSender<Record>>>,
+    published: AtomicU64,
+}
+
+impl Recorder for QueueRecorder {
+    fn record(&self, by: &str, what: What) {
+        if matches!(what, What::Published { outcome: Outcome::Ok(_), .. }) {
+            self.published.fetch_add(1, Ordering::Relaxed);
+        }
+        let queue = self.queue.lock();
+        if let Some(queue) = &*queue {
+            let at = self.began.elapsed().as_micros() as u64;
+            // A scribe that is gone has a reason, which the end of the run tells.
+            let _ = queue.send(Record { at, by: by.to_string(), what });
+        }
+    }
+}
+
+impl Recording {
+    /// Begins the history `path`, to be judged by `evaluation`.
+    pub fn start(path: &Path, mut evaluation: Evaluation) -> Result<Recording> {
+        let mut writer =
+            Writer::create(path).with_context(|| format!("create {}", path.display()))?;
+        let (sender, records) = sync_channel::<Record>(WAITING_MAX);
+        let scribe = std::thread::Builder::new().name("scribe".into()).spawn(move || {
+            for record in records {
+                writer.write(&record).context("write the history")?;
+                if let Some(violation) = evaluation.observe(&record) {
+                    tracing::error!(
+                        at_us = violation.at,
+                        "{}: {}",
+                        violation.invariant,
+                        violation.detail
+                    );
+                }
+            }
+            writer.finish().context("write the history")?;
+            Ok(evaluation)
+        })?;
+        let recorder = Arc::new(QueueRecorder {
+            began: Instant::now(),
+            queue: Mutex::new(Some(sender)),
+            published: AtomicU64::new(0),
+        });
+        Ok(Recording { recorder, scribe })
+    }
+
+    /// What takes the records.
+    pub fn recorder(&self) -> Arc<dyn Recorder> {
+        self.recorder.clone()
+    }
+
+    /// Events acknowledged so far.
+    pub fn published(&self) -> u64 {
+        self.recorder.published.load(Ordering::Relaxed)
+    }
+
+    /// Ends the history; hands back who judges it. What is recorded later is dropped.
+    ///
+    /// # Errors
+    /// The history could not be written.
+    pub fn finish(self) -> Result<Evaluation> {
+        drop(self.recorder.queue.lock().take());
+        self.scribe.join().map_err(|_| anyhow::anyhow!("the scribe panicked"))?
+    }
+}

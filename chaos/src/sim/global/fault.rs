@@ -1,0 +1,104 @@
+//! Carries out what goes wrong between clusters, and has each of them suffer its own.
+
+use std::time::Duration;
+
+use openraft_rt::AsyncRuntime;
+use openraft_rt_sim::SimRuntime;
+
+use super::plan::{Direction, GlobalFault, Plan, Timed};
+use super::world::World;
+use crate::history::{Recorder, Stage, What};
+use crate::sim::nemesis;
+use crate::sim::net::Link;
+use crate::sim::plan;
+use crate::sim::recorder::SimRecorder;
+
+/// Lets everything begin that is to go wrong; each undoes itself.
+pub fn inject(world: &World, plan: &Plan, scribe: &SimRecorder) {
+    for Timed { at_ms, trouble } in plan.steps.iter().cloned() {
+        match trouble {
+            GlobalFault::Within { place, step } => {
+                let step = [plan::Timed { at_ms, step }];
+                let hit = plan.at(place).into_iter().map(|number| &world.clusters[number]);
+                hit.for_each(|cluster| nemesis::inject(cluster, &step));
+            }
+            GlobalFault::Cut { place, way, for_ms, late_ms } => {
+                let (world, hit, scribe) = (world.clone(), plan.at(place), scribe.clone());
+                drop(SimRuntime::spawn(async move {
+                    pass(at_ms).await;
+                    let links = world.links(&hit, way);
+                    say(&scribe, "link-cut", Stage::Begin, format!("{hit:?} {way:?}"));
+                    world.clusters[0].fabric().block(links.clone());
+                    pass(for_ms).await;
+                    let late = Duration::from_millis(late_ms);
+                    world.clusters[0].fabric().hold_up(&links, late);
+                    world.clusters[0].fabric().unblock(links);
+                    say(&scribe, "link-cut", Stage::End, format!("{hit:?}"));
+                }));
+            }
+            GlobalFault::LoseProxy { place } => {
+                for number in plan.at(place) {
+                    drop(SimRuntime::spawn(lose_proxy(
+                        world.clone(),
+                        number,
+                        at_ms,
+                        scribe.clone(),
+                    )));
+                }
+            }
+            GlobalFault::Pause { place, for_ms } => {
+                for number in plan.at(place) {
+                    let (world, scribe) = (world.clone(), scribe.clone());
+                    drop(SimRuntime::spawn(async move {
+                        pass(at_ms).await;
+                        say(&scribe, "bridge-paused", Stage::Begin, format!("{number}"));
+                        world.pause(number, true).await;
+                        pass(for_ms).await;
+                        world.pause(number, false).await;
+                        say(&scribe, "bridge-paused", Stage::End, format!("{number}"));
+                    }));
+                }
+            }
+        }
+    }
+}
+
+async fn lose_proxy(world: World, number: usize, at_ms: u64, scribe: SimRecorder) {
+    pass(at_ms).await;
+    if world.remove_import_proxy(number).await {
+        for stage in [Stage::Begin, Stage::End] {
+            say(&scribe, "proxy-lost", stage, format!("{number}"));
+        }
+    }
+}
+
+async fn pass(ms: u64) {
+    SimRuntime::sleep(Duration::from_millis(ms)).await;
+}
+
+fn say(scribe: &SimRecorder, fault: &str, stage: Stage, detail: String) {
+    let what = What::Fault { fault: fault.into(), targets: Vec::new(), stage, detail };
+    scribe.record("nemesis", what);
+}
+
+impl World {
+    /// The links between the nodes of members and those of the global cluster.
+    fn links(&self, members: &[usize], way: Direction) -> Vec<Link> {
+        let hosts = |number: usize| {
+            let cluster = &self.clusters[number];
+            cluster.slots().into_iter().map(|slot| cluster.site().node(slot)).collect::<Vec<_>>()
+        };
+        let mut links = Vec::new();
+        for here in members.iter().flat_map(|number| hosts(*number)) {
+            for there in hosts(0) {
+                if way != Direction::In {
+                    links.push((here.clone(), there.clone()));
+                }
+                if way != Direction::Out {
+                    links.push((there, here.clone()));
+                }
+            }
+        }
+        links
+    }
+}
