@@ -1,4 +1,4 @@
-//! Being told to end: SIGINT and SIGTERM while a run is under way.
+//! Handles SIGINT and SIGTERM during a run.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};

@@ -1,4 +1,5 @@
-//! Proof for aqueduct: whole clusters simulated by seed, and faults on real processes.
+//! Fault testing for Aqueduct: deterministic simulation of whole clusters, and fault injection into
+//! real processes.
 //!
 //! ```text
 //! workloads ─► records ─► history ─► invariants ─► verdict ─► report
@@ -6,9 +7,10 @@
 //!   sim (virtual time, network, disk)   or   scenarios + faults + testbed (processes, disks)
 //! ```
 //!
-//! Both halves write the same [`history::Record`]s and are judged by the same [`invariants`], one
-//! file each. Imports point downwards: `history` knows nobody; `invariants` and `report` know
-//! `history`; `workloads` know the product's client; `sim`, `scenarios` and `global` are on top.
+//! Both kinds of run write the same [`history::Record`]s and are checked by the same
+//! [`invariants`]. Imports point down: `history` depends on no other module, `invariants` and
+//! `report` depend on `history`, `workloads` use the Aqueduct client, and `sim`, `scenarios` and
+//! `global` are on top.
 
 pub mod history;
 mod table;

@@ -1,4 +1,4 @@
-//! `aqueduct-chaos`: see `aqueduct-chaos --help`.
+//! Entry point of `aqueduct-chaos`; see `aqueduct-chaos --help`.
 
 fn main() -> std::process::ExitCode {
     aqueduct_chaos::cli::main()

@@ -1,4 +1,4 @@
-//! Compact maps and sets of dense numbers: sequences, log indexes, numbers of a lane.
+//! Compact maps and sets keyed by dense integers, such as sequences, log indexes and lane numbers.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! What a run came to: violations, coverage, and the one word.
+//! The result of a run: violations, coverage counters, and pass, fail or unknown.
 
 use std::collections::BTreeMap;
 

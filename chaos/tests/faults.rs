@@ -1,4 +1,5 @@
-//! Faults do to real nodes what they say, and the nodes make of it what the faults expect.
+//! Tests that each fault has its stated effect on real nodes, and that the nodes react as the fault
+//! expects.
 
 use std::path::Path;
 use std::time::Duration;

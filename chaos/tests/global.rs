@@ -1,4 +1,4 @@
-//! Three clusters, two of them behind gateways that let one port out, for a few seconds.
+//! A short run of three clusters, two of them behind gateways that allow one outbound port.
 
 use std::io::Write;
 

@@ -1,4 +1,4 @@
-//! A short run of a scenario on real processes, as `aqueduct-chaos run` does it: needs no root.
+//! A short scenario on real processes, run as `aqueduct-chaos run` does. Needs no root.
 
 use aqueduct_chaos::scenarios::{self, Options, StartError};
 use aqueduct_chaos::testbed::binary;

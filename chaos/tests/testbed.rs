@@ -1,5 +1,5 @@
-//! The testbed does what it says, with real processes on this machine. What is not permitted here is
-//! skipped, and says so.
+//! Tests the testbed with real processes. Tests that need missing privileges are skipped with a
+//! message.
 
 use std::time::{Duration, Instant};
 

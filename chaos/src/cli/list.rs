@@ -1,4 +1,4 @@
-//! The list of scenarios.
+//! The `list` command.
 
 use anyhow::Result;
 use serde::Serialize;

@@ -1,4 +1,4 @@
-//! The command line.
+//! Command-line parsing, dispatch and exit codes.
 
 mod list;
 mod runs;

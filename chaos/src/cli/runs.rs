@@ -1,4 +1,4 @@
-//! Running scenarios: one, or one after the other.
+//! The `run` and `all` commands.
 
 use std::path::{Path, PathBuf};
 use std::time::{SystemTime, UNIX_EPOCH};

@@ -1,5 +1,5 @@
-//! A follower that is away until the log no longer reaches back to it. When it is back and receives
-//! a snapshot its sender dies, and the next leader goes on.
+//! Keeps a follower down until the log entries that it needs are purged. During its snapshot
+//! transfer the sender is killed, and the next leader must continue.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;

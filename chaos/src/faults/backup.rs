@@ -1,7 +1,8 @@
-//! A backup, taken while the cluster works, and what can be restored from it.
+//! Takes a backup under load, restores it, and inspects the result.
 //!
-//! It promises what a linearizable status does: everything answered before it was asked for is in it,
-//! at one place of the log. So it is recorded as one, and judged as one.
+//! A backup gives the guarantee of a linearizable status: it reflects one log position, and
+//! contains everything acknowledged before it was requested. It is therefore recorded and checked
+//! as a status.
 
 use std::path::Path;
 

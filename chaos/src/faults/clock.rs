@@ -1,4 +1,4 @@
-//! Wall clocks that jump. The monotonic clock goes on, as it does on real machines.
+//! Makes wall clocks jump. The monotonic clock is unaffected, as on real machines.
 
 use anyhow::Result;
 use serde::{Deserialize, Serialize};

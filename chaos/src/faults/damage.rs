@@ -1,5 +1,5 @@
-//! What damage faults share: a node is stopped, damaged and started again; if it is quarantined, an
-//! operator replaces it then, or it becomes whole again by itself.
+//! Common steps of the damage faults: stop a node, damage its files and restart it. A quarantined
+//! node is then replaced as an operator would replace it, or rejoins by itself.
 
 use std::fmt;
 use std::path::Path;

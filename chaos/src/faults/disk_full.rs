@@ -1,4 +1,5 @@
-//! A disk without room. Ends with room; nobody starts the nodes again, which wait for it.
+//! Fills disks, and frees the space when the fault ends. Nodes are not restarted: they must wait
+//! for space.
 
 use anyhow::Result;
 use serde::{Deserialize, Serialize};

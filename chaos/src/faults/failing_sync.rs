@@ -1,5 +1,5 @@
-//! A disk that fails to sync. What a node wrote then may be there or not; it must not go on as if
-//! it were.
+//! Makes syncs fail. The affected writes may or may not be on disk, so the node must not treat them
+//! as durable.
 
 use anyhow::Result;
 use serde::{Deserialize, Serialize};

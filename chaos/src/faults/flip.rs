@@ -1,4 +1,4 @@
-//! One flipped bit, in data that counts.
+//! Flips one bit in live data.
 
 use std::path::Path;
 

@@ -1,4 +1,4 @@
-//! Strangers who connect and then say nothing, in great number.
+//! Opens many connections that send nothing.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

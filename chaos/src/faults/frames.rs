@@ -1,4 +1,4 @@
-//! Strangers who speak nonsense: malformed, huge and unfinished frames.
+//! Sends malformed, oversized and incomplete frames.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

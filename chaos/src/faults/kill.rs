@@ -1,4 +1,4 @@
-//! SIGKILL. Ends with a restart.
+//! Kills nodes with SIGKILL, and restarts them when the fault ends.
 
 use anyhow::Result;
 use serde::{Deserialize, Serialize};

@@ -1,4 +1,4 @@
-//! Bad links: loss, delay, jitter, duplicates, little bandwidth.
+//! Degrades links with loss, delay, jitter, duplication or low bandwidth.
 
 use anyhow::Result;
 use serde::{Deserialize, Serialize};

@@ -1,11 +1,11 @@
-//! A majority of the members is gone for good. Ends with a new incarnation: the best of what is left
-//! is recovered, as an operator does it, and the others join it with empty disks.
+//! Destroys a majority of the members. The fault ends with a new incarnation: the best surviving
+//! node is recovered as an operator would do it, and the others join it with empty disks.
 //!
-//! Everybody dies at one moment, under load, and the one whose log goes farthest is spared. What was
-//! acknowledged is on a majority, and of a majority the log that goes farthest has it all: so nothing
-//! acknowledged or confirmed is lost, and the run is judged like any other. Where the farthest log is
-//! lost as well `recover` promises less; that is not tried here, for sequences are given out anew
-//! then, and what a history says of them has two meanings.
+//! All nodes are killed at once under load, and the one with the most advanced log keeps its data.
+//! Every acknowledged entry is on a majority, and the most advanced log of a majority contains all
+//! of them. So nothing acknowledged or confirmed is lost, and the usual invariants apply. `recover`
+//! promises less if that log is lost too. That case is not tested here, because sequences are then
+//! reassigned and become ambiguous in the history.
 
 use anyhow::{Context, Result};
 use serde::{Deserialize, Serialize};

@@ -1,4 +1,4 @@
-//! Changes of who belongs to the cluster. Ends with as many members as before.
+//! Changes the membership. The original number of members is restored when the fault ends.
 
 use anyhow::Result;
 use serde::{Deserialize, Serialize};

@@ -1,4 +1,4 @@
-//! What goes wrong, one file each. A fault is data; a scenario is a list of them.
+//! Faults for real processes, one per file. A fault is data, and a scenario is a list of faults.
 //!
 //! ```no_run
 //! # use aqueduct_chaos::{testbed::Testbed, faults::{Fault, FaultContext, kill::Kill, target::Target}};
@@ -12,8 +12,8 @@
 //! # }
 //! ```
 //!
-//! A fault chooses its targets, has its beginning recorded, and only then acts: what it causes is
-//! never in the history before it. Ending a fault undoes it as far as an operator would.
+//! A fault chooses its targets, records its beginning, and only then acts, so its effects never
+//! precede it in the history. Ending a fault undoes it as far as an operator would.
 
 pub mod absence;
 pub mod backup;

@@ -1,4 +1,4 @@
-//! A node is started on a file that a newer build wrote, as after an upgrade that was taken back.
+//! Starts a node on a file in a newer format, as after a rolled-back upgrade.
 
 use std::fs;
 

@@ -1,4 +1,5 @@
-//! Partitions: sets of blocked directed links between nodes. Clients reach every node.
+//! Network partitions, as sets of blocked directed links between nodes. Clients can still reach
+//! every node.
 
 use std::collections::BTreeSet;
 

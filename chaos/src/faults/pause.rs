@@ -1,4 +1,4 @@
-//! SIGSTOP: a node that is neither dead nor alive, and then goes on as if nothing had been.
+//! Freezes nodes with SIGSTOP, and resumes them when the fault ends.
 
 use anyhow::Result;
 use serde::{Deserialize, Serialize};

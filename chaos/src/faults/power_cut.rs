@@ -1,4 +1,4 @@
-//! Power cuts: all disks at one moment, then the processes. What was not synced is gone.
+//! Cuts power: first all target disks at once, then the processes. Unsynced data is lost.
 
 use anyhow::Result;
 use serde::{Deserialize, Serialize};

@@ -1,4 +1,4 @@
-//! Connections that end although both sides live: a false alarm.
+//! Resets connections between live nodes, which must not be mistaken for a node failure.
 
 use anyhow::Result;
 use serde::{Deserialize, Serialize};

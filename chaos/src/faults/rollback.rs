@@ -1,4 +1,4 @@
-//! Something of a node's disk is as it was a while ago: a restored backup, a disk that lied.
+//! Reverts part of a node's disk to an earlier state, as after a restored backup or lost writes.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;

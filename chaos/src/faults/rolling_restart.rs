@@ -1,4 +1,4 @@
-//! Every node is stopped and started in turn, in order, as for an upgrade.
+//! Gracefully restarts each node in turn, as in an upgrade.
 
 use anyhow::{Result, ensure};
 use serde::{Deserialize, Serialize};

@@ -1,5 +1,6 @@
-//! A bit rots in an event that a follower has nowhere else, and that nobody reads there: only its scrub can
-//! find it, and only a peer has it whole. For loads whose events all stay pending.
+//! Flips a bit in a follower's only copy of an event that is not read there. Only the scrub can
+//! find the damage, and only a peer can supply the repair. Needs a load whose events all stay
+//! pending.
 
 use std::path::Path;
 use std::time::Duration;

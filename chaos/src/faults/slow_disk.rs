@@ -1,4 +1,4 @@
-//! A disk that takes its time to sync.
+//! Delays syncs.
 
 use anyhow::Result;
 use serde::{Deserialize, Serialize};

@@ -1,4 +1,4 @@
-//! Whom a fault hits.
+//! Selects the nodes that a fault affects.
 
 use std::fmt;
 

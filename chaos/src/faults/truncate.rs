@@ -1,4 +1,4 @@
-//! A file that has lost its end.
+//! Truncates a file.
 
 use std::path::Path;
 

@@ -1,4 +1,4 @@
-//! A log that is gone, as if its file system had been made anew.
+//! Deletes a node's log, as if its file system had been recreated.
 
 use std::path::Path;
 

@@ -1,4 +1,4 @@
-//! What goes wrong between clusters, and how it is done.
+//! Faults of multi-cluster scenarios, and their injection.
 
 use std::time::Duration;
 

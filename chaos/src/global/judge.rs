@@ -1,12 +1,12 @@
-//! What must hold between clusters, for each supplier and each cluster that its events reach.
+//! Cross-cluster invariants, checked for each supplier and each cluster that its events reach.
 //!
-//! | invariant | what must hold |
-//! |---|---|
-//! | crossed-kept | what was acknowledged in one cluster is in all of them |
-//! | crossed-not-back | no event comes to a cluster that it has been in |
-//! | crossed-once | an event has one place in each channel: none comes twice |
-//! | crossed-in-order | events of one supplier lie in the order in which it published them |
-//! | crossed-nothing-invented | what lies in a channel was published, and was to come there |
+//! ```text
+//! crossed-kept              an event acknowledged in one cluster is in all of them
+//! crossed-not-back          no event returns to a cluster that it has passed through
+//! crossed-once              an event is stored once in each channel
+//! crossed-in-order          a supplier's events are stored in publish order
+//! crossed-nothing-invented  every stored event was published and meant for that cluster
+//! ```
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! Clusters that cannot reach each other, and a global channel between them, under faults.
+//! Fault scenarios for two isolated clusters that exchange events over a global channel.
 //!
 //! ```text
 //! cluster north ─► gateway ─┐                       each cluster in a private network of its own;
@@ -6,8 +6,9 @@
 //! cluster south ─► gateway ─┘                       and nothing in
 //! ```
 //!
-//! Both publish into their own channel, which a bridge exports and imports, so each event must be in
-//! all three clusters in the end: once, and in the order of its supplier. Needs network namespaces.
+//! A supplier in each member cluster publishes to the local channel, which a bridge exports and
+//! imports. Every event must end up in all three clusters exactly once, in its supplier's order.
+//! These scenarios need network namespaces.
 
 mod fault;
 pub mod judge;

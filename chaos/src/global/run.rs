@@ -1,4 +1,5 @@
-//! One run: clusters, traffic, trouble, and the verdict.
+//! Runs one multi-cluster scenario: starts clusters and traffic, injects faults, and computes the
+//! verdict.
 
 use std::collections::BTreeMap;
 use std::path::Path;

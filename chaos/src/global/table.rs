@@ -1,4 +1,4 @@
-//! All scenarios of the global channel.
+//! The multi-cluster scenarios.
 
 use super::Scenario;
 use super::fault::{GlobalFault, Scope};

@@ -1,4 +1,4 @@
-//! Who publishes and who reads, in each cluster: of real processes or simulated ones.
+//! The supplier and the reader of each cluster, used with both real and simulated clusters.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

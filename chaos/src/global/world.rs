@@ -1,4 +1,4 @@
-//! Three clusters, gateways and bridges.
+//! Sets up the three clusters with their gateways and bridges.
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};

@@ -1,5 +1,4 @@
-//! Bodies of events that name themselves, so that whoever receives one can tell which it is and
-//! whether it is whole.
+//! Self-identifying event bodies: a receiver can tell which event it got and whether it is intact.
 
 use super::EventId;
 

@@ -1,4 +1,4 @@
-//! Histories as files: one [`Record`] per line, as JSON.
+//! Reads and writes history files: one [`Record`] per line, as JSON.
 
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, BufWriter, Read, Seek, SeekFrom, Write};

@@ -1,7 +1,7 @@
-//! What happened in a run, on one clock: the only thing invariants see.
+//! The history of a run: records stamped by a single clock. It is the only input of the invariants.
 //!
-//! Every invocation is one record and its outcome another; an outcome that never came is unknown,
-//! and so is one that says so. As JSONL a history is one [`Record`] per line.
+//! An invocation and its outcome are separate records. An outcome is unknown if it says so or was
+//! never recorded. On disk a history is JSONL, one [`Record`] per line.
 
 pub mod body;
 mod file;

@@ -1,4 +1,4 @@
-//! Quality of service in histories: what events ask for, and what is set for consumers.
+//! QoS in histories: the properties of events and of consumers.
 
 use std::collections::BTreeMap;
 

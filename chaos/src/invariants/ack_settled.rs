@@ -1,16 +1,14 @@
-//! A confirmed ack stays settled: what was confirmed as settled is not delivered again.
+//! An event whose ack or termination was confirmed is not delivered again.
 //!
-//! The difficulty is a delivery that was sent before the ack was committed and is read after: with
-//! several clients, or after a lease ended, that is nobody's fault, and a client may leave things
-//! unread for long. So a delivery counts as sent after the confirmation only where that is certain:
+//! A delivery may be sent before the ack commits and be read after it. That is legitimate with
+//! several clients or after a lease expires, and a client may leave data unread for a long time. So
+//! a delivery counts as sent after the confirmation only if one of these holds:
 //!
-//! - the client attached after the confirmation (give or take `attach_lag`: the cluster attaches a
-//!   client, and sends to it, before the client can say so); or
-//! - the client has read an event that was published after the confirmation: what it reads comes in
-//!   the order it was sent, so everything it reads from then on was sent after, too; or
-//! - `settled_grace` has passed, longer than a client may leave its connection unread.
-//!
-//! The same holds for events that were confirmed as terminated.
+//! - The client attached after the confirmation, allowing for `attach_lag`: the cluster attaches a
+//!   client and sends to it before the client can record the attachment.
+//! - The client has read an event published after the confirmation. It reads in send order, so all
+//!   later deliveries were also sent after the confirmation.
+//! - `settled_grace` has passed, which is longer than a client may leave its connection unread.
 
 use std::collections::BTreeMap;
 

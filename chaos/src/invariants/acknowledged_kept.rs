@@ -1,15 +1,16 @@
-//! No acknowledged event is lost, for any durable consumer.
+//! No acknowledged event is lost for any durable consumer.
 //!
-//! Every event acknowledged at a place after the consumer's start reached one of its clients by the
-//! end of a drained run, or is in a counted outcome of the last linearizable ledger. Dead letters are
-//! read by name at the end, so each excuses the event that it is; and where deliveries are not
-//! limited, only events that a client has terminated may be among them. Other outcomes are numbers and
-//! not names: they excuse as many missing events as they count; but expiry only excuses events that
-//! can end, by what they ask for or by a timeout of the consumer. So do dead letters if not all of them
-//! could be read, less those the history itself accounts for (terminated by a client that had them).
+//! By the end of a drained run, every event acknowledged after a consumer's start position has
+//! reached one of its clients, or is covered by an outcome in the last linearizable ledger.
 //!
-//! That the cluster goes on knowing of an acknowledged event also while a run is not drained is
-//! the business of `status_linearizable`.
+//! - Dead letters are read individually at the end, so each accounts for exactly its own event.
+//!   Without a delivery limit, only events that a client terminated may be dead letters.
+//! - Other outcomes are only counts, and account for that many missing events. Expiry covers only
+//!   events that can expire, by their own QoS or by the consumer's timeout.
+//! - If some dead letters could not be read, they are treated as a count too, less those that the
+//!   history explains (terminated by a client that held them).
+//!
+//! `status_linearizable` checks that acknowledged events stay known before the run is drained.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 

@@ -1,21 +1,19 @@
-//! No node gives its data up before its removal is committed, and never while it would be needed.
+//! A node clears its data only after its removal is committed, and never while it is still needed.
 //!
-//! Two things show that one did, and each is proof:
+//! Either of two observations proves a violation:
 //!
-//! - a member, asked after the node had said that it gave its data up, names it in a linearizable
-//!   answer. Ids are never given out twice and a leader that makes sure of its majority knows all
-//!   that was committed, so the removal was not: the node was still counted on;
-//! - of the voters last named there was no majority that could have committed its removal: the
-//!   others were damaged, too, or had given their data up, and nobody has named another
-//!   configuration since.
+//! - A linearizable membership query, made after the node reported clearing its data, still lists
+//!   the node. Ids are never reused, and a leader that has confirmed its majority knows every
+//!   committed entry, so the removal was not committed.
+//! - The last reported voters had no majority that could have committed the removal: the others
+//!   were damaged or cleared too, and no other configuration has been reported since.
 //!
-//! What it cannot judge: whether the removal was committed at the very moment, or a little later (a
-//! leader that keeps its place commits what it has begun). Only a leader that is deposed in between
-//! makes a difference that can be seen: its successor names the node again. A node that gave its
-//! data up and of which nobody was asked afterwards is counted (`cleared_unjudged`), and no more. A
-//! configuration may be named before it is committed: one that was, never came to be, and was not
-//! followed by another answer would mislead the second proof. That takes a voter that is damaged
-//! while it joins.
+//! The check cannot tell a removal committed in time from one committed slightly later, because a
+//! leader that stays in office commits what it has proposed. The difference shows only if the
+//! leader is deposed in between and its successor lists the node again. A cleared node with no
+//! later query is only counted (`cleared_unjudged`). A configuration can be reported before it
+//! commits; if it never commits and no other answer follows, the second check is misled. That
+//! requires a voter that is damaged while joining.
 
 use std::collections::{BTreeMap, BTreeSet};
 

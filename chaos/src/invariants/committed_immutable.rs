@@ -1,9 +1,9 @@
-//! Committed entries are immutable: at an index every node, in each of its lives, holds the same
-//! entry. What a node knows to be committed does not shrink while it lives, and it applies nothing
-//! else.
+//! Committed entries are immutable: all nodes hold the same entry at an index, across restarts. A
+//! node's commit index does not decrease while it runs, and it applies only committed entries.
 //!
-//! A node's view is not taken at one instant: it may show an entry applied before it shows it
-//! committed. So that is judged by a view at least `observe_lag` later.
+//! A node's view is not sampled atomically and may show an entry as applied before it shows it as
+//! committed. The applied index is therefore compared with a view taken at least `observe_lag`
+//! later.
 
 use std::collections::BTreeMap;
 

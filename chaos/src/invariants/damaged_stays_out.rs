@@ -1,8 +1,8 @@
-//! A damaged node stays out: from its next start until it was wiped it does not lead, vote or
-//! serve.
+//! A damaged node does not lead, vote or serve from its next start until it is wiped.
 //!
-//! It may be quarantined, stopped or unreachable. Until it has found the damage, `damage_grace`
-//! after its first sign of life, it may look like a follower, but never like a candidate or leader.
+//! It may be quarantined, stopped or unreachable. It has `damage_grace` after it is first seen
+//! running to detect the damage. Until then it may appear as a follower, but never as a candidate
+//! or leader.
 
 use std::collections::BTreeMap;
 

@@ -1,10 +1,11 @@
-//! How a consumer's proxy was defined when a delivery was decided, as far as a history can tell.
+//! Infers from the history which definition of a consumer's proxy applied when a delivery was
+//! decided.
 //!
-//! A change holds from its place in the log on. A history knows when it was asked for, when it was
-//! confirmed, and at which place and in which tenure that was. What a leader decides in a tenure
-//! that began after that place follows it; in the same tenure, what it decides after the
-//! confirmation. What a client had read before it was asked for does not. All else is doubtful, and
-//! so is every delivery of a leader that may not know that it was deposed.
+//! A change takes effect at its log position. The history shows when it was requested, when it was
+//! confirmed, and its position and tenure. The change applies to all decisions of a tenure that
+//! began after that position, and within its own tenure to decisions after the confirmation. It
+//! does not apply to deliveries read before the request. All other deliveries are uncertain, as are
+//! those of a leader that may not know it was deposed.
 
 use std::collections::BTreeMap;
 

@@ -1,19 +1,18 @@
-//! Duplicates are marked, and bounded by what justifies them.
+//! Duplicate deliveries are marked, have a cause, and respect the delivery limit.
 //!
-//! *Marked*: of all deliveries of an event to a consumer at most one is unmarked (it claims to be
-//! the first, and not to be perhaps delivered before). Which of them a client reads first says
-//! nothing: an unmarked one may have waited in a buffer while its lease ended.
+//! *Marked*: at most one delivery of an event to a consumer is unmarked, that is, claims to be
+//! certainly the first. The order in which clients read deliveries proves nothing, because the
+//! unmarked one may have waited in a buffer while its lease expired.
 //!
-//! *Justified*: each further delivery needs a cause: a nack of the event, the end of a lease, a
-//! settlement that was refused or whose outcome is unknown, a client that came or went, a change of
-//! leadership; and while a fault is under way anything may break, any number of times. Causes count
-//! from `delivery_lag` before the first delivery was recorded (the client may have been slow to
-//! read) to `observe_lag` after the duplicate (an observer may be slow to notice), so a duplicate
-//! without a cause is judged only then.
+//! *Justified*: each redelivery needs a cause: a nack, an expired lease, a settlement that was
+//! refused or has an unknown outcome, a client attaching or detaching, or a leader change. An
+//! active fault justifies any number of redeliveries. Causes count from `delivery_lag` before the
+//! first delivery was recorded (clients may read slowly) to `observe_lag` after the duplicate
+//! (observers may notice late), so an unexplained duplicate is reported only after that time.
 //!
-//! *Limited*: where `max_deliveries` is set, it limits failed attempts: nacks, leases that ended,
-//! broken connections. What came back otherwise (its client detached, its settlement failed, it
-//! could not be read where a disk was damaged) may lift the number of a delivery beyond it.
+//! *Limited*: `max_deliveries` limits failed attempts: nacks, expired leases and broken
+//! connections. Other returns (the client detached, its settlement failed, or the event was
+//! unreadable on a damaged disk) may raise the delivery count above the limit.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 

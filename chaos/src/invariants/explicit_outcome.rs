@@ -1,6 +1,5 @@
-//! A refusal is explicit: whatever is refused is refused with one of the documented codes, and
-//! whatever was asked is answered, or said to be unknown, by the end of a drained run. A supplier
-//! that crashed hears no more answers.
+//! Every refusal carries a documented error code, and by the end of a drained run every request is
+//! answered or reported as unknown. Requests of a crashed supplier get no further answers.
 
 use std::collections::{BTreeMap, HashMap};
 

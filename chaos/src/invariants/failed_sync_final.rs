@@ -1,8 +1,8 @@
-//! A process does not go on in a file of its log after a sync of it has failed.
+//! A process does not keep writing to a log file after a sync of that file has failed.
 //!
-//! The kernel tells of pages that it could not write once, and takes them for written from then on
-//! (Rebello et al., "Can Applications Recover from fsync Failures?", 2020). The loss shows only when they
-//! leave memory, long after a run: so it is the going on that is judged.
+//! The kernel reports a failed writeback once and then treats the pages as clean (Rebello et al.,
+//! "Can Applications Recover from fsync Failures?", 2020). The loss shows only when the pages are
+//! evicted, long after a run, so this invariant checks for further writes instead.
 
 use super::Invariant;
 use crate::history::{Record, What};

@@ -1,22 +1,23 @@
-//! Events end without a consumer only as they may: they expire when their time is over, are discarded
-//! where there is a limit, and not while they are with a client; and the ledger counts each once.
+//! Events expire only after their deadline, are discarded only under a limit, and are never dropped
+//! while a client holds them. The ledger counts each drop once.
 //!
-//! What a leader judged is in the log, which only the simulation reads, with a stamp that is not
-//! before the judgement (one that came too late to count is as right or wrong as any other):
+//! The leader's decisions are in the log, which only the simulation reads. Each has a timestamp no
+//! earlier than the decision. A decision that came too late to take effect is checked like any
+//! other.
 //!
-//! - *Expired*: its end was not after that stamp. When it was accepted is known from a delivery, or
-//!   else it was not before any stamp that was seen when it was published. A timeout of the proxy
-//!   counts as the least it may have had.
+//! - *Expired*: the event's deadline is not after that timestamp. Its accept time is known from a
+//!   delivery, or else is at least the latest timestamp seen when it was published. The proxy's
+//!   timeout is taken as the smallest value it may have had.
 //! - *Discarded*: the proxy may have had a limit.
-//! - *With a client*: one got it in the tenure of the judgement and has said nothing of it since, and
-//!   its lease cannot have ended by the stamp. It may have lost it without a trace if it went, or if a
-//!   fault was under way, or an operator changed anything, since `attach_lag` before the event was
-//!   published: nothing is concluded then.
-//! - *Counted once*: in the end a ledger counts no more of a kind than there are events that were
-//!   judged so, if every entry of the log was seen.
+//! - *Held by a client*: a client received the event in the tenure of the decision and has not
+//!   settled it, and the lease cannot have expired by the timestamp. Nothing is concluded if the
+//!   client left, a fault was active or an operator made a change at any time since `attach_lag`
+//!   before the publish, because the client may then have lost the event without a record.
+//! - *Counted once*: if every log entry was seen, the final ledger counts no more drops of a kind
+//!   than there are events dropped that way.
 //!
-//! On real processes what is left of it: a ledger counts no more expired than can have ended, and
-//! nothing as discarded where there was never a limit.
+//! On real processes only two checks remain: a ledger counts no more expired events than can have
+//! expired, and no discarded events if there never was a limit.
 
 use std::collections::{BTreeMap, HashMap};
 

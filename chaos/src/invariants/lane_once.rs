@@ -1,5 +1,5 @@
-//! A lane publishes once, across failovers: each of its numbers is one event, at one place, and
-//! larger numbers are at larger places.
+//! A lane publishes exactly once across failovers: each lane number maps to one event at one
+//! sequence, and higher numbers have higher sequences.
 
 use std::collections::{BTreeMap, HashMap};
 

@@ -1,4 +1,5 @@
-//! A leader that lives, and that a majority hears, is not deposed. Judged where no fault gives a reason.
+//! A live leader that can reach a majority is not deposed. Checked only where no fault justifies an
+//! election.
 
 use super::{Invariant, Rules};
 use crate::history::{Record, What};

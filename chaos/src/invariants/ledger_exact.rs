@@ -1,11 +1,11 @@
 //! The ledger is exact.
 //!
-//! In every status, stale ones too: what a consumer was offered is in exactly one outcome or
-//! pending; what a channel accepted has one place each; a consumer was offered whatever came after
-//! its start. Nothing is counted that nobody did: no more events accepted than were published, no
-//! more acked than acks were sent. After a drained run nothing is pending.
+//! In every status, including stale ones, each event offered to a consumer is pending or has
+//! exactly one outcome, each accepted event has one sequence, and a consumer was offered every
+//! event after its start position. Counts never exceed what clients did: no more events accepted
+//! than published, no more acked than acks sent. Nothing is pending after a drained run.
 //!
-//! That nothing done is left out of the count is the business of `status_linearizable`.
+//! `status_linearizable` checks the converse, that confirmed operations are counted.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 

@@ -1,11 +1,13 @@
-//! What must hold in every history, one file each.
+//! The invariants that every history must satisfy, one per file.
 //!
-//! An invariant sees records in order and says at once what is wrong; what can only be judged at
-//! the end it judges there. It keeps no more than it needs: histories have millions of records.
+//! An invariant consumes records in order and reports a violation as early as it can, or at the end
+//! of the run if it needs the whole history. It keeps minimal state, because histories have
+//! millions of records.
 //!
-//! Records lag behind what they tell: a client records a delivery when it reads it, an observer a
-//! change of leadership when it asks next. Invocations are recorded before they are made, outcomes
-//! after they are known; each invariant concludes only what follows from that, and says how.
+//! Records lag behind what they describe: a client records a delivery when it reads it, and an
+//! observer records a leader change at its next poll. Invocations are recorded before they are
+//! made, and outcomes after they are known. Each invariant concludes only what follows from this,
+//! and documents its reasoning.
 
 mod ack_settled;
 mod acknowledged_kept;

@@ -1,4 +1,5 @@
-//! A node refuses what a newer build wrote: it ends, says so, and leaves that file as it is.
+//! A node refuses a file written in a newer format: it exits, reports the reason, and leaves the
+//! file unchanged.
 
 use super::Invariant;
 use crate::history::{Record, What};

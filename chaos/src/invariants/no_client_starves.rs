@@ -1,10 +1,10 @@
-//! No client of a consumer starves: once all faults are over, one that waits for events gets some
-//! while its siblings get many.
+//! After all faults have ended, no waiting client of a consumer starves while the other clients
+//! receive many events.
 //!
-//! The clients of a consumer take turns, so one that waits gets every so many-eth event. It counts as
-//! waiting unless it is giving verdicts or has said that it stalls; what it does between two events
-//! otherwise is quick. Of an exclusive consumer one client gets everything. Starving is to get nothing for `stuck_after` during which its siblings got
-//! [`MANY`] events.
+//! Clients of a consumer are served in turn, so a waiting client gets a regular share. A client
+//! counts as waiting unless it is settling or has recorded a stall; its other work between events
+//! is brief. An exclusive consumer sends everything to one client. A client starves if it receives
+//! nothing for `stuck_after` while the others receive [`MANY`] events.
 
 use std::collections::{BTreeMap, BTreeSet};
 

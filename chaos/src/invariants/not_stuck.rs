@@ -1,12 +1,14 @@
-//! No consumer is stuck: once all faults are over, one with events pending and a client attached
-//! makes progress, in gaps of `stuck_after` at most.
+//! After all faults have ended, a consumer with pending events and an attached client makes
+//! progress at least every `stuck_after`.
 //!
-//! Progress is a delivery or a confirmed settlement. Where all that is pending is in flight, or as
-//! much as may be, there is nothing to deliver before a lease ends (what a client pulled stays leased
-//! when the client goes), so one `ack_wait` is added; so it is for an exclusive consumer, whose holder
-//! is replaced when it fell silent. Nor is there while a consumer is suspended, from
-//! when that was asked for until the end of it is confirmed, or while all that waits may wait for
-//! its start: no stamp that was seen says that its time has come.
+//! Progress is a delivery or a confirmed settlement. One `ack_wait` is added if all pending events
+//! are in flight or the in-flight limit is reached, because nothing can be delivered until a lease
+//! expires (pulled events stay leased when their client leaves). The same applies to an exclusive
+//! consumer, whose holder is replaced only after it has gone silent.
+//!
+//! No progress is required from a suspend request until the resume is confirmed, or while every
+//! waiting event may be scheduled for later, that is, no observed timestamp has reached its start
+//! time.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,8 +1,8 @@
-//! Nothing is delivered that was not published or was refused, and bytes arrive unchanged.
+//! Only events that were published and not refused are delivered, and their bytes are unchanged.
 //!
-//! A publish is recorded before it is sent, so whatever arrives was published before. A dead letter
-//! comes on the dead-letter channel of the channel it was published on. A refusal says that the event
-//! was certainly not accepted; it counts if no other attempt may have been.
+//! A publish is recorded before it is sent, so its record precedes any delivery. A dead letter
+//! arrives on the dead-letter channel of its original channel. A refusal means that the attempt was
+//! certainly not accepted; it counts only if no other attempt may have been.
 
 use std::collections::{BTreeMap, HashMap};
 

@@ -1,8 +1,8 @@
-//! An exclusive consumer has one holder at a time, and what those before it say does not count.
+//! An exclusive consumer has one holder at a time, and earlier holders are fenced off.
 //!
-//! Each delivery bears the token of the holder that it was made to, and a token is one client's. Whoever
-//! got something under a greater token held the consumer before it read that: a verdict given after
-//! it, by a client that had nothing under that token, must not be confirmed.
+//! Each delivery carries its holder's fencing token, and a token belongs to one client. A client
+//! that reads a delivery with a higher token became the holder before that read. A later settlement
+//! from a client that received nothing under that token must not be confirmed.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,8 +1,8 @@
-//! A node leads a term in one of its lives only, and a tenure is served by one node.
+//! A node never leads the same term again after a restart, and each tenure is served by one node.
 //!
-//! Terms are shared: votes are ordered by term and node, so that of two candidates in one term the
-//! later may replace the earlier (openraft's advanced leader ids). A leader is told by both, and
-//! must not come back as the same one after a restart: its log may have been cut meanwhile.
+//! Nodes can share a term: votes are ordered by term and node, so one candidate may replace another
+//! within a term (openraft's advanced leader ids). A leader is identified by both. It must not
+//! resume that identity after a restart, because its log may have been truncated meanwhile.
 
 use std::collections::BTreeMap;
 

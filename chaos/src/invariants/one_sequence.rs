@@ -1,5 +1,5 @@
-//! One sequence per event, on every node: the place that was acknowledged is the place at which
-//! every consumer meets it, and no two events share one.
+//! Each event has one sequence on all nodes: every consumer receives it at the acknowledged
+//! sequence, and no two events share one.
 
 use std::collections::{BTreeMap, HashMap};
 

@@ -1,23 +1,25 @@
-//! A client gets first deliveries in the order of its proxy: of two events that may go, the one of
-//! lower rank does not go first. The rank is by sequence, by priority, or by end, then by sequence.
+//! A client receives first deliveries in its proxy's order: of two deliverable events, the one that
+//! the order prefers goes first. The order is by sequence, priority or deadline, with ties broken
+//! by sequence.
 //!
-//! Event `a` waited behind `b` if one client of the consumer got both as first deliveries of one
-//! tenure, `a` after `b` (what a client reads comes in the order in which the leader chose it), and
-//! when `b` was chosen
-//! - `a` was known to the leader: up to `b` the client had got an event of this tenure that is `a` or
-//!   later in the log;
-//! - `a` had started: up to `b` the client had got an event that was accepted at its start or later,
-//!   so the leader's time had come so far;
-//! - `a` was free: an event that goes for the first time in a tenure was neither in flight in it nor
-//!   on its way to an end, and did not end before it went;
-//! - the order is certain (see `definitions`).
+//! Event `a` waited behind `b` if one client received both as first deliveries in one tenure, `a`
+//! after `b` (a client reads in the order in which the leader chose), and all of these held when
+//! `b` was chosen:
 //!
-//! Nothing is concluded from what goes again: a full window lets it go while what is new must wait,
-//! and it has delays of its own. Nor from deliveries to different clients, who read at different
-//! speeds, or from different tenures: the next leader begins with what was in flight. Events ask for
-//! their priority themselves; runs set none on channels.
+//! - The leader knew `a`: up to `b`, the client had received an event in this tenure that is `a` or
+//!   later in the log.
+//! - The start time of `a` had passed: up to `b`, the client had received an event accepted at or
+//!   after that time.
+//! - `a` was available: an event delivered for the first time in a tenure was not in flight or
+//!   being dropped in it, and had not expired.
+//! - The proxy's order is certain (see `definitions`).
 //!
-//! Who has no proxy of its own (a listener) gets everything in the order of sequences.
+//! Redeliveries are not checked: they pass a full window while new events wait, and have their own
+//! delays. Deliveries are not compared across clients, which read at different speeds, or across
+//! tenures, because a new leader starts with the events that were in flight. Priorities come from
+//! events; runs set none on channels.
+//!
+//! A listener has no proxy of its own and receives everything in sequence order.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! When the latest events were first published, and what they ask for.
+//! Remembers the first publish time and the QoS of recent events, for use by invariants.
 
 use std::collections::{HashMap, VecDeque};
 

@@ -1,8 +1,9 @@
-//! A leader that dies, falls silent or hands over is replaced in time, for suppliers and for each consumer.
-//! Judged where the rules name a time, of faults that come one after the other.
+//! When a leader dies, goes silent or hands over, service resumes in time for suppliers and for
+//! each consumer. Checked only if the rules set a limit, and for faults that do not overlap.
 //!
-//! What counts is the longest time without any acknowledgement, or delivery, from a fault's beginning to the first
-//! one after its end. A busy machine makes some late, so most of each kind must be.
+//! The measure is the longest gap between acknowledgements, or deliveries, from the beginning of a
+//! fault to the first one after its end. A busy machine delays some failovers, so only most of each
+//! kind must meet the limit.
 
 use std::collections::BTreeMap;
 

@@ -1,6 +1,6 @@
-//! Memory, disk and descriptors are bounded, and descriptors do not leak: at the end no node has
-//! many more open than any had at the beginning. Where the rules ask for it, the space of what is settled
-//! has come back by then.
+//! Memory, disk usage and file descriptors are bounded. Descriptors do not leak: at the end no node
+//! has many more open than any node had at the start. If the rules require it, the disk space of
+//! settled events has been reclaimed by the end.
 
 use std::collections::BTreeMap;
 

@@ -1,8 +1,10 @@
-//! What is left of a short disk is for making room. Judged where the rules say that a disk which was filled stays
-//! short, whatever its node gives back; and from when the nodes have had the time to notice.
+//! The remaining space of a nearly full disk is reserved for work that frees space. Checked only if
+//! the rules say that a filled disk stays low on space whatever its node frees, and only after the
+//! nodes have had time to notice.
 //!
-//! While a majority has room, a node that is short does not lead. While none has, nothing is accepted, and
-//! consumers go on settling: the load must leave them something to settle.
+//! While a majority has space, a node that is low on space does not lead. While no majority has
+//! space, publishes are refused and consumers keep settling; the load must leave them a backlog to
+//! settle.
 
 use std::collections::BTreeSet;
 

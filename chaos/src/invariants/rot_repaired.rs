@@ -1,4 +1,5 @@
-//! A pending event that has rotted on one node's disk is there again, byte for byte, although nobody reads it.
+//! A pending event corrupted on one node's disk is repaired byte for byte, even though no client
+//! reads it.
 
 use super::Invariant;
 use crate::history::{Record, What};

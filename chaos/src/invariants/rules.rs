@@ -1,4 +1,4 @@
-//! The thresholds by which a run is judged.
+//! The thresholds that the invariants use.
 
 use std::time::Duration;
 

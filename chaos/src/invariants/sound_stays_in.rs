@@ -1,10 +1,9 @@
-//! A sound node stays in: no node is quarantined, and none ends by itself, whose own disk gave it no
-//! reason. Losing power, or a process, is no damage, however it happens; and what is wrong with one
-//! node must not stop another.
+//! A node is quarantined or exits by itself only because of a problem with its own disk. Power cuts
+//! and process kills never count as damage, and one node's problem must not stop another.
 //!
-//! Damage excuses a node until it was wiped, or gave its data up, if something changed that counts. A
-//! disk that fails excuses the end of its process while it does, and a moment longer. One that is full
-//! does not: a node waits for room. A file of a newer build excuses one end.
+//! Damage to live data excuses a node until it is wiped or clears its data. A failing disk excuses
+//! an exit during the fault and shortly after it. A full disk does not, because the node must wait
+//! for space. A file in a newer format excuses one exit.
 
 use std::collections::{BTreeMap, BTreeSet};
 

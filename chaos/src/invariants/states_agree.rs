@@ -1,4 +1,4 @@
-//! Nodes that applied the same entries are in the same state: hashes are equal at equal index, and
+//! Nodes that applied the same entries have the same state: hashes are equal at equal indexes, and
 //! each node's own ledger adds up.
 
 use super::Invariant;

@@ -1,5 +1,5 @@
-//! A status that claims to be linearizable is: it shows whatever was confirmed before it was asked
-//! for, and nothing it counts goes back behind what a status answered before that had shown.
+//! A status marked linearizable reflects everything confirmed before it was requested, and none of
+//! its counters is lower than in a status answered before that request.
 
 use std::collections::{BTreeMap, VecDeque};
 

@@ -1,4 +1,4 @@
-//! Every node can read every event that it retains, and reads what was published.
+//! Every node can read every event that it retains, and the bytes are those that were published.
 
 use std::collections::HashMap;
 

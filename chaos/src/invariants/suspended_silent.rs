@@ -1,9 +1,9 @@
-//! A consumer that is suspended gets nothing from the cut of its suspension until somebody asks to
-//! resume it.
+//! A suspended consumer receives nothing from the log position of its suspension until a resume is
+//! requested.
 //!
-//! What had been sent before may be read later. A delivery was certainly sent after the suspension
-//! was confirmed if its client has read, by then, an event that was published after that, or if its
-//! tenure began after the cut.
+//! Deliveries sent earlier may be read later. A delivery counts as sent after the suspension was
+//! confirmed if its client has already read an event published after the confirmation, or if its
+//! tenure began after that log position.
 
 use std::collections::BTreeMap;
 

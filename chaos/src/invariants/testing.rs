@@ -1,4 +1,4 @@
-//! Tiny histories for the tests of invariants.
+//! Builds small histories for the unit tests of invariants.
 
 use super::{Invariant, Judge, Rules};
 use crate::history::*;

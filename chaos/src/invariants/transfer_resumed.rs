@@ -1,7 +1,7 @@
-//! What has arrived of a snapshot does not come again when its sender is replaced.
+//! A snapshot transfer resumes instead of restarting when its sender is replaced.
 //!
-//! Where events stay pending, a node has then stored about as much as was sent to it. A tenth more may
-//! have come, so a sender that dies earlier than that shows nothing.
+//! If events stay pending, the receiver ends up storing about as many bytes as were sent to it. The
+//! check allows 10 % more, so it detects nothing if the sender dies before sending that much.
 
 use super::Invariant;
 use crate::history::{Record, What};

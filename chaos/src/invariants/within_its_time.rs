@@ -1,19 +1,18 @@
-//! Nothing is delivered before its start or after its end, by the time of the cluster.
+//! No event is delivered before its start time or after its deadline, in cluster time.
 //!
-//! That time is told by the stamps of events, and by nothing else, so clocks may jump as they like:
+//! Cluster time is inferred only from event timestamps, so wall clocks may jump freely:
 //!
-//! - A leader's time never runs backwards. An event that is published after a delivery was seen, and
-//!   accepted in the same tenure, is stamped later than that delivery was decided. So if its stamp is
-//!   before the start of what had been delivered, that went too early. (Deliveries that are not
-//!   marked are of events that were accepted in the tenure they are delivered in.)
-//! - Before a leader sends an event, it has accepted it; and what one client reads comes in the order
-//!   in which it was decided. So if a client gets an event whose end is not after the stamp of
-//!   another that it had got in the same tenure, or its own, that went too late, whether for the
-//!   first time or again. Where a proxy has a timeout that is certain (see `definitions`) the
-//!   event's end is counted from it as well.
+//! - A leader's time is monotonic. An event published after a delivery was seen, and accepted in
+//!   the same tenure, is stamped later than that delivery was decided. If its timestamp is before
+//!   the delivered event's start time, the delivery was early. (An unmarked delivery is of an event
+//!   accepted in the tenure that delivers it.)
+//! - A leader accepts an event before sending it, and a client reads deliveries in decision order.
+//!   A first or repeated delivery is therefore late if the event's deadline is not after its own
+//!   timestamp, or that of an event that the client received earlier in the tenure. A proxy timeout
+//!   also sets a deadline if it is certain (see `definitions`).
 //!
-//! There is no tolerance. What goes too early or too late by less than the time between two events
-//! is not found.
+//! There is no tolerance, but an error smaller than the interval between two events goes
+//! undetected.
 
 use std::collections::BTreeMap;
 

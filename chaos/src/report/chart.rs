@@ -1,5 +1,5 @@
-//! Charts over time as SVG. Colours are classes (`c0` to `c7`), so the page decides how they look
-//! in the light and in the dark.
+//! Time-series charts as SVG. Colours are CSS classes (`c0` to `c7`), so the page can style them
+//! for light and dark themes.
 
 use std::fmt::Write;
 

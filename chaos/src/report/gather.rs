@@ -1,4 +1,4 @@
-//! What a report keeps of a history.
+//! Aggregates a history into the data that a report shows.
 
 use std::collections::{BTreeMap, HashMap};
 

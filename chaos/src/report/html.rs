@@ -1,4 +1,4 @@
-//! `report.html`: everything in one file, light or dark as the reader has it.
+//! Renders `report.html`, a self-contained page that follows the reader's light or dark theme.
 
 use std::fmt::Write;
 

@@ -1,4 +1,4 @@
-//! Latencies in a histogram of growing steps: eight per doubling, so within 9 %.
+//! A latency histogram with eight buckets per doubling, accurate to 9 %.
 
 /// Steps: from a microsecond to over an hour.
 const STEPS: usize = 8 * 32;

@@ -1,4 +1,4 @@
-//! `report.md`: the same without the plots.
+//! Renders `report.md`, the report without plots.
 
 use std::fmt::Write;
 

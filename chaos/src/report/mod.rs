@@ -1,4 +1,4 @@
-//! What a run came to, for people: `report.md`, and `report.html`, which needs no other file.
+//! Human-readable reports of a run: `report.md` and the self-contained `report.html`.
 //!
 //! ```text
 //! history.jsonl ─► gather (buckets of time) ─► plots (SVG) ─► html

@@ -1,4 +1,4 @@
-//! The plots of a report.
+//! Builds the plots of a report from the aggregated history.
 
 use super::chart::{COLOURS, Chart, Scale, linear, log};
 use super::gather::{FaultSpan, Gathered};

@@ -1,4 +1,4 @@
-//! Values over time in a bounded number of buckets, however long a run is.
+//! Time series with a bounded number of buckets, regardless of the length of the run.
 
 /// The first width of a bucket, in microseconds.
 const WIDTH: u64 = 100_000;

@@ -1,5 +1,5 @@
-//! A whole report of a run made up for it. With `AQUEDUCT_REPORT_DIR` it is written there, to be
-//! looked at.
+//! Renders a report of a synthetic run. Set `AQUEDUCT_REPORT_DIR` to keep the output for
+//! inspection.
 
 use std::path::PathBuf;
 

@@ -1,4 +1,4 @@
-//! Numbers and words as people read them.
+//! Formats numbers and durations for reports.
 
 /// A count with separators: `1,234,567`.
 pub fn count(number: u64) -> String {

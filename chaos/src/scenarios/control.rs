@@ -1,4 +1,4 @@
-//! Defines consumers of real nodes anew, over the admin service of whichever member answers.
+//! Reconfigures consumers on real nodes, through the admin service of any member that answers.
 
 use std::time::Duration;
 

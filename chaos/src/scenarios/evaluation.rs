@@ -1,4 +1,4 @@
-//! From records to a verdict: the same while a run goes on and when its history is read again.
+//! Computes a verdict from records. Live runs and recorded histories use the same code.
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,4 @@
-//! Asks the cluster again and again who belongs to it, on the record: what `cleared-after-removal`
-//! goes by.
+//! Polls and records the cluster's membership, for the `cleared-after-removal` invariant.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,13 +1,13 @@
-//! Runs on real processes, each named after what it guards.
+//! Fault scenarios on real processes, each named after the behaviour that it tests.
 //!
 //! ```text
-//! Scenario (data) ─► run ─► testbed + load + plan of faults ─► tape ─► history.jsonl
-//!                                                           └─► judge ─► verdict.json, report
+//! Scenario (data) ─► run ─► testbed + load + fault plan ─► recording ─► history.jsonl
+//!                                                              └─► evaluation ─► verdict.json, report
 //! ```
 //!
-//! A run has phases: setup, faults (under load), heal (load goes on), drain (consumers settle
-//! everything), end (state hashes). A scenario that cannot do its thing on this machine says what
-//! it left out and is unknown, never passed.
+//! A run has five phases: setup, faults (under load), heal (the load continues), drain (consumers
+//! settle everything) and end (state hashes are compared). If this machine lacks something that a
+//! scenario needs, the run reports what it left out and its result is unknown, never pass.
 
 mod control;
 mod evaluation;

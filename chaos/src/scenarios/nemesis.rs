@@ -1,4 +1,4 @@
-//! Carries out a plan: begins and ends faults at their times.
+//! Executes a fault plan: begins and ends each fault at its scheduled time.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! A leader that dies in the middle of something else.
+//! Kills the leader after a delay, while another fault is in progress.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,4 +1,5 @@
-//! Which faults, in which order, with which timing: data, from which a seed draws.
+//! Fault plans: the faults of a run, their order, and the ranges from which the seed draws their
+//! timing.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! Looks at real nodes: over their admin service, and at their processes from outside.
+//! Observes real nodes through their admin service, and measures the resource usage of their
+//! processes.
 
 use std::collections::BTreeMap;
 use std::path::Path;

@@ -1,5 +1,5 @@
-//! What the testbed's own faults have left of the cluster: nothing is asked of it that needs a majority
-//! they took away, for that would only be waited for.
+//! Tracks which members are available despite the injected faults. The nemesis skips operations
+//! that need a majority it has taken away, since they would only time out.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,5 @@
-//! The recorder of a run: one clock, one file, judged as it happens.
+//! Records a run: stamps records with one clock, writes them to the history file, and evaluates
+//! them as they arrive.
 
 use std::path::Path;
 use std::sync::Arc;

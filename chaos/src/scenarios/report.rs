@@ -1,4 +1,4 @@
-//! What a run leaves for its readers, and how it is judged again.
+//! Writes the verdict and reports of a run, and re-evaluates recorded runs.
 
 use std::path::Path;
 

@@ -1,4 +1,4 @@
-//! One run, from the first process to the verdict.
+//! Runs one scenario, from starting the nodes to the verdict.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{File, TryLockError};

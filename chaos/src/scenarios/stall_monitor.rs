@@ -1,5 +1,5 @@
-//! Whether the machine itself keeps up: a run on one that stands still says nothing about being in
-//! time.
+//! Detects CPU and disk stalls of the test machine, which make the timing checks of a run
+//! meaningless.
 
 use std::fs::File;
 use std::io::{Seek, SeekFrom, Write};

@@ -1,5 +1,4 @@
-//! A simulated cluster: its nodes, their disks and the network between them, and the hands that
-//! start, kill and look at them.
+//! A simulated cluster: its nodes, disks and network, and the operations that start and kill nodes.
 
 mod inspect;
 

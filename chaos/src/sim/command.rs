@@ -1,4 +1,4 @@
-//! The `sim` command: many seeds on all cores, or one seed closely.
+//! The `sim` command: runs many seeds in parallel, or one seed or plan with an optional trace.
 
 use std::collections::BTreeMap;
 use std::fs::File;

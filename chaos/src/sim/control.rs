@@ -1,4 +1,5 @@
-//! Defines consumers anew as an operator would, without the admin service: by the leader.
+//! Implements `Control` for a simulated cluster by proposing directly on the leader, without the
+//! admin service.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! What many seeds must have met with, or they guard nothing.
+//! The coverage that a batch of seeds must reach for a pass to be meaningful.
 
 use crate::verdict::Coverage;
 

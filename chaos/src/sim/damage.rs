@@ -1,4 +1,4 @@
-//! Damage to disks of nodes that are down meanwhile, of a minority.
+//! Corrupts the disks of a minority of nodes while they are down.
 
 use aqueduct::env::disk::{Disk, MemDisk};
 use aqueduct::storage::BALLAST;

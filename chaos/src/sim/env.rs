@@ -1,5 +1,5 @@
-//! The product's view of a simulated world: virtual time, a clock of each node's own, one source
-//! of chance.
+//! The runtime of a simulated node: virtual time, a clock per node, and one shared random number
+//! generator.
 
 use std::future::Future;
 use std::sync::Arc;

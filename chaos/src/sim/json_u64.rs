@@ -1,5 +1,5 @@
-//! 64-bit numbers in JSON that people edit: tools that compute in floating point (jq 1.6) spoil
-//! what is beyond 2^53, so that is written as a string. Both are read.
+//! Serde adapter for `u64` values in hand-edited JSON. Tools that use floating point (jq 1.6) round
+//! values above 2^53, so those are written as strings. Both forms are accepted.
 
 use serde::{Deserialize, Deserializer, Serializer};
 

@@ -1,4 +1,4 @@
-//! What a link does to what passes over it.
+//! Latency, jitter and loss of a simulated link.
 
 use std::fmt;
 use std::time::Duration;

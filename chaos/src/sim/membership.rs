@@ -1,4 +1,4 @@
-//! Nodes that join and leave, as an operator has them do it.
+//! Adds and removes simulated nodes, in the steps that an operator would take.
 
 use std::time::Duration;
 

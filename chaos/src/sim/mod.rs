@@ -1,15 +1,15 @@
-//! Whole clusters in one thread, by seed.
+//! Deterministic simulation of whole clusters in one thread.
 //!
 //! ```text
 //! seed ─► plan (cluster, load, faults) ─► run ─► records ─► judge
 //!                                          │
-//!          cluster: nodes (the product's own parts) on SimEnv, SimNet and MemDisk
-//!          nemesis: carries out the plan's faults
+//!          cluster: nodes (production code) on SimEnv, SimNet and MemDisk
+//!          nemesis: injects the plan's faults
 //! ```
 //!
-//! Everything runs on a deterministic runtime with virtual time; whatever is drawn is drawn from
-//! the seed, so the same seed is the same run, record by record. What is *not* the product's here:
-//! sled (plain files instead), tokio's runtime, sockets, and the admin service.
+//! The runtime is deterministic, time is virtual, and all randomness derives from the seed, so a
+//! seed always produces the same records. The simulation does *not* cover sled (the log uses plain
+//! files), tokio's runtime, sockets or the admin service.
 
 mod cluster;
 mod command;

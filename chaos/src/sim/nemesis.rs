@@ -1,4 +1,4 @@
-//! Carries out a schedule of faults.
+//! Executes the fault schedule of a simulation.
 
 use std::time::Duration;
 

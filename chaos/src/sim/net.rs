@@ -1,9 +1,9 @@
-//! A simulated network: TCP-like streams between hosts, whose directed links delay, lose, and
-//! break in all the ways links do.
+//! A simulated network of TCP-like streams. Each directed link between hosts can delay, lose or
+//! block traffic.
 //!
-//! A blocked link holds what is on it: when it opens, the past arrives. A host that dies loudly
-//! resets its streams; one that dies silently leaves them half open, and the other ends learn of that
-//! when the host is back and answers with a reset, or when TCP has given it up.
+//! A blocked link buffers its data and delivers it when unblocked. A host that crashes either
+//! resets its streams or leaves them half open. The peer of a half-open stream finds out when the
+//! host returns and answers with a reset, or when TCP times out.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;

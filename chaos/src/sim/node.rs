@@ -1,7 +1,8 @@
-//! One node of a simulated cluster: the product's own parts, put together as its process does.
+//! A simulated node, assembled from the production components as the real process assembles them.
 //!
-//! Only the front is ours: a listener that sends callers to sessions, the relay or consensus.
-//! Administration speaks tarpc, which cannot run on virtual time; the world looks at nodes directly.
+//! Only the listener is specific to the simulation: it routes connections to sessions, the relay or
+//! consensus. There is no admin service, because tarpc cannot run on virtual time; the simulation
+//! inspects nodes directly.
 
 use std::sync::Arc;
 use std::time::Duration;

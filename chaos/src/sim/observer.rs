@@ -1,5 +1,5 @@
-//! Looks at nodes more closely than any administrator could: what each shows of itself, every entry
-//! it knows to be committed, the hash of its state, and at the end everything it stores.
+//! Records node internals that the admin service does not expose: each node's own view, every entry
+//! that it knows to be committed, its state hash, and at the end all stored events.
 
 use aqueduct::consensus::Replica;
 use aqueduct::machine::{Batch, Command, Machine};

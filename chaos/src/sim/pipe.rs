@@ -1,4 +1,4 @@
-//! One direction of a stream: what is on its way, and when it arrives.
+//! One direction of a simulated stream: the bytes in transit and their arrival times.
 
 use std::collections::VecDeque;
 use std::task::Waker;

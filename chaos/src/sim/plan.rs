@@ -1,5 +1,5 @@
-//! What a seed stands for: a cluster, a load, and a schedule of faults. Plain data, so that it can
-//! be printed and shortened.
+//! The plan generated from a seed: a cluster, a load and a fault schedule. It is plain data, so it
+//! can be printed and shrunk.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Plans that people wrote or changed: read, and refused if they cannot be what was meant.
+//! Reads and validates hand-written or edited plan files.
 
 use std::path::Path;
 

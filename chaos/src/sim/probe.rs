@@ -1,4 +1,5 @@
-//! Looks at the cluster as an administrator would, without the admin service.
+//! Implements `Probe` for a simulated cluster by reading node state directly, without the admin
+//! service.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

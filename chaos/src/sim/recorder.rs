@@ -1,4 +1,4 @@
-//! Takes down what happens, hashes it, and has it judged as it happens.
+//! Records a simulation: hashes each record and checks it against the invariants as it arrives.
 
 use std::collections::BTreeMap;
 use std::fs::File;

@@ -1,4 +1,4 @@
-//! One seed from its first moment to its verdict.
+//! Runs one plan from start to verdict.
 
 use std::cell::RefCell;
 use std::fs::File;

@@ -1,5 +1,5 @@
-//! Shortens the schedule of a failing run to the steps it needs (delta debugging, after Zeller and
-//! Hildebrandt, "Simplifying and Isolating Failure-Inducing Input").
+//! Reduces the schedule of a failing run to the steps needed for the failure (delta debugging,
+//! after Zeller and Hildebrandt, "Simplifying and Isolating Failure-Inducing Input").
 
 use super::run::Simulation;
 

@@ -1,4 +1,4 @@
-//! Where a cluster is on the simulated network.
+//! The host names and addresses of a cluster on the simulated network.
 
 use aqueduct::consensus::Member;
 use aqueduct::types::{ClusterId, NodeId};

@@ -1,4 +1,4 @@
-//! Where the program under test is.
+//! Locates the `aqueduct` binary under test.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;

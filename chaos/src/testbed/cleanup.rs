@@ -1,5 +1,5 @@
-//! Notes of what a testbed has set up on the machine, so that another run can remove it if this one
-//! dies without a chance to.
+//! Records a testbed's processes and mounts in a file, so that a later run can remove them if this
+//! one is killed.
 
 use std::fs::File;
 use std::path::{Path, PathBuf};

@@ -1,4 +1,4 @@
-//! Asking the cluster as an administrator does.
+//! Cluster queries and membership changes through the admin service.
 
 use std::time::{Duration, Instant};
 

@@ -1,4 +1,4 @@
-//! What a node's data lies on: it can lose power and be full.
+//! A node's data disk, which can be filled or lose power.
 
 use std::fs::File;
 use std::path::{Path, PathBuf};

@@ -1,5 +1,5 @@
-//! Slow work on disks, off the runtime's threads. It goes on when whoever waits for it gives up, so
-//! whoever cleans up waits for its end.
+//! Runs slow disk operations outside the runtime's threads. An operation continues if its caller is
+//! cancelled, so cleanup must wait for it.
 
 use std::sync::mpsc::{Receiver, Sender, channel};
 

@@ -2,14 +2,14 @@
 //!
 //! ```text
 //! testbed ─► processes (pidfd) ─► disks (ext4 image, tmpfs, directory)
-//!  │          └─► shim (LD_PRELOAD: failing syncs, full disk, wall clock)
+//!  │              └─► shim (LD_PRELOAD: failing syncs, full disk, wall clock)
 //!  ├─► network: links (directed rules) ◄─ namespaces + switch, or proxies
-//!  └─► roster: which nodes there are, and how they are
+//!  └─► registry: the nodes and their states
 //! ```
 //!
-//! A testbed does what it is told to its nodes; what to do when is the business of faults and
-//! scenarios. Everything is taken down when it is dropped; what a killed run leaves behind the next
-//! one sweeps. What cannot be had on this machine is listed in [`Testbed::left_out`].
+//! The testbed provides the mechanisms; faults and scenarios decide when to use them. Dropping it
+//! tears everything down, and the next run removes anything that a killed run left behind.
+//! [`Testbed::left_out`] lists the capabilities that this machine lacks.
 
 pub mod binary;
 mod cleanup;

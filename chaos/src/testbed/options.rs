@@ -1,4 +1,4 @@
-//! What a testbed is to be made of.
+//! Testbed configuration.
 
 use std::path::PathBuf;
 

@@ -1,4 +1,4 @@
-//! One node's process: started, watched, signalled and buried.
+//! Starts, monitors, signals and reaps the process of one node.
 
 use std::fs::OpenOptions;
 use std::os::fd::{AsFd, OwnedFd};

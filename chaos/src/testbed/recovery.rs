@@ -1,4 +1,5 @@
-//! What an operator does for the day when a majority is gone for good, and on it.
+//! Disaster recovery as an operator performs it: backup, restore, and recovery from the permanent
+//! loss of a majority.
 
 use std::collections::BTreeMap;
 use std::ffi::OsStr;

@@ -1,4 +1,4 @@
-//! Which nodes there are, and how they are: shared by whoever acts on them and whoever watches.
+//! The nodes of a testbed and their states, shared between faults and observers.
 
 use std::path::PathBuf;
 use std::time::{Duration, Instant};

@@ -1,4 +1,4 @@
-//! Following a node that gives its damaged data up and comes back as another one.
+//! Tracks a node that clears its damaged data and rejoins under a new id.
 
 use std::time::{Duration, Instant};
 

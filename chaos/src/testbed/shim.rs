@@ -1,7 +1,7 @@
-//! The shim: a small C library inside the nodes that makes their disk and clock misbehave.
+//! Controls the shim, a small C library preloaded into nodes to inject disk and clock faults.
 //!
-//! It is compiled when a testbed needs it, so that nothing but a C compiler is asked for, and only
-//! then. A node and its control file meet in shared memory: a change takes effect at once.
+//! The shim is compiled on demand, so only runs that use it need a C compiler. Each node maps its
+//! control file as shared memory, so changes take effect immediately.
 
 use std::fs::{File, OpenOptions};
 use std::os::unix::fs::FileExt;

@@ -1,4 +1,4 @@
-//! The testbed itself: starting nodes, stopping them in every way, and cleaning up.
+//! [`Testbed`]: starts, stops, pauses and kills nodes, and cleans up after them.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;

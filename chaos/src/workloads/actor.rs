@@ -1,4 +1,4 @@
-//! What all parts of a load share: a name, a world, chance, and when to stop.
+//! State common to all actors of a load: name, environment, random numbers and the current phase.
 
 use std::time::Duration;
 

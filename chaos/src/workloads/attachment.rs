@@ -1,4 +1,4 @@
-//! One client's attachment to a durable consumer, push or pull.
+//! One client's attachment to a durable consumer, in push or pull mode.
 
 use std::time::Duration;
 

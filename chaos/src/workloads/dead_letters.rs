@@ -1,4 +1,4 @@
-//! Reads what lies in a channel of dead letters, by name.
+//! Reads a dead-letter channel and records which events it contains.
 
 use aqueduct::client::{Client, SubscribeOptions};
 use aqueduct::types::{Rejection, Start, limits};

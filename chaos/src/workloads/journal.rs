@@ -1,5 +1,5 @@
-//! What a supplier remembers of its lane, across its own crashes: as a careful program would keep
-//! it on its disk.
+//! A supplier's record of its lane. It survives the supplier's crashes, like the state that a
+//! careful application keeps on disk.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,4 @@
-//! An ephemeral consumer: sees what comes while it is there, and owes nobody a verdict.
+//! An ephemeral consumer: receives events while connected and settles nothing.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! What a load consists of: plain data, so that a run can be printed and drawn from a seed.
+//! The specification of a load. It is plain data, so it can be printed and generated from a seed.
 
 use std::time::Duration;
 

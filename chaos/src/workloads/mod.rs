@@ -1,29 +1,29 @@
-//! Suppliers, consumers and observers that record what they do, on any network and runtime.
+//! Suppliers, consumers and observers that record their operations, on any network and runtime.
 //!
 //! ```text
 //! Load (plain data) ─► start ─► Running ─► quiet ─► drain ─► stop
-//!                        │
-//!                        ├─ Supplier   publishes on a lane, crashes, repeats what had no answer
-//!                        ├─ Member     one client of a durable consumer: acks, nacks, holds, vanishes
-//!                        ├─ Listener   an ephemeral consumer
-//!                        ├─ Observer   asks for status, through Eyes
-//!                        ├─ Operator   changes, suspends and resumes consumers, through Hands
-//!                        └─ dead letters, read when all is settled
+//!   Supplier        publishes on a lane, crashes, resends unanswered events
+//!   ConsumerClient  one client of a durable consumer: acks, nacks, holds, disconnects
+//!   Listener        an ephemeral consumer
+//!   pollers         query cluster and node status through a Probe
+//!   Operator        reconfigures, suspends and resumes consumers through a Control
+//!   dead letters    read after everything is settled
 //! ```
 //!
-//! Used by the simulation and on real processes alike, so there is nothing of tokio's runtime here:
-//! tasks, time and randomness come from the product's [`Runtime`], sockets from its [`Net`], and
-//! what is drawn is drawn from a seed. Every wait ends when the load is told to stop.
+//! The simulation and real runs share this code, so it must not use tokio's runtime. Tasks, time
+//! and randomness come from Aqueduct's [`Runtime`], sockets from its [`Net`], and random choices
+//! from a seed. Every wait ends when the load is stopped.
 //!
-//! What the records promise beyond [`crate::history`]:
-//! - `Publish` comes before the client has the event, and each `Publish` has one `Published`, in
-//!   lane order. An event repeated on its lane has one pair per attempt, with the same lane and
-//!   number; what had no answer when a supplier crashed is unknown.
-//! - Numbers of a named lane stand for one event for ever: a refused event's number is only ever
-//!   used again for that event. `Fail` is said only if no attempt can have been accepted.
-//! - `lane` of `Publish` is the number that `Delivered` has, in decimal; see [`lane_number`].
-//! - `Settle` comes before the client has the verdicts; `Settled` is `Ok` only once they are all
-//!   confirmed, which includes those that came too late.
+//! The records give these guarantees in addition to those of [`crate::history`]:
+//!
+//! - `Publish` is recorded before the event is handed to the client, and each `Publish` has one
+//!   `Published`, in lane order. A resent event has one pair per attempt, with the same lane and
+//!   number. Attempts that were unanswered when their supplier crashed are unknown.
+//! - A number on a named lane always identifies the same event: the number of a refused event is
+//!   reused only for that event. `Fail` is recorded only if no attempt can have been accepted.
+//! - `lane` of `Publish` is the number in `Delivered`, in decimal; see [`lane_number`].
+//! - `Settle` is recorded before the verdicts are handed to the client. `Settled` is `Ok` only when
+//!   all of them are confirmed, including those that arrived too late.
 
 mod actor;
 mod attachment;

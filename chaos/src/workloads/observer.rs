@@ -1,4 +1,4 @@
-//! Observers: what the cluster says of itself, and what each node does.
+//! Polls and records the status of the cluster and of each node.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

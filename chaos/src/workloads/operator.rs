@@ -1,5 +1,5 @@
-//! An operator: changes the quality of service of durable consumers while they work, suspends and
-//! resumes them, and leaves everything running in the end.
+//! An actor that changes the QoS of running durable consumers, suspends and resumes them, and
+//! leaves all of them resumed at the end.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

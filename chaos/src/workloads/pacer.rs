@@ -1,4 +1,4 @@
-//! When the next event is due.
+//! Paces a supplier to its publish rate.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! A load from its start to its end.
+//! Starts a load and takes it through its phases.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! A supplier: publishes on a lane until it is told to stop, and crashes if that is its nature.
+//! A supplier: publishes on a lane until stopped, and crashes periodically if configured to.
 
 use std::sync::Arc;
 use std::time::Duration;

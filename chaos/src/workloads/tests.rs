@@ -1,4 +1,4 @@
-//! A whole load against one real node in this process, which is stopped and started in between.
+//! Runs a full load against one in-process node, which is restarted midway.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;

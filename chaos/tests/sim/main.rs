@@ -1,3 +1,3 @@
-//! In a module, so that `scripts/check` can run it beside all other tests.
+//! The tests are in a module so that `scripts/check` can run them alongside all other tests.
 
 mod simulation;

@@ -1,5 +1,4 @@
-//! The simulation as a gate: some seeds, every plan that ever found something, and the promise that
-//! a seed is one run and no other.
+//! Simulation tests for the gate: a range of seeds, every regression plan, and a determinism check.
 
 use std::collections::BTreeMap;
 use std::path::Path;

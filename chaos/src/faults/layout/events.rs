@@ -1,4 +1,4 @@
-//! The event store: manifest, snapshots, segments.
+//! Parses the event store: manifest, snapshots and segments.
 
 use std::path::{Path, PathBuf};
 

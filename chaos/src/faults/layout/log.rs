@@ -1,7 +1,7 @@
-//! Records of the log, found in the bytes of sled's files without sled.
+//! Finds log records in the raw bytes of sled's files, without using sled.
 //!
-//! sled writes each record in one piece, perhaps several times, and leaves old ones about. So a
-//! record is known to count only if everything found for its entries is the same record.
+//! sled writes each record contiguously, possibly several times, and leaves stale copies behind. A
+//! record is therefore known to be live only if all records found for its entries are identical.
 
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};

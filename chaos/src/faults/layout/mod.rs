@@ -1,5 +1,5 @@
-//! What lies where in a node's directory, read independently of the product: where to hit it, and
-//! what it must then make of that. See "Files of a node" in docs/ARCHITECTURE.md.
+//! Parses a node's data directory independently of the server's code, so that faults know where to
+//! damage it and which reaction to expect. See "Files of a node" in docs/STORAGE.md.
 
 pub mod events;
 pub mod log;

@@ -1,4 +1,4 @@
-//! Registers: a small value in two slots, `<name>.a` and `<name>.b`.
+//! Parses registers: a small value stored in two slots, `<name>.a` and `<name>.b`.
 
 use std::path::{Path, PathBuf};
 

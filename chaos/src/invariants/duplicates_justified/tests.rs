@@ -1,3 +1,5 @@
+//! Tests of the `duplicates_justified` invariant.
+
 use super::*;
 use crate::history::QosProperties;
 use crate::invariants::testing::*;

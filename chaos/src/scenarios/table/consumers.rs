@@ -1,4 +1,4 @@
-//! Consumers that are slow, stuck, crash, or settle nothing.
+//! Scenarios with consumers that are slow, stall, crash or never settle.
 
 use super::crashes::kill;
 use super::{BUSY_SNAPSHOTS, DEFAULT};

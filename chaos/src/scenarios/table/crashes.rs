@@ -1,4 +1,4 @@
-//! Processes that die, or stop for a while.
+//! Scenarios that kill or pause processes.
 
 use super::consumers::sleeping;
 use super::{BUSY_SNAPSHOTS, DEFAULT, PLAIN};

@@ -1,4 +1,4 @@
-//! Data that rots, is cut off, or is old.
+//! Scenarios that corrupt, truncate or roll back files.
 
 use super::consumers::sleeping;
 use super::crashes::kill;

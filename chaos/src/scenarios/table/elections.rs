@@ -1,4 +1,4 @@
-//! Elections that must come at once, and those that must not come.
+//! Scenarios for fast failover, and against needless elections.
 
 use super::crashes::{kill, pause};
 use super::links::{NETWORK, part};

@@ -1,4 +1,4 @@
-//! Networks that are cut, slow or lossy.
+//! Scenarios with partitioned, slow or lossy networks.
 
 use super::{DEFAULT, PLAIN};
 use crate::faults::Fault;

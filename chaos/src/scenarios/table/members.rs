@@ -1,4 +1,4 @@
-//! Members that come, go and are restarted, strangers, and clocks.
+//! Scenarios for membership changes, restarts, backups, misbehaving connections and clock jumps.
 
 use super::crashes::kill;
 use super::{BUSY_SNAPSHOTS, DEFAULT, PLAIN};

@@ -1,4 +1,4 @@
-//! All scenarios.
+//! The single-cluster scenarios.
 
 mod consumers;
 mod crashes;

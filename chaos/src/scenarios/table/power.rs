@@ -1,4 +1,4 @@
-//! Power cuts and disks that fail, are slow, or are full.
+//! Scenarios with power cuts, and with failing, slow or full disks.
 
 use super::crashes::kill;
 use super::{DEFAULT, PLAIN, SHORT_LOG};

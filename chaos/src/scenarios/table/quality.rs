@@ -1,4 +1,4 @@
-//! Quality of service: orders, limits and times, and an operator who changes them.
+//! QoS scenarios: ordering, limits and timeouts, changed by an operator during the run.
 
 use std::collections::BTreeMap;
 

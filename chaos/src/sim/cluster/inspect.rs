@@ -1,4 +1,4 @@
-//! Looking at a simulated cluster: who is there, who leads, whether they agree.
+//! Queries on a simulated cluster: live nodes, the leader, and whether replicas agree.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;

@@ -1,9 +1,10 @@
-//! What bridges have settled, at every look, compared with what the other cluster has.
+//! Checks throughout a run that bridges settle only events that the destination has.
 //!
-//! A bridge may settle an event at its source only when a majority of the destination has it. The
-//! destination's leader knows: it has applied whatever was answered in its name, and in that of those
-//! before it. Where nobody leads it is asked later. An event that was not to travel is settled
-//! without being there: that shows in the end, when the readers have told what lies where.
+//! A bridge may settle an event at its source only after a majority of the destination has stored
+//! it. The check asks the destination's leader, which has applied everything that it or an earlier
+//! leader acknowledged; without a leader the check is deferred. An event excluded by the bridge's
+//! filter is settled without arriving, so such cases are resolved at the end, when the readers have
+//! reported the contents of each channel.
 
 use std::collections::{BTreeMap, BTreeSet};
 

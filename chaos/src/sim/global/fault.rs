@@ -1,4 +1,5 @@
-//! Carries out what goes wrong between clusters, and has each of them suffer its own.
+//! Injects faults between simulated clusters, and passes cluster-local faults to each cluster's
+//! nemesis.
 
 use std::time::Duration;
 

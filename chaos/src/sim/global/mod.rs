@@ -1,4 +1,4 @@
-//! Clusters that cannot reach each other, and a global one between them, in one simulation.
+//! Simulates a *world*: isolated member clusters and the global cluster that connects them.
 //!
 //! ```text
 //! n1.m1 n2.m1 n3.m1 ─► n1.global ◄─ n1.m2        a cluster has its own hosts, disks and clocks;
@@ -6,9 +6,9 @@
 //!                      n3.global                 into a member
 //! ```
 //!
-//! Each cluster is simulated as it is alone, and judged by itself. What must hold between them is
-//! judged as on real processes ([`crate::global::judge`]), and besides that no bridge settles at its
-//! source what the other cluster does not have ([`cursor`]).
+//! Each cluster is simulated and checked as in a single-cluster run. The cross-cluster invariants
+//! are those used for real processes ([`crate::global::judge`]). In addition, [`cursor`] checks
+//! that no bridge settles an event at its source before the destination has it.
 
 mod cursor;
 mod fault;

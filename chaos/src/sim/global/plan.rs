@@ -1,4 +1,4 @@
-//! What a seed stands for where there are several clusters.
+//! The plan of a multi-cluster simulation, generated from a seed.
 
 use serde::{Deserialize, Serialize};
 

@@ -1,4 +1,4 @@
-//! One seed of a world from its first moment to its verdict.
+//! Runs one multi-cluster plan from start to verdict.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! The clusters of a world, and the bridges between them.
+//! Sets up the simulated clusters and the bridges between them.
 
 use std::time::Duration;
 

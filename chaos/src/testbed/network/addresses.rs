@@ -1,4 +1,4 @@
-//! The four addresses of a node, twice: where it listens, and where others reach it.
+//! A node's four listen addresses, and the addresses at which others reach them.
 
 use std::net::Ipv4Addr;
 

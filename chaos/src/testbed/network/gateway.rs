@@ -1,5 +1,5 @@
-//! A gateway between a private network and a public one: address translation, and a firewall that lets
-//! connections out to one port and nothing in.
+//! A NAT gateway between a private and a public network. Its firewall allows outbound connections
+//! to one port and no inbound connections.
 
 use std::collections::BTreeMap;
 use std::fs::File;

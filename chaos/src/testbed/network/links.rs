@@ -1,4 +1,4 @@
-//! The rules of all directed links.
+//! Blocking and traffic-shaping rules for each directed link.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,8 +1,8 @@
-//! How nodes and clients reach each other, and how that is spoilt.
+//! The network between nodes and clients, with fault injection.
 //!
-//! Every rule is about a *directed link*, so a one-way partition, a bridge or a majority ring is a
-//! set of blocked links. Two carriers obey the same rules: `namespaces` (packets, as root) and
-//! `proxies` (byte streams, for everybody).
+//! Every rule applies to one *directed link*, so a one-way partition, a bridge topology or a
+//! majority ring is a set of blocked links. Two backends apply the same rules: `namespaces`
+//! (packets, needs root) and `proxies` (byte streams, unprivileged).
 
 mod addresses;
 mod gateway;

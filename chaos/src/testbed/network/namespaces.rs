@@ -1,7 +1,7 @@
-//! A network namespace per node, and a switch in this process between them.
+//! Network backend with one namespace per node, connected by a switch in this process.
 //!
-//! Namespaces and devices have no names on the machine: they go when this process and the nodes
-//! are gone, however that happens.
+//! Namespaces and devices are anonymous, so the kernel removes them when this process and the nodes
+//! exit, even after a crash.
 
 use std::collections::BTreeMap;
 use std::fs::File;

@@ -1,4 +1,5 @@
-//! Who is at the other end of a loopback connection: found by the socket, not by what is said.
+//! Identifies the process that opened a loopback connection from its socket, without reading the
+//! traffic.
 
 use std::net::SocketAddr;
 use std::path::Path;

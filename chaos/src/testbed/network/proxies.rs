@@ -1,9 +1,9 @@
-//! Loopback for everybody: a proxy in front of each port of each node.
+//! Unprivileged network backend: a loopback TCP proxy in front of each port of each node.
 //!
-//! A proxy finds out who calls by the owner of the caller's socket, so one advertised address per
-//! node is enough for rules about pairs. Byte streams cannot lose, double or reorder anything; they
-//! can stall, which is what a partition looks like from above. While nobody listens behind a proxy it refuses
-//! connections itself, so that the death of a process is seen as on a real network.
+//! A proxy identifies the caller by the owner of its socket, so rules for pairs of nodes need only
+//! one advertised address per node. A byte stream cannot lose, duplicate or reorder data, but it
+//! can stall, which is how an application sees a partition. A proxy refuses connections while its
+//! node is not listening, so a dead process looks as it does on a real network.
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;

@@ -1,4 +1,4 @@
-//! The switch: one thread that moves packets between TUN devices as the links allow.
+//! A thread that forwards packets between TUN devices according to the link rules.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};

@@ -1,4 +1,4 @@
-//! TUN devices and the few settings of a network interface, by ioctl: needs no program.
+//! Creates TUN devices and configures interfaces by ioctl, without external programs.
 
 use std::ffi::c_void;
 use std::fs::{File, OpenOptions};
