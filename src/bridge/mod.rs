@@ -37,5 +37,4 @@ pub use supervisor::{Describe, Handle, HomeCluster, supervise, supervise_with_pr
 pub use self::{
     BridgeCounts as Counts, BridgeState as State, BridgeStatus as Progress, HomeCluster as Home,
     LegBacklog as Waiting, StatusTable as Board, supervise as keep,
-    supervise_with_protocol as keep_with_protocol,
 };
