@@ -104,15 +104,15 @@ impl<N: Net> AdminContext<N> {
         }
         self.propose(Command::PauseBridge { bridge, paused: true }).await?;
         self.bridge_handle().notify_changed();
-        let spec = defined.wish();
+        let spec = defined.spec();
         let mut options = AdminOptions::new(spec.servers.clone());
         (options.token, options.patience) = (spec.token.clone(), PEER_WAIT);
-        options.cluster = defined.bond().map(|bond| bond.peer);
+        options.cluster = defined.pinned_clusters().map(|bond| bond.peer);
         let peer =
             AdminClient::over(self.net(), options).at_most(self.replica().protocol_version());
         // If this cluster is a copy of the one that defined the bridge, the proxies belong to the
         // original.
-        let is_ours = defined.bond().is_none_or(|bond| bond.home == self.cluster());
+        let is_ours = defined.pinned_clusters().is_none_or(|bond| bond.home == self.cluster());
         let imports = spec.legs.iter().filter(|leg| is_ours && leg.way == Direction::Import);
         let removals = imports.map(|leg| async {
             let proxy = defined.proxy_name(leg);
@@ -175,7 +175,7 @@ impl<N: Net> AdminContext<N> {
         let running = self.bridge_handle().board.progress(bridge.id());
         let leads = self.leadership().tenure.is_some();
         let status = running.unwrap_or_default();
-        let spec = bridge.wish();
+        let spec = bridge.spec();
         let wall = self.replica().wall();
         let leg = |leg: &Leg| {
             let proxy = bridge.proxy_name(leg);
@@ -209,7 +209,10 @@ impl<N: Net> AdminContext<N> {
         let counts = status.counts;
         BridgeReport {
             name: bridge.name().clone(),
-            peer_cluster: bridge.bond().map(|bond| bond.peer).filter(|peer| *peer != ClusterId(0)),
+            peer_cluster: bridge
+                .pinned_clusters()
+                .map(|bond| bond.peer)
+                .filter(|peer| *peer != ClusterId(0)),
             state: state.as_str().into(),
             leader_node: self.leadership().leader.map(|leader| leader.id),
             lag_events: legs.iter().map(|leg| leg.lag_events).sum(),
@@ -222,7 +225,11 @@ impl<N: Net> AdminContext<N> {
             hops_refused: counts.hops_refused,
             dead_lettered: counts.dead_lettered,
             bytes_saved: legs.iter().map(|leg| leg.bytes_saved).sum(),
-            proxies_lost: spec.legs.iter().filter_map(|leg| Some(bridge.mooring(leg)?.lost)).sum(),
+            proxies_lost: spec
+                .legs
+                .iter()
+                .filter_map(|leg| Some(bridge.import_binding(leg)?.lost))
+                .sum(),
             last_error: status.last_error.or_else(|| last_loss(bridge)),
             servers: spec.servers.clone(),
             legs,
@@ -259,7 +266,8 @@ fn backlog(
 
 /// Describes the last time that an import found its proxy deleted.
 fn last_loss(bridge: &Bridge) -> Option<String> {
-    let bindings = bridge.wish().legs.iter().filter_map(|leg| Some((leg, bridge.mooring(leg)?)));
+    let bindings =
+        bridge.spec().legs.iter().filter_map(|leg| Some((leg, bridge.import_binding(leg)?)));
     let (leg, binding) = bindings.filter(|(_, at)| at.lost > 0).max_by_key(|(_, at)| at.found)?;
     let found = UNIX_EPOCH + Duration::from_micros(binding.found.0);
     let (from, at) = (&leg.remote, humantime::format_rfc3339_seconds(found));

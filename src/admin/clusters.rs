@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 
 use super::context::AdminContext;
 use crate::machine::{ClusterReportRecord, Command, ReporterId};
-use crate::session::unknown_guest;
+use crate::session::unknown_member_cluster;
 use crate::transport::Net;
 use crate::types::{
     ChannelSet, Code, MemberCluster, Name, Rejection, Timestamp, TokenDigest, limits,
@@ -76,7 +76,7 @@ impl<N: Net> AdminContext<N> {
     pub async fn clusters(&self) -> ClusterList {
         let (members, replicated): (Vec<_>, LatestReports) = self.replica().read(|machine| {
             let members = machine.member_clusters().cloned().collect();
-            (members, machine.sightings().filter_map(decode).collect())
+            (members, machine.cluster_reports().filter_map(decode).collect())
         });
         let (mut latest, now) = (self.reports().merged_with(replicated), self.replica().now());
         let ago = |at: Timestamp| now.millis_since(at);
@@ -166,7 +166,7 @@ impl<N: Net> AdminContext<N> {
         }
         if let Some(token) = member {
             let known = self.replica().read(|machine| machine.member_cluster(&token).cloned());
-            let known = known.ok_or_else(unknown_guest)?;
+            let known = known.ok_or_else(unknown_member_cluster)?;
             let (name, cluster) = (known.name.clone(), Some(report.cluster));
             if known.cluster != cluster {
                 // The state machine rejects this if the token is bound to another cluster.
@@ -184,8 +184,8 @@ impl<N: Net> AdminContext<N> {
     /// Replicates the report if it has changed, or if the replicated copy is old.
     async fn replicate_report(&self, reporter: &ReporterId, report: &ClusterReport) {
         let (known, is_full) = self.replica().read(|machine| {
-            let is_full = machine.sightings().count() >= limits::MEMBER_CLUSTERS_MAX;
-            (machine.sighting(reporter).cloned(), is_full)
+            let is_full = machine.cluster_reports().count() >= limits::MEMBER_CLUSTERS_MAX;
+            (machine.cluster_report(reporter).cloned(), is_full)
         });
         // When the table is full, members evict non-members. A new non-member is not stored, or
         // they would keep evicting each other.
@@ -195,7 +195,7 @@ impl<N: Net> AdminContext<N> {
         let known = known.and_then(|seen| decode((reporter, &seen)));
         let is_known = known.is_some_and(|(_, (at, known))| {
             let age = self.replica().now().millis_since(at);
-            age < limits::SIGHTING_EVERY_MS && !differ(&known, report)
+            age < limits::CLUSTER_REPORT_EVERY_MS && !differ(&known, report)
         });
         if is_known || self.replica().protocol_version() < ROUTES_SINCE {
             return;

@@ -25,7 +25,7 @@ impl<N: Net> AdminContext<N> {
         from: Seq,
         limit: u32,
     ) -> Result<DeadLetterList, Rejection> {
-        let limit = u64::from(limit).min(limits::LETTERS_PER_COMMAND_MAX) as usize;
+        let limit = u64::from(limit).min(limits::DEAD_LETTERS_PER_COMMAND_MAX) as usize;
         let now_us = self.now_us();
         self.replica().read(|machine| {
             let Some(channel) = find(machine, name)? else {
@@ -161,7 +161,7 @@ fn unknown_dead_letter(dead: &Name, seq: Seq) -> Rejection {
 
 /// The ledger of a dead-letter channel.
 pub fn ledger(channel: &Channel) -> DeadLetterLedger {
-    let counts = channel.letter_counts();
+    let counts = channel.dead_letter_counts();
     DeadLetterLedger {
         dead_channel: channel.name().clone(),
         kept: channel.dead_letter_count(),

@@ -64,7 +64,7 @@ impl<N: Net, E: Runtime, C: Cluster> BridgeConnection<N, E, C> {
         loop {
             let patience = CONNECT_WITHIN * (1 << attempt.min(DOUBLINGS_MAX));
             let began = self.home.env.monotonic();
-            let ended = match self.bridge.bond() {
+            let ended = match self.bridge.pinned_clusters() {
                 Some(bond) => self.forward(bond, patience).await,
                 None => self.first_contact(patience).await,
             };
@@ -85,7 +85,7 @@ impl<N: Net, E: Runtime, C: Cluster> BridgeConnection<N, E, C> {
     /// the peer.
     fn start_import_lag(&self) {
         let since = Some(Timestamp(self.home.env.wall().as_micros() as u64));
-        let imports = self.bridge.wish().legs.iter().filter(|leg| leg.way == Direction::Import);
+        let imports = self.bridge.spec().legs.iter().filter(|leg| leg.way == Direction::Import);
         imports.for_each(|leg| {
             self.status.waiting(&key_of(leg), LegBacklog { since, ..LegBacklog::default() });
         });
@@ -97,7 +97,7 @@ impl<N: Net, E: Runtime, C: Cluster> BridgeConnection<N, E, C> {
         cluster: Option<ClusterId>,
         patience: Duration,
     ) -> Result<Client, Rejection> {
-        let spec = self.bridge.wish();
+        let spec = self.bridge.spec();
         let mut options = Options::new(spec.servers.clone()).token(spec.token.clone());
         options.name = format!("bridge {} of cluster {}", self.bridge.name(), self.home.cluster);
         (options.cluster, options.connect_timeout) = (cluster, patience);
@@ -155,20 +155,20 @@ impl<N: Net, E: Runtime, C: Cluster> BridgeConnection<N, E, C> {
         };
         // This cluster may be a copy of the member that the token is bound to, and must not consume
         // that member's events. The peer checks the binding when it gets a report.
-        if TokenDigest::of(&self.bridge.wish().token).is_some()
+        if TokenDigest::of(&self.bridge.spec().token).is_some()
             && let Err(AdminError::Refused(rejection)) = self.send_report(&self.peer_admin()).await
         {
             return rejection;
         }
         let (local, remote) = (local_client.observe(), peer_client.observe());
         self.status.write(|status| {
-            let legs = self.bridge.wish().legs.iter();
+            let legs = self.bridge.spec().legs.iter();
             status.legs = legs.map(|leg| (key_of(leg), LegState::Beginning)).collect();
         });
         self.status.link(BridgeState::Running, None);
         let legs = self
             .bridge
-            .wish()
+            .spec()
             .legs
             .iter()
             .map(|leg| self.supervise_leg(leg, bond, &local_client, &peer_client));
@@ -241,10 +241,10 @@ impl<N: Net, E: Runtime, C: Cluster> BridgeConnection<N, E, C> {
 
     /// An admin client for the peer.
     fn peer_admin(&self) -> AdminClient<N> {
-        let spec = self.bridge.wish();
+        let spec = self.bridge.spec();
         let mut options = AdminOptions::new(spec.servers.clone());
         (options.token, options.patience) = (spec.token.clone(), CONNECT_WITHIN);
-        options.cluster = self.bridge.bond().map(|bond| bond.peer);
+        options.cluster = self.bridge.pinned_clusters().map(|bond| bond.peer);
         AdminClient::over(self.home.net.clone(), options).at_most(self.version_max)
     }
 
@@ -307,7 +307,7 @@ impl<N: Net, E: Runtime, C: Cluster> BridgeConnection<N, E, C> {
             Direction::Export => (local_client, peer_client, home, peer),
             Direction::Import => (peer_client, local_client, peer, home),
         };
-        let spec = self.bridge.wish();
+        let spec = self.bridge.spec();
         let pair = self.pair.filter(|_| leg.way == Direction::Export);
         let mut task = LegTask {
             key: key_of(leg),
@@ -351,7 +351,7 @@ impl<N: Net, E: Runtime, C: Cluster> BridgeConnection<N, E, C> {
     fn source(&self, leg: &Leg, peer: ClusterId) -> SourceProxy<C> {
         let mut options = SubscribeOptions {
             name: Some(self.bridge.proxy_name(leg)),
-            qos: self.bridge.wish().proxy_qos(),
+            qos: self.bridge.spec().proxy_qos(),
             types: leg.types.clone(),
             ..subscribe_options(leg.way)
         };

@@ -7,7 +7,7 @@ use crate::client::{Client, Delivery, SubscribeOptions, Subscriber};
 use crate::delivery::Cluster;
 use crate::machine::{Command, ImportBinding, Machine};
 use crate::types::{BridgeId, ClusterId, Code, Direction, Leg, ProxyId, Rejection, Start};
-use crate::wire::MOORINGS_SINCE;
+use crate::wire::IMPORT_BINDINGS_SINCE;
 
 /// The durable proxy at which a leg's events wait.
 pub struct SourceProxy<C> {
@@ -64,7 +64,8 @@ impl<C: Cluster> SourceProxy<C> {
         match self.facts.read(|facts| self.binding(facts).map(|at| (at.peer, at.proxy))) {
             Some(known) => known != (self.peer, Some(proxy)),
             None => {
-                self.leg.way == Direction::Import && self.facts.common_version() >= MOORINGS_SINCE
+                self.leg.way == Direction::Import
+                    && self.facts.common_version() >= IMPORT_BINDINGS_SINCE
             }
         }
     }
@@ -91,6 +92,6 @@ impl<C: Cluster> SourceProxy<C> {
     }
 
     fn binding<'f>(&self, facts: &'f Machine) -> Option<&'f ImportBinding> {
-        facts.bridges().find(|bridge| bridge.id() == self.bridge)?.mooring(&self.leg)
+        facts.bridges().find(|bridge| bridge.id() == self.bridge)?.import_binding(&self.leg)
     }
 }

@@ -90,9 +90,9 @@ struct Definition {
 impl Definition {
     fn of(bridge: &Bridge, all: &[Bridge]) -> Definition {
         Definition {
-            spec: bridge.wish().clone(),
+            spec: bridge.spec().clone(),
             paused: bridge.is_paused(),
-            pinned: bridge.bond(),
+            pinned: bridge.pinned_clusters(),
             pair: StandbyPair::of(bridge, all),
         }
     }
@@ -114,7 +114,7 @@ impl StandbyPair {
         let other = primary.or_else(standby)?;
         Some(StandbyPair {
             primary: primary.map(Bridge::id),
-            other_peer: other.bond().map(|bond| bond.peer),
+            other_peer: other.pinned_clusters().map(|bond| bond.peer),
         })
     }
 }

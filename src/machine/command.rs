@@ -114,7 +114,7 @@ pub enum Command {
     Checkpoint,
     /// Replays dead letters to their original channels, each as a new event with the same payload,
     /// and removes them. At most
-    /// [`limits::LETTERS_PER_COMMAND_MAX`](crate::types::limits::LETTERS_PER_COMMAND_MAX).
+    /// [`limits::DEAD_LETTERS_PER_COMMAND_MAX`](crate::types::limits::DEAD_LETTERS_PER_COMMAND_MAX).
     ReplayLetters {
         channel: ChannelId,
         sequences: SeqRanges,

@@ -156,7 +156,7 @@ impl<N: Net> Services<N> {
 
     fn look_up_member(&self, token: &TokenDigest) -> Result<(), Rejection> {
         let known = self.replica.read(|machine| machine.member_cluster(token).is_some());
-        if known { Ok(()) } else { Err(session::unknown_guest()) }
+        if known { Ok(()) } else { Err(session::unknown_member_cluster()) }
     }
 
     /// The refusal for a relayed client, if this node is at its session limit.

@@ -9,7 +9,8 @@ use crate::machine::{Command, LaneTarget, Publish, PublishRun, Published, Reply}
 use crate::planted::{Bug, planted};
 use crate::types::{ClusterId, Code, LaneId, MemberCluster, Name, Rejection, limits};
 use crate::wire::{
-    self, AckRun, Done, EventsBlock, LaneOpened, PublishAck, ROUTES_SINCE, SEATS_SINCE, WireError,
+    self, AckRun, Done, EventsBlock, LaneOpened, PublishAck, ROUTES_SINCE, SUPPLIER_LIMIT_SINCE,
+    WireError,
 };
 
 impl Session {
@@ -40,7 +41,7 @@ impl Session {
             return self.fail(open.request, rejection);
         }
         let is_limited = limit.channel_max > 0 || limit.admin_max > 0;
-        let command = match is_limited && view.common_version() >= SEATS_SINCE {
+        let command = match is_limited && view.common_version() >= SUPPLIER_LIMIT_SINCE {
             true => Command::OpenSeatedLane { channel, target, opener, admin },
             false => Command::OpenLane { channel, target, opener, admin },
         };

@@ -20,8 +20,10 @@ pub trait View {
     /// The sequence the channel will give to its next event; 0 if it is gone.
     fn next_seq(&self, channel: ChannelId) -> Seq;
 
-    /// Replicated time.
-    fn now(&self) -> Timestamp;
+    /// Replicated time. A view without a clock takes every start time for past.
+    fn now(&self) -> Timestamp {
+        Timestamp(u64::MAX)
+    }
 
     /// The first retained event at or after `from`, or the next one.
     fn retained_from(&self, channel: ChannelId, from: Seq) -> Seq;

@@ -18,7 +18,7 @@ use crate::client::{
     AckRange, AdminClient, Client, LaneChoice, PublishOptions, PublishOutcome, Publisher,
 };
 use crate::types::{Event, EventBytes, Header, Name, Property, Start, TypePattern, limits};
-use crate::wire::admin::{ProxySpec, qos_wish};
+use crate::wire::admin::{ProxySpec, qos_spec};
 
 /// The domain of typed events.
 const DOMAIN: &str = "bench";
@@ -121,7 +121,7 @@ async fn create_proxies(admin: &AdminClient, flags: &BenchPublish) -> Result<Vec
             name: name.clone(),
             start: Start::New,
             admin: None,
-            qos: qos_wish(&[(Property::InactivityExpiry, Some(expiry))]),
+            qos: qos_spec(&[(Property::InactivityExpiry, Some(expiry))]),
             types: wanted.into_iter().collect(),
         };
         admin.create_proxy(&flags.target.channel, &spec).await?;

@@ -46,7 +46,7 @@ async fn list(
     from: Seq,
     limit: u64,
 ) -> Result<Answer<DeadLetterList>, Failure> {
-    let page = |left: u64| left.min(limits::LETTERS_PER_COMMAND_MAX) as u32;
+    let page = |left: u64| left.min(limits::DEAD_LETTERS_PER_COMMAND_MAX) as u32;
     let mut answer = admin.dead_letters(channel, from, page(limit)).await?;
     loop {
         let letters = &mut answer.value.letters;
@@ -197,7 +197,7 @@ async fn apply_to_named(
     let mut part = SeqRanges::new();
     for seq in named.iter().flat_map(|range| range.first..=range.last) {
         part.insert(seq);
-        if part.count() == limits::LETTERS_PER_COMMAND_MAX {
+        if part.count() == limits::DEAD_LETTERS_PER_COMMAND_MAX {
             add(
                 &mut done,
                 apply_to_batch(admin, channel, &std::mem::take(&mut part), action).await?,
@@ -216,7 +216,7 @@ async fn apply_to_all(
     channel: &Name,
     action: Action,
 ) -> Result<DeadLettersDone, Failure> {
-    let page = limits::LETTERS_PER_COMMAND_MAX as u32;
+    let page = limits::DEAD_LETTERS_PER_COMMAND_MAX as u32;
     let first = admin.dead_letters(channel, 0, page).await?.value;
     let mut done = Some(DeadLettersDone::new(first.ledger.dead_channel));
     let (mut letters, mut left) = (first.letters, first.ledger.kept);

@@ -9,7 +9,7 @@ use crate::cli::support::exit::{Exit, Failure};
 use crate::cli::support::{connect, output, values};
 use crate::types::{Code, Level, Name, Property, QosChange, Rejection, Side, Subscription};
 use crate::wire::admin::{
-    ChannelReport, LaneReport, PropertyReport, ProxyReport, ProxySpec, Target, qos_wish,
+    ChannelReport, LaneReport, PropertyReport, ProxyReport, ProxySpec, Target, qos_spec,
 };
 
 /// Runs a `proxy` command.
@@ -59,7 +59,7 @@ async fn create(common: &Common, flags: &ProxyCreate) -> Result<(), Failure> {
         name: flags.of.name.clone(),
         start: flags.from,
         admin: flags.admin.clone(),
-        qos: qos_wish(&changes),
+        qos: qos_spec(&changes),
         types: flags.types.iter().cloned().collect(),
     };
     let answer = connect::admin(common)?.create_proxy(&flags.of.channel, &spec).await?;

@@ -69,7 +69,7 @@ impl FirstMember {
         header.enter(log_id(id), RaftMembership::from(members));
         header.last = Some(log_id(id));
         machine.pass(index);
-        machine.part_bridges();
+        machine.block_unpinned_bridges();
         machine.renumber_proxies(self.cluster);
         id
     }

@@ -86,7 +86,7 @@ impl PayloadCache {
 
     /// Bytes of entries that are evicted as one batch.
     fn batch_bytes(&self) -> usize {
-        self.bytes_max.min(limits::LEAVING_BYTES)
+        self.bytes_max.min(limits::EVICTION_BYTES)
     }
 
     /// Starts evicting a batch, if a full one has gathered and no other is in progress. Its entries

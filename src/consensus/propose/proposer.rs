@@ -179,7 +179,7 @@ impl Proposer {
     pub fn lane_turns(&self, lanes: &[(ChannelId, LaneId)]) -> Vec<LaneTurns> {
         let now = (self.shared.now)();
         let inner = self.shared.lock();
-        lanes.iter().map(|(channel, lane)| inner.intake.fared(*channel, *lane, now)).collect()
+        lanes.iter().map(|(channel, lane)| inner.intake.lane_turns(*channel, *lane, now)).collect()
     }
 
     /// Starts accepting commands for `tenure`.

@@ -88,10 +88,10 @@ impl Machine {
                 .hint(format!("its dead letters are in '{}'", channel.name().dead_letter())));
         }
         let count = sequences.iter().fold(0u64, |sum, range| sum.saturating_add(range.len()));
-        if count > limits::LETTERS_PER_COMMAND_MAX {
+        if count > limits::DEAD_LETTERS_PER_COMMAND_MAX {
             let message = format!("{count} dead letters in one command");
             return Err(Rejection::new(Code::BadRequest, message)
-                .hint(format!("name at most {} at once", limits::LETTERS_PER_COMMAND_MAX)));
+                .hint(format!("name at most {} at once", limits::DEAD_LETTERS_PER_COMMAND_MAX)));
         }
         Ok(())
     }

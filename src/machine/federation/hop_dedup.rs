@@ -14,12 +14,12 @@ use super::origin_dedup::OriginDedup;
 use crate::machine::proxy::settled::Settled;
 use crate::machine::state_hash::{self, HashKind};
 #[cfg(not(test))]
-use crate::types::limits::CROSSINGS_MAX;
+use crate::types::limits::REMOTE_PROXIES_MAX;
 use crate::types::{ChannelId, ClusterId, Outcome, ProxyId, Route, Seq, SeqRange, Timestamp};
 
 /// Few, so that tests get there.
 #[cfg(test)]
-const CROSSINGS_MAX: usize = 3;
+const REMOTE_PROXIES_MAX: usize = 3;
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 struct HopRecord {
@@ -85,13 +85,13 @@ impl HopDedup {
         taken.is_some_and(|taken| taken.is_settled(seq))
     }
 
-    /// Records the event of a route as accepted. Beyond [`limits::CROSSINGS_MAX`] the least
+    /// Records the event of a route as accepted. Beyond [`limits::REMOTE_PROXIES_MAX`] the least
     /// recently used hop is forgotten.
     ///
-    /// [`limits::CROSSINGS_MAX`]: crate::types::limits::CROSSINGS_MAX
+    /// [`limits::REMOTE_PROXIES_MAX`]: crate::types::limits::REMOTE_PROXIES_MAX
     pub fn take(&mut self, route: &Route, now: Timestamp) {
         let sender = (route.sender(), route.proxy);
-        if !self.present.contains_key(&sender) && self.present.len() >= CROSSINGS_MAX {
+        if !self.present.contains_key(&sender) && self.present.len() >= REMOTE_PROXIES_MAX {
             let oldest = self.present.iter().min_by_key(|(key, hop)| (hop.used, **key));
             if let Some(oldest) = oldest.map(|(key, _)| *key) {
                 self.present.remove(&oldest);
@@ -121,7 +121,7 @@ impl HopDedup {
             self.present.contains_key(key)
                 && history.former().is_none_or(|former| former.is_sound(key.1))
         };
-        self.present.len() <= CROSSINGS_MAX
+        self.present.len() <= REMOTE_PROXIES_MAX
             && self.present.iter().all(sound)
             && self.dated.histories.iter().all(sound_former)
             && self.dated.origins.is_sound()

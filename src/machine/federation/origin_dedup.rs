@@ -12,14 +12,14 @@ use serde::{Deserialize, Serialize};
 
 use super::history::SenderHistory;
 use crate::machine::state_hash::{self, HashKind};
-#[cfg(not(test))]
-use crate::types::limits::CROSSINGS_MAX;
 use crate::types::limits::ORIGIN_RUNS_MAX;
+#[cfg(not(test))]
+use crate::types::limits::REMOTE_PROXIES_MAX;
 use crate::types::{ChannelId, ClusterId, HopPosition, ProxyId, SeqRange, SeqRanges, Timestamp};
 
 /// Few, so that tests get there.
 #[cfg(test)]
-const CROSSINGS_MAX: usize = 3;
+const REMOTE_PROXIES_MAX: usize = 3;
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 struct OriginRecord {
@@ -48,7 +48,7 @@ impl OriginDedup {
     /// half of an origin's runs is forgotten.
     pub fn take(&mut self, cluster: ClusterId, place: HopPosition, now: Timestamp) {
         let HopPosition { proxy, seq, accepted } = place;
-        if !self.0.contains_key(&(cluster, proxy)) && self.0.len() >= CROSSINGS_MAX {
+        if !self.0.contains_key(&(cluster, proxy)) && self.0.len() >= REMOTE_PROXIES_MAX {
             let oldest = self.0.iter().min_by_key(|(key, origin)| (origin.used, **key));
             let oldest = oldest.map(|(key, _)| *key);
             oldest.and_then(|oldest| self.0.remove(&oldest));
@@ -70,7 +70,7 @@ impl OriginDedup {
 
     /// Whether decoded origins are ones that this code can have written.
     pub fn is_sound(&self) -> bool {
-        self.0.len() <= CROSSINGS_MAX
+        self.0.len() <= REMOTE_PROXIES_MAX
     }
 
     /// This part of the state hash.

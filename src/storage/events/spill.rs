@@ -15,7 +15,7 @@ use super::orphans::OrphanFiles;
 use super::segment::Segment;
 use super::store::EventStore;
 use crate::storage::error::StorageError;
-use crate::types::limits::ANTEROOM_BYTES_MAX;
+use crate::types::limits::SPILL_BYTES_MAX;
 use crate::types::{Payload, PayloadKey};
 
 /// The spill segments that no snapshot has adopted yet.
@@ -46,9 +46,9 @@ impl SpillSegments {
         self.lock().iter().map(|spilled| spilled.segment.info.file.len).sum()
     }
 
-    /// Writes events as a new segment. Does nothing once the set holds [`ANTEROOM_BYTES_MAX`].
+    /// Writes events as a new segment. Does nothing once the set holds [`SPILL_BYTES_MAX`].
     pub fn put(&self, events: &BTreeMap<PayloadKey, Payload>) -> Result<(), StorageError> {
-        if events.is_empty() || self.bytes() >= ANTEROOM_BYTES_MAX {
+        if events.is_empty() || self.bytes() >= SPILL_BYTES_MAX {
             return Ok(());
         }
         let file = OrphanFiles::of(&self.store);

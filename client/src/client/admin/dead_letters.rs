@@ -11,7 +11,7 @@ use crate::wire::admin::{
 
 impl<N: Net> AdminClient<N> {
     /// Lists dead letters from sequence `from` on, oldest first: at most `limit`, and at most
-    /// [`LETTERS_PER_COMMAND_MAX`](crate::types::limits::LETTERS_PER_COMMAND_MAX). `channel` names
+    /// [`DEAD_LETTERS_PER_COMMAND_MAX`](crate::types::limits::DEAD_LETTERS_PER_COMMAND_MAX). `channel` names
     /// the original channel or its dead-letter channel.
     pub async fn dead_letters(
         &self,

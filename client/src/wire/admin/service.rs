@@ -137,7 +137,7 @@ operations! {
     fn backup_end(backup: u64) -> () = BackupEnd(FollowUp, Receiver);
 
     /// Lists dead letters from sequence `from` on, oldest first: at most `limit`, and at most
-    /// [`crate::types::limits::LETTERS_PER_COMMAND_MAX`]. In all dead-letter operations, `channel`
+    /// [`crate::types::limits::DEAD_LETTERS_PER_COMMAND_MAX`]. In all dead-letter operations, `channel`
     /// names the original channel or its dead-letter channel.
     fn dead_letters(channel: Name, from: Seq, limit: u32) -> Answer<DeadLetterList>
         = DeadLetters(Read, Leader);
