@@ -1,44 +1,45 @@
-//! Time and tasks, behind a trait: tokio in the product, virtual time in a simulation.
+//! Time, tasks and randomness behind a trait, so that a simulation can replace tokio.
 
 use std::future::Future;
 use std::time::Duration;
 
-/// What a long-running component needs of the world besides disk and network. Cheap to clone.
+/// The clock, task spawner and random source of a long-running component. Cheap to clone.
 ///
-/// Channels are tokio's `mpsc`, `oneshot` and `Notify`, which need no tokio runtime.
+/// Components communicate through tokio's `mpsc`, `oneshot` and `Notify`, which work on any
+/// runtime.
 pub trait Runtime: Clone + Send + Sync + 'static {
-    /// Runs `task` in the background until it ends. There is no join: components end when their
-    /// shutdown is signalled and report what they must over their own channels.
+    /// Runs `task` in the background. There is no join handle: a component stops on its shutdown
+    /// signal and reports results over its own channels.
     fn spawn(&self, task: impl Future<Output = ()> + Send + 'static);
 
     /// Completes after `duration`.
     fn sleep(&self, duration: Duration) -> impl Future<Output = ()> + Send + 'static;
 
-    /// Monotonic time since some fixed point of this process.
+    /// Monotonic time since an arbitrary fixed point.
     fn monotonic(&self) -> Duration;
 
     /// Wall time since the Unix epoch.
     fn wall(&self) -> Duration;
 
-    /// A random number (jitter, tokens). Reproducible in a simulation.
+    /// A random number, for jitter and ids. A simulation makes it reproducible.
     fn random(&self) -> u64;
 
-    /// Runs blocking work (disk) and hands back its result; inline in a simulation. `None`: the
-    /// work panicked or the runtime is stopping.
+    /// Runs blocking work, such as disk I/O, and returns its result. A simulation runs it inline.
+    /// Returns `None` if the work panicked or the runtime is stopping.
     fn blocking<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> impl Future<Output = Option<T>> + Send;
 }
 
-/// [`Runtime`] on tokio.
+/// The [`Runtime`] backed by tokio.
 #[derive(Clone, Debug)]
 pub struct TokioRuntime {
     started: std::time::Instant,
 }
 
 impl TokioRuntime {
-    /// Must be used inside a tokio runtime.
+    /// Creates a handle, which must be used inside a tokio runtime.
     pub fn new() -> TokioRuntime {
         TokioRuntime { started: std::time::Instant::now() }
     }

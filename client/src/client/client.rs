@@ -1,4 +1,4 @@
-//! A client: one connection, and what hangs on it.
+//! [`Client`], and the guards that tie the lifetime of the connection and its consumers to handles.
 
 use std::sync::Arc;
 
@@ -16,11 +16,13 @@ use crate::transport::{Net, TcpNet};
 use crate::types::{ClusterId, Code, Name, Rejection};
 use crate::wire::{Welcome, newest_version};
 
-/// A connection to a cluster that comes back by itself. Cheap to clone; it ends when the last
-/// clone, publisher, subscriber and puller is gone.
+/// A connection to a cluster that reconnects automatically.
+///
+/// Cheap to clone. The connection closes when the last clone and the last publisher, subscriber,
+/// puller and settler are dropped, so flush them first or call [`Client::idle`].
 #[derive(Clone)]
 pub struct Client {
-    alive: Arc<ClientGuard>,
+    client_guard: Arc<ClientGuard>,
 }
 
 /// Ends the client when the last handle is dropped.
@@ -34,11 +36,11 @@ impl Drop for ClientGuard {
     }
 }
 
-/// Events about the connection kept for an observer that does not look.
+/// Connection events buffered per observer.
 const OBSERVED_MAX: usize = 256;
 
 impl Client {
-    /// Connects over TCP, inside a tokio runtime.
+    /// Connects over TCP. Must be called inside a tokio runtime.
     ///
     /// # Errors
     /// See [`Client::connect_with`].
@@ -46,12 +48,13 @@ impl Client {
         Client::connect_with(TcpNet, TokioRuntime::new(), options).await
     }
 
-    /// Connects over any network, on any runtime; returns once a server has welcomed the client.
+    /// Connects over the given network and runtime. Returns once a server has accepted the
+    /// handshake.
     ///
     /// # Errors
-    /// The refusal of a server that holds for all of them (`unauthorized`, `wrong_cluster`,
-    /// `version_mismatch`); `no_leader` if no server welcomed the client within
-    /// [`Options::connect_timeout`]; `bad_request` without servers.
+    /// - `unauthorized`, `wrong_cluster` or `version_mismatch` if the cluster refuses the client.
+    /// - `no_leader` if no server accepts it within [`Options::connect_timeout`].
+    /// - `bad_request` if [`Options::servers`] is empty.
     pub async fn connect_with<N: Net, E: Runtime>(
         net: N,
         env: E,
@@ -78,14 +81,14 @@ impl Client {
         let shared = Arc::new(Shared::new(conversation, Box::new(move || clock.monotonic())));
         let driver = Driver { net, env: env.clone(), options, version_max, shared: shared.clone() };
         env.spawn(driver.run());
-        let client = Client { alive: Arc::new(ClientGuard { shared }) };
+        let client = Client { client_guard: Arc::new(ClientGuard { shared }) };
         client.connected().await?;
         Ok(client)
     }
 
-    /// Waits until the client has been welcomed once.
+    /// Waits for the first successful handshake.
     async fn connected(&self) -> Result<(), Rejection> {
-        let shared = &self.alive.shared;
+        let shared = &self.client_guard.shared;
         let outcome = shared.wait(&shared.changed, |state| match state.conversation.ended() {
             Some(rejection) => Some(Err(rejection.clone())),
             None => state.ever_connected.then_some(Ok(())),
@@ -93,20 +96,21 @@ impl Client {
         outcome.await
     }
 
-    /// Opens a lane on a channel and hands back its publisher.
+    /// Opens a lane on `channel` and returns its publisher. `options` can be just a
+    /// [`LaneChoice`](super::LaneChoice).
     ///
     /// # Errors
-    /// What the cluster refuses (`unknown_channel`, `unknown_lane`, `too_many_lanes`), or
-    /// `no_leader` if nobody answered within the deadline of the options.
+    /// The cluster's rejection, such as `unknown_channel`, `unknown_lane` or `too_many_lanes`, or
+    /// `no_leader` if there is no answer within [`PublishOptions::deadline`].
     pub async fn publisher(
         &self,
         channel: Name,
         options: impl Into<PublishOptions>,
     ) -> Result<Publisher, Rejection> {
-        Publisher::open(self.alive.clone(), channel, options.into()).await
+        Publisher::open(self.client_guard.clone(), channel, options.into()).await
     }
 
-    /// Opens a lane whose source this client serves: the cluster polls it.
+    /// Opens a lane on `channel` that the cluster polls for events.
     ///
     /// # Errors
     /// As [`Client::publisher`].
@@ -119,20 +123,21 @@ impl Client {
         self.publisher(channel, options).await.map(PullSupplier::new)
     }
 
-    /// Attaches a consumer that is sent events as they come.
+    /// Attaches a consumer that receives the events of `channel` as they arrive.
     ///
     /// # Errors
-    /// What the cluster refuses (`unknown_channel`, `proxy_exists` with other settings,
-    /// `too_many_proxies`), or `no_leader` if nobody answered in time.
+    /// The cluster's rejection, such as `unknown_channel`, `too_many_proxies`, or `proxy_exists` if
+    /// the durable consumer exists with other settings. `no_leader` if there is no answer within
+    /// [`SubscribeOptions::deadline`].
     pub async fn subscribe(
         &self,
         channel: Name,
         options: SubscribeOptions,
     ) -> Result<Subscriber, Rejection> {
-        Subscriber::open(self.alive.clone(), channel, options).await
+        Subscriber::open(self.client_guard.clone(), channel, options).await
     }
 
-    /// Attaches a consumer that is sent events when it asks.
+    /// Attaches a consumer that receives the events of `channel` only when it fetches them.
     ///
     /// # Errors
     /// As [`Client::subscribe`].
@@ -141,33 +146,34 @@ impl Client {
         channel: Name,
         options: SubscribeOptions,
     ) -> Result<Puller, Rejection> {
-        Puller::open(self.alive.clone(), channel, options).await
+        Puller::open(self.client_guard.clone(), channel, options).await
     }
 
-    /// Settles a delivery that any client received, by its token; returns once that is committed.
+    /// Settles a delivery by its token, whichever client received it, and waits for the commit.
     ///
-    /// An ack counts however late it comes, for the work is done. Anything else is about this delivery
-    /// alone: it takes the event from nobody who has it since.
+    /// An ack counts however late it is, because the work was done. Any other verdict applies only
+    /// to the delivery that the token names, so it cannot affect a consumer that has received the
+    /// event since.
     ///
     /// # Errors
-    /// What the cluster refuses, such as `unknown_proxy` (also for a token from before a restore or
-    /// recovery); `lease_ended` or `already_settled` if there
-    /// was nothing to change. A cluster of before protocol version 10 does not tell, and takes it for
-    /// whoever has the event.
+    /// The cluster's rejection, such as `unknown_proxy`, which is also the answer to a token from
+    /// before a restore or recovery. `lease_ended` or `already_settled` if the verdict changed
+    /// nothing. A cluster before protocol version 10 does not report these two, and applies the
+    /// verdict to the event's current delivery.
     pub async fn settle_token(
         &self,
         token: DeliveryToken,
         verdict: Verdict,
     ) -> Result<Settlements, Rejection> {
-        let shared = &self.alive.shared;
-        let (key, news) = {
+        let shared = &self.client_guard.shared;
+        let (key, notify) = {
             let mut state = shared.lock();
             let key = state.conversation.settle_elsewhere(token, verdict);
-            (key, state.face(key))
+            (key, state.register(key))
         };
         let left = SettleGuard { shared, key };
         shared.wake.notify_one();
-        let outcome = shared.wait(&news, |state| {
+        let outcome = shared.wait(&notify, |state| {
             let ended = state.conversation.ended().cloned();
             let settling = state.conversation.settled_elsewhere(key)?;
             let done = settling.is_idle().then(|| settling.totals().clone());
@@ -181,25 +187,26 @@ impl Client {
         }
     }
 
-    /// The server connected now, as it introduced itself; `None` while there is none.
+    /// The handshake answer of the connected server, or `None` while disconnected.
     pub fn server(&self) -> Option<Welcome> {
-        self.alive.shared.lock().conversation.welcome().copied()
+        self.client_guard.shared.lock().conversation.welcome().copied()
     }
 
-    /// The cluster that this client is connected to, or was last.
+    /// The id of the cluster that the client is, or was last, connected to.
     pub fn cluster(&self) -> Option<ClusterId> {
-        self.alive.shared.lock().conversation.cluster()
+        self.client_guard.shared.lock().conversation.cluster()
     }
 
-    /// Events about the connection from now on. An observer that does not keep up misses some.
+    /// Returns a stream of future connection events. A receiver that falls behind misses some.
     pub fn observe(&self) -> mpsc::Receiver<ConnectionEvent> {
-        self.alive.shared.lock().observe(OBSERVED_MAX)
+        self.client_guard.shared.lock().observe(OBSERVED_MAX)
     }
 
-    /// Waits until every event is answered and every verdict confirmed. It can take as long as the
-    /// deadline of the last publish; verdicts wait for a leader without limit.
+    /// Waits until every published event has an outcome and every verdict is confirmed, or the
+    /// client is closed. Events wait at most until their deadline; verdicts wait for a leader
+    /// without limit.
     pub async fn idle(&self) {
-        let shared = &self.alive.shared;
+        let shared = &self.client_guard.shared;
         let ready = |state: &mut State| {
             let over = state.conversation.is_idle() || state.conversation.ended().is_some();
             over.then_some(())
@@ -207,13 +214,14 @@ impl Client {
         shared.wait(&shared.changed, ready).await;
     }
 
-    /// Ends the client at once: what has no answer gets one now (unknown, if it was sent).
+    /// Closes the client and all its handles at once. Unanswered events that were already sent end
+    /// as [unknown](super::PublishError::Unknown).
     pub fn close(&self) {
-        self.alive.shared.end();
+        self.client_guard.shared.end();
     }
 }
 
-/// Forgets a settlement by token, also when its future is dropped.
+/// Removes a settlement by token from the conversation, even if its future is dropped.
 struct SettleGuard<'a> {
     shared: &'a Shared,
     key: Key,
@@ -227,29 +235,29 @@ impl Drop for SettleGuard<'_> {
     }
 }
 
-/// A consumer's key, from attaching to leaving.
+/// Keeps a consumer registered in the conversation, and releases it on drop.
 pub(super) struct Attachment {
-    pub alive: Arc<ClientGuard>,
+    pub client_guard: Arc<ClientGuard>,
     pub key: Key,
-    pub news: Arc<tokio::sync::Notify>,
+    pub notify: Arc<tokio::sync::Notify>,
 }
 
 impl Attachment {
-    /// Attaches, and waits until the server knows the consumer.
+    /// Attaches a consumer and waits for the server's confirmation.
     pub async fn open(
-        alive: Arc<ClientGuard>,
+        client_guard: Arc<ClientGuard>,
         channel: Name,
         options: SubscribeOptions,
         mode: Mode,
     ) -> Result<Attachment, Rejection> {
-        let (key, news) = {
-            let shared = &alive.shared;
+        let (key, notify) = {
+            let shared = &client_guard.shared;
             let mut state = shared.lock();
             let key = state.conversation.subscribe(channel, options, mode, shared.now());
-            (key, state.face(key))
+            (key, state.register(key))
         };
-        let attachment = Attachment { alive, key, news };
-        attachment.alive.shared.wake.notify_one();
+        let attachment = Attachment { client_guard, key, notify };
+        attachment.client_guard.shared.wake.notify_one();
         attachment
             .wait(|consumer| match consumer.failed() {
                 Some(rejection) => Some(Err(rejection.clone())),
@@ -259,35 +267,35 @@ impl Attachment {
         Ok(attachment)
     }
 
-    /// Nothing more is to come; verdicts may still be given.
+    /// Stops deliveries. Verdicts can still be given.
     pub fn leave(&self) {
-        let shared = &self.alive.shared;
+        let shared = &self.client_guard.shared;
         shared.lock().conversation.leave_consumer(self.key);
         shared.wake.notify_one();
     }
 
-    /// Leaves, and waits until the server has confirmed it or the connection is gone.
-    pub async fn say_goodbye(&self) {
+    /// Detaches, and waits until the server confirms it or the connection is lost.
+    pub async fn detach_and_wait(&self) {
         self.leave();
         let has_left = |state: &mut State| state.conversation.has_left(self.key).then_some(());
-        self.alive.shared.wait(&self.news, has_left).await;
+        self.client_guard.shared.wait(&self.notify, has_left).await;
     }
 
-    /// Waits for something of the consumer.
+    /// Waits until `ready` returns a value for the consumer.
     pub async fn wait<T>(
         &self,
         mut ready: impl FnMut(&mut super::conversation::Consumer) -> Option<T>,
     ) -> T {
         let key = self.key;
-        let shared = &self.alive.shared;
-        let answer = shared.wait(&self.news, |state| ready(state.conversation.consumer(key)?));
+        let shared = &self.client_guard.shared;
+        let answer = shared.wait(&self.notify, |state| ready(state.conversation.consumer(key)?));
         answer.await
     }
 }
 
 impl Drop for Attachment {
     fn drop(&mut self) {
-        let shared = &self.alive.shared;
+        let shared = &self.client_guard.shared;
         let mut state = shared.lock();
         state.conversation.release_consumer(self.key);
         state.forget(self.key);

@@ -1,4 +1,4 @@
-//! The one task of a client: it owns the socket and the timer, and drives the conversation.
+//! The client's background task. It owns the socket and the timer, and drives the conversation.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -13,12 +13,12 @@ use crate::transport::{ByteStream, FrameOut, Net, Reader, Writer};
 use crate::types::{Code, Rejection};
 use crate::wire::{ServerMessage, Welcome};
 
-/// Bytes handed to the socket before the conversation is asked for more.
+/// The driver takes no more messages from the conversation while this many bytes await writing.
 const WRITE_BYTES_TARGET: usize = 512 << 10;
-/// Frames taken from the socket before the conversation hears of them.
+/// The most frames decoded before they are passed to the conversation.
 const READ_FRAMES_MAX: usize = 64;
 
-/// Why there is no connection.
+/// Why a connection failed or ended.
 enum Failure {
     Refused(Rejection),
     Lost(String),
@@ -37,40 +37,45 @@ pub struct Driver<N, E> {
 impl<N: Net, E: Runtime> Driver<N, E> {
     /// Runs until the conversation ends.
     pub async fn run(self) {
-        let mut alarm = Timer::new(self.env.clone());
+        let mut timer = Timer::new(self.env.clone());
         let mut leaderless = None;
         loop {
             let step = self.shared.lock().conversation.step(self.shared.now());
             match step {
-                Step::Dial(dial) => self.connect(dial, &mut alarm, &mut leaderless).await,
+                Step::Dial(dial) => self.connect(dial, &mut timer, &mut leaderless).await,
                 Step::WaitUntil(until) => {
                     let pause = until.saturating_sub(self.env.monotonic());
-                    self.ticking(self.env.sleep(pause), &mut alarm).await;
+                    self.ticking(self.env.sleep(pause), &mut timer).await;
                 }
-                // This task alone makes connections, so there is none in the making here.
-                Step::Stay => self.lost(Failure::Lost("the connection was forgotten".into())),
+                // Only this task dials, so no connection can be in progress here.
+                Step::Stay => {
+                    self.lost(Failure::Lost("the client lost track of its connection".into()))
+                }
                 Step::End => return,
             }
         }
     }
 
-    /// `leaderless`: the last server that said it has no leader, and its words. They explain an
-    /// outage better than the servers that are down, so they stay until that server says otherwise.
+    /// Dials a server and runs the connection until it ends.
+    ///
+    /// `leaderless` holds the last server that reported no leader, with its message. That explains
+    /// an outage better than an unreachable server does, so it is kept until that server says
+    /// otherwise.
     async fn connect(
         &self,
         dial: Dial,
-        alarm: &mut Timer<E>,
+        timer: &mut Timer<E>,
         leaderless: &mut Option<(usize, String)>,
     ) {
         let Some(addr) = self.options.servers.get(dial.server) else {
             return self.lost(Failure::Lost("no server is known".into()));
         };
-        let Some(dialled) = self.ticking(self.dial(addr, dial), alarm).await else { return };
+        let Some(dialled) = self.ticking(self.dial(addr, dial), timer).await else { return };
         leaderless.take_if(|(server, _)| *server == dial.server || dialled.is_ok());
         let failure = match dialled {
             Ok((welcome, reader, writer)) => {
-                self.tell(|c, now| c.connected(addr, welcome, now));
-                Failure::Lost(self.talk(reader, writer, alarm).await)
+                self.apply(|c, now| c.connected(addr, welcome, now));
+                Failure::Lost(self.run_connection(reader, writer, timer).await)
             }
             Err(Failure::Refused(rejection)) => {
                 if rejection.code == Code::NoLeader {
@@ -87,20 +92,20 @@ impl<N: Net, E: Runtime> Driver<N, E> {
     }
 
     fn lost(&self, failure: Failure) {
-        self.tell(|conversation, now| match failure {
+        self.apply(|conversation, now| match failure {
             Failure::Refused(rejection) => conversation.refused(rejection, now),
             Failure::Lost(reason) => conversation.disconnected(reason, now),
         });
     }
 
-    /// Tells the conversation something, and the user what comes of it.
-    fn tell(&self, input: impl FnOnce(&mut super::conversation::Conversation, Duration)) {
+    /// Applies an input to the conversation, and passes the results on to the handles.
+    fn apply(&self, input: impl FnOnce(&mut super::conversation::Conversation, Duration)) {
         let mut state = self.shared.lock();
         input(&mut state.conversation, self.shared.now());
-        state.tell(&self.shared);
+        state.notify_handles(&self.shared);
     }
 
-    /// Dials and shakes hands within the time allowed.
+    /// Connects and performs the handshake within the attempt's time limit.
     async fn dial(
         &self,
         addr: &str,
@@ -122,14 +127,15 @@ impl<N: Net, E: Runtime> Driver<N, E> {
         })
     }
 
-    /// Waits for `work` while time passes for the conversation. `None`: the conversation ended.
-    async fn ticking<T>(&self, work: impl Future<Output = T>, alarm: &mut Timer<E>) -> Option<T> {
+    /// Awaits `work` while running the conversation's timers. Returns `None` if the conversation
+    /// ends.
+    async fn ticking<T>(&self, work: impl Future<Output = T>, timer: &mut Timer<E>) -> Option<T> {
         let mut work = std::pin::pin!(work);
         loop {
             let wake_at = {
                 let mut state = self.shared.lock();
                 state.conversation.tick(self.shared.now());
-                state.tell(&self.shared);
+                state.notify_handles(&self.shared);
                 if state.conversation.ended().is_some() {
                     return None;
                 }
@@ -139,17 +145,17 @@ impl<N: Net, E: Runtime> Driver<N, E> {
                 biased;
                 done = &mut work => return Some(done),
                 _ = self.shared.wake.notified() => {}
-                _ = alarm.at(wake_at) => {}
+                _ = timer.at(wake_at) => {}
             }
         }
     }
 
-    /// Talks until the connection is of no more use; says why.
-    async fn talk<S: ByteStream>(
+    /// Exchanges messages until the connection must be closed, and returns the reason.
+    async fn run_connection<S: ByteStream>(
         &self,
         mut reader: Reader<S>,
         mut writer: Writer<S>,
-        alarm: &mut Timer<E>,
+        timer: &mut Timer<E>,
     ) -> String {
         let mut held = 0;
         loop {
@@ -162,7 +168,7 @@ impl<N: Net, E: Runtime> Driver<N, E> {
             tokio::select! {
                 biased;
                 read = reader.read() => match read {
-                    Ok(Some(frame)) => if let Err(reason) = self.hear(frame, &mut reader) {
+                    Ok(Some(frame)) => if let Err(reason) = self.receive_frames(frame, &mut reader) {
                         return reason;
                     },
                     Ok(None) => return "the server closed the connection".into(),
@@ -172,16 +178,16 @@ impl<N: Net, E: Runtime> Driver<N, E> {
                     return error.to_string();
                 },
                 _ = self.shared.wake.notified(), if pending < WRITE_BYTES_TARGET => {
-                    // Whoever is ready to publish or to settle does so before the frame is made.
+                    // Let other ready tasks publish or settle first, so that they share the frame.
                     Yield::default().await;
                 }
-                _ = alarm.at(wake_at) => {}
+                _ = timer.at(wake_at) => {}
             }
         }
     }
 
-    /// Puts what the conversation has to say before the socket. Returns when it may have more.
-    /// `receives`: a message is coming in that takes long.
+    /// Queues the conversation's outgoing messages on the writer, and returns its next wake-up
+    /// time. `receives` means that more of an incomplete frame has arrived.
     fn fill<S: ByteStream>(
         &self,
         writer: &mut Writer<S>,
@@ -195,7 +201,7 @@ impl<N: Net, E: Runtime> Driver<N, E> {
         state.conversation.tick(now);
         let ended = state.conversation.ended().map(Rejection::to_string);
         let reason = state.conversation.should_leave().map(str::to_string).or(ended);
-        state.tell(&self.shared);
+        state.notify_handles(&self.shared);
         if let Some(reason) = reason {
             return Err(reason);
         }
@@ -208,8 +214,8 @@ impl<N: Net, E: Runtime> Driver<N, E> {
         Ok(state.conversation.wake_at())
     }
 
-    /// Hands a burst of frames to the conversation. Decoding needs no lock.
-    fn hear<S: ByteStream>(
+    /// Decodes the buffered frames without the lock, then passes them to the conversation.
+    fn receive_frames<S: ByteStream>(
         &self,
         first: crate::transport::Frame,
         reader: &mut Reader<S>,
@@ -224,17 +230,17 @@ impl<N: Net, E: Runtime> Driver<N, E> {
             }
             next = reader.buffered().map_err(|error| error.to_string())?;
         }
-        self.tell(|conversation, now| {
+        self.apply(|conversation, now| {
             messages.into_iter().for_each(|message| conversation.message(message, now));
         });
         Ok(())
     }
 }
 
-/// A timer that is kept while its time stays the same or moves later: most never ring.
+/// A timer that is not reset when its deadline moves later, because most deadlines never fire.
 struct Timer<E> {
     env: E,
-    /// When it rings, and the sleep until then.
+    /// The deadline, and the sleep that ends at it.
     set: Option<(Duration, Sleep)>,
 }
 
@@ -245,10 +251,10 @@ impl<E: Runtime> Timer<E> {
         Timer { env, set: None }
     }
 
-    /// Rings at `at` or before, never if there is no time. Cancel-safe.
+    /// Completes at `at` or earlier, and never if `at` is `None`. Cancel-safe.
     async fn at(&mut self, at: Option<Duration>) {
         let Some(at) = at else { return std::future::pending().await };
-        if self.set.as_ref().is_none_or(|(rings, _)| *rings > at) {
+        if self.set.as_ref().is_none_or(|(deadline, _)| *deadline > at) {
             let pause = at.saturating_sub(self.env.monotonic());
             self.set = Some((at, Box::pin(self.env.sleep(pause))));
         }

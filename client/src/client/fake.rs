@@ -1,5 +1,5 @@
-//! A cluster made of plain maps, for tests: what the rules of lanes, proxies and settlements say,
-//! in the shortest form. It never loses what it has; connections to it may be lost at any point.
+//! An in-memory model of a cluster for tests, with the minimal rules of lanes, proxies and
+//! settlements. It never loses state, but connections to it can be lost at any point.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -15,10 +15,10 @@ use crate::wire::{
     SettleDelivery, Skip, Welcome,
 };
 
-/// The body of an event that no server takes.
+/// The body of an event that the cluster always refuses.
 pub const SPOILT: &str = "spoilt";
 
-/// What all servers of the cluster agree on.
+/// The replicated state.
 #[derive(Debug, Default)]
 pub struct FakeCluster {
     pub log: Vec<(LaneId, u64, EventBytes)>,
@@ -26,23 +26,23 @@ pub struct FakeCluster {
     pub lane_names: BTreeMap<Name, LaneId>,
     pub proxies: BTreeMap<ProxyId, FakeProxy>,
     pub proxy_names: BTreeMap<Name, ProxyId>,
-    /// Refusals of the next publishes: after this many events of it, and why.
+    /// Rejections for the next publishes: the number of events to accept first, and the code.
     pub refusals: VecDeque<(usize, Code)>,
     /// Refusals of the next settlements.
     pub settle_refusals: VecDeque<Code>,
-    /// Refusals of the next openings and attachings.
+    /// Rejections for the next requests to open a lane or attach a consumer.
     pub open_refusals: VecDeque<Code>,
     /// Events before this one are not retained.
     pub first_retained: Seq,
     pub tenure: u64,
-    /// Whether openings say so.
+    /// Whether opened lanes report a best-effort channel.
     pub best_effort: bool,
 }
 
 #[derive(Debug, Default)]
 pub struct FakeLane {
     pub epoch: u32,
-    /// Who opened it last, and since which epoch nobody else has.
+    /// The last opener, and the epoch since which only that client has opened the lane.
     opener: Opener,
     held_since: u32,
     pub last: u64,
@@ -142,7 +142,7 @@ impl FakeCluster {
         if first_sequence > lane.last + 1 {
             return refuse(Rejection::out_of_sequence(first_sequence, lane.last + 1));
         }
-        // As a session does, which looks at all events before any is proposed.
+        // A real session also validates all events before it proposes any.
         if block.events().any(|event| event.body() == SPOILT) {
             return refuse(Rejection::new(Code::EventTooLarge, "spoilt"));
         }
@@ -150,7 +150,7 @@ impl FakeCluster {
         let mut runs: Vec<AckRun> = Vec::new();
         for (place, event) in block.events().enumerate() {
             let sequence = first_sequence + place as u64;
-            // Also what was accepted before: nobody has looked at it yet.
+            // The rejection covers duplicates too, because it precedes deduplication.
             if let Some((after, code)) = refusal
                 && place >= after
             {
@@ -249,7 +249,7 @@ struct FakeConsumer {
     cursor: Seq,
     credit: u64,
     in_flight: BTreeSet<Seq>,
-    /// With when it is over.
+    /// The waiting pull and its deadline.
     pull: Option<(Pull, Duration)>,
 }
 
@@ -265,7 +265,7 @@ pub struct FakeSession {
 pub const POLLED: u32 = 30;
 
 impl FakeSession {
-    /// What the server says to a message.
+    /// The server's answers to a message.
     pub fn hear(
         &mut self,
         cluster: &mut FakeCluster,
@@ -360,7 +360,7 @@ impl FakeSession {
         pulls.map(|(_, ends)| ends).min()
     }
 
-    /// Deliveries that may leave now.
+    /// The deliveries that are due now.
     pub fn deliveries(&mut self, cluster: &FakeCluster, now: Duration) -> Vec<ServerMessage> {
         let mut said = Vec::new();
         for (&id, consumer) in &mut self.consumers {

@@ -1,4 +1,4 @@
-//! The way in: dial, say hello, hear welcome.
+//! Opens a data connection: dials a server and performs the handshake.
 
 use thiserror::Error;
 
@@ -8,24 +8,28 @@ use crate::transport::{FrameError, Net, Reader, Writer, exchange};
 use crate::types::{Rejection, limits};
 use crate::wire::{Greeting, Hello, Service, Welcome, WireError, newest_version};
 
-/// Why there is no connection to a server.
+/// The error for a failed attempt to connect to one server.
 #[derive(Debug, Error)]
 pub enum HandshakeError {
-    /// The server said no.
+    /// The server refused the handshake.
     #[error("{0}")]
     Refused(Rejection),
+    /// The connection could not be opened.
     #[error("{0}")]
     Unreachable(#[from] std::io::Error),
+    /// The connection failed or carried an invalid frame.
     #[error("{addr}: {error}")]
     Frame { addr: String, error: FrameError },
+    /// The answer is not an Aqueduct handshake.
     #[error("{addr} does not answer as an Aqueduct node: {error}")]
     Nonsense { addr: String, error: WireError },
+    /// The server did not answer within `ms` milliseconds.
     #[error("{addr} does not answer within {ms} ms: is the node alive, and reachable from here?")]
     Timeout { addr: String, ms: u128 },
 }
 
-/// Dials `addr` and shakes hands, within [`Options::handshake_timeout`]. `leader_only`: a node that would
-/// relay refuses.
+/// Connects to `addr` and performs the handshake, within [`Options::handshake_timeout`]. With
+/// `leader_only`, a follower refuses the connection instead of relaying it.
 pub async fn dial<N: Net, E: Runtime>(
     net: &N,
     env: &E,
@@ -48,14 +52,14 @@ pub(super) async fn dial_at_most<N: Net, E: Runtime>(
     let timeout = options.handshake_timeout;
     tokio::select! {
         biased;
-        done = shake(net, addr, options, leader_only, version_max) => done,
+        done = exchange_hello(net, addr, options, leader_only, version_max) => done,
         _ = env.sleep(timeout) => {
             Err(HandshakeError::Timeout { addr: addr.into(), ms: timeout.as_millis() })
         }
     }
 }
 
-async fn shake<N: Net>(
+async fn exchange_hello<N: Net>(
     net: &N,
     addr: &str,
     options: &Options,

@@ -1,15 +1,14 @@
-//! The public client: publish to and consume from a cluster, across failures.
+//! The client: publishes to and consumes from a cluster, across failures.
 //!
-//! ```text
-//! Publisher ─┐                    lock                  one task
-//! Subscriber ├─► Shared { Conversation, who waits } ◄─► Driver ◄─► socket
-//! Puller ────┘            pure, sans-I/O                timer
-//! ```
+//! A [`Client`] holds one connection and creates the handles that use it:
 //!
-//! Everything difficult, which is what to say again after what was lost, is in the pure
-//! [`conversation`]; the shell around it only moves bytes and wakes waiters. A loss of the
-//! connection or a change of leader is a pause to the user, not an error: lanes, unanswered events,
-//! consumers and unconfirmed verdicts are resumed on whichever server answers first.
+//! - [`Publisher`] publishes events on a *lane*, a numbered stream that makes resending safe.
+//! - [`PullSupplier`] publishes events when the cluster polls for them.
+//! - [`Subscriber`] receives events as they arrive, and [`Puller`] fetches them on request.
+//! - [`Settler`] acknowledges or rejects the events that a durable consumer received.
+//!
+//! A lost connection or a change of leader is a pause, not an error. The client reconnects, reopens
+//! its lanes and consumers, and resends unanswered events and unconfirmed verdicts.
 //!
 //! ```no_run
 //! use aqueduct_client::{Client, LaneChoice, Options, SubscribeOptions};
@@ -33,19 +32,31 @@
 //! # }
 //! ```
 //!
-//! Invariants:
-//! - An event is published once however often it is sent, and acknowledged only after a majority
-//!   has it on disk. What was sent and given up is reported as unknown, never as either.
-//! - Everything is bounded, and whoever is over a bound waits.
-//! - Natural batching: what is given while a frame is on its way goes into the next; no timer.
+//! # Guarantees
 //!
-//! Left out: transactions over several events, and any way to reach behind the protocol: bridges
-//! and tools use this client like everybody.
+//! - An event is accepted at most once, however often the client resends it. It is acknowledged
+//!   only when a majority of the voters has it on disk, unless the channel is best-effort.
+//! - An event that was sent but not answered by its deadline is reported as
+//!   [unknown](PublishError::Unknown), never as accepted or refused.
+//! - All buffers are bounded. A call waits while its buffer is full.
+//! - Events and verdicts that are queued while a frame is being written share the next frame. There
+//!   is no batching timer.
+//!
+//! There are no transactions over several events. Bridges and the command line use this same
+//! client, with no privileged access.
+
+// The pure state machine in `conversation` decides what to send and resend. The rest only moves
+// bytes and wakes waiting calls:
+//
+// Publisher ─┐                  lock                  one task
+// Subscriber ├─► Shared { Conversation, waiters } ◄─► Driver ◄─► socket
+// Puller ────┘            pure, sans-I/O              timer
 
 #[cfg(feature = "admin")]
 pub mod admin;
 #[allow(clippy::module_inception)]
 mod client;
+#[doc(hidden)]
 pub mod conversation;
 mod driver;
 #[cfg(test)]
@@ -65,6 +76,7 @@ mod token;
 #[cfg(feature = "admin")]
 pub use admin::{AdminClient, AdminError, AdminOptions};
 pub use client::Client;
+#[doc(inline)]
 pub use conversation::{Settlements, Verdict};
 pub use options::{Backoff, LaneChoice, Options, PublishOptions, SubscribeOptions};
 pub use outcome::{Ack, AckRange, ConnectionEvent, PublishError, PublishOutcome};
@@ -74,9 +86,9 @@ pub use puller::Puller;
 pub use subscriber::{LeaseGuard, Settler, Subscriber};
 pub use token::{DeliveryToken, TokenError};
 
-/// One event on its way to a consumer.
+/// An event delivered to a consumer.
 pub use crate::wire::Delivery;
 
-// Former names, for programs that use them.
+// Former names, kept for compatibility.
 #[doc(hidden)]
 pub use self::{DeliveryToken as Token, PublishOutcome as Fate};

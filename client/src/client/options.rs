@@ -1,4 +1,4 @@
-//! What a client is told when it is made.
+//! Options for connecting, publishing and consuming.
 
 use std::time::Duration;
 
@@ -7,34 +7,36 @@ use crate::types::{
     limits,
 };
 
-/// How to reach a cluster, and how patient to be.
+/// The addresses, credentials and timeouts of a [`Client`](super::Client).
 #[derive(Clone)]
 pub struct Options {
-    /// Addresses (`host:port`) of members, any of them, tried in turn.
+    /// The client addresses (`host:port`) of any of the cluster's nodes. They are tried in turn.
     pub servers: Vec<String>,
-    /// Of several servers the leader is looked for first: it alone serves, and through another node each
-    /// event takes longer. If it is not found among them whoever answers will do. `false`: the first one
-    /// that answers will.
+    /// Whether to look for the leader among `servers` before accepting any node that answers. Other
+    /// nodes relay to the leader, which adds latency. Default: true.
     pub seek_leader: bool,
-    /// The client token of the cluster; empty if it asks for none.
+    /// The cluster's client token. Empty if the cluster requires none.
     pub token: String,
-    /// The only cluster to talk to; another one refuses with `wrong_cluster`. `None`: whichever.
+    /// If set, any other cluster refuses the connection with `wrong_cluster`.
     pub cluster: Option<ClusterId>,
-    /// What the servers' logs call this client.
+    /// The client's name in the servers' logs.
     pub name: String,
-    /// Pauses between attempts to connect, and before a refused request is made again.
+    /// The delays between connection attempts, and before a refused request is retried.
     pub backoff: Backoff,
-    /// Dial and handshake together may take this long. Of several servers each gets less at first,
-    /// so that one which hangs does not hold up the client.
+    /// The time limit for connecting to one server, including the handshake. With several servers
+    /// the first attempts get less, so that a hung server does not hold up the client. Default: 2
+    /// s.
     pub handshake_timeout: Duration,
-    /// [`super::Client::connect`] gives up after this long without a connection. Later losses of
-    /// the connection have no such limit: each request has its own.
+    /// The time limit for [`Client::connect`](super::Client::connect). Reconnection has no limit;
+    /// each request has its own deadline. Default: 10 s.
     pub connect_timeout: Duration,
-    /// A silent server is asked for a sign of life after this long.
+    /// The client pings a server that has been silent for this long. Default: 400 ms.
     pub ping_after: Duration,
-    /// A server that is silent for this long is left for another.
+    /// The client drops the connection to a server that has been silent for this long. Default: 1.2
+    /// s.
     pub silence_timeout: Duration,
-    /// So is one that speaks, and leaves requests unanswered for this long.
+    /// The client drops the connection to a server that responds to pings but answers no request
+    /// for this long. Default: 4 s.
     pub answer_timeout: Duration,
 }
 
@@ -52,7 +54,7 @@ debug_without_token!(Options {
 });
 
 impl Options {
-    /// The defaults, for a cluster reached by any of `servers`.
+    /// Creates the default options for the cluster at `servers`.
     pub fn new<S: Into<String>>(servers: impl IntoIterator<Item = S>) -> Options {
         Options {
             servers: servers.into_iter().map(Into::into).collect(),
@@ -69,25 +71,25 @@ impl Options {
         }
     }
 
-    /// The same with a token.
+    /// Sets the client token.
     pub fn token(mut self, token: impl Into<String>) -> Options {
         self.token = token.into();
         self
     }
 
-    /// The same with a name.
+    /// Sets the client's name in the servers' logs.
     pub fn name(mut self, name: impl Into<String>) -> Options {
         self.name = name.into();
         self
     }
 }
 
-/// Exponential pauses with jitter.
+/// Exponential backoff with jitter.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Backoff {
-    /// The first pause.
+    /// The first delay. Default: 10 ms.
     pub initial: Duration,
-    /// No pause is longer.
+    /// The longest delay. Default: 500 ms.
     pub max: Duration,
 }
 
@@ -98,8 +100,8 @@ impl Default for Backoff {
 }
 
 impl Backoff {
-    /// The pause before attempt number `attempt` (from 0): doubles from `initial` up to `max`, and
-    /// `random` takes up to half of it away.
+    /// The delay before attempt number `attempt`, counted from 0. It doubles from `initial` up to
+    /// `max`, and `random` shortens it by up to half.
     pub fn pause(&self, attempt: u32, random: u64) -> Duration {
         let doubled = self.initial.saturating_mul(1u32 << attempt.min(20));
         let full = doubled.min(self.max).as_micros() as u64;
@@ -108,46 +110,51 @@ impl Backoff {
     }
 }
 
-/// Which lane a publisher publishes on.
+/// The lane that a [`Publisher`](super::Publisher) uses. A lane numbers its events, which lets the
+/// cluster recognize those that are sent again.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub enum LaneChoice {
-    /// A new lane of its own.
+    /// A new, unnamed lane.
     #[default]
     Fresh,
-    /// The lane of this name in the channel, created if there is none: a supplier that starts
-    /// again continues where it stopped. Whoever opens it last owns it; the others are fenced,
-    /// also publishers of the same client.
+    /// The channel's lane of this name, created if necessary, so that a restarted program can
+    /// continue it. Opening a lane fences its previous publisher, even one of the same client.
     Named(Name),
-    /// The lane of this id, from an earlier run.
+    /// An existing lane, by the id from [`Publisher::lane`](super::Publisher::lane).
     Existing(LaneId),
 }
 
-/// How a publisher behaves.
+/// The lane, deadline and buffer limits of a [`Publisher`](super::Publisher).
 #[derive(Debug, Clone)]
 pub struct PublishOptions {
+    /// The lane to publish on. Default: a fresh one.
     pub lane: LaneChoice,
-    /// The supplier admin of a new lane; an existing one must be of it. `None`: the default one, or
-    /// whichever an existing one is of.
+    /// The supplier admin that a new lane joins, and that an existing lane must belong to. `None`
+    /// means the default admin for a new lane, and any admin for an existing one.
     pub admin: Option<Name>,
-    /// The supplier serves a source, and the lane is polled: see [`super::PullSupplier`]. Its events
-    /// have no deadline; they are offered until they are answered.
+    /// Whether the cluster polls the lane; [`Client::pull_supplier`](super::Client::pull_supplier)
+    /// sets it. The events of a polled lane have no deadline and are resent until they are
+    /// answered.
     pub polled: bool,
-    /// What is published came over a bridge, and says so in its route: the channel takes each once. For
-    /// anybody else an event that was received and is published again is a new one.
+    /// For bridges: keeps the route of each event, by which the channel detects duplicates.
+    /// Otherwise routes are removed, so a received event that is published again is a new event.
     pub bridged: bool,
-    /// Lane sequence of the first event. `None`: the one after the last accepted. A smaller one
-    /// repeats: events accepted before are answered as duplicates with their original place.
+    /// The lane sequence of the first event. `None` continues after the lane's last accepted event.
+    /// A lower number repeats earlier events, which are acknowledged as duplicates with their
+    /// original channel sequences.
     pub first_sequence: Option<u64>,
-    /// An event not answered after this long is given up: [`super::PublishError`] then says
-    /// whether it was refused or its outcome is unknown.
+    /// The time limit for opening the lane, and for each event. After it,
+    /// [`PublishError`](super::PublishError) says whether the event was refused or its outcome is
+    /// unknown. Default: 30 s.
     pub deadline: Duration,
-    /// Such an event ends the lane, with all behind it. Otherwise its sequence is stepped over for good, and
-    /// later events go on: a run that repeats this one could not fill the gap.
+    /// Whether a missed deadline fails the lane and all later events. By default the event's
+    /// sequence is skipped permanently and later events continue, so a repeated run cannot fill the
+    /// gap.
     pub ends_at_deadline: bool,
-    /// Events that may wait for an answer, at most [`limits::LANE_IN_FLIGHT_MAX`]. Beyond it
-    /// publishing waits.
+    /// The limit on unanswered events, at which publishing waits. The default and maximum is
+    /// [`limits::LANE_IN_FLIGHT_MAX`].
     pub in_flight_events: usize,
-    /// The same in bytes.
+    /// The limit on the bytes of unanswered events. Default: 16 MiB.
     pub in_flight_bytes: usize,
 }
 
@@ -173,34 +180,41 @@ impl From<LaneChoice> for PublishOptions {
     }
 }
 
-/// How a consumer behaves.
+/// The name, start position, filter and buffer limits of a consumer. The default is an ephemeral
+/// consumer of new events.
 #[derive(Debug, Clone)]
 pub struct SubscribeOptions {
-    /// `Some`: a durable consumer, which competes with others of its name. `None`: an ephemeral
-    /// one, which sees every event while it is connected and acknowledges nothing; unless it asks for an
-    /// admin or a QoS. Then it is a durable one that nobody shares, which is deleted when its client has
-    /// been gone for [`limits::OWN_PROXY_IDLE_MS`], or for as long as its `inactivity_expiry` says.
+    /// The name of a durable consumer. The cluster keeps its unsettled events in a *proxy* of this
+    /// name, and clients that use the same name share its events.
+    ///
+    /// `None` makes an ephemeral consumer, which receives every event while connected and settles
+    /// nothing. If `admin` or `qos` is set, it gets a private durable proxy instead. That proxy is
+    /// deleted after the client has been gone for its `inactivity_expiry`, by default
+    /// [`limits::OWN_PROXY_IDLE_MS`].
     pub name: Option<Name>,
-    /// Where it begins; for a durable consumer that exists already it is ignored.
+    /// The start position. Ignored if the durable consumer already exists.
     pub from: Start,
-    /// The consumer admin of a new durable consumer; an existing one must be of it. `None`: the
-    /// default one, or whichever an existing one is of.
+    /// The consumer admin that a new proxy joins, and that an existing proxy must belong to. `None`
+    /// means the default admin for a new proxy, and any admin for an existing one.
     pub admin: Option<Name>,
-    /// What is set for a new durable consumer itself; an existing one must have all of it.
+    /// The QoS properties of a new proxy. An existing proxy must already have these values.
     pub qos: Qos,
-    /// The types of events it wants; none named: all. An existing durable consumer must want the same,
-    /// or is taken as it is if none are named.
+    /// The event types to receive. An existing proxy must have the same patterns. Empty means all
+    /// types for a new consumer, and any patterns for an existing proxy.
     pub types: Subscription,
-    /// A durable consumer that exists and is defined otherwise is taken as it is, not refused.
+    /// Whether to attach to an existing proxy whose QoS or types differ, instead of failing with
+    /// `proxy_exists`.
     pub takes_as_is: bool,
-    /// Events delivered and not taken from the client, at most [`limits::CREDIT_EVENTS_MAX`].
+    /// How many events the server may send ahead of the application. Default: 8,192; at most
+    /// [`limits::CREDIT_EVENTS_MAX`].
     pub credit_events: u32,
-    /// The same in bytes, at most [`limits::CREDIT_BYTES_MAX`].
+    /// How many bytes the server may send ahead, or in one fetch. Default: 8 MiB; at most
+    /// [`limits::CREDIT_BYTES_MAX`].
     pub credit_bytes: u64,
-    /// Settled events whose settlement is not confirmed. Beyond it settling waits.
+    /// The limit on unconfirmed verdicts, at which settling waits. Default: 65,536.
     pub unconfirmed_max: usize,
-    /// How long attaching may take, and how long a fetch goes on without a server after its own
-    /// wait is over.
+    /// The time limit for attaching, and the time that a fetch waits for a server beyond its own
+    /// `wait`. Default: 30 s.
     pub deadline: Duration,
 }
 
@@ -222,12 +236,12 @@ impl Default for SubscribeOptions {
 }
 
 impl SubscribeOptions {
-    /// A durable consumer of this name.
+    /// Creates the default options for the durable consumer `name`.
     pub fn durable(name: Name) -> SubscribeOptions {
         SubscribeOptions { name: Some(name), ..SubscribeOptions::default() }
     }
 
-    /// The same with a proxy of its own, of this name, if it has none and wants what others do not.
+    /// Gives an unnamed consumer the private proxy `name` if it needs an admin or QoS.
     pub(super) fn or_own(mut self, name: Name) -> SubscribeOptions {
         if self.name.is_some() || (self.admin.is_none() && self.qos.is_empty()) {
             return self;
@@ -239,13 +253,13 @@ impl SubscribeOptions {
         self
     }
 
-    /// The same, beginning elsewhere.
+    /// Sets the start position.
     pub fn from(mut self, from: Start) -> SubscribeOptions {
         self.from = from;
         self
     }
 
-    /// The same, wanting events that one of these patterns picks.
+    /// Restricts the consumer to events that match one of `patterns`.
     pub fn types(mut self, patterns: impl IntoIterator<Item = TypePattern>) -> SubscribeOptions {
         self.types = patterns.into_iter().collect();
         self

@@ -1,4 +1,4 @@
-//! What the user hears: answers to publishes, and events about the connection.
+//! The results of publishing, and connection events.
 
 use std::time::Duration;
 
@@ -6,38 +6,43 @@ use thiserror::Error;
 
 use crate::types::{ClusterId, LaneId, Name, NodeId, Rejection, Seq, SeqRange};
 
-/// What became of consecutive events of a lane. Ranges come in lane order, without holes.
+/// The common outcome of consecutive events of a lane. Ranges are reported in lane order, without
+/// gaps.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AckRange {
-    /// Lane sequence of the first.
+    /// The lane sequence of the first event.
     pub first_sequence: u64,
+    /// The number of events.
     pub count: u32,
+    /// The outcome of all of them.
     pub fate: PublishOutcome,
 }
 
-/// How a publish ends.
+/// The outcome of publishing the events of an [`AckRange`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum PublishOutcome {
-    /// On the disks of a majority, and at consecutive places in the channel.
+    /// The events were accepted at consecutive channel sequences. They are on the disks of a
+    /// majority, unless the channel is best-effort.
     Accepted {
-        /// Channel sequence of the first; 0: accepted, but its place is not known any more.
+        /// The channel sequence of the first event, or 0 if it is no longer known.
         first_seq: Seq,
-        /// It had been accepted by an earlier attempt; this is its original place.
+        /// Whether an earlier attempt was accepted. `first_seq` is then the original sequence.
         duplicate: bool,
     },
-    /// Certainly not accepted.
+    /// The events were certainly not accepted.
     Refused(Rejection),
-    /// Sent, and given up before an answer came: accepted or not, nobody knows here.
+    /// The events were sent but not answered, and may or may not have been accepted.
     Unknown(Rejection),
 }
 
 impl AckRange {
-    /// The lane sequence after the last.
+    /// The lane sequence after the last event.
     pub fn end(&self) -> u64 {
         self.first_sequence + u64::from(self.count)
     }
 
-    /// Joins `next` to this range if it continues it with the same fate.
+    /// Extends this range by `next` if both were accepted alike and are consecutive in the lane and
+    /// the channel. Returns whether it did.
     pub fn join(&mut self, next: &AckRange) -> bool {
         let PublishOutcome::Accepted { first_seq, duplicate } = &self.fate else { return false };
         let count = u64::from(self.count);
@@ -52,32 +57,33 @@ impl AckRange {
     }
 }
 
-/// An accepted event.
+/// The acknowledgement of an accepted event.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Ack {
+    /// The lane that the event was published on.
     pub lane: LaneId,
-    /// Its sequence on the lane.
+    /// The event's sequence on the lane.
     pub sequence: u64,
-    /// Its sequence in the channel; 0: accepted, but its place is not known any more.
+    /// The event's sequence in the channel, or 0 if it is no longer known.
     pub seq: Seq,
-    /// It had been accepted by an earlier attempt; this is its original place.
+    /// Whether the event had been accepted before. `seq` is then the original sequence.
     pub duplicate: bool,
 }
 
-/// Why an event is not acknowledged.
+/// The error for an event that was not acknowledged.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum PublishError {
-    /// Certainly not accepted.
+    /// The event was certainly not accepted.
     #[error("refused: {0}")]
     Refused(Rejection),
-    /// Sent, and given up before an answer came. Publishing it again may publish it twice, unless
-    /// it is repeated on the same lane with the same sequence.
+    /// The event was sent but not answered, and may have been accepted. Publishing it again can
+    /// duplicate it, unless it has the same lane and lane sequence, or a dedup key.
     #[error("outcome unknown: {0}")]
     Unknown(Rejection),
 }
 
 impl PublishError {
-    /// The reason.
+    /// The underlying rejection.
     pub fn rejection(&self) -> &Rejection {
         match self {
             PublishError::Refused(rejection) | PublishError::Unknown(rejection) => rejection,
@@ -85,20 +91,22 @@ impl PublishError {
     }
 }
 
-/// What happens to the connection, for people who watch.
+/// A change in the state of the connection, from [`Client::observe`](super::Client::observe).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ConnectionEvent {
-    /// Connected, and about to resume everything.
+    /// The client has connected, and is about to resume its lanes and consumers.
     Connected {
+        /// The address that was dialled.
         server: String,
-        /// The node that serves: behind a relay, the leader.
+        /// The serving node. If `server` relays, this is the leader.
         node: NodeId,
+        /// The cluster's id.
         cluster: ClusterId,
     },
-    /// The connection is gone or could not be made; the next attempt comes after the pause.
+    /// The connection was lost or could not be made. The next attempt follows after `retry_in`.
     Reconnecting { reason: String, retry_in: Duration },
-    /// An ephemeral consumer missed events that are not retained any more.
+    /// An ephemeral consumer of `channel` missed events that are no longer retained.
     Gap { channel: Name, missed: SeqRange },
-    /// No connection any more.
+    /// The client has closed and will not reconnect.
     Closed { reason: String },
 }

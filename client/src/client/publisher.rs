@@ -1,4 +1,4 @@
-//! Publishing: events in, acknowledgements out, many on their way at a time.
+//! [`Publisher`]: pipelined publishing on a lane.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -14,14 +14,16 @@ use super::shared::State;
 use super::{Ack, AckRange, PublishError, PublishOptions};
 use crate::types::{Code, Event, EventBytes, LaneId, Name, Rejection, limits};
 
-/// The supplier's end of a lane. Events keep the order in which they are given.
+/// Publishes events on one lane, in the order in which they are queued. Created by
+/// [`Client::publisher`](super::Client::publisher).
 ///
-/// Dropping it publishes what was given as long as the client lives; [`Publisher::flush`] waits
-/// for that. Only that of a bridge gives up what is not answered.
+/// After the publisher is dropped, its queued events are still sent as long as the client is open;
+/// call [`Publisher::flush`] to wait for them. A [bridged](PublishOptions::bridged) publisher
+/// abandons them instead.
 pub struct Publisher {
-    alive: Arc<ClientGuard>,
+    client_guard: Arc<ClientGuard>,
     key: Key,
-    news: Arc<Notify>,
+    notify: Arc<Notify>,
     channel: Name,
     identity: LaneIdentity,
     interest: bool,
@@ -29,7 +31,8 @@ pub struct Publisher {
     bridged: bool,
 }
 
-/// The promise of an answer to one event. Dropping it does not take the event back.
+/// A future for the outcome of one event, from [`Publisher::send`]. Dropping it does not cancel the
+/// publish.
 #[must_use = "await it to learn whether the event was accepted"]
 pub struct Receipt {
     sequence: u64,
@@ -47,10 +50,13 @@ impl Future for Receipt {
     type Output = Result<Ack, PublishError>;
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
-        // Every waiter is answered, at the latest when the client ends; without an answer the
-        // runtime itself is gone.
+        // Every waiter is answered by the time the client closes. A dropped sender means that the
+        // runtime has stopped.
         let gone = || {
-            PublishError::Unknown(Rejection::new(Code::ShuttingDown, "the client's task is gone"))
+            PublishError::Unknown(Rejection::new(
+                Code::ShuttingDown,
+                "the client's background task has stopped",
+            ))
         };
         Pin::new(&mut self.answer).poll(cx).map(|answer| answer.unwrap_or_else(|_| Err(gone())))
     }
@@ -58,30 +64,38 @@ impl Future for Receipt {
 
 impl Publisher {
     pub(super) async fn open(
-        alive: Arc<ClientGuard>,
+        client_guard: Arc<ClientGuard>,
         channel: Name,
         options: PublishOptions,
     ) -> Result<Publisher, Rejection> {
         let bridged = options.bridged;
-        let (key, news) = {
-            let shared = &alive.shared;
+        let (key, notify) = {
+            let shared = &client_guard.shared;
             let mut state = shared.lock();
             let key = state.conversation.open_lane(channel.clone(), options, shared.now());
-            (key, state.face(key))
+            (key, state.register(key))
         };
-        alive.shared.wake.notify_one();
+        client_guard.shared.wake.notify_one();
         let identity = LaneIdentity { lane: LaneId::default(), epoch: 0 };
         let (interest, best_effort) = (true, false);
-        let mut publisher =
-            Publisher { alive, key, news, channel, identity, interest, best_effort, bridged };
+        let mut publisher = Publisher {
+            client_guard,
+            key,
+            notify,
+            channel,
+            identity,
+            interest,
+            best_effort,
+            bridged,
+        };
         publisher.opened().await?;
         Ok(publisher)
     }
 
     /// Waits until the lane is open.
     async fn opened(&mut self) -> Result<(), Rejection> {
-        let (shared, key) = (&self.alive.shared, self.key);
-        let outcome = shared.wait(&self.news, |state| {
+        let (shared, key) = (&self.client_guard.shared, self.key);
+        let outcome = shared.wait(&self.notify, |state| {
             let lane = state.conversation.lane(key)?;
             match (lane.failed(), lane.identity()) {
                 (Some(rejection), _) => Some(Err(rejection.clone())),
@@ -94,50 +108,52 @@ impl Publisher {
         Ok(())
     }
 
-    /// The lane's id: opens it again with [`super::LaneChoice::Existing`].
+    /// The lane's id, for reopening it with [`LaneChoice::Existing`](super::LaneChoice::Existing).
     pub fn lane(&self) -> LaneId {
         self.identity.lane
     }
 
+    /// The channel that the lane publishes to.
     pub fn channel(&self) -> &Name {
         &self.channel
     }
 
-    /// Whether anybody was interested when the lane was opened: a durable consumer, or a
-    /// subscriber. Otherwise events are kept only as the channel's history.
+    /// Whether the channel had a durable proxy or an ephemeral consumer when the lane was opened.
+    /// Without one, events are kept only as the channel's history.
     pub fn channel_interest(&self) -> bool {
         self.interest
     }
 
-    /// Whether an acknowledgement means no more than: in the leader's memory. What it acknowledged
-    /// is lost with it.
+    /// Whether the channel is best-effort. Acknowledged events are then only in the leader's
+    /// memory, and are lost if it fails.
     pub fn is_best_effort(&self) -> bool {
         self.best_effort
     }
 
-    /// Makes an event that the cluster can never accept, such as one larger than its channel, end
-    /// the lane with all events behind it. By default its sequence is skipped and later events go
-    /// on. [`PublishOptions::ends_at_deadline`] does the same for an event that times out.
+    /// Makes a permanently refused event, such as one larger than its channel, fail the lane and
+    /// all later events. By default its sequence is skipped and later events continue.
+    /// [`PublishOptions::ends_at_deadline`] does the same for an event that times out.
     pub fn end_at_refusal(&self) {
         self.on_lane(Lane::end_at_refusal);
     }
 
     /// The lane sequence that the next event gets.
     pub fn next_sequence(&self) -> u64 {
-        let mut state = self.alive.shared.lock();
+        let mut state = self.client_guard.shared.lock();
         state.conversation.lane(self.key).map_or(0, |lane| lane.next_sequence())
     }
 
-    /// Publishes an event and waits for its answer. Call it from many tasks, or use
-    /// [`Publisher::send`], to have many on their way.
+    /// Publishes an event and waits for its outcome. To keep many events in flight, call it
+    /// concurrently or use [`Publisher::send`].
     ///
     /// # Errors
-    /// The event was refused, or its outcome is unknown when the deadline passed.
+    /// [`PublishError::Refused`] if the event was certainly not accepted, and
+    /// [`PublishError::Unknown`] if it was sent but not answered by its deadline.
     pub async fn publish(&self, event: &Event) -> Result<Ack, PublishError> {
         self.publish_encoded(encode(event)?).await
     }
 
-    /// The same with an event encoded before.
+    /// Like [`Publisher::publish`], for an event that is already encoded.
     ///
     /// # Errors
     /// As [`Publisher::publish`].
@@ -145,20 +161,21 @@ impl Publisher {
         self.send(event).await?.await
     }
 
-    /// Waits for room, gives the event to the lane, and hands back the promise of its answer.
+    /// Queues an event and returns a [`Receipt`] for its outcome. Waits only while the lane's
+    /// buffer is full.
     ///
     /// # Errors
-    /// The event is too large, or the lane is of no more use.
+    /// The event is too large, or the lane has failed.
     pub async fn send(&self, event: EventBytes) -> Result<Receipt, PublishError> {
-        let (shared, event) = (&self.alive.shared, self.own(event));
-        let sent = shared.wait(&self.news, |state| {
-            if let Err(error) = self.admit(state, &event) {
+        let (shared, event) = (&self.client_guard.shared, self.strip_route(event));
+        let sent = shared.wait(&self.notify, |state| {
+            if let Err(error) = self.check_event(state, &event) {
                 return Some(Err(error));
             }
             let lane = state.conversation.lane(self.key).filter(|lane| lane.has_room())?;
             let sequence = lane.push(event.clone(), shared.now(), shared.now());
             let (waiter, answer) = oneshot::channel();
-            state.expect(self.key, Some(waiter));
+            state.add_waiter(self.key, Some(waiter));
             Some(Ok(Receipt { sequence, answer }))
         });
         let receipt = sent.await;
@@ -166,23 +183,26 @@ impl Publisher {
         receipt
     }
 
-    /// Publishes many events without a promise for each: their answers come as ranges from
-    /// [`Publisher::acks`], which somebody must read. Returns when all are given to the lane, with
-    /// the lane sequence of the first; events that others publish meanwhile may come between them.
+    /// Queues many events without a receipt for each. Their outcomes come from [`Publisher::acks`],
+    /// which must be read or this call eventually blocks.
+    ///
+    /// Returns the lane sequence of the first event once all are queued. Events from concurrent
+    /// calls may be interleaved with them.
     ///
     /// # Errors
-    /// An event is too large, or the lane is of no more use; those before it are on their way.
+    /// An event is too large, or the lane has failed. The events before it remain queued.
     pub async fn publish_many(
         &self,
         events: impl IntoIterator<Item = EventBytes>,
     ) -> Result<u64, PublishError> {
-        let shared = &self.alive.shared;
+        let shared = &self.client_guard.shared;
         let mut first = None;
         let mut events = events.into_iter().peekable();
         while events.peek().is_some() {
-            // It was looked at, and waits for room from here on.
+            // The next event has left the iterator, so its waiting time starts now.
             let mut since = Some(shared.now());
-            let given = shared.wait(&self.news, |state| self.give(state, &mut events, &mut since));
+            let given =
+                shared.wait(&self.notify, |state| self.queue_batch(state, &mut events, &mut since));
             let given = given.await;
             shared.wake.notify_one();
             first = first.or(Some(given?));
@@ -190,18 +210,18 @@ impl Publisher {
         Ok(first.unwrap_or_else(|| self.next_sequence()))
     }
 
-    /// Gives as many events to the lane as it has room for; the sequence of the first. `None`: for none. The
-    /// first event was there `since` then.
-    fn give(
+    /// Queues as many events as fit, and returns the sequence of the first, or `None` if none fit.
+    /// `since` is when the first event began to wait.
+    fn queue_batch(
         &self,
         state: &mut State,
         events: &mut std::iter::Peekable<impl Iterator<Item = EventBytes>>,
         since: &mut Option<Duration>,
     ) -> Option<Result<u64, PublishError>> {
-        let now = self.alive.shared.now();
+        let now = self.client_guard.shared.now();
         let mut given = None;
         while let Some(event) = events.peek() {
-            if let Err(error) = self.admit(state, event) {
+            if let Err(error) = self.check_event(state, event) {
                 return Some(Err(error));
             }
             if !state.has_room_for_ranges(self.key) {
@@ -212,21 +232,21 @@ impl Publisher {
                 break;
             };
             if let Some(event) = events.next() {
-                let sequence = lane.push(self.own(event), since.take().unwrap_or(now), now);
-                state.expect(self.key, None);
+                let sequence = lane.push(self.strip_route(event), since.take().unwrap_or(now), now);
+                state.add_waiter(self.key, None);
                 given.get_or_insert(Ok(sequence));
             }
         }
         given
     }
 
-    /// The event as this publisher gives it: where it has been only a bridge says.
-    fn own(&self, event: EventBytes) -> EventBytes {
+    /// Removes the event's route, unless this is a bridge's publisher.
+    fn strip_route(&self, event: EventBytes) -> EventBytes {
         if event.is_routed() && !self.bridged { event.unrouted() } else { event }
     }
 
-    /// Whether the lane can take this event at all.
-    fn admit(&self, state: &mut State, event: &EventBytes) -> Result<(), PublishError> {
+    /// Checks that the event is within the size limit and the lane has not failed.
+    fn check_event(&self, state: &mut State, event: &EventBytes) -> Result<(), PublishError> {
         let welcome = state.conversation.welcome();
         let max = welcome.map_or(limits::EVENT_BYTES_CEILING, |w| w.event_bytes_max as usize);
         if event.len() > max {
@@ -238,11 +258,11 @@ impl Publisher {
         lane.failed().map_or(Ok(()), |rejection| Err(PublishError::Refused(rejection.clone())))
     }
 
-    /// Answers to events published with [`Publisher::publish_many`], in lane order; waits for at
-    /// least one. `None`: the lane failed and there are no more.
+    /// Waits for outcomes of events queued by [`Publisher::publish_many`], and returns them in lane
+    /// order. Returns `None` once the lane has failed and no outcomes remain.
     pub async fn acks(&self) -> Option<Vec<AckRange>> {
-        let shared = &self.alive.shared;
-        let acks = shared.wait(&self.news, |state| {
+        let shared = &self.client_guard.shared;
+        let acks = shared.wait(&self.notify, |state| {
             let ranges = state.take_ranges(self.key);
             if !ranges.is_empty() {
                 return Some(Some(ranges));
@@ -251,16 +271,15 @@ impl Publisher {
             failed.then_some(None)
         });
         let acks = acks.await;
-        // Publishing in bulk may wait for the room that this made.
-        self.news.notify_waiters();
+        // `publish_many` may be waiting for the space that this freed.
+        self.notify.notify_waiters();
         acks
     }
 
-    /// Publishes a sequence of events and waits for all answers; in their order.
+    /// Publishes `events` with pipelining, and returns their acknowledgements in order.
     ///
     /// # Errors
-    /// The first event that was refused, or whose outcome is unknown. Those before it were accepted;
-    /// those after it may have been.
+    /// The first failure. Any of the other events may have been accepted.
     pub async fn publish_all(&self, events: &[Event]) -> Result<Vec<Ack>, PublishError> {
         let mut receipts = Vec::with_capacity(events.len());
         for event in events {
@@ -273,38 +292,39 @@ impl Publisher {
         Ok(acks)
     }
 
-    /// Waits until the lane has something to say.
+    /// Waits until `ready` returns a value for the lane.
     pub(super) async fn wait_on_lane<T>(&self, mut ready: impl FnMut(&mut Lane) -> Option<T>) -> T {
-        let shared = &self.alive.shared;
-        shared.wait(&self.news, |state| ready(state.conversation.lane(self.key)?)).await
+        let shared = &self.client_guard.shared;
+        shared.wait(&self.notify, |state| ready(state.conversation.lane(self.key)?)).await
     }
 
-    /// Does something with the lane, and sends what it has to say.
+    /// Applies `act` to the lane, then wakes the driver to send the result.
     pub(super) fn on_lane(&self, act: impl FnOnce(&mut Lane)) {
-        if let Some(lane) = self.alive.shared.lock().conversation.lane(self.key) {
+        if let Some(lane) = self.client_guard.shared.lock().conversation.lane(self.key) {
             act(lane);
         }
-        self.alive.shared.wake.notify_one();
+        self.client_guard.shared.wake.notify_one();
     }
 
-    /// Why the cluster does not take what is sent now, as a full channel; it is sent again until it is
-    /// taken, or given up.
+    /// The retryable rejection that is holding up the lane, such as `channel_full`, if any. The
+    /// client keeps resending until the events are accepted or their deadline passes.
     pub fn hindrance(&self) -> Option<Rejection> {
-        let mut state = self.alive.shared.lock();
+        let mut state = self.client_guard.shared.lock();
         state.conversation.lane(self.key).and_then(|lane| lane.hindrance().cloned())
     }
 
-    /// Why the lane is of no more use.
+    /// The reason why the lane failed. Meaningful only after a failure, such as when
+    /// [`Publisher::acks`] returns `None`.
     pub fn failure(&self) -> Rejection {
-        let mut state = self.alive.shared.lock();
+        let mut state = self.client_guard.shared.lock();
         let failed = state.conversation.lane(self.key).and_then(|lane| lane.failed().cloned());
         failed.unwrap_or_else(|| Rejection::new(Code::ShuttingDown, "the client was closed"))
     }
 
-    /// Waits until every event given so far, and since, has its answer.
+    /// Waits until no event of the lane lacks an outcome, including events queued during the wait.
     pub async fn flush(&self) {
-        let shared = &self.alive.shared;
-        let flushed = shared.wait(&self.news, |state| {
+        let shared = &self.client_guard.shared;
+        let flushed = shared.wait(&self.notify, |state| {
             let done = state.conversation.lane(self.key).is_none_or(|lane| lane.unanswered() == 0);
             done.then_some(())
         });
@@ -320,10 +340,10 @@ fn encode(event: &Event) -> Result<EventBytes, PublishError> {
 
 impl Drop for Publisher {
     fn drop(&mut self) {
-        let mut state = self.alive.shared.lock();
+        let mut state = self.client_guard.shared.lock();
         if let Some(lane) = state.conversation.lane(self.key).filter(|_| self.bridged) {
-            // The source has them still, and may give them to another bridge.
-            lane.fail(Rejection::new(Code::ShuttingDown, "the bridge carries no more here"));
+            // The source channel still has the events, and may deliver them to another bridge.
+            lane.fail(Rejection::new(Code::ShuttingDown, "the bridge stopped publishing here"));
             while lane.report().is_some() {}
         }
         state.conversation.leave_lane(self.key);

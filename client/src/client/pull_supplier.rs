@@ -1,4 +1,4 @@
-//! Supplying by pull: a source that the cluster polls.
+//! [`PullSupplier`]: publishing events when the cluster polls for them.
 
 use std::future::Future;
 use std::pin::pin;
@@ -7,23 +7,23 @@ use super::conversation::PollToAnswer;
 use super::{AckRange, PublishError, Publisher};
 use crate::types::{EventBytes, Rejection};
 
-/// Where a pull supplier gets its events.
+/// The source of a [`PullSupplier`]'s events.
 ///
-/// What was taken is the supplier's to see through: it is offered to the cluster again, over
-/// whatever connection, until it is answered, and accepted once.
+/// The supplier resends each event that it took, across reconnections, until the cluster answers.
+/// The cluster accepts it at most once.
 pub trait Source: Send {
-    /// At most `most` events (what is beyond them comes all the same); none: there are none now, ask
-    /// again later. `None`: there will be no more. Called for one poll at a time.
+    /// Returns up to `most` events; any extra events are published too. An empty vector means that
+    /// there are none now, and `None` that the source is exhausted. Calls never overlap.
     fn take(&mut self, most: usize) -> impl Future<Output = Option<Vec<EventBytes>>> + Send;
 
-    /// What became of events taken before, in their order. A source that keeps them elsewhere lets go
-    /// of them here.
+    /// Reports the outcomes of events taken earlier, in order. A source that stores its events can
+    /// delete them here.
     fn answered(&mut self, answers: &[AckRange]) {
         let _ = answers;
     }
 }
 
-/// An async closure is a source.
+/// A closure that returns a future is a source.
 impl<F, T> Source for F
 where
     F: FnMut(usize) -> T + Send,
@@ -34,9 +34,11 @@ where
     }
 }
 
-/// A supplier that does not publish by itself: the cluster asks it for events, every
-/// `poll_interval`, and at once again while it gives as many as it was asked for. Nobody asks while
-/// the channel is full, or the lane or its admin is suspended.
+/// A supplier that the cluster polls for events. Created by
+/// [`Client::pull_supplier`](super::Client::pull_supplier).
+///
+/// The cluster polls every `poll_interval`, and again at once after a full batch. It does not poll
+/// while the channel is full, or while the lane or its admin is suspended.
 pub struct PullSupplier {
     publisher: Publisher,
 }
@@ -46,34 +48,33 @@ impl PullSupplier {
         PullSupplier { publisher }
     }
 
-    /// The lane that is polled.
+    /// The publisher of the polled lane.
     pub fn publisher(&self) -> &Publisher {
         &self.publisher
     }
 
-    /// Serves a source until it has no more and everything that it gave is answered.
+    /// Answers polls from `source` until it is exhausted and all its events have an outcome.
     ///
     /// # Errors
-    /// The lane is of no more use: it was removed, somebody else has opened it, or the client ended.
-    /// Or the source gave an event that is too large. In each case the source is first told what
-    /// became of the events that the lane took. Events that the cluster refused one by one are told
-    /// to [`Source::answered`] alone.
+    /// The lane was removed or taken over, the client was closed, or the source returned an event
+    /// that is too large. In each case the source first learns the outcomes of the queued events.
+    /// The cluster's refusal of a single event is reported only to [`Source::answered`].
     pub async fn serve(&self, mut source: impl Source) -> Result<(), PublishError> {
         let (mut given, mut answered) = (0, 0);
-        // What came before is answered to whoever gave it, and may be gone.
+        // Earlier events belong to another caller, which may already have read their outcomes.
         let first = self.publisher.next_sequence();
         let mut ended = false;
         let mut outcome = Ok(());
         while !ended || answered < given {
             tokio::select! { biased;
-                answers = self.publisher.acks() => answered += self.tell(&mut source, answers, first)?,
+                answers = self.publisher.acks() => answered += self.report_outcomes(&mut source, answers, first)?,
                 poll = self.publisher.poll(), if !ended => {
                     let poll = poll.map_err(PublishError::Refused)?;
                     let taken = source.take(poll.most as usize).await;
                     ended = taken.is_none();
                     let events = taken.unwrap_or_default();
                     let before = self.publisher.next_sequence();
-                    // Room for more may have to be made by taking answers.
+                    // Keep reading outcomes, because queueing may wait for that.
                     let mut giving = pin!(self.publisher.publish_many(events));
                     loop {
                         tokio::select! { biased;
@@ -82,7 +83,7 @@ impl PullSupplier {
                                 break;
                             }
                             answers = self.publisher.acks() => {
-                                answered += self.tell(&mut source, answers, first)?;
+                                answered += self.report_outcomes(&mut source, answers, first)?;
                             }
                         }
                     }
@@ -96,8 +97,8 @@ impl PullSupplier {
         outcome
     }
 
-    /// Tells the source what became of its events, which begin with `first`; of how many.
-    fn tell(
+    /// Reports the outcomes from lane sequence `first` on to the source, and returns their number.
+    fn report_outcomes(
         &self,
         source: &mut impl Source,
         answers: Option<Vec<AckRange>>,
@@ -119,7 +120,7 @@ impl PullSupplier {
 }
 
 impl Publisher {
-    /// What the cluster asks for; waits for it.
+    /// Waits for the cluster's next poll.
     async fn poll(&self) -> Result<PollToAnswer, Rejection> {
         self.wait_on_lane(|lane| {
             let failed = lane.failed().cloned().map(Err);

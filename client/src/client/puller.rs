@@ -1,4 +1,4 @@
-//! Consuming by pull: events when asked for.
+//! [`Puller`]: consuming events on request.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,8 +10,10 @@ use super::subscriber::Settler;
 use crate::types::{Name, Rejection, Seq, limits};
 use crate::wire::Delivery;
 
-/// A consumer that asks for events. Verdicts are given as with [`super::Subscriber`]; by token,
-/// any other client can give them too. Dropping it ends it, as with a subscriber.
+/// A consumer that fetches events on request. Created by [`Client::puller`](super::Client::puller).
+///
+/// It dereferences to a [`Settler`] for settling the events. Any other client can settle them by
+/// [token](Settler::token). Dropping the puller detaches it.
 pub struct Puller {
     settler: Settler,
     channel: Name,
@@ -20,49 +22,52 @@ pub struct Puller {
 
 impl Puller {
     pub(super) async fn open(
-        alive: Arc<ClientGuard>,
+        client_guard: Arc<ClientGuard>,
         channel: Name,
         options: SubscribeOptions,
     ) -> Result<Puller, Rejection> {
         let bytes_max = options.credit_bytes.clamp(1, limits::CREDIT_BYTES_MAX);
-        let attachment = Attachment::open(alive, channel.clone(), options, Mode::Pull).await?;
+        let attachment =
+            Attachment::open(client_guard, channel.clone(), options, Mode::Pull).await?;
         Ok(Puller { settler: Settler { attachment: Arc::new(attachment) }, channel, bytes_max })
     }
 
+    /// The channel that the consumer reads.
     pub fn channel(&self) -> &Name {
         &self.channel
     }
 
-    /// What gives verdicts, for use elsewhere.
+    /// Returns a handle for settling this consumer's events from another task.
     pub fn settler(&self) -> Settler {
         self.settler.clone()
     }
 
-    /// Says goodbye, and gives back `unprocessed` and whatever has arrived but was not fetched: they
-    /// go to others at once, and no attempt is counted. All other deliveries stay leased, to be settled
-    /// by token. A cluster before protocol version 13 lets the leases of all of them end instead.
+    /// Detaches, and releases `unprocessed` and any events that arrived but were not fetched. They
+    /// go to other consumers at once, and no failed attempt is counted. Other deliveries stay
+    /// leased and can be settled by token. A cluster before protocol version 13 lets all the leases
+    /// expire instead.
     ///
     /// # Errors
     /// As [`Settler::flush`].
     pub async fn leave(self, unprocessed: &[Seq]) -> Result<(), Rejection> {
         let attachment = &self.settler.attachment;
-        // After the goodbye no delivery is on its way any more.
-        attachment.say_goodbye().await;
-        let shared = &attachment.alive.shared;
+        // Once the server confirms, no delivery is in transit.
+        attachment.detach_and_wait().await;
+        let shared = &attachment.client_guard.shared;
         shared.lock().conversation.release_pulled(attachment.key, unprocessed);
         shared.wake.notify_one();
         self.settler.flush().await.map(drop)
     }
 
-    /// Fetches up to `max` events, waiting up to `wait` for the first. Fewer, or none, is no
-    /// error. If the future is dropped, what it was sent comes with the next call.
+    /// Fetches up to `max` events, waiting up to `wait` for the first. The result may be empty. If
+    /// the future is dropped, the next call returns the events that were sent for it.
     ///
     /// # Errors
-    /// The consumer has ended; or `no_leader` if there was no connection during the wait and a
-    /// while after it.
+    /// The consumer has ended, or `no_leader` if no server answered within `wait` plus
+    /// [`SubscribeOptions::deadline`].
     pub async fn fetch(&mut self, max: u32, wait: Duration) -> Result<Vec<Delivery>, Rejection> {
         let attachment = &self.settler.attachment;
-        let shared = &attachment.alive.shared;
+        let shared = &attachment.client_guard.shared;
         {
             let mut state = shared.lock();
             let until = shared.now().saturating_add(wait);

@@ -1,4 +1,4 @@
-//! Consuming by push: events as they come, verdicts back.
+//! [`Subscriber`], which receives events by push, and [`Settler`], which settles them.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -10,21 +10,25 @@ use super::{DeliveryToken, SubscribeOptions};
 use crate::types::{Lease, Name, ProxyId, Rejection, Seq, SeqRange, Timestamp};
 use crate::wire::Delivery;
 
-/// A consumer that is sent events. Dropping it ends it; verdicts given are still confirmed as long
-/// as the client lives.
+/// A consumer that receives events as they arrive. Created by
+/// [`Client::subscribe`](super::Client::subscribe).
 ///
-/// The leases of events that wait in the client are renewed. An event that was taken must be settled
-/// within its lease, or be covered by [`Settler::keep_leased`]. Of an exclusive consumer, waiting
-/// events are renewed only while its user takes, settles or guards events: one that hangs is replaced.
+/// It dereferences to a [`Settler`] for settling the events. Dropping the subscriber detaches it;
+/// verdicts already given are still sent as long as the client is open.
+///
+/// The client renews the leases of events in its buffer. Once taken, an event must be settled
+/// within its lease or covered by [`Settler::keep_leased`]. For an exclusive consumer, buffered
+/// events are renewed only while the application takes, settles or guards events, so that a hung
+/// holder is replaced.
 pub struct Subscriber {
     settler: Settler,
     channel: Name,
-    /// Taken from the client, and put back unprocessed.
+    /// Deliveries that were taken and then put back unprocessed.
     local: VecDeque<Delivery>,
     local_leases: Option<LeaseGuard>,
 }
 
-/// Renews the leases of some deliveries until it is dropped. Made by [`Settler::keep_leased`].
+/// Renews the leases of some deliveries until it is dropped. Created by [`Settler::keep_leased`].
 #[must_use = "the leases are renewed only while the guard lives"]
 pub struct LeaseGuard {
     attachment: Arc<Attachment>,
@@ -33,7 +37,7 @@ pub struct LeaseGuard {
 
 impl Drop for LeaseGuard {
     fn drop(&mut self) {
-        let mut state = self.attachment.alive.shared.lock();
+        let mut state = self.attachment.client_guard.shared.lock();
         let consumer = state.conversation.consumer(self.attachment.key);
         if let Some((consumer, number)) = consumer.zip(self.number) {
             consumer.unguard(number);
@@ -41,59 +45,66 @@ impl Drop for LeaseGuard {
     }
 }
 
-/// Gives verdicts on the deliveries of a durable consumer. Cheap to clone.
+/// Settles the deliveries of a durable consumer, identified by their [`seq`](Delivery::seq). Cheap
+/// to clone.
+///
+/// The methods queue a [`Verdict`], which is final only when the cluster has committed it.
+/// [`Settler::flush`] waits for that.
 #[derive(Clone)]
 pub struct Settler {
     pub(super) attachment: Arc<Attachment>,
 }
 
-/// Events settled before the limit of unconfirmed ones is looked at again.
+/// Events settled between two checks of the limit on unconfirmed verdicts.
 const SETTLE_AT_ONCE: usize = 1024;
 
 impl Subscriber {
     pub(super) async fn open(
-        alive: Arc<ClientGuard>,
+        client_guard: Arc<ClientGuard>,
         channel: Name,
         options: SubscribeOptions,
     ) -> Result<Subscriber, Rejection> {
-        let attachment = Attachment::open(alive, channel.clone(), options, Mode::Push).await?;
+        let attachment =
+            Attachment::open(client_guard, channel.clone(), options, Mode::Push).await?;
         let settler = Settler { attachment: Arc::new(attachment) };
         Ok(Subscriber { settler, channel, local: VecDeque::new(), local_leases: None })
     }
 
+    /// The channel that the consumer reads.
     pub fn channel(&self) -> &Name {
         &self.channel
     }
 
-    /// Says goodbye and waits until the cluster has heard it: what was not settled goes to others at
-    /// once, and that it was here counts as no failure. Dropped without it, as when the process dies,
-    /// a consumer may be one whose events made it fail.
+    /// Detaches and waits for the cluster's confirmation. Unsettled events go to other consumers at
+    /// once, and no failed attempt is counted. If the connection ends without a detach, as when the
+    /// process dies, each unsettled delivery counts as a failed attempt.
     pub async fn leave(self) {
-        self.settler.attachment.say_goodbye().await;
+        self.settler.attachment.detach_and_wait().await;
     }
 
-    /// What gives verdicts, for use elsewhere.
+    /// Returns a handle for settling this consumer's events from another task.
     pub fn settler(&self) -> Settler {
         self.settler.clone()
     }
 
-    /// The next event; waits for it. Cancel-safe.
+    /// Waits for the next event. Cancel-safe.
     ///
     /// # Errors
-    /// The consumer has ended: its channel or proxy is gone, or the client was closed.
+    /// The consumer has ended, for example because its channel or proxy was deleted or the client
+    /// was closed.
     pub async fn next(&mut self) -> Result<Delivery, Rejection> {
         loop {
             if let Some(delivery) = self.local.pop_front() {
                 self.guard_local();
                 return Ok(delivery);
             }
-            // What the client keeps meanwhile has its leases renewed.
+            // Take only one, so that the client keeps renewing the leases of the rest.
             self.local = self.take(1).await?;
         }
     }
 
-    /// All events that have arrived, at least one; waits for it. Cancel-safe. For quick work: the leases of
-    /// all of them run from now on.
+    /// Waits for an event, then returns all that are buffered. Cancel-safe. The client stops
+    /// renewing their leases, so use this only for quick work.
     ///
     /// # Errors
     /// As [`Subscriber::next`].
@@ -105,7 +116,7 @@ impl Subscriber {
         Ok(Vec::from(std::mem::take(&mut self.local)))
     }
 
-    /// The next events, at most `max` and at least one; waits for it. Cancel-safe.
+    /// Waits for an event, then returns up to `max`. Cancel-safe.
     ///
     /// # Errors
     /// As [`Subscriber::next`].
@@ -118,7 +129,7 @@ impl Subscriber {
         Ok(taken)
     }
 
-    /// Keeps the leases of what was put back, after that has changed.
+    /// Updates the lease guard after the deliveries that were put back have changed.
     fn guard_local(&mut self) {
         let seqs: Vec<Seq> = self.local.iter().map(|delivery| delivery.seq).collect();
         self.local_leases = (!seqs.is_empty()).then(|| self.settler.keep_leased(&seqs));
@@ -134,16 +145,16 @@ impl Subscriber {
         });
         let (taken, has_word) = taken.await?;
         if has_word {
-            attachment.alive.shared.wake.notify_one();
+            attachment.client_guard.shared.wake.notify_one();
         }
         Ok(taken)
     }
 
-    /// Sequences that this ephemeral consumer missed since the last call, because they were not
-    /// retained any more when it came back.
+    /// The sequences that this ephemeral consumer has missed since the last call, because the
+    /// channel no longer retained them.
     pub fn missed(&self) -> Vec<SeqRange> {
         let attachment = &self.settler.attachment;
-        let mut state = attachment.alive.shared.lock();
+        let mut state = attachment.client_guard.shared.lock();
         let consumer = state.conversation.consumer(attachment.key);
         consumer.map(|consumer| consumer.take_gaps()).unwrap_or_default()
     }
@@ -156,8 +167,8 @@ impl Subscriber {
         self.settler.ack(seqs).await
     }
 
-    /// Processes events with `work` in batches of at most `max`, and acknowledges each batch that it
-    /// has done, until it says no.
+    /// Calls `work` with batches of up to `max` events, and acknowledges each batch for which it
+    /// returns true. Stops when it returns false, and puts that batch back for the next call.
     ///
     /// # Errors
     /// As [`Subscriber::next`].
@@ -178,8 +189,8 @@ impl Subscriber {
         }
     }
 
-    /// Processes events one by one with `work`, and acknowledges what it has done, until it says
-    /// no: a shorthand for the common loop.
+    /// Calls `work` with each event, and acknowledges the event if it returns true. Stops when it
+    /// returns false, and puts that event back for the next call.
     ///
     /// # Errors
     /// As [`Subscriber::next`].
@@ -200,51 +211,53 @@ impl Subscriber {
 }
 
 impl Settler {
-    /// The durable proxy that is settled for; `None` for an ephemeral consumer.
+    /// The id of the consumer's durable proxy, or `None` for an ephemeral consumer.
     pub fn proxy(&self) -> Option<ProxyId> {
-        let mut state = self.attachment.alive.shared.lock();
+        let mut state = self.attachment.client_guard.shared.lock();
         state.conversation.consumer(self.attachment.key).and_then(|consumer| consumer.proxy())
     }
 
-    /// The name of the proxy, if this consumer has it for itself. It expires when its client has gone for a
-    /// while; whoever knows that nothing is left to say of its events may delete it.
+    /// The generated name of the consumer's private proxy, if it has one. The proxy expires some
+    /// time after the client has gone, and can be deleted sooner once nothing is left to settle.
     pub fn own_proxy(&self) -> Option<Name> {
-        let state = self.attachment.alive.shared.lock();
+        let state = self.attachment.client_guard.shared.lock();
         state.conversation.own_proxy(self.attachment.key).cloned()
     }
 
-    /// Whether events come from the leader's memory alone: what a leader had is lost with it.
+    /// Whether the channel is best-effort, so that its events are lost if the leader fails.
     pub fn is_best_effort(&self) -> bool {
-        let mut state = self.attachment.alive.shared.lock();
+        let mut state = self.attachment.client_guard.shared.lock();
         let consumer = state.conversation.consumer(self.attachment.key);
         consumer.is_some_and(|consumer| consumer.best_effort())
     }
 
-    /// Of a bridge: bytes of events that it did not want, as far as the server has told.
+    /// For bridges: the bytes of events that the type filter kept from being sent, as last
+    /// reported.
     pub fn spared_bytes(&self) -> u64 {
-        let mut state = self.attachment.alive.shared.lock();
+        let mut state = self.attachment.client_guard.shared.lock();
         let consumer = state.conversation.consumer(self.attachment.key);
         consumer.map_or(0, |consumer| consumer.spared_bytes())
     }
 
-    /// What the clock that events are accepted by says now. 0: the server has not told.
+    /// An estimate of the cluster's current time, comparable with [`Delivery::accepted`]. 0 until
+    /// the server has reported its time.
     pub fn server_time(&self) -> Timestamp {
-        let shared = &self.attachment.alive.shared;
+        let shared = &self.attachment.client_guard.shared;
         let mut state = shared.lock();
         let consumer = state.conversation.consumer(self.attachment.key);
         consumer.map_or(Timestamp(0), |consumer| consumer.server_time(shared.now()))
     }
 
-    /// The token of a delivery of this consumer; `None` for an ephemeral one.
+    /// The token with which any client can settle `delivery`, or `None` for an ephemeral consumer.
     pub fn token(&self, delivery: &Delivery) -> Option<DeliveryToken> {
         let Delivery { seq, tenure, delivery, fencing, .. } = *delivery;
         let lease = Some(Lease { tenure, delivery });
         self.proxy().map(|proxy| DeliveryToken { proxy, seq, lease, fencing })
     }
 
-    /// Gives a verdict on deliveries. Returns when it is queued: verdicts travel together, and are
-    /// sent again until they are confirmed. Waits while too many are unconfirmed. An ephemeral
-    /// consumer has nothing to settle, and nothing happens.
+    /// Queues a verdict on the deliveries `seqs`. Verdicts are batched, and resent until the
+    /// cluster confirms them. Waits while [`SubscribeOptions::unconfirmed_max`] verdicts are
+    /// unconfirmed. Does nothing for an ephemeral consumer.
     ///
     /// # Errors
     /// The consumer has ended.
@@ -257,8 +270,8 @@ impl Settler {
 
     async fn settle_some(&self, seqs: &[Seq], verdict: &Verdict) -> Result<(), Rejection> {
         let attachment = &self.attachment;
-        let (shared, key) = (&attachment.alive.shared, attachment.key);
-        let queued = shared.wait(&attachment.news, |state| {
+        let (shared, key) = (&attachment.client_guard.shared, attachment.key);
+        let queued = shared.wait(&attachment.notify, |state| {
             let consumer = state.conversation.consumer(key)?;
             if let Some(rejection) = consumer.failed() {
                 return Some(Err(rejection.clone()));
@@ -274,7 +287,7 @@ impl Settler {
         queued
     }
 
-    /// These were processed: never again.
+    /// Acknowledges the events as processed, so that they are not delivered again.
     ///
     /// # Errors
     /// As [`Settler::settle`].
@@ -282,7 +295,7 @@ impl Settler {
         self.settle(seqs, Verdict::Ack).await
     }
 
-    /// These were not processed: again, after a delay.
+    /// Reports a failed attempt, so that the events are redelivered after `delay`.
     ///
     /// # Errors
     /// As [`Settler::settle`].
@@ -290,7 +303,7 @@ impl Settler {
         self.settle(seqs, Verdict::Nack { delay_ms: delay.as_millis() as u64 }).await
     }
 
-    /// These can never be processed: to the dead-letter channel, with the reason.
+    /// Moves the events to the dead-letter channel, with `reason`.
     ///
     /// # Errors
     /// As [`Settler::settle`].
@@ -298,7 +311,7 @@ impl Settler {
         self.settle(seqs, Verdict::Terminate { reason: reason.into() }).await
     }
 
-    /// These are still being processed: their leases begin again.
+    /// Restarts the leases of events that are still being processed.
     ///
     /// # Errors
     /// As [`Settler::settle`].
@@ -306,11 +319,11 @@ impl Settler {
         self.settle(seqs, Verdict::Touch).await
     }
 
-    /// Renews the leases of these deliveries in the background while the guard lives: for work that may
-    /// take longer than `ack_wait`. The client's task must be able to run meanwhile.
+    /// Renews the leases of these deliveries in the background until the guard is dropped. Use it
+    /// for work that may outlast `ack_wait`. The work must not block the client's task.
     pub fn keep_leased(&self, seqs: &[Seq]) -> LeaseGuard {
         let attachment = self.attachment.clone();
-        let shared = &self.attachment.alive.shared;
+        let shared = &self.attachment.client_guard.shared;
         let mut state = shared.lock();
         let number = state.conversation.consumer(attachment.key).map(|c| c.guard(seqs.to_vec()));
         drop(state);
@@ -318,15 +331,14 @@ impl Settler {
         LeaseGuard { attachment, number }
     }
 
-    /// What settling came to so far.
+    /// The current counts of this consumer's verdicts.
     pub fn settlements(&self) -> Settlements {
-        let mut state = self.attachment.alive.shared.lock();
+        let mut state = self.attachment.client_guard.shared.lock();
         let consumer = state.conversation.consumer(self.attachment.key);
         consumer.map(|consumer| consumer.settling.totals().clone()).unwrap_or_default()
     }
 
-    /// Waits until more verdicts are confirmed than `known`; returns how many are. For counting
-    /// confirmed acknowledgements.
+    /// Waits until more than `known` verdicts are confirmed, and returns the new count.
     ///
     /// # Errors
     /// The consumer has ended.
@@ -339,11 +351,11 @@ impl Settler {
         confirmed.await
     }
 
-    /// Waits until every verdict given is confirmed.
+    /// Waits until the cluster has confirmed or refused every verdict given.
     ///
     /// # Errors
-    /// The last refusal, if any verdict was ever refused for good; or the consumer has ended with
-    /// verdicts unconfirmed.
+    /// The latest rejection, if any verdict of this consumer was ever refused permanently. Also
+    /// fails if the consumer ends while verdicts are unconfirmed.
     pub async fn flush(&self) -> Result<Settlements, Rejection> {
         let flushed = self.attachment.wait(|consumer| {
             let totals = consumer.settling.totals();

@@ -1,4 +1,4 @@
-//! The whole client against servers in memory whose connections can be cut.
+//! Tests of the whole client against in-memory servers whose connections can be cut.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -510,7 +510,7 @@ async fn a_subscriber_that_is_dropped_has_left_although_verdicts_may_still_come(
     let settler = subscriber.settler();
     let key = settler.attachment.key;
     drop(subscriber);
-    let shared = settler.attachment.alive.shared.clone();
+    let shared = settler.attachment.client_guard.shared.clone();
     assert!(!shared.lock().conversation.has_left(key), "nobody tells the server");
     settler.ack(&[seq]).await.unwrap();
     assert_eq!(settler.flush().await.unwrap().confirmed, 1);

@@ -1,23 +1,29 @@
-//! A delivery's name in print, so that another process can settle it.
+//! [`DeliveryToken`], with which another process can settle a delivery.
 
 use std::fmt;
 use std::str::FromStr;
 
 use crate::types::{Lease, ProxyId, Seq, Tenure};
 
-/// Names a delivery of a durable proxy: `PROXY-SEQ-TENURE-DELIVERY`, as in `17-4211-93-1`; of an
-/// exclusive one with its fencing token behind that. To be copied, not to be made.
+/// Identifies a delivery of a durable proxy, so that any client can settle it with
+/// [`Client::settle_token`](super::Client::settle_token). Get one from
+/// [`Settler::token`](super::Settler::token) and treat it as opaque.
 ///
-/// A restored or recovered cluster has new proxy ids, so it refuses earlier tokens (`unknown_proxy`).
+/// The text form is `PROXY-SEQ-TENURE-DELIVERY`, as in `17-4211-93-1`, followed by the fencing
+/// token if the proxy is exclusive. Tokens from before protocol version 10 lack tenure and
+/// delivery: `17-4211`.
 ///
-/// Clients of before protocol version 10 made tokens without tenure and delivery: `17-4211`.
+/// A restored or recovered cluster has new proxy ids, so it refuses earlier tokens with
+/// `unknown_proxy`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct DeliveryToken {
+    /// The proxy that made the delivery.
     pub proxy: ProxyId,
+    /// The event's sequence in the channel.
     pub seq: Seq,
-    /// The delivery, told from others of the event; `None`: whichever is the latest.
+    /// Which delivery of the event is meant. `None` means the latest.
     pub lease: Option<Lease>,
-    /// 0: the proxy is not exclusive.
+    /// The fencing token of an exclusive proxy, otherwise 0.
     pub fencing: u64,
 }
 
@@ -35,9 +41,9 @@ impl fmt::Display for DeliveryToken {
     }
 }
 
-/// A text that is not a token.
+/// The error for text that is not a valid [`DeliveryToken`].
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("'{0}' is not a token, as 17-4211-93-1 is")]
+#[error("'{0}' is not a token: a delivery token looks like 17-4211-93-1")]
 pub struct TokenError(String);
 
 impl FromStr for DeliveryToken {

@@ -1,4 +1,4 @@
-//! A frame: its header, its checksum, and what can be wrong with it.
+//! The frame format and its errors.
 //!
 //! ```text
 //! 0  u32  length of the body
@@ -12,73 +12,86 @@
 use bytes::Bytes;
 use thiserror::Error;
 
-/// Bytes of a frame before its body.
+/// The length of a frame's header.
 pub const FRAME_HEADER_BYTES: usize = 12;
 
 /// A received frame. The body is a slice of the read buffer.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Frame {
+    /// The message type.
     pub kind: u8,
+    /// Flags for the higher layer.
     pub flags: u8,
+    /// The body, whose checksum has been verified.
     pub body: Bytes,
 }
 
-/// A frame to be sent. The body is the parts in order; none of them is copied if it is large.
+/// A frame to send.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct FrameOut {
+    /// The message type.
     pub kind: u8,
+    /// Flags for the higher layer.
     pub flags: u8,
+    /// The parts that form the body, in order. Large parts are sent without copying.
     pub parts: Vec<Bytes>,
 }
 
-/// Why a stream of frames ends badly. None of these is recoverable on the same stream.
+/// The error of a framed stream. The stream is unusable after a failed read or flush.
 #[derive(Debug, Error)]
 pub enum FrameError {
+    /// A frame's body has `bytes` bytes, and the limit is `max`.
     #[error(
         "a frame announces {bytes} bytes where {max} are allowed: check that the peer speaks the \
          Aqueduct protocol on this port, and split what is too large"
     )]
     Oversized { bytes: usize, max: usize },
+    /// The peer answered in HTTP.
     #[error(
         "the answer is HTTP: this is a port for /livez and /metrics; use the node's other ports"
     )]
     Http,
+    /// A frame's checksum does not match.
     #[error(
         "the checksum of a frame of kind {kind} and {bytes} bytes does not fit: it was damaged on \
          the way, or the peer does not speak the Aqueduct protocol; reconnect"
     )]
     Checksum { kind: u8, bytes: usize },
+    /// A frame's reserved field is not 0.
     #[error(
         "a frame of kind {kind} has {found} in its reserved field: the peer speaks a newer or \
          another protocol; compare versions"
     )]
     Reserved { kind: u8, found: u16 },
+    /// The stream ended after `have` of a frame's `need` bytes.
     #[error(
         "the stream ended inside a frame, {have} bytes of {need}: the peer died or the connection \
          was cut; reconnect and resend what is unconfirmed"
     )]
     Truncated { have: usize, need: usize },
+    /// The peer closed the connection without answering the handshake.
     #[error(
         "the peer closed the connection instead of answering: it is stopping, or this is another \
          service's port; try again or another address"
     )]
     NoAnswer,
+    /// The underlying stream failed.
     #[error("the connection failed: {0}; reconnect and resend what is unconfirmed")]
     Io(#[from] std::io::Error),
 }
 
 impl FrameOut {
-    /// A frame without flags.
+    /// Creates a frame without flags.
     pub fn new(kind: u8, parts: Vec<Bytes>) -> FrameOut {
         FrameOut { kind, flags: 0, parts }
     }
 
-    /// Bytes of the body.
+    /// The length of the body, in bytes.
     pub fn body_len(&self) -> usize {
         self.parts.iter().map(Bytes::len).sum()
     }
 
-    /// The header that belongs before the parts; the body must be shorter than 4 GiB.
+    /// Encodes the header. The body must be shorter than 4 GiB.
     pub(super) fn header(&self) -> [u8; FRAME_HEADER_BYTES] {
         let mut header = [0; FRAME_HEADER_BYTES];
         header[8] = self.kind;
@@ -133,7 +146,7 @@ impl FrameHeader {
         })
     }
 
-    /// Joins header and body to a frame, if the checksum fits.
+    /// Verifies the checksum and returns the frame.
     pub fn seal(self, body: Bytes) -> Result<Frame, FrameError> {
         let FrameHeader { kind, flags, reserved, .. } = self;
         let mut crc = crc32fast::Hasher::new();

@@ -1,6 +1,6 @@
-//! [`Net`] in memory, for tests and the simulation: pipes between named hosts, without a runtime
-//! or a clock. Links can be cut (both ends see a reset) and held (bytes wait, nothing fails), which
-//! is what a dead process and a silent partition look like.
+//! An in-memory [`Net`] for tests and simulations: pipes between named hosts, which need no runtime
+//! or clock. A link can be cut, so that both ends see a reset as after a crash, or held, so that
+//! bytes stall as in a silent partition.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -19,7 +19,8 @@ const PIPE_BYTES: usize = 256 << 10;
 /// Streams that may wait to be accepted by one listener; a dial beyond it is refused.
 const BACKLOG: usize = 128;
 
-/// One host's view of a network in memory. The host of an address is what precedes its colon.
+/// One host's view of an in-memory network, for tests and simulations. The host of an address is
+/// the part before its colon. Needs no runtime.
 #[derive(Debug, Clone)]
 pub struct MemNet {
     host: String,
@@ -35,7 +36,7 @@ struct Fabric {
     port_next: u32,
 }
 
-/// Two hosts, in order.
+/// Two host names, sorted.
 type Pair = (String, String);
 
 fn pair(a: &str, b: &str) -> Pair {
@@ -47,12 +48,12 @@ fn host_of(addr: &str) -> &str {
 }
 
 impl MemNet {
-    /// A new network, seen by a host of this name.
+    /// Creates a network, and returns the view of `host`.
     pub fn new(host: impl Into<String>) -> MemNet {
         MemNet { host: host.into(), fabric: Arc::default() }
     }
 
-    /// The same network, seen by another host.
+    /// Returns another host's view of the same network.
     pub fn host(&self, host: impl Into<String>) -> MemNet {
         MemNet { host: host.into(), fabric: self.fabric.clone() }
     }
@@ -64,8 +65,7 @@ impl MemNet {
         fabric.set_links(|p| *p == pair(a, b), LinkState::Cut);
     }
 
-    /// Lets nothing through between two hosts, on present and new links, and fails nothing, until
-    /// [`MemNet::heal`].
+    /// Stalls all existing and new links between two hosts, without errors, until [`MemNet::heal`].
     pub fn hold(&self, a: &str, b: &str) {
         let mut fabric = self.fabric.lock();
         fabric.held.insert(pair(a, b));
@@ -80,8 +80,8 @@ impl MemNet {
         fabric.set_links(|p| *p == pair(a, b), LinkState::Open);
     }
 
-    /// What the network sees of the death of a host: its links reset, its listeners gone. It may
-    /// dial and listen again at once.
+    /// Simulates the crash of a host: resets its links and removes its listeners. It can dial and
+    /// listen again at once.
     pub fn crash(&self, host: &str) {
         let mut fabric = self.fabric.lock();
         fabric.listeners.retain(|addr, _| host_of(addr) != host);
@@ -160,7 +160,7 @@ impl Listener for MemListener {
     async fn accept(&mut self) -> io::Result<(MemStream, String)> {
         match self.incoming.recv().await {
             Some(accepted) => Ok(accepted),
-            // The host crashed; whoever still holds its listener belongs to the dead.
+            // The host crashed, so its old listener never accepts again.
             None => std::future::pending().await,
         }
     }
@@ -177,19 +177,19 @@ enum LinkState {
     Cut,
 }
 
-/// What both ends of a stream share.
+/// The state that both ends of a stream share.
 #[derive(Debug)]
 struct Link(Mutex<LinkInner>);
 
 #[derive(Debug)]
 struct LinkInner {
     state: LinkState,
-    /// Who waits, by end and direction.
+    /// The waiting tasks, by end and direction.
     wakers: [Option<Waker>; 4],
 }
 
 impl Link {
-    /// Changes the state and wakes whoever waits. A cut is final.
+    /// Changes the state and wakes the waiting tasks. A cut is final.
     fn set(&self, state: LinkState) {
         let mut inner = self.0.lock();
         if inner.state == LinkState::Cut {
@@ -201,7 +201,7 @@ impl Link {
         wakers.into_iter().flatten().for_each(Waker::wake);
     }
 
-    /// Registers interest in a change, and says whether bytes may pass now.
+    /// Registers the waker for state changes, and is ready if the link is open.
     fn poll_open(&self, slot: usize, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let mut inner = self.0.lock();
         if inner.state == LinkState::Cut {

@@ -1,24 +1,23 @@
-//! Moves opaque frames between two ends of a byte stream.
+//! Carries opaque, checksummed frames over a byte stream.
 //!
 //! ```text
 //! Net::dial / Listener::accept ─► stream ─► split ─► FrameReader + FrameWriter
 //!                                                └─► splice / reunite (bytes again)
 //! ```
 //!
-//! [`Net`] is where streams come from: [`TcpNet`] in the product, [`MemNet`] in tests and in the
-//! simulation, which needs no tokio runtime and whose links can be cut and held. A frame is a kind,
-//! flags and a body; what they mean is the business of whoever sits on top (`wire` for clients,
-//! `consensus` for peers). `docs/PROTOCOL.md` has the bytes.
+//! [`Net`] provides the streams: [`TcpNet`] in production, and [`MemNet`] in tests and simulations.
+//! A frame has a kind, flags and a body, which higher layers interpret: [`crate::wire`] for
+//! clients, and the server for its peers. `docs/PROTOCOL.md` specifies the bytes.
 //!
 //! Invariants:
-//! - An announced length is compared with the limit before anything is allocated for it, and
-//!   memory grows with the bytes that arrive, not with those announced.
-//! - A body is handed out only if its checksum fits.
-//! - Reading and flushing are cancel-safe: a future dropped half way loses and repeats nothing.
-//! - Bodies are shared, not copied: a received body is a slice of the read buffer, large parts of a
-//!   sent one go to the socket from where they lie.
+//! - An announced length is checked against the limit before any allocation. Memory grows with the
+//!   bytes that arrive, not with those announced.
+//! - A body is returned only if its checksum matches.
+//! - Reading and flushing are cancel-safe: a dropped future neither loses nor repeats data.
+//! - Large bodies are not copied. A received body is a slice of the read buffer, and the large
+//!   parts of a sent body are written from their own buffers.
 //!
-//! Left out: timeouts and retries (callers have clocks), encryption, and every meaning.
+//! Timeouts and retries are up to the caller. There is no encryption.
 
 mod frame;
 mod mem;
@@ -43,15 +42,15 @@ pub type Reader<S> = FrameReader<ReadHalf<S>>;
 /// The writing end of a framed stream.
 pub type Writer<S> = FrameWriter<WriteHalf<S>>;
 
-/// Makes a stream a pair of framed ends. Frames are bounded by `frame_bytes_max` in both
-/// directions; raise it with `set_frame_bytes_max` once the peer has shown who it is.
+/// Splits a stream into a frame reader and a frame writer. Both limit bodies to `frame_bytes_max`;
+/// raise that with `set_frame_bytes_max` once the peer is authenticated.
 pub fn split<S: ByteStream>(stream: S, frame_bytes_max: usize) -> (Reader<S>, Writer<S>) {
     let (read, write) = tokio::io::split(stream);
     (FrameReader::new(read, frame_bytes_max), FrameWriter::new(write, frame_bytes_max))
 }
 
-/// The dialling side of a handshake: sends `hello`, and hands back the one frame that answers it
-/// with both ends. What the answer means is the caller's to say, and so is a time limit.
+/// The dialling side of a handshake: sends `hello`, and returns the answering frame with both ends
+/// of the stream. The caller interprets the answer and applies a timeout.
 pub async fn exchange<S: ByteStream>(
     stream: S,
     hello: FrameOut,

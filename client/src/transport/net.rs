@@ -1,4 +1,4 @@
-//! Where byte streams come from.
+//! The [`Net`] trait, which opens byte streams, and its TCP implementation.
 
 use std::future::Future;
 use std::io;
@@ -14,36 +14,40 @@ use crate::types::limits;
 /// fails after [`limits::SESSION_STALL_MS`] without an answer, so one lost probe is tolerated.
 const KEEPALIVE_AFTER: Duration = Duration::from_secs(5);
 
-/// A byte stream that tasks can own.
+/// A bidirectional byte stream that can be moved to another task.
 pub trait ByteStream: AsyncRead + AsyncWrite + Send + Unpin + 'static {}
 
 impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> ByteStream for S {}
 
-/// Dials and listens. Cheap to clone.
+/// A network that can dial and listen. Cheap to clone.
 pub trait Net: Clone + Send + Sync + 'static {
+    /// A connection.
     type Stream: ByteStream;
+    /// A listening socket.
     type Listener: Listener<Stream = Self::Stream>;
 
-    /// Connects to `addr` (`host:port`). The error says which address.
+    /// Connects to `addr` (`host:port`). The error message includes the address.
     fn dial(&self, addr: &str) -> impl Future<Output = io::Result<Self::Stream>> + Send;
 
-    /// Listens on `addr` (`host:port`; port 0: any free one). The error says which address.
+    /// Listens on `addr` (`host:port`); port 0 picks a free port. The error message includes the
+    /// address.
     fn listen(&self, addr: &str) -> impl Future<Output = io::Result<Self::Listener>> + Send;
 }
 
 /// Accepts streams until it is dropped.
 pub trait Listener: Send + 'static {
+    /// An accepted connection.
     type Stream: ByteStream;
 
-    /// The next stream, and who called (for logs). Cancel-safe. An error concerns one caller or a
-    /// lack of resources: pause a little, then go on.
+    /// Waits for a connection, and returns it with the peer's address. Cancel-safe. An error
+    /// concerns one peer or a lack of resources, so pause briefly and accept again.
     fn accept(&mut self) -> impl Future<Output = io::Result<(Self::Stream, String)>> + Send;
 
-    /// The address it listens on, with the actual port.
+    /// The listening address, with the actual port.
     fn local_addr(&self) -> String;
 }
 
-/// [`Net`] on TCP, without Nagle's delay.
+/// The TCP [`Net`]. Its connections disable Nagle's algorithm and use keepalive probes.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct TcpNet;
 
@@ -104,7 +108,7 @@ fn set_stall_timeout(stream: &TcpStream) -> io::Result<()> {
     Ok(sockopt::set_tcp_keepcnt(stream, intervals as u32 - 1)?)
 }
 
-/// An error that names what was tried.
+/// Adds the operation and the address to an error's message.
 pub(super) fn named(error: io::Error, tried: &str, addr: &str) -> io::Error {
     io::Error::new(error.kind(), format!("cannot {tried} {addr}: {error}"))
 }

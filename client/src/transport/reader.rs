@@ -1,11 +1,11 @@
-//! Bytes in, frames out.
+//! [`FrameReader`], which decodes frames from a byte stream.
 
 use bytes::{Buf, BytesMut};
 use tokio::io::{AsyncRead, AsyncReadExt};
 
 use super::frame::{FRAME_HEADER_BYTES, Frame, FrameError, FrameHeader};
 
-/// Read sizes adapt between these: an idle connection holds little, a busy one reads much at once.
+/// The read size adapts between these bounds, so an idle connection uses little memory.
 const READ_BYTES_MIN: usize = 4 << 10;
 const READ_BYTES_MAX: usize = 256 << 10;
 
@@ -19,7 +19,7 @@ pub struct FrameReader<R> {
 }
 
 impl<R: AsyncRead + Unpin> FrameReader<R> {
-    /// Reads frames whose bodies have at most `frame_bytes_max` bytes.
+    /// Creates a reader that accepts bodies of up to `frame_bytes_max` bytes.
     pub fn new(inner: R, frame_bytes_max: usize) -> FrameReader<R> {
         let buffer = BytesMut::new();
         FrameReader { inner, buffer, frame_bytes_max, read_bytes: READ_BYTES_MIN }
@@ -30,13 +30,13 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         self.frame_bytes_max = frame_bytes_max;
     }
 
-    /// Bytes that came of a frame that is not handed out yet.
+    /// The bytes that are buffered but not yet returned as frames.
     pub fn held_bytes(&self) -> usize {
         self.buffer.len()
     }
 
-    /// The next frame; `None` when the stream ended between two frames. Cancel-safe. After an
-    /// error the stream is of no further use.
+    /// Reads the next frame, or returns `None` if the stream ended between frames. Cancel-safe. The
+    /// stream is unusable after an error.
     pub async fn read(&mut self) -> Result<Option<Frame>, FrameError> {
         loop {
             if let Some(frame) = self.buffered()? {
@@ -48,8 +48,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         }
     }
 
-    /// The next frame if all of it has been read from the stream already: lets a caller take a
-    /// burst without waiting.
+    /// Returns the next frame if it is completely buffered, without reading from the stream.
     pub fn buffered(&mut self) -> Result<Option<Frame>, FrameError> {
         let Some(header) = self.header()? else {
             return Ok(None);
@@ -69,7 +68,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         }
     }
 
-    /// Reads once; the room offered follows what has arrived lately, not what was announced.
+    /// Reads once. The buffer grows with recent traffic, never with an announced length.
     async fn fill(&mut self) -> Result<usize, FrameError> {
         if self.buffer.capacity() - self.buffer.len() < self.read_bytes / 2 {
             self.buffer.reserve(self.read_bytes);
@@ -92,7 +91,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         Err(FrameError::Truncated { have: self.buffer.len(), need: FRAME_HEADER_BYTES + body_len })
     }
 
-    /// The stream, and the bytes read from it that belong to no frame handed out.
+    /// Returns the stream and the buffered bytes.
     pub(super) fn into_parts(self) -> (R, BytesMut) {
         (self.inner, self.buffer)
     }

@@ -1,5 +1,5 @@
-//! Back to plain bytes after a handshake: relaying one stream into another, or handing it to
-//! another protocol.
+//! Turns framed streams back into plain bytes after a handshake, to relay them or to run another
+//! protocol on them.
 
 use std::io;
 use std::pin::{Pin, pin};
@@ -11,13 +11,15 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadBuf, Rea
 
 use super::{ByteStream, FrameError, Reader, Writer};
 
-/// Bytes carried at once in each direction.
+/// The copy buffer size for each direction.
 const SPLICE_BYTES: usize = 64 << 10;
 
 /// One of the two spliced streams.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Side {
+    /// The first argument of [`splice()`].
     A,
+    /// The second argument of [`splice()`].
     B,
 }
 
@@ -26,15 +28,15 @@ pub enum Side {
 pub struct SpliceEnd {
     /// The stream that ended or failed first.
     pub side: Side,
-    /// Bytes carried from A to B, and from B to A.
+    /// The bytes copied from A to B, and from B to A.
     pub bytes: [u64; 2],
-    /// `Ok` if the stream simply ended.
+    /// `Ok` if the stream ended normally.
     pub result: io::Result<()>,
 }
 
-/// Carries bytes both ways until either stream ends, then closes both: a relay has no half-open
-/// state. What the first to end has sent is delivered before. Frames read or fed but not handed
-/// on are carried too.
+/// Copies bytes in both directions until either stream ends, then closes both; there is no
+/// half-open state. Everything that the ending stream sent is delivered first. Data already
+/// buffered in the readers and writers is copied too.
 pub async fn splice<A: ByteStream, B: ByteStream>(
     a: (Reader<A>, Writer<A>),
     b: (Reader<B>, Writer<B>),
@@ -53,7 +55,7 @@ pub async fn splice<A: ByteStream, B: ByteStream>(
             Either::Left((ended, _)) | Either::Right((ended, _)) => ended,
         }
     };
-    // Whether the peers still hear of the end is up to them.
+    // A failed shutdown means only that the peer is gone.
     let _ = a_write.shutdown().await;
     let _ = b_write.shutdown().await;
     match ended {
@@ -77,8 +79,7 @@ fn into_io(error: FrameError) -> io::Error {
     }
 }
 
-/// Carries everything from one stream to another, beginning with what its reader has buffered.
-/// Answers which side ended it.
+/// Copies one stream to another, starting with the reader's buffer. Returns the side that ended.
 async fn pump<A: ByteStream, B: ByteStream>(
     (from, source): (Reader<A>, Side),
     (to, target): (&mut WriteHalf<B>, Side),
@@ -96,18 +97,18 @@ async fn pump<A: ByteStream, B: ByteStream>(
     }
 }
 
-/// The two ends of a framed stream as one byte stream again; bytes the reader had buffered come
-/// first. Refused while frames fed to the writer are not flushed.
+/// Rejoins a reader and a writer into one byte stream, which yields the reader's buffered bytes
+/// first. Fails if the writer has unflushed frames.
 pub fn reunite<S: ByteStream>(reader: Reader<S>, writer: Writer<S>) -> io::Result<Rejoined<S>> {
     let (write, unsent) = writer.into_parts();
     if !unsent.is_empty() {
-        return Err(io::Error::other("frames are fed and not flushed: flush before reuniting"));
+        return Err(io::Error::other("the writer has unflushed frames: flush before reuniting"));
     }
     let (read, buffered) = reader.into_parts();
     Ok(Rejoined { first: BytesMut::freeze(buffered), read, write })
 }
 
-/// See [`reunite`].
+/// The byte stream that [`reunite`] returns.
 #[derive(Debug)]
 pub struct Rejoined<S> {
     first: Bytes,

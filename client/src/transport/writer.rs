@@ -1,4 +1,4 @@
-//! Frames in, bytes out.
+//! [`FrameWriter`], which encodes frames to a byte stream.
 
 use std::collections::VecDeque;
 use std::io::{self, IoSlice};
@@ -13,11 +13,12 @@ const COPY_BYTES_MAX: usize = 4 << 10;
 /// Slices handed to the stream at once.
 const SLICES_MAX: usize = 64;
 
-/// Writes frames to a byte stream: small parts gathered, large ones from where they lie.
+/// Writes frames to a byte stream. Small parts are copied into one buffer; large ones are not
+/// copied.
 #[derive(Debug)]
 pub struct FrameWriter<W> {
     inner: W,
-    /// Sealed bytes, in order.
+    /// The buffers that are ready to write, in order.
     queue: VecDeque<Bytes>,
     /// The gathered small parts that follow the queue.
     gathered: BytesMut,
@@ -25,7 +26,7 @@ pub struct FrameWriter<W> {
 }
 
 impl<W: AsyncWrite + Unpin> FrameWriter<W> {
-    /// Writes frames whose bodies have at most `frame_bytes_max` bytes.
+    /// Creates a writer that accepts bodies of up to `frame_bytes_max` bytes.
     pub fn new(inner: W, frame_bytes_max: usize) -> FrameWriter<W> {
         let frame_bytes_max = frame_bytes_max.min(u32::MAX as usize);
         FrameWriter { inner, queue: VecDeque::new(), gathered: BytesMut::new(), frame_bytes_max }
@@ -36,8 +37,8 @@ impl<W: AsyncWrite + Unpin> FrameWriter<W> {
         self.frame_bytes_max = frame_bytes_max.min(u32::MAX as usize);
     }
 
-    /// Feeds all frames, then flushes once. Nothing is sent if one of them is too large; those
-    /// before it stay fed.
+    /// Queues all frames, then flushes once. If a frame is too large nothing is flushed, and the
+    /// frames before it stay queued.
     pub async fn write(
         &mut self,
         frames: impl IntoIterator<Item = FrameOut>,
@@ -46,7 +47,7 @@ impl<W: AsyncWrite + Unpin> FrameWriter<W> {
         self.flush().await
     }
 
-    /// Puts a frame behind those not flushed yet; refuses one that is too large, unchanged.
+    /// Queues a frame. A frame that is too large is refused and leaves the writer unchanged.
     pub fn feed(&mut self, frame: FrameOut) -> Result<(), FrameError> {
         let bytes = frame.body_len();
         if bytes > self.frame_bytes_max {
@@ -65,12 +66,12 @@ impl<W: AsyncWrite + Unpin> FrameWriter<W> {
         Ok(())
     }
 
-    /// Bytes fed and not written.
+    /// The bytes that are queued but not yet written.
     pub fn pending_bytes(&self) -> usize {
         self.queue.iter().map(Bytes::len).sum::<usize>() + self.gathered.len()
     }
 
-    /// Writes everything fed. Cancel-safe: a later flush goes on where this one stopped.
+    /// Writes all queued frames. Cancel-safe: the next flush continues where this one stopped.
     pub async fn flush(&mut self) -> Result<(), FrameError> {
         self.seal();
         while !self.queue.is_empty() {
@@ -90,13 +91,13 @@ impl<W: AsyncWrite + Unpin> FrameWriter<W> {
         Ok(self.inner.flush().await?)
     }
 
-    /// Flushes, then tells the peer that nothing follows.
+    /// Flushes, then shuts down the writing side of the stream.
     pub async fn close(&mut self) -> Result<(), FrameError> {
         self.flush().await?;
         Ok(self.inner.shutdown().await?)
     }
 
-    /// Closes the run of gathered parts.
+    /// Moves the gathered parts to the queue.
     fn seal(&mut self) {
         if !self.gathered.is_empty() {
             self.queue.push_back(self.gathered.split().freeze());
@@ -115,7 +116,7 @@ impl<W: AsyncWrite + Unpin> FrameWriter<W> {
         }
     }
 
-    /// The stream, and the bytes fed and not written.
+    /// Returns the stream and the unwritten bytes.
     pub(super) fn into_parts(mut self) -> (W, VecDeque<Bytes>) {
         self.seal();
         (self.inner, self.queue)

@@ -1,22 +1,22 @@
-//! Which clusters an event is for.
+//! The clusters that an event is addressed to.
 
 use super::event::header_section;
 use super::{EventBytes, Name, Value};
 
-/// The clusters that an event is for, as bridges know them: the names in its header `to`, separated by
-/// commas.
+/// The clusters that an event is addressed to: the comma-separated names in its header `to`.
+/// Bridges use it to decide whether to forward the event.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Recipients(Vec<String>);
 
 impl Recipients {
-    /// The entry of the variable header that is the address.
+    /// The name of the variable header entry that lists the recipients.
     pub const HEADER: &str = "to";
-    /// How the name of that entry is encoded.
+    /// The postcard encoding of that name.
     const ENTRY: &[u8] = b"\x02to";
 
-    /// Reads it from an event; `None`: the event is for every cluster.
+    /// Reads the recipients of an event. `None` means that the event is for every cluster.
     pub fn of(event: &EventBytes) -> Option<Recipients> {
-        // Nearly no event has one: it is parsed only where it may be.
+        // Few events have recipients, so search the raw bytes before parsing the header.
         let section = header_section(event.as_bytes());
         if !section.windows(Self::ENTRY.len()).any(|bytes| bytes == Self::ENTRY) {
             return None;
@@ -28,12 +28,12 @@ impl Recipients {
         Some(Recipients(names.map(String::from).collect())).filter(|address| !address.0.is_empty())
     }
 
-    /// Whether the cluster of this name is among them.
+    /// Whether `cluster` is a recipient.
     pub fn includes(&self, cluster: &Name) -> bool {
         self.0.iter().any(|name| name == cluster.as_str())
     }
 
-    /// Whether that cluster is the only one.
+    /// Whether `cluster` is the only recipient.
     pub fn is_only(&self, cluster: &Name) -> bool {
         self.0.iter().all(|name| name == cluster.as_str())
     }

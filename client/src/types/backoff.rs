@@ -1,16 +1,19 @@
-//! Pauses that change from failure to failure.
+//! The value of the `redelivery_delay` property.
 
 use std::fmt;
 use std::str::FromStr;
 
-/// Longest pause, in milliseconds: an hour.
+/// The longest delay, in milliseconds: one hour.
 const LONGEST_MS: u64 = 3_600_000;
-/// Bits of a step.
+/// Bits per encoded delay.
 const BITS: u32 = 9;
 
-/// A list of 1 to 7 pauses, in one number, so that it is a value of a property like any other. Each is
-/// one of 487 *steps*: 0 to 99 ms, and from there on what has two digits and zeros behind them. The
-/// first step is in the lowest bits; a step is counted from 1, and 0 ends the list.
+/// The delays before an event is redelivered: one for its first failed delivery, one for the
+/// second, and so on. Written as `100/1000/45000`, in milliseconds.
+///
+/// The list has 1 to 7 delays and is packed into one `i64`, like every other property value. Each
+/// delay is one of 487 *steps*: 0 to 99 ms, then values with two significant digits. Steps are
+/// numbered from 1 and take 9 bits each. The first is in the lowest bits, and 0 ends the list.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RedeliveryDelays(i64);
 
@@ -37,14 +40,14 @@ fn millis(step: i64) -> u64 {
 }
 
 impl RedeliveryDelays {
-    /// What people may write.
+    /// The accepted syntax, for help texts and error messages.
     pub const ALLOWED: &str =
         "up to 7 pauses such as 10/250/45000, each 0 to 3600000 ms with 2 digits before its zeros";
 
-    /// No pause.
+    /// Redeliver immediately.
     pub const NONE: RedeliveryDelays = RedeliveryDelays(1);
 
-    /// The list that this number is, if it is one.
+    /// Unpacks a property value. Returns `None` if `number` is not a valid list.
     pub fn of_number(number: i64) -> Option<RedeliveryDelays> {
         let backoff = RedeliveryDelays(number);
         let ends = backoff.steps().count() as u32 * BITS;
@@ -53,7 +56,7 @@ impl RedeliveryDelays {
         (whole && backoff.steps().all(valid)).then_some(backoff)
     }
 
-    /// The number that it is.
+    /// The packed property value.
     pub const fn number(self) -> i64 {
         self.0
     }
@@ -64,13 +67,14 @@ impl RedeliveryDelays {
         steps.take_while(|step| *step > 0)
     }
 
-    /// The pause after so many failures, in milliseconds: after more than are in the list, the last.
+    /// The delay in milliseconds after `failures` failed deliveries. The last delay of the list
+    /// repeats.
     pub fn after(self, failures: u32) -> u64 {
         self.steps().take(failures.max(1) as usize).last().map_or(0, millis)
     }
 }
 
-/// With `/` between them.
+/// Parses delays separated by `/`.
 impl FromStr for RedeliveryDelays {
     type Err = ();
 
@@ -120,7 +124,7 @@ mod tests {
         }
         let two: RedeliveryDelays = "100/2000".parse().unwrap();
         assert_eq!([0, 1, 2, 3, u32::MAX].map(|n| two.after(n)), [100, 100, 2000, 2000, 2000]);
-        // No list, a step that is none, something after the end.
+        // An empty list, an invalid step, and bits after the terminator.
         for number in [0, -1, 500, 1 | 1 << (2 * BITS), i64::MAX] {
             assert_eq!(RedeliveryDelays::of_number(number), None, "{number}");
         }

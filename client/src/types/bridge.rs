@@ -1,4 +1,4 @@
-//! What is said of a bridge: which events go from where to where, and how.
+//! The definition of a bridge, which copies events between this cluster and a peer cluster.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -7,13 +7,13 @@ use serde::{Deserialize, Serialize};
 
 use super::{ClusterId, Name, Property, Qos, Subscription, debug_without_token};
 
-/// Which way a leg goes, seen from the cluster that has the bridge.
+/// The direction of a [`Leg`], seen from the cluster that defines the bridge.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Direction {
-    /// From a channel here to one at the peer.
+    /// From a local channel to a channel of the peer.
     Export,
-    /// From a channel at the peer to one here.
+    /// From a channel of the peer to a local channel.
     Import,
 }
 
@@ -26,20 +26,21 @@ impl fmt::Display for Direction {
     }
 }
 
-/// Events of one channel on their way to another.
+/// One flow of a bridge: it copies the events of one channel to a channel of the other cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Leg {
+    /// Whether events are exported or imported.
     pub way: Direction,
-    /// The channel here.
+    /// The channel in this cluster.
     pub local: Name,
-    /// The channel at the peer.
+    /// The channel in the peer cluster.
     pub remote: Name,
-    /// The types of events that travel; none named: all.
+    /// The event types to copy. Empty means all.
     pub types: Subscription,
 }
 
 impl Leg {
-    /// The channel that the events come from.
+    /// The channel that the leg consumes from.
     pub fn source(&self) -> &Name {
         match self.way {
             Direction::Export => &self.local,
@@ -47,7 +48,7 @@ impl Leg {
         }
     }
 
-    /// The channel that they go to.
+    /// The channel that the leg publishes to.
     pub fn destination(&self) -> &Name {
         match self.way {
             Direction::Export => &self.remote,
@@ -56,27 +57,31 @@ impl Leg {
     }
 }
 
-/// A bridge as it is asked for.
+/// The requested settings of a bridge.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BridgeSpec {
-    /// Names the proxies that it has at the peer: drawn by who defines it, so that no other bridge, past
-    /// or present, has the same, and a cluster restored from a backup finds them again.
+    /// Part of the names of the bridge's proxies at the peer. It is chosen at random when the
+    /// bridge is defined, so no other bridge shares those proxies and a cluster restored from a
+    /// backup finds them again.
     #[serde(default)]
     pub tag: u64,
-    /// Client addresses of the peer, any of them.
+    /// Client addresses of any of the peer's nodes.
     pub servers: Vec<String>,
-    /// What the peer wants to see; empty: nothing.
+    /// The token to present to the peer. Empty if the peer requires none.
     pub token: String,
+    /// The channels to copy.
     pub legs: Vec<Leg>,
-    /// Events of a priority that is named here have another one at the destination.
+    /// Maps an event's priority at the source to its priority at the destination. Other priorities
+    /// are unchanged.
     pub priorities: BTreeMap<i16, i16>,
-    /// What is set for the proxies that the events wait at.
+    /// QoS properties for the proxies that the legs consume from.
     pub qos: Qos,
-    /// The name of this cluster in the [address](super::Recipients) of events; `None`: it takes only those
-    /// without an address.
+    /// This cluster's name in the [recipients](super::Recipients) of events. With `None` it
+    /// receives only events that name no recipients.
     #[serde(default)]
     pub known_as: Option<Name>,
-    /// The bridge whose exports this one carries while that has no link; it names none of its own.
+    /// Makes this bridge a standby: it carries the exports of the named bridge while that one is
+    /// disconnected, and defines none of its own.
     #[serde(default)]
     pub standby_for: Option<Name>,
 }
@@ -84,8 +89,9 @@ pub struct BridgeSpec {
 debug_without_token!(BridgeSpec { tag, servers, legs, priorities, qos, known_as, standby_for });
 
 impl BridgeSpec {
-    /// What the proxies of its legs have. They wait for as long as it takes: only a bridge that is
-    /// gone gives events back, and none is given up because many bridges have failed.
+    /// The QoS of the legs' proxies, which are always exclusive. By default a lease lasts a day,
+    /// deliveries are unlimited and the proxy never expires: events are redelivered only after the
+    /// bridge disconnects, and repeated bridge failures never dead-letter one.
     pub fn proxy_qos(&self) -> Qos {
         let mut qos = Qos::from([
             (Property::AckWait, 86_400_000),
@@ -98,11 +104,13 @@ impl BridgeSpec {
     }
 }
 
-/// The two clusters that a bridge was first between. Another one at either end is a stranger, even if
-/// it was made from a backup of the first: what was carried over since then it does not know.
+/// The ids of the two clusters that a bridge first connected. Another cluster at either end is
+/// refused, even one restored from a backup, because it does not know which events were copied
+/// since that backup.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PinnedClusters {
-    /// The cluster that has the bridge.
+    /// The cluster that defines the bridge.
     pub home: ClusterId,
+    /// The cluster that the bridge connects to.
     pub peer: ClusterId,
 }

@@ -1,4 +1,4 @@
-//! CloudEvents 1.0, as a form of the structured event.
+//! Conversion between CloudEvents 1.0 and Aqueduct's structured events.
 //!
 //! | CloudEvents | structured event |
 //! |---|---|
@@ -30,28 +30,34 @@ mod tests;
 
 use thiserror::Error;
 
-/// What a CloudEvent must have, for events that do not say it.
+/// Values for the required CloudEvents attributes, used when an event lacks them.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CloudDefaults {
+    /// The default `id`.
     pub id: String,
-    /// A URI reference.
+    /// The default `source`: a URI reference.
     pub source: String,
+    /// The default `type`.
     pub kind: String,
 }
 
-/// Why a text is no CloudEvent.
+/// The error for input that is not a valid CloudEvent.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum CloudEventError {
+    /// The input is not a JSON object. Holds the parser's message.
     #[error("it is not a JSON object: {0}")]
     NotJson(String),
+    /// The named required attribute is missing.
     #[error("it has no '{0}', which every CloudEvent has")]
     Missing(&'static str),
+    /// `specversion` is not `1.0`.
     #[error("'specversion' is '{}': this build knows 1.0", .0.escape_debug())]
     Version(String),
+    /// The attribute `name` is invalid, for the reason in `why`.
     #[error("'{}' {why}", .name.escape_debug())]
     Attribute { name: String, why: &'static str },
 }
 
-fn wrong(name: &str, why: &'static str) -> CloudEventError {
+fn invalid(name: &str, why: &'static str) -> CloudEventError {
     CloudEventError::Attribute { name: name.into(), why }
 }

@@ -1,15 +1,15 @@
-//! The wait of an event between a failed delivery and the next.
+//! The delay of an event between a failed delivery and the next.
 
 use serde::{Deserialize, Serialize};
 
 use super::Timestamp;
 
-/// How long an event waits at one proxy, after a nack or by `redelivery_delay`. Of two for one event
-/// the greater is the later word.
+/// A pending redelivery delay of one event at one proxy, set by a nack or by `redelivery_delay`. Of
+/// two delays for the same event, the greater is the more recent.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Delay {
-    /// It is not delivered before.
+    /// The earliest time of the next delivery.
     pub until: Timestamp,
-    /// Its deliveries that failed: how far it is in a list of pauses.
+    /// The number of failed deliveries, which selects the entry of `redelivery_delay`.
     pub failed: u32,
 }

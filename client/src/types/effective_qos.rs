@@ -1,81 +1,89 @@
-//! What the properties set on a channel, and on the admins and proxies of its sides, come to.
+//! Effective QoS: the typed settings of a channel, proxy or lane after inheritance and defaults.
 
 use super::qos::{Property, Qos};
 use super::{RedeliveryDelays, limits};
 
-/// Which event of a proxy goes first.
+/// The order in which a proxy delivers its events (`order_policy`).
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Order {
-    /// In the order of sequences.
+    /// By sequence.
     #[default]
     Fifo,
-    /// The greatest priority first, then the lowest sequence.
+    /// Highest priority first, then by sequence.
     Priority,
-    /// The earliest end first (those without one last), then the lowest sequence.
+    /// Earliest expiry first, then by sequence. Events that never expire come last.
     Deadline,
 }
 
-/// Which event goes when there are too many.
+/// Which event is discarded when a queue is over its limit (`discard_policy`).
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Discard {
-    /// The oldest.
+    /// The oldest event.
     #[default]
     Fifo,
-    /// The newest.
+    /// The newest event.
     Lifo,
-    /// The lowest priority, and of those the newest.
+    /// The event with the lowest priority; among equals, the newest.
     Priority,
-    /// The earliest end, and of those the oldest; those without one last.
+    /// The event that expires first; among equals, the oldest. Events that never expire go last.
     Deadline,
 }
 
-/// Which proxy of a channel, or lane, is served next, when there is more to do than at once.
+/// How a channel chooses the next proxy or lane to serve when several have work
+/// (`scheduling_policy`, `supplier_scheduling_policy`).
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Scheduling {
-    /// One after the other.
+    /// Each in turn.
     #[default]
     RoundRobin,
-    /// Shares by their weights.
+    /// In proportion to `scheduling_weight`.
     Weighted,
-    /// The highest priority, which rises by 1 for each `aging_ms` waited; 0: never.
+    /// Highest `scheduling_priority` first. A priority rises by 1 for every `aging_ms` spent
+    /// waiting; 0 disables aging.
     Priority { aging_ms: u64 },
-    /// Whose next event ends first.
+    /// The one whose next event expires first.
     EarliestDeadline,
 }
 
-/// What holds for a consumer proxy.
+/// The effective QoS of a consumer's proxy.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ProxyQos {
+    /// The delivery order.
     pub order: Order,
-    /// Events of one ordering key go one at a time.
+    /// Whether events with the same ordering key are delivered one at a time.
     pub by_key: bool,
+    /// Which event is discarded beyond `max_events`.
     pub discard: Discard,
-    /// Unsettled events; 0: no limit.
+    /// The limit on unsettled events; 0 means no limit.
     pub max_events: u64,
-    /// What admin or proxy say, in milliseconds; 0: nothing. What the channel says is a matter of
-    /// its events.
+    /// The event timeout set on the proxy or its admin, in milliseconds; 0 means none. A timeout
+    /// set on the channel is applied to each event on acceptance instead.
     pub timeout_ms: u64,
+    /// Whether the start times of events are honoured.
     pub start_time_supported: bool,
+    /// Whether the stop times and timeouts of events are honoured.
     pub stop_time_supported: bool,
+    /// The most events delivered in one batch.
     pub batch_max: u32,
+    /// How long events are collected into a batch, in milliseconds; 0 delivers at once.
     pub pacing_ms: u64,
-    /// Against other proxies, where the channel's scheduling goes by weights.
+    /// The proxy's share under [`Scheduling::Weighted`].
     pub weight: u32,
-    /// Against other proxies, where the channel's scheduling goes by priorities.
+    /// The proxy's priority under [`Scheduling::Priority`].
     pub urgency: i16,
-    /// Events in a second; 0: no limit.
+    /// The most deliveries per second; 0 means no limit.
     pub rate: u64,
-    /// Pauses before an event goes again that failed.
+    /// The delays before a failed event is redelivered.
     pub backoff: RedeliveryDelays,
-    /// Lease of a delivery.
+    /// The lease of a delivery, in milliseconds.
     pub ack_wait_ms: u64,
-    /// Failed deliveries after which an event is a dead letter; 0: no limit.
+    /// The number of failed deliveries that dead-letters an event; 0 means no limit.
     pub max_deliveries: u32,
-    /// Delivered and unsettled events, over all clients.
+    /// The limit on delivered but unsettled events, over all clients of the proxy.
     pub max_in_flight: u32,
-    /// One of its clients gets all events.
+    /// Whether one client receives all events while the others stand by.
     pub exclusive: bool,
-    /// Without a client for so long the proxy is deleted; 0: never.
+    /// The proxy is deleted after this many milliseconds without a client; 0 means never.
     pub inactivity_ms: u64,
 }
 
@@ -86,7 +94,7 @@ impl Default for ProxyQos {
 }
 
 impl ProxyQos {
-    /// What the settings of a proxy, its admin and its channel come to.
+    /// Resolves the properties set on a proxy, its admin and its channel.
     pub fn new(proxy: &Qos, admin: &Qos, channel: &Qos) -> ProxyQos {
         let value = |property| Qos::resolve(&[proxy, admin, channel], property);
         let order = match value(Property::OrderPolicy) {
@@ -118,39 +126,43 @@ impl ProxyQos {
         }
     }
 
-    /// Whether something is to be done for a proxy although no consumer is there.
+    /// Whether the proxy discards or expires events even while no consumer is attached.
     pub fn acts_alone(&self) -> bool {
         self.max_events > 0 || self.timeout_ms > 0
     }
 }
 
-/// What stays of a channel's newest events whoever has settled them: as much as all three allow.
+/// How many of its newest events a channel retains after all proxies have settled them. The
+/// strictest of the three limits applies.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct History {
+    /// The most events.
     pub events: u64,
+    /// The most bytes.
     pub bytes: u64,
-    /// 0: no limit.
+    /// The greatest age in milliseconds; 0 means no limit.
     pub age_ms: u64,
 }
 
-/// What holds for a lane and, when they are accepted, for events of it that ask for nothing.
+/// The effective QoS of a lane, including the defaults for the events published on it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LaneQos {
+    /// The priority of events that set none.
     pub priority: i16,
-    /// 0: never.
+    /// The timeout of events that set none, in milliseconds; 0 means that they never expire.
     pub timeout_ms: u64,
-    /// How often it is polled, if it is.
+    /// The interval between polls of a pull supplier, in milliseconds.
     pub poll_ms: u64,
-    /// How many events are asked for then.
+    /// The number of events requested per poll.
     pub batch_max: u32,
-    /// Against other lanes, where the channel's scheduling goes by weights.
+    /// The lane's share under [`Scheduling::Weighted`].
     pub weight: u32,
-    /// Against other lanes, where the channel's scheduling goes by priorities.
+    /// The lane's priority under [`Scheduling::Priority`].
     pub urgency: i16,
 }
 
 impl LaneQos {
-    /// What the settings of a lane, its supplier admin and its channel come to.
+    /// Resolves the properties set on a lane, its supplier admin and its channel.
     pub fn new(lane: &Qos, admin: &Qos, channel: &Qos) -> LaneQos {
         let value = |property| Qos::resolve(&[lane, admin, channel], property);
         LaneQos {
@@ -164,26 +176,30 @@ impl LaneQos {
     }
 }
 
-/// What holds for a channel as a whole.
+/// The effective QoS of a channel as a whole.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ChannelQos {
-    /// Events stay in the leader's memory: no log, no disk, and lost with it.
+    /// Whether events are kept in the leader's memory only, and lost when it fails.
     pub best_effort: bool,
-    /// 0: no limit.
+    /// The limit on pending events; 0 means no limit.
     pub max_queue_length: u64,
-    /// Pending bytes at which publishes are refused.
+    /// The limit on pending bytes, at which publishes are refused.
     pub max_queue_bytes: u64,
+    /// Whether publishes are refused at `max_queue_length`. Otherwise events are discarded.
     pub reject_new_events: bool,
+    /// Which event is discarded beyond `max_queue_length`.
     pub discard: Discard,
-    /// 0: no limit of its own.
+    /// The limit on durable proxies plus ephemeral consumers; 0 means that the channel sets none.
     pub max_consumers: u64,
-    /// 0: no limit of its own.
+    /// The limit on connected suppliers; 0 means that the channel sets none.
     pub max_suppliers: u64,
-    /// How long repeats are told by their ids; 0: not at all.
+    /// How long a dedup key is remembered, in milliseconds; 0 disables deduplication by key.
     pub dedup_ms: u64,
+    /// The scheduling policy among the channel's proxies.
     pub scheduling: Scheduling,
-    /// The same for its lanes.
+    /// The scheduling policy among the channel's lanes.
     pub supplier_scheduling: Scheduling,
+    /// How many settled events are retained.
     pub history: History,
 }
 
@@ -194,8 +210,8 @@ impl Default for ChannelQos {
 }
 
 impl ChannelQos {
-    /// So many events that somebody waits for are refused others; 0: only bytes count. Where the discard
-    /// policy acts the leader makes room.
+    /// The number of pending events at which publishes are refused; 0 means that only bytes are
+    /// limited. `max_queue_length` does not count here if the channel discards events instead.
     pub fn events_max(&self) -> u64 {
         let set = if self.reject_new_events { self.max_queue_length } else { 0 };
         match (self.best_effort, set) {
@@ -205,7 +221,7 @@ impl ChannelQos {
         }
     }
 
-    /// What the settings of a channel come to.
+    /// Resolves the properties set on a channel.
     pub fn new(channel: &Qos) -> ChannelQos {
         let value = |property| Qos::resolve(&[channel], property);
         let best_effort = value(Property::EventReliability) == 1;

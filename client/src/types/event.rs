@@ -42,81 +42,90 @@ const ROUTED: u8 = 2;
 const ORDERED: u8 = 4;
 const KEY_BYTES: usize = 16;
 const ORDER_BYTES: usize = 4;
-/// How nearly all events begin: plain, without priority and timeout.
+/// The first bytes of most events: version 1, no flags, no priority and no timeout.
 const ORDINARY: [u8; 8] = [PLAIN, 0, 0, 0, 0, 0, 0, 0];
 
-/// A value of a header or filterable field.
+/// The value of a variable header entry or a filterable field.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Value {
+    /// A boolean.
     Bool(bool),
+    /// A signed integer.
     Int(i64),
+    /// A floating-point number.
     Float(f64),
+    /// A UTF-8 string.
     Text(String),
 }
 
-/// The named parts of a structured event.
+/// The metadata of an [`Event`]: its type, name, variable header and filterable fields.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Header {
-    /// OMG `domain_name`: the vertical industry or application.
+    /// The application or industry that defines the event type (OMG `domain_name`).
     pub domain: String,
-    /// OMG `type_name`: the category of the event within its domain.
+    /// The event type within its domain (OMG `type_name`).
     pub kind: String,
-    /// OMG `event_name`: this instance.
+    /// The name of this particular event (OMG `event_name`).
     pub name: String,
-    /// OMG variable header: per-event hints, name and value. The one named `key` is the event's
-    /// [ordering key](OrderKey).
+    /// Named values that affect how the event is handled (OMG variable header). The entry `key` is
+    /// the event's [ordering key](OrderKey).
     pub variable: Vec<(String, Value)>,
-    /// OMG filterable body: what filters look at, name and value.
+    /// Named application values (OMG filterable body).
     pub fields: Vec<(String, Value)>,
 }
 
-/// An event as people think of it.
+/// A structured event in decoded form: an opaque body with optional metadata.
+///
+/// Create one with [`Event::of_body`], and set further fields with struct update syntax.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Event {
-    /// OMG Priority, −32767…32767; 0 is the default.
+    /// The priority, from −32767 to 32767; greater is more urgent. 0 inherits the lane's priority.
     pub priority: i16,
-    /// Milliseconds after acceptance at which it expires; 0: never.
+    /// The event expires this many milliseconds after acceptance; 0 sets no timeout of its own.
     pub timeout_ms: u32,
-    /// OMG StartTime, not delivered before: milliseconds since the Unix epoch; 0: none.
+    /// The earliest delivery time in milliseconds since the Unix epoch (OMG StartTime); 0 means
+    /// none.
     pub start_ms: u64,
-    /// OMG StopTime, it expires then, likewise.
+    /// The expiry time in milliseconds since the Unix epoch (OMG StopTime); 0 means none.
     pub stop_ms: u64,
-    /// What tells a repeat, on whatever lane it comes.
+    /// The key by which the channel detects a duplicate of this event on any lane.
     pub dedup: Option<DedupKey>,
-    /// Where it has been, if it came over a bridge.
+    /// The clusters that the event has passed through, if it came over a bridge.
     pub route: Option<Route>,
+    /// The event's type, name and named values.
     pub header: Header,
-    /// Opaque bytes.
+    /// The payload, which the cluster does not interpret.
     pub body: Bytes,
 }
 
-/// What an event asks for itself; all 0: nothing.
+/// The QoS values in an event's own header. 0 means that a value is not set.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct EventQos {
+    /// The priority; greater is more urgent.
     pub priority: i16,
-    /// After it was accepted.
+    /// The time from acceptance to expiry, in milliseconds.
     pub timeout_ms: u32,
-    /// Milliseconds since the Unix epoch.
+    /// The earliest delivery time, in milliseconds since the Unix epoch.
     pub start_ms: u64,
-    /// Milliseconds since the Unix epoch.
+    /// The expiry time, in milliseconds since the Unix epoch.
     pub stop_ms: u64,
 }
 
-/// Where the digest of the ordering key begins, if there is one.
+/// The offset of the ordering key's digest, if the event has one.
 fn order_start(event: &[u8]) -> usize {
     if event.first() == Some(&TIMED) { TIMED_BYTES } else { PLAIN_BYTES }
 }
 
-/// Where the route of an event begins, if it has one.
+/// The offset of the route, if the event has one.
 fn route_start(event: &[u8]) -> usize {
     let flags = event.get(1).copied().unwrap_or(0);
     let order = if flags & ORDERED != 0 { ORDER_BYTES } else { 0 };
     order_start(event) + order + (if flags & KEYED != 0 { KEY_BYTES } else { 0 })
 }
 
-/// Bytes of the fixed part of an event: all before the header section.
+/// The length of the fixed part: everything before the header section.
 fn fixed_len(event: &[u8]) -> usize {
     let start = route_start(event);
     match event.get(1) {
@@ -128,7 +137,7 @@ fn fixed_len(event: &[u8]) -> usize {
 }
 
 impl Route {
-    /// Reads it from the bytes of an event. Bytes that are none have no route.
+    /// Reads the route of an encoded event. Returns `None` if it has none or is malformed.
     pub fn read(event: &[u8]) -> Option<Route> {
         let is_event = matches!(event.first(), Some(&(PLAIN | TIMED)));
         if !is_event || event.get(1)? & ROUTED == 0 {
@@ -139,7 +148,7 @@ impl Route {
 }
 
 impl DedupKey {
-    /// Reads it from the bytes of an event. Bytes that are none have no key.
+    /// Reads the dedup key of an encoded event. Returns `None` if it has none or is malformed.
     pub fn read(event: &[u8]) -> Option<DedupKey> {
         let is_event = matches!(event.first(), Some(&(PLAIN | TIMED)));
         if !is_event || event.get(1)? & KEYED == 0 {
@@ -152,7 +161,8 @@ impl DedupKey {
 }
 
 impl OrderKey {
-    /// Reads it from the bytes of an event. Bytes that are none have no key.
+    /// Reads the ordering key of an encoded event. Returns the empty key if it has none or is
+    /// malformed.
     pub fn read(event: &[u8]) -> OrderKey {
         let is_event = matches!(event.first(), Some(&(PLAIN | TIMED)));
         if !is_event || event.get(1).is_none_or(|flags| flags & ORDERED == 0) {
@@ -164,8 +174,8 @@ impl OrderKey {
 }
 
 impl EventQos {
-    /// Reads it from the bytes of an event. Bytes that are none ask for nothing: whoever accepts
-    /// events from strangers checks them before.
+    /// Reads the QoS values of an encoded event. Malformed bytes yield the defaults, so validate
+    /// untrusted input with [`EventBytes::check`] first.
     pub fn read(event: &[u8]) -> EventQos {
         let is_event = matches!(event.first(), Some(&(PLAIN | TIMED)));
         if event.starts_with(&ORDINARY) || !is_event {
@@ -186,7 +196,7 @@ impl EventQos {
     }
 }
 
-/// The header section of an event; empty where bytes are none.
+/// The header section of an encoded event; empty if the bytes are malformed.
 pub(super) fn header_section(event: &[u8]) -> &[u8] {
     if !matches!(event.first(), Some(&(PLAIN | TIMED))) {
         return &[];
@@ -196,57 +206,73 @@ pub(super) fn header_section(event: &[u8]) -> &[u8] {
     event.get(fixed..).and_then(|rest| rest.get(..length as usize)).unwrap_or_default()
 }
 
-/// Refuses a type whose names are longer than a channel takes.
+/// Refuses a domain or type name that is too long.
 fn check_type(of: TypeRef) -> Result<(), EventError> {
     let longest = of.domain.len().max(of.kind.len());
     if of.fits() { Ok(()) } else { Err(EventError::TypeName(longest)) }
 }
 
-/// An event as it travels: checked once at the border, then opaque.
+/// An encoded event. It is validated once, then stored and delivered as these same bytes. Cheap to
+/// clone.
+///
+/// [`Event::encode`] creates one. [`EventBytes::body`] reads the body without parsing the header,
+/// and [`EventBytes::decode`] parses everything.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct EventBytes(Bytes);
 
-/// What is stored under a [`super::PayloadKey`].
+/// An accepted event with its origin, as stored under a [`super::PayloadKey`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Payload {
-    /// The lane it was published on.
+    /// The lane that the event was published on.
     pub lane: LaneId,
-    /// Its sequence on that lane.
+    /// The event's sequence on that lane.
     pub sequence: u64,
-    /// When it was accepted.
+    /// The time of acceptance.
     pub accepted: Timestamp,
+    /// The encoded event.
     pub event: EventBytes,
 }
 
-/// Why bytes are not an event.
+/// The error for an event that cannot be encoded or decoded.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum EventError {
+    /// The event, of this many bytes, ends inside its fixed part.
     #[error("event of {0} bytes is cut short: its fixed part has {PLAIN_BYTES} at least")]
     Short(usize),
+    /// The encoding version is unknown.
     #[error("event version {0} is unknown: this build reads versions {PLAIN} and {TIMED}")]
     Version(u8),
-    #[error("event has flags {0:#010b}, of which this build does not know all")]
+    /// The flags byte has unknown bits.
+    #[error("event flags {0:#010b} include some that this build does not know")]
     Flags(u8),
+    /// The route is malformed.
     #[error("event has a route that does not parse")]
     Route,
+    /// The header section, of this many bytes, exceeds its limit or the event's length.
     #[error("event header section of {0} bytes is too long or longer than the event itself")]
     HeaderLength(usize),
+    /// The header section is malformed.
     #[error("event header section does not parse: {0}")]
     Header(String),
+    /// The domain or type name, of this many bytes, is too long.
     #[error("domain or type of {0} bytes is too long: use at most {max}", max = limits::TYPE_NAME_BYTES_MAX)]
     TypeName(usize),
+    /// The event has `bytes` bytes, and the limit is `max`.
     #[error("event of {bytes} bytes is larger than the {max} allowed")]
     TooLarge { bytes: usize, max: usize },
 }
 
 impl Event {
-    /// An event with a body and nothing else.
+    /// Creates an event with this body and no metadata.
     pub fn of_body(body: impl Into<Bytes>) -> Event {
         Event { body: body.into(), ..Event::default() }
     }
 
-    /// Encodes the event; refuses a header section beyond [`limits::EVENT_HEADER_BYTES_MAX`], and a
-    /// domain or type beyond [`limits::TYPE_NAME_BYTES_MAX`].
+    /// Encodes the event.
+    ///
+    /// # Errors
+    /// The header section exceeds [`limits::EVENT_HEADER_BYTES_MAX`], or the domain or type exceeds
+    /// [`limits::TYPE_NAME_BYTES_MAX`].
     pub fn encode(&self) -> Result<EventBytes, EventError> {
         check_type(TypeRef { domain: &self.header.domain, kind: &self.header.kind })?;
         let header = if self.header == Header::default() {
@@ -290,8 +316,8 @@ impl Event {
 }
 
 impl EventBytes {
-    /// Checks the fixed part, the size against `max` bytes, and the length of domain and type. The
-    /// rest of the header section is parsed only when somebody asks for it.
+    /// Validates untrusted bytes as an event of at most `max` bytes. Checks the fixed part and the
+    /// lengths of domain and type; the rest of the header section is parsed on demand.
     pub fn check(bytes: Bytes, max: usize) -> Result<EventBytes, EventError> {
         if bytes.len() > max {
             return Err(EventError::TooLarge { bytes: bytes.len(), max });
@@ -326,27 +352,27 @@ impl EventBytes {
         fixed_len(&self.0)
     }
 
-    /// Whether the bytes of an event say what tells a repeat of it: a dedup key or a route.
+    /// Whether an encoded event has a dedup key or a route, by which duplicates are detected.
     pub fn tells_repeats(event: &[u8]) -> bool {
         matches!(event, [PLAIN | TIMED, flags, ..] if *flags & (KEYED | ROUTED) != 0)
     }
 
-    /// What tells a repeat.
+    /// The event's dedup key, if it has one.
     pub fn dedup_key(&self) -> Option<DedupKey> {
         DedupKey::read(&self.0)
     }
 
-    /// Whether it came over a bridge.
+    /// Whether the event came over a bridge.
     pub fn is_routed(&self) -> bool {
         self.0[1] & ROUTED != 0
     }
 
-    /// Where it has been, if it came over a bridge.
+    /// The event's route, if it came over a bridge.
     pub fn route(&self) -> Option<Route> {
         Route::read(&self.0)
     }
 
-    /// The same event with another route, for the next hop.
+    /// Returns a copy with `route` as its route, for the next hop.
     pub fn routed(&self, route: &Route) -> EventBytes {
         let (start, end) = (route_start(&self.0), self.fixed_len());
         let mut bytes = BytesMut::with_capacity(self.0.len() + 64 + 8 * limits::HOPS_MAX);
@@ -357,7 +383,7 @@ impl EventBytes {
         EventBytes(bytes.freeze())
     }
 
-    /// The same event without a dedup key.
+    /// Removes the dedup key.
     pub fn unkeyed(self) -> EventBytes {
         if self.dedup_key().is_none() {
             return self;
@@ -369,7 +395,7 @@ impl EventBytes {
         EventBytes(bytes.freeze())
     }
 
-    /// The same event as a new one: it has been nowhere.
+    /// Returns a copy without a route, which a channel treats as a new event.
     pub fn unrouted(&self) -> EventBytes {
         let mut bytes = BytesMut::from(&self.0[..route_start(&self.0)]);
         bytes[1] &= !ROUTED;
@@ -377,7 +403,8 @@ impl EventBytes {
         EventBytes(bytes.freeze())
     }
 
-    /// The same event with a route of before protocol version 11, which does not say when it was accepted.
+    /// Removes the parts of the route that clusters before protocol version 11 cannot read: the
+    /// acceptance time and the position at the origin.
     pub fn undated(self) -> EventBytes {
         match self.route() {
             Some(route) if route.accepted > Timestamp(0) => {
@@ -387,14 +414,15 @@ impl EventBytes {
         }
     }
 
-    /// The same event with another priority.
+    /// Replaces the priority.
     pub fn prioritized(self, priority: i16) -> EventBytes {
         let mut bytes = BytesMut::from(self.0);
         bytes[2..4].copy_from_slice(&priority.to_le_bytes());
         EventBytes(bytes.freeze())
     }
 
-    /// The same event after so many milliseconds: its timeout is what is left, 1 ms at least.
+    /// Subtracts `millis` from the timeout, leaving at least 1 ms. An event without a timeout is
+    /// unchanged.
     pub fn having_waited(self, millis: u64) -> EventBytes {
         let timeout = u64::from(self.qos().timeout_ms);
         if timeout == 0 || millis == 0 {
@@ -406,7 +434,7 @@ impl EventBytes {
         EventBytes(bytes.freeze())
     }
 
-    /// The same event without any time of its own, in as many bytes.
+    /// Clears the timeout, start time and stop time. The length stays the same.
     pub fn untimed(self) -> EventBytes {
         let EventQos { timeout_ms, start_ms, stop_ms, .. } = self.qos();
         if (timeout_ms, start_ms, stop_ms) == (0, 0, 0) {
@@ -424,12 +452,12 @@ impl EventBytes {
         u32::from_le_bytes([self.0[8], self.0[9], self.0[10], self.0[11]]) as usize
     }
 
-    /// What the event asks for itself.
+    /// The event's own priority, timeout, start time and stop time.
     pub fn qos(&self) -> EventQos {
         EventQos::read(&self.0)
     }
 
-    /// Its type; none if the header section does not parse.
+    /// The event's type. Empty if it has none or the header section is malformed.
     pub fn event_type(&self) -> TypeRef<'_> {
         TypeRef::read(&self.0)
     }
@@ -443,12 +471,12 @@ impl EventBytes {
         postcard::from_bytes(section).map_err(|e| EventError::Header(e.to_string()))
     }
 
-    /// The opaque body, shared, not copied.
+    /// The body. It shares the event's buffer.
     pub fn body(&self) -> Bytes {
         self.0.slice(self.fixed_len() + self.header_len()..)
     }
 
-    /// The whole event, parsed.
+    /// Parses the whole event.
     pub fn decode(&self) -> Result<Event, EventError> {
         let EventQos { priority, timeout_ms, start_ms, stop_ms } = self.qos();
         Ok(Event {
@@ -463,17 +491,17 @@ impl EventBytes {
         })
     }
 
-    /// All bytes of the event.
+    /// The complete encoding.
     pub fn as_bytes(&self) -> &Bytes {
         &self.0
     }
 
-    /// Size in bytes, header and body.
+    /// The length of the complete encoding, in bytes.
     pub fn len(&self) -> usize {
         self.0.len()
     }
 
-    /// Never true: an event has a fixed part.
+    /// Always false, because every event has a fixed part.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
@@ -545,7 +573,7 @@ mod tests {
         let fixed = b"\x01\x01\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00";
         let key = b"\x02\x01\0\0\0\0\0\0\0\0\0\0\0\0\0\0hi";
         assert_eq!(bytes.as_bytes(), &[&fixed[..], &key[..]].concat());
-        // A key that is announced and cut off.
+        // The flags announce a key, but the bytes end before it.
         let cut = bytes.as_bytes().slice(..20);
         assert_eq!(EventBytes::check(cut.clone(), 64), Err(EventError::Short(20)));
         assert_eq!(DedupKey::read(&cut), None);
@@ -604,7 +632,7 @@ mod tests {
             let said = undated.route().map(|route| (route.seq, route.accepted));
             assert_eq!((said, undated.unrouted()), (Some((7, Timestamp(0))), plain));
         }
-        // Cut off, with too many hops, with none.
+        // Truncated, too many hops, and no hops.
         let mut bytes = Event::of_body("").encode().unwrap().routed(&route(&[1], 7)).0.to_vec();
         let check = |bytes: &[u8]| EventBytes::check(Bytes::copy_from_slice(bytes), 64);
         assert_eq!(check(&bytes[..40]), Err(EventError::Short(40)));

@@ -1,4 +1,4 @@
-//! Event types, and patterns that pick some of them (OMG Notification Service 1.1, §2.2 and §2.5:
+//! Event types and the patterns that match them (OMG Notification Service 1.1, §2.2 and §2.5:
 //! `EventType`, `subscription_change`).
 
 use std::collections::BTreeSet;
@@ -11,65 +11,68 @@ use thiserror::Error;
 use super::event::header_section;
 use super::limits;
 
-/// What stands between domain and type.
-const BETWEEN: &str = "::";
-/// OMG's word for every type.
+/// The separator between domain and type.
+const SEPARATOR: &str = "::";
+/// OMG's wildcard for every type.
 const ALL: &str = "%ALL";
 
-/// The type of an event: OMG `domain_name` and `type_name`. Both empty: it has none.
+/// The type of an event, displayed as `domain::type`. Both names are empty for an untyped event.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct EventType {
+    /// The application or industry that defines the type (OMG `domain_name`).
     pub domain: String,
+    /// The type within its domain (OMG `type_name`).
     #[serde(rename = "type")]
     pub kind: String,
 }
 
-/// The same, borrowed from the bytes of an event.
+/// An [`EventType`] borrowed from an encoded event.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct TypeRef<'a> {
+    /// The application or industry that defines the type.
     pub domain: &'a str,
+    /// The type within its domain.
     pub kind: &'a str,
 }
 
-/// A type's number in its channel while events of it are retained; 0: no type.
+/// The number that a channel gives a type while it retains events of that type; 0 means untyped.
 #[derive(
     Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
 pub struct TypeId(pub u32);
 
 impl<'a> TypeRef<'a> {
-    /// Reads it from the bytes of an event, of which only the beginning is looked at. Bytes that
-    /// are none, or whose names are too long, have no type: whoever accepts events from strangers
-    /// checks them before.
+    /// Reads the type of an encoded event without parsing the rest of its header. Malformed bytes
+    /// and overlong names yield the empty type, so validate untrusted input first.
     pub fn read(event: &'a [u8]) -> TypeRef<'a> {
         TypeRef::of_section(header_section(event)).filter(|t| t.fits()).unwrap_or_default()
     }
 
-    /// Domain and type are what the encoded header begins with.
+    /// Reads domain and type, the first two fields of an encoded header.
     pub(super) fn of_section(section: &'a [u8]) -> Option<TypeRef<'a>> {
         let ((domain, kind), _) = postcard::take_from_bytes(section).ok()?;
         Some(TypeRef { domain, kind })
     }
 
-    /// Whether its names are short enough.
+    /// Whether both names are within the length limit.
     pub(super) fn fits(&self) -> bool {
         self.domain.len().max(self.kind.len()) <= limits::TYPE_NAME_BYTES_MAX
     }
 
-    /// The domain and type that its type spells, if it has no domain and a type like `shop::order`.
+    /// Splits a type such as `shop::order` into domain and type, if the event has no domain.
     pub fn qualified(&self) -> Option<TypeRef<'a>> {
-        let (domain, kind) = self.kind.split_once(BETWEEN).filter(|_| self.domain.is_empty())?;
+        let (domain, kind) = self.kind.split_once(SEPARATOR).filter(|_| self.domain.is_empty())?;
         Some(TypeRef { domain, kind })
     }
 
-    /// Whether it is that of events without one.
+    /// Whether the event is untyped.
     pub fn is_empty(&self) -> bool {
         self.domain.is_empty() && self.kind.is_empty()
     }
 }
 
 impl EventType {
-    /// The same, borrowed.
+    /// Borrows the type as a [`TypeRef`].
     pub fn borrow(&self) -> TypeRef<'_> {
         TypeRef { domain: &self.domain, kind: &self.kind }
     }
@@ -83,13 +86,14 @@ impl From<TypeRef<'_>> for EventType {
 
 impl fmt::Display for EventType {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.pad(&format!("{}{BETWEEN}{}", self.domain, self.kind))
+        f.pad(&format!("{}{SEPARATOR}{}", self.domain, self.kind))
     }
 }
 
-/// A pattern of event types: `domain::type`, where `*` in either name stands for any text, also for
-/// none. `*::*` picks everything; `%ALL` in place of a name, or of both, is OMG's word for it. A
-/// type alone is of any domain.
+/// A pattern that matches event types, parsed from `domain::type`.
+///
+/// In either name `*` matches any text, including none, so `*::*` matches every event. OMG's `%ALL`
+/// may replace either name or both. A pattern without `::` matches that type in any domain.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(into = "String", try_from = "String")]
 pub struct TypePattern {
@@ -97,20 +101,24 @@ pub struct TypePattern {
     kind: String,
 }
 
-/// Why a text is not a [`TypePattern`].
+/// The error for text that is not a valid [`TypePattern`].
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum PatternError {
+    /// The pattern is empty.
     #[error("an empty pattern picks nothing: write 'domain::type', 'type', or '*' for all events")]
     Empty,
+    /// The domain or type is too long. Holds the pattern's length in bytes.
     #[error(
         "pattern of {0} bytes is too long: domain and type have at most {max} each",
         max = limits::TYPE_NAME_BYTES_MAX
     )]
     TooLong(usize),
+    /// The pattern contains a control character.
     #[error(
         "pattern '{0}' has a control character in it: write 'domain::type', with '*' for any text"
     )]
     BadCharacter(String),
+    /// The pattern contains `:` but not `::`.
     #[error(
         "pattern '{0}' has one ':' where two separate domain and type: write 'domain::type', or \
          '*::{0}' if the ':' is part of the type"
@@ -119,13 +127,13 @@ pub enum PatternError {
 }
 
 impl TypePattern {
-    /// Whether it picks events of this type, as it is or [qualified](TypeRef::qualified).
+    /// Whether the pattern matches this type, either as given or [qualified](TypeRef::qualified).
     pub fn picks(&self, of: TypeRef) -> bool {
         let matches = |of: TypeRef| glob(&self.domain, of.domain) && glob(&self.kind, of.kind);
         matches(of) || of.qualified().is_some_and(matches)
     }
 
-    /// The type that it names, if it has no `*`.
+    /// The single type that the pattern names, if it has no wildcard.
     pub fn exact(&self) -> Option<EventType> {
         let exact = !self.domain.contains('*') && !self.kind.contains('*');
         exact.then(|| EventType { domain: self.domain.clone(), kind: self.kind.clone() })
@@ -134,7 +142,7 @@ impl TypePattern {
 
 impl fmt::Display for TypePattern {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.pad(&format!("{}{BETWEEN}{}", self.domain, self.kind))
+        f.pad(&format!("{}{SEPARATOR}{}", self.domain, self.kind))
     }
 }
 
@@ -148,7 +156,7 @@ impl FromStr for TypePattern {
         if text.chars().any(char::is_control) {
             return Err(PatternError::BadCharacter(text.into()));
         }
-        let (domain, kind) = match text.split_once(BETWEEN) {
+        let (domain, kind) = match text.split_once(SEPARATOR) {
             Some(names) => names,
             None if text.contains(':') => return Err(PatternError::OneColon(text.into())),
             None => ("*", text),
@@ -174,7 +182,7 @@ impl From<TypePattern> for String {
     }
 }
 
-/// One side of a pattern: equal patterns are equal texts.
+/// Normalizes one name of a pattern, so that equivalent patterns compare equal.
 fn name(text: &str) -> String {
     if text == ALL {
         return "*".into();
@@ -188,12 +196,12 @@ fn name(text: &str) -> String {
     plain
 }
 
-/// Whether `text` is `pattern` with something in place of each `*`.
+/// Whether `text` matches `pattern`, where `*` matches any text.
 pub(super) fn glob(pattern: &str, text: &str) -> bool {
     let Some((head, rest)) = pattern.split_once('*') else { return pattern == text };
     let Some(mut text) = text.strip_prefix(head) else { return false };
     let (middle, tail) = rest.rsplit_once('*').unwrap_or(("", rest));
-    // The first place where a part fits leaves the most for those after it.
+    // Matching each part as early as possible leaves the most text for later parts.
     for part in middle.split('*') {
         let Some(at) = text.find(part) else { return false };
         text = &text[at + part.len()..];
@@ -201,34 +209,35 @@ pub(super) fn glob(pattern: &str, text: &str) -> bool {
     text.ends_with(tail)
 }
 
-/// What a proxy, an admin or a plain subscriber wants: events that one of these patterns picks, or
-/// all if there are none.
+/// The event types that a proxy, admin or ephemeral consumer receives: those that match any of its
+/// patterns. An empty subscription matches every event.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Subscription(BTreeSet<TypePattern>);
 
 impl Subscription {
-    /// Whether it wants everything because it names nothing.
+    /// Whether there are no patterns, so that every event matches.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// How many patterns it has.
+    /// The number of patterns.
     pub fn len(&self) -> usize {
         self.0.len()
     }
 
-    /// Whether it wants events of this type.
+    /// Whether events of this type match.
     pub fn wants(&self, of: TypeRef) -> bool {
         self.0.is_empty() || self.0.iter().any(|pattern| pattern.picks(of))
     }
 
-    /// The patterns, in order.
+    /// The patterns, sorted.
     pub fn iter(&self) -> impl Iterator<Item = &TypePattern> {
         self.0.iter()
     }
 
-    /// OMG `subscription_change`: what is removed and added counts as added.
+    /// Removes and then adds patterns (OMG `subscription_change`). A pattern in both lists is
+    /// added.
     pub fn change(&mut self, add: &[TypePattern], remove: &[TypePattern]) {
         self.0.retain(|pattern| !remove.contains(pattern));
         self.0.extend(add.iter().cloned());
@@ -251,20 +260,22 @@ impl fmt::Display for Subscription {
     }
 }
 
-/// What holds for a proxy: both its own subscription and that of its admin must want an event.
+/// The effective type filter of a proxy. An event must match both subscriptions.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Interest {
+    /// The proxy's own subscription.
     pub own: Subscription,
+    /// The subscription of the proxy's admin.
     pub admin: Subscription,
 }
 
 impl Interest {
-    /// Whether it wants everything.
+    /// Whether both subscriptions are empty, so that every event matches.
     pub fn is_whole(&self) -> bool {
         self.own.is_empty() && self.admin.is_empty()
     }
 
-    /// Whether it wants events of this type.
+    /// Whether events of this type match both subscriptions.
     pub fn wants(&self, of: TypeRef) -> bool {
         self.own.wants(of) && self.admin.wants(of)
     }

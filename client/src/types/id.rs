@@ -1,10 +1,11 @@
-//! Identities. Numeric ids are never reused; names are for people and live beside them.
+//! Identifiers and timestamps. Numeric ids are never reused, although names may be.
 
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// Position of an event in its channel: assigned in apply, from 1, gap-free.
+/// The position of an event in its channel. Sequences start at 1, have no gaps, and are assigned
+/// when the publish is applied.
 pub type Seq = u64;
 
 macro_rules! id {
@@ -25,46 +26,47 @@ macro_rules! id {
 }
 
 id!(
-    /// A node of a cluster. A node that lost its disk comes back under a new id.
+    /// The id of a node in a cluster. A node that lost its disk rejoins under a new id.
     NodeId
 );
 id!(
-    /// A channel: the log index and position of its creating command, mixed into one number by
-    /// [`crate::machine`]'s id counter.
+    /// The id of a channel, assigned when the channel is created.
     ChannelId
 );
 id!(
-    /// A proxy (a consumer's or a supplier's face inside a channel), unique in the cluster.
+    /// The id of a proxy, unique in the cluster. A proxy holds the state of one consumer or
+    /// supplier in a channel.
     ProxyId
 );
 id!(
-    /// A bridge to another cluster. One that is made anew under the same name has another.
+    /// The id of a bridge to another cluster. A bridge recreated under the same name gets a new id.
     BridgeId
 );
 id!(
-    /// The log index of the leader's `BeginTenure` entry: the fencing token of everything the
-    /// leader does until it steps down. 0 means "no tenure yet".
+    /// One leader's period of leadership, identified by the log index of its `BeginTenure` entry. It is
+    /// the fencing token for everything that leader does. 0 means that there has been no leader
+    /// yet.
     Tenure
 );
 id!(
-    /// Replicated time in microseconds since the Unix epoch, carried by log entries. Never runs
-    /// backwards along the log; only loosely tied to wall time.
+    /// Replicated time in microseconds since the Unix epoch, carried by log entries. It never
+    /// decreases along the log, and follows wall time only loosely.
     Timestamp
 );
 
 impl Timestamp {
-    /// This stamp moved forward by `millis` milliseconds.
+    /// Adds `millis` milliseconds, saturating.
     pub fn plus_millis(self, millis: u64) -> Timestamp {
         Timestamp(self.0.saturating_add(millis.saturating_mul(1000)))
     }
 
-    /// Milliseconds from `earlier` to this stamp; 0 if `earlier` lies ahead.
+    /// The milliseconds elapsed since `earlier`, or 0 if `earlier` is later.
     pub fn millis_since(self, earlier: Timestamp) -> u64 {
         self.0.saturating_sub(earlier.0) / 1000
     }
 }
 
-/// A cluster, drawn at random when it is bootstrapped; printed as 16 hex digits.
+/// The id of a cluster, chosen at random at bootstrap and displayed as 16 hex digits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(into = "String", try_from = "String")]
 pub struct ClusterId(pub u64);
@@ -91,21 +93,20 @@ impl TryFrom<String> for ClusterId {
     }
 }
 
-/// The Raft group a key or peer message belongs to. A cluster runs group 0 today.
+/// The Raft group that a key or peer message belongs to. A cluster has only group 0.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct GroupId(pub u32);
 
-/// The immutable name of an event's payload: the log entry that carried it, and its place in it.
-///
-/// Where the bytes lie (log tail, log database, segment) only storage knows.
+/// The permanent key of an event's payload: the log entry that carried it, and its position there.
+/// The key stays the same when storage moves the bytes from the log to a segment.
 #[derive(
     Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
 pub struct PayloadKey {
-    /// Raft log index of the entry.
+    /// The Raft log index of the entry.
     pub index: u64,
-    /// Place among the events of that entry, from 0.
+    /// The position among the entry's events, from 0.
     pub position: u32,
 }
 
@@ -115,15 +116,15 @@ impl fmt::Display for PayloadKey {
     }
 }
 
-/// A lane: one supplier's numbered stream of publishes. Named by the place of its creation in the
-/// log, printed `index.position`.
+/// The id of a lane, which is one supplier's numbered stream of events. The id is the log position
+/// of the command that created the lane, displayed as `index.position`.
 #[derive(
     Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
 pub struct LaneId {
-    /// Raft log index of the entry that created the lane.
+    /// The Raft log index of the entry that created the lane.
     pub index: u64,
-    /// Place of the creating command in that entry, from 0.
+    /// The position of the creating command in that entry, from 0.
     pub position: u32,
 }
 
@@ -133,31 +134,31 @@ impl fmt::Display for LaneId {
     }
 }
 
-/// Who asks for a lane, and which of its askings this is. An opening that was overtaken on its way
-/// by a later one of the same client is told by it from a takeover.
+/// Identifies one request to open a lane. It lets the cluster distinguish a takeover from a delayed
+/// request that the same client has since repeated.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Opener {
-    /// Drawn at random by each client when it starts.
+    /// The client's id, chosen at random when the client starts.
     pub client: u64,
-    /// Counts up with each opening the client asks for, over all its lanes and connections.
+    /// Increases with every open request of the client, across all its lanes and connections.
     pub attempt: u64,
 }
 
 impl Opener {
-    /// Whether the same client asked with `other` before this, or this is the same asking.
+    /// Whether `other` is this request or an earlier one of the same client.
     pub fn overtakes(&self, other: Opener) -> bool {
         self.client == other.client && self.attempt >= other.attempt
     }
 }
 
-/// A consumer as it is known from one connection to the next.
+/// Identifies a consumer across reconnections.
 #[derive(
     Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
 pub struct ConsumerIdentity {
-    /// Drawn at random by each client when it starts.
+    /// The client's id, chosen at random when the client starts.
     pub client: u64,
-    /// The client's handle of the consumer.
+    /// The consumer's number within the client.
     pub consumer: u32,
 }
 
@@ -167,16 +168,16 @@ impl fmt::Display for ConsumerIdentity {
     }
 }
 
-/// The identity of a Raft log entry: where it is, and who proposed it in which term.
+/// Identifies a Raft log entry by its term, proposer and index.
 #[derive(
     Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
 pub struct EntryId {
-    /// Raft term.
+    /// The Raft term.
     pub term: u64,
-    /// The leader that proposed it (several leaders can share a term).
+    /// The leader that proposed the entry. Several leaders can share a term.
     pub node: NodeId,
-    /// Position in the log.
+    /// The position in the log.
     pub index: u64,
 }
 

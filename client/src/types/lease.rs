@@ -1,14 +1,15 @@
-//! Which delivery of an event somebody speaks of.
+//! The identity of one delivery of an event.
 
 use serde::{Deserialize, Serialize};
 
 use super::Tenure;
 
-/// One delivery of an event to a consumer of a durable proxy, told from those before and after it.
+/// Identifies one delivery of an event by a durable proxy, as distinct from earlier and later
+/// deliveries of the same event.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Lease {
-    /// That of the leader that delivered it: the next one counts anew.
+    /// The tenure of the leader that made the delivery. Each leader counts deliveries afresh.
     pub tenure: Tenure,
-    /// The how many-eth delivery of the event it was, as the consumer was told.
+    /// The delivery number that the consumer received with the event.
     pub delivery: u32,
 }

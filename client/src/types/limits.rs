@@ -1,365 +1,406 @@
-//! Every bound of the system in one place. A full queue's policy is stated beside its limit.
+//! Limits, defaults and tuning constants of the client, the protocol, the server and the command
+//! line. Constants that concern a single module are private to it, and a node's configurable limits
+//! are in its settings.
+//!
+//! The source groups the constants by whom they concern:
+//!
+//! - Every client: [`NAME_BYTES_MAX`], [`EVENT_BYTES_MAX`] and other sizes.
+//! - Publishers: [`LANE_IN_FLIGHT_MAX`], [`LANE_IDLE_MS`], [`DEDUP_KEYS_MAX`] and other lane
+//!   limits.
+//! - Consumers: [`CREDIT_EVENTS_MAX`], [`ACK_WAIT_MS`], [`NACK_DELAY_MS_MAX`] and other delivery
+//!   limits.
+//! - Administrators: capacities such as [`CHANNELS_MAX`], [`SESSIONS_MAX`] and [`BRIDGES_MAX`].
+//! - The command line: [`READ_AHEAD_BYTES_MAX`] and [`EXEC_ENV_BYTES_MAX`], for example.
+//! - Implementers of the protocol: [`FRAME_BYTES_MAX`] and other limits of frames and sessions.
+//! - The server alone: the tuning of batching, dispatch, replication and storage.
+//!
+//! `BYTES` in a name means bytes, and `MS` milliseconds.
 
-/// Longest name a user may choose, in bytes.
+// Every client: names, events and tokens
+
+/// The longest name that a user may choose.
 pub const NAME_BYTES_MAX: usize = 128;
-/// What makes a channel's name the name of its dead-letter channel.
-pub const DEAD_LETTER_SUFFIX: &str = ".dead";
-
-/// Dead letters kept in one dead-letter channel until somebody replays or drops them. One more pushes
-/// out the oldest: it is counted (`pushed_out`), and for durable proxies of that channel that still
-/// wait for it it ends as `discarded`. To refuse it would block the proxy that gave it up.
-pub const DEAD_LETTERS_MAX: u64 = 100_000;
-/// Bytes of their events; whichever limit is reached first counts.
-pub const DEAD_LETTER_BYTES_MAX: u64 = 1 << 30;
-/// Dead letters that one command may name, each range counted in full. The asker splits.
-pub const LETTERS_PER_COMMAND_MAX: u64 = 1_000;
-/// Longest reason kept with a dead letter, in bytes; longer ones are cut.
-pub const DEAD_LETTER_REASON_BYTES_MAX: usize = 256;
-/// Attempts that are counted for an event that its consumer gives up, where none were before because
-/// deliveries have no limit; of more deliveries the letter does not tell.
-pub const ATTEMPTS_TOLD_MAX: u32 = 100;
-/// Delivery attempts that one command may count, and delays that one may name.
-pub const ATTEMPTS_PER_COMMAND_MAX: u64 = 65_536;
-
-/// Largest event (header and body) accepted by default, in bytes.
+/// The default limit on the size of an event, header and body.
 pub const EVENT_BYTES_MAX: usize = 1 << 20;
-/// Largest event a configuration may allow, in bytes.
+/// The highest event size limit that a node can be configured with.
 pub const EVENT_BYTES_CEILING: usize = 8 << 20;
-/// Largest header section (names, variable header, fields) of an event, in bytes.
+/// The largest header section of an event: names, variable header and fields.
 pub const EVENT_HEADER_BYTES_MAX: usize = 64 << 10;
-/// The JSON text of a CloudEvent may be this many times as large as the largest event: an escape
-/// such as `\u0041` takes six bytes for one. Reading stops there, and the event is refused.
+/// The longest domain or type of an event or a pattern. An event with a longer one is refused.
+pub const TYPE_NAME_BYTES_MAX: usize = 256;
+/// The longest token in a handshake. A longer one is refused as malformed.
+pub const TOKEN_BYTES_MAX: usize = 256;
+/// The longest name that a client or node may give itself in a handshake. It appears only in logs.
+pub const PEER_NAME_BYTES_MAX: usize = 128;
+
+// Publishers
+
+/// Unanswered events per lane. The client waits at the limit, and the server refuses a frame beyond
+/// it with `overloaded`. The cluster remembers at least this many results per lane.
+pub const LANE_IN_FLIGHT_MAX: usize = 8192;
+/// Skipped ranges remembered per lane. A repeat of an event in an older range counts as accepted.
+pub const LANE_SKIPS_MAX: usize = LANE_IN_FLIGHT_MAX;
+/// Runs of a lane's latest events whose channel sequences are remembered. A repeat of an older
+/// event is still detected, but is answered without its channel sequence.
+pub const LANE_RUNS_MAX: usize = 256;
+/// An unused lane expires after this time. The expiry is replicated.
+pub const LANE_IDLE_MS: u64 = 24 * 3600 * 1000;
+/// At [`LANES_MAX`], unnamed lanes that have been unused for this time are evicted to make room.
+pub const LANE_SPARE_MS: u64 = 3600 * 1000;
+/// Dedup keys remembered per channel. Beyond it the oldest are forgotten, even within
+/// `dedup_window`, and a later repeat of one is a new event.
+pub const DEDUP_KEYS_MAX: usize = 10_000;
+
+// Consumers
+
+/// The largest credit in events that a consumer may request.
+pub const CREDIT_EVENTS_MAX: u32 = 65_536;
+/// The largest credit in bytes that a consumer may request.
+pub const CREDIT_BYTES_MAX: u64 = 64 << 20;
+/// Type patterns per proxy, admin or ephemeral consumer. A change that exceeds it is refused.
+pub const PATTERNS_MAX: usize = 256;
+/// How far in the future a new consumer's start time may be. The consumer waits for a nearer time;
+/// a later one is refused.
+pub const START_AHEAD_MS_MAX: u64 = 5_000;
+/// The default lease of a delivery. An event that is not settled in this time is redelivered.
+pub const ACK_WAIT_MS: u64 = 30_000;
+/// The default limit on unsettled deliveries per proxy.
+pub const PROXY_IN_FLIGHT: u32 = 32_768;
+/// The longest delay that a nack may request.
+pub const NACK_DELAY_MS_MAX: u64 = 3_600_000;
+/// The longest wait of one pull request. The client repeats the request to wait longer.
+pub const PULL_WAIT_MS_MAX: u64 = 60_000;
+/// Waiting pull requests per consumer. One more is refused with `overloaded`.
+pub const PULLS_PER_CONSUMER_MAX: usize = 64;
+/// The private proxy of an unnamed consumer is deleted after its client has been gone for this
+/// time.
+pub const OWN_PROXY_IDLE_MS: u64 = 300_000;
+/// How long a new leader waits for the holder of an exclusive proxy, counted from when a standby
+/// attaches.
+pub const HOLDER_RETURN_MS: u64 = 2_000;
+/// Events per proxy that wait behind an unsettled event with the same ordering key. At the limit
+/// the proxy takes on no new events, of any key, until some are delivered.
+pub const WAITING_FOR_KEYS_MAX: usize = 65_536;
+/// An ephemeral consumer that reconnects is sent the delayed events whose start time passed at most
+/// this long ago, and those among the last [`HISTORY_EVENTS`].
+pub const RESUME_STARTS_MS: u64 = 60_000;
+/// The leader truncates a consumer's reason for terminating an event to this length. See also
+/// [`DEAD_LETTER_REASON_BYTES_MAX`].
+pub const REASON_BYTES_MAX: usize = 512;
+
+// Administrators: the capacity of clusters and channels
+
+/// Channels per cluster. One more is refused with `too_many_channels`.
+pub const CHANNELS_MAX: usize = 10_000;
+/// Lanes per cluster. One more is refused with `too_many_lanes`, unless idle lanes can be evicted:
+/// see [`LANE_SPARE_MS`].
+pub const LANES_MAX: usize = 100_000;
+/// Durable proxies per channel. One more is refused with `too_many_proxies`.
+pub const PROXIES_PER_CHANNEL_MAX: usize = 1_000;
+/// Consumer admins per channel, including the default admin but not the one that each member
+/// cluster has. One more is refused with `too_many_admins`.
+pub const ADMINS_PER_CHANNEL_MAX: usize = 100;
+/// Distinct types among a channel's retained events, not counting untyped events. History is
+/// dropped to admit another type. If all types have pending events, the publish is refused with the
+/// retryable `too_many_types`. Dead letters are never refused.
+pub const TYPES_PER_CHANNEL_MAX: usize = 10_000;
+/// The default history of a channel: events retained after all proxies have settled them.
+pub const HISTORY_EVENTS: u64 = 10_000;
+/// The default history of a channel in bytes. The stricter of the two limits applies.
+pub const HISTORY_BYTES: u64 = 16 << 20;
+/// The default limit on a channel's pending bytes. Beyond it publishes are refused with
+/// `channel_full`.
+pub const CHANNEL_BYTES_MAX: u64 = 4 << 30;
+/// The limit on a best-effort channel's pending bytes, and on its history, whatever its QoS says.
+/// Beyond it publishes are refused with `channel_full`.
+pub const BEST_EFFORT_BYTES_MAX: u64 = 64 << 20;
+/// The limit on a best-effort channel's pending events, since small events take more memory than
+/// their size. Beyond it publishes are refused with `channel_full`.
+pub const BEST_EFFORT_EVENTS_MAX: u64 = 262_144;
+/// Memory for the payloads of all best-effort channels. Beyond it publishes are refused with
+/// `overloaded`.
+pub const BEST_EFFORT_MEMORY_BYTES: u64 = 512 << 20;
+/// Appended to a channel's name to name its dead-letter channel.
+pub const DEAD_LETTER_SUFFIX: &str = ".dead";
+/// Dead letters kept per dead-letter channel until they are replayed or dropped. One more evicts
+/// the oldest, because refusing it would block the proxy that it comes from. An evicted event
+/// counts as `pushed_out`, and is `discarded` for proxies that have not settled it.
+pub const DEAD_LETTERS_MAX: u64 = 100_000;
+/// The same limit as [`DEAD_LETTERS_MAX`], in bytes. The stricter of the two applies.
+pub const DEAD_LETTER_BYTES_MAX: u64 = 1 << 30;
+/// The longest reason stored with a dead letter. Longer ones are truncated.
+pub const DEAD_LETTER_REASON_BYTES_MAX: usize = 256;
+/// Dead letters that one command may name, counting each range in full. Callers split larger
+/// requests.
+pub const DEAD_LETTERS_PER_COMMAND_MAX: u64 = 1_000;
+/// Client connections per node. One more is refused with `overloaded` and closed.
+pub const SESSIONS_MAX: usize = 4096;
+/// Connections to the health and metrics port. Further ones wait to be accepted.
+pub const HTTP_CONNECTIONS_MAX: usize = 64;
+/// Concurrent backups per node, each of which pins a snapshot. One more is refused with
+/// `overloaded`.
+pub const BACKUPS_MAX: usize = 4;
+/// A backup is abandoned after this time without a request.
+pub const BACKUP_IDLE_MS: u64 = 60_000;
+/// The largest ballast that a node can be configured with.
+pub const BALLAST_BYTES_MAX: u64 = 1 << 30;
+/// The free space that a node needs to open its data directory: enough for a new log database and
+/// some small files. The disk monitor reserves the same amount for the log.
+pub const ROOM_TO_OPEN_BYTES: u64 = 32 << 20;
+
+// Administrators: bridges and member clusters
+
+/// Bridges per cluster, each of which holds at least two connections. One more is refused with
+/// `too_many_bridges`.
+pub const BRIDGES_MAX: usize = 100;
+/// Legs per bridge. A definition with more is refused as malformed.
+pub const BRIDGE_LEGS_MAX: usize = 64;
+/// The longest name of a bridge or member cluster. Proxy and lane names are derived from it.
+pub const BRIDGE_NAME_BYTES_MAX: usize = 64;
+/// Clusters that an event may pass through. A bridge does not forward it further, and reports that.
+pub const HOPS_MAX: usize = 8;
+/// How long a bridge may be disconnected before its standby carries its exports.
+pub const STANDBY_AFTER_MS: u64 = 5_000;
+/// Member clusters per cluster; one more is refused. Also the number of other clusters whose
+/// reports are kept; the oldest report is forgotten.
+pub const MEMBER_CLUSTERS_MAX: usize = 256;
+/// The largest status report of another cluster, as JSON. A larger one is refused.
+pub const CLUSTER_REPORT_BYTES_MAX: usize = 64 << 10;
+/// Another cluster's report is written to the log when it changes, and otherwise at this interval.
+pub const CLUSTER_REPORT_EVERY_MS: u64 = 60_000;
+/// Remote proxies for which a channel remembers the events it accepted. Beyond it the least
+/// recently used is forgotten, and its repeats above its floor count as new events.
+pub const REMOTE_PROXIES_MAX: usize = 1_000;
+/// Runs of sequences that a channel remembers per origin, whichever path the events took. Beyond it
+/// the older half is forgotten, and such an event counts as new if it arrives by another path.
+pub const ORIGIN_RUNS_MAX: usize = 4_096;
+/// Deleted remote proxies that an import remembers. Events from an older one are imported again if
+/// the peer still retains them and none of the later proxies delivered anything.
+pub const FORMER_PROXIES_MAX: usize = 16;
+/// An import that has lost its proxy restarts this long before its own start time. If the peer's
+/// clock is further behind, the import may miss the first events.
+pub const PEER_SKEW_MS: u64 = 60_000;
+
+// The command line
+
+/// The JSON text of a CloudEvent may be this many times the event size limit, because an escape
+/// such as `\u0041` takes six bytes for one. Longer text is refused without being read further.
 pub const CLOUD_EVENT_TEXT_FACTOR: usize = 6;
 /// Bytes of events that `pub` and `serve` read ahead of their lane. Beyond it reading waits.
 pub const READ_AHEAD_BYTES_MAX: usize = EVENT_BYTES_CEILING;
-/// Latest events of a channel that `serve` reads back to check where it resumes, and …
+/// How many of a channel's latest events `serve` reads to verify where it resumes.
 pub const RESUME_CHECK_EVENTS_MAX: u64 = HISTORY_EVENTS;
-/// … how long that may take, in milliseconds. If none of the lane's is found, `serve` warns.
+/// The time limit for that check. `serve` warns if it finds no event of its lane.
 pub const RESUME_CHECK_MS: u64 = 10_000;
-
-/// Longest domain or type of an event, and of a pattern of types, in bytes. An event with a longer one
-/// is refused as malformed.
-pub const TYPE_NAME_BYTES_MAX: usize = 256;
-/// Types that the retained events of a channel may have, beside none. For one more history gives way;
-/// where proxies wait for events of all of them it is refused with `too_many_types`, retryable. Dead
-/// letters are not.
-pub const TYPES_PER_CHANNEL_MAX: usize = 10_000;
-/// Patterns that a proxy, an admin or a plain subscriber may have. A change to more is refused.
-pub const PATTERNS_MAX: usize = 256;
-
-/// Largest frame body on a client or peer connection, in bytes: an event at the ceiling with its
-/// surroundings. A larger announced length closes the connection before anything is read.
-pub const FRAME_BYTES_MAX: usize = EVENT_BYTES_CEILING + (64 << 10);
-/// Largest frame body between members, in bytes: the largest log entry, or several small ones.
-pub const PEER_FRAME_BYTES_MAX: usize = FRAME_BYTES_MAX + (8 << 20);
-/// Most events in one publish or deliver frame. The sender splits.
-pub const FRAME_EVENTS_MAX: usize = 4096;
-/// Bytes of event data after which a sender closes a batched frame.
-pub const FRAME_BYTES_TARGET: usize = 256 << 10;
-
-/// Events one lane may have in flight (sent, not answered). The supplier waits; a frame beyond it
-/// is refused with `overloaded`. The machine remembers at least as many results per lane.
-pub const LANE_IN_FLIGHT_MAX: usize = 8192;
-/// Stretches of events that a supplier gave up, remembered for each lane: repeats of older ones are taken
-/// for accepted.
-pub const LANE_SKIPS_MAX: usize = LANE_IN_FLIGHT_MAX;
-/// Stretches of a lane's latest events whose places in the channel are remembered. A repeat of an older one
-/// is told from a new event, and answered without its place.
-pub const LANE_RUNS_MAX: usize = 256;
-/// Lanes in a cluster. Opening one more is refused with `too_many_lanes`, …
-pub const LANES_MAX: usize = 100_000;
-/// … unless there are some without a name that were not used for this long, in milliseconds: so many of them
-/// go then.
-pub const LANE_SPARE_MS: u64 = 3600 * 1000;
-pub const LANES_THINNED: usize = LANES_MAX / 100;
-/// An unused lane expires after this long, in milliseconds (a replicated fact).
-pub const LANE_IDLE_MS: u64 = 24 * 3600 * 1000;
-
-/// While more bytes than this wait for a log entry no supplier is polled …
-pub const POLL_WAITING_BYTES_MAX: usize = 2 * BATCH_BYTES_TARGET;
-/// … and one that may not be polled now is looked at again after this long, in milliseconds.
-pub const POLL_RETRY_MS: u64 = 20;
-
-/// Keys of a channel's latest events by which repeats are told. Beyond it the oldest are forgotten,
-/// also within the channel's `dedup_window`: a later repeat of one of those is a new event.
-pub const DEDUP_KEYS_MAX: usize = 10_000;
-
-/// Proxies of other clusters from which a channel remembers what it took. Beyond it the one used
-/// longest ago is forgotten: what it repeats after that, above its floor, is a new event.
-pub const CROSSINGS_MAX: usize = 1_000;
-/// Proxies at the other cluster that an import remembers after they are gone. What came from an earlier
-/// one comes again if it is still kept there, and none of the later ones has brought anything.
-pub const FORMER_PROXIES_MAX: usize = 16;
-/// An import that has lost its proxy goes back so many milliseconds before its own beginning. Of a peer
-/// whose clock is further behind it may miss the first events.
-pub const PEER_SKEW_MS: u64 = 60_000;
-/// Runs of sequences by which a channel remembers what it took of one first cluster, whatever way it came.
-/// Beyond it the older half is forgotten: such an event that comes another way is a new one.
-pub const ORIGIN_RUNS_MAX: usize = 4_096;
-/// Clusters that may have a token of their own, and others whose reports are kept. One more is refused;
-/// of reports the oldest is forgotten.
-pub const MEMBER_CLUSTERS_MAX: usize = 256;
-/// What a cluster says of itself is written down when it changes, and else after so many milliseconds.
-pub const SIGHTING_EVERY_MS: u64 = 60_000;
-/// Largest report of a cluster about itself, in bytes of JSON. A larger one is refused.
-pub const CLUSTER_REPORT_BYTES_MAX: usize = 64 << 10;
-/// Clusters that an event may pass over bridges. A bridge carries it no further, and says so.
-pub const HOPS_MAX: usize = 8;
-/// Bridges of a cluster, each of which holds two connections or more. One more is refused with
-/// `too_many_bridges`.
-pub const BRIDGES_MAX: usize = 100;
-/// Legs of one bridge. A definition with more is refused as malformed.
-pub const BRIDGE_LEGS_MAX: usize = 64;
-/// How long a bridge may be without a link before the one that stands by for it carries its exports.
-pub const STANDBY_AFTER_MS: u64 = 5_000;
-/// Longest name of a bridge, and of a member cluster, in bytes: names of proxies and lanes are made from it.
-pub const BRIDGE_NAME_BYTES_MAX: usize = 64;
-
-/// Channels in a cluster. Creating one more is refused with `too_many_channels`.
-pub const CHANNELS_MAX: usize = 10_000;
-/// Durable proxies of one channel. Creating one more is refused with `too_many_proxies`.
-pub const PROXIES_PER_CHANNEL_MAX: usize = 1_000;
-/// Consumer admins of one channel, the default one included, and besides them one for each of
-/// [`MEMBER_CLUSTERS_MAX`]. Creating one more is refused with `too_many_admins`.
-pub const ADMINS_PER_CHANNEL_MAX: usize = 100;
-
-/// Bytes of commands in one log entry; a single command may exceed it.
-pub const BATCH_BYTES_TARGET: usize = 512 << 10;
-/// Commands in one log entry.
-pub const BATCH_COMMANDS_MAX: usize = 4096;
-/// Log entries proposed and not yet applied. While this many are on the way the next one fills.
-pub const ENTRIES_IN_FLIGHT_MAX: usize = 4;
-/// Bytes of commands that may wait for a log entry. Beyond it a command is refused with
-/// `overloaded`, retryable.
-pub const INTAKE_BYTES_MAX: usize = 64 << 20;
-/// Bytes a source may add to log entries in one turn before the next source has its turn.
-pub const INTAKE_QUANTUM_BYTES: usize = 16 << 10;
-/// Lanes of which is told how long they waited for a turn; beyond it the oldest are forgotten.
-pub const INTAKE_LANES_TOLD_MAX: usize = 4_096;
-/// What a waiting command is charged beyond its own bytes.
-pub const INTAKE_ITEM_BYTES: usize = 64;
-
-/// Client connections of one node. One more is answered `overloaded` and closed.
-pub const SESSIONS_MAX: usize = 4096;
-/// Connections to the health and metrics port. More wait to be accepted.
-pub const HTTP_CONNECTIONS_MAX: usize = 64;
-/// Lanes open on one session. One more is refused with `too_many_lanes`.
-pub const LANES_PER_SESSION_MAX: usize = 4096;
-/// Bytes of publishes of one session that wait for their answer. While there are more, nothing is
-/// read from the client.
-pub const SESSION_PUBLISH_BYTES_MAX: usize = 16 << 20;
-/// Whoever takes no byte for this long, in milliseconds, is given up: a client, and a host that is gone
-/// without a word. What was on its way there waits for it. Shorter than a lease is by default, so that
-/// it is not waited for twice; longer than switches and routers take to find another way. One that was
-/// only slow comes back and resumes.
-pub const SESSION_STALL_MS: u64 = 15_000;
-/// How long the last words to a client may take, in milliseconds.
-pub const SESSION_FAREWELL_MS: u64 = 1_000;
-/// Requests of one admin connection that are worked on at a time; more wait.
-pub const ADMIN_REQUESTS_MAX: usize = 32;
-/// Consumers attached through one session.
-pub const CONSUMERS_PER_SESSION_MAX: usize = 1024;
-/// Frames waiting to be written to one client. A client that does not read gets no more
-/// deliveries (its credit ends), and nothing more is read from it at half of them.
-pub const SESSION_FRAMES_MAX: usize = 256;
-/// A new consumer waits for a start time that is at most this far in the future, in milliseconds. A
-/// later one is refused.
-pub const START_AHEAD_MS_MAX: u64 = 5_000;
-/// Bytes of environment variables that `--exec` makes of an event, well below what a system allows.
-/// Attributes beyond it are left out, with a warning.
+/// Bytes of environment variables that `--exec` derives from an event, well below system limits.
+/// Further attributes are omitted with a warning.
 pub const EXEC_ENV_BYTES_MAX: usize = 96 << 10;
-/// Largest credit (events in flight) that a consumer may ask for.
-pub const CREDIT_EVENTS_MAX: u32 = 65_536;
-/// Largest credit in bytes that a consumer may ask for.
-pub const CREDIT_BYTES_MAX: u64 = 64 << 20;
 
-/// Default history of a channel: events kept for resume although everybody has settled them.
-pub const HISTORY_EVENTS: u64 = 10_000;
-/// Default history of a channel in bytes. The smaller of the two limits counts.
-pub const HISTORY_BYTES: u64 = 16 << 20;
-/// Default cap on pending bytes of a channel. Beyond it publishes are refused (`channel_full`).
-pub const CHANNEL_BYTES_MAX: u64 = 4 << 30;
+// Implementers of the protocol: frames and sessions
 
-/// Pending bytes of a best-effort channel, and those of its history, which are in the leader's
-/// memory, whatever its properties say. Beyond it publishes are refused (`channel_full`).
-pub const BEST_EFFORT_BYTES_MAX: u64 = 64 << 20;
-/// Pending events of a best-effort channel: small ones take more memory than their bytes. Beyond it
-/// publishes are refused (`channel_full`).
-pub const BEST_EFFORT_EVENTS_MAX: u64 = 262_144;
-/// Memory for the payloads of all best-effort channels. Beyond it publishes are refused
-/// (`overloaded`).
-pub const BEST_EFFORT_MEMORY_BYTES: u64 = 512 << 20;
-/// What a payload in memory costs besides its bytes, about.
-pub const BEST_EFFORT_EVENT_OVERHEAD: u64 = 160;
-
-/// Default lease of a delivery in milliseconds: not settled by then, it is delivered again.
-pub const ACK_WAIT_MS: u64 = 30_000;
-/// A proxy that a client has for itself is deleted when the client has been gone for so long, in
-/// milliseconds.
-pub const OWN_PROXY_IDLE_MS: u64 = 300_000;
-/// How long a new leader waits for the holder of an exclusive proxy, from when somebody else is there
-/// to take its place, in milliseconds.
-pub const HOLDER_RETURN_MS: u64 = 2_000;
-/// Default limit of unsettled deliveries per proxy.
-pub const PROXY_IN_FLIGHT: u32 = 32_768;
-/// Longest delay that a nack may ask for, in milliseconds.
-pub const NACK_DELAY_MS_MAX: u64 = 3_600_000;
-/// Most events that one settlement may name, each range counted in full. The sender splits.
-pub const SETTLE_EVENTS_MAX: u64 = 262_144;
-/// Requests of sessions that may wait for the delivery task. Beyond it sessions wait.
-pub const DELIVERY_REQUESTS_MAX: usize = 4096;
-/// A client whose events take long to read hears from its session so often, in milliseconds.
-pub const SIGN_OF_LIFE_MS: u64 = 250;
-/// Bytes that the slowest way, to a client or between nodes, carries in a second: 1 Mbit/s.
-pub const SLOWEST_BYTES_PER_S: usize = 128 << 10;
-/// What is left of it to one node: others may have their part, and packets have headers.
-pub const SLOWEST_SHARE_BYTES_PER_S: usize = SLOWEST_BYTES_PER_S / 5;
-/// Messages up to this size count as there at once.
-pub const SMALL_MESSAGE_BYTES: usize = 64 << 10;
-/// A read of a damaged event waits so long for its repair, in milliseconds, and what follows it for the
-/// same client waits, too. After that the others go first, and …
-pub const REPAIR_WAIT_MS: u64 = 2_000;
-/// … an event whose payload cannot be read is tried again after this long, in milliseconds.
-pub const UNREADABLE_RETRY_MS: u64 = 5_000;
-/// Damaged events that a member may ask another for at once. More are refused; the asker splits.
-pub const FETCH_KEYS_MAX: usize = 1024;
-/// Bytes of events after which an answer to such a question ends; it holds one at least. The asker
-/// asks again for the rest.
-pub const FETCH_BYTES_MAX: usize = 4 << 20;
-/// Events of a snapshot that its receiver asks for at once, and …
-pub const SNAPSHOT_KEYS_MAX: u32 = 4096;
-/// … bytes in one piece of it. The next one is asked for when this one is stored.
-pub const SNAPSHOT_PIECE_BYTES: usize = 256 << 10;
-/// Pieces of events grow up to this for a receiver that is slow to answer.
-pub const SNAPSHOT_PIECE_BYTES_MAX: usize = 1 << 20;
-/// Bytes of a snapshot sent in a second, at most: suppliers are not to notice much of it.
-pub const SNAPSHOT_BYTES_PER_S: u64 = 32 << 20;
-/// What follows a snapshot that is being sent stays in the log until so many times the bytes were
-/// applied after which a snapshot is due. Beyond it the follower may need another snapshot, of which it
-/// has all but what is new. A follower that lacks more than this is not sent entries any more, but a
-/// snapshot: else one that is slow would fill the leader's disk.
-pub const SENDING_LOGS_MAX: u64 = 16;
-/// Events of a snapshot are received, and segments are rewritten, only while the disk has this much room: the log
-/// needs some, too. The sender is told, and tries again.
-pub const SNAPSHOT_FREE_BYTES_MIN: u64 = 2 * SEGMENT_BYTES_TARGET as u64;
-/// A damaged file that could not be repaired is tried again after this long, in milliseconds.
-pub const REPAIR_RETRY_MS: u64 = 5_000;
-/// Bytes that the background scrub reads in a second, and …
-pub const SCRUB_BYTES_PER_S: u64 = 1 << 20;
-/// … its pause between the end of one round over the disk and the next, in milliseconds.
-pub const SCRUB_PAUSE_MS: u64 = 3_600_000;
-/// How often the leader looks for idle lanes, in milliseconds.
-pub const LANE_SWEEP_MS: u64 = 60_000;
-/// Lanes given up by one command. The rest waits for the next sweep.
-pub const LANE_SWEEP_MAX: usize = 1_000;
-/// How often the leader looks for channels with history that is too old, in milliseconds: so much
-/// longer it may stay where nothing happens.
-pub const CHANNEL_SWEEP_MS: u64 = 5_000;
-/// Proxies marked as active, or deleted for want of a client, by one command. The rest waits likewise.
-pub const PROXY_SWEEP_MAX: usize = 1_000;
-/// Channels trimmed by one command. The rest waits for the next sweep.
-pub const CHANNEL_SWEEP_MAX: usize = 1_000;
-/// Pull requests one consumer may have waiting. One more is refused with `overloaded`.
-pub const PULLS_PER_CONSUMER_MAX: usize = 64;
-/// Separate ranges of settlements that one proxy may have on the way to the log. Beyond it the
-/// proxy delivers nothing new until some are confirmed. This many, and one for each event that the
-/// proxy may have in flight, wait to be proposed again after a refusal; further settlements are
-/// refused with `overloaded`.
-pub const SETTLING_RANGES_MAX: usize = 4096;
-/// A proxy that settles nothing by itself delivers on up to so many. In an order of priorities or
-/// deadlines each event is a range: this lasts through a commit that takes a tenth of a second.
-pub const UNCONFIRMED_RANGES_MAX: usize = 65_536;
-/// Events of one proxy that may wait because another of their ordering key is out. With so many
-/// nothing new is looked for, of other keys neither, until some have gone.
-pub const WAITING_FOR_KEYS_MAX: usize = 65_536;
-/// A verdict that was refused for now is proposed again after this long, in milliseconds; each
-/// further refusal doubles the pause …
-pub const VERDICT_PAUSE_MS: u64 = 10;
-/// … up to this.
-pub const VERDICT_PAUSE_MS_MAX: u64 = 500;
-/// To a plain subscriber that comes back on another connection events go whose start time came so long ago at
-/// most, in milliseconds, and those of the last [`HISTORY_EVENTS`].
-pub const RESUME_STARTS_MS: u64 = 60_000;
-/// What a proxy does not want is settled together so long after it was accepted at the latest, in
-/// milliseconds; …
-pub const FILTER_PAUSE_MS: u64 = 250;
-/// … or when so many ranges of it wait.
-pub const FILTER_RANGES_MAX: usize = 1024;
-/// Deliveries handed out by one round of dispatch; the rest follows in the next round.
-pub const DISPATCH_EVENTS_MAX: usize = 16_384;
-/// Deliveries of one proxy or volatile consumer before the next has its turn.
-pub const DISPATCH_TURN_EVENTS: usize = 1024;
-/// Longest reason kept beside a dead letter, in bytes; longer ones are cut.
-pub const REASON_BYTES_MAX: usize = 512;
-/// Longest wait of a pull request, in milliseconds.
-pub const PULL_WAIT_MS_MAX: u64 = 60_000;
-
-/// Bytes of newest log entries kept in memory; older ones are read back from disk.
-pub const LOG_TAIL_BYTES: usize = 8 << 20;
-/// A leader keeps up to so many times as much for a follower that lags. One that is further behind is served
-/// from the disk, which under full load is slower than the log grows.
-pub const LOG_TAIL_STRETCH: usize = 8;
-/// Largest body of one packed log record. Seventeen records must stay below a quarter of a
-/// database segment (8 MiB), else the database moves them to files that it never syncs.
-pub const LOG_RECORD_BYTES_MAX: usize = 96 << 10;
-/// Bytes after which the log goes on in a fresh database. What a database has taken stays in memory
-/// until it is closed: sled evicts from 256 shards, and few of them ever hold more than one page.
-/// A little less than one of its segments (8 MiB): that much of a database can be used again.
-pub const LOG_DATABASE_BYTES: u64 = (8 << 20) - (128 << 10);
-/// So many purged databases wait to be filled again, …
-pub const LOG_STOCK_MAX: usize = 16;
-/// … each for so many milliseconds, …
-pub const LOG_STOCK_MS: u64 = 5_000;
-/// … while the disk has so many bytes free. The others are removed.
-pub const LOG_STOCK_FREE_BYTES_MIN: u64 = 1 << 30;
-/// Largest ballast that a configuration may ask for, in bytes.
-pub const BALLAST_BYTES_MAX: u64 = 1 << 30;
-/// Room without which a node does not open its data directory, in bytes: for a fresh log database
-/// and what is small. As much is kept for the log when it is judged whether a disk is short.
-pub const ROOM_TO_OPEN_BYTES: u64 = 32 << 20;
-/// Largest payload of a register (vote, marks, identity), in bytes.
-pub const REGISTER_BYTES_MAX: usize = 4 << 10;
-/// Bytes of events gathered, sorted and written as one segment of the event store.
-pub const SEGMENT_BYTES_TARGET: usize = 8 << 20;
-/// Once the event store has so many bytes, new segments do not stay in the kernel's page cache.
-pub const SEGMENTS_CACHED_BYTES: u64 = 128 << 20;
-/// Bytes of events in one block of a segment; a larger event has a block of its own.
-pub const BLOCK_BYTES_MAX: usize = 16 << 10;
-/// Bytes of entries that leave memory and are looked at together: what somebody waits for is written
-/// where it is quickly read again.
-pub const LEAVING_BYTES: usize = 4 << 20;
-/// Bytes of events so written that no snapshot has taken over yet. Beyond it they are read from the log.
-pub const ANTEROOM_BYTES_MAX: u64 = 256 << 20;
-/// Neighbouring blocks of a segment are read together up to so many bytes, if events in them are wanted.
-pub const BLOCKS_READ_BYTES: usize = 256 << 10;
-
-/// Largest frame body before the handshake is done, in bytes. A larger one closes the connection.
+/// The largest frame body during the handshake. A larger one closes the connection.
 pub const HANDSHAKE_BYTES_MAX: usize = 4 << 10;
-/// Longest token in a handshake, in bytes. A longer one is refused as malformed.
-pub const TOKEN_BYTES_MAX: usize = 256;
-/// Longest name a peer may give itself in a handshake (it only appears in logs), in bytes.
-pub const PEER_NAME_BYTES_MAX: usize = 128;
-/// Largest message without event data, in bytes; it bounds what decoding one can allocate. The
-/// sender of a settlement splits; a larger one is refused as malformed.
+/// The largest frame body on a client connection: the largest event plus overhead. A larger
+/// announced length closes the connection before the body is read.
+pub const FRAME_BYTES_MAX: usize = EVENT_BYTES_CEILING + (64 << 10);
+/// Events per publish or deliver frame. The sender splits larger batches.
+pub const FRAME_EVENTS_MAX: usize = 4096;
+/// Bytes of events at which a sender stops adding to a frame.
+pub const FRAME_BYTES_TARGET: usize = 256 << 10;
+/// The largest message, excluding event data. It bounds what decoding can allocate. The sender
+/// splits a larger settlement; a larger message is refused as malformed.
 pub const MESSAGE_HEAD_BYTES_MAX: usize = 256 << 10;
-/// Backups under way on one node, each of which holds on to a snapshot. One more is refused with
-/// `overloaded`.
-pub const BACKUPS_MAX: usize = 4;
-/// A backup that nobody asked for since so long, in milliseconds, is given up.
-pub const BACKUP_IDLE_MS: u64 = 60_000;
-/// Bytes of a file in one piece of a backup.
+/// Events per settlement, counting each range in full. The sender splits larger ones.
+pub const SETTLE_EVENTS_MAX: u64 = 262_144;
+/// Open lanes per session. One more is refused with `too_many_lanes`.
+pub const LANES_PER_SESSION_MAX: usize = 4096;
+/// Attached consumers per session.
+pub const CONSUMERS_PER_SESSION_MAX: usize = 1024;
+/// Bytes of unanswered publishes per session. Beyond it the server stops reading from the client.
+pub const SESSION_PUBLISH_BYTES_MAX: usize = 16 << 20;
+/// Frames queued for one client. A client that does not read gets no further deliveries, and at
+/// half this number the server stops reading from it.
+pub const SESSION_FRAMES_MAX: usize = 256;
+/// A connection is closed when its peer accepts no data for this time, whether it is a stalled
+/// client or a host that has disappeared. Deliveries on that connection are held up until then. The
+/// time is shorter than the default lease, so that the two waits do not add up, and longer than
+/// network rerouting takes. A client that was only slow reconnects and resumes.
+pub const SESSION_STALL_MS: u64 = 15_000;
+/// The time allowed for writing the final messages to a client.
+pub const SESSION_FAREWELL_MS: u64 = 1_000;
+/// The interval of heartbeats to a client whose events are slow to read.
+pub const SIGN_OF_LIFE_MS: u64 = 250;
+/// The bandwidth that timeouts assume for the slowest link, to a client or between nodes: 1 Mbit/s.
+pub const SLOWEST_BYTES_PER_S: usize = 128 << 10;
+/// Timeouts allow no transfer time for messages up to this size.
+pub const SMALL_MESSAGE_BYTES: usize = 64 << 10;
+/// Concurrent requests per admin connection. Further ones wait.
+pub const ADMIN_REQUESTS_MAX: usize = 32;
+/// The largest admin message. A larger request closes the connection. A larger answer is sent in
+/// pages, or refused if the client does not accept pages.
+pub const ADMIN_BYTES_MAX: usize = 32 << 20;
+/// The size of one page of an admin answer.
+pub const ADMIN_PAGE_BYTES: usize = 1 << 20;
+/// The largest paged answer; a larger one is refused. It exceeds the status of a cluster with the
+/// most channels and proxies and the longest names.
+pub const ADMIN_PAGED_BYTES_MAX: u64 = 16 << 30;
+/// Unanswered requests per admin connection that are remembered as accepting pages. Beyond it the
+/// oldest is answered in one message.
+pub const ADMIN_PAGED_REQUESTS_MAX: usize = 1024;
+/// The longest deadline of an admin request. A longer one is reduced to this.
+pub const ADMIN_DEADLINE_MS_MAX: u64 = 24 * 3600 * 1000;
+/// The size of the pieces in which a backup's files are transferred.
 pub const BACKUP_PIECE_BYTES: usize = 1 << 20;
 
-/// Largest admin message, in bytes. A larger request closes the admin connection; a larger answer
-/// travels in pages, and is refused to a client that takes none.
-pub const ADMIN_BYTES_MAX: usize = 32 << 20;
-/// Bytes of an admin answer in one page.
-pub const ADMIN_PAGE_BYTES: usize = 1 << 20;
-/// Bytes of all pages of one answer: more than the status of as many channels and proxies as there
-/// may be, with the longest names. A larger answer is refused.
-pub const ADMIN_PAGED_BYTES_MAX: u64 = 16 << 30;
-/// Unanswered requests of one admin connection that are known to take pages. Beyond it the oldest
-/// is answered in one message.
-pub const ADMIN_PAGED_REQUESTS_MAX: usize = 1024;
-/// Longest deadline of one admin request, in milliseconds. A longer one is cut to this.
-pub const ADMIN_DEADLINE_MS_MAX: u64 = 24 * 3600 * 1000;
+// The server: intake and the replicated state
+
+/// Bytes of commands per log entry. A single command may exceed it.
+pub const BATCH_BYTES_TARGET: usize = 512 << 10;
+/// Commands per log entry.
+pub const BATCH_COMMANDS_MAX: usize = 4096;
+/// Log entries proposed but not yet applied. At the limit, commands accumulate in the next entry.
+pub const ENTRIES_IN_FLIGHT_MAX: usize = 4;
+/// Bytes of commands waiting for a log entry. Beyond it commands are refused with the retryable
+/// `overloaded`.
+pub const INTAKE_BYTES_MAX: usize = 64 << 20;
+/// Bytes that one source may add to the log per scheduling turn.
+pub const INTAKE_QUANTUM_BYTES: usize = 16 << 10;
+/// The overhead charged for each waiting command.
+pub const INTAKE_ITEM_BYTES: usize = 64;
+/// Lanes whose scheduling waits are reported. Beyond it the oldest are forgotten.
+pub const INTAKE_LANES_TOLD_MAX: usize = 4_096;
+/// No supplier is polled while more than this many bytes wait for a log entry.
+pub const POLL_WAITING_BYTES_MAX: usize = 2 * BATCH_BYTES_TARGET;
+/// A supplier that cannot be polled now is checked again after this time.
+pub const POLL_RETRY_MS: u64 = 20;
+/// Delivery attempts that one command may count, and delays that it may name.
+pub const ATTEMPTS_PER_COMMAND_MAX: u64 = 65_536;
+/// The most attempts recorded for a terminated event whose attempts were not counted before,
+/// because its proxy has no `max_deliveries`.
+pub const ATTEMPTS_TOLD_MAX: u32 = 100;
+/// The most idle lanes evicted at once when the cluster reaches [`LANES_MAX`].
+pub const LANES_THINNED: usize = LANES_MAX / 100;
+/// The interval at which the leader checks for idle lanes.
+pub const LANE_SWEEP_MS: u64 = 60_000;
+/// Lanes expired per command. The rest wait for the next sweep.
+pub const LANE_SWEEP_MAX: usize = 1_000;
+/// The interval at which the leader checks for history beyond `history_age`. An idle channel may
+/// keep it this much longer.
+pub const CHANNEL_SWEEP_MS: u64 = 5_000;
+/// Channels trimmed per command. The rest wait for the next sweep.
+pub const CHANNEL_SWEEP_MAX: usize = 1_000;
+/// Proxies marked active, or deleted as inactive, per command. The rest wait for the next sweep.
+pub const PROXY_SWEEP_MAX: usize = 1_000;
+/// The approximate memory overhead in bytes of one best-effort payload.
+pub const BEST_EFFORT_EVENT_OVERHEAD: u64 = 160;
+
+// The server: dispatch and delivery
+
+/// Session requests queued for the delivery task. Beyond it sessions wait.
+pub const DELIVERY_REQUESTS_MAX: usize = 4096;
+/// Deliveries per dispatch round. The rest follow in the next round.
+pub const DISPATCH_EVENTS_MAX: usize = 16_384;
+/// Deliveries per scheduling turn of one proxy or ephemeral consumer.
+pub const DISPATCH_TURN_EVENTS: usize = 1024;
+/// Uncommitted settlement ranges per proxy. Beyond it the proxy delivers nothing new until some are
+/// confirmed. After a refused proposal, this many ranges plus one per event that the proxy may have
+/// in flight are kept for a retry; further settlements are refused with `overloaded`.
+pub const SETTLING_RANGES_MAX: usize = 4096;
+/// The higher limit on uncommitted ranges for a proxy that settles nothing by itself. In priority
+/// or deadline order each event is a range, and this many last through a commit of 100 ms.
+pub const UNCONFIRMED_RANGES_MAX: usize = 65_536;
+/// The first delay before a refused settlement is proposed again. Each further refusal doubles it.
+pub const VERDICT_PAUSE_MS: u64 = 10;
+/// The longest delay before a refused settlement is proposed again.
+pub const VERDICT_PAUSE_MS_MAX: u64 = 500;
+/// Events that a proxy filters out are settled in a batch, at most this long after acceptance.
+pub const FILTER_PAUSE_MS: u64 = 250;
+/// Filtered events are settled early when this many ranges have accumulated.
+pub const FILTER_RANGES_MAX: usize = 1024;
+/// How long the delivery of a damaged event waits for its repair, holding up later deliveries to
+/// the same client. After that they overtake it.
+pub const REPAIR_WAIT_MS: u64 = 2_000;
+/// An event whose payload cannot be read is retried after this time.
+pub const UNREADABLE_RETRY_MS: u64 = 5_000;
+
+// The server: replication, snapshots and repair
+
+/// The largest frame body between nodes: the largest log entry, or several small ones.
+pub const PEER_FRAME_BYTES_MAX: usize = FRAME_BYTES_MAX + (8 << 20);
+/// One node's share of [`SLOWEST_BYTES_PER_S`], allowing for other nodes and packet headers.
+pub const SLOWEST_SHARE_BYTES_PER_S: usize = SLOWEST_BYTES_PER_S / 5;
+/// Events of a snapshot that its receiver requests at once.
+pub const SNAPSHOT_KEYS_MAX: u32 = 4096;
+/// The size of one piece of a snapshot. The receiver stores it before requesting the next.
+pub const SNAPSHOT_PIECE_BYTES: usize = 256 << 10;
+/// The size to which pieces of events grow for a receiver that is slow to answer.
+pub const SNAPSHOT_PIECE_BYTES_MAX: usize = 1 << 20;
+/// The rate limit for sending a snapshot, chosen to leave publishers mostly unaffected.
+pub const SNAPSHOT_BYTES_PER_S: u64 = 32 << 20;
+/// The free space required to receive a snapshot's events or to rewrite segments, which leaves some
+/// for the log. The sender of a refused snapshot retries.
+pub const SNAPSHOT_FREE_BYTES_MIN: u64 = 2 * SEGMENT_BYTES_TARGET as u64;
+/// How much log the leader keeps for a follower, as a multiple of the growth that triggers a
+/// snapshot. It covers the entries after a snapshot that is being sent. A follower that is further
+/// behind gets another snapshot, of which it lacks only the new part, so that a slow follower
+/// cannot fill the leader's disk.
+pub const SENDING_LOGS_MAX: u64 = 16;
+/// Damaged events that a node may request from another at once. Larger requests are refused.
+pub const FETCH_KEYS_MAX: usize = 1024;
+/// Bytes at which the answer to a repair request ends, after at least one event. The requester asks
+/// again for the rest.
+pub const FETCH_BYTES_MAX: usize = 4 << 20;
+/// A failed repair of a file is retried after this time.
+pub const REPAIR_RETRY_MS: u64 = 5_000;
+/// The read rate of the background scrub.
+pub const SCRUB_BYTES_PER_S: u64 = 1 << 20;
+/// The pause between two passes of the scrub.
+pub const SCRUB_PAUSE_MS: u64 = 3_600_000;
+
+// The server: storage
+
+/// Bytes of the newest log entries kept in memory. Older ones are read from disk.
+pub const LOG_TAIL_BYTES: usize = 8 << 20;
+/// The factor by which a leader may exceed [`LOG_TAIL_BYTES`] for a lagging follower. A follower
+/// that is further behind is served from disk, which under full load is slower than the log grows.
+pub const LOG_TAIL_STRETCH: usize = 8;
+/// The largest body of a packed log record. Seventeen records must stay below a quarter of a sled
+/// segment (8 MiB), or sled moves them to files that it never syncs.
+pub const LOG_RECORD_BYTES_MAX: usize = 96 << 10;
+/// Bytes after which the log continues in a new database. A database's data stays in memory until
+/// it is closed, because sled evicts from 256 shards and few of them ever hold more than one page.
+/// Slightly less than one sled segment (8 MiB), so that a database needs only one.
+pub const LOG_DATABASE_BYTES: u64 = (8 << 20) - (128 << 10);
+/// The largest payload of a register (vote, marks, identity).
+pub const REGISTER_BYTES_MAX: usize = 4 << 10;
+/// Bytes of events that are sorted and written as one segment of the event store.
+pub const SEGMENT_BYTES_TARGET: usize = 8 << 20;
+/// Once the event store is this large, new segments are dropped from the kernel's page cache.
+pub const SEGMENTS_CACHED_BYTES: u64 = 128 << 20;
+/// Bytes of events per block of a segment. A larger event gets a block of its own.
+pub const BLOCK_BYTES_MAX: usize = 16 << 10;
+/// The largest read that combines adjacent blocks of a segment.
+pub const BLOCKS_READ_BYTES: usize = 256 << 10;
+/// Bytes of log entries evicted from the payload cache at once. Their pending events are written to
+/// spill segments, where they are quick to read.
+pub const EVICTION_BYTES: usize = 4 << 20;
+/// Bytes in spill segments that no snapshot has adopted yet. Beyond it evicted events are read from
+/// the log.
+pub const SPILL_BYTES_MAX: u64 = 256 << 20;
+
+// No longer used, and kept for compatibility
+
+#[doc(hidden)]
+pub const LOG_STOCK_MAX: usize = 16;
+#[doc(hidden)]
+pub const LOG_STOCK_MS: u64 = 5_000;
+#[doc(hidden)]
+pub const LOG_STOCK_FREE_BYTES_MIN: u64 = 1 << 30;
+
+// Former names, kept for compatibility.
+#[doc(hidden)]
+pub use self::{
+    CLUSTER_REPORT_EVERY_MS as SIGHTING_EVERY_MS,
+    DEAD_LETTERS_PER_COMMAND_MAX as LETTERS_PER_COMMAND_MAX, EVICTION_BYTES as LEAVING_BYTES,
+    REMOTE_PROXIES_MAX as CROSSINGS_MAX, SPILL_BYTES_MAX as ANTEROOM_BYTES_MAX,
+};

@@ -1,4 +1,5 @@
-//! Clusters that exchange events through this one: who they are, and what they may.
+//! Member clusters: other clusters that connect to this one with a token and permissions of their
+//! own.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -11,25 +12,25 @@ use thiserror::Error;
 use super::event_type::glob;
 use super::{ClusterId, Code, Name, NameError, Rejection, limits};
 
-/// What the token of a member cluster begins with: so it is told from the client token.
+/// The prefix that distinguishes a member cluster's token from the client token.
 const TOKEN_PREFIX: &str = "aqm_";
-/// What the name of a member cluster's admins begins with.
+/// The prefix of the names of a member cluster's admins.
 const ADMIN_PREFIX: &str = "cluster.";
 
-/// SHA-256 of a member cluster's token: all that the cluster it connects to knows of it.
+/// The SHA-256 digest of a member cluster's token. The cluster stores this instead of the token.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(into = "String", try_from = "String")]
 pub struct TokenDigest([u8; 32]);
 
 impl TokenDigest {
-    /// A new token out of random bytes, and its digest.
+    /// Creates a token from random bytes, and returns it with its digest.
     pub fn of_new(random: [u8; 32]) -> (String, TokenDigest) {
         let token = format!("{TOKEN_PREFIX}{}", TokenDigest(random));
         let digest = TokenDigest(Sha256::digest(&token).into());
         (token, digest)
     }
 
-    /// The digest of a token, if it is one of a member cluster by its form.
+    /// Hashes `token`. Returns `None` if it lacks the prefix of a member cluster's token.
     pub fn of(token: &str) -> Option<TokenDigest> {
         token.starts_with(TOKEN_PREFIX).then(|| TokenDigest(Sha256::digest(token).into()))
     }
@@ -65,14 +66,14 @@ impl TryFrom<String> for TokenDigest {
     }
 }
 
-/// Names of channels, with `*` for any text.
+/// A pattern for channel names, in which `*` matches any text.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(into = "String", try_from = "String")]
 pub struct ChannelPattern(String);
 
-/// Why a text is not a [`ChannelPattern`].
+/// The error for text that is not a valid [`ChannelPattern`].
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
-#[error("'{pattern}' picks no channel: {why}; '*' stands for any text")]
+#[error("'{pattern}' is not a valid channel pattern: {why}; '*' stands for any text")]
 pub struct ChannelPatternError {
     pattern: String,
     why: NameError,
@@ -103,18 +104,18 @@ impl From<ChannelPattern> for String {
     }
 }
 
-/// Channels that one of these patterns picks; none if there are none.
+/// The channels that match any of a set of patterns. An empty set matches no channel.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct ChannelSet(BTreeSet<ChannelPattern>);
 
 impl ChannelSet {
-    /// Whether the channel of this name is one of them.
+    /// Whether any pattern matches `channel`.
     pub fn has(&self, channel: &Name) -> bool {
         self.0.iter().any(|pattern| glob(&pattern.0, channel.as_str()))
     }
 
-    /// Whether there are as many patterns as there may be.
+    /// Whether the number of patterns is within [`limits::PATTERNS_MAX`].
     pub fn fits(&self) -> bool {
         self.0.len() <= limits::PATTERNS_MAX
     }
@@ -129,7 +130,7 @@ impl FromIterator<ChannelPattern> for ChannelSet {
 impl FromStr for ChannelSet {
     type Err = ChannelPatternError;
 
-    /// Patterns with commas between them; of an empty text, none.
+    /// Parses comma-separated patterns. Empty text yields the empty set.
     fn from_str(text: &str) -> Result<ChannelSet, ChannelPatternError> {
         super::parse::list(text).map(str::parse).collect()
     }
@@ -142,39 +143,41 @@ impl fmt::Display for ChannelSet {
     }
 }
 
-/// A cluster that may connect here with a token of its own.
+/// Another cluster that may connect to this one with its own token, and its permissions.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MemberCluster {
+    /// The name under which the member is registered.
     pub name: Name,
+    /// The digest of the member's token.
     pub token: TokenDigest,
-    /// The cluster it speaks for: fixed when it is first heard of. One restored from a backup has
-    /// another id.
+    /// The member's cluster id, recorded at first contact. A cluster restored from a backup has a
+    /// different id.
     pub cluster: Option<ClusterId>,
-    /// Channels that it may publish to.
+    /// The channels that the member may publish to.
     pub publish: ChannelSet,
-    /// Channels that it may consume from.
+    /// The channels that the member may consume from.
     pub consume: ChannelSet,
 }
 
 impl MemberCluster {
-    /// The admin, on each side of a channel, of the lanes and proxies that are this member's. It uses no
-    /// others.
+    /// The name of the admin that holds all of this member's lanes or proxies, on either side of a
+    /// channel.
     pub fn admin(&self) -> Name {
         Name::made(format!("{ADMIN_PREFIX}{}", self.name))
     }
 
-    /// Whether an admin of this name is one of a member cluster.
+    /// Whether `name` is the name of a member cluster's admin.
     pub fn has_admin(name: &Name) -> bool {
         name.as_str().starts_with(ADMIN_PREFIX)
     }
 
-    /// Refuses another cluster than the one that it speaks for.
+    /// The rejection for this member's token when the cluster `other` presents it.
     pub fn changed(&self, other: ClusterId) -> Rejection {
         let known = self.cluster.unwrap_or(other);
         let message =
             format!("member cluster '{}' is cluster {known}, not cluster {other}", self.name);
         Rejection::new(Code::ClusterChanged, message).hint(format!(
-            "one that was restored from a backup, or set up anew, repeats what it had sent: let it \
+            "a cluster that was restored or recreated resends events it has already sent: let it \
              in with `aqueduct clusters reseed {}`",
             self.name
         ))

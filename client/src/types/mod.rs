@@ -1,7 +1,10 @@
-//! The words of the field: ids, names, events, properties, limits and refusals.
+//! The values that clients and servers share: ids, names, events, QoS properties, limits and
+//! rejections.
 //!
-//! Layer 0. Everything here is a validated value; nothing here knows of the network, the disk, a
-//! clock or a runtime. A value that exists is valid: constructors check, later code does not.
+//! Most programs need [`Event`], [`Name`], [`Start`], [`Qos`] and [`Rejection`].
+//!
+//! This is the lowest layer: nothing here uses the network, the disk, a clock or a runtime.
+//! Constructors and parsers validate their input, so later code need not check it again.
 #![deny(clippy::disallowed_types, clippy::disallowed_methods)]
 
 mod address;
@@ -61,7 +64,7 @@ pub use start::Start;
 #[doc(hidden)]
 pub use crate::debug_without_token;
 
-// Former names, for programs that use them.
+// Former names, kept for compatibility.
 #[doc(hidden)]
 pub use self::{
     BridgeSpec as BridgeWish, ChannelQos as Admission, ConsumerIdentity as Member,

@@ -1,4 +1,4 @@
-//! Names people give to channels, proxies and lanes.
+//! Validated names of channels, admins, proxies and lanes.
 
 use std::fmt;
 use std::str::FromStr;
@@ -8,29 +8,35 @@ use thiserror::Error;
 
 use super::limits;
 
-/// A name: 1 to [`limits::NAME_BYTES_MAX`] bytes of `A-Z a-z 0-9 . _ -`, not starting with `.` or
-/// `-`. Safe in a path, a URL, a metric label and a shell word.
+/// The name of a channel, admin, proxy or lane.
+///
+/// A name has 1 to [`limits::NAME_BYTES_MAX`] characters from `A-Z a-z 0-9 . _ -` and does not
+/// start with `.` or `-`. It is therefore safe in a path, a URL, a metric label and a shell word.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(into = "String", try_from = "String")]
 pub struct Name(String);
 
 const OWN_PREFIX: &str = "own.";
 
-/// Why a text is not a [`Name`].
+/// The error for text that is not a valid [`Name`].
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum NameError {
+    /// The text is empty.
     #[error("a name must not be empty: use letters, digits, '.', '_' or '-'")]
     Empty,
+    /// The text, of this many bytes, is too long.
     #[error("name of {0} bytes is too long: use at most {max}", max = limits::NAME_BYTES_MAX)]
     TooLong(usize),
+    /// `name` contains the character `found`, which is not allowed.
     #[error("name '{name}' has '{found}' in it: use letters, digits, '.', '_' or '-'")]
     BadCharacter { name: String, found: char },
+    /// The text starts with `.` or `-`.
     #[error("name '{0}' starts with '.' or '-': start with a letter, digit or '_'")]
     BadStart(String),
 }
 
 impl Name {
-    /// Checks `text` and makes it a name.
+    /// Validates `text` as a name.
     pub fn new(text: impl Into<String>) -> Result<Name, NameError> {
         let text = text.into();
         if text.is_empty() {
@@ -49,38 +55,39 @@ impl Name {
         Ok(Name(text))
     }
 
-    /// The channel that exists in every cluster from the start.
+    /// `default`, the channel that every cluster starts with.
     pub fn default_channel() -> Name {
         Name("default".into())
     }
 
-    /// The consumer admin that every channel has from the start.
+    /// `default`, the admin that every channel starts with.
     pub fn default_admin() -> Name {
         Name("default".into())
     }
 
-    /// The name of the proxy that a client has for a consumer without a name.
+    /// The generated name of the private proxy of an unnamed consumer.
     pub fn own(client: u64, consumer: u32) -> Name {
         Name(format!("{OWN_PREFIX}{client:016x}.{consumer}"))
     }
 
-    /// Whether it is one that [`Name::own`] makes.
+    /// Whether the name has the prefix of [`Name::own`].
     pub fn is_own(&self) -> bool {
         self.0.starts_with(OWN_PREFIX)
     }
 
-    /// The name of the dead-letter channel of the channel with this name. It can be longer than
-    /// a name that users may choose, by the suffix.
+    /// The name of this channel's dead-letter channel. The suffix may take it over the length limit
+    /// for names.
     pub fn dead_letter(&self) -> Name {
         Name(format!("{}{}", self.0, limits::DEAD_LETTER_SUFFIX))
     }
 
-    /// A name that is made of other names: it may be longer than one that users choose.
+    /// Wraps a name derived from valid names, without validation. It may exceed the length limit.
     #[doc(hidden)]
     pub fn made(text: String) -> Name {
         Name(text)
     }
 
+    /// The name as a string slice.
     pub fn as_str(&self) -> &str {
         &self.0
     }
@@ -92,8 +99,8 @@ impl fmt::Display for Name {
     }
 }
 
-/// A name as people type it: surrounding white space is ignored, and the name of a dead-letter
-/// channel may exceed the length limit by its suffix.
+/// Parses user input. Surrounding white space is ignored, and the name of a dead-letter channel may
+/// exceed the length limit by its suffix.
 impl FromStr for Name {
     type Err = NameError;
 
@@ -106,7 +113,7 @@ impl TryFrom<String> for Name {
     type Error = NameError;
 
     fn try_from(text: String) -> Result<Name, NameError> {
-        // A dead-letter name made by us is one suffix longer than users may choose.
+        // The suffix of a dead-letter channel does not count towards the length limit.
         match text.strip_suffix(limits::DEAD_LETTER_SUFFIX) {
             Some(origin) if !origin.is_empty() => Name::new(origin).map(|n| n.dead_letter()),
             _ => Name::new(text),

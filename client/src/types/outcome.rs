@@ -1,30 +1,31 @@
-//! How an event ends for one consumer. Exactly one outcome each: the backbone of the ledger.
+//! Settlement outcomes. Each event ends with exactly one outcome per proxy, and the ledger counts
+//! them.
 
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// The ways in which an event is settled for a proxy.
+/// How an event was settled for one proxy.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 #[repr(u8)]
 pub enum Outcome {
-    /// The consumer confirmed it.
+    /// The consumer acknowledged the event.
     Acked = 0,
-    /// A filter of the proxy did not want it.
+    /// The event did not match the proxy's subscription.
     Filtered = 1,
-    /// Its time passed before it was delivered.
+    /// The event expired before it was delivered.
     Expired = 2,
-    /// A discard policy gave it up.
+    /// A discard policy dropped the event.
     Discarded = 3,
-    /// It went to the dead-letter channel, in the same replicated step.
+    /// The event moved to the dead-letter channel, in the same replicated step.
     DeadLettered = 4,
-    /// An administrator or the consumer stepped over it.
+    /// An administrator or the consumer skipped the event.
     Skipped = 5,
 }
 
 impl Outcome {
-    /// All outcomes, in the order of their numbers.
+    /// All outcomes, in numeric order.
     pub const ALL: [Outcome; 6] = [
         Outcome::Acked,
         Outcome::Filtered,
@@ -53,22 +54,22 @@ impl fmt::Display for Outcome {
     }
 }
 
-/// One counter per [`Outcome`].
+/// The number of settled events for each [`Outcome`].
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Counts([u64; 6]);
 
 impl Counts {
-    /// Adds `n` events that ended as `outcome`.
+    /// Adds `n` to the count of `outcome`.
     pub fn add(&mut self, outcome: Outcome, n: u64) {
         self.0[outcome as usize] += n;
     }
 
-    /// Events that ended as `outcome`.
+    /// The count of `outcome`.
     pub fn get(&self, outcome: Outcome) -> u64 {
         self.0[outcome as usize]
     }
 
-    /// Events that ended at all.
+    /// The sum over all outcomes.
     pub fn total(&self) -> u64 {
         self.0.iter().sum()
     }

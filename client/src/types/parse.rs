@@ -1,5 +1,5 @@
-//! Parsers for values as people type them. Flags, QoS properties and settings all use these, so a
-//! value is written the same way everywhere.
+//! Parsers for values that users type. Flags, QoS properties and settings all use them, so a value
+//! has the same syntax everywhere.
 //!
 //! Each parser ignores surrounding white space and returns an error, never a panic, for any text.
 
@@ -14,7 +14,7 @@ use thiserror::Error;
 
 pub use self::moment::{Moment, moment};
 
-/// Why a text is not a value of the expected kind, and what to write instead.
+/// The error for text that does not parse. Its message describes the expected syntax.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[error("'{}' is not {kind}: {advice}", text.escape_debug())]
 pub struct ParseError {
@@ -29,7 +29,7 @@ impl ParseError {
     }
 }
 
-/// A duration with units: `250ms`, `30s`, `1.5h`, `1h 30m`, `7 days`.
+/// Parses a duration with units: `250ms`, `30s`, `1.5h`, `1h 30m`, `7 days`.
 pub fn duration(text: &str) -> Result<Duration, ParseError> {
     let malformed = || {
         ParseError::new(text, "a duration", "write a number and a unit, as 250ms, 30s, 2h or 7d")
@@ -55,7 +55,7 @@ pub fn duration(text: &str) -> Result<Duration, ParseError> {
     }
 }
 
-/// A [`duration`] in milliseconds, rounded up. A bare number is milliseconds.
+/// Parses a [`duration`] into milliseconds, rounding up. A bare number is milliseconds.
 pub fn millis(text: &str) -> Result<u64, ParseError> {
     if let Ok(millis) = text.trim().parse() {
         return Ok(millis);
@@ -64,7 +64,7 @@ pub fn millis(text: &str) -> Result<u64, ParseError> {
     u64::try_from(millis).map_err(|_| ParseError::new(text, "a duration", "it is too long"))
 }
 
-/// A number of bytes: `4096`, `64KiB`, `1.5 GiB`, `1GB`.
+/// Parses a size in bytes: `4096`, `64KiB`, `1.5 GiB`, `1GB`.
 ///
 /// `kB`, `MB`, `GB` and `TB` are powers of 1,000. `KiB`, `MiB`, `GiB`, `TiB` and the single letters
 /// are powers of 1,024. Letter case is ignored, and a fraction of a byte is dropped.
@@ -99,12 +99,12 @@ pub fn size(text: &str) -> Result<u64, ParseError> {
     bytes.and_then(|bytes| u64::try_from(bytes).ok()).ok_or_else(too_large)
 }
 
-/// A truth value: `true`, `yes`, `on` or `1`, and their opposites, in any letter case.
+/// Parses a boolean: `true`, `yes`, `on` or `1`, or their opposites, in any letter case.
 pub fn flag(text: &str) -> Result<bool, ParseError> {
     match text.trim().to_ascii_lowercase().as_str() {
         "true" | "yes" | "on" | "1" => Ok(true),
         "false" | "no" | "off" | "0" => Ok(false),
-        _ => Err(ParseError::new(text, "a truth value", "write true or false")),
+        _ => Err(ParseError::new(text, "a boolean", "write true or false")),
     }
 }
 
@@ -118,13 +118,13 @@ pub fn spells(text: &str, word: &str) -> bool {
     letters(text).eq(letters(word))
 }
 
-/// The items of a list with commas, trimmed. Empty items are left out.
+/// Splits a comma-separated list, trimming each item and skipping empty ones.
 pub fn list(text: &str) -> impl Iterator<Item = &str> {
     text.split(',').map(str::trim).filter(|item| !item.is_empty())
 }
 
-/// A network address as `HOST:PORT`. A host without a port gets `default_port`, and an IPv6 address
-/// gets brackets. Names are not resolved.
+/// Normalizes a network address to `HOST:PORT`. A host without a port gets `default_port`, and an
+/// IPv6 address gets brackets. Names are not resolved.
 pub fn address(text: &str, default_port: u16) -> Result<String, ParseError> {
     let trimmed = text.trim();
     let with_port = trimmed.rsplit_once(':').and_then(|(name, port)| {

@@ -1,9 +1,9 @@
-//! Quality of service: the properties of OMG Notification Service 1.1, §2.5, and those that are
-//! ours, from the scheduler's on.
+//! Quality of service (QoS): the properties of OMG Notification Service 1.1, §2.5, followed by
+//! Aqueduct's own, which start at `SchedulingPolicy`.
 //!
-//! A property is set at a level (channel; consumer admin and its proxies; supplier admin and its
-//! lanes; event) and holds for everything below it that does not set its own. [`Property::spec`] is the one table of names,
-//! ranges, defaults and levels; nothing else knows them. docs/QOS.md is tested against it.
+//! A property is set at a [`Level`] and inherited by the levels below that do not set it. The table
+//! behind [`Property::spec`] is the only source of names, ranges, defaults and levels. A test
+//! compares docs/QOS.md with it.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -14,96 +14,144 @@ use thiserror::Error;
 
 use super::{RedeliveryDelays, limits, parse};
 
-/// Where a property can be set.
+/// A level at which a QoS property can be set. Lower levels inherit from higher ones.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Level {
+    /// The channel, above all other levels.
     Channel,
-    /// A ConsumerAdmin: a group of proxies that consumers are connected to.
+    /// A consumer admin: a group of proxies (OMG ConsumerAdmin).
     Admin,
-    /// A SupplierProxy: what one consumer, or several that compete, are connected to.
+    /// A proxy, which serves one consumer or several competing ones (OMG SupplierProxy).
     Proxy,
-    /// An event's own header.
+    /// The header of a single event.
     Event,
-    /// A SupplierAdmin: a group of lanes.
+    /// A supplier admin: a group of lanes (OMG SupplierAdmin).
     SupplierAdmin,
-    /// A ConsumerProxy: what one supplier is connected to.
+    /// A lane, which serves one supplier (OMG ConsumerProxy).
     Lane,
 }
 
-/// A property of the quality of service. The numbers are written to disk: never change one.
+/// A QoS property. [`Property::spec`] gives its range, default and levels.
+///
+/// The numeric values are stored on disk and must never change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 #[repr(u8)]
 pub enum Property {
+    /// Whether events are replicated to disk (`persistent`) or kept in the leader's memory
+    /// (`best_effort`).
     EventReliability = 0,
+    /// Whether proxies survive restarts. Only `persistent` is supported.
     ConnectionReliability = 1,
+    /// The priority of events; greater is more urgent.
     Priority = 2,
+    /// The earliest delivery time of an event.
     StartTime = 3,
+    /// The expiry time of an event.
     StopTime = 4,
+    /// The time from an event's acceptance to its expiry.
     Timeout = 5,
+    /// Whether a proxy honours start times.
     StartTimeSupported = 6,
+    /// Whether a proxy honours the stop times and timeouts of events.
     StopTimeSupported = 7,
+    /// The number of unsettled events beyond which a proxy discards some.
     MaxEventsPerConsumer = 8,
+    /// The order in which a proxy delivers events.
     OrderPolicy = 9,
+    /// Which event is discarded when a queue is over its limit.
     DiscardPolicy = 10,
+    /// The most events in one delivery batch or one poll.
     MaximumBatchSize = 11,
+    /// How long a proxy collects events into a batch.
     PacingInterval = 12,
+    /// The limit on a channel's pending events.
     MaxQueueLength = 13,
+    /// The limit on a channel's durable proxies plus ephemeral consumers.
     MaxConsumers = 14,
+    /// The limit on suppliers connected to a channel or supplier admin.
     MaxSuppliers = 15,
+    /// Whether a channel at `max_queue_length` refuses publishes instead of discarding events.
     RejectNewEvents = 16,
+    /// How a channel chooses the next proxy to serve.
     SchedulingPolicy = 17,
+    /// The waiting time that raises a proxy's scheduling priority by 1.
     SchedulingAging = 18,
+    /// The share of a proxy or lane under weighted scheduling.
     SchedulingWeight = 19,
+    /// The priority of a proxy or lane under priority scheduling.
     SchedulingPriority = 20,
+    /// The most deliveries per second of a proxy.
     RateLimit = 21,
+    /// The delays before a failed event is redelivered.
     RedeliveryDelay = 22,
+    /// Whether events with the same ordering key are delivered one at a time.
     OrderByKey = 23,
+    /// The lease of a delivery: an event that is not settled in this time is redelivered.
     AckWait = 24,
+    /// The number of failed deliveries that dead-letters an event.
     MaxDeliveries = 25,
+    /// The limit on a proxy's events that are delivered or awaiting redelivery.
     MaxInFlight = 26,
+    /// The limit on a channel's pending bytes.
     MaxQueueBytes = 27,
+    /// How many of its newest events a channel retains after they are settled.
     HistoryEvents = 28,
+    /// The limit on that history in bytes.
     HistoryBytes = 29,
+    /// The limit on that history by age.
     HistoryAge = 30,
+    /// Whether one client of a proxy receives all events while the others stand by.
     ExclusiveConsumer = 31,
+    /// The interval between polls of a pull supplier.
     PollInterval = 32,
+    /// How a channel chooses the next lane to serve.
     SupplierSchedulingPolicy = 33,
+    /// The waiting time that raises a lane's scheduling priority by 1.
     SupplierSchedulingAging = 34,
+    /// How long a channel remembers the dedup key of an event.
     DedupWindow = 35,
+    /// How long a proxy may be without a client before it is deleted.
     InactivityExpiry = 36,
 }
 
-/// What values a property takes.
+/// The values that a property accepts. Every value is represented as an `i64`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Domain {
-    /// A whole number, both ends allowed.
+    /// An integer in an inclusive range.
     Number {
+        /// The smallest value.
         min: i64,
+        /// The greatest value.
         max: i64,
+        /// The unit, such as `ms` or `bytes`; may be empty.
         unit: &'static str,
     },
+    /// A boolean, represented as 0 or 1.
     Flag,
-    /// One of these words; the value is its place.
+    /// One of these keywords, represented by its index.
     Word(&'static [&'static str]),
-    /// A list of pauses; the value is [`RedeliveryDelays::number`].
+    /// A list of delays, represented by [`RedeliveryDelays::number`].
     Backoff,
 }
 
-/// A line of the table.
+/// The definition of a QoS property.
 #[derive(Debug, Clone, Copy)]
 pub struct Spec {
+    /// The property that is defined.
     pub property: Property,
-    /// As in JSON and on the command line.
+    /// The name in JSON and on the command line.
     pub name: &'static str,
-    /// As in the OMG specification.
+    /// The name in the style of the OMG specification.
     pub omg: &'static str,
+    /// The accepted values.
     pub domain: Domain,
-    /// What holds where nobody says anything.
+    /// The value that applies when no level sets one.
     pub default: i64,
+    /// The levels at which the property can be set.
     pub levels: &'static [Level],
-    /// What it does, in a sentence.
+    /// A one-sentence description.
     pub meaning: &'static str,
 }
 
@@ -113,9 +161,9 @@ const ORDERS: Domain = Domain::Word(&["any", "fifo", "priority", "deadline"]);
 const DISCARDS: Domain = Domain::Word(&["any", "fifo", "lifo", "priority", "deadline"]);
 const SCHEDULES: Domain =
     Domain::Word(&["round_robin", "weighted", "priority", "earliest_deadline"]);
-/// Longest span a property may name, in milliseconds: 49 days.
+/// The longest duration of a property, in milliseconds: 49 days.
 const SPAN_MS: i64 = u32::MAX as i64;
-/// Latest moment a property may name, in milliseconds since the Unix epoch: the year 9999.
+/// The latest time of a property, in milliseconds since the Unix epoch: the year 9999.
 const MOMENT_MS: i64 = 253_402_300_799_999;
 const COUNT_MAX: i64 = 1 << 40;
 const BYTES_MAX: i64 = 1 << 50;
@@ -127,7 +175,7 @@ const EVENT: &[Level] = &[Level::Event];
 const CONSUMERS: &[Level] = &[Level::Admin, Level::Proxy];
 const SERVED: &[Level] = &[Level::Admin, Level::Proxy, Level::SupplierAdmin, Level::Lane];
 const SUPPLIERS: &[Level] = &[Level::Channel, Level::SupplierAdmin, Level::Lane];
-/// What events inherit from whom they are supplied by.
+/// The levels of a property that events inherit from their supplier.
 const SUPPLIED: &[Level] = &[Level::Channel, Level::SupplierAdmin, Level::Lane, Level::Event];
 const ABOVE_EVENT: &[Level] = &[Level::Channel, Level::Admin, Level::Proxy];
 
@@ -227,12 +275,12 @@ table! {
 }
 
 impl Property {
-    /// All properties with what is to know of them, in the order of the specification.
+    /// The definitions of all properties, in numeric order.
     pub fn all() -> &'static [Spec] {
         TABLE
     }
 
-    /// What is to know of it.
+    /// The definition of this property.
     pub fn spec(self) -> &'static Spec {
         &TABLE[self as usize]
     }
@@ -248,7 +296,7 @@ impl fmt::Display for Property {
     }
 }
 
-/// By its name here or in the specification, in whatever case, with or without underscores.
+/// Parses the property's name or its OMG name, ignoring letter case and separators.
 impl FromStr for Property {
     type Err = QosError;
 
@@ -286,7 +334,7 @@ impl fmt::Display for Domain {
 }
 
 impl Domain {
-    /// Whether it is a value of this domain.
+    /// Whether `value` is in the domain.
     pub fn holds(self, value: i64) -> bool {
         match self {
             Domain::Number { min, max, .. } => (min..=max).contains(&value),
@@ -296,7 +344,7 @@ impl Domain {
         }
     }
 
-    /// A value as people write it.
+    /// Formats `value` in the syntax that [`Qos::parse`] accepts.
     pub fn show(self, value: i64) -> String {
         match self {
             Domain::Number { .. } => value.to_string(),
@@ -329,13 +377,16 @@ impl Domain {
     }
 }
 
-/// Why a property cannot be set so. The names are those of OMG's `QoSError_code`.
+/// The error for an invalid QoS setting. The codes follow OMG's `QoSError_code`.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum QosError {
+    /// No property has this name.
     #[error("bad_property: there is no property '{0}'; `qos properties` lists them")]
     BadProperty(String),
+    /// `value` is outside the domain of `property`.
     #[error("bad_value: {property} cannot be '{value}'; allowed: {}", property.spec().domain)]
     BadValue { property: Property, value: String },
+    /// `property` cannot be set at `level`.
     #[error(
         "unavailable_property: {property} is not set on {}; set it on {}",
         article(*level), levels(*property)
@@ -344,7 +395,7 @@ pub enum QosError {
 }
 
 impl QosError {
-    /// What their messages begin with.
+    /// The codes that the error messages start with.
     pub const CODES: [&str; 3] = ["bad_property", "bad_value", "unavailable_property"];
 }
 
@@ -358,25 +409,25 @@ fn levels(property: Property) -> String {
     levels.join(", ")
 }
 
-/// A property and its new value, or none to inherit it again.
+/// A property and its new value. `None` unsets the property, so that it is inherited again.
 pub type QosChange = (Property, Option<i64>);
 
-/// What is set at one level: properties that are not in it are inherited.
+/// The QoS properties set at one level. Properties that are not set are inherited.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Qos(BTreeMap<Property, i64>);
 
 impl Qos {
-    /// Whether nothing is set.
+    /// Whether no property is set.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// The value set here, if any; flags are 0 or 1, words their place in [`Domain::Word`].
+    /// The value set at this level, if any. [`Domain`] describes how values are represented.
     pub fn get(&self, property: Property) -> Option<i64> {
         self.0.get(&property).copied()
     }
 
-    /// Sets a value, or inherits again; the value is checked by [`Qos::check`].
+    /// Sets a property, or unsets it with `None`. [`Qos::check`] validates the value.
     pub fn set(&mut self, property: Property, value: Option<i64>) {
         match value {
             Some(value) => self.0.insert(property, value),
@@ -384,7 +435,7 @@ impl Qos {
         };
     }
 
-    /// Reads `value` for the property; `inherit` takes away what is set.
+    /// Parses and validates a value for `property`. The word `inherit` yields `None`.
     pub fn parse(property: Property, value: &str) -> Result<Option<i64>, QosError> {
         if parse::spells(value, "inherit") {
             return Ok(None);
@@ -394,12 +445,12 @@ impl Qos {
         domain.read(value).filter(|v| domain.holds(*v)).map(Some).ok_or_else(bad)
     }
 
-    /// What is set, in the order of the table.
+    /// The properties that are set, in numeric order.
     pub fn iter(&self) -> impl Iterator<Item = (Property, i64)> + '_ {
         self.0.iter().map(|(property, value)| (*property, *value))
     }
 
-    /// Everything that cannot be set so at this level.
+    /// Returns an error for each setting that is invalid at `level`.
     pub fn check(&self, level: Level) -> Vec<QosError> {
         let check = |(property, value): (Property, i64)| {
             let spec = property.spec();
@@ -412,12 +463,13 @@ impl Qos {
         self.iter().filter_map(check).collect()
     }
 
-    /// Carries out changes: a value each, or nothing to inherit again.
+    /// Applies each change with [`Qos::set`].
     pub fn change(&mut self, changes: &[QosChange]) {
         changes.iter().for_each(|(property, value)| self.set(*property, *value));
     }
 
-    /// The first value set among these levels, narrowest first, or the default.
+    /// The effective value of `property`: the first one set in `levels`, which lists the lowest
+    /// level first, or else the default.
     pub fn resolve(levels: &[&Qos], property: Property) -> i64 {
         let set = levels.iter().find_map(|qos| qos.get(property));
         set.unwrap_or(property.spec().default)
@@ -430,20 +482,20 @@ impl<const N: usize> From<[(Property, i64); N]> for Qos {
     }
 }
 
-/// People and JSON see names and words; on disk and in the log there are numbers.
+/// Human-readable formats use names and keywords. Binary formats, as on disk, use numbers.
 impl Serialize for Qos {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         if !serializer.is_human_readable() {
             return serializer.collect_map(self.iter().map(|(p, value)| (p as u8, value)));
         }
-        serializer.collect_map(self.iter().map(|(p, value)| (p.spec().name, Shown(p, value))))
+        serializer.collect_map(self.iter().map(|(p, value)| (p.spec().name, JsonOutput(p, value))))
     }
 }
 
-/// A value in JSON: a number, a flag or a word.
-struct Shown(Property, i64);
+/// Serializes a value for JSON as a number, a boolean or a keyword.
+struct JsonOutput(Property, i64);
 
-impl Serialize for Shown {
+impl Serialize for JsonOutput {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         match self.0.spec().domain {
             Domain::Number { .. } => serializer.serialize_i64(self.1),
@@ -453,10 +505,10 @@ impl Serialize for Shown {
     }
 }
 
-/// What [`Shown`] can be read from.
+/// A value as JSON may give it.
 #[derive(Deserialize)]
 #[serde(untagged)]
-enum Read {
+enum JsonInput {
     Flag(bool),
     Number(i64),
     Word(String),
@@ -465,13 +517,13 @@ enum Read {
 impl<'de> Deserialize<'de> for Qos {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Qos, D::Error> {
         if deserializer.is_human_readable() {
-            let named = BTreeMap::<String, Read>::deserialize(deserializer)?;
+            let named = BTreeMap::<String, JsonInput>::deserialize(deserializer)?;
             let entries = named.into_iter().map(|(name, read)| {
                 let property = name.parse::<Property>()?;
                 let text = match read {
-                    Read::Flag(flag) => flag.to_string(),
-                    Read::Number(number) => number.to_string(),
-                    Read::Word(word) => word,
+                    JsonInput::Flag(flag) => flag.to_string(),
+                    JsonInput::Number(number) => number.to_string(),
+                    JsonInput::Word(word) => word,
                 };
                 Ok((property, Qos::parse(property, &text)?))
             });
@@ -484,8 +536,10 @@ impl<'de> Deserialize<'de> for Qos {
             .into_iter()
             .map(|(number, value)| Property::of_number(number).map(|property| (property, value)));
         let entries: Option<BTreeMap<_, _>> = entries.collect();
-        // Whoever takes it checks the values.
-        entries.map(Qos).ok_or_else(|| de::Error::custom("a property that is unknown here"))
+        // The receiver validates the values.
+        entries
+            .map(Qos)
+            .ok_or_else(|| de::Error::custom("a QoS property that this build does not know"))
     }
 }
 

@@ -4,40 +4,41 @@ use serde::{Deserialize, Serialize};
 
 use super::Seq;
 
-/// `first..=last`, never empty.
+/// The inclusive range of sequences `first..=last`. A valid range is never empty.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct SeqRange {
+    /// The lowest sequence.
     pub first: Seq,
+    /// The highest sequence.
     pub last: Seq,
 }
 
 impl SeqRange {
-    /// The range holding `seq` alone.
+    /// The range that contains only `seq`.
     pub fn one(seq: Seq) -> SeqRange {
         SeqRange { first: seq, last: seq }
     }
 
-    /// How many sequences it holds; saturates at `u64::MAX`. An inverted range (untrusted input)
-    /// counts as empty.
+    /// The number of sequences, saturating at `u64::MAX`. An inverted range has none.
     pub fn len(&self) -> u64 {
         if self.is_empty() { 0 } else { (self.last - self.first).saturating_add(1) }
     }
 
-    /// True for an inverted range, which only untrusted input can hold.
+    /// Whether the range is inverted, which only happens with untrusted input.
     pub fn is_empty(&self) -> bool {
         self.last < self.first
     }
 }
 
-/// Ranges that are handled one by one.
+/// Up to this many ranges are inserted or removed one by one.
 const FEW: usize = 4;
 
-/// A set of sequences, built in any order, cheapest when built ascending.
+/// A set of sequences, stored as sorted ranges. Insertion is cheapest in ascending order.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SeqRanges(Vec<SeqRange>);
 
 impl SeqRanges {
-    /// The empty set.
+    /// Creates an empty set.
     pub fn new() -> SeqRanges {
         SeqRanges::default()
     }
@@ -71,15 +72,15 @@ impl SeqRanges {
         self.0.splice(start..end, [merged]);
     }
 
-    /// Adds every sequence of `others`, in one go through what lies behind the first of them.
+    /// Adds every sequence of `others`, in a single merge pass.
     pub fn insert_all(&mut self, others: &SeqRanges) {
         let Some((first, rest)) = others.0.split_first() else { return };
-        // Most of what comes lies behind what is there.
+        // Usually the new ranges all follow the existing ones.
         if self.0.last().is_none_or(|last| last.last < first.first) {
             self.insert_range(*first);
             return self.0.extend_from_slice(rest);
         }
-        // A few are put in place; many would move the rest about each time.
+        // Insert a few in place. With many, each insertion would shift the tail again.
         if others.0.len() <= FEW {
             return others.iter().for_each(|range| self.insert_range(range));
         }
@@ -95,7 +96,7 @@ impl SeqRanges {
         behind.for_each(|range| self.insert_range(range));
     }
 
-    /// Takes every sequence of `range` out.
+    /// Removes every sequence of `range`.
     pub fn remove_range(&mut self, range: SeqRange) {
         if range.is_empty() {
             return;
@@ -113,12 +114,12 @@ impl SeqRanges {
         self.0.splice(start..end, keep_before.into_iter().chain(keep_after));
     }
 
-    /// Takes every sequence of `others` out, in one go through both.
+    /// Removes every sequence of `others`, in a single pass over both sets.
     pub fn remove_all(&mut self, others: &SeqRanges) {
         if self.is_empty() {
             return;
         }
-        // A few are taken out in place; many would move the rest about each time.
+        // Remove a few in place. With many, each removal would shift the tail again.
         if self.0.len().min(others.0.len()) <= FEW {
             others.iter().for_each(|range| self.remove_range(range));
             return;
@@ -145,8 +146,8 @@ impl SeqRanges {
         self.0 = kept;
     }
 
-    /// The first range that ends at or after `seq`. `near`: where the last one was that was asked for,
-    /// kept by whoever goes through a large set step by step.
+    /// The first range that ends at or after `seq`. `near` caches the index of the previous result,
+    /// which saves the search when a caller walks a large set in order.
     pub fn next_near(&self, seq: Seq, near: &mut usize) -> Option<SeqRange> {
         let ends_before = |at: usize| self.0.get(at).is_some_and(|range| range.last < seq);
         let is_there = |at: usize| {
@@ -162,7 +163,7 @@ impl SeqRanges {
         self.0.get(*near).copied()
     }
 
-    /// What the set has in common with `range`, ascending.
+    /// The intersection with `range`, as ascending ranges.
     pub fn overlap(&self, range: SeqRange) -> impl Iterator<Item = SeqRange> + '_ {
         let is_behind = self.0.last().is_none_or(|last| last.last < range.first);
         let start = match is_behind {
@@ -175,7 +176,7 @@ impl SeqRanges {
         })
     }
 
-    /// The same as a set.
+    /// The intersection with `range`, as a set.
     pub fn within(&self, range: SeqRange) -> SeqRanges {
         let lies_within = |part: &SeqRange| range.first <= part.first && part.last <= range.last;
         match self.0.first().is_none_or(lies_within) && self.0.last().is_none_or(lies_within) {
@@ -211,7 +212,7 @@ impl SeqRanges {
         self.0[..end].last().map(|r| r.last.min(seq))
     }
 
-    /// The range that `seq` is in.
+    /// The range that contains `seq`.
     pub fn around(&self, seq: Seq) -> Option<SeqRange> {
         let i = self.0.partition_point(|r| r.last < seq);
         self.0.get(i).copied().filter(|r| r.first <= seq)
@@ -227,6 +228,7 @@ impl SeqRanges {
         self.0.len()
     }
 
+    /// Whether the set has no sequences.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }

@@ -1,7 +1,7 @@
 //! `Debug` for structs that hold a token.
 
-/// Implements `Debug` like the derive does, except that the field `token` only shows whether it is set.
-/// The list names all other fields; one that is left out is a compile error.
+/// Implements `Debug` like the derive, except that the field `token` shows only whether it is set.
+/// List all other fields; omitting one is a compile error.
 #[doc(hidden)]
 #[macro_export]
 macro_rules! debug_without_token {

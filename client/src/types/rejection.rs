@@ -1,4 +1,4 @@
-//! Refusals: part of the contract, not accidents.
+//! Rejections: the errors that the cluster and the client return, with stable codes.
 
 use std::fmt;
 
@@ -7,75 +7,92 @@ use thiserror::Error;
 
 use super::ProxyId;
 
-/// What a refusal is about. The name is stable: scripts and clients decide by it.
+/// The reason for a [`Rejection`]. Codes are stable, so programs can match on them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Code {
-    /// The text or bytes given are not what they should be.
+    /// The request is malformed or has an invalid value.
     BadRequest,
-    /// The peer speaks another version of the protocol.
+    /// The two sides have no suitable protocol version in common.
     VersionMismatch,
-    /// No or a wrong token, or a token of another kind.
+    /// The token is missing, wrong, or of the wrong kind.
     Unauthorized,
-    /// The peer belongs to another cluster or is another node than it was.
+    /// The peer belongs to another cluster, or is not the node that it was before.
     WrongCluster,
+    /// The channel does not exist.
     UnknownChannel,
+    /// The proxy does not exist.
     UnknownProxy,
+    /// The lane does not exist or has expired.
     UnknownLane,
+    /// A channel of this name already exists.
     ChannelExists,
+    /// A proxy of this name already exists, for example with other settings.
     ProxyExists,
+    /// The cluster has reached its limit on channels.
     TooManyChannels,
+    /// The channel has reached its limit on proxies or consumers.
     TooManyProxies,
+    /// A limit on lanes or suppliers has been reached.
     TooManyLanes,
-    /// The channel's pending events or bytes are at their cap.
+    /// The channel has reached its limit on pending events or bytes.
     ChannelFull,
-    /// A publish does not continue the lane: see [`Rejection::expected`].
+    /// The publish does not continue the lane's sequence. See [`Rejection::expected`].
     OutOfSequence,
-    /// A newer epoch of the lane was opened elsewhere.
+    /// Another publisher has opened the lane since.
     LaneFenced,
-    /// The event is larger than allowed.
+    /// The event exceeds the size limit.
     EventTooLarge,
-    /// The event was settled before: the message names the winning outcome.
+    /// The event was already settled. The message names the outcome.
     AlreadySettled,
-    /// A queue is full; try again.
+    /// A queue in the server is full. Retry later.
     Overloaded,
-    /// This node does not lead and knows no leader that answers; try again.
+    /// No leader could be reached. Retry later.
     NoLeader,
-    /// The leader changed while the request was on its way; whether it took effect is unknown.
+    /// The leader changed during the request, which may or may not have taken effect.
     TenureLost,
-    /// The node is stopping.
+    /// The node is stopping, or the client was closed.
     ShuttingDown,
-    /// The node's disk is damaged and it serves nobody.
+    /// The node's disk is damaged, so the node serves no requests.
     Quarantined,
-    /// The disk has no room, or failed.
+    /// The disk is full or has failed.
     StorageFailed,
-    /// A membership change is refused as things stand.
+    /// The membership change is not possible in the cluster's current state.
     MembershipRefused,
-    /// The thing asked for is not allowed here.
+    /// The operation is not permitted.
     NotAllowed,
+    /// The consumer admin or supplier admin does not exist.
     UnknownAdmin,
+    /// An admin of this name already exists.
     AdminExists,
+    /// The channel has reached its limit on admins.
     TooManyAdmins,
-    /// A property of the quality of service cannot be set so.
+    /// A QoS setting is invalid.
     InvalidQos,
-    /// The lane, or its supplier admin, is suspended.
+    /// The lane or its supplier admin is suspended.
     Suspended,
-    /// There is a lane of this name, of another supplier admin.
+    /// A lane of this name exists under another supplier admin.
     LaneExists,
-    /// Another consumer holds the exclusive proxy since: nothing said under an earlier token counts.
+    /// Another consumer now holds the exclusive proxy, so settlements under the old fencing token
+    /// have no effect.
     Fenced,
-    /// The channel's retained events have as many types as they may.
+    /// The channel has reached its limit on distinct types among its retained events.
     TooManyTypes,
-    /// The event came back to a cluster that it has passed.
+    /// The event returned over a bridge to a cluster that it had already passed through.
     Echo,
+    /// The member cluster does not exist.
     UnknownCluster,
+    /// A member cluster of this name already exists.
     ClusterExists,
-    /// A member cluster's token is used for another cluster than before.
+    /// A member cluster's token was presented by a different cluster than before.
     ClusterChanged,
+    /// The bridge does not exist.
     UnknownBridge,
+    /// A bridge of this name already exists.
     BridgeExists,
+    /// The cluster has reached its limit on bridges.
     TooManyBridges,
-    /// The delivery named is not the latest of its event, or is over.
+    /// The delivery's lease has ended, or the event has been delivered again since.
     LeaseEnded,
 }
 
@@ -127,7 +144,7 @@ impl Code {
         }
     }
 
-    /// Whether the same request can succeed later, unchanged.
+    /// Whether the same request may succeed later. The client retries such requests by itself.
     pub fn retryable(self) -> bool {
         matches!(
             self,
@@ -151,40 +168,43 @@ impl fmt::Display for Code {
     }
 }
 
-/// A refusal: what was refused, on what, and what to do about it.
+/// The error for a refused or failed request. Match on `code`, and show `message` and `hint` to the
+/// user. `Display` omits the hint.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Error)]
 #[error("{message} ({code})")]
 pub struct Rejection {
+    /// The stable reason.
     pub code: Code,
-    /// What was refused, and on what.
+    /// A description of the failure.
     pub message: String,
-    /// What would be allowed, or what to do; may be empty.
+    /// Advice on how to proceed. May be empty.
     pub hint: String,
-    /// For [`Code::OutOfSequence`]: the lane sequence that would be accepted.
+    /// For [`Code::OutOfSequence`], the lane sequence that the cluster expects next.
     pub expected: Option<u64>,
 }
 
 impl Rejection {
-    /// A refusal without a hint.
+    /// Creates a rejection without a hint.
     pub fn new(code: Code, message: impl Into<String>) -> Rejection {
         Rejection { code, message: message.into(), hint: String::new(), expected: None }
     }
 
-    /// The same with advice.
+    /// Sets the hint.
     pub fn hint(mut self, hint: impl Into<String>) -> Rejection {
         self.hint = hint.into();
         self
     }
 
-    /// A settlement under another token than the current one of an exclusive proxy.
+    /// The rejection of a settlement under the fencing token `named`, when the exclusive proxy's
+    /// token is `current`.
     pub fn fenced(_proxy: ProxyId, named: u64, current: u64) -> Rejection {
         let message =
             format!("the proxy is exclusive: token {named} is not the current one, {current}");
         Rejection::new(Code::Fenced, message)
-            .hint("another holds it since; what was not settled is delivered to that one")
+            .hint("another consumer has taken over and receives the unsettled events")
     }
 
-    /// A publish that does not continue its lane.
+    /// The rejection of a publish at `sequence`, when the lane continues at `expected`.
     pub fn out_of_sequence(sequence: u64, expected: u64) -> Rejection {
         Rejection {
             code: Code::OutOfSequence,

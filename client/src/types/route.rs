@@ -1,73 +1,73 @@
-//! The way of an event from cluster to cluster.
+//! The route of an event from cluster to cluster.
 //!
-//! Written into the event by the bridge that carries it over; on each hop anew. Layout, little
-//! endian:
+//! A bridge rewrites the route in the event on each hop. Layout, little endian:
 //!
 //! ```text
-//! 0   u8       clusters passed, 1 to 8; 128 more if times are said, 64 more if its first place is
-//! 1   n × u64  their ids: where it was published first, who sends it now last
+//! 0   u8       number of clusters, 1 to 8; plus 128 if dated, plus 64 if the origin follows
+//! 1   n × u64  cluster ids: the origin first, the sender of this hop last
 //! ..  u64      the proxy that the bridge consumes it from
 //! ..  u64      its sequence in that proxy's channel
 //! ..  u64      that proxy's floor
-//! ..  u64      when it was accepted there, if times are said
-//! ..  3 × u64  proxy, sequence and time in the first cluster, if they are
+//! ..  u64      if dated: when the sender accepted it
+//! ..  3 × u64  if flagged: proxy, sequence and acceptance time at the origin
 //! ```
 
 use bytes::BufMut;
 
 use super::{ClusterId, ProxyId, Seq, Timestamp, limits};
 
-/// Where an event that came over a bridge has been.
+/// The path of an event that came over a bridge.
 ///
-/// `(sender, proxy, seq)` names it on this hop: the receiving channel takes it once.
+/// `(sender, proxy, seq)` identifies the event on this hop, so the receiving channel accepts it
+/// only once.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Route {
-    /// Clusters it passed: its origin first, the sender of this hop last. 1 to
+    /// The clusters passed through, from the origin to the sender of this hop: 1 to
     /// [`limits::HOPS_MAX`].
     pub path: Vec<ClusterId>,
-    /// The sender's proxy that the bridge consumes it from.
+    /// The sender's proxy that the bridge consumed the event from.
     pub proxy: ProxyId,
-    /// Its sequence in that proxy's channel, 1 to 2^64 - 2.
+    /// The event's sequence in that proxy's channel, from 1 to 2^64 - 2.
     pub seq: Seq,
-    /// Below it that proxy has settled everything: whatever comes from there is a repeat.
+    /// That proxy has settled every sequence below this one, so any such event is a duplicate.
     pub floor: Seq,
-    /// When the sender accepted it, by its own clock. 0 if it does not say, as before protocol version 11.
+    /// When the sender accepted the event, by the sender's clock. 0 before protocol version 11.
     pub accepted: Timestamp,
-    /// Of an event that has passed more than one cluster: its place in the first, if that is known. By it
-    /// one that comes over two ways is taken once.
+    /// The event's position in its origin cluster, if it has made several hops and the position is
+    /// known. It identifies an event that arrives over two paths.
     pub first: Option<HopPosition>,
 }
 
-/// Where an event was in a cluster that it has passed.
+/// The position of an event in a cluster that it has passed through.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct HopPosition {
-    /// The proxy that a bridge consumed it from.
+    /// The proxy that a bridge consumed the event from.
     pub proxy: ProxyId,
-    /// Its sequence in that proxy's channel.
+    /// The event's sequence in that proxy's channel.
     pub seq: Seq,
-    /// When it was accepted there.
+    /// When that cluster accepted the event.
     pub accepted: Timestamp,
 }
 
-/// In the first byte: it is said when the event was accepted.
+/// Flag in the first byte: the acceptance time is present.
 const DATED: u8 = 0x80;
-/// Besides, its place in the first cluster is said.
+/// Flag in the first byte: the position at the origin is present too.
 const PLACED: u8 = 0x40;
-/// What a sequence can be.
+/// The valid sequences.
 const SEQS: std::ops::Range<Seq> = 1..Seq::MAX;
 
 impl Route {
-    /// Where it was published first.
+    /// The cluster where the event was first published.
     pub fn origin(&self) -> ClusterId {
         self.path.first().copied().unwrap_or(ClusterId(0))
     }
 
-    /// Who sent it here.
+    /// The cluster that sent the event on this hop.
     pub fn sender(&self) -> ClusterId {
         self.path.last().copied().unwrap_or(ClusterId(0))
     }
 
-    /// Where it was published first, and its place there, as far as it is known.
+    /// The origin cluster and the event's position there, if known.
     pub fn first_place(&self) -> Option<(ClusterId, HopPosition)> {
         let Route { proxy, seq, accepted, .. } = *self;
         let place = match self.path.len() {
@@ -77,12 +77,12 @@ impl Route {
         place.map(|place| (self.origin(), place))
     }
 
-    /// Whether it has been in a cluster.
+    /// Whether the event has passed through `cluster`.
     pub fn passed(&self, cluster: ClusterId) -> bool {
         self.path.contains(&cluster)
     }
 
-    /// Bytes of a route that begins with this byte; `None` if there is no such route.
+    /// The encoded length of a route with this first byte, or `None` if the byte is invalid.
     pub(super) fn len_of(first: u8) -> Option<usize> {
         let others = match first & (DATED | PLACED) {
             0 => 3,
@@ -94,7 +94,7 @@ impl Route {
         (1..=limits::HOPS_MAX).contains(&hops).then_some(1 + 8 * (hops + others))
     }
 
-    /// Reads a whole one.
+    /// Parses and validates an encoded route.
     pub(super) fn parse(bytes: &[u8]) -> Option<Route> {
         let first = *bytes.first()?;
         let length = Route::len_of(first)?;

@@ -6,21 +6,21 @@ use serde::{Deserialize, Serialize};
 
 use super::Level;
 
-/// Which side of a channel an admin is for.
+/// The side of a channel that an admin belongs to.
 #[derive(
     Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
 #[serde(rename_all = "snake_case")]
 pub enum Side {
-    /// OMG ConsumerAdmin: its proxies are connected to consumers.
+    /// A consumer admin, which groups proxies (OMG ConsumerAdmin).
     #[default]
     Consumer,
-    /// OMG SupplierAdmin: its proxies, the lanes, are connected to suppliers.
+    /// A supplier admin, which groups lanes (OMG SupplierAdmin).
     Supplier,
 }
 
 impl Side {
-    /// The level on which an admin of this side sets properties.
+    /// The QoS level of an admin on this side.
     pub fn admin_level(self) -> Level {
         match self {
             Side::Consumer => Level::Admin,

@@ -4,27 +4,29 @@ use serde::{Deserialize, Serialize};
 
 use super::{Code, Name, Rejection, Seq, Timestamp, limits};
 
-/// Where a new consumer begins. A sequence after the next one is refused, and so is a time more than
-/// [`limits::START_AHEAD_MS_MAX`] ahead; a nearer time is waited for.
+/// The position at which a new consumer starts.
+///
+/// A sequence beyond the channel's next one is refused, and so is a time more than
+/// [`limits::START_AHEAD_MS_MAX`] in the future. The client waits for a nearer time.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Start {
-    /// With the next event accepted.
+    /// The next event that the channel accepts.
     #[default]
     New,
-    /// With the earliest event retained.
+    /// The earliest retained event.
     All,
-    /// With this sequence, or the earliest retained after it.
+    /// This sequence, or the earliest retained event after it.
     Seq(Seq),
-    /// With the earliest retained that was accepted at this time or later, in milliseconds since
-    /// the Unix epoch.
+    /// The earliest retained event accepted at or after this time, in milliseconds since the Unix
+    /// epoch.
     Time(u64),
 }
 
 impl Start {
-    /// Refuses a start beyond the end of a channel: the consumer would get events from before it. For
-    /// a time that is about to come the refusal is retryable, so a client whose clock is a little ahead
-    /// waits.
+    /// Refuses a start beyond the end of a channel, since the consumer would receive events from
+    /// before its start. For a time in the near future the rejection is retryable, so a client
+    /// whose clock is slightly ahead waits.
     #[doc(hidden)]
     pub fn check(self, channel: &Name, next_seq: Seq, now: Timestamp) -> Result<(), Rejection> {
         match self {

@@ -1,5 +1,5 @@
-//! The events of a publish, back to back: per event its length (`u32`, little endian), then its
-//! bytes. The same bytes go into the log.
+//! The events of a publish, concatenated: each is its length (`u32`, little endian) followed by its
+//! bytes. The log stores the same bytes.
 
 use bytes::{BufMut, Bytes, BytesMut};
 
@@ -8,7 +8,8 @@ use crate::types::{EventBytes, limits};
 
 const LEN_BYTES: usize = 4;
 
-/// A checked events block: as many events as it says, each of them well-formed.
+/// The validated events of one [`Publish`](super::Publish): each is its length (`u32`, little
+/// endian) followed by its bytes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct EventsBlock {
     count: u32,
@@ -17,9 +18,8 @@ pub struct EventsBlock {
 }
 
 impl EventsBlock {
-    /// Checks a block that came from outside: exactly `count` (at most
-    /// [`limits::FRAME_EVENTS_MAX`], at least 1) well-formed events of at most `event_bytes_max`
-    /// bytes each.
+    /// Validates an untrusted block. It must hold exactly `count` well-formed events of at most
+    /// `event_bytes_max` bytes each, and `count` must be 1 to [`limits::FRAME_EVENTS_MAX`].
     pub fn check(
         bytes: Bytes,
         count: u32,
@@ -42,12 +42,12 @@ impl EventsBlock {
         Ok(EventsBlock { count, routed, bytes })
     }
 
-    /// How many events it holds.
+    /// The number of events.
     pub fn count(&self) -> u32 {
         self.count
     }
 
-    /// Whether any of them came over a bridge.
+    /// Whether any event came over a bridge.
     pub fn is_routed(&self) -> bool {
         self.routed
     }
@@ -62,12 +62,13 @@ impl EventsBlock {
         &self.bytes
     }
 
+    /// Converts the block into its bytes.
     pub fn into_bytes(self) -> Bytes {
         self.bytes
     }
 }
 
-/// Walks a block; ends after the first error.
+/// Iterates over the events of a block, and ends after the first error.
 fn events(block: &Bytes, max: usize) -> impl Iterator<Item = Result<EventBytes, WireError>> + '_ {
     let mut at = 0;
     let mut position = 0;
@@ -112,11 +113,13 @@ pub struct EventsBlockBuilder {
 }
 
 impl EventsBlockBuilder {
+    /// Creates an empty builder.
     pub fn new() -> EventsBlockBuilder {
         EventsBlockBuilder::default()
     }
 
-    /// A builder with room for as many of these events as a frame holds: growing would copy them.
+    /// Creates a builder with capacity for as many of `events` as fit a frame, to avoid
+    /// reallocation.
     pub fn sized_for<'a>(events: impl Iterator<Item = &'a EventBytes>) -> EventsBlockBuilder {
         let sizes = events.take(limits::FRAME_EVENTS_MAX).map(|event| LEN_BYTES + event.len());
         let bytes = BytesMut::with_capacity(sizes.sum::<usize>().min(limits::FRAME_BYTES_TARGET));
@@ -131,7 +134,7 @@ impl EventsBlockBuilder {
                 && self.bytes.len() + LEN_BYTES + event.len() <= limits::FRAME_BYTES_TARGET
     }
 
-    /// Appends an event. Callers ask [`EventsBlockBuilder::has_room`] before.
+    /// Appends an event. Check [`EventsBlockBuilder::has_room`] first.
     pub fn push(&mut self, event: &EventBytes) {
         self.bytes.reserve(LEN_BYTES + event.len());
         self.bytes.put_u32_le(event.len() as u32);
@@ -140,7 +143,7 @@ impl EventsBlockBuilder {
         self.routed |= event.is_routed();
     }
 
-    /// How many events it holds.
+    /// The number of events so far.
     pub fn count(&self) -> u32 {
         self.count
     }
@@ -150,11 +153,12 @@ impl EventsBlockBuilder {
         self.bytes.len()
     }
 
+    /// Whether the block has no events.
     pub fn is_empty(&self) -> bool {
         self.count == 0
     }
 
-    /// Takes the block and starts the next.
+    /// Returns the block and resets the builder.
     pub fn finish(&mut self) -> EventsBlock {
         let (count, routed) = (std::mem::take(&mut self.count), std::mem::take(&mut self.routed));
         EventsBlock { count, routed, bytes: self.bytes.split().freeze() }

@@ -1,4 +1,4 @@
-//! What a client says on a data connection.
+//! The messages that a client sends on a data connection.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -27,217 +27,252 @@ messages! {
     }
 }
 
-/// Opens a lane on a channel. Answered by `LaneOpened` or `Failed`. One that is overtaken by a later
-/// opening of the same client, over whatever connection, is refused and fences nobody.
+/// Opens a lane on a channel. Answered by `LaneOpened` or `Failed`. A request that arrives after a
+/// later one of the same client, on any connection, is refused and fences no publisher.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OpenLane {
-    /// Chosen by the client, repeated in the answer.
+    /// The request id, chosen by the client and repeated in the answer.
     pub request: u32,
+    /// The channel to publish to.
     pub channel: Name,
+    /// The lane to open.
     pub target: LaneTarget,
+    /// The client's id and attempt number.
     pub opener: Opener,
-    /// The supplier admin of a new lane, which an existing one must be of, too.
+    /// The supplier admin that a new lane joins, and that an existing lane must belong to.
     pub admin: Option<Name>,
 }
 
 /// Which lane to open.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum LaneTarget {
-    /// A new, nameless lane.
+    /// A new, unnamed lane.
     Fresh,
-    /// The lane of this name in the channel, created if there is none.
+    /// The channel's lane of this name, created if necessary.
     Named(Name),
-    /// A lane opened before; refused with `unknown_lane` if it expired.
+    /// An existing lane. Refused with `unknown_lane` if it has expired.
     Existing(LaneId),
-    /// One that this client had on an earlier connection: refused with `lane_fenced`, and taken from
-    /// nobody, if another client has opened it since. From version [`super::REOPENED_SINCE`] on.
+    /// A lane that this client had open on an earlier connection. If another client has opened it
+    /// since, that client keeps it and the request is refused with `lane_fenced`. Requires version
+    /// [`REOPENED_SINCE`](super::REOPENED_SINCE).
     Reopened(LaneId),
 }
 
-/// Consecutive events of one lane. Answered by `PublishAck`.
+/// Publishes consecutive events of one lane. Answered by `PublishAck`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Publish {
+    /// The lane to publish on.
     pub lane: LaneId,
-    /// The epoch that opening the lane answered.
+    /// The lane's epoch, from `LaneOpened`.
     pub epoch: u32,
     /// Lane sequence of the first event; lane sequences count from 1.
     pub first_sequence: u64,
     /// How many events follow, at most [`limits::FRAME_EVENTS_MAX`].
     pub count: u32,
-    /// The events block, raw after the head, unchecked: see [`EventsBlock::check`].
+    /// The unvalidated events, which follow the head as raw bytes. See [`EventsBlock::check`].
     #[serde(skip)]
     pub events: Bytes,
 }
 
-/// Steps over refused lane sequences, through this one. Answered by `Done` or `Failed`.
+/// Skips lane sequences that will not be published. Answered by `Done` or `Failed`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Skip {
+    /// The request id.
     pub request: u32,
+    /// The lane.
     pub lane: LaneId,
+    /// The lane's epoch.
     pub epoch: u32,
+    /// The last sequence to skip.
     pub through: u64,
 }
 
-/// Makes an open lane one that the server polls: the client serves a source. Answered only when that
-/// ends: by `Failed`, for example because the lane was removed.
+/// Asks the server to poll an open lane. Answered only when polling ends, by `Failed`: for example,
+/// because the lane was removed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Serve {
+    /// The request id.
     pub request: u32,
+    /// The lane to poll.
     pub lane: LaneId,
+    /// The lane's epoch.
     pub epoch: u32,
 }
 
-/// Everything for a `Poll` has been published: `count` events, or none if the source had none.
+/// Completes a `Poll`, after all its events have been published.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Polled {
+    /// The polled lane.
     pub lane: LaneId,
+    /// The lane's epoch.
     pub epoch: u32,
     /// The number of the poll.
     pub poll: u32,
+    /// The number of events published for the poll; may be 0.
     pub count: u32,
 }
 
 /// Attaches a consumer. Answered by `Attached` or `Failed`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Attach {
+    /// The request id.
     pub request: u32,
     /// The client's handle for this consumer, unique on the connection.
     pub consumer: u32,
+    /// The channel to consume from.
     pub channel: Name,
+    /// The durable proxy or ephemeral cursor to attach to.
     pub target: AttachTarget,
+    /// Push or pull.
     pub mode: FlowMode,
-    /// Tells this client from others over all its connections: drawn at random when it starts.
+    /// The client's id across all its connections, chosen at random when it starts.
     pub client: u64,
 }
 
 /// What a consumer attaches to.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum AttachTarget {
-    /// A cursor of its own in the leader's memory: every event, nothing to settle.
+    /// An ephemeral cursor in the leader's memory, whose deliveries are not settled.
     Volatile {
+        /// The start position.
         start: Start,
-        /// After a reconnect: the last sequence seen, instead of `start`.
+        /// The last sequence received before a reconnection. It overrides `start`.
         resume_after: Option<Seq>,
-        /// The types of events it wants; none named: all.
+        /// The event types to deliver. Empty means all.
         types: Subscription,
     },
-    /// The durable proxy of this name, created if there is none; its clients compete.
+    /// A durable proxy, created if necessary. Its clients compete for its events.
     Durable {
+        /// The proxy's name.
         name: Name,
-        /// For a new proxy.
+        /// The start position of a new proxy.
         start: Start,
-        /// The consumer admin of a new proxy, which an existing one must be of, too.
+        /// The consumer admin that a new proxy joins, and that an existing proxy must belong to.
         admin: Option<Name>,
-        /// What is set for a new proxy itself; an existing one must have all of it.
+        /// The QoS properties of a new proxy. An existing proxy must already have these values.
         qos: Qos,
-        /// The types of events that a new proxy wants, which an existing one must want, too. None
-        /// named: all, or whatever an existing one wants.
+        /// The event types of a new proxy, which an existing proxy must have too. Empty means all
+        /// types for a new proxy, and any for an existing one.
         types: Subscription,
     },
 }
 
-/// How deliveries flow.
+/// The flow control of a consumer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum FlowMode {
-    /// The server sends while there is credit; only `Credit` adds to it.
+    /// The server sends while the consumer has credit. It starts with these amounts, and only
+    /// `Credit` adds to them.
     Push { credit_events: u32, credit_bytes: u64 },
-    /// The server sends what `Pull` asks for.
+    /// The server sends only in response to `Pull`.
     Pull,
 }
 
-/// Adds credit to a push consumer. Bounded by [`limits::CREDIT_EVENTS_MAX`] and
-/// [`limits::CREDIT_BYTES_MAX`] in sum.
+/// Adds credit to a push consumer. The total is capped at [`limits::CREDIT_EVENTS_MAX`] and
+/// [`limits::CREDIT_BYTES_MAX`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Credit {
+    /// The consumer's handle.
     pub consumer: u32,
+    /// The credit to add, in events.
     pub events: u32,
+    /// The credit to add, in bytes.
     pub bytes: u64,
 }
 
 /// Asks for events. Answered by any number of `Deliver`, then `PullDone`; or by `Failed`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Pull {
+    /// The request id.
     pub request: u32,
+    /// The consumer's handle.
     pub consumer: u32,
+    /// The most events to deliver.
     pub events_max: u32,
-    /// At least one event is delivered, however large.
+    /// The most bytes to deliver. The first event is delivered even if it is larger.
     pub bytes_max: u64,
     /// How long to wait for a first event, in milliseconds.
     pub wait_ms: u64,
 }
 
-/// What became of deliveries. Accepted on any connection. Answered by `SettleConfirmed` once
-/// committed; the client resends until then.
+/// A batch of verdicts for one proxy, accepted on any connection. Answered by `SettleConfirmed`
+/// once committed; the client resends it until then.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Settle {
-    /// Chosen by the client, repeated in the answer.
+    /// The batch id, chosen by the client and repeated in the answer.
     pub batch: u64,
+    /// The proxy that made the deliveries.
     pub proxy: ProxyId,
-    /// Of an exclusive proxy: the token of the deliveries that it is about; else 0. With another than
-    /// the current one it is refused with `fenced`.
+    /// The fencing token of the deliveries if the proxy is exclusive, otherwise 0. A batch with an
+    /// outdated token is refused with `fenced`.
     pub fencing: u64,
-    /// Processed.
+    /// Events that were processed.
     #[serde(with = "super::ranges")]
     pub acks: SeqRanges,
-    /// To be delivered again.
+    /// Events to redeliver.
     pub nacks: Vec<Nack>,
-    /// Never to be delivered again: to the dead-letter channel.
+    /// Events to move to the dead-letter channel.
     pub terms: Vec<Terminate>,
-    /// Still being processed: extends their leases. Not confirmed.
+    /// Events whose leases restart. Touches are not confirmed.
     #[serde(with = "super::ranges")]
     pub touches: SeqRanges,
 }
 
-/// What became of one delivery, says whoever has its token. It settles one event, and is refused
-/// with `lease_ended` if the event was delivered again since; nacked or touched, if it is not out any
-/// more. Always answered by `SettleConfirmed`. Since [`LEASES_SINCE`](super::LEASES_SINCE).
+/// A verdict on one delivery, from the holder of its token. Refused with `lease_ended` if the event
+/// has been redelivered since or, for a nack or touch, is no longer in flight. Always answered by
+/// `SettleConfirmed`. Requires version [`LEASES_SINCE`](super::LEASES_SINCE).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SettleDelivery {
+    /// The delivery that the verdict is about.
     pub lease: Lease,
+    /// The verdict, which names one event.
     pub settle: Settle,
 }
 
-/// Sequences to be delivered again after a delay.
+/// Events to redeliver after a delay.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Nack {
+    /// The events' channel sequences.
     #[serde(with = "super::ranges")]
     pub sequences: SeqRanges,
-    /// At most [`limits::NACK_DELAY_MS_MAX`], or [`Nack::RELEASE`].
+    /// The delay in milliseconds, at most [`limits::NACK_DELAY_MS_MAX`], or [`Nack::RELEASE`].
     pub delay_ms: u64,
 }
 
 impl Nack {
-    /// In place of a delay: nobody has worked on the events, so they go again at once and no attempt
-    /// is counted.
+    /// A special `delay_ms` for events that were never processed: they are redelivered at once, and
+    /// no failed attempt is counted.
     pub const RELEASE: u64 = u64::MAX;
-    /// The protocol version that brought [`Nack::RELEASE`].
+    /// The protocol version that introduced [`Nack::RELEASE`].
     pub const RELEASE_SINCE: u16 = 13;
 }
 
-/// Sequences given up by their consumer.
+/// Events to move to the dead-letter channel.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Terminate {
+    /// The events' channel sequences.
     #[serde(with = "super::ranges")]
     pub sequences: SeqRanges,
-    /// Why, in words; kept beside the dead letter.
+    /// The reason, which is stored with each dead letter.
     pub reason: String,
 }
 
-/// Ends a consumer. Answered by `Closed` after its last delivery; unsettled deliveries of a
-/// durable proxy go to others at once.
+/// Detaches a consumer. Answered by `Closed` after its last delivery. The unsettled deliveries of a
+/// durable push consumer go to other consumers at once.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Detach {
+    /// The consumer's handle.
     pub consumer: u32,
 }
 
-/// Answered by `Pong` with the same number.
+/// A liveness check. Answered by `Pong`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Ping {
+    /// A number that the answer repeats.
     pub nonce: u64,
 }
 
 impl Publish {
-    /// A publish of a whole block.
+    /// Creates the message that publishes `block`.
     pub fn new(lane: LaneId, epoch: u32, first_sequence: u64, block: EventsBlock) -> Publish {
         let (count, events) = (block.count(), block.into_bytes());
         Publish { lane, epoch, first_sequence, count, events }

@@ -1,4 +1,4 @@
-//! From values to bytes and back.
+//! The encoding and decoding that all messages share.
 
 use bytes::Bytes;
 use serde::Serialize;
@@ -10,27 +10,37 @@ use crate::types::{Code, EventError, Rejection, limits};
 /// A frame's kind, and its body in parts.
 pub type Encoded = (u8, Vec<Bytes>);
 
-/// Why a body is not a message. The connection it came on is of no further use.
+/// The error for a frame body that is not a valid message. The connection must be closed. `kind` is
+/// the frame's kind.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum WireError {
+    /// No message of this kind is expected here.
     #[error("a message of kind {0:#04x} is not expected here")]
     UnknownKind(u8),
+    /// The body does not parse.
     #[error("the body of message {kind:#04x} does not parse: {why}")]
     Malformed { kind: u8, why: String },
+    /// Extra bytes follow the message.
     #[error("message {kind:#04x} has {bytes} bytes after its end")]
     Trailing { kind: u8, bytes: usize },
+    /// The message's head exceeds its size limit.
     #[error("message {kind:#04x} has {bytes} bytes without event data, {max} are allowed")]
     TooLarge { kind: u8, bytes: usize, max: usize },
+    /// A count or length in the message exceeds its limit.
     #[error("message {kind:#04x} has {found} {what}, {max} are allowed")]
     TooMany { kind: u8, what: &'static str, found: usize, max: usize },
+    /// The hello does not start with the protocol's magic bytes.
     #[error("the peer does not speak the Aqueduct protocol: its hello does not begin with 'AQDT'")]
     Magic,
+    /// The two sides have no protocol version in common.
     #[error(
         "the peer speaks protocol versions {min} to {max}, this build {ours_min} to {ours_max}"
     )]
     Version { min: u16, max: u16, ours_min: u16, ours_max: u16 },
+    /// The event at `position` extends beyond the end of its block.
     #[error("event {position} of a block is cut short or longer than the block")]
     Block { position: usize },
+    /// The event at `position` is invalid.
     #[error("event {position} is refused: {error}")]
     Event { position: usize, error: EventError },
 }
@@ -39,11 +49,12 @@ impl From<WireError> for Rejection {
     fn from(error: WireError) -> Rejection {
         let (code, hint) = match &error {
             WireError::Version { .. } => {
-                (Code::VersionMismatch, "upgrade whichever of the two has the lower versions")
+                (Code::VersionMismatch, "upgrade the side that has the lower versions")
             }
-            WireError::Event { error: EventError::TooLarge { .. }, .. } => {
-                (Code::EventTooLarge, "send the body another way, or raise the cluster's limit")
-            }
+            WireError::Event { error: EventError::TooLarge { .. }, .. } => (
+                Code::EventTooLarge,
+                "publish a reference to the data, or raise the cluster's limit",
+            ),
             WireError::TooLarge { .. } | WireError::TooMany { .. } => {
                 (Code::BadRequest, "split the message")
             }
@@ -53,17 +64,18 @@ impl From<WireError> for Rejection {
     }
 }
 
-/// A message of one kind: a head in postcard, and for some kinds a tail of raw bytes.
+/// A message type: a head in postcard encoding and, for some types, a tail of raw bytes.
 pub trait Payload: Sized {
+    /// The frame kind of this message.
     const KIND: u8;
 
-    /// The body, in parts that may be shared.
+    /// Encodes the body as parts, which may share the message's buffers.
     fn encode_body(&self) -> Vec<Bytes>;
 
-    /// Parses a body; raw bytes are shared with it.
+    /// Decodes a body. Raw bytes in the result share its buffer.
     fn decode_body(body: Bytes) -> Result<Self, WireError>;
 
-    /// Kind and body.
+    /// Encodes the message as its kind and body.
     fn encode(&self) -> Encoded {
         (Self::KIND, self.encode_body())
     }
@@ -75,7 +87,7 @@ pub(super) fn put_head<T: Serialize>(bytes: Vec<u8>, head: &T) -> Vec<u8> {
         .expect("postcard into a growing vector fails only for lengths unknown in advance")
 }
 
-/// Parses a head at the front of `body`, and says how many bytes it took.
+/// Decodes a head at the start of `body`, and returns it with its length.
 pub(super) fn take_head<T: DeserializeOwned>(
     kind: u8,
     body: &[u8],
@@ -88,7 +100,7 @@ pub(super) fn take_head<T: DeserializeOwned>(
     }
 }
 
-/// Parses a body that is all head.
+/// Decodes a body that has no tail.
 pub(super) fn whole_head<T: DeserializeOwned>(kind: u8, body: &[u8]) -> Result<T, WireError> {
     if body.len() > limits::MESSAGE_HEAD_BYTES_MAX {
         return Err(too_large(kind, body.len()));
@@ -103,30 +115,33 @@ fn too_large(kind: u8, bytes: usize) -> WireError {
     WireError::TooLarge { kind, bytes, max: limits::MESSAGE_HEAD_BYTES_MAX }
 }
 
-/// Declares an enum of messages that are all head, except those that implement [`Payload`]
-/// themselves, with its codec.
+/// Declares an enum of messages and its codec. A message marked `head` gets [`Payload`] implemented
+/// here; one marked `tail` implements it itself.
 macro_rules! messages {
     ($(#[$doc:meta])* $enum:ident { $($kind:literal $name:ident $codec:ident,)+ }) => {
         $(#[$doc])*
         #[derive(Debug, Clone, PartialEq)]
         pub enum $enum {
-            $($name($name),)+
+            $(
+                #[doc = concat!("See [`", stringify!($name), "`].")]
+                $name($name),
+            )+
         }
 
         $($crate::wire::codec::messages!(@$codec $name $kind);)+
 
         impl $enum {
-            /// Every kind of this direction.
+            /// The frame kinds of all messages in this direction.
             pub const KINDS: &'static [u8] = &[$($kind),+];
 
-            /// Kind and body; raw bytes are shared.
+            /// Encodes the message as its kind and body, without copying large events.
             pub fn encode(&self) -> $crate::wire::codec::Encoded {
                 match self {
                     $($enum::$name(message) => message.encode(),)+
                 }
             }
 
-            /// Parses the body of a frame; raw bytes are shared with it.
+            /// Decodes the body of a frame. Raw bytes in the result share its buffer.
             pub fn decode(kind: u8, body: Bytes) -> Result<$enum, WireError> {
                 match kind {
                     $($kind => $name::decode_body(body).map($enum::$name),)+

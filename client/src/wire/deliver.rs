@@ -1,4 +1,4 @@
-//! Deliveries: many small heads, then the events' bytes in the same order.
+//! The `Deliver` message: the heads of all its deliveries, then their events in the same order.
 
 use bytes::{Bytes, BytesMut};
 use serde::{Deserialize, Serialize};
@@ -12,56 +12,61 @@ const COPY_BYTES_MAX: usize = 1 << 10;
 /// Events for one consumer, in delivery order.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Deliver {
+    /// The consumer's handle.
     pub consumer: u32,
+    /// The tenure of the delivering leader.
     pub tenure: Tenure,
-    /// At most [`limits::FRAME_EVENTS_MAX`]; the sender splits.
+    /// The deliveries: at most [`limits::FRAME_EVENTS_MAX`].
     pub events: Vec<Delivery>,
 }
 
-/// One event on its way to a consumer.
+/// An event delivered to a consumer, with its position and delivery metadata.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Delivery {
+    /// The event's sequence in the channel, by which it is settled.
     pub seq: Seq,
-    /// The tenure it was delivered in: that of its [`Deliver`].
+    /// The tenure of the leader that made the delivery.
     pub tenure: Tenure,
-    /// The lane it was published on.
+    /// The lane that the event was published on.
     pub lane: LaneId,
-    /// Its sequence on that lane.
+    /// The event's sequence on that lane.
     pub sequence: u64,
-    /// The how many-eth delivery this is, as far as is known; from 1.
+    /// The delivery attempt, from 1. Attempts under an earlier leader may not be counted.
     pub delivery: u32,
-    /// It may have been delivered before, under an earlier leader or in this tenure.
+    /// Whether the event may have been delivered before, by this leader or an earlier one.
     pub maybe_redelivered: bool,
-    /// Of an exclusive proxy: the token of the consumer that holds it, which only rises from one to
-    /// the next; to be named when it is settled. 0: the proxy is not exclusive.
+    /// The fencing token of an exclusive proxy, otherwise 0. It increases with each new holder, so
+    /// an external store can use it to refuse the writes of a former holder.
     pub fencing: u64,
-    /// When it was accepted.
+    /// When the channel accepted the event.
     pub accepted: Timestamp,
-    /// In a dead-letter channel: where it comes from.
+    /// The event's origin, if this is a dead-letter channel.
     pub dead_letter: Option<Box<DeadLetter>>,
-    /// Below it the durable proxy has settled everything: a committed fact, told by [`Backlog`]. 0: not
-    /// told, as before protocol version 10.
+    /// The durable proxy has settled, and committed, every sequence below this one. Taken from the
+    /// latest [`Backlog`]; 0 if there was none, as before protocol version 10.
     ///
     /// [`Backlog`]: super::Backlog
     pub settled_below: Seq,
-    /// Events that the proxy had not settled then, this one included; 0 likewise.
+    /// The number of events that the proxy had not settled, including this one; 0 if not reported.
     pub pending: u64,
-    /// When it was sent, by the clock that `accepted` is of; 0 likewise.
+    /// The cluster's time when the event was sent, comparable with `accepted`; 0 if not reported.
     pub now: Timestamp,
+    /// The encoded event.
     pub event: EventBytes,
 }
 
-/// Why an event lies in a dead-letter channel.
+/// The origin of an event in a dead-letter channel.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeadLetter {
-    /// The channel it was published to.
+    /// The channel that the event was published to.
     pub channel: Name,
-    /// The proxy that could not deliver it.
+    /// The proxy whose deliveries of the event failed.
     pub proxy: Name,
-    /// Its sequence in that channel.
+    /// The event's sequence in that channel.
     pub seq: Seq,
-    /// How often delivery was tried.
+    /// The number of delivery attempts.
     pub attempts: u32,
+    /// Why the event was dead-lettered.
     pub reason: String,
 }
 
@@ -72,7 +77,7 @@ struct DeliverHead {
     count: u32,
 }
 
-/// As on the wire: a delivery with the length of its event instead of the event.
+/// A [`Delivery`] as encoded: the event is replaced by its length.
 #[derive(Serialize, Deserialize)]
 struct DeliveryHead<D> {
     seq: Seq,
@@ -156,7 +161,7 @@ impl Payload for Deliver {
     }
 }
 
-/// `bytes` followed by all events: small ones copied behind it, large ones as they are.
+/// Appends the events to `bytes`, copying small ones and sharing large ones.
 fn gather<'a>(bytes: Vec<u8>, events: impl Iterator<Item = &'a Bytes>) -> Vec<Bytes> {
     let mut parts = Vec::new();
     let mut gathered = BytesMut::from(Bytes::from(bytes));
@@ -174,7 +179,7 @@ fn gather<'a>(bytes: Vec<u8>, events: impl Iterator<Item = &'a Bytes>) -> Vec<By
     parts
 }
 
-/// Cuts the tail into the events the heads announce; it must hold exactly those.
+/// Splits the tail into the events that the heads announce. It must hold exactly those.
 fn attach_events(
     tenure: Tenure,
     heads: Vec<DeliveryHead<Box<DeadLetter>>>,

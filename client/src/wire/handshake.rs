@@ -1,7 +1,8 @@
-//! The first frame in each direction: who is there, what for, and in which version.
+//! The handshake: the first frame in each direction, which establishes identity, service and
+//! protocol version.
 //!
-//! The layout of the beginning of a hello (magic and versions) and of a refusal never changes, so
-//! that any two builds can at least tell each other why they do not match.
+//! The layout of a refusal and of the start of a hello (magic and versions) never changes, so any
+//! two builds can at least report why they are incompatible.
 
 use std::sync::atomic::{AtomicU16, Ordering};
 
@@ -11,28 +12,27 @@ use serde::{Deserialize, Serialize};
 use super::codec::{Encoded, WireError, put_head, take_head, whole_head};
 use crate::types::{ClusterId, NodeId, Rejection, TokenDigest, debug_without_token, limits};
 
-/// The newest protocol version this build speaks. 10: events that came over bridges; 11: which say when
-/// they were accepted; 12: more commands in the log; 13: deliveries can be released.
+/// The newest protocol version that this build speaks. Version 10 added routes for bridged events,
+/// 11 acceptance times in routes, 12 further log commands, and 13 the release of deliveries.
 pub const PROTOCOL_VERSION: u16 = 13;
-/// The oldest one. Those before were of builds whose state has other facts: not of one cluster.
+/// The oldest protocol version that this build speaks. Earlier builds replicate different state,
+/// and cannot share a cluster with this one.
 pub const PROTOCOL_VERSION_MIN: u16 = 9;
-/// Events may have a route, and durable consumers are told of their proxy's backlog, from this version
-/// on.
+/// The version since which events may have a route, and durable consumers receive their backlog.
 pub const ROUTES_SINCE: u16 = 10;
-/// Routes say when the sender accepted the event, and members tell each other the time, from this version
-/// on.
+/// The version since which routes carry acceptance times, and nodes exchange their clocks.
 pub const DATED_SINCE: u16 = 11;
-/// Whoever settles by token names the delivery, from this version on.
+/// The version since which a settlement by token names its delivery.
 pub const LEASES_SINCE: u16 = 10;
 
-/// Whoever opens a lane again after a lost connection says so, from this version on.
+/// The version since which a client marks a lane as reopened after a lost connection.
 pub const REOPENED_SINCE: u16 = 10;
-/// Delays of events that failed are facts, from this version on.
+/// The version since which redelivery delays are replicated.
 pub const DELAYS_SINCE: u16 = 12;
-/// `max_suppliers` counts who is connected, from this version on.
-pub const SEATS_SINCE: u16 = 12;
-/// Which proxies an import has consumed from is a fact, from this version on.
-pub const MOORINGS_SINCE: u16 = 12;
+/// The version since which `max_suppliers` counts connected suppliers.
+pub const SUPPLIER_LIMIT_SINCE: u16 = 12;
+/// The version since which the proxies that an import has consumed from are replicated.
+pub const IMPORT_BINDINGS_SINCE: u16 = 12;
 
 /// The `version_max` of [`Hello::new`].
 static NEWEST: AtomicU16 = AtomicU16::new(PROTOCOL_VERSION);
@@ -54,50 +54,51 @@ const MAGIC: [u8; 4] = *b"AQDT";
 const HELLO: u8 = 0x01;
 const WELCOME: u8 = 0x02;
 const REFUSED: u8 = 0x03;
-/// Magic and the two versions, raw.
+/// The length of the magic and the two versions.
 const FIXED_BYTES: usize = 8;
 
-/// What the dialling side wants of the connection.
+/// The service that the dialling side requests.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Service {
     /// Publish and consume: [`super::ClientMessage`] and [`super::ServerMessage`].
     Data,
-    /// Ask and administrate: [`super::admin`].
+    /// Administration: the module `wire::admin`, with the feature `admin`.
     Admin,
     /// Consensus between nodes of a cluster.
     Peer,
-    /// A node hands a client's data connection on to the leader: as `Data` from here on.
+    /// A client's data connection that a node relays to the leader. It continues as `Data`.
     RelayData,
-    /// The same for an admin connection.
+    /// A client's admin connection that a node relays to the leader.
     RelayAdmin,
 }
 
 /// The first frame on a connection, from the dialling side.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Hello {
-    /// Oldest protocol version spoken; travels raw, before the rest.
+    /// The oldest protocol version that the caller speaks. Encoded raw, before the other fields.
     #[serde(skip)]
     pub version_min: u16,
-    /// Newest protocol version spoken; travels raw, before the rest.
+    /// The newest protocol version that the caller speaks. Encoded raw, before the other fields.
     #[serde(skip)]
     pub version_max: u16,
+    /// The requested service.
     pub service: Service,
-    /// The cluster the caller believes to reach; another one refuses with `wrong_cluster`.
+    /// The cluster that the caller expects. Any other refuses with `wrong_cluster`.
     pub cluster: Option<ClusterId>,
     /// The calling node, for services between nodes.
     pub node: Option<NodeId>,
-    /// Which life of the calling process this is; 0 for clients.
+    /// The calling node's incarnation, which changes when it restarts; 0 for clients.
     pub incarnation: u64,
-    /// Client or cluster token, at most [`limits::TOKEN_BYTES_MAX`] bytes; empty: none.
+    /// The client or cluster token, of at most [`limits::TOKEN_BYTES_MAX`] bytes. May be empty.
     pub token: String,
-    /// What to call the peer in logs, at most [`limits::PEER_NAME_BYTES_MAX`] bytes.
+    /// The caller's name in logs, of at most [`limits::PEER_NAME_BYTES_MAX`] bytes.
     pub name: String,
-    /// Relayed connections: the client is the member cluster with this token. Travels behind the rest,
-    /// if there is one.
+    /// On a relayed connection, the token digest of the member cluster that is the client. Encoded
+    /// after the other fields, if set.
     #[serde(skip)]
     pub member: Option<TokenDigest>,
-    /// Data connections: a node that does not lead refuses with `no_leader` instead of relaying. Travels
-    /// behind the rest, if it is set; a node that does not know it relays.
+    /// On a data connection, asks a follower to refuse with `no_leader` instead of relaying.
+    /// Encoded after the other fields, if set. A node that does not know this field relays.
     #[serde(skip)]
     pub leader_only: bool,
 }
@@ -117,18 +118,19 @@ debug_without_token!(Hello {
 /// The answer to an accepted hello.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Welcome {
-    /// The version spoken from here on.
+    /// The negotiated protocol version.
     pub version: u16,
+    /// The cluster's id.
     pub cluster: ClusterId,
-    /// The answering node; behind a relay, the leader.
+    /// The answering node. On a relayed connection, this is the leader.
     pub node: NodeId,
-    /// Which life of the answering process this is.
+    /// The answering node's incarnation, which changes when it restarts.
     pub incarnation: u64,
-    /// Whether the answering node leads, as far as it knows.
+    /// Whether the answering node believes that it is the leader.
     pub leader: bool,
-    /// Largest event in bytes.
+    /// The size limit of an event, in bytes.
     pub event_bytes_max: u32,
-    /// Most events of one lane sent and not answered.
+    /// The limit on unanswered events per lane.
     pub lane_in_flight_max: u32,
     /// The newest version that the answering side speaks.
     pub newest: u16,
@@ -137,13 +139,14 @@ pub struct Welcome {
 /// The first frame on a connection, from the answering side.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Greeting {
+    /// The hello was accepted.
     Welcome(Welcome),
-    /// The connection is closed after it.
+    /// The hello was refused, and the connection closes.
     Refused(Rejection),
 }
 
 impl Hello {
-    /// A hello of a client of this build, without a token.
+    /// Creates a client's hello, without a token.
     pub fn new(service: Service, name: impl Into<String>) -> Hello {
         Hello {
             version_min: PROTOCOL_VERSION_MIN,
@@ -159,7 +162,8 @@ impl Hello {
         }
     }
 
-    /// Kind and body of the frame. Over-long tokens and names are for the other side to refuse.
+    /// Encodes the hello as a frame's kind and body. The receiver checks the lengths of token and
+    /// name.
     pub fn encode(&self) -> Encoded {
         let mut bytes = MAGIC.to_vec();
         bytes.extend_from_slice(&self.version_min.to_le_bytes());
@@ -237,7 +241,7 @@ fn bounded(kind: u8, what: &'static str, text: &str, max: usize) -> Result<(), W
 }
 
 impl Greeting {
-    /// Kind and body of the frame.
+    /// Encodes the greeting as a frame's kind and body.
     pub fn encode(&self) -> Encoded {
         let (kind, head) = match self {
             Greeting::Welcome(welcome) => (WELCOME, put_head(Vec::new(), welcome)),
@@ -255,7 +259,7 @@ impl Greeting {
         }
     }
 
-    /// The welcome, or why there is none.
+    /// Converts a refusal into an error.
     pub fn into_result(self) -> Result<Welcome, Rejection> {
         match self {
             Greeting::Welcome(welcome) => Ok(welcome),

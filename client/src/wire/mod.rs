@@ -1,26 +1,26 @@
-//! What clients and nodes say to each other, and its bytes.
+//! The messages between clients and nodes, and their encoding.
 //!
 //! ```text
 //! Hello ─► Welcome | Refused          identity and version, before anything else
 //! ClientMessage ─►                    lanes, publishes, consumers, settlements
 //!               ◄─ ServerMessage      their answers, deliveries
-//! admin::AdminService                 typed questions and answers (tarpc), after the same Hello
+//! admin::AdminService                 typed requests and responses (tarpc), after the same Hello
 //! ```
 //!
-//! A message becomes `(kind, parts)` and comes back from `(kind, body)`: sans-I/O, a stranger to
-//! `transport`, which carries it in a frame. A body is the postcard encoding of the message's head,
-//! followed, for messages with events, by the events' raw bytes. `docs/PROTOCOL.md` has every
-//! byte, and a test compares it with the code.
+//! This module does no I/O. It encodes a message as `(kind, parts)` and decodes one from
+//! `(kind, body)`; [`crate::transport`] carries those in frames. A body is the postcard encoding of
+//! the message's head, followed by the raw bytes of its events, if it has any. `docs/PROTOCOL.md`
+//! specifies every byte, and a test compares it with the code.
 //!
 //! Invariants:
-//! - Event bytes are shared with the frame they came in, and with the frame they leave in.
-//! - Decoding never panics, and allocates in proportion to the body's actual length: heads are
-//!   bounded by [`limits::MESSAGE_HEAD_BYTES_MAX`](crate::types::limits::MESSAGE_HEAD_BYTES_MAX).
-//! - A decoded message is valid in itself: names are names, sets of sequences are sorted and
-//!   disjoint, counts fit their data. The events of a publish are checked by whoever takes them
-//!   ([`EventsBlock::check`]).
+//! - Event bytes share the buffers of the frames that they arrive and leave in.
+//! - Decoding never panics, and allocates in proportion to the body's actual length. Heads are
+//!   bounded by [`MESSAGE_HEAD_BYTES_MAX`](crate::types::limits::MESSAGE_HEAD_BYTES_MAX).
+//! - A decoded message is well-formed: names are valid, sets of sequences are sorted and disjoint,
+//!   and counts match their data. The receiver of a publish validates its events separately, with
+//!   [`EventsBlock::check`].
 //!
-//! Left out: who may say what when (`session`), and what it does (`machine`).
+//! The server decides which messages are allowed when, and what they do.
 
 #[cfg(feature = "admin")]
 pub mod admin;
@@ -42,11 +42,15 @@ pub use client::{
 pub use codec::{Encoded, Payload, WireError};
 pub use deliver::{DeadLetter, Deliver, Delivery};
 pub use handshake::{
-    DATED_SINCE, DELAYS_SINCE, Greeting, Hello, LEASES_SINCE, MOORINGS_SINCE, PROTOCOL_VERSION,
-    PROTOCOL_VERSION_MIN, REOPENED_SINCE, ROUTES_SINCE, SEATS_SINCE, Service, Welcome,
-    newest_version, speak_at_most,
+    DATED_SINCE, DELAYS_SINCE, Greeting, Hello, IMPORT_BINDINGS_SINCE, LEASES_SINCE,
+    PROTOCOL_VERSION, PROTOCOL_VERSION_MIN, REOPENED_SINCE, ROUTES_SINCE, SUPPLIER_LIMIT_SINCE,
+    Service, Welcome, newest_version, speak_at_most,
 };
 pub use server::{
     AckRun, Attached, Backlog, Closed, Done, Failed, Gap, Goodbye, LaneOpened, Poll, Pong,
     PublishAck, PullDone, ServerMessage, SettleConfirmed,
 };
+
+// Former names, kept for compatibility.
+#[doc(hidden)]
+pub use self::{IMPORT_BINDINGS_SINCE as MOORINGS_SINCE, SUPPLIER_LIMIT_SINCE as SEATS_SINCE};

@@ -1,5 +1,5 @@
-//! Sets of sequences on the wire: for each range the distance from the one before and its length
-//! less one. Small, and sorted and disjoint whatever the bytes are.
+//! The encoding of a set of sequences: each range is its distance from the previous one and its
+//! length minus one. This is compact, and any bytes decode to sorted, disjoint ranges.
 //!
 //! For use as `#[serde(with = "super::ranges")]`.
 
@@ -9,8 +9,8 @@ use serde::{Deserializer, Serializer};
 
 use crate::types::{SeqRange, SeqRanges};
 
-/// Distance from the end of one range to the start of the next: at least this, or they would be
-/// one range.
+/// The least distance from the end of one range to the start of the next. Closer ranges would
+/// merge.
 const STEP: u64 = 2;
 
 pub fn serialize<S: Serializer>(ranges: &SeqRanges, out: S) -> Result<S::Ok, S::Error> {

@@ -1,4 +1,4 @@
-//! What a server says on a data connection.
+//! The messages that a server sends on a data connection.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -27,154 +27,179 @@ messages! {
     }
 }
 
-/// A lane is open; whoever used it before is fenced.
+/// The answer to `OpenLane`. The lane's previous publisher is now fenced.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LaneOpened {
+    /// The id of the request.
     pub request: u32,
+    /// The lane's id.
     pub lane: LaneId,
+    /// The lane's new epoch, which increases with every opening.
     pub epoch: u32,
-    /// The epoch since which only this client has opened the lane. Later than one that the client
-    /// was told before: somebody else had the lane in between.
+    /// The epoch since which only this client has opened the lane. If it is later than an epoch
+    /// that the client held before, another client had the lane in between.
     pub held_since: u32,
-    /// The last lane sequence accepted; 0: none yet. Resend what comes after it, if anything.
+    /// The last accepted lane sequence, or 0 if there is none. The client resends what follows it.
     pub last_sequence: u64,
-    /// False when the channel has no durable proxy and nobody is subscribed now: events are kept
+    /// False if the channel has no durable proxy and no ephemeral consumer, so that events are kept
     /// only as history.
     pub channel_interest: bool,
-    /// An acknowledgement of the channel means: in the leader's memory. What was acknowledged by
-    /// an earlier leader may be lost, and `last_sequence` does not tell of it.
+    /// Whether the channel is best-effort. Events that an earlier leader acknowledged may then be
+    /// lost, and `last_sequence` does not reflect them.
     pub best_effort: bool,
 }
 
-/// Asks the source that is served on a lane for events. The client publishes them on the lane and
-/// ends with `Polled`; until then the lane is not polled again.
+/// Asks a pull supplier for events. The client publishes them on the lane and then sends `Polled`.
+/// The lane is not polled again before that.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Poll {
+    /// The polled lane.
     pub lane: LaneId,
+    /// The lane's epoch.
     pub epoch: u32,
-    /// Counted up for each poll of the lane on this connection.
+    /// The number of this poll among the lane's polls on this connection.
     pub poll: u32,
-    /// At most so many events are wanted.
+    /// The most events wanted.
     pub most: u32,
 }
 
-/// What became of one or several publishes of a lane. After a refusal the lane expects the first
+/// The answer to one or more publishes of a lane. After a refusal, the lane expects the first
 /// refused sequence again.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PublishAck {
+    /// The lane.
     pub lane: LaneId,
-    /// The epoch of the publishes: a client can have opened the lane again since.
+    /// The epoch of the publishes. The client may have reopened the lane since.
     pub epoch: u32,
-    /// Accepted, in lane order.
+    /// The accepted events, in lane order.
     pub runs: Vec<AckRun>,
-    /// Why the rest was not.
+    /// The reason why the rest of a publish was refused, if it was.
     pub refused: Option<Rejection>,
 }
 
-/// Consecutive lane sequences that lie consecutively in the channel.
+/// Accepted events that are consecutive in both the lane and the channel.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AckRun {
+    /// The lane sequence of the first event.
     pub first_sequence: u64,
+    /// The number of events.
     pub count: u32,
-    /// Channel sequence of the first; 0: accepted so long ago that its place is forgotten.
+    /// The channel sequence of the first event, or 0 if the cluster no longer remembers it.
     pub first_seq: Seq,
-    /// Accepted by an earlier publish; this is its original place.
+    /// Whether an earlier publish was accepted. `first_seq` is then the original sequence.
     pub duplicate: bool,
 }
 
-/// A request without an answer of its own succeeded.
+/// The answer to a successful request that has no result.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Done {
+    /// The id of the request.
     pub request: u32,
 }
 
-/// A request was refused; the connection goes on.
+/// The answer to a refused request. The connection stays open.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Failed {
+    /// The id of the request.
     pub request: u32,
+    /// The reason.
     pub rejection: Rejection,
 }
 
-/// A consumer is attached; deliveries may follow.
+/// The answer to `Attach`. Deliveries may follow.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Attached {
+    /// The id of the request.
     pub request: u32,
+    /// The consumer's handle.
     pub consumer: u32,
-    /// The durable proxy, to be named in `Settle`; `None`: nothing to settle.
+    /// The durable proxy to name in `Settle`, or `None` for an ephemeral consumer.
     pub proxy: Option<ProxyId>,
-    /// Revision of the proxy's definition. Without a proxy, the channel's number: another one of the same
-    /// name has another. 0: not told.
+    /// The revision of the proxy's definition. For an ephemeral consumer, the channel's id, which
+    /// reveals a recreated channel. 0 if not reported.
     pub revision: u64,
-    /// The sequence the channel will give to its next event.
+    /// The sequence of the channel's next event.
     pub next_seq: Seq,
+    /// The leader's tenure.
     pub tenure: Tenure,
-    /// Events come from the leader's memory; what a leader had is lost with it, untold.
+    /// Whether the channel is best-effort, so that a leader's events are lost with it, without
+    /// notice.
     pub best_effort: bool,
 }
 
-/// How far a durable proxy is, told ahead of its deliveries; or a cursor that passed over much that its
-/// consumer does not want.
+/// The progress of a durable proxy, sent ahead of its deliveries. Also sent to an ephemeral
+/// consumer whose filter has skipped many events.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Backlog {
+    /// The consumer's handle.
     pub consumer: u32,
-    /// Below it the proxy has settled everything.
+    /// Every sequence below this one is settled.
     pub settled_below: Seq,
-    /// Events that it has not settled.
+    /// The number of unsettled events.
     pub pending: u64,
-    /// The cluster's time now.
+    /// The cluster's current time.
     pub now: Timestamp,
-    /// How long the deliveries may be left without a word, in milliseconds.
+    /// The lease of the deliveries, in milliseconds.
     pub ack_wait_ms: u64,
-    /// Of a bridge: bytes of events that it did not want, which did not travel.
+    /// For bridges: the bytes of events that the type filter kept from being sent.
     pub spared_bytes: u64,
 }
 
-/// A pull is answered in full.
+/// Completes a `Pull`, after all its deliveries.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PullDone {
+    /// The id of the request.
     pub request: u32,
+    /// The consumer's handle.
     pub consumer: u32,
-    /// How many events it delivered.
+    /// The number of events delivered.
     pub delivered: u32,
 }
 
-/// A settlement is committed.
+/// The answer to a batch of verdicts: it was committed, unless `refused` is set.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SettleConfirmed {
+    /// The id of the batch.
     pub batch: u64,
+    /// The proxy that the batch named.
     pub proxy: ProxyId,
-    /// Events it settled.
+    /// The number of events that the batch settled.
     pub settled: u64,
-    /// Sequences that had been settled otherwise before, with the winner while it is known; and those
-    /// that it would have terminated, but another consumer has them now.
+    /// Sequences that were already settled, with their outcome if it is still known. Also those
+    /// that the batch would have terminated, but that another consumer now holds.
     pub already: Vec<(SeqRange, Option<Outcome>)>,
-    /// Why nothing of it was taken.
+    /// The reason why the whole batch was refused, if it was.
     pub refused: Option<Rejection>,
 }
 
 /// A consumer has ended; no deliveries for it follow.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Closed {
+    /// The consumer's handle.
     pub consumer: u32,
-    /// `None`: the client detached it.
+    /// The reason, or `None` if the client detached the consumer.
     pub reason: Option<Rejection>,
 }
 
-/// Events that a volatile consumer will not see: no longer retained when it came to them.
+/// Reports events that an ephemeral consumer missed because they are no longer retained.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Gap {
+    /// The consumer's handle.
     pub consumer: u32,
+    /// The missed sequences.
     pub missed: SeqRange,
 }
 
-/// The server closes the connection; a retryable reason asks the client to come again.
+/// Announces that the server is closing the connection.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Goodbye {
+    /// The reason. If it is retryable, the client should reconnect.
     pub reason: Rejection,
 }
 
-/// The answer to `Ping`; or, with nonce 0, a sign of life of a server that takes long to read events.
+/// The answer to `Ping`, or a heartbeat from a server that is slow to read events.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Pong {
+    /// The ping's nonce, or 0 for a heartbeat.
     pub nonce: u64,
 }

@@ -1,4 +1,4 @@
-//! One consumer: its place on the server, its credit, and deliveries not yet taken.
+//! The state of one consumer: its attachment, its credit, and its buffered deliveries.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
@@ -19,71 +19,73 @@ use crate::wire::{AttachTarget, Attached, Backlog, Credit, Delivery, FlowMode, P
 pub enum Mode {
     /// The server sends while there is credit.
     Push,
-    /// The server sends what is asked for.
+    /// The server sends only in response to pulls.
     Pull,
 }
 
-/// The consumer's standing on the present connection.
+/// The consumer's state on the current connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum AttachState {
-    /// Not asked for; not before this time.
+    /// Not attached. The next attempt is due at this time.
     Absent(Duration),
     Asked,
     Attached,
-    /// The user is done with it; the server is to be told.
+    /// The application has detached the consumer.
     Leaving,
 }
 
-/// The consumer's side of an attachment. See the module.
+/// The client-side state of one consumer.
 #[derive(Debug)]
 pub struct Consumer {
     channel: Name,
     options: SubscribeOptions,
     mode: Mode,
-    standing: AttachState,
+    attach_state: AttachState,
     attempts: u32,
-    /// Why the server refused it the last time.
+    /// The latest retryable rejection.
     refusal: Option<Rejection>,
-    /// The proxy is defined otherwise, and taken as it is.
+    /// Whether to attach without QoS and types, because the existing proxy differs.
     as_is: bool,
     ever_attached: bool,
-    /// Whether its events come from the leader's memory alone.
+    /// Whether the channel is best-effort.
     best_effort: bool,
-    /// Ephemeral: where it is in its channel.
-    place: ResumePosition,
+    /// The position of an ephemeral consumer.
+    position: ResumePosition,
     received: VecDeque<Delivery>,
-    /// Where the proxy was when it was told last.
+    /// The proxy's latest reported progress.
     backlog: Option<Backlog>,
-    /// What its clock said then, and when that was here; also of an earlier connection.
+    /// The cluster's latest reported time, and the local time of its arrival. Survives
+    /// reconnection.
     clock: (Timestamp, Duration),
-    /// The user took or settled something since the leases of what he has not taken were renewed …
+    /// Whether the application has taken or settled events since the last lease renewal.
     active: bool,
-    /// … and did not before that.
-    roused: bool,
+    /// Whether `active` has just become true, so that the driver must be woken.
+    became_active: bool,
     renewals: Renewals,
-    /// Pulled, and not taken before the user left: the server keeps these leased.
+    /// Pulled events that were not taken before the detach. The server keeps them leased.
     untaken: Vec<Seq>,
     /// The largest event that the server may send.
     event_bytes_max: u64,
-    /// Taken by the user since credit was last given back.
+    /// Events taken since credit was last returned.
     taken_events: u32,
     taken_bytes: u64,
     fetch: Option<Fetch>,
-    /// Sequences received over an earlier connection and not taken: the new leader sends them again.
+    /// Buffered sequences from an earlier connection, which the server will send again.
     stale: BTreeSet<Seq>,
-    /// Settlements that an earlier connection left unconfirmed: the same.
-    suspicious: bool,
-    /// Somebody has a handle, and may give verdicts although it has left.
+    /// Whether an earlier connection left verdicts unconfirmed, whose events may also be sent
+    /// again.
+    had_unconfirmed: bool,
+    /// Whether a handle exists, which can give verdicts even after the detach.
     pub is_held: bool,
     pub settling: Settling,
     failed: Option<Rejection>,
 }
 
-/// Deliveries held at most, whatever a server does: credit, and what a cancelled fetch left.
+/// The limit on buffered deliveries, whatever the server does: the credit plus a cancelled fetch.
 const RECEIVED_MAX: usize = 2 * limits::CREDIT_EVENTS_MAX as usize;
 
 impl Consumer {
-    /// A consumer not attached yet.
+    /// Creates an unattached consumer.
     pub fn new(channel: Name, mut options: SubscribeOptions, mode: Mode) -> Consumer {
         options.credit_events = options.credit_events.clamp(1, limits::CREDIT_EVENTS_MAX);
         options.credit_bytes = options.credit_bytes.clamp(1, limits::CREDIT_BYTES_MAX);
@@ -91,18 +93,18 @@ impl Consumer {
             channel,
             options,
             mode,
-            standing: AttachState::Absent(Duration::ZERO),
+            attach_state: AttachState::Absent(Duration::ZERO),
             attempts: 0,
             refusal: None,
             as_is: false,
             ever_attached: false,
             best_effort: false,
-            place: ResumePosition::default(),
+            position: ResumePosition::default(),
             received: VecDeque::new(),
             backlog: None,
             clock: (Timestamp(0), Duration::ZERO),
             active: false,
-            roused: false,
+            became_active: false,
             renewals: Renewals::default(),
             untaken: Vec::new(),
             event_bytes_max: u64::MAX,
@@ -110,7 +112,7 @@ impl Consumer {
             taken_bytes: 0,
             fetch: None,
             stale: BTreeSet::new(),
-            suspicious: false,
+            had_unconfirmed: false,
             is_held: true,
             settling: Settling::default(),
             failed: None,
@@ -125,17 +127,17 @@ impl Consumer {
         self.failed.as_ref()
     }
 
-    /// Whether the server ever knew it, so that the user's call has succeeded.
+    /// Whether the consumer has ever been attached.
     pub fn ever_attached(&self) -> bool {
         self.ever_attached
     }
 
-    /// The name of the durable proxy that it asks for.
+    /// The name of the consumer's durable proxy.
     pub fn name(&self) -> Option<&Name> {
         self.options.name.as_ref()
     }
 
-    /// Whether its events come from the leader's memory alone.
+    /// Whether the channel is best-effort.
     pub fn best_effort(&self) -> bool {
         self.best_effort
     }
@@ -149,13 +151,13 @@ impl Consumer {
         (self.settling.totals().unconfirmed() as usize) < self.options.unconfirmed_max
     }
 
-    /// If it should attach now: to what, and how. Counts as asked.
+    /// Returns the attach request if one is due, and marks it as sent.
     pub fn attach(&mut self, now: Duration) -> Option<(Name, AttachTarget, FlowMode)> {
-        match self.standing {
+        match self.attach_state {
             AttachState::Absent(not_before) if not_before <= now && self.failed.is_none() => {}
             _ => return None,
         }
-        self.standing = AttachState::Asked;
+        self.attach_state = AttachState::Asked;
         let options = &self.options;
         let target = match &options.name {
             Some(name) => AttachTarget::Durable {
@@ -167,11 +169,11 @@ impl Consumer {
             },
             None => AttachTarget::Volatile {
                 start: options.from,
-                resume_after: self.place.seen(),
+                resume_after: self.position.seen(),
                 types: options.types.clone(),
             },
         };
-        // What is held already must be taken before more than the rest of the window comes.
+        // Buffered events count against the new connection's credit.
         let held_bytes: u64 = self.received.iter().map(|d| d.event.len() as u64).sum();
         let mode = match self.mode {
             Mode::Pull => FlowMode::Pull,
@@ -184,34 +186,35 @@ impl Consumer {
         Some((self.channel.clone(), target, mode))
     }
 
-    /// The server attached it. `false`: to another proxy than before. It has ended then, as nothing
-    /// that came from the old one means anything to the new one; the server is to be told.
+    /// Handles `Attached`. Returns false, and fails the consumer, if its proxy or channel was
+    /// recreated, because earlier deliveries mean nothing to the new one. The caller must then
+    /// detach.
     pub fn attached(&mut self, answer: &Attached) -> bool {
-        if self.standing == AttachState::Leaving {
+        if self.attach_state == AttachState::Leaving {
             return true;
         }
         if self.proxy().is_some_and(|before| answer.proxy != Some(before)) {
             self.fail(self.replaced());
             return false;
         }
-        if answer.proxy.is_none() && !self.place.is_in(answer.revision) {
+        if answer.proxy.is_none() && !self.position.is_in(answer.revision) {
             let message = format!("channel '{}' was deleted, and is another one now", self.channel);
             let rejection = Rejection::new(Code::UnknownChannel, message);
-            self.fail(rejection.hint("subscribe again to go on with that one"));
+            self.fail(rejection.hint("subscribe again to consume from the new channel"));
             return false;
         }
-        self.standing = AttachState::Attached;
+        self.attach_state = AttachState::Attached;
         self.ever_attached = true;
         self.attempts = 0;
         self.best_effort = answer.best_effort;
         self.backlog = None;
         self.settling.attach(answer.proxy);
         if self.options.name.is_none() && self.options.from == Start::New {
-            self.place.begin(answer.next_seq);
-            // Coming back it wants nothing that was there before.
+            self.position.begin(answer.next_seq);
+            // After a reconnection, do not go back before the original start.
             self.options.from = Start::Seq(answer.next_seq);
         }
-        if self.place.begins_anew(answer.next_seq) {
+        if self.position.begins_anew(answer.next_seq) {
             self.options.from = Start::All;
         }
         true
@@ -224,30 +227,30 @@ impl Consumer {
             self.channel
         );
         Rejection::new(Code::UnknownProxy, message)
-            .hint("subscribe again to go on with that one: verdicts on what came before are void")
+            .hint("subscribe again to use the new one; earlier deliveries can no longer be settled")
     }
 
-    /// The server refused or ended it: again after `pause` if that can help.
+    /// Handles a refused or closed attachment. Retries after `pause` if the rejection is retryable.
     pub fn refused(
         &mut self,
         rejection: Rejection,
         now: Duration,
         pause: impl FnOnce(u32) -> Duration,
     ) {
-        if self.standing == AttachState::Leaving {
+        if self.attach_state == AttachState::Leaving {
             return;
         }
-        // One that it had may have been changed since.
+        // The proxy may have been changed since the consumer first attached.
         let takes_as_is = self.options.takes_as_is || self.ever_attached;
-        // Its last connection may count for `max_consumers` a while longer.
-        let had_place =
+        // The previous connection may still count towards `max_consumers`.
+        let was_counted =
             rejection.code == Code::TooManyProxies && self.ever_attached && self.proxy().is_none();
         if rejection.code == Code::ProxyExists && takes_as_is && !self.as_is {
             self.as_is = true;
-            self.standing = AttachState::Absent(now);
-        } else if rejection.code.retryable() || had_place {
+            self.attach_state = AttachState::Absent(now);
+        } else if rejection.code.retryable() || was_counted {
             self.refusal = Some(rejection);
-            self.standing = AttachState::Absent(now + pause(self.attempts));
+            self.attach_state = AttachState::Absent(now + pause(self.attempts));
             self.attempts = self.attempts.saturating_add(1);
             self.fetch.iter_mut().for_each(Fetch::disconnected);
         } else {
@@ -255,39 +258,39 @@ impl Consumer {
         }
     }
 
-    /// Why the server refused it the last time.
+    /// The latest retryable rejection.
     pub fn refusal(&self) -> Option<&Rejection> {
         self.refusal.as_ref()
     }
 
-    /// Nothing more will come.
+    /// Ends the consumer with an error.
     pub fn fail(&mut self, rejection: Rejection) {
-        if self.standing != AttachState::Leaving {
-            self.standing = AttachState::Absent(Duration::MAX);
+        if self.attach_state != AttachState::Leaving {
+            self.attach_state = AttachState::Absent(Duration::MAX);
         }
         self.failed = Some(rejection);
     }
 
-    /// The connection is gone.
+    /// Handles a lost connection.
     pub fn disconnected(&mut self) {
-        // Should it have been removed meanwhile, the new one is to be what was asked for.
+        // If the proxy was deleted meanwhile, recreate it with the requested settings.
         self.as_is = false;
-        if self.standing != AttachState::Leaving {
-            self.standing = AttachState::Absent(Duration::ZERO);
+        if self.attach_state != AttachState::Leaving {
+            self.attach_state = AttachState::Absent(Duration::ZERO);
         }
         if self.options.name.is_some() {
             self.stale = self.received.iter().map(|delivery| delivery.seq).collect();
-            self.suspicious = !self.settling.is_idle();
+            self.had_unconfirmed = !self.settling.is_idle();
         }
         self.settling.disconnected();
         self.fetch.iter_mut().for_each(Fetch::disconnected);
     }
 
-    /// How far the proxy is: holds for the deliveries that follow. Or how far an ephemeral consumer is,
-    /// which was sent nothing.
+    /// Handles `Backlog`: the proxy's progress, which applies to the following deliveries, or the
+    /// position of an ephemeral consumer whose filter skipped events.
     pub fn told_of(&mut self, backlog: Backlog, now: Duration) {
         if self.options.name.is_none() {
-            self.place.passed(backlog.settled_below);
+            self.position.passed(backlog.settled_below);
             return;
         }
         self.settling.settled_below(backlog.settled_below);
@@ -295,7 +298,7 @@ impl Consumer {
         (self.backlog, self.clock) = (Some(backlog), (backlog.now, now));
     }
 
-    /// What the clock that events are accepted by says now. 0: nobody has told.
+    /// An estimate of the cluster's current time, or 0 if it was never reported.
     pub fn server_time(&self, now: Duration) -> Timestamp {
         match self.clock {
             (Timestamp(0), _) => Timestamp(0),
@@ -303,16 +306,16 @@ impl Consumer {
         }
     }
 
-    /// Of a bridge: bytes of events that it did not want, as far as the server has told.
+    /// For bridges: the reported bytes of events that the type filter kept from being sent.
     pub fn spared_bytes(&self) -> u64 {
         self.backlog.map_or(0, |backlog| backlog.spared_bytes)
     }
 
-    /// The user gives a verdict on deliveries.
+    /// Queues a verdict on deliveries.
     pub fn settle(&mut self, seqs: &[Seq], verdict: Verdict, batch: &mut u64) {
         if matches!(verdict, Verdict::Nack { .. }) && self.options.name.is_some() {
-            // Nobody holds these any more. What comes of them may be a copy still, but dropping the
-            // redelivery would leave the event with nobody until its lease ends.
+            // The application no longer holds these. The next delivery may still be a copy, but
+            // dropping a real redelivery would stall the event until its lease ends.
             for seq in seqs {
                 self.stale.remove(seq);
             }
@@ -321,12 +324,12 @@ impl Consumer {
         self.rouse();
     }
 
-    /// The user works his way to what waits here.
+    /// Records that the application is making progress.
     pub fn rouse(&mut self) {
-        self.roused |= !std::mem::replace(&mut self.active, true);
+        self.became_active |= !std::mem::replace(&mut self.active, true);
     }
 
-    /// Renews the leases of the deliveries that wait here, and of those that the user guards.
+    /// Renews the leases of buffered and guarded deliveries, if that is due.
     pub fn renew(&mut self, now: Duration, batch: &mut u64) {
         if self.renewal().is_some_and(|at| at <= now) && self.renewals.restart(now) {
             let waiting = self.received.iter().map(|delivery| delivery.seq);
@@ -336,12 +339,12 @@ impl Consumer {
         }
     }
 
-    /// When leases are to be renewed, if they are. For an exclusive proxy that takes a sign of life
-    /// from the user: a holder that hangs must fall silent, so that a standby takes over.
+    /// The time of the next lease renewal, if any. An exclusive proxy's leases are renewed only
+    /// while the application makes progress, so that a standby replaces a hung holder.
     fn renewal(&self) -> Option<Duration> {
         let waits = self.received.front().is_some_and(|first| first.fencing == 0 || self.active);
         let holds = waits || self.renewals.guarded().next().is_some();
-        self.renewals.due().filter(|_| holds && self.standing == AttachState::Attached)
+        self.renewals.due().filter(|_| holds && self.attach_state == AttachState::Attached)
     }
 
     /// Renews the leases of these deliveries until [`Consumer::unguard`] gets the number returned.
@@ -353,16 +356,17 @@ impl Consumer {
         self.renewals.unguard(guard);
     }
 
-    /// Gives back these deliveries and those that the user never took, without a failed attempt.
+    /// Releases these deliveries and the untaken ones, without counting a failed attempt.
     pub(super) fn release(&mut self, unprocessed: &[Seq], batch: &mut u64) {
         let mut seqs = std::mem::take(&mut self.untaken);
         seqs.extend(unprocessed);
         self.settling.release(&seqs, batch);
     }
 
-    /// Events arrived. `Err`: far more than there was credit for; the connection should go.
+    /// Buffers deliveries. An error means that the server far exceeded the credit, and the
+    /// connection must be dropped.
     pub fn deliver(&mut self, mut events: Vec<Delivery>) -> Result<(), &'static str> {
-        let is_leaving = self.standing == AttachState::Leaving;
+        let is_leaving = self.attach_state == AttachState::Leaving;
         if (is_leaving && self.mode == Mode::Push) || self.failed.is_some() {
             return Ok(());
         }
@@ -370,7 +374,7 @@ impl Consumer {
             return Err("more was delivered than asked for");
         }
         if is_leaving {
-            self.take_note_of_tokens(&events);
+            self.track_fencing_tokens(&events);
             self.untaken.extend(events.iter().map(|delivery| delivery.seq));
             return Ok(());
         }
@@ -380,14 +384,14 @@ impl Consumer {
             };
             events.iter_mut().for_each(told);
         }
-        self.take_note_of_tokens(&events);
+        self.track_fencing_tokens(&events);
         let held = self.received.len();
         if self.options.name.is_none() {
-            let copies = events.iter().filter(|delivery| self.place.see(delivery));
+            let copies = events.iter().filter(|delivery| self.position.see(delivery));
             self.stale.extend(copies.map(|delivery| delivery.seq));
         }
-        self.suspicious = self.suspicious && !self.settling.is_idle();
-        if self.stale.is_empty() && !self.suspicious {
+        self.had_unconfirmed = self.had_unconfirmed && !self.settling.is_idle();
+        if self.stale.is_empty() && !self.had_unconfirmed {
             self.received.extend(events);
         } else {
             events.into_iter().for_each(|delivery| self.receive_unless_copy(delivery));
@@ -397,9 +401,9 @@ impl Consumer {
         Ok(())
     }
 
-    /// Under a new fencing token nothing counts that came under an earlier one: what the user has not
-    /// taken of it comes again. Where there is none any more, all that came still counts.
-    fn take_note_of_tokens(&mut self, events: &[Delivery]) {
+    /// Drops buffered deliveries when the fencing token changes, because the server will redeliver
+    /// them. They stay valid if the proxy merely stops being exclusive.
+    fn track_fencing_tokens(&mut self, events: &[Delivery]) {
         for delivery in events {
             if !self.settling.delivered(delivery.seq, delivery.fencing) || delivery.fencing == 0 {
                 continue;
@@ -409,45 +413,46 @@ impl Consumer {
                 std::mem::take(&mut self.received).into_iter().partition(|d| d.fencing == fencing);
             self.received = kept;
             let gone: VecDeque<Delivery> = gone;
-            gone.iter().for_each(|delivery| self.give_back(delivery));
+            gone.iter().for_each(|delivery| self.return_credit(delivery));
             self.stale.clear();
-            self.suspicious = false;
+            self.had_unconfirmed = false;
         }
     }
 
-    /// A copy of what the user has or has settled is dropped, and its credit goes back.
+    /// Buffers a delivery, unless it repeats a buffered or settled one. A repeat's credit is
+    /// returned.
     fn receive_unless_copy(&mut self, delivery: Delivery) {
-        // One copy each: what comes after it is a true redelivery.
+        // Drop only one repeat of each event. Any further one is a real redelivery.
         if self.stale.remove(&delivery.seq) || self.settling.is_settling(delivery.seq) {
-            self.give_back(&delivery);
+            self.return_credit(&delivery);
         } else {
             self.received.push_back(delivery);
         }
     }
 
-    fn give_back(&mut self, delivery: &Delivery) {
+    fn return_credit(&mut self, delivery: &Delivery) {
         self.taken_events += 1;
         self.taken_bytes += delivery.event.len() as u64;
     }
 
-    /// Events that were lost to this ephemeral consumer. Returns those that it did not have on an earlier
-    /// connection.
+    /// Records events that this ephemeral consumer missed. Returns those that it did not receive on
+    /// an earlier connection.
     pub fn gap(&mut self, missed: SeqRange) -> SeqRanges {
-        if self.failed.is_some() { SeqRanges::new() } else { self.place.gap(missed) }
+        if self.failed.is_some() { SeqRanges::new() } else { self.position.gap(missed) }
     }
 
     /// Gaps since the last call.
     pub fn take_gaps(&mut self) -> Vec<SeqRange> {
-        self.place.take_gaps()
+        self.position.take_gaps()
     }
 
-    /// Hands up to `max` of the deliveries received to the user. Their credit goes back.
+    /// Takes up to `max` buffered deliveries, and frees their credit.
     pub fn take(&mut self, max: usize) -> VecDeque<Delivery> {
         let taken: VecDeque<Delivery> = match max < self.received.len() {
             true => self.received.drain(..max).collect(),
             false => std::mem::take(&mut self.received),
         };
-        taken.iter().for_each(|delivery| self.give_back(delivery));
+        taken.iter().for_each(|delivery| self.return_credit(delivery));
         self.rouse();
         if self.received.is_empty() {
             self.stale.clear();
@@ -460,12 +465,13 @@ impl Consumer {
         !self.received.is_empty()
     }
 
-    /// Whether the server is to be told something because the user took events.
+    /// Whether taking events has given the driver something to send.
     pub fn has_word(&mut self) -> bool {
-        std::mem::take(&mut self.roused) || self.is_credit_due()
+        std::mem::take(&mut self.became_active) || self.is_credit_due()
     }
 
-    /// Half a window is left to the server, and room for its largest event.
+    /// Credit is returned once half the window is used, or too little is left for the largest
+    /// event.
     fn is_credit_due(&self) -> bool {
         let SubscribeOptions { credit_events, credit_bytes, .. } = self.options;
         self.taken_events >= credit_events.div_ceil(2)
@@ -473,11 +479,11 @@ impl Consumer {
             || self.taken_bytes.saturating_add(self.event_bytes_max) >= credit_bytes
     }
 
-    /// The credit to give back now: in large pieces.
+    /// The credit to return now, if enough has accumulated.
     pub fn credit(&mut self, consumer: u32, event_bytes_max: u64) -> Option<Credit> {
         self.event_bytes_max = event_bytes_max;
         let nothing = self.taken_events == 0 && self.taken_bytes == 0;
-        let pushed = self.standing == AttachState::Attached && self.mode == Mode::Push;
+        let pushed = self.attach_state == AttachState::Attached && self.mode == Mode::Push;
         if nothing || !pushed || !self.is_credit_due() {
             return None;
         }
@@ -489,14 +495,14 @@ impl Consumer {
         Some(Credit { consumer, events, bytes })
     }
 
-    /// The user asks for up to `events_max` events, waiting until then for a first.
+    /// Starts a fetch of up to `events_max` events, which waits for the first until `until`.
     pub fn fetch(&mut self, events_max: u32, bytes_max: u64, until: Duration) {
         let before = self.fetch.take();
         let fetch = Fetch::new(events_max, bytes_max, until, self.options.deadline);
         self.fetch = Some(fetch.after(before));
     }
 
-    /// Whether the user's fetch is answered in full, or given up; then it is over.
+    /// The result of the fetch, once it has completed or timed out.
     pub fn fetched(&mut self) -> Option<Result<(), Rejection>> {
         let fetch = self.fetch.filter(Fetch::is_over)?;
         if !fetch.is_left() {
@@ -506,15 +512,15 @@ impl Consumer {
             return Some(Ok(()));
         }
         let message = "no leader answered the request for events in time";
-        Some(Err(Rejection::new(Code::NoLeader, message).hint("look at the cluster's status")))
+        Some(Err(Rejection::new(Code::NoLeader, message).hint("check the cluster's status")))
     }
 
-    /// Gives up a fetch that no server answers. Returns whether there is news.
+    /// Times out an unanswered fetch. Returns whether the handle must be woken.
     pub fn tick(&mut self, now: Duration) -> bool {
         self.fetch.as_mut().is_some_and(|fetch| fetch.tick(now))
     }
 
-    /// When a fetch is given up.
+    /// The time at which the fetch times out.
     pub fn patience_ends(&self) -> Option<Duration> {
         self.fetch.as_ref().and_then(Fetch::give_up_at)
     }
@@ -526,18 +532,18 @@ impl Consumer {
 
     /// The pull to send now.
     pub fn pull(&mut self, request: u32, consumer: u32, now: Duration) -> Option<Pull> {
-        let fetch = self.fetch.as_mut().filter(|_| self.standing == AttachState::Attached)?;
+        let fetch = self.fetch.as_mut().filter(|_| self.attach_state == AttachState::Attached)?;
         fetch.ask(request, consumer, now)
     }
 
-    /// The server answered the pull in full.
+    /// Handles `PullDone`.
     pub fn pull_done(&mut self, now: Duration) {
         if let Some(fetch) = &mut self.fetch {
             fetch.answered(now);
         }
     }
 
-    /// The pull was refused: again after a pause if that can help.
+    /// Handles a refused pull. Retries after `pause` if the rejection is retryable.
     pub fn pull_refused(
         &mut self,
         rejection: Rejection,
@@ -554,10 +560,10 @@ impl Consumer {
         }
     }
 
-    /// The user is done with it. Returns whether the server must be told.
+    /// Detaches the consumer. Returns whether a `Detach` must be sent.
     pub fn leave(&mut self) -> bool {
-        let known = matches!(self.standing, AttachState::Attached | AttachState::Asked);
-        self.standing = AttachState::Leaving;
+        let known = matches!(self.attach_state, AttachState::Attached | AttachState::Asked);
+        self.attach_state = AttachState::Leaving;
         if self.mode == Mode::Pull {
             self.untaken.extend(self.received.iter().map(|delivery| delivery.seq));
         }
@@ -565,24 +571,24 @@ impl Consumer {
         known
     }
 
-    /// Whether nothing is left to do for a consumer that the user is done with.
+    /// Whether the consumer was released and has nothing left to send.
     pub fn is_over(&self) -> bool {
         let settled = self.settling.is_idle() || self.failed.is_some();
-        self.standing == AttachState::Leaving && settled && !self.is_held
+        self.attach_state == AttachState::Leaving && settled && !self.is_held
     }
 
     /// Whether the server owes an answer.
     pub fn awaits(&self) -> bool {
-        self.standing == AttachState::Asked || self.settling.awaits()
+        self.attach_state == AttachState::Asked || self.settling.awaits()
     }
 
-    /// When there may be something to say again.
+    /// The next time at which the consumer may have something to send.
     pub fn wake_at(&self) -> Option<Duration> {
-        let attach = match self.standing {
+        let attach = match self.attach_state {
             AttachState::Absent(at) if self.failed.is_none() => Some(at),
             _ => None,
         };
-        let attached = self.standing == AttachState::Attached;
+        let attached = self.attach_state == AttachState::Attached;
         let pull = self.fetch.as_ref().filter(|_| attached).and_then(Fetch::ask_at);
         attach.into_iter().chain(pull).chain(self.renewal()).chain(self.settling.wake_at()).min()
     }

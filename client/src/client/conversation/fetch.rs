@@ -1,22 +1,22 @@
-//! A request for events, from the user's call until it is answered in full.
+//! The state of one `fetch` call, which may take several pull requests.
 
 use std::time::Duration;
 
 use crate::types::limits;
 use crate::wire::Pull;
 
-/// See the module. One at a time for each consumer that pulls.
+/// A fetch in progress. A pull consumer has at most one.
 #[derive(Debug, Clone, Copy)]
 pub struct Fetch {
     events_max: u32,
     bytes_max: u64,
-    /// When a first event is not waited for any longer.
+    /// The end of the wait for a first event.
     until: Duration,
-    /// When it is given up if no server answers.
+    /// The time at which the fetch fails if no server answers.
     give_up_at: Duration,
-    /// How long the server was asked to wait.
+    /// The end of the wait that was requested from the server.
     asked_until: Duration,
-    /// A refused pull is not asked again before this time.
+    /// The earliest time to retry a refused pull.
     not_before: Duration,
     got: usize,
     stage: Stage,
@@ -24,19 +24,19 @@ pub struct Fetch {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Stage {
-    /// To be asked of a server.
+    /// A pull must be sent.
     Waiting,
     Asked,
-    /// The call is over, but its pull was asked by one before it, and goes on.
+    /// The call has returned, but the pull that it inherited from an earlier call is still open.
     Left,
     Done,
-    /// Given up without an answer.
+    /// The fetch timed out without an answer.
     Late,
 }
 
 impl Fetch {
-    /// Up to `events_max` events and `bytes_max` bytes, at least one event, waiting until then for
-    /// the first, and `patience` longer for a server.
+    /// Starts a fetch of up to `events_max` events and `bytes_max` bytes. It waits for the first
+    /// event until `until`, and `patience` longer for a server.
     pub fn new(events_max: u32, bytes_max: u64, until: Duration, patience: Duration) -> Fetch {
         Fetch {
             events_max: events_max.clamp(1, limits::CREDIT_EVENTS_MAX),
@@ -50,7 +50,7 @@ impl Fetch {
         }
     }
 
-    /// Takes over the pull of a call that was dropped: a server cannot be told to end it.
+    /// Inherits the open pull of a dropped call, because a pull cannot be cancelled.
     pub fn after(mut self, before: Option<Fetch>) -> Fetch {
         if let Some(before) = before.filter(|b| matches!(b.stage, Stage::Asked | Stage::Left)) {
             (self.stage, self.asked_until) = (Stage::Asked, before.asked_until);
@@ -58,7 +58,7 @@ impl Fetch {
         self
     }
 
-    /// Whether the server waits longer than the user.
+    /// Whether the open pull waits longer than this call.
     fn is_outlasted(&self) -> bool {
         self.stage == Stage::Asked && self.until < self.asked_until
     }
@@ -70,25 +70,25 @@ impl Fetch {
         }
         self.stage = Stage::Asked;
         let wait = self.until.saturating_sub(now).as_millis();
-        // The server waits only so long at a time; then it is asked again.
+        // The server limits each wait, so a longer one takes several pulls.
         let wait_ms = wait.min(u128::from(limits::PULL_WAIT_MS_MAX)) as u64;
         self.asked_until = self.until.min(now + Duration::from_millis(wait_ms));
         let Fetch { events_max, bytes_max, .. } = *self;
         Some(Pull { request, consumer, events_max, bytes_max, wait_ms })
     }
 
-    /// Events arrived that the user did not have yet.
+    /// Counts newly buffered events.
     pub fn got(&mut self, events: usize) {
         self.got += events;
     }
 
-    /// The server answered the pull in full.
+    /// Handles `PullDone`.
     pub fn answered(&mut self, now: Duration) {
         let enough = self.got > 0 || self.until <= now + Duration::from_millis(1);
         self.stage = if enough { Stage::Done } else { Stage::Waiting };
     }
 
-    /// The connection is gone: what arrived must do; if nothing did, it is asked again.
+    /// Handles a lost connection: completes the fetch if events arrived, and otherwise pulls again.
     pub fn disconnected(&mut self) {
         if self.stage == Stage::Left {
             self.stage = Stage::Done;
@@ -98,13 +98,13 @@ impl Fetch {
         }
     }
 
-    /// The server refused the pull for now.
+    /// Handles a retryable rejection.
     pub fn refused(&mut self, again_at: Duration) {
         self.disconnected();
         self.not_before = again_at;
     }
 
-    /// Gives up if it is time. Returns whether it did.
+    /// Ends the fetch if its time is up. Returns whether it did.
     pub fn tick(&mut self, now: Duration) -> bool {
         let due = self.give_up_at().is_some_and(|at| at <= now);
         if due && self.is_outlasted() {
@@ -115,18 +115,18 @@ impl Fetch {
         due
     }
 
-    /// When it is given up; `None` if it is over.
+    /// The time at which the fetch ends, or `None` if it has ended.
     pub fn give_up_at(&self) -> Option<Duration> {
         let at = if self.is_outlasted() { self.until } else { self.give_up_at };
         (!self.is_over()).then_some(at)
     }
 
-    /// When it may be asked of a server.
+    /// The earliest time to send the next pull.
     pub fn ask_at(&self) -> Option<Duration> {
         (self.stage == Stage::Waiting).then_some(self.not_before)
     }
 
-    /// Answered in full, or given up.
+    /// Whether the fetch has completed or timed out.
     pub fn is_over(&self) -> bool {
         matches!(self.stage, Stage::Left | Stage::Done | Stage::Late)
     }
@@ -136,7 +136,7 @@ impl Fetch {
         self.stage == Stage::Left
     }
 
-    /// Given up without an answer.
+    /// Whether the fetch timed out without an answer.
     pub fn is_late(&self) -> bool {
         self.stage == Stage::Late
     }

@@ -1,20 +1,20 @@
-//! One lane: events in order, from the user's hand to an answer for each.
+//! The state of one lane: its queue of events, from `push` to the outcome of each.
 //!
-//! What is known of sequences, in lane order:
+//! The client's knowledge of the lane's sequences, in order:
 //!
 //! ```text
 //! answered │ accepted, place unknown │ outcome unknown │ certainly not accepted │ not given yet
 //!          base                accepted_through  maybe_through             base + queue.len()
 //! ```
 //!
-//! Opening the lane fences everything sent before, so its answer moves `maybe_through` down to what
-//! was accepted: from there on nothing that was lost on the way can surface.
+//! Opening the lane fences all earlier publishes, so none that was delayed can be accepted later.
+//! The answer therefore lowers `maybe_through` to the last accepted sequence.
 //!
-//! When another handle of this client opens the lane, this one has lost it, and the answer to that
-//! opening settles what was sent here, too.
+//! When another handle of this client opens the lane, this one is fenced, and the answer to that
+//! opening also resolves the events that this one sent.
 //!
-//! A run that repeats what an earlier one published knows less: up to `earlier_through` the server
-//! has accepted a sequence, or it was stepped over. Only the server's answer to the repeat tells.
+//! A publisher that repeats an earlier run knows less. Each sequence up to `earlier_through` was
+//! either accepted or skipped, and only the server's answer to the repeat says which.
 
 mod opening;
 mod polls;
@@ -30,27 +30,27 @@ use crate::client::{AckRange, PublishOptions, PublishOutcome};
 use crate::types::{Code, EventBytes, LaneId, Name, Rejection, limits};
 use crate::wire::{AckRun, EventsBlock, EventsBlockBuilder};
 
-/// A lane that is open says something so often, lest it expires.
-const QUIET_MAX: Duration = Duration::from_millis(limits::LANE_SPARE_MS / 2);
+/// An idle open lane sends a keepalive at this interval, so that it does not expire.
+const KEEPALIVE_EVERY: Duration = Duration::from_millis(limits::LANE_SPARE_MS / 2);
 
 /// An event that waits for its answer.
 #[derive(Debug)]
 struct Pending {
     event: EventBytes,
-    /// Since when it waits.
+    /// When the event began to wait.
     given: Duration,
-    /// When the user gives up.
+    /// When the event times out.
     deadline: Duration,
 }
 
-/// Who a lane is on the server, in its present epoch.
+/// A lane's id and current epoch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LaneIdentity {
     pub lane: LaneId,
     pub epoch: u32,
 }
 
-/// What a lane wants to say next.
+/// The next message of a lane.
 #[derive(Debug, PartialEq, Eq)]
 pub enum LaneOutput {
     Publish { identity: LaneIdentity, first_sequence: u64, events: EventsBlock },
@@ -58,16 +58,16 @@ pub enum LaneOutput {
     Polled { identity: LaneIdentity, poll: u32, count: u32 },
 }
 
-/// The supplier's side of a lane. See the module.
+/// The client-side state of one lane.
 #[derive(Debug)]
 pub struct Lane {
     channel: Name,
     options: PublishOptions,
     /// Known since the lane was first opened.
     identity: Option<LaneIdentity>,
-    /// Whether anybody was interested in the channel when the lane was last opened.
+    /// Whether the channel had consumers when the lane was last opened.
     interest: bool,
-    /// Whether the channel's events are in the leader's memory alone.
+    /// Whether the channel is best-effort.
     best_effort: bool,
     queue: VecDeque<Pending>,
     queue_bytes: usize,
@@ -77,24 +77,24 @@ pub struct Lane {
     accepted_high: u64,
     accepted_through: u64,
     maybe_through: u64,
-    /// Where the lane ended when this run first opened it.
+    /// The lane's last sequence when this publisher first opened it.
     earlier_through: u64,
-    /// What is on its way over the present connection.
+    /// The publishes in flight on the current connection.
     flow: Flow,
-    /// When anything was last said over it.
-    spoke: Option<Duration>,
-    /// What the server asked for over it.
+    /// When the lane last sent a message on the current connection.
+    last_sent: Option<Duration>,
+    /// The server's polls on the current connection.
     polls: Polls,
-    /// An event that the server can never accept ends the lane.
+    /// Whether a permanently refused event fails the lane.
     ends_at_refusal: bool,
-    /// Why the lane is of no more use.
+    /// Why the lane failed.
     failed: Option<Rejection>,
-    /// Answers for the user, in lane order.
+    /// Unreported outcomes, in lane order.
     reports: VecDeque<AckRange>,
 }
 
 impl Lane {
-    /// A lane not opened yet.
+    /// Creates an unopened lane.
     pub fn new(channel: Name, mut options: PublishOptions) -> Lane {
         options.in_flight_events = options.in_flight_events.clamp(1, limits::LANE_IN_FLIGHT_MAX);
         Lane {
@@ -111,7 +111,7 @@ impl Lane {
             maybe_through: 0,
             earlier_through: 0,
             flow: Flow::default(),
-            spoke: None,
+            last_sent: None,
             polls: Polls::default(),
             ends_at_refusal: false,
             failed: None,
@@ -127,12 +127,12 @@ impl Lane {
         self.identity
     }
 
-    /// Whether anybody was interested in the channel when the lane was last opened.
+    /// Whether the channel had consumers when the lane was last opened.
     pub fn interest(&self) -> bool {
         self.interest
     }
 
-    /// Whether the channel's events are in the leader's memory alone.
+    /// Whether the channel is best-effort.
     pub fn best_effort(&self) -> bool {
         self.best_effort
     }
@@ -141,7 +141,7 @@ impl Lane {
         self.failed.as_ref()
     }
 
-    /// From now on an event that the server can never accept ends the lane.
+    /// Makes a permanently refused event fail the lane.
     pub fn end_at_refusal(&mut self) {
         self.ends_at_refusal = true;
     }
@@ -151,12 +151,12 @@ impl Lane {
         self.base + self.queue.len() as u64
     }
 
-    /// Why the server does not take what is sent now, as a full channel; it is sent again.
+    /// The retryable rejection that is holding up the lane, such as `channel_full`.
     pub fn hindrance(&self) -> Option<&Rejection> {
         self.flow.last_refusal()
     }
 
-    /// Events without an answer.
+    /// The number of unanswered events.
     pub fn unanswered(&self) -> usize {
         self.queue.len()
     }
@@ -180,37 +180,37 @@ impl Lane {
         sequence
     }
 
-    /// The next answer for the user.
+    /// Takes the next unreported outcome.
     pub fn report(&mut self) -> Option<AckRange> {
         self.reports.pop_front()
     }
 
-    /// Whether there are answers for the user.
+    /// Whether there are unreported outcomes.
     pub fn has_reports(&self) -> bool {
         !self.reports.is_empty()
     }
 
-    /// The connection is gone: what was sent on it stays unknown until the lane is open again.
+    /// Handles a lost connection. Events in flight stay unknown until the lane is reopened.
     pub fn disconnected(&mut self) {
         self.polls.close();
-        self.spoke = None;
+        self.last_sent = None;
         let fatal = self.flow.close();
         if let Some(rejection) = fatal {
             self.fail(rejection);
         }
     }
 
-    /// What to say next on the present connection.
+    /// The next message to send on the current connection.
     pub fn say(&mut self, now: Duration) -> Option<LaneOutput> {
         let identity = self.identity?;
-        if let Some(said) = self.say_polled() {
+        if let Some(said) = self.next_polled() {
             return Some(said);
         }
         if self.failed.is_some() || !self.flow.may_send(now) {
             return None;
         }
         if self.queue.is_empty() {
-            return self.stay(identity, now);
+            return self.keepalive(identity, now);
         }
         if let Some(through) = self.flow.skip_before(self.base) {
             self.maybe_through = self.maybe_through.max(through);
@@ -221,26 +221,26 @@ impl Lane {
         if events.count() == 0 {
             return None;
         }
-        self.spoke = Some(now);
+        self.last_sent = Some(now);
         self.flow.sent(first_sequence, events.count());
         self.maybe_through = self.maybe_through.max(first_sequence + u64::from(events.count()) - 1);
         Some(LaneOutput::Publish { identity, first_sequence, events })
     }
 
-    /// A lane that nobody uses expires. This uses it, and changes nothing.
-    fn stay(&mut self, identity: LaneIdentity, now: Duration) -> Option<LaneOutput> {
-        let spoke = self.spoke.get_or_insert(now);
-        if now < *spoke + QUIET_MAX {
+    /// Keeps an idle lane from expiring, with a `Skip` that changes nothing.
+    fn keepalive(&mut self, identity: LaneIdentity, now: Duration) -> Option<LaneOutput> {
+        let last_sent = self.last_sent.get_or_insert(now);
+        if now < *last_sent + KEEPALIVE_EVERY {
             return None;
         }
-        *spoke = now;
+        *last_sent = now;
         let through = self.base - 1;
         self.maybe_through = self.maybe_through.max(through);
         Some(LaneOutput::Skip { identity, through })
     }
 
-    /// As many events as a frame holds, from `first` on. What a bridge carries waits at the expense of its
-    /// timeout.
+    /// Builds one frame of events, starting at `first`. A bridged event's waiting time is
+    /// subtracted from its timeout.
     fn take_frame(&self, first: u64, now: Duration) -> EventsBlock {
         let start = first.saturating_sub(self.base) as usize;
         let most = if self.flow.is_suspect(first) { 1 } else { usize::MAX };
@@ -260,8 +260,8 @@ impl Lane {
         block.finish()
     }
 
-    /// The server answered publishes: accepted runs in lane order, then possibly a refusal of what
-    /// is left of one. `Err`: the answer makes no sense; the connection should go.
+    /// Handles `PublishAck`: accepted runs in lane order, then possibly the rejection of the rest
+    /// of one publish. An error is a protocol violation, and the connection must be dropped.
     pub fn answered(
         &mut self,
         runs: &[AckRun],
@@ -277,15 +277,15 @@ impl Lane {
             let rest = self.flow.refused_rest()?;
             self.refused(rest, rejection, now, pause);
         }
-        self.settle_refusal();
+        self.apply_refusal();
         Ok(())
     }
 
-    /// Answers events of the queue's front; those given up before are passed over.
+    /// Reports accepted events at the front of the queue, ignoring those that already timed out.
     fn accepted(&mut self, run: &AckRun) {
         let end = run.first_sequence + u64::from(run.count);
         self.accepted_high = self.accepted_high.max(end - 1);
-        // Repeats behind one that was refused are answered, too; they are sent again after it.
+        // Duplicates behind a refused event are acknowledged too. They are resent after it.
         if end <= self.base || run.first_sequence > self.base {
             return;
         }
@@ -296,7 +296,7 @@ impl Lane {
         self.finish((end - first) as usize, fate);
     }
 
-    /// Takes `count` events off the front with their fate.
+    /// Removes `count` events from the front of the queue and reports their outcome.
     fn finish(&mut self, count: usize, fate: PublishOutcome) {
         let count = count.min(self.queue.len());
         if count == 0 {
@@ -309,7 +309,7 @@ impl Lane {
         self.reports.push_back(report);
     }
 
-    /// What is left of a publish was refused.
+    /// Handles the rejection of the rest of a publish.
     fn refused(
         &mut self,
         rest: Sent,
@@ -327,7 +327,7 @@ impl Lane {
                 return self.flow.fatal(Rejection::new(Code::StorageFailed, message));
             }
             if expected > rest.first_sequence {
-                let message = format!("sequence {} was stepped over before", rest.first_sequence);
+                let message = format!("sequence {} was skipped earlier", rest.first_sequence);
                 let rejection = Rejection { message, ..rejection };
                 return self.flow.refused_for_good(Sent { count: 1, ..rest }, rejection);
             }
@@ -344,12 +344,12 @@ impl Lane {
         }
     }
 
-    /// Once every publish on its way has been answered, a refusal takes effect.
-    fn settle_refusal(&mut self) {
+    /// Applies a rejection once every publish in flight has been answered.
+    fn apply_refusal(&mut self) {
         let Some(drained) = self.flow.drained() else { return };
         if drained.certain {
-            // Everything sent has been answered, and what was not accepted was refused.
-            // The server had others before.
+            // Everything sent was either accepted or refused, apart from the events that the server
+            // had accepted earlier.
             let accepted = self.accepted_through.max(self.base - 1);
             self.maybe_through = self.maybe_through.min(accepted);
         }
@@ -360,29 +360,28 @@ impl Lane {
             && sequence == self.base
         {
             self.finish(1, PublishOutcome::Refused(rejection.clone()));
-            // A gap that an earlier run left cannot be filled: ending here would not help.
+            // A gap left by an earlier run cannot be filled, so failing would not help.
             if self.ends_at_refusal && rejection.code != Code::OutOfSequence {
                 self.fail(rejection);
             }
         }
     }
 
-    /// The server refused the lane, or it cannot go on: every event gets its answer, and those on
-    /// their way are not waited for.
+    /// Fails the lane, and reports an outcome for every event without waiting for those in flight.
     pub fn fail(&mut self, rejection: Rejection) {
         self.flow.close();
         self.give_up(self.queue.len(), &rejection);
         self.failed = Some(rejection);
     }
 
-    /// The user's patience ends: events whose deadline has passed get their answer.
+    /// Reports the events whose deadline has passed.
     pub fn tick(&mut self, now: Duration) {
         let due = self.queue.iter().take_while(|pending| pending.deadline <= now).count();
         if due > 0 {
             let reason = self.flow.last_refusal().cloned().unwrap_or_else(|| {
                 let message = format!("no answer within {:?}", self.options.deadline);
                 Rejection::new(Code::NoLeader, message)
-                    .hint("look at the cluster's status, or wait longer")
+                    .hint("check the cluster's status, or wait longer")
             });
             match self.options.ends_at_deadline {
                 true => self.fail(reason),
@@ -391,8 +390,8 @@ impl Lane {
         }
     }
 
-    /// Answers the first `count` events with what is known: accepted, unknown, or refused for
-    /// `reason`.
+    /// Reports the first `count` events as far as their outcome is known: accepted, unknown, or
+    /// refused for `reason`.
     pub fn give_up(&mut self, count: usize, reason: &Rejection) {
         let last = self.base + count as u64 - 1;
         let unknown = || PublishOutcome::Unknown(reason.clone());
@@ -410,7 +409,10 @@ impl Lane {
     /// When [`Self::tick`] or [`Self::say`] may have something to do again.
     pub fn wake_at(&self) -> Option<Duration> {
         let Some(front) = self.queue.front() else {
-            return self.spoke.filter(|_| self.failed.is_none()).map(|spoke| spoke + QUIET_MAX);
+            return self
+                .last_sent
+                .filter(|_| self.failed.is_none())
+                .map(|last_sent| last_sent + KEEPALIVE_EVERY);
         };
         let deadline = Some(front.deadline).filter(|at| *at < Duration::MAX);
         deadline.into_iter().chain(self.flow.resume_at()).min()

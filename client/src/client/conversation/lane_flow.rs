@@ -1,8 +1,8 @@
-//! What of a lane is on its way over one connection, and how refusals turn the flow back.
+//! A lane's publishes in flight on one connection, and the rewind after a rejection.
 //!
-//! A refusal does not consume: the server expects the refused sequence again, and everything sent
-//! after it is answered out of sequence. So after the first refusal the flow waits until all
-//! publishes on their way are answered, pauses, and begins again at the refused sequence.
+//! A rejection does not consume a sequence: the server expects the refused one again, and answers
+//! all later publishes with `out_of_sequence`. After the first rejection the flow therefore waits
+//! until all publishes in flight are answered, pauses, and resends from the refused sequence.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -10,21 +10,21 @@ use std::time::Duration;
 use crate::types::{Code, Rejection};
 use crate::wire::AckRun;
 
-/// What is not answered of a publish.
+/// The unanswered part of a publish.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Sent {
     pub first_sequence: u64,
     pub count: u32,
 }
 
-/// What is left of a refusal when everything on its way has been answered.
+/// The effect of a rejection, applied once all publishes in flight are answered.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Drained {
     /// Nothing that was sent can still be accepted.
     pub certain: bool,
-    /// The lane is of no more use.
+    /// The rejection that fails the lane.
     pub fatal: Option<Rejection>,
-    /// This event can never be accepted.
+    /// The sequence of a permanently refused event, and the reason.
     pub refused_event: Option<(u64, Rejection)>,
 }
 
@@ -35,20 +35,20 @@ pub struct Flow {
     in_flight: VecDeque<Sent>,
     /// Next sequence to send.
     cursor: u64,
-    /// What the server expects next, as far as answers have told.
+    /// The sequence that the server expects next, according to its answers.
     expected: u64,
-    /// Set by the first refusal, until everything on its way is answered.
+    /// Set from the first rejection until all publishes in flight are answered.
     draining: Option<Drained>,
-    /// Pauses after a refusal until then.
+    /// The end of the pause after a rejection.
     paused_until: Option<Duration>,
-    /// Events up to this sequence are sent alone: one of them was refused for good.
+    /// Events up to this sequence are sent singly, because one of them was refused permanently.
     one_by_one_through: u64,
     /// Refusals in a row without an accepted event between them.
     refusals: u32,
     last_refusal: Option<Rejection>,
 }
 
-/// Fewer refusals in a row are of no account: their pauses come to a second or two.
+/// Consecutive rejections after which a lane counts as blocked. Their pauses total a second or two.
 const REFUSALS_PASSING: u32 = 8;
 
 impl Flow {
@@ -82,15 +82,15 @@ impl Flow {
         self.open && self.draining.is_none() && self.paused_until.is_none_or(|until| until <= now)
     }
 
-    /// The place to send from, given that everything before `base` is answered.
+    /// The next sequence to send, given that everything before `base` is answered.
     pub fn cursor(&mut self, base: u64) -> u64 {
         self.paused_until = None;
         self.cursor = self.cursor.max(base);
         self.cursor
     }
 
-    /// If the server still expects events that were given up, and none of them is on its way: the
-    /// sequence to skip through.
+    /// The sequence to skip through, if the server still expects abandoned events and none is in
+    /// flight.
     pub fn skip_before(&mut self, base: u64) -> Option<u64> {
         if !self.in_flight.is_empty() || self.expected >= base {
             return None;
@@ -99,7 +99,7 @@ impl Flow {
         Some(base - 1)
     }
 
-    /// A publish leaves.
+    /// Records a sent publish.
     pub fn sent(&mut self, first_sequence: u64, count: u32) {
         self.in_flight.push_back(Sent { first_sequence, count });
         self.cursor = first_sequence + u64::from(count);
@@ -130,7 +130,7 @@ impl Flow {
         Ok(())
     }
 
-    /// The rest of the oldest publish was refused: what that is.
+    /// Takes the unanswered part of the oldest publish, which was refused.
     pub fn refused_rest(&mut self) -> Result<Sent, &'static str> {
         self.in_flight.pop_front().ok_or("a publish was refused that was never sent")
     }
@@ -149,7 +149,7 @@ impl Flow {
         }
     }
 
-    /// A refusal that may pass.
+    /// Handles a retryable rejection.
     pub fn refused(
         &mut self,
         sequence: u64,
@@ -174,8 +174,8 @@ impl Flow {
         self.refusals = self.refusals.saturating_add(1);
     }
 
-    /// A refusal of an event that will not pass. If it was one of several, they are sent again
-    /// one by one, to find out which.
+    /// Handles a permanent rejection. If it covers several events, they are resent singly to find
+    /// the one at fault.
     pub fn refused_for_good(&mut self, rest: Sent, rejection: Rejection) {
         if self.draining.is_some() {
             return;
@@ -189,18 +189,18 @@ impl Flow {
         self.draining = Some(Drained { certain: true, refused_event, fatal: None });
     }
 
-    /// Whether the event of this sequence must travel alone.
+    /// Whether this event must be sent in a frame of its own.
     pub fn is_suspect(&self, sequence: u64) -> bool {
         sequence <= self.one_by_one_through
     }
 
-    /// A refusal that ends the lane.
+    /// Handles a rejection that fails the lane.
     pub fn fatal(&mut self, rejection: Rejection) {
         let drained = self.draining.get_or_insert(Drained { certain: true, ..Drained::default() });
         drained.fatal.get_or_insert(rejection);
     }
 
-    /// What a refusal left behind, once all publishes on their way are answered.
+    /// Takes the effect of a rejection, once all publishes in flight are answered.
     pub fn drained(&mut self) -> Option<Drained> {
         if self.in_flight.is_empty() { self.draining.take() } else { None }
     }

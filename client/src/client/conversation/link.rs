@@ -1,4 +1,4 @@
-//! The connection as such: which server to try, when, and whether it still lives.
+//! Connection management: which server to dial, when to retry, and when a server counts as dead.
 
 use std::time::Duration;
 
@@ -7,42 +7,42 @@ use crate::types::limits::{SLOWEST_BYTES_PER_S, SMALL_MESSAGE_BYTES};
 use crate::types::{Code, Rejection};
 use crate::wire::Welcome;
 
-/// A server that was of use for this long is a good one; what ended it was an accident.
+/// A connection that answered requests and lasted this long resets the backoff.
 const PROVEN_AFTER: Duration = Duration::from_millis(20);
 
-/// A way that carried large messages for this long, and never silenced a server, is not slow.
+/// A link counts as fast again after it has carried large messages this long without a timeout.
 const PROVEN_QUICK_AFTER: Duration = Duration::from_secs(10);
 
-/// How long each of several servers may take to say welcome when it is first tried. It doubles with
-/// each round, up to [`Options::handshake_timeout`]. A client that has waited for a silent server may try a
-/// hanging leader next: both waits together stay below the 1.5 s that such a failover may take.
-const FIRST_PATIENCE: Duration = Duration::from_millis(250);
+/// The first handshake timeout when there are several servers. It doubles each round, up to
+/// [`Options::handshake_timeout`]. A client that has waited for a silent server may dial a hung
+/// leader next, and both waits together must stay below the 1.5 s that such a failover may take.
+const FIRST_HANDSHAKE_TIMEOUT: Duration = Duration::from_millis(250);
 
-/// How often each of several servers is asked whether it leads, before any of them will do. Once is not
-/// enough: right after a failure those who are left may still name the leader that was lost.
+/// Rounds of asking every server for the leader before any server will do. One is not enough,
+/// because just after a failure the survivors may still name the lost leader.
 const SEEK_ROUNDS: usize = 2;
 
-/// What whoever owns the sockets should do now.
+/// The driver's next action.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Step {
-    /// Connect, and say hello.
+    /// Connect and perform the handshake.
     Dial(Dial),
-    /// Nothing until then.
+    /// Wait until this time.
     WaitUntil(Duration),
     /// A connection is being made or is up.
     Stay,
-    /// There will be no connection any more.
+    /// Stop: the conversation has ended.
     End,
 }
 
 /// An attempt to connect.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Dial {
-    /// The server's place in [`Options::servers`].
+    /// The server's index in [`Options::servers`].
     pub server: usize,
-    /// Give up after so long.
+    /// The time limit.
     pub within: Duration,
-    /// Only if it leads.
+    /// Whether to accept only the leader.
     pub leader_only: bool,
 }
 
@@ -58,32 +58,33 @@ enum State {
 struct Up {
     welcome: Welcome,
     since: Duration,
-    /// When anything was heard last.
+    /// When the last message arrived.
     heard: Duration,
-    /// When it last answered a question or had none to answer.
+    /// When the server last answered a request, or owed no answer.
     progressed: Duration,
-    /// Until then what was written may be on its way to it, and nothing said behind it has arrived.
+    /// Until this time, written data may still be in transit and delay later messages.
     busy_until: Duration,
-    /// When something large was written first.
+    /// When the first large message was written.
     large_since: Option<Duration>,
-    /// The longest time that nothing was heard.
+    /// The longest silence so far.
     quiet: Duration,
     pinged: bool,
-    /// It answered a request.
+    /// Whether the server has answered a request.
     useful: bool,
 }
 
-/// The life of the connection. See the module.
+/// The state of the connection and of the search for a server.
 #[derive(Debug)]
 pub struct Link {
     options: Options,
     state: State,
     server: usize,
-    /// Attempts left that are for the leader alone.
+    /// The remaining attempts that accept only the leader.
     seeks: usize,
-    /// Since the search for the leader began a server has let this client in, if only to send it on.
+    /// Whether a server has accepted the client's credentials during the current search for the
+    /// leader, if only to redirect it.
     admitted: bool,
-    /// A large message was on its way when a server was left for its silence: perhaps the way is slow.
+    /// Whether the link may be slow, because a connection timed out after a large message.
     slow: bool,
     /// Attempts in a row that led to no lasting connection.
     failures: u32,
@@ -91,7 +92,7 @@ pub struct Link {
 }
 
 impl Link {
-    /// No connection yet; `seed` makes the jitter and chooses the first server.
+    /// Creates a disconnected link. `seed` seeds the jitter and chooses the first server.
     pub fn new(options: Options, seed: u64, now: Duration) -> Link {
         let server = (seed % options.servers.len().max(1) as u64) as usize;
         let seeks = seeks(&options);
@@ -122,7 +123,7 @@ impl Link {
         }
     }
 
-    /// The server said welcome.
+    /// Handles a successful handshake.
     pub fn up(&mut self, welcome: Welcome, now: Duration) {
         if !matches!(self.state, State::Ended(_)) {
             let up = Up {
@@ -140,8 +141,8 @@ impl Link {
         }
     }
 
-    /// The server does not lead, and was asked for nothing else: whether the next one is to be asked at once.
-    /// When all have been, there is a pause.
+    /// Handles a follower's refusal of a leader-only attempt. Returns whether the next server is
+    /// dialled at once. After a full round there is a pause instead.
     pub fn elsewhere(&mut self, now: Duration) -> bool {
         let servers = self.options.servers.len().max(1);
         let asked = self.seeks > 0 && matches!(self.state, State::Dialing { .. });
@@ -155,8 +156,8 @@ impl Link {
         more
     }
 
-    /// The connection is gone, or was not to be had: the next server, after a pause. Returns the
-    /// pause; `None`: the link has ended.
+    /// Handles a lost connection or a failed attempt, and schedules the next server. Returns the
+    /// delay, or `None` if the link has ended.
     pub fn lost(&mut self, now: Duration) -> Option<Duration> {
         match &self.state {
             State::Ended(_) => return None,
@@ -164,7 +165,7 @@ impl Link {
                 self.failures = 0;
                 (self.seeks, self.admitted) = (seeks(&self.options), false);
             }
-            // Perhaps it leads and cannot be reached from here, but through the others.
+            // This server may be the leader, and reachable only through the others.
             State::Dialing { until } if *until <= now => self.seeks = 0,
             _ => self.seeks = self.seeks.saturating_sub(1),
         }
@@ -176,8 +177,8 @@ impl Link {
         Some(pause)
     }
 
-    /// Whether a refusal of this client holds for every server. What another one did not mind does not; but
-    /// who is a member cluster is for the leader alone to say.
+    /// Whether a refused handshake holds for every server. It does not if another server has
+    /// accepted the client, except that only the leader knows the member clusters.
     pub fn is_final(&self, rejection: &Rejection) -> bool {
         match rejection.code {
             Code::UnknownCluster => true,
@@ -186,12 +187,12 @@ impl Link {
         }
     }
 
-    /// No connection any more.
+    /// Ends the link permanently.
     pub fn end(&mut self, rejection: Rejection) {
         self.state = State::Ended(rejection);
     }
 
-    /// Why there is no connection any more.
+    /// Why the link has ended.
     pub fn ended(&self) -> Option<&Rejection> {
         match &self.state {
             State::Ended(rejection) => Some(rejection),
@@ -199,7 +200,7 @@ impl Link {
         }
     }
 
-    /// The server that is connected.
+    /// The welcome of the connected server, if any.
     pub fn welcome(&self) -> Option<&Welcome> {
         match &self.state {
             State::Up(up) => Some(&up.welcome),
@@ -207,7 +208,7 @@ impl Link {
         }
     }
 
-    /// A message came; `progress`: one that a server which serves nobody would not send.
+    /// Records a message. `progress` means that it shows the server to be serving, unlike a pong.
     pub fn heard(&mut self, progress: bool, now: Duration) {
         if let State::Up(up) = &mut self.state {
             up.quiet = up.quiet.max(now.saturating_sub(up.heard));
@@ -220,16 +221,16 @@ impl Link {
         }
     }
 
-    /// More came of a message that is long on its way: a sign of life like another.
+    /// Records that more of an incomplete message has arrived, which counts as progress.
     pub fn receives(&mut self, now: Duration) {
         if let State::Up(up) = &mut self.state {
             (up.heard, up.progressed, up.pinged) = (now, now, false);
         }
     }
 
-    /// A message of this size goes out. A large one takes its time on a slow way, and whatever the server
-    /// is asked meanwhile waits behind it. Where there are other servers the way has to show first that it
-    /// is slow: until then silence means that the server hangs.
+    /// Records an outgoing message, and extends the timeouts by its transfer time on a slow link.
+    /// With several servers the link must first have proved slow; until then silence means a hung
+    /// server.
     pub fn wrote(&mut self, bytes: usize, now: Duration) {
         if let State::Up(up) = &mut self.state
             && up.large_since.is_some_and(|at| now.saturating_sub(at) > PROVEN_QUICK_AFTER)
@@ -248,7 +249,7 @@ impl Link {
         }
     }
 
-    /// Whether to ask for a sign of life now; true once per silence.
+    /// Whether to send a ping now. True once per period of silence.
     pub fn ping(&mut self, now: Duration) -> bool {
         match &mut self.state {
             State::Up(up)
@@ -261,12 +262,12 @@ impl Link {
         }
     }
 
-    /// Whether the server should be left: silent, or owing answers for too long. `owing` says
-    /// whether it owes any.
-    pub fn stuck(&mut self, owing: bool, now: Duration) -> Option<&'static str> {
+    /// The reason to drop the connection, if the server has been silent or has owed answers for too
+    /// long. `awaits_answer` says whether it owes any.
+    pub fn stuck(&mut self, awaits_answer: bool, now: Duration) -> Option<&'static str> {
         let Options { silence_timeout, answer_timeout, .. } = self.options;
         let State::Up(up) = &mut self.state else { return None };
-        if !owing {
+        if !awaits_answer {
             // Everything that was written has arrived.
             (up.progressed, up.busy_until) = (now, up.busy_until.min(now));
         }
@@ -278,8 +279,8 @@ impl Link {
             .then_some("the server leaves requests unanswered")
     }
 
-    /// When [`Self::ping`] or [`Self::stuck`] may have something to say.
-    pub fn wake_at(&self, owing: bool) -> Option<Duration> {
+    /// The next time to call [`Self::ping`] and [`Self::stuck`].
+    pub fn wake_at(&self, awaits_answer: bool) -> Option<Duration> {
         let State::Up(up) = &self.state else { return None };
         let Options { ping_after, silence_timeout, answer_timeout, .. } = self.options;
         let silence = match up.pinged {
@@ -287,11 +288,11 @@ impl Link {
             false => up.heard.saturating_add(ping_after),
         };
         let answer = up.progressed.max(up.busy_until).saturating_add(answer_timeout);
-        Some(if owing { silence.min(answer) } else { silence })
+        Some(if awaits_answer { silence.min(answer) } else { silence })
     }
 
-    /// How long the server may take to say welcome. At first not long, where there are others: one
-    /// that hangs accepts connections all the same. Longer once all have been tried.
+    /// The time limit for the next handshake. With several servers it starts short, because a hung
+    /// server still accepts connections, and grows with each round.
     fn patience(&self) -> Duration {
         let servers = self.options.servers.len().max(1);
         let most = self.options.handshake_timeout;
@@ -299,7 +300,7 @@ impl Link {
             return most;
         }
         let rounds = (self.failures / servers as u32).min(8);
-        most.min(FIRST_PATIENCE * (1 << rounds))
+        most.min(FIRST_HANDSHAKE_TIMEOUT * (1 << rounds))
     }
 
     /// A jittered pause before attempt number `attempt`.
@@ -467,11 +468,11 @@ mod tests {
         assert_eq!(patience(&["a", "b"], 8), [250, 250, 500, 500, 1000, 1000, 2000, 2000]);
         assert_eq!(patience(&["a"], 2), [2000, 2000], "there is no other");
         let Options { silence_timeout, backoff, .. } = Options::new(["a", "b"]);
-        assert!(silence_timeout + FIRST_PATIENCE + 2 * backoff.initial < MS * 1500);
+        assert!(silence_timeout + FIRST_HANDSHAKE_TIMEOUT + 2 * backoff.initial < MS * 1500);
     }
 
-    /// Servers that are dialled until one welcomes, each for the leader alone or not: `leader` welcomes,
-    /// one that is `silent` says nothing, the others refuse or relay.
+    /// The attempts until a server accepts, and whether each was leader-only. `leader` accepts,
+    /// `silent` does not answer, and the others refuse or relay.
     fn seek(link: &mut Link, leader: usize, silent: Option<usize>, now: &mut Duration) -> String {
         let mut tried = String::new();
         loop {

@@ -1,4 +1,4 @@
-//! What is said on a connection, and what is made of the answers.
+//! Builds the conversation's outgoing messages and handles the incoming ones.
 
 mod subject;
 
@@ -14,19 +14,19 @@ use crate::wire::{
     ROUTES_SINCE, Serve, ServerMessage, SettleConfirmed, SettleDelivery, Skip,
 };
 
-/// Why a message makes no sense.
+/// The description of a message that violates the protocol.
 type ProtocolViolation = &'static str;
 
 impl Conversation {
-    /// The next message to send on the present connection. Call until `None`, or until enough is
-    /// on its way to the socket.
+    /// The next message to send on the current connection. Call it until it returns `None` or the
+    /// write buffer is full.
     pub fn transmit(&mut self, now: Duration) -> Option<ClientMessage> {
         let event_bytes_max = u64::from(self.welcome()?.event_bytes_max);
-        self.say_settle(now)
+        self.next_settle(now)
             .or_else(|| self.ready.pop_front())
-            .or_else(|| self.say_open(now))
-            .or_else(|| self.say_consumer(now, event_bytes_max))
-            .or_else(|| self.say_publish(now))
+            .or_else(|| self.next_open(now))
+            .or_else(|| self.next_consumer_message(now, event_bytes_max))
+            .or_else(|| self.next_publish(now))
     }
 
     fn request(&mut self, asked: RequestPurpose) -> u32 {
@@ -35,8 +35,8 @@ impl Conversation {
         self.last_request
     }
 
-    /// Verdicts go first: what is settled need not be delivered again.
-    fn say_settle(&mut self, now: Duration) -> Option<ClientMessage> {
+    /// Verdicts go first, so that settled events are not redelivered.
+    fn next_settle(&mut self, now: Duration) -> Option<ClientMessage> {
         let knows_leases = self.welcome()?.version >= LEASES_SINCE;
         let consumers = self.consumers.iter_mut().map(|(key, c)| (*key, &mut c.settling));
         let mut all = consumers.chain(self.tokens.iter_mut().map(|(key, s)| (*key, s)));
@@ -53,7 +53,7 @@ impl Conversation {
         })
     }
 
-    fn say_open(&mut self, now: Duration) -> Option<ClientMessage> {
+    fn next_open(&mut self, now: Duration) -> Option<ClientMessage> {
         let version = self.link.welcome().map_or(0, |welcome| welcome.version);
         loop {
             let due = |(_, at): &(&Key, &Duration)| **at <= now;
@@ -69,7 +69,7 @@ impl Conversation {
             };
             let mut left = self.lanes_left.iter().filter_map(|left| self.lanes.get(left));
             if !self.lanes_left.contains(&key) && left.any(|left| left.is_meant(lane, &target)) {
-                // What its last user gave it is published first: the opening would fence it.
+                // Let the previous handle's events go first: opening would fence them.
                 self.lanes_to_ask.insert(key, now + self.link.pause(0));
                 continue;
             }
@@ -81,7 +81,11 @@ impl Conversation {
         }
     }
 
-    fn say_consumer(&mut self, now: Duration, event_bytes_max: u64) -> Option<ClientMessage> {
+    fn next_consumer_message(
+        &mut self,
+        now: Duration,
+        event_bytes_max: u64,
+    ) -> Option<ClientMessage> {
         let request = self.last_request.wrapping_add(1);
         for (&key, consumer) in &mut self.consumers {
             if let Some((channel, target, mode)) = consumer.attach(now) {
@@ -101,7 +105,7 @@ impl Conversation {
     }
 
     /// Lanes take turns.
-    fn say_publish(&mut self, now: Duration) -> Option<ClientMessage> {
+    fn next_publish(&mut self, now: Duration) -> Option<ClientMessage> {
         let later = self.lanes.range(Key(self.last_lane.0 + 1)..).map(|(&key, _)| key);
         let earlier = self.lanes.range(..=self.last_lane).map(|(&key, _)| key);
         let turns: Vec<Key> = later.chain(earlier).collect();
@@ -141,8 +145,8 @@ impl Conversation {
         None
     }
 
-    /// A message came. A message that makes no sense ends the connection
-    /// ([`Conversation::should_leave`]).
+    /// Handles a message. A protocol violation ends the connection: see
+    /// [`Conversation::should_leave`].
     pub fn message(&mut self, message: ServerMessage, now: Duration) {
         let progress = !matches!(message, ServerMessage::Pong(_) | ServerMessage::Goodbye(_));
         self.link.heard(progress, now);
@@ -176,15 +180,17 @@ impl Conversation {
             }
             ServerMessage::Pong(_) => Ok(()),
         };
-        if let Err(nonsense) = heard {
-            self.leave = Some(format!("the server makes no sense: {nonsense}"));
+        if let Err(violation) = heard {
+            self.leave = Some(format!("the server violated the protocol: {violation}"));
         }
         self.sweep();
     }
 
     fn lane_opened(&mut self, answer: LaneOpened) -> Result<(), ProtocolViolation> {
         let asked = self.asked.remove(&answer.request);
-        let Some(RequestPurpose::Lane(key)) = asked else { return Err("a lane opened unasked") };
+        let Some(RequestPurpose::Lane(key)) = asked else {
+            return Err("a lane was opened without a request");
+        };
         self.lane_refusals.remove(&key);
         self.lanes_opened += 1;
         for (&other, lane) in &mut self.lanes {
@@ -203,7 +209,7 @@ impl Conversation {
         let PublishAck { lane, epoch, .. } = answer;
         let user = Some(LaneIdentity { lane, epoch });
         let mut users = self.lanes.iter_mut().filter(|(_, lane)| lane.failed().is_none());
-        // Nobody waits for it who has left the lane, or lost it to another handle.
+        // The lane may have been released, or taken over by another handle.
         let Some((&key, lane)) = users.find(|(_, lane)| lane.identity() == user) else {
             return Ok(());
         };
@@ -212,22 +218,22 @@ impl Conversation {
         let link = &mut self.link;
         let refused = answer.refused.map(|rejection| subject::of_lane(lane, rejection));
         lane.answered(&answer.runs, refused, now, |attempt| link.pause(attempt))?;
-        self.look_elsewhere(code);
+        self.leave_if_unavailable(code);
         Ok(())
     }
 
     fn polled(&mut self, poll: Poll) {
         let user = Some(LaneIdentity { lane: poll.lane, epoch: poll.epoch });
         let asked = |(_, lane): &(&Key, &mut Lane)| lane.identity() == user;
-        // The lane may have been left since.
+        // The lane may have been released.
         if let Some((&key, lane)) = self.lanes.iter_mut().find(asked) {
             lane.asked(poll.poll, poll.most);
             self.news.insert(key);
         }
     }
 
-    /// A server that cannot serve is left for another.
-    fn look_elsewhere(&mut self, code: Option<Code>) {
+    /// Drops the connection if `code` means that this server cannot serve.
+    fn leave_if_unavailable(&mut self, code: Option<Code>) {
         if let Some(code @ (Code::NoLeader | Code::ShuttingDown | Code::Quarantined)) = code {
             self.leave.get_or_insert_with(|| format!("the server cannot serve ({code})"));
         }
@@ -240,9 +246,9 @@ impl Conversation {
         let link = &mut self.link;
         match asked {
             RequestPurpose::Lane(key) => self.lane_refused(key, rejection, now),
-            // The publishes after a skip are refused too, and say what is expected.
+            // The publishes after a failed skip are refused too, with the expected sequence.
             RequestPurpose::Skip(_) => {}
-            // The lane is gone, or was lost to somebody else.
+            // The lane was removed or taken over.
             RequestPurpose::Serve(key) => self.fail_lane(key, rejection),
             RequestPurpose::Attach(key) => {
                 self.leaving.remove(&key);
@@ -260,7 +266,7 @@ impl Conversation {
                 }
             }
         }
-        self.look_elsewhere(Some(code));
+        self.leave_if_unavailable(Some(code));
         Ok(())
     }
 
@@ -272,14 +278,15 @@ impl Conversation {
     }
 
     fn lane_refused(&mut self, key: Key, rejection: Rejection, now: Duration) {
-        // Lanes that the user is done with stay open on the connection.
+        // Released lanes stay open on the server until the connection closes.
         let is_used_up = self.lanes_opened >= limits::LANES_PER_SESSION_MAX / 2
             && self.lanes_opened >= 2 * self.lanes.len();
         let Some(lane) = self.lanes.get_mut(&key) else { return };
         let rejection = subject::of_lane(lane, rejection);
         if rejection.code == Code::TooManyLanes && is_used_up {
-            // All that are still in use are opened over the next one, this one among them.
-            self.leave.get_or_insert_with(|| "it has no room for another lane".to_string());
+            // Reconnect, which reopens only the lanes in use, including this one.
+            self.leave
+                .get_or_insert_with(|| "the connection has reached its limit on lanes".to_string());
         } else if rejection.code.retryable() {
             let before = self.lane_refusals.get(&key).map_or(0, |(refusals, _)| *refusals);
             let pause = self.link.pause(before);
@@ -294,10 +301,10 @@ impl Conversation {
     fn attached(&mut self, answer: Attached) -> Result<(), ProtocolViolation> {
         let asked = self.asked.remove(&answer.request);
         let Some(RequestPurpose::Attach(key)) = asked else {
-            return Err("a consumer attached unasked");
+            return Err("a consumer was attached without a request");
         };
         let consumer = self.consumers.get_mut(&key).filter(|consumer| consumer.failed().is_none());
-        // One that was given up meanwhile would be sent events, and hold them.
+        // Detach a consumer that has failed meanwhile, or it would receive and hold events.
         if !consumer.is_some_and(|consumer| consumer.attached(&answer)) {
             self.ready.push_back(Detach { consumer: key.0 }.into());
         }
@@ -307,7 +314,7 @@ impl Conversation {
 
     fn deliver(&mut self, delivered: Deliver) -> Result<(), ProtocolViolation> {
         let key = Key(delivered.consumer);
-        // One that was just left may still get some.
+        // Deliveries can still arrive for a consumer that was just released.
         let Some(consumer) = self.consumers.get_mut(&key) else { return Ok(()) };
         consumer.deliver(delivered.events)?;
         self.news.insert(key);
@@ -329,7 +336,7 @@ impl Conversation {
     fn pull_done(&mut self, answer: PullDone, now: Duration) -> Result<(), ProtocolViolation> {
         let asked = self.asked.remove(&answer.request);
         let Some(RequestPurpose::Pull(key)) = asked else {
-            return Err("a pull ended that was not asked");
+            return Err("a pull ended that was never requested");
         };
         if let Some(consumer) = self.consumers.get_mut(&key) {
             consumer.pull_done(now);
@@ -354,14 +361,14 @@ impl Conversation {
         let link = &mut self.link;
         let consumers = self.consumers.iter_mut().map(|(key, c)| (*key, &mut c.settling));
         let tokens = self.tokens.iter_mut().map(|(key, settling)| (*key, settling));
-        // A batch confirmed twice, or of a token given up, is nobody's.
+        // No owner is found for a batch confirmed twice, or for an abandoned token.
         if let Some((key, settling)) =
             consumers.chain(tokens).find(|(_, settling)| settling.owns(batch))
         {
             settling.confirmed(answer, now, |attempt| link.pause(attempt));
             self.news.insert(key);
         }
-        self.look_elsewhere(code);
+        self.leave_if_unavailable(code);
         Ok(())
     }
 
@@ -370,7 +377,7 @@ impl Conversation {
         if self.leaving.remove(&key) {
             self.news.insert(key);
         }
-        // One that has left before it was attached gets no other answer.
+        // This is the only answer for a consumer that detached before it was attached.
         self.asked.retain(|_, asked| *asked != RequestPurpose::Attach(key));
         let (Some(consumer), Some(reason)) = (self.consumers.get_mut(&key), closed.reason) else {
             return Ok(());
@@ -380,12 +387,12 @@ impl Conversation {
         let reason = subject::of_consumer(consumer, reason);
         consumer.refused(reason, now, |attempt| link.pause(attempt));
         self.news.insert(key);
-        self.look_elsewhere(Some(code));
+        self.leave_if_unavailable(Some(code));
         Ok(())
     }
 }
 
-/// The cluster is not upgraded yet.
+/// The rejection for a feature that the cluster's protocol version lacks.
 fn too_old(version: u16, what: &str, since: u16) -> Rejection {
     let message = format!("the cluster speaks protocol {version}; {what} from {since} on");
     Rejection::new(Code::VersionMismatch, message)

@@ -1,30 +1,31 @@
-//! Retry and resume as a pure state machine: no I/O, no clock, no runtime.
+//! The client's protocol state, as a pure state machine without I/O, clock or runtime. It decides
+//! what to send, retry and resume. Internal: use [`Client`](super::Client) instead.
 //!
 //! ```text
 //! user ─► open_lane, publish, subscribe, settle, fetch ─┐
 //! socket ─► connected, message, disconnected ───────────┤ Conversation ├─► step: dial whom, when
 //! clock ─► tick ────────────────────────────────────────┘              ├─► transmit: what to send
-//!                                                                      └─► news: who has something
+//!                                                                      └─► news: which handles to wake
 //! ```
 //!
-//! Whoever owns the sockets asks [`Conversation::step`] what to do about the connection, sends what
-//! [`Conversation::transmit`] says until it says nothing, and calls again at
-//! [`Conversation::wake_at`]. Messages are made when they can leave, so what gathers while the
-//! socket is busy goes together in the next frame: no timer.
+//! The driver asks [`Conversation::step`] what to do about the connection, sends the messages from
+//! [`Conversation::transmit`] until there are none, and calls again at [`Conversation::wake_at`]. A
+//! message is built only when it can be sent, so whatever accumulates while the socket is busy
+//! shares the next frame without a timer.
 //!
 //! Invariants:
-//! - Every event gets exactly one answer, in lane order: accepted, refused, or unknown; unknown
-//!   only when the user gave up (deadline or close) or lost the lane to somebody else.
-//! - A lane is asked for on each new connection before anything is sent on it; what was not
-//!   answered is sent again in order, and the server tells duplicates.
-//! - Each asking is numbered, so that one that was left behind on an old connection does nothing.
-//! - A lane has one user, also within a conversation: the handle that opened it last.
-//! - A verdict on a delivery is sent over every new connection until it is confirmed.
-//! - Everything held is bounded: events by the lane's limits, deliveries by credit, verdicts by the
-//!   consumer's limit. Whoever calls asks for room first.
-//! - A connection that does not last is tried again after a pause that grows and is bounded.
+//! - Every event gets exactly one outcome, in lane order: accepted, refused or unknown. It is
+//!   unknown only after a deadline, a close, or the loss of the lane to another publisher.
+//! - A lane is reopened on each new connection before anything is sent on it. Unanswered events are
+//!   resent in order, and the server detects duplicates.
+//! - Open requests are numbered, so a delayed one from an old connection has no effect.
+//! - A lane has one publisher, even within a conversation: the handle that opened it last.
+//! - A verdict is resent on every new connection until it is confirmed.
+//! - All buffers are bounded: events by the lane's limits, deliveries by credit, and verdicts by
+//!   the consumer's limit. Callers check for space first.
+//! - Reconnection uses a bounded, growing delay.
 //!
-//! Left out: sockets, encoding, waiting (the shell in [`crate::client`] has them), and filters.
+//! Sockets, encoding and waiting are in [`crate::client`]; filtering is in the server.
 
 mod consumer;
 mod fetch;
@@ -51,12 +52,11 @@ use crate::types::{ClusterId, Code, Name, Opener, Rejection, Seq};
 use crate::wire::{ClientMessage, Nack, Welcome};
 use link::Link;
 
-/// One of the things a user holds: a lane, a consumer, or a settlement by token. Numbers are never
-/// reused within a conversation.
+/// Identifies a lane, a consumer or a settlement by token. A conversation never reuses a key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Key(pub u32);
 
-/// What a request was for.
+/// The purpose of an unanswered request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum RequestPurpose {
     Lane(Key),
@@ -67,54 +67,54 @@ enum RequestPurpose {
     Pull(Key),
 }
 
-/// The state of one client's conversation with a cluster. See the module.
+/// The protocol state of one client.
 #[derive(Debug)]
 pub struct Conversation {
     link: Link,
     lanes: BTreeMap<Key, Lane>,
-    /// As whom a lane was asked for last.
+    /// The client's id and the number of its latest open request.
     opener: Opener,
-    /// Lanes to be asked for on the present connection, and not before when.
+    /// Lanes to open on the current connection, each with the earliest time to try.
     lanes_to_ask: BTreeMap<Key, Duration>,
     lane_refusals: BTreeMap<Key, (u32, Rejection)>,
-    /// Keys that no server knows yet, and when the user gives up.
+    /// Lanes and consumers that have never been opened, with their deadlines.
     openings: BTreeMap<Key, Duration>,
-    /// When the user gives up a first connection.
+    /// The deadline for the first connection.
     connect_by: Option<Duration>,
-    /// Lanes that the user dropped: kept until what was queued is answered.
+    /// Lanes whose handle was dropped. They stay until their queued events are answered.
     lanes_left: BTreeSet<Key>,
     consumers: BTreeMap<Key, Consumer>,
-    /// Which cluster it was that they consume from.
+    /// The cluster of the latest connection.
     cluster: Option<ClusterId>,
     tokens: BTreeMap<Key, Settling>,
     asked: BTreeMap<u32, RequestPurpose>,
-    /// Messages ready to leave.
+    /// Messages ready to send.
     ready: VecDeque<ClientMessage>,
-    /// Lanes opened over the present connection.
+    /// The number of lanes opened on the current connection.
     lanes_opened: usize,
-    /// Consumers whose leaving the server has not confirmed.
+    /// Consumers whose detach the server has not confirmed.
     leaving: BTreeSet<Key>,
-    /// Keys with something new for their holders.
+    /// Keys whose handles must be woken.
     news: BTreeSet<Key>,
     events: VecDeque<ConnectionEvent>,
     last_key: u32,
     last_request: u32,
     last_batch: u64,
     last_nonce: u64,
-    /// The lane that published last: the others come first.
+    /// The lane that published last. The others go first in the next round.
     last_lane: Key,
-    /// Why the present connection should be dropped.
+    /// The reason to drop the current connection, if any.
     leave: Option<String>,
-    /// Why the connection before was lost.
+    /// The reason why the previous connection was lost.
     last_loss: String,
 }
 
-/// Events about the connection kept for an observer that does not look; older ones go.
+/// Buffered connection events. Beyond it the oldest are dropped.
 const EVENTS_MAX: usize = 256;
 
 impl Conversation {
-    /// A conversation that has not begun. `seed` makes the jitter, and tells the openings of lanes
-    /// from those of other clients: draw it at random.
+    /// Creates a disconnected conversation. `seed` must be random: it seeds the jitter and is the
+    /// client's id.
     pub fn new(options: Options, seed: u64, now: Duration) -> Conversation {
         let connect_by = Some(now.saturating_add(options.connect_timeout));
         Conversation {
@@ -163,18 +163,18 @@ impl Conversation {
         key
     }
 
-    /// The lane of a key; `None` once it was left and is done.
+    /// The lane of `key`, or `None` once it has been released and has finished.
     pub fn lane(&mut self, key: Key) -> Option<&mut Lane> {
         self.lanes.get_mut(&key)
     }
 
-    /// The user is done with a lane; what is queued is still published.
+    /// Releases a lane. Its queued events are still published.
     pub fn leave_lane(&mut self, key: Key) {
         self.lanes_left.insert(key);
         self.sweep();
     }
 
-    /// Whether the user is done with a lane, and everything given to it is answered.
+    /// Whether the lane was released and all its events are answered.
     pub fn is_lane_over(&self, key: Key) -> bool {
         let answered = |lane: &Lane| lane.unanswered() == 0;
         self.lanes_left.contains(&key) && self.lanes.get(&key).is_some_and(answered)
@@ -199,32 +199,32 @@ impl Conversation {
         key
     }
 
-    /// The name of a consumer's proxy, if that was made for it alone.
+    /// The name of a consumer's private proxy, if it has one.
     pub fn own_proxy(&self, key: Key) -> Option<&Name> {
         let own = Name::own(self.opener.client, key.0);
         self.consumers.get(&key)?.name().filter(|name| **name == own)
     }
 
-    /// The consumer of a key; `None` once it was left and is done.
+    /// The consumer of `key`, or `None` once it has been released and has finished.
     pub fn consumer(&mut self, key: Key) -> Option<&mut Consumer> {
         self.consumers.get_mut(&key)
     }
 
-    /// The user gives a verdict on deliveries of a consumer. The caller asked for room.
+    /// Queues a verdict on a consumer's deliveries. The caller has checked for space.
     pub fn settle(&mut self, key: Key, seqs: &[Seq], verdict: Verdict) {
         if let Some(consumer) = self.consumers.get_mut(&key) {
             consumer.settle(seqs, verdict, &mut self.last_batch);
         }
     }
 
-    /// The user is done with a consumer; verdicts given are still sent until confirmed.
+    /// Detaches a consumer. Its verdicts are still sent until they are confirmed.
     pub fn leave_consumer(&mut self, key: Key) {
         let up = self.link.welcome().is_some();
         if let Some(consumer) = self.consumers.get_mut(&key)
             && consumer.leave()
             && up
         {
-            // What was settled goes before it: it need not go to others.
+            // Send the verdicts before the detach, so those events are not redelivered.
             consumer.settling.cut(&mut self.last_batch);
             self.ready.push_back(crate::wire::Detach { consumer: key.0 }.into());
             self.leaving.insert(key);
@@ -232,8 +232,8 @@ impl Conversation {
         self.sweep();
     }
 
-    /// Gives back what a consumer that pulls has left unprocessed: these deliveries, and those that
-    /// its user never took. An older server does not know how, and lets their leases end.
+    /// Releases a pull consumer's `unprocessed` deliveries and those that were never taken. An
+    /// older server does not support this and lets their leases expire.
     pub(super) fn release_pulled(&mut self, key: Key, unprocessed: &[Seq]) {
         let is_known = |welcome: &Welcome| welcome.version >= Nack::RELEASE_SINCE;
         if self.link.welcome().is_some_and(is_known)
@@ -243,12 +243,12 @@ impl Conversation {
         }
     }
 
-    /// The cluster that was connected last.
+    /// The cluster of the latest connection.
     pub(super) fn cluster(&self) -> Option<ClusterId> {
         self.cluster
     }
 
-    /// Nobody has a handle of the consumer any more.
+    /// Records that the consumer's last handle was dropped.
     pub fn release_consumer(&mut self, key: Key) {
         if let Some(consumer) = self.consumers.get_mut(&key) {
             consumer.is_held = false;
@@ -256,7 +256,7 @@ impl Conversation {
         self.leave_consumer(key);
     }
 
-    /// Whether the server need not be told any more that this consumer has left.
+    /// Whether the consumer's detach needs no further confirmation.
     pub fn has_left(&self, key: Key) -> bool {
         !self.leaving.contains(&key) || self.link.welcome().is_none()
     }
@@ -267,7 +267,7 @@ impl Conversation {
         let mut settling = Settling::default();
         settling.attach(Some(token.proxy));
         settling.delivered(token.seq, token.fencing);
-        // An ack counts however late it comes: the work is done.
+        // An ack counts however late it is, because the work was done.
         settling.lease = token.lease.filter(|_| verdict != Verdict::Ack);
         let touches = verdict == Verdict::Touch;
         settling.settle(&[token.seq], verdict, &mut self.last_batch);
@@ -278,12 +278,12 @@ impl Conversation {
         key
     }
 
-    /// What became of a settlement by token.
+    /// The state of a settlement by token.
     pub fn settled_elsewhere(&mut self, key: Key) -> Option<&Settling> {
         self.tokens.get(&key)
     }
 
-    /// The user is done with a settlement by token.
+    /// Removes a settlement by token.
     pub fn leave_settlement(&mut self, key: Key) {
         self.tokens.remove(&key);
     }
@@ -293,7 +293,7 @@ impl Conversation {
         self.link.step(now)
     }
 
-    /// A connection is up: everything is asked for again.
+    /// Handles a new connection by scheduling every lane for reopening.
     pub fn connected(&mut self, server: &str, welcome: Welcome, now: Duration) {
         self.link.up(welcome, now);
         if self.cluster.replace(welcome.cluster).is_some_and(|before| before != welcome.cluster) {
@@ -310,11 +310,13 @@ impl Conversation {
         });
     }
 
-    /// Another cluster answers, made of the one before or of its backup. It has the same proxies, and other
-    /// events under the same sequences. Lanes notice by themselves.
+    /// Fails the consumers and verdicts when a different cluster answers, such as one restored from
+    /// a backup. It has the same proxies, but may have other events at the same sequences. Lanes
+    /// detect the change themselves.
     fn cluster_replaced(&mut self) {
-        let rejection = Rejection::new(Code::WrongCluster, "the cluster is another one now")
-            .hint("subscribe again to go on with that one: verdicts on what came before are void");
+        let rejection = Rejection::new(Code::WrongCluster, "the cluster is another one now").hint(
+            "subscribe again to use the new one; earlier deliveries can no longer be settled",
+        );
         for consumer in self.consumers.values_mut() {
             consumer.settling.give_up(&rejection);
             if consumer.ever_attached() && consumer.failed().is_none() {
@@ -325,7 +327,7 @@ impl Conversation {
         self.news.extend(self.consumers.keys().chain(self.tokens.keys()));
     }
 
-    /// The handshake was refused.
+    /// Handles a refused handshake.
     pub fn refused(&mut self, rejection: Rejection, now: Duration) {
         if rejection.code == Code::NoLeader && self.link.elsewhere(now) {
             return;
@@ -337,7 +339,7 @@ impl Conversation {
         }
     }
 
-    /// The connection is gone, or could not be made.
+    /// Handles a lost connection or a failed attempt to connect.
     pub fn disconnected(&mut self, reason: String, now: Duration) {
         self.asked.clear();
         self.ready.clear();
@@ -355,7 +357,7 @@ impl Conversation {
         self.sweep();
     }
 
-    /// The conversation is over: everything gets its answer.
+    /// Ends the conversation, and fails all its lanes and consumers.
     pub fn end(&mut self, rejection: Rejection) {
         for lane in self.lanes.values_mut().filter(|lane| lane.failed().is_none()) {
             lane.fail(rejection.clone());
@@ -373,22 +375,22 @@ impl Conversation {
         self.link.ended()
     }
 
-    /// The server connected now.
+    /// The welcome of the connected server, if any.
     pub fn welcome(&self) -> Option<&Welcome> {
         self.link.welcome()
     }
 
-    /// More came of a message that is long on its way.
+    /// Records that more of an incomplete message has arrived.
     pub fn receives(&mut self, now: Duration) {
         self.link.receives(now);
     }
 
-    /// A message of this size goes out.
+    /// Records that a message of `bytes` bytes was queued for writing.
     pub fn wrote(&mut self, bytes: usize, now: Duration) {
         self.link.wrote(bytes, now);
     }
 
-    /// Time passes: deadlines, silence.
+    /// Handles deadlines, lease renewals and liveness checks.
     pub fn tick(&mut self, now: Duration) {
         self.give_up_openings(now);
         for (key, consumer) in &mut self.consumers {
@@ -403,18 +405,19 @@ impl Conversation {
                 self.news.insert(*key);
             }
         }
-        let owing = self.owing();
+        let awaits_answer = self.awaits_answer();
         if self.link.ping(now) {
             self.last_nonce += 1;
             self.ready.push_back(crate::wire::Ping { nonce: self.last_nonce }.into());
         }
-        if let Some(reason) = self.link.stuck(owing, now) {
+        if let Some(reason) = self.link.stuck(awaits_answer, now) {
             self.leave.get_or_insert_with(|| reason.to_string());
         }
         self.sweep();
     }
 
-    /// What no server has known within its time is refused; without any server, everything.
+    /// Fails the lanes and consumers that were not opened by their deadline, and ends the
+    /// conversation if the first connection is overdue.
     fn give_up_openings(&mut self, now: Duration) {
         let no_answer = |what: &str, loss: &str| {
             let mut message = format!("no leader was reached in time, {what}");
@@ -446,7 +449,7 @@ impl Conversation {
         }
     }
 
-    /// A server knows this key, or refused it.
+    /// Clears the opening deadline of a key that was opened or refused.
     fn opened(&mut self, key: Key) {
         self.openings.remove(&key);
         self.news.insert(key);
@@ -468,11 +471,11 @@ impl Conversation {
         let givings_up = self.openings.values().copied().chain(self.connect_by);
         let fetches = self.consumers.values().filter_map(Consumer::patience_ends);
         let always = lanes.chain(givings_up).chain(fetches);
-        always.chain(talk).chain(self.link.wake_at(self.owing())).min()
+        always.chain(talk).chain(self.link.wake_at(self.awaits_answer())).min()
     }
 
     /// Whether the server owes any answer.
-    fn owing(&self) -> bool {
+    fn awaits_answer(&self) -> bool {
         !self
             .asked
             .values()
@@ -489,7 +492,7 @@ impl Conversation {
             && self.tokens.values().all(Settling::is_idle)
     }
 
-    /// Keys with something new for their holders since the last call.
+    /// Takes the keys whose handles must be woken.
     pub fn news(&mut self) -> BTreeSet<Key> {
         std::mem::take(&mut self.news)
     }
@@ -506,7 +509,7 @@ impl Conversation {
         self.events.push_back(event);
     }
 
-    /// Forgets what the user is done with and nothing is left to do for.
+    /// Removes released lanes and consumers that have finished.
     fn sweep(&mut self) {
         let lanes = &mut self.lanes;
         self.lanes_left.retain(|key| {

@@ -1,49 +1,49 @@
-//! Where a plain subscriber is in its channel: no server remembers it, so its client does.
+//! The position of an ephemeral consumer, which the client tracks because no server does.
 
 use crate::types::{Seq, SeqRange, SeqRanges, limits};
 use crate::wire::Delivery;
 
 /// Gaps remembered until the user asks; older ones are merged.
 const GAPS_MAX: usize = 64;
-/// Stretches of events that are remembered one by one; the first are forgotten first.
+/// The most ranges in `known`. The lowest are forgotten first.
 const KNOWN_MAX: usize = limits::HISTORY_EVENTS as usize;
 
-/// See the module.
+/// The position at which an ephemeral consumer resumes, and the gaps that it has seen.
 #[derive(Debug, Default)]
 pub struct ResumePosition {
-    /// The number of the channel, as far as it is known.
+    /// The channel's id, or 0 if it is not known.
     channel: u64,
     /// The last sequence seen, or the one before the first to be seen.
     seen: Option<Seq>,
-    /// Events with a start time that were received, and events told to be missed: both may be brought up
-    /// again on another connection.
+    /// Received events that have a start time, and events reported as missed. The server may
+    /// mention either again on a new connection.
     known: SeqRanges,
-    /// What lies before it and comes up again was had, or was never to be had: which is not known any more.
+    /// Below this sequence, `known` no longer records which events were received or missed.
     known_from: Seq,
     missed: Vec<SeqRange>,
 }
 
 impl ResumePosition {
-    /// After which event it goes on.
+    /// The sequence to resume after.
     pub fn seen(&self) -> Option<Seq> {
         self.seen
     }
 
-    /// The server says which channel it is; 0: it does not. Whether it is the one of before.
+    /// Records the channel's id (0 if not reported), and returns whether it is unchanged.
     pub fn is_in(&mut self, channel: u64) -> bool {
         let before = self.channel;
         self.channel = if channel > 0 { channel } else { before };
         before == 0 || before == self.channel
     }
 
-    /// It wants what comes from `next` on, unless it was somewhere before.
+    /// Starts at `next`, unless there already is a position.
     pub fn begin(&mut self, next: Seq) {
         self.begin_at(next);
         self.seen.get_or_insert(next.saturating_sub(1));
     }
 
-    /// Whether the channel has given out fewer sequences than were seen, and will begin with `next`: what
-    /// the leader before had in memory is lost.
+    /// Restarts at `next` if the channel's sequences have gone back, because a best-effort leader
+    /// was lost. Returns whether they have.
     pub fn begins_anew(&mut self, next: Seq) -> bool {
         let anew = self.seen.is_some_and(|seen| next <= seen);
         if anew {
@@ -53,13 +53,13 @@ impl ResumePosition {
         anew
     }
 
-    /// It was sent nothing of what lies before.
+    /// Advances past the filtered events below `before`.
     pub fn passed(&mut self, before: Seq) {
         self.seen = self.seen.max(Some(before.saturating_sub(1)));
     }
 
-    /// An event came. One with a start time may come after later ones, and does not say where the subscriber
-    /// is; returns whether it is a copy.
+    /// Records a delivery, and returns whether it is a repeat. An event with a start time can
+    /// arrive after later ones, so it never moves the position back.
     pub fn see(&mut self, delivery: &Delivery) -> bool {
         let seq = delivery.seq;
         self.begin_at(seq);
@@ -74,7 +74,7 @@ impl ResumePosition {
         is_copy
     }
 
-    /// Events are gone: those among them that it neither had on an earlier connection nor was told of.
+    /// Records a gap, and returns the part that was neither received nor reported before.
     pub fn gap(&mut self, missed: SeqRange) -> SeqRanges {
         self.begin_at(missed.first);
         let forgotten = self.seen.map_or(0, |seen| seen.min(self.known_from.saturating_sub(1)));

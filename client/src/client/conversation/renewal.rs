@@ -1,4 +1,4 @@
-//! When a consumer renews leases, and which deliveries its user has asked to have renewed.
+//! The lease renewal timer of a consumer, and the deliveries that its lease guards cover.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -17,13 +17,13 @@ pub struct Renewals {
     interval: Option<Duration>,
     /// The next renewal; zero before the timer has started.
     due: Duration,
-    /// Deliveries that the user has taken and still works on, by the number of their guard.
+    /// Deliveries that the application is working on, by guard number.
     guarded: BTreeMap<u64, Vec<Seq>>,
     last_guard: u64,
 }
 
 impl Renewals {
-    /// Takes note of the lease duration of the deliveries that arrive now.
+    /// Sets the lease duration of the deliveries that follow.
     pub fn set_lease(&mut self, lease: Duration, now: Duration) {
         let interval = (lease / RENEWALS_PER_LEASE).max(INTERVAL_MIN);
         self.interval = (!lease.is_zero()).then_some(interval);

@@ -1,7 +1,7 @@
-//! What became of deliveries, on its way to being committed.
+//! Verdicts, from the application's call to the cluster's confirmation.
 //!
-//! Verdicts gather until the next frame leaves, become a numbered batch, and are sent again over
-//! each new connection until the server confirms the batch.
+//! Verdicts accumulate until the next frame is sent. They then form a numbered batch, which is
+//! resent on each new connection until the server confirms it.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -9,42 +9,43 @@ use std::time::Duration;
 use crate::types::{Lease, Outcome, ProxyId, Rejection, Seq, SeqRange, SeqRanges, limits};
 use crate::wire::{Nack, Settle, SettleConfirmed, Terminate};
 
-/// What a consumer says of a delivery.
+/// A consumer's decision about a delivery.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Verdict {
-    /// Processed: never again.
+    /// The event was processed and must not be delivered again.
     Ack,
-    /// Not processed: again, after this many milliseconds (at most
-    /// [`limits::NACK_DELAY_MS_MAX`]).
+    /// Processing failed. The event is redelivered after `delay_ms` milliseconds, at most
+    /// [`limits::NACK_DELAY_MS_MAX`].
     Nack { delay_ms: u64 },
-    /// Can never be processed: to the dead-letter channel, and why.
+    /// The event can never be processed, and moves to the dead-letter channel with `reason`.
     Terminate { reason: String },
-    /// Still being processed: its lease begins again. Not confirmed.
+    /// The event is still being processed, so its lease restarts. The cluster does not confirm
+    /// this.
     Touch,
 }
 
-/// What settling came to so far.
+/// Running counts of a consumer's verdicts.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Settlements {
-    /// Verdicts given (touches do not count).
+    /// Verdicts given, excluding touches.
     pub given: u64,
-    /// Verdicts whose batch is committed.
+    /// Verdicts that the cluster has committed.
     pub confirmed: u64,
-    /// Events that confirmed batches settled.
+    /// Events that the committed verdicts settled.
     pub settled: u64,
-    /// Verdicts that came too late: settled before, by something else or by an earlier delivery; or
-    /// terminations of what another consumer has now.
+    /// Verdicts that came too late: the event was already settled or, for a termination, another
+    /// consumer now holds it.
     pub already: u64,
-    /// The last of those, with the winner while it is known.
+    /// The latest events counted in `already`, with their outcome if it is still known.
     pub last_already: Option<(SeqRange, Option<Outcome>)>,
-    /// Verdicts refused for good.
+    /// Verdicts that were refused permanently.
     pub refused: u64,
-    /// Why the last of those were.
+    /// The reason for the latest permanent refusal.
     pub last_refusal: Option<Rejection>,
 }
 
 impl Settlements {
-    /// Verdicts neither confirmed nor refused.
+    /// The number of verdicts that are neither confirmed nor refused.
     pub fn unconfirmed(&self) -> u64 {
         self.given - self.confirmed - self.refused
     }
@@ -54,7 +55,7 @@ impl Settlements {
 struct Batch {
     message: Settle,
     verdicts: u64,
-    /// Sent over the present connection.
+    /// Whether the batch was sent on the current connection.
     sent: bool,
     not_before: Duration,
     refusals: u32,
@@ -64,65 +65,66 @@ struct Batch {
 #[derive(Debug, Default)]
 pub struct Settling {
     proxy: Option<ProxyId>,
-    /// What was delivered under the latest fencing token, if the proxy is exclusive.
+    /// The deliveries under the latest fencing token, if the proxy is exclusive.
     fence: Fence,
-    /// The token of what is gathered.
+    /// The fencing token of the accumulated verdicts.
     fencing: u64,
-    /// Of a token: the one delivery that is spoken of.
+    /// For a settlement by token, the delivery that it names.
     pub lease: Option<Lease>,
     acks: SeqRanges,
     nacks: BTreeMap<u64, SeqRanges>,
     terms: BTreeMap<String, SeqRanges>,
     touches: SeqRanges,
-    /// Ranges gathered at most, so that a batch fits its message.
+    /// An upper bound on the accumulated ranges, which keeps a batch within one message.
     gathered: usize,
     /// Events gathered, touched ones included.
     events: u64,
     /// Events gathered whose settlement is to be confirmed.
     verdicts: u64,
-    /// Cut and unconfirmed.
+    /// Unconfirmed batches, by id.
     batches: BTreeMap<u64, Batch>,
     totals: Settlements,
 }
 
-/// Deliveries under one fencing token. What came under an earlier one is of no use any more.
+/// The deliveries under one fencing token. Those under earlier tokens cannot be settled.
 #[derive(Debug, Default)]
 struct Fence {
     token: u64,
-    /// All from the first on that is not known to be settled.
+    /// The delivered sequences that are not known to be settled.
     sequences: SeqRanges,
     settled_below: Seq,
 }
 
 impl Fence {
-    /// The token to name for a delivery; one that cannot be the current one if it is of an earlier.
+    /// The fencing token to send for a delivery, or the invalid 0 if it came under an earlier
+    /// token.
     fn of(&self, seq: Seq) -> u64 {
-        // Whoever settles one again does so in vain, not under a wrong token.
+        // A repeated verdict should be reported as already settled, not as fenced.
         if seq < self.settled_below || self.sequences.contains(seq) { self.token } else { 0 }
     }
 }
 
-/// Verdicts of one message: bounds its size.
+/// Ranges per batch, which bounds the size of its message.
 const BATCH_RANGES_MAX: usize = limits::FRAME_EVENTS_MAX;
-/// Batches of one consumer on their way at a time.
+/// Batches in flight per consumer.
 const BATCHES_IN_FLIGHT_MAX: usize = 4;
-/// Bytes of reasons of one message.
+/// Longer termination reasons are truncated.
 const REASON_BYTES_MAX: usize = 1024;
 
 impl Settling {
-    /// Settles for this proxy, for good.
+    /// Sets the proxy that the verdicts are for.
     pub fn attach(&mut self, proxy: Option<ProxyId>) {
         self.proxy = proxy;
     }
 
-    /// The proxy that is settled for.
+    /// The proxy that the verdicts are for.
     pub fn proxy(&self) -> Option<ProxyId> {
         self.proxy
     }
 
-    /// Takes note of a delivery and its fencing token; 0: it has none. True: it is a new one.
+    /// Records a delivery and its fencing token (0 if none). Returns whether the token has changed.
     pub fn delivered(&mut self, seq: Seq, token: u64) -> bool {
-        // A nack that is not confirmed yet has done its work. Sent again, it would fail this delivery.
+        // An unconfirmed nack has evidently taken effect. Resending it would fail this delivery.
         let sent = self.batches.values_mut().filter(|batch| batch.sent);
         for nack in sent.flat_map(|batch| &mut batch.message.nacks) {
             nack.sequences.remove_range(SeqRange::one(seq));
@@ -137,7 +139,7 @@ impl Settling {
         news
     }
 
-    /// The proxy has settled everything below this event.
+    /// Records that the proxy has settled every sequence below `seq`.
     pub fn settled_below(&mut self, seq: Seq) {
         if self.fence.token > 0 && seq > self.fence.settled_below {
             self.fence.settled_below = seq;
@@ -153,7 +155,7 @@ impl Settling {
         self.gather(seqs, verdict, batch);
     }
 
-    /// Gives deliveries back without a failed attempt: see [`Nack::RELEASE`].
+    /// Releases deliveries without counting a failed attempt: see [`Nack::RELEASE`].
     pub(super) fn release(&mut self, seqs: &[Seq], batch: &mut u64) {
         self.gather(seqs, Verdict::Nack { delay_ms: Nack::RELEASE }, batch);
     }
@@ -176,12 +178,12 @@ impl Settling {
         }
     }
 
-    /// The same for deliveries of one token.
+    /// Queues a verdict on deliveries that share a fencing token.
     fn settle_part(&mut self, seqs: &[Seq], verdict: &Verdict, batch: &mut u64) {
         if self.proxy.is_none() {
             return;
         }
-        // Each reason travels, too.
+        // The reason takes space in the message too.
         let words =
             if let Verdict::Terminate { reason } = verdict { 1 + reason.len() / 16 } else { 0 };
         for chunk in seqs.chunks(BATCH_RANGES_MAX) {
@@ -201,14 +203,14 @@ impl Settling {
                 self.verdicts += chunk.len() as u64;
                 self.totals.given += chunk.len() as u64;
             }
-            // An order of deadlines mixes sequences: one by one, each would move thousands about.
+            // Deadline order mixes sequences. Sort them, or each insertion would shift many ranges.
             let mut sorted = chunk.to_vec();
             sorted.sort_unstable();
             self.set_of(verdict).insert_all(&sorted.into_iter().collect());
         }
     }
 
-    /// Has what was said confirmed, by giving back nothing: a touch has no confirmation of its own.
+    /// Adds an empty nack to force a confirmation, which a touch alone does not get.
     pub fn have_confirmed(&mut self) {
         self.nacks.entry(0).or_default();
         self.verdicts += 1;
@@ -230,7 +232,7 @@ impl Settling {
         }
     }
 
-    /// Ranges gathered now, weighed by what they take in a message.
+    /// The size of the accumulated verdicts, in ranges, with reasons weighted by length.
     fn ranges(&self) -> usize {
         let nacks = self.nacks.values().map(|set| set.range_count() + 1);
         let terms = self.terms.iter().map(|(why, set)| set.range_count() + 1 + why.len() / 16);
@@ -238,7 +240,7 @@ impl Settling {
         sets + nacks.sum::<usize>() + terms.sum::<usize>()
     }
 
-    /// Makes a batch of what is gathered.
+    /// Turns the accumulated verdicts into a batch.
     pub(super) fn cut(&mut self, batch: &mut u64) {
         let Some(proxy) = self.proxy.filter(|_| self.ranges() > 0) else { return };
         *batch += 1;
@@ -268,7 +270,7 @@ impl Settling {
 
     /// The next batch to send over the present connection.
     pub fn say(&mut self, now: Duration, batch: &mut u64) -> Option<Settle> {
-        // While some are on their way, the next fills.
+        // At the limit of batches in flight, verdicts keep accumulating.
         if self.batches.len() < BATCHES_IN_FLIGHT_MAX {
             self.cut(batch);
         }
@@ -277,7 +279,7 @@ impl Settling {
         next.sent = true;
         let mut message = next.message.clone();
         if next.verdicts == 0 {
-            // Touches are not confirmed, and worth nothing later.
+            // Touches are not confirmed, and not worth resending.
             self.batches.remove(&message.batch);
         } else if self.lease.is_none() {
             next.message.touches = SeqRanges::new();
@@ -288,7 +290,7 @@ impl Settling {
         Some(message)
     }
 
-    /// The connection is gone: everything unconfirmed is sent again over the next.
+    /// Handles a lost connection by marking every unconfirmed batch for resending.
     pub fn disconnected(&mut self) {
         for batch in self.batches.values_mut() {
             batch.sent = false;
@@ -296,7 +298,7 @@ impl Settling {
         }
     }
 
-    /// Nothing that was said, and is not confirmed, is to be said any more.
+    /// Abandons all unconfirmed verdicts, and counts them as refused.
     pub fn give_up(&mut self, why: &Rejection) {
         let mut totals = std::mem::take(&mut self.totals);
         if totals.unconfirmed() > 0 {
@@ -311,7 +313,7 @@ impl Settling {
         self.batches.contains_key(&batch)
     }
 
-    /// The server committed or refused a batch. Refusals that may pass are tried again.
+    /// Handles `SettleConfirmed`. A batch with a retryable rejection is resent after `pause`.
     pub fn confirmed(
         &mut self,
         answer: SettleConfirmed,
@@ -345,8 +347,7 @@ impl Settling {
         }
     }
 
-    /// Whether this sequence was acknowledged or terminated and that is not confirmed yet. What was said
-    /// under an earlier fencing token comes to nothing.
+    /// Whether `seq` has an unconfirmed ack or termination under the current fencing token.
     pub fn is_settling(&self, seq: Seq) -> bool {
         let counts = |fencing: u64| self.fence.token == 0 || self.fence.token == fencing;
         let among =
@@ -356,7 +357,7 @@ impl Settling {
         (counts(self.fencing) && gathered) || batches.any(|m| counts(m.fencing) && among(m))
     }
 
-    /// What settling came to so far.
+    /// The running counts of verdicts.
     pub fn totals(&self) -> &Settlements {
         &self.totals
     }

@@ -1,4 +1,4 @@
-//! What is written comes back, whatever the pieces, the pauses and the limits.
+//! Frames survive a round trip under any fragmentation, pauses and limits.
 
 use bytes::Bytes;
 use futures::FutureExt;

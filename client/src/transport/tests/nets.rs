@@ -1,4 +1,4 @@
-//! Both networks keep the same promises; the one in memory does so without a runtime.
+//! The TCP and in-memory networks behave alike, and the latter needs no runtime.
 
 use std::future::Future;
 use std::io::ErrorKind;

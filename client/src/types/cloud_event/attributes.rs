@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use base64::prelude::*;
 
-use super::{CloudDefaults, CloudEventError, syntax, wrong};
+use super::{CloudDefaults, CloudEventError, invalid, syntax};
 use crate::types::{DedupKey, Event, Header, OrderKey, Value, limits};
 
 /// The attribute that holds the media type of the data.
@@ -88,8 +88,8 @@ impl Attributes {
         Ok(event)
     }
 
-    /// The attributes of an event, with `defaults` for the required ones that it lacks. The entry
-    /// of the variable header at the index `omit` is left out.
+    /// The attributes of an event, with `defaults` for missing required ones. The variable header
+    /// entry at index `omit` is left out.
     pub fn of(event: &Event, defaults: CloudDefaults, omit: Option<usize>) -> Attributes {
         let Header { domain, kind, name, variable, fields } = &event.header;
         let mut out = Attributes::default();
@@ -101,7 +101,7 @@ impl Attributes {
         if event.priority != 0 {
             out.put(PRIORITY, Value::Int(event.priority.into()));
         }
-        // As texts, because an integer attribute has 32 bits.
+        // Written as strings, because an integer attribute has only 32 bits.
         let timeout = u64::from(event.timeout_ms);
         for (name, millis) in [(TIMEOUT, timeout), (START, event.start_ms), (STOP, event.stop_ms)] {
             if millis != 0 {
@@ -142,13 +142,13 @@ impl Attributes {
         out
     }
 
-    /// Sets an attribute unless it is set; whether it did.
+    /// Sets an attribute unless it is already set. Returns whether it was set now.
     fn put(&mut self, name: &str, value: Value) -> bool {
         !self.0.contains_key(name) && self.0.insert(name.into(), value).is_none()
     }
 
     fn put_packed(&mut self, name: &str, entries: &[&(String, Value)]) {
-        // Values of ours always serialize.
+        // Serializing these types cannot fail.
         if !entries.is_empty()
             && let Ok(bytes) = postcard::to_stdvec(entries)
         {
@@ -160,7 +160,7 @@ impl Attributes {
         match self.0.remove(name) {
             None => Ok(None),
             Some(Value::Text(text)) if !text.is_empty() => Ok(Some(text)),
-            Some(_) => Err(wrong(name, "must be a text that is not empty")),
+            Some(_) => Err(invalid(name, "must be a non-empty string")),
         }
     }
 
@@ -180,14 +180,14 @@ impl Attributes {
             Some(Value::Int(number)) => number.to_string().parse().ok(),
             Some(_) => None,
         };
-        number.ok_or_else(|| wrong(name, why))
+        number.ok_or_else(|| invalid(name, why))
     }
 
     fn take_packed(&mut self, name: &str) -> Result<Vec<(String, Value)>, CloudEventError> {
         let Some(text) = self.take_text(name)? else { return Ok(Vec::new()) };
         let bytes = BASE64_STANDARD.decode(text).ok();
         let entries = bytes.and_then(|bytes| postcard::from_bytes(&bytes).ok());
-        entries.ok_or_else(|| wrong(name, "is not what Aqueduct writes there"))
+        entries.ok_or_else(|| invalid(name, "is not what Aqueduct writes there"))
     }
 }
 
@@ -219,15 +219,18 @@ fn check_syntax(name: &str, text: &str) -> Result<(), CloudEventError> {
         }
         _ => return Ok(()),
     };
-    Err(wrong(name, why))
+    Err(invalid(name, why))
 }
 
 fn check_extension(name: &str, value: Value) -> Result<Value, CloudEventError> {
     if !is_attribute_name(name) {
-        return Err(wrong(name, "is no name of an extension: lower-case letters, digits"));
+        return Err(invalid(
+            name,
+            "is not a valid extension name: use lower-case letters and digits",
+        ));
     }
     if !is_attribute_value(&value) {
-        return Err(wrong(name, "must be a whole number of 32 bits"));
+        return Err(invalid(name, "must be a whole number of 32 bits"));
     }
     Ok(value)
 }

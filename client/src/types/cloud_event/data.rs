@@ -9,7 +9,7 @@ use bytes::Bytes;
 use serde_json::value::RawValue;
 
 use super::attributes::{CONTENT_TYPE, header_text};
-use super::{CloudEventError, wrong};
+use super::{CloudEventError, invalid};
 use crate::types::{Event, Value};
 
 /// The entry of the variable header that names a [`Form`].
@@ -72,18 +72,20 @@ pub(super) fn read(
         (None, None, _) => return Ok(()),
         // Some SDKs write both members, the unused one as `null`.
         (None | Some("null"), Some(json), _) => {
-            let text: String =
-                serde_json::from_str(json).map_err(|_| wrong("data_base64", "must be a text"))?;
+            let text: String = serde_json::from_str(json)
+                .map_err(|_| invalid("data_base64", "must be a string"))?;
             let bytes = BASE64_STANDARD.decode(text);
-            (Form::Base64, bytes.map_err(|_| wrong("data_base64", "is not base64"))?.into())
+            (Form::Base64, bytes.map_err(|_| invalid("data_base64", "is not base64"))?.into())
         }
-        (Some(_), Some(_), _) => return Err(wrong("data", "and 'data_base64' exclude each other")),
+        (Some(_), Some(_), _) => {
+            return Err(invalid("data", "and 'data_base64' cannot both be set"));
+        }
         (Some(json), None, None) => (Form::ImpliedJson, copy(json)),
         (Some(json), None, Some(media)) if is_json(media) => (Form::Json, copy(json)),
         (Some("null"), None, _) => (Form::Null, Bytes::new()),
         (Some(json), None, _) if json.starts_with('"') => {
             let text: String = serde_json::from_str(json)
-                .map_err(|_| wrong("data", "has half of a surrogate pair, which is not text"))?;
+                .map_err(|_| invalid("data", "has half of a surrogate pair, which is not text"))?;
             (Form::Text, text.into())
         }
         (Some(json), None, _) => (Form::Json, copy(json)),

@@ -10,15 +10,20 @@ use serde_json::{Map, Value as Json};
 
 use super::attributes::{Attributes, CONTENT_TYPE};
 use super::data::{self, Data};
-use super::{CloudDefaults, CloudEventError, wrong};
+use super::{CloudDefaults, CloudEventError, invalid};
 use crate::types::{Event, Value};
 
 const DATA: &str = "data";
 const DATA_BASE64: &str = "data_base64";
 
 impl Event {
-    /// Reads a CloudEvent in its JSON format ("structured mode"). A byte order mark before it is
-    /// ignored. JSON data becomes the body byte for byte.
+    /// Parses a CloudEvent in the JSON event format ("structured mode"). A leading byte order mark
+    /// is ignored. JSON `data` becomes the body byte for byte.
+    ///
+    /// `type` becomes [`Header::kind`](crate::types::Header::kind), `subject` the event's name, and
+    /// the extension `partitionkey` its ordering key. `source` and `id` together form its
+    /// [`DedupKey`](crate::types::DedupKey). Other extensions become filterable fields, except
+    /// `domain` and those that Aqueduct writes itself (`aqpriority`, for example).
     pub fn from_cloud_event(json: &[u8]) -> Result<Event, CloudEventError> {
         let json = json.strip_prefix("\u{feff}".as_bytes()).unwrap_or(json);
         let Members(listed) =
@@ -26,7 +31,7 @@ impl Event {
         let mut members = BTreeMap::new();
         for (name, json) in listed {
             if members.contains_key(&name) {
-                return Err(wrong(&name, "appears twice"));
+                return Err(invalid(&name, "appears twice"));
             }
             members.insert(name, json);
         }
@@ -42,13 +47,14 @@ impl Event {
         Ok(event)
     }
 
-    /// The event as a CloudEvent in its JSON format, with `defaults` for what it does not say: one
-    /// line without a line end. JSON data is written as it is stored, without its line breaks.
+    /// Formats the event as a CloudEvent in the JSON event format, on one line without a line
+    /// ending. `defaults` supplies missing required attributes. JSON data is written as stored,
+    /// without its line breaks.
     pub fn to_cloud_event_json(&self, defaults: CloudDefaults) -> String {
         let (members, data) = self.cloud_event_members(defaults);
         let mut text = Json::Object(members).to_string();
         if let Data::Json(json) = data {
-            // Reopens the object, which has the required attributes at least.
+            // Reopen the object. It is never empty, because some attributes are required.
             text.pop();
             text.push_str(",\"data\":");
             // Valid JSON has line breaks only between tokens.
@@ -58,8 +64,8 @@ impl Event {
         text
     }
 
-    /// The event as a CloudEvent in parsed JSON. Parsing rounds long numbers and sorts keys: to
-    /// pass an event on, use [`Event::to_cloud_event_json`].
+    /// Converts the event to a CloudEvent as a parsed JSON object. Parsing rounds long numbers and
+    /// sorts keys, so use [`Event::to_cloud_event_json`] to forward an event unchanged.
     pub fn to_cloud_event(&self, defaults: CloudDefaults) -> Map<String, Json> {
         let (mut members, data) = self.cloud_event_members(defaults);
         if let Data::Json(json) = data {
@@ -104,7 +110,7 @@ fn attribute_value(name: &str, json: &RawValue) -> Result<Option<Value>, CloudEv
         Ok(Json::Number(number)) => {
             number.as_i64().map(Value::Int).or(number.as_f64().map(Value::Float))
         }
-        _ => return Err(wrong(name, "must be a text, a number or a truth")),
+        _ => return Err(invalid(name, "must be a string, a number or a boolean")),
     })
 }
 

@@ -65,7 +65,7 @@ pub(super) fn is_uri_reference(text: &str) -> bool {
         && is_encoded(fragment, ":@/?")
 }
 
-/// What is before and after a colon in the first segment.
+/// Splits at a colon in the first segment, into the scheme and the rest.
 fn split_scheme(text: &str) -> Option<(&str, &str)> {
     text.split_once(':').filter(|(scheme, _)| !scheme.contains(['/', '?', '#']))
 }

@@ -57,13 +57,13 @@ fn what_is_wrong_is_named() {
     for (name, value, error) in [
         ("specversion", json!("0.3"), CloudEventError::Version("0.3".into())),
         ("id", Json::Null, CloudEventError::Missing("id")),
-        ("type", json!(""), wrong("type", "must be a text that is not empty")),
-        ("data_base64", json!("?"), wrong("data_base64", "is not base64")),
-        ("ratio", json!(0.5), wrong("ratio", "must be a whole number of 32 bits")),
-        ("list", json!([]), wrong("list", "must be a text, a number or a truth")),
-        ("aqfields", json!("AAA"), wrong("aqfields", "is not what Aqueduct writes there")),
-        ("aqtimeoutms", json!("soon"), wrong("aqtimeoutms", "must be a number of milliseconds")),
-        ("aqpriority", json!(99999), wrong("aqpriority", "must be a number up to 32767")),
+        ("type", json!(""), invalid("type", "must be a non-empty string")),
+        ("data_base64", json!("?"), invalid("data_base64", "is not base64")),
+        ("ratio", json!(0.5), invalid("ratio", "must be a whole number of 32 bits")),
+        ("list", json!([]), invalid("list", "must be a string, a number or a boolean")),
+        ("aqfields", json!("AAA"), invalid("aqfields", "is not what Aqueduct writes there")),
+        ("aqtimeoutms", json!("soon"), invalid("aqtimeoutms", "must be a number of milliseconds")),
+        ("aqpriority", json!(99999), invalid("aqpriority", "must be a number up to 32767")),
     ] {
         let mut json = good.clone();
         json[name] = value;
@@ -263,7 +263,7 @@ fn times_and_uris_are_checked() {
 #[test]
 fn a_member_may_appear_once_and_a_byte_order_mark_is_ignored() {
     let read = |json: String| Event::from_cloud_event(json.as_bytes());
-    assert_eq!(read(with_members(r#""data":1,"data":2"#)), Err(wrong("data", "appears twice")));
+    assert_eq!(read(with_members(r#""data":1,"data":2"#)), Err(invalid("data", "appears twice")));
     let event = read(format!("\u{feff}{}", with_members(r#""data":null,"data_base64":"AA==""#)));
     assert_eq!(event.unwrap().body, &[0][..]);
     assert!(!read(with_members(r#""\u001b":1"#)).unwrap_err().to_string().contains('\u{1b}'));

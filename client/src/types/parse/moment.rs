@@ -4,18 +4,19 @@ use std::time::UNIX_EPOCH;
 
 use super::{ParseError, is_digits, millis};
 
-/// A point in time that a user wrote.
+/// A point in time parsed by [`moment`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Moment {
     /// Milliseconds since the Unix epoch.
     pub millis: u64,
-    /// The text was a date without a time zone, and was read as UTC.
+    /// Whether the text was a date without a time zone, which was read as UTC.
     pub assumed_utc: bool,
 }
 
-/// A point in time: milliseconds since the Unix epoch, `now`, `+DURATION` or `-DURATION` from
-/// `now_ms`, a date, or a date and a time with or without a zone (`Z`, `UTC`, `+01:00`, `+0100`).
+/// Parses a point in time: milliseconds since the Unix epoch, `now`, `+DURATION` or `-DURATION`
+/// relative to `now_ms`, a date, or a date and time with an optional zone (`Z`, `UTC`, `+01:00`,
+/// `+0100`).
 pub fn moment(text: &str, now_ms: u64) -> Result<Moment, ParseError> {
     let wrong = |advice| ParseError::new(text, "a time", advice);
     let exact = |millis| Moment { millis, assumed_utc: false };
@@ -24,13 +25,13 @@ pub fn moment(text: &str, now_ms: u64) -> Result<Moment, ParseError> {
         return Ok(exact(now_ms));
     }
     if is_digits(trimmed) {
-        return trimmed.parse().map(exact).map_err(|_| wrong("it is too late"));
+        return trimmed.parse().map(exact).map_err(|_| wrong("it is too far in the future"));
     }
     if let Some(later) = trimmed.strip_prefix('+') {
         return now_ms
             .checked_add(millis(later)?)
             .map(exact)
-            .ok_or_else(|| wrong("it is too late"));
+            .ok_or_else(|| wrong("it is too far in the future"));
     }
     if let Some(earlier) = trimmed.strip_prefix('-') {
         let moment = now_ms.checked_sub(millis(earlier)?);

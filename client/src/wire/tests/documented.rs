@@ -1,4 +1,4 @@
-//! The document and the code say the same.
+//! docs/PROTOCOL.md matches the code.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! One example of every message at least: the rows of the protocol's document.
+//! At least one example of every message, as listed in docs/PROTOCOL.md.
 
 use bytes::Bytes;
 

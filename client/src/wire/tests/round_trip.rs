@@ -1,4 +1,4 @@
-//! Every message comes back as it was, and large events are shared on the way out and in.
+//! Every message survives a round trip, and large events are not copied in either direction.
 
 use bytes::Bytes;
 use proptest::prelude::*;

@@ -1,4 +1,4 @@
-//! Opening a lane, and losing it to somebody else.
+//! Opening a lane, and detecting that another publisher has taken it over.
 
 use super::{Lane, LaneIdentity};
 use crate::client::LaneChoice;
@@ -6,7 +6,7 @@ use crate::types::{Code, LaneId, Name, Rejection};
 use crate::wire::{LaneOpened, LaneTarget};
 
 impl Lane {
-    /// Which lane to ask a fresh connection for. `None`: it failed.
+    /// The target of the lane's open request, or `None` if the lane has failed.
     pub fn ask(&self) -> Option<LaneTarget> {
         if self.failed.is_some() {
             return None;
@@ -21,9 +21,9 @@ impl Lane {
         })
     }
 
-    /// Whether this lane, which its user has left, is what another of the same client asks for, and is to
-    /// be published first. What a source gave is offered again by the source, and what the server keeps
-    /// refusing could hold up the other for as long.
+    /// Whether this released lane must finish publishing before `by` opens `target`, which would
+    /// fence it. A polled lane need not, because its source offers the events again. Nor does a
+    /// lane that the server keeps refusing, which could block the other indefinitely.
     pub fn is_meant(&self, by: &Lane, target: &LaneTarget) -> bool {
         self.channel == by.channel
             && !self.options.polled
@@ -44,11 +44,11 @@ impl Lane {
         self.options.admin.clone()
     }
 
-    /// The server opened the lane: everything sent before is fenced, and it says which sequence it
-    /// accepted or stepped over last.
+    /// Handles `LaneOpened`, which fences earlier publishes and reports the last accepted or
+    /// skipped sequence.
     pub fn opened(&mut self, answer: &LaneOpened) {
         let found = answer.last_sequence;
-        let answer = &self.remembered(answer);
+        let answer = &self.adjust_for_best_effort(answer);
         let last = answer.last_sequence;
         self.interest = answer.channel_interest;
         self.best_effort = answer.best_effort;
@@ -67,9 +67,9 @@ impl Lane {
         }
     }
 
-    /// A new leader of a best-effort channel knows nothing of what was accepted before: what this
-    /// run was told holds, and what it was not told goes again.
-    fn remembered(&self, answer: &LaneOpened) -> LaneOpened {
+    /// Corrects the answer for a best-effort channel, whose new leader knows nothing of earlier
+    /// events. Outcomes already reported stand, and unanswered events are resent.
+    fn adjust_for_best_effort(&self, answer: &LaneOpened) -> LaneOpened {
         let mut answer = answer.clone();
         if answer.best_effort {
             let told = match self.identity {
@@ -81,7 +81,7 @@ impl Lane {
         answer
     }
 
-    /// The first opening fixes where the user's sequences begin.
+    /// Sets the first sequence, when the lane is first opened.
     fn begin(&mut self, last: u64) {
         let first = self.options.first_sequence.unwrap_or(last + 1);
         self.base = first;
@@ -91,8 +91,8 @@ impl Lane {
         }
     }
 
-    /// Whether somebody else used the lane since we last did: then what was accepted in between
-    /// cannot be told from our own events. `found`: the last sequence that the server itself knows.
+    /// Detects lost data, or another publisher's use of the lane since this one had it, after which
+    /// the two publishers' events cannot be told apart. `found` is the server's own last sequence.
     fn foreign(&self, before: LaneIdentity, answer: &LaneOpened, found: u64) -> Option<Rejection> {
         let last = answer.last_sequence;
         if last < self.accepted_high {
@@ -110,8 +110,8 @@ impl Lane {
         foreign.then(|| fenced(before.lane, "somebody else"))
     }
 
-    /// A lane was opened for another handle of this client. If it is this one, it is lost to that
-    /// handle: true.
+    /// Handles the opening of a lane by another handle of this client. Returns true, and fails this
+    /// lane, if it is the same lane.
     pub fn overtaken(&mut self, answer: &LaneOpened) -> bool {
         let same = |ours: &LaneIdentity| ours.lane == answer.lane && ours.epoch < answer.epoch;
         let Some(ours) = self.identity.filter(same).filter(|_| self.failed.is_none()) else {
@@ -119,7 +119,7 @@ impl Lane {
         };
         self.maybe_through = self.maybe_through.min(answer.last_sequence);
         if answer.held_since <= ours.epoch {
-            // Nobody but this handle can have published what the lane holds by now.
+            // Only this handle can have published the events that the lane now has.
             self.accepted_through = self.maybe_through;
         }
         self.fail(fenced(ours.lane, "another publisher of this client"));

@@ -1,15 +1,15 @@
-//! Names in rejections. A server gets only ids with a publish or a settlement, and no longer has
-//! the name of what was removed; the client has it.
+//! Adds channel and consumer names to rejections. Publishes and settlements carry only ids, and the
+//! server no longer knows the name of something deleted, but the client does.
 
 use crate::client::conversation::{Consumer, Lane};
 use crate::types::{Code, Name, Rejection};
 
-/// A rejection that says which channel the lane publishes to.
+/// Adds the lane's channel to a rejection.
 pub fn of_lane(lane: &Lane, rejection: Rejection) -> Rejection {
     name(lane.channel(), None, rejection)
 }
 
-/// A rejection that says which channel the consumer reads, and its name.
+/// Adds the consumer's name and channel to a rejection.
 pub fn of_consumer(consumer: &Consumer, rejection: Rejection) -> Rejection {
     name(consumer.channel(), consumer.name().filter(|name| !name.is_own()), rejection)
 }

@@ -1,4 +1,4 @@
-//! What consumers and the client as a whole do, case by case.
+//! Example-based tests of consumers and of the conversation as a whole.
 
 use super::*;
 use crate::types::{Lease, ProxyId, Tenure, Timestamp, limits};
@@ -447,7 +447,7 @@ fn who_leaves_while_attaching_is_waited_for_by_nobody() {
         assert!(!world.conversation.has_left(worker));
         world.conversation.message(answer(attach.request, worker), world.now);
         assert!(world.conversation.has_left(worker), "whoever left waits for ever");
-        assert!(!world.conversation.owing(), "the server seems to owe an answer");
+        assert!(!world.conversation.awaits_answer(), "the server seems to owe an answer");
     };
     leave(&|request, _| crate::wire::Failed { request, rejection: refusal.clone() }.into());
     leave(&|_, worker| crate::wire::Closed { consumer: worker.0, reason: None }.into());

@@ -1,4 +1,4 @@
-//! Faults at every point, and at any: what holds whatever happens.
+//! The invariants hold under exhaustive and random fault injection.
 
 use proptest::prelude::*;
 

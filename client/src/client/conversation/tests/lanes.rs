@@ -1,4 +1,4 @@
-//! What a lane does, case by case.
+//! Example-based tests of lanes.
 
 use super::*;
 use crate::types::limits;

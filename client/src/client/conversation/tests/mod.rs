@@ -1,5 +1,5 @@
-//! The conversation against a cluster of plain maps, with virtual time and connections that are
-//! lost at every point.
+//! Tests of the conversation against a model cluster, with virtual time and a connection loss at
+//! every possible point.
 //!
 //! | property | how |
 //! |---|---|
