@@ -1,12 +1,13 @@
 //! Publishes one event to a local node and receives it with a durable consumer.
+//! docs/CLIENT.md explains each step.
 //!
 //! ```text
 //! cargo run -- node --bootstrap &
 //! cargo run --example hello -- 127.0.0.1:7400
 //! ```
 
-use aqueduct::client::{Client, LaneChoice, Options, SubscribeOptions};
-use aqueduct::types::{Event, Name};
+use aqueduct_client::types::{Event, Name};
+use aqueduct_client::{Client, LaneChoice, Options, SubscribeOptions};
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {

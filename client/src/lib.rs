@@ -1,8 +1,9 @@
 //! The Rust client of Aqueduct, a fault-tolerant event channel service.
 //!
 //! Start with [`Client`], which publishes and consumes events and resumes by itself after a
-//! failover. The [`client`] module has an example and the guarantees; [`types`] has events, names and
-//! QoS properties.
+//! failover. The [`client`] module has an example and the guarantees, and [`types`] has events,
+//! names and QoS properties. Most programs need nothing from [`wire`], [`transport`] or
+//! [`runtime`]. The repository has a longer guide in `docs/CLIENT.md`.
 //!
 //! The default feature `admin` adds `AdminClient`, which manages channels and the cluster over
 //! tarpc. A program that only publishes and consumes builds faster without it.
@@ -15,3 +16,8 @@ pub mod wire;
 
 #[doc(inline)]
 pub use client::*;
+
+// Compiles the examples of the guide.
+#[cfg(all(doctest, feature = "admin"))]
+#[doc = include_str!("../../docs/CLIENT.md")]
+struct Guide;
