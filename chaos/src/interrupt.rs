@@ -8,14 +8,14 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use crate::scenarios::Interruption;
 
-/// Listens for signals; the first one ends the run in order, another one at once.
+/// Listens for signals. The first ends the run gracefully, a second exits immediately.
 pub struct Interrupt {
     int: Signal,
     term: Signal,
     received: ReceivedSignal,
 }
 
-/// Which signal came, if one did.
+/// The signal that was received, if any.
 #[derive(Debug, Clone, Default)]
 pub struct ReceivedSignal(Arc<AtomicU8>);
 

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 /// Entries of a page.
 const PAGE: usize = 512;
 
-/// A map from numbers to small values, in pages: little more than the values themselves where
-/// numbers are dense, and never more than a page for a wild one. The default value means absence.
+/// A paged map from integers to small values. Dense keys cost little more than their values, and an
+/// outlier costs at most one page. The default value means absent.
 #[derive(Debug)]
 pub struct Table<T>(BTreeMap<u64, Box<[T; PAGE]>>);
 
@@ -44,7 +44,7 @@ fn split(number: u64) -> (u64, usize) {
     (number / PAGE as u64, (number % PAGE as u64) as usize)
 }
 
-/// A set of numbers, a bit each where they are dense.
+/// A set of integers that uses one bit per element where they are dense.
 #[derive(Debug, Default)]
 pub struct Set {
     words: Table<u64>,

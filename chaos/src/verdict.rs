@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::history::{DropReason, Outcome, Record, Stage, What};
 
-/// Something that must hold and did not.
+/// A violation of an invariant.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Violation {
     pub invariant: String,
@@ -15,7 +15,7 @@ pub struct Violation {
     pub detail: String,
 }
 
-/// The one word.
+/// The overall result of a run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum RunResult {
@@ -48,7 +48,7 @@ impl std::fmt::Display for RunResult {
     }
 }
 
-/// What a run on real processes came to: `verdict.json`, a contract with scripts.
+/// The result of a run on real processes, stored as `verdict.json`. Scripts rely on its format.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Verdict {
     pub scenario: String,
@@ -124,8 +124,8 @@ impl Verdict {
     }
 }
 
-/// How often what happened, by name. An event is `acked` once, however many answers and deliveries
-/// there are of it; these have names of their own.
+/// Counters by name. `acked` counts each event once; answers and deliveries have their own
+/// counters.
 pub type Coverage = BTreeMap<String, u64>;
 
 /// Counts what a record shows to have happened.

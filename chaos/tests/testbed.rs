@@ -230,7 +230,7 @@ async fn a_power_cut_takes_what_was_not_synced() {
     assert!(testbed.disk(1).unwrap().free_bytes().unwrap() <= 1 << 20);
     assert!(std::fs::write(dir.join("too much"), vec![7; 2 << 20]).is_err());
     std::fs::remove_file(dir.join("too much")).unwrap();
-    testbed.disk(1).unwrap().relieve().unwrap();
+    testbed.disk(1).unwrap().unfill().unwrap();
     assert!(testbed.disk(1).unwrap().free_bytes().unwrap() > 1 << 28);
     let root = dir.parent().unwrap().display().to_string();
     drop(testbed);

@@ -17,7 +17,7 @@ struct Listed {
     needs: String,
 }
 
-/// Prints it.
+/// Prints all scenarios.
 pub fn list(output: Output) -> Result<u8> {
     let listed: Vec<Listed> = scenarios::all()
         .map(|scenario| Listed {

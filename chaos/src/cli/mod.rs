@@ -15,16 +15,16 @@ use crate::sim::{SimArgs, UsageError, simulate};
 use crate::verdict::RunResult;
 use runs::{AllArgs, RunArgs};
 
-/// Finds bugs in aqueduct before its users do: simulates whole clusters by seed, and breaks real
-/// ones.
+/// Tests aqueduct under faults: simulates whole clusters by seed, or injects faults into real
+/// processes.
 ///
-/// What comes out is on stdout, how it goes on stderr. Exit codes: 0 everything held, 1 something
-/// did not, 2 unknown (the run did not do what it is for, or a fault went wrong), 64 usage, 130 and
-/// 143 interrupted.
+/// Results go to stdout, progress to stderr. Exit codes: 0 all invariants held, 1 an invariant was
+/// violated, 2 unknown (required coverage was not reached, or a fault could not be injected), 64
+/// usage error, 130 and 143 interrupted.
 #[derive(Debug, Parser)]
 #[command(name = "aqueduct-chaos", version)]
 pub struct Cli {
-    /// How results are printed
+    /// Output format
     #[arg(long, value_enum, default_value_t = Output::Table, global = true)]
     output: Output,
     #[command(subcommand)]
@@ -46,19 +46,19 @@ enum Command {
     Run(RunArgs),
     /// Run all scenarios, one after the other
     All(AllArgs),
-    /// List the scenarios: what each guards, and what it needs
+    /// List the scenarios with their purpose and requirements
     List,
-    /// Judge a recorded run again and rewrite its verdict and report
+    /// Check a recorded run again and rewrite its verdict and reports
     Report {
         /// The directory of the run
         dir: PathBuf,
     },
 }
 
-/// The exit code of a call that makes no sense.
+/// The exit code for usage errors.
 const USAGE: u8 = 64;
 
-/// Does what the command line says.
+/// Parses the command line and runs the command.
 pub fn main() -> ExitCode {
     let cli = match Cli::try_parse() {
         Ok(cli) => cli,
@@ -78,7 +78,7 @@ pub fn main() -> ExitCode {
     }
 }
 
-/// Whether it was asked for something that makes no sense, or something went wrong.
+/// Distinguishes usage errors from other failures.
 fn exit_code(error: &anyhow::Error) -> u8 {
     match error.is::<StartError>() || error.is::<MissingFile>() || error.is::<UsageError>() {
         true => USAGE,
@@ -86,7 +86,7 @@ fn exit_code(error: &anyhow::Error) -> u8 {
     }
 }
 
-/// A file that was named is not there.
+/// A file named on the command line does not exist.
 #[derive(Debug, thiserror::Error)]
 #[error("{file} is not there; {hint}")]
 struct MissingFile {
@@ -100,8 +100,8 @@ fn must_exist(path: &Path, hint: &'static str) -> Result<(), MissingFile> {
 }
 
 impl Cli {
-    /// Logs go to stderr. A simulation breaks its nodes all the time, and is quiet about it unless
-    /// `RUST_LOG` asks.
+    /// Sets up logging to stderr. Simulated nodes fail constantly, so `sim` logs nothing unless
+    /// `RUST_LOG` is set.
     fn log(&self) {
         let usual = match self.command {
             Command::Sim(_) => "off",

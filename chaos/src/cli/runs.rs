@@ -14,58 +14,58 @@ use crate::interrupt::{Interrupt, ReceivedSignal};
 use crate::scenarios::{self, Options, Scenario};
 use crate::verdict::{RunResult, Verdict};
 
-/// What all runs have in common.
+/// Options shared by `run` and `all`.
 #[derive(Debug, Args)]
 pub struct CommonArgs {
-    /// Nodes; default: as the scenario has it
+    /// Number of nodes [default: set by the scenario]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=9))]
     pub nodes: Option<u8>,
-    /// How long faults go on at least: each round of a scenario is played once, however long that
-    /// takes; setup, healing and draining come on top
+    /// Minimum duration of the fault phase in seconds. Every round of the scenario runs at least
+    /// once; setup, healing and draining take extra time
     #[arg(long, value_name = "S")]
     pub seconds: Option<u64>,
-    /// Decides about targets and times; default: another one each time
+    /// Seed for the targets and timing of faults [default: different for each run]
     #[arg(long, value_name = "SEED")]
     pub seed: Option<u64>,
-    /// The program under test
+    /// The aqueduct binary to test
     #[arg(long, value_name = "FILE", env = "AQUEDUCT_BINARY")]
     pub binary: Option<PathBuf>,
-    /// Another build of it, which nodes run from their first rolling restart on: an upgrade
+    /// A second binary that nodes run from their first rolling restart on, to test an upgrade
     #[arg(long, value_name = "FILE")]
     pub next_binary: Option<PathBuf>,
-    /// Keep the nodes' data also when the run passes
+    /// Keep the nodes' data even if the run passes
     #[arg(long)]
     pub keep: bool,
 }
 
 #[derive(Debug, Args)]
 pub struct RunArgs {
-    /// Its name; `list` says more
+    /// Name of the scenario; see `list`
     #[arg(value_parser = PossibleValuesParser::new(Run::all().map(Run::name)), hide_possible_values = true)]
     pub scenario: String,
     #[command(flatten)]
     pub common: CommonArgs,
-    /// Directory of the run [default: chaos-runs/SCENARIO-SEED]
+    /// Output directory [default: chaos-runs/SCENARIO-SEED]
     #[arg(long, value_name = "DIR")]
     pub out: Option<PathBuf>,
 }
 
 #[derive(Debug, Args)]
 pub struct AllArgs {
-    /// Only the short selection, 10 s each unless said otherwise
+    /// Run only the smoke scenarios, for 10 s each unless --seconds is given
     #[arg(long)]
     pub smoke: bool,
     #[command(flatten)]
     pub common: CommonArgs,
-    /// Directory of the runs, one directory each
+    /// Output directory, with one subdirectory per scenario
     #[arg(long, value_name = "DIR", default_value = "chaos-runs")]
     pub out: PathBuf,
 }
 
-/// Seconds of faults in each run of the short selection.
+/// The duration of the fault phase in smoke runs, in seconds.
 const SMOKE_SECONDS: u64 = 10;
 
-/// What can be run: faults within one cluster, or between several.
+/// A single-cluster or multi-cluster scenario.
 #[derive(Clone, Copy)]
 pub enum Run {
     Cluster(&'static Scenario),
@@ -73,7 +73,7 @@ pub enum Run {
 }
 
 impl Run {
-    /// All of them, in the order in which they are listed.
+    /// All scenarios, in listing order.
     pub fn all() -> impl Iterator<Item = Run> {
         scenarios::all().map(Run::Cluster).chain(global::all().map(Run::Global))
     }
@@ -102,7 +102,7 @@ pub fn run(args: &RunArgs, output: Output) -> Result<u8> {
     Ok(received.exit_code().unwrap_or(verdict.verdict.exit_code()))
 }
 
-/// Runs a scenario; its verdict, and whether it was told to end.
+/// Runs a scenario. Returns its verdict and the signal that interrupted it, if any.
 pub fn one(
     scenario: Run,
     common: &CommonArgs,
@@ -143,14 +143,14 @@ struct Line {
     reproduce: String,
 }
 
-/// What many runs came to.
+/// The results of several runs.
 #[derive(Debug, Serialize)]
 struct Summary {
     runs: Vec<Line>,
     left_out: Vec<String>,
 }
 
-/// Runs many, one after the other.
+/// Runs all scenarios, or the smoke scenarios, in sequence.
 pub fn all(args: &AllArgs, output: Output) -> Result<u8> {
     let mut interrupted = None;
     let mut summary = Summary { runs: Vec::new(), left_out: Vec::new() };

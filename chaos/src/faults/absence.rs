@@ -24,8 +24,8 @@ const SENDERS_DIED: &str = "senders_died";
 /// Another, if at least so many percent had arrived.
 const SENDERS_DIED_LATE: (&str, u8) = ("senders_died_late", 90);
 
-/// SIGKILL to a follower; when it is back, SIGKILL to the leader that sends it a snapshot, as soon
-/// as so much of it has arrived.
+/// Kills a follower. After it restarts, kills the leader that is sending it a snapshot, once a
+/// given share has arrived.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Absence {
     /// In percent.

@@ -18,7 +18,7 @@ const RESTORED: &str = "backups_restored";
 /// No observer counts so far.
 const ASKS_FROM: u64 = 1 << 40;
 
-/// Backs up, restores elsewhere, and looks at what came of it.
+/// Takes a backup, restores it elsewhere, and records the restored state.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Backup {
     /// Through which node.

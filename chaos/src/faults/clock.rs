@@ -7,7 +7,7 @@ use super::target::Target;
 use super::{FaultContext, FaultState, Inject};
 use crate::testbed::Testbed;
 
-/// Makes the wall clocks of nodes jump; back again when it ends.
+/// Shifts the wall clocks of nodes until the fault ends.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Clock {
     pub whom: Target,

@@ -23,7 +23,7 @@ const KILLED_MIDWAY: &str = "killed_while_rejoining";
 /// The longest until then.
 const MIDWAY_MS: u64 = 400;
 
-/// Which of a node's files.
+/// The kind of file to damage.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Part {
@@ -34,7 +34,7 @@ pub enum Part {
     Manifest,
 }
 
-/// How many of the copies that there are: slots of a register, retained snapshots.
+/// How many redundant copies (register slots, retained snapshots) to damage.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Copies {
@@ -43,7 +43,7 @@ pub enum Copies {
     All,
 }
 
-/// What the product must make of damage when it starts.
+/// The required reaction of a node to damage when it starts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Expect {
@@ -61,7 +61,7 @@ pub enum Expect {
     Unnoticed,
 }
 
-/// Something that was done to a file.
+/// Damage that was done to one file.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Damage {
     pub node: u64,
@@ -71,7 +71,7 @@ pub struct Damage {
     pub expect: Expect,
 }
 
-/// What a damaged node did next.
+/// How a damaged node behaved after its restart.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Observed {
     pub node: u64,
@@ -102,12 +102,12 @@ impl fmt::Display for Copies {
     }
 }
 
-/// What was done to a directory: file, how, and what must come of it.
+/// The result of damaging a directory: the file, a description, and the expected reaction.
 pub type Done = Vec<(String, String, Expect)>;
 
 /// Kills the chosen nodes, has `work` damage their directories, records that, and starts them
 /// again.
-pub(super) async fn inflict(
+pub(super) async fn damage_nodes(
     scene: &mut FaultContext<'_>,
     name: String,
     whom: &Target,
@@ -151,8 +151,8 @@ pub(super) async fn observe(scene: &mut FaultContext<'_>, begun: &mut FaultState
         let mut state = scene.testbed.restart(node).await?;
         let after_ms = start.elapsed().as_millis() as u64;
         // It may have gone on already.
-        let heir = scene.testbed.registry().heir(node)?;
-        if heir.cleared.last() == Some(&node) {
+        let successor = scene.testbed.registry().successor(node)?;
+        if successor.cleared.last() == Some(&node) {
             state = State::Quarantined("it has given its data up since".into());
         }
         let key = match state {

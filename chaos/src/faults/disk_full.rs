@@ -46,12 +46,12 @@ impl Inject for DiskFull {
     async fn end(&self, begun: &mut FaultState, scene: &mut FaultContext<'_>) -> Result<String> {
         scene.record(What::Filled { nodes: Vec::new(), of: members(scene).len() });
         for id in &begun.targets {
-            scene.testbed.disk(*id)?.relieve()?;
+            scene.testbed.disk(*id)?.unfill()?;
             if let Ok(shim) = scene.testbed.shim(*id) {
                 shim.fill_disk(false)?;
             }
         }
-        let waited = scene.testbed.room_returned(&begun.targets).await?;
+        let waited = scene.testbed.wait_for_space(&begun.targets).await?;
         // Only those of other faults: who ends of a full disk is found out by an invariant.
         let ended = scene.restart_ended(&begun.targets).await?;
         Ok(format!("nodes {waited:?} have waited for room; nodes {ended:?} had ended"))

@@ -26,7 +26,7 @@ impl Inject for Flip {
 
     async fn begin(&self, scene: &mut FaultContext<'_>) -> Result<FaultState> {
         let work = |dir: &Path, rng: &mut fastrand::Rng| flip(dir, self.part, self.copies, rng);
-        damage::inflict(scene, self.name(), &self.whom, work).await
+        damage::damage_nodes(scene, self.name(), &self.whom, work).await
     }
 
     async fn end(&self, begun: &mut FaultState, scene: &mut FaultContext<'_>) -> Result<String> {

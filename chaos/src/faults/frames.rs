@@ -19,7 +19,7 @@ const BYTES_MAX: usize = 1 << 20;
 /// Between two messages to one port.
 const PAUSE: Duration = Duration::from_millis(10);
 
-/// Sends nonsense to all ports of nodes until it ends.
+/// Sends garbage to all ports of the targets until the fault ends.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Frames {
     pub whom: Target,
@@ -36,7 +36,7 @@ impl Inject for Frames {
         for id in targets {
             let node = scene.testbed.node(id)?;
             for addr in [node.client_addr, node.peer_addr, node.admin_addr, node.http_addr] {
-                begun.background.spawn(babble(addr, scene.rng.fork(), begun.count.clone()));
+                begun.background.spawn(send_garbage(addr, scene.rng.fork(), begun.count.clone()));
             }
         }
         Ok(begun)
@@ -50,11 +50,11 @@ impl Inject for Frames {
     }
 }
 
-async fn babble(addr: String, mut rng: fastrand::Rng, sent: Arc<AtomicU64>) {
+async fn send_garbage(addr: String, mut rng: fastrand::Rng, sent: Arc<AtomicU64>) {
     loop {
         if let Ok(mut stream) = TcpStream::connect(&addr).await {
             // It may be cut off at any byte, which is the point.
-            let _ = stream.write_all(&nonsense(&mut rng)).await;
+            let _ = stream.write_all(&garbage(&mut rng)).await;
             sent.fetch_add(1, Ordering::Relaxed);
             let mut answer = Vec::new();
             let mut bounded = stream.take(BYTES_MAX as u64);
@@ -72,7 +72,7 @@ fn frame(kind: u8, body: &[u8]) -> Vec<u8> {
 }
 
 /// Some message that no peer or client would send.
-fn nonsense(rng: &mut fastrand::Rng) -> Vec<u8> {
+fn garbage(rng: &mut fastrand::Rng) -> Vec<u8> {
     let some = |rng: &mut fastrand::Rng, max: usize| -> Vec<u8> {
         let len = rng.usize(..max);
         std::iter::repeat_with(|| rng.u8(..)).take(len).collect()

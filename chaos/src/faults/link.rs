@@ -8,7 +8,7 @@ use super::target::{Target, members};
 use super::{FaultContext, FaultState, Inject};
 use crate::testbed::{Host, Shape, Testbed};
 
-/// Spoils all that goes between its targets and everybody else, both ways.
+/// Degrades all links of the targets, in both directions.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Link {
     pub whom: Target,

@@ -21,7 +21,7 @@ const RECOVERED: &str = "recovered_after_ms";
 /// Another: nodes that were damaged beyond repair together, and kept what they had.
 const KEPT: &str = "majority_kept_its_data";
 
-/// Loses a majority.
+/// Destroys a majority of the members.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct LostQuorum {
     /// The lost ones are damaged first, and run until the end comes: nobody may give its data up.

@@ -7,7 +7,7 @@ use super::target::Target;
 use super::{FaultContext, FaultState, Inject, QuorumDemand};
 use crate::history::What;
 
-/// What changes.
+/// A change of membership or leadership.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Change {
@@ -21,7 +21,7 @@ pub enum Change {
     Transfer,
 }
 
-/// Changes the membership, or the leader, in order.
+/// Gracefully changes the membership or the leader.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Membership {
     pub change: Change,

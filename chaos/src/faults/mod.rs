@@ -55,14 +55,14 @@ use crate::testbed::{Host, Testbed};
 /// Who does all this, in histories.
 pub const NEMESIS: &str = "nemesis";
 
-/// What a fault acts on.
+/// The testbed, random number generator and recorder that a fault uses.
 pub struct FaultContext<'a> {
     pub testbed: &'a mut Testbed,
     pub rng: &'a mut fastrand::Rng,
     pub recorder: &'a dyn Recorder,
 }
 
-/// A fault that has begun: what it hit, and what there is to undo.
+/// The state of an active fault: its targets, and the changes to undo.
 #[derive(Debug, Default)]
 pub struct FaultState {
     name: String,
@@ -84,7 +84,7 @@ pub struct FaultState {
     background: JoinSet<()>,
 }
 
-/// What a fault asks of a cluster that has a leader and a majority.
+/// A membership operation of a fault, which needs a leader and a majority.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct QuorumDemand {
     /// Members that are to leave,
@@ -93,7 +93,7 @@ pub struct QuorumDemand {
     pub leaving: usize,
 }
 
-/// What every fault can do.
+/// The interface of every fault.
 trait Inject {
     /// Its name in histories, such as `kill(leader)`.
     fn name(&self) -> String;
@@ -168,7 +168,7 @@ faults! {
     Vanish(vanish),
 }
 
-/// A fault that is going on.
+/// An active fault.
 #[derive(Debug)]
 pub struct Running {
     fault: Fault,

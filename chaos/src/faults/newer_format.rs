@@ -11,8 +11,9 @@ use super::{FaultContext, FaultState, Inject};
 use crate::history::What;
 use crate::testbed::State;
 
-/// Kills nodes and starts them with one slot of a register in the next format: the other slot is whole,
-/// and tempts to a repair. At the end they run on the files that they had.
+/// Kills nodes and restarts them with one slot of a register in the next format. The other slot is
+/// intact, so a node might wrongly repair from it. The original files are restored when the fault
+/// ends.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct NewerFormat {
     pub whom: Target,

@@ -10,7 +10,7 @@ use super::target::{Target, members};
 use super::{FaultContext, FaultState, Inject};
 use crate::testbed::{Host, Testbed};
 
-/// Who does not hear whom.
+/// The shape of a partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Cut {
@@ -33,7 +33,7 @@ pub enum Cut {
     Partial,
 }
 
-/// Cuts the network.
+/// Partitions the network.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Partition {
     pub cut: Cut,

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use super::target::Target;
 use super::{FaultContext, FaultState, Inject};
 
-/// Stops nodes; they go on when it ends.
+/// Freezes nodes until the fault ends.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Pause {
     pub whom: Target,

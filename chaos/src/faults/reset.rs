@@ -8,7 +8,7 @@ use super::target::Target;
 use super::{FaultContext, FaultState, Inject};
 use crate::testbed::Testbed;
 
-/// Ends all connections that its targets have made, at once. New ones can be made.
+/// Closes all outgoing connections of the targets at once. They can reconnect.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Reset {
     pub whom: Target,

@@ -12,7 +12,7 @@ use super::layout::{events, log, register};
 use super::target::Target;
 use super::{FaultContext, FaultState, Inject};
 
-/// What is restored.
+/// The files to roll back.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Old {
@@ -23,7 +23,7 @@ pub enum Old {
     Everything,
 }
 
-/// Copies something of each target, lets it go on, and restores the copy.
+/// Copies files of each target, lets it run on, and then restores the copy.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Rollback {
     pub whom: Target,

@@ -7,8 +7,8 @@ use super::target::members;
 use super::{FaultContext, FaultState, Inject};
 use crate::testbed::State;
 
-/// Restarts all nodes, one after the other; each must vote before the next is stopped. All of it
-/// happens at its beginning.
+/// Restarts all nodes in turn; each must be voting before the next is stopped. The whole restart
+/// happens in `begin`.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct RollingRestart {}
 

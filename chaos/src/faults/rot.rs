@@ -21,7 +21,8 @@ use crate::history::What;
 const WITHIN: Duration = Duration::from_secs(20);
 const LOOK_EVERY: Duration = Duration::from_millis(250);
 
-/// Flips the bit while the node is stopped, as a scrub begins with each start, and waits for the repair.
+/// Flips the bit while the node is stopped, because each start triggers a scrub, and waits for the
+/// repair.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Rot {}
 

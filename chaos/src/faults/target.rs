@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::FaultContext;
 
-/// Whom a fault hits; chosen anew each time it begins, among the members that run.
+/// The nodes that a fault affects, chosen among the running members each time it begins.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Target {

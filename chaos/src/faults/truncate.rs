@@ -11,7 +11,7 @@ use super::layout::{self, events, register};
 use super::target::Target;
 use super::{FaultContext, FaultState, Inject};
 
-/// Cuts off a file of each target.
+/// Truncates a file of each target.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Truncate {
     pub whom: Target,
@@ -27,7 +27,7 @@ impl Inject for Truncate {
 
     async fn begin(&self, scene: &mut FaultContext<'_>) -> Result<FaultState> {
         let work = |dir: &Path, rng: &mut fastrand::Rng| truncate(dir, self.part, self.copies, rng);
-        damage::inflict(scene, self.name(), &self.whom, work).await
+        damage::damage_nodes(scene, self.name(), &self.whom, work).await
     }
 
     async fn end(&self, begun: &mut FaultState, scene: &mut FaultContext<'_>) -> Result<String> {

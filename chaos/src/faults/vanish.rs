@@ -23,7 +23,7 @@ impl Inject for Vanish {
     }
 
     async fn begin(&self, scene: &mut FaultContext<'_>) -> Result<FaultState> {
-        damage::inflict(scene, self.name(), &self.whom, |dir, _| vanish(dir)).await
+        damage::damage_nodes(scene, self.name(), &self.whom, |dir, _| vanish(dir)).await
     }
 
     async fn end(&self, begun: &mut FaultState, scene: &mut FaultContext<'_>) -> Result<String> {

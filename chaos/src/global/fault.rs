@@ -7,7 +7,7 @@ use anyhow::Result;
 use super::world::World;
 use crate::testbed::{Host, Shape};
 
-/// One thing that goes wrong, and is mended.
+/// A fault of a multi-cluster scenario.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub enum GlobalFault {
     /// Leaders die at one moment, and come back.
@@ -26,7 +26,7 @@ pub enum GlobalFault {
     Transfer,
 }
 
-/// Whose leaders.
+/// The clusters whose leaders a fault affects.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Scope {
     Members,
@@ -54,7 +54,7 @@ impl GlobalFault {
     }
 
     /// Does it, and mends what is to be mended.
-    pub async fn befall(self, world: &mut World) -> Result<()> {
+    pub async fn inject(self, world: &mut World) -> Result<()> {
         match self {
             GlobalFault::Kill(place) => kill(world, place).await,
             GlobalFault::Cut { ms } => {
@@ -79,7 +79,7 @@ impl GlobalFault {
                 world.fill_global().await?;
                 let killed = kill(world, Scope::Everywhere).await;
                 tokio::time::sleep(Duration::from_millis(ms)).await;
-                world.relieve_global().await?;
+                world.unfill_global().await?;
                 killed
             }
             GlobalFault::Reload => {
@@ -87,7 +87,7 @@ impl GlobalFault {
                 world.bridges("resume").await
             }
             GlobalFault::Transfer => {
-                for testbed in world.beds_mut() {
+                for testbed in world.testbeds_mut() {
                     testbed.transfer(None).await?;
                 }
                 Ok(())
@@ -98,19 +98,19 @@ impl GlobalFault {
 
 async fn kill(world: &mut World, place: Scope) -> Result<()> {
     let mut killed = Vec::new();
-    for (number, testbed) in world.beds_mut().enumerate() {
+    for (number, testbed) in world.testbeds_mut().enumerate() {
         let is_global = number == 0;
         if place == Scope::Everywhere || is_global == (place == Scope::Global) {
             killed.push((number, testbed.leader().await?));
         }
     }
-    for (number, testbed) in world.beds_mut().enumerate() {
+    for (number, testbed) in world.testbeds_mut().enumerate() {
         for (_, leader) in killed.iter().filter(|(of, _)| *of == number) {
             testbed.kill(&[*leader]).await?;
         }
     }
     tokio::time::sleep(AWAY).await;
-    for (number, testbed) in world.beds_mut().enumerate() {
+    for (number, testbed) in world.testbeds_mut().enumerate() {
         for (_, leader) in killed.iter().filter(|(of, _)| *of == number) {
             testbed.restart(*leader).await?;
         }

@@ -16,7 +16,7 @@ use crate::verdict::Violation;
 /// Events named in one violation.
 const NAMED: usize = 5;
 
-/// Which events of a supplier, by number, are to come to a cluster.
+/// Selects, by number, the events of a supplier that should reach a cluster.
 pub type Wanted<'a> = &'a dyn Fn(u64) -> bool;
 
 /// All of them.

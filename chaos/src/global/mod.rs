@@ -24,7 +24,7 @@ pub use fault::{GlobalFault, Scope};
 pub use run::run;
 pub use table::all;
 
-/// What a run is for, and what goes wrong in it, again and again until its time is over.
+/// A multi-cluster scenario. Its faults repeat until its time is up.
 pub struct Scenario {
     pub name: &'static str,
     /// What it guards; of others, the failure that was published.

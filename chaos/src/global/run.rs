@@ -105,7 +105,7 @@ fn write(out: &Path, verdict: &Verdict) -> Result<()> {
         .with_context(|| format!("write {}", path.display()))
 }
 
-/// What was published in the members, and read everywhere, by cluster.
+/// The events published in the members and read in each cluster.
 struct Seen {
     published: BTreeMap<&'static str, Published>,
     readers: BTreeMap<&'static str, Reader>,
@@ -145,7 +145,7 @@ async fn play(
         tokio::time::sleep(PAUSE).await;
         let trouble: GlobalFault = scenario.faults[played % scenario.faults.len()];
         tracing::info!("{}", trouble.key());
-        trouble.befall(&mut world).await.with_context(|| trouble.key())?;
+        trouble.inject(&mut world).await.with_context(|| trouble.key())?;
         count(trouble.key(), 1);
         played += 1;
     }

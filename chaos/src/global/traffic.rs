@@ -14,7 +14,7 @@ pub const RARE: &str = "rare";
 /// One event of so many is.
 const RARE_EVERY: u64 = 4;
 
-/// What became of the events of one supplier, by number from 0.
+/// The outcomes of one supplier's events, numbered from 0.
 #[derive(Debug, Clone, Default)]
 pub struct Published {
     pub acked: Vec<u64>,
@@ -22,7 +22,7 @@ pub struct Published {
     pub refused: u64,
 }
 
-/// Where an event lies in a channel.
+/// The position of an event in a channel.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Place {
     pub seq: Seq,
@@ -30,7 +30,7 @@ pub struct Place {
     pub path: Vec<ClusterId>,
 }
 
-/// Which events lie in the channel of a cluster, as its durable reader saw them.
+/// The contents of a cluster's channel, as seen by its durable reader.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Read {
     pub home: ClusterId,
@@ -38,7 +38,7 @@ pub struct Read {
     pub places: BTreeMap<String, Vec<Place>>,
 }
 
-/// What a reader has seen so far. Clones show the same.
+/// A durable reader and the events that it has seen. Clones share the state.
 #[derive(Clone)]
 pub struct Reader(Arc<Mutex<Read>>);
 
@@ -61,7 +61,7 @@ fn event(cluster: &str, number: u64, ballast: usize) -> Event {
     event
 }
 
-/// How events are published.
+/// The publish interval and event size.
 #[derive(Debug, Clone, Copy)]
 pub struct Pace {
     /// Between two of them.

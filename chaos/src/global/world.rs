@@ -22,7 +22,7 @@ const NEVER: Duration = Duration::from_millis(500);
 /// Names of the clusters: the global one first.
 pub const NAMES: [&str; 3] = ["global", "north", "south"];
 
-/// See the module. The global cluster is the first testbed.
+/// The testbeds and gateways of a multi-cluster run. The global cluster is the first testbed.
 pub struct World {
     testbeds: Vec<Testbed>,
     gateways: Vec<Gateway>,
@@ -74,7 +74,7 @@ impl World {
     }
 
     /// The same, to do something to their nodes.
-    pub fn beds_mut(&mut self) -> impl Iterator<Item = &mut Testbed> {
+    pub fn testbeds_mut(&mut self) -> impl Iterator<Item = &mut Testbed> {
         self.testbeds.iter_mut()
     }
 
@@ -99,7 +99,7 @@ impl World {
     }
 
     /// It has room again.
-    pub async fn relieve_global(&self) -> Result<()> {
+    pub async fn unfill_global(&self) -> Result<()> {
         self.command(&self.testbeds[0], &["qos", "set", CHANNEL, "max_queue_length=inherit"])
             .await?;
         self.command(&self.testbeds[0], &["proxy", "resume", CHANNEL, READER]).await

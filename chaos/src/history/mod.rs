@@ -12,10 +12,10 @@ use serde::{Deserialize, Serialize};
 pub use file::{Writer, is_torn, read};
 pub use quality::{Cut, Definition, DropReason, EventQos, QosProperties, is_exclusive};
 
-/// Names an event across the whole run; the first eight bytes of its body, little endian.
+/// Identifies an event within a run: the first eight bytes of its body, little endian.
 pub type EventId = u64;
 
-/// One thing that happened.
+/// One entry of a history.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Record {
     /// Microseconds since the run began, on the one clock of the recorder.
@@ -26,7 +26,8 @@ pub struct Record {
     pub what: What,
 }
 
-/// What happened. Numbers of nodes are their ids; durable consumers go by their proxy's name.
+/// The payload of a record. Nodes are identified by id, durable consumers by the name of their
+/// proxy.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "what", rename_all = "snake_case")]
 pub enum What {
@@ -300,7 +301,7 @@ pub enum Phase {
     End,
 }
 
-/// Where a fault stands.
+/// The beginning or end of a fault.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Stage {
@@ -319,7 +320,7 @@ pub enum Outcome<T> {
     Unknown(String),
 }
 
-/// Where an accepted event is.
+/// The position of an accepted event.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Place {
     /// Sequence in the channel; 0: accepted, but the place is not known any more.
@@ -328,7 +329,7 @@ pub struct Place {
     pub duplicate: bool,
 }
 
-/// What a consumer says of an event.
+/// How a consumer settles an event.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Verdict {
@@ -363,7 +364,7 @@ pub struct ClusterView {
     pub channels: Vec<ChannelView>,
 }
 
-/// Who belongs to a cluster, as its leader has it: perhaps not committed yet.
+/// The membership according to the leader. It may not be committed yet.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MembersView {
     pub answered_by: u64,
@@ -382,7 +383,8 @@ pub struct ChannelView {
     pub proxies: Vec<ProxyView>,
 }
 
-/// A durable consumer's ledger: `offered` must be the sum of the others but `in_flight`.
+/// A durable consumer's ledger. `offered` must equal the sum of the other counters except
+/// `in_flight`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ProxyView {
     pub name: String,
@@ -397,8 +399,7 @@ pub struct ProxyView {
     pub in_flight: u64,
 }
 
-/// Takes what happened and stamps it with the time of the run's one clock. Records of one caller
-/// keep their order.
+/// Stamps records with the run's clock and stores them. Records of one caller keep their order.
 pub trait Recorder: Send + Sync + 'static {
     fn record(&self, by: &str, what: What);
 }

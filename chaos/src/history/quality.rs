@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-/// What an event asks of its delivery; all 0: nothing. Moments are milliseconds since the Unix
-/// epoch, by the time of the cluster.
+/// The QoS of an event; all zero means none. Times are milliseconds since the Unix epoch, in
+/// cluster time.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct EventQos {
@@ -41,7 +41,7 @@ impl EventQos {
     }
 }
 
-/// Properties of the quality of service and their values, as `aqueduct qos set` takes them.
+/// QoS properties and their values, as `aqueduct qos set` takes them.
 pub type QosProperties = BTreeMap<String, String>;
 
 /// Whether a consumer with these is exclusive.
@@ -49,7 +49,7 @@ pub fn is_exclusive(qos: &QosProperties) -> bool {
     qos.get("exclusive_consumer").is_some_and(|value| value == "true")
 }
 
-/// What an operator changes about a consumer's proxy.
+/// An operator's change to a consumer's proxy.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Definition {
@@ -57,7 +57,7 @@ pub enum Definition {
     Suspended(bool),
 }
 
-/// From where on a change holds.
+/// The log position at which a change takes effect.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Cut {
     /// Place in the log.
@@ -66,7 +66,7 @@ pub struct Cut {
     pub tenure: u64,
 }
 
-/// How a leader says that an event ended without a consumer.
+/// Why a leader dropped an event without a consumer settling it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum DropReason {

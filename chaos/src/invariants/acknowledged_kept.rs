@@ -28,7 +28,7 @@ pub(super) struct AcknowledgedKept {
     acknowledged: BTreeMap<String, Set>,
     consumers: BTreeMap<String, Consumer>,
     /// Places of those of them that can end by themselves, likewise.
-    mortal: BTreeMap<String, Set>,
+    expirable: BTreeMap<String, Set>,
     definitions: Definitions,
     /// Events published and not yet acknowledged with their place.
     open: HashMap<EventId, Open>,
@@ -129,15 +129,16 @@ impl Invariant for AcknowledgedKept {
         if !drained {
             return Vec::new();
         }
-        let mut found = self.place_the_placeless();
+        let mut found = self.resolve_unplaced();
         for (name, consumer) in &self.consumers {
             let Some(acknowledged) = self.acknowledged.get(&consumer.channel) else { continue };
             let missing = acknowledged.iter().filter(|seq| consumer.misses(*seq));
             let all_end = self.definitions.least(name, "timeout").is_some();
-            let mortal = self.mortal.get(&consumer.channel);
-            let ends = |seq: &u64| all_end || mortal.is_some_and(|mortal| mortal.contains(*seq));
-            let (mortal, immortal): (Vec<u64>, Vec<u64>) = missing.partition(ends);
-            found.extend(consumer.buried_unasked().map(|seq| {
+            let expirable = self.expirable.get(&consumer.channel);
+            let ends =
+                |seq: &u64| all_end || expirable.is_some_and(|expirable| expirable.contains(*seq));
+            let (expirable, immortal): (Vec<u64>, Vec<u64>) = missing.partition(ends);
+            found.extend(consumer.unexplained_dead_letter().map(|seq| {
                 format!("{name} has a dead letter that nobody asked for, such as [{seq}]")
             }));
             let excused = consumer.excused();
@@ -152,7 +153,7 @@ impl Invariant for AcknowledgedKept {
                 ));
                 continue;
             }
-            let named: Vec<u64> = immortal.into_iter().chain(mortal).collect();
+            let named: Vec<u64> = immortal.into_iter().chain(expirable).collect();
             let (count, named) = (named.len() as u64, &named[..named.len().min(NAMED)]);
             if count > excused {
                 self.lost += count - excused;
@@ -185,13 +186,13 @@ impl AcknowledgedKept {
     fn acknowledge(&mut self, open: &Open, seq: u64) {
         entry(&mut self.acknowledged, &open.channel).insert(seq);
         if open.ends {
-            entry(&mut self.mortal, &open.channel).insert(seq);
+            entry(&mut self.expirable, &open.channel).insert(seq);
         }
     }
 
     /// Events acknowledged without a place are where they were seen. Those that nobody saw are
     /// lost if anybody was to see them.
-    fn place_the_placeless(&mut self) -> Vec<String> {
+    fn resolve_unplaced(&mut self) -> Vec<String> {
         let mut unseen = Vec::new();
         for event in std::mem::take(&mut self.placeless) {
             match self.open.remove(&event) {
@@ -235,7 +236,7 @@ impl Consumer {
     }
 
     /// The first dead letter that there is no reason for.
-    fn buried_unasked(&self) -> Option<u64> {
+    fn unexplained_dead_letter(&self) -> Option<u64> {
         self.dead.iter().find(|seq| !self.limited && !self.given_up.contains(*seq))
     }
 }
@@ -286,9 +287,13 @@ mod tests {
         let expired = |story: HistoryBuilder| {
             story.status(view(2, &[ProxyView { expired: 1, ..proxy(1, 0) }]))
         };
-        let mortal = story().subscribed(0).asking(1, stops).published(1, 1).event(2, 2);
-        holds(one(), expired(mortal.clone().delivered(2, 2)));
-        catches(one(), expired(mortal.delivered(1, 1)), "such as [2]; its ledger accounts for 0");
+        let expirable = story().subscribed(0).asking(1, stops).published(1, 1).event(2, 2);
+        holds(one(), expired(expirable.clone().delivered(2, 2)));
+        catches(
+            one(),
+            expired(expirable.delivered(1, 1)),
+            "such as [2]; its ledger accounts for 0",
+        );
         let all = story().subscribed_as(0, &[("timeout", "9")]).event(1, 1);
         holds(one(), expired(all));
     }

@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use crate::history::{Cut, Definition, Outcome, What};
 use crate::table::entry;
 
-/// When a delivery was decided: in this tenure, after one moment and before the other.
+/// Bounds on when a delivery was decided: its tenure, and an interval.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Moment {
     pub tenure: u64,
@@ -20,7 +20,7 @@ pub(super) struct Moment {
     pub before: u64,
 }
 
-/// Which event of a proxy goes first.
+/// The delivery order of a proxy.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Order {
     Fifo,
@@ -149,7 +149,7 @@ impl Definitions {
 
 fn property<'a>(to: &'a Definition, name: &str) -> Option<&'a str> {
     match to {
-        Definition::Qos(wish) => wish.get(name).map(String::as_str),
+        Definition::Qos(qos_of) => qos_of.get(name).map(String::as_str),
         Definition::Suspended(_) => None,
     }
 }
@@ -170,10 +170,10 @@ fn number(value: &str) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::testing::{HistoryBuilder, story, wish};
+    use crate::invariants::testing::{HistoryBuilder, qos_of, story};
 
     fn set(order: &str) -> Definition {
-        Definition::Qos(wish(&[("order_policy", order)]))
+        Definition::Qos(qos_of(&[("order_policy", order)]))
     }
 
     fn of(story: HistoryBuilder) -> Definitions {

@@ -36,7 +36,7 @@ pub(super) struct DuplicatesJustified {
     figures: BTreeMap<&'static str, u64>,
 }
 
-/// Times of something, ascending.
+/// Timestamps in ascending order.
 #[derive(Default)]
 struct Times(Vec<u64>);
 
@@ -59,7 +59,7 @@ struct Consumer {
     unsettled: Times,
 }
 
-/// What is known of an event at a consumer.
+/// The deliveries of one event to one consumer.
 #[derive(Clone, Copy, Default, PartialEq)]
 struct Event {
     /// When it was first delivered: milliseconds since the run began, plus 1.
@@ -77,7 +77,7 @@ struct Duplicate {
     repeats: u64,
 }
 
-/// What happens to all consumers.
+/// Cluster-wide causes of redelivery.
 #[derive(Default)]
 struct Cluster {
     leadership: Times,

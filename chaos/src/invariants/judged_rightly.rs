@@ -79,7 +79,7 @@ struct Consumer {
     ledger: ProxyView,
 }
 
-/// An event that a client got and has said nothing of.
+/// An event that a client received and has not settled.
 struct Out {
     by: String,
     published: u64,

@@ -24,7 +24,7 @@ struct Lane {
     sequences: Table<u64>,
 }
 
-/// Where an event is on its lane.
+/// The lane and lane number of an event.
 #[derive(Clone, Copy, PartialEq)]
 struct Numbered {
     lane: u32,

@@ -57,7 +57,7 @@ const KEPT_EACH: u64 = 10;
 /// Violations kept in all.
 const KEPT: usize = 100;
 
-/// One thing that must hold.
+/// A property that every history must satisfy.
 pub trait Invariant: Send {
     /// Its name in verdicts: short, lower case, with dashes.
     fn name(&self) -> &'static str;
@@ -123,14 +123,14 @@ pub fn names() -> Vec<&'static str> {
     all(&Rules::default()).iter().map(|one| one.name()).collect()
 }
 
-/// Judges a history as it happens, or as it is read.
+/// Checks a live or recorded history against all invariants.
 pub struct Judge {
     invariants: Vec<Judged>,
     violations: Vec<Violation>,
     at: u64,
 }
 
-/// One invariant, and what it met with.
+/// One invariant and its counters.
 struct Judged {
     one: Box<dyn Invariant>,
     /// How often it was broken.
@@ -139,7 +139,7 @@ struct Judged {
     saw: bool,
 }
 
-/// What a judge came to.
+/// The result of checking a history.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Conclusion {
     /// The first of each invariant; see [`Judge::finish`].

@@ -23,7 +23,7 @@ struct Published {
     digest: u32,
     channel: u32,
     /// Attempts that were not refused, or not yet.
-    hopes: u16,
+    live_attempts: u16,
     delivered: bool,
 }
 
@@ -33,7 +33,7 @@ impl Published {
     }
 
     fn was_refused(&self) -> bool {
-        self.delivered && self.hopes == 0
+        self.delivered && self.live_attempts == 0
     }
 }
 
@@ -53,9 +53,9 @@ impl NothingInvented {
             }
         };
         let digest = (digest >> 32) as u32;
-        let fresh = Published { digest, channel, hopes: 0, delivered: false };
+        let fresh = Published { digest, channel, live_attempts: 0, delivered: false };
         let published = self.published.entry(event).or_insert(fresh);
-        published.hopes = published.hopes.saturating_add(1);
+        published.live_attempts = published.live_attempts.saturating_add(1);
         if !published.is_same_event(&fresh) {
             return Err(format!("the run published two events under the id {event}"));
         }
@@ -64,7 +64,7 @@ impl NothingInvented {
 
     fn refused(&mut self, event: EventId) -> Result<(), String> {
         let Some(published) = self.published.get_mut(&event) else { return Ok(()) };
-        published.hopes = published.hopes.saturating_sub(1);
+        published.live_attempts = published.live_attempts.saturating_sub(1);
         if published.was_refused() {
             return Err(format!("event {event} was refused, and had been delivered"));
         }

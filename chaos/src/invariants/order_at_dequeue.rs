@@ -29,10 +29,10 @@ use super::publishes::{Publish, Publishes};
 use crate::history::{EventId, EventQos, Record, What};
 use crate::table::entry;
 
-/// Place in an order: the lowest goes first.
+/// A sort key; the lowest is delivered first.
 type Rank = (i64, u64);
 
-/// An order, and the timeout of the proxy in milliseconds where that is an end as well; 0: none.
+/// A delivery order, and the proxy's timeout in milliseconds if it also sets a deadline (0: none).
 type Rule = (Order, u64);
 
 #[derive(Default)]
@@ -44,7 +44,7 @@ pub(super) struct OrderAtDequeue {
     judged: u64,
 }
 
-/// What one client got in the latest tenure.
+/// The deliveries to one client in the latest tenure.
 #[derive(Default)]
 struct Client {
     tenure: u64,
@@ -57,7 +57,7 @@ struct Client {
     steps: Vec<(Reached, Rank)>,
 }
 
-/// How far the leader had certainly come when it chose an event.
+/// Lower bounds on the leader's log position and time when it chose an event.
 #[derive(Clone, Copy, Default)]
 struct Reached {
     seq: u64,
@@ -276,7 +276,7 @@ mod tests {
     #[test]
     fn under_a_doubtful_order_nothing_is_judged() {
         let story =
-            events("priority").redefine(1, Definition::Qos(wish(&[("order_policy", "fifo")])));
+            events("priority").redefine(1, Definition::Qos(qos_of(&[("order_policy", "fifo")])));
         let after =
             |story: HistoryBuilder| story.delivered_in(7, 4, 4, 400).delivered_in(7, 2, 2, 200);
         holds(one(), after(story.clone()));

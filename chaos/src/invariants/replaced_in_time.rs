@@ -17,7 +17,7 @@ pub(super) struct ReplacedInTime {
     deliveries: BTreeMap<String, Gaps>,
 }
 
-/// How long faults hold up what comes steadily otherwise.
+/// The longest interruption that each fault caused in an otherwise steady stream.
 #[derive(Default)]
 struct Gaps {
     ms_max: u64,

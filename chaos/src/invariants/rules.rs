@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-/// Thresholds. The defaults are for real processes on a busy machine; a simulation, which has no
-/// slow clients or late observers of its own, may set the lags to nearly nothing.
+/// Thresholds of the invariants. The defaults suit real processes on a busy machine. A simulation
+/// has no unplanned delays and may set the lags close to zero.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Rules {
     /// After healing, a consumer with events waiting and a client attached gets one at least this

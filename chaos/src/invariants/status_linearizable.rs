@@ -20,14 +20,14 @@ pub(super) struct StatusLinearizable {
     shown: Floor,
 }
 
-/// What is acknowledged of a channel.
+/// The acknowledged events of a channel.
 #[derive(Default)]
 struct Channel {
     places: Set,
     last: u64,
 }
 
-/// The least that a status must show.
+/// Lower bounds for the counters of a status.
 #[derive(Clone, Default)]
 struct Floor {
     channels: BTreeMap<String, ChannelFloor>,

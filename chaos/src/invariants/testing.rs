@@ -3,8 +3,8 @@
 use super::{Invariant, Judge, Rules};
 use crate::history::*;
 
-/// A history in the making. Unless said otherwise the channel is `c`, the lane `l`, the consumer
-/// `w`, its client `w/1`, an event's number on its lane is its id, and its digest ten times that.
+/// Builds a history. By default the channel is `c`, the lane `l`, the consumer `w` and its client
+/// `w/1`; an event's lane number is its id, and its digest is ten times the id.
 #[derive(Clone)]
 pub(super) struct HistoryBuilder {
     at: u64,
@@ -63,7 +63,7 @@ pub(super) fn in_tenure(mut what: What, of: u64, accepted_ms: u64) -> What {
 }
 
 /// Properties and values.
-pub(super) fn wish(qos: &[(&str, &str)]) -> QosProperties {
+pub(super) fn qos_of(qos: &[(&str, &str)]) -> QosProperties {
     qos.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect()
 }
 
@@ -132,7 +132,7 @@ impl HistoryBuilder {
 
     /// With this set for its proxy.
     pub fn subscribed_as(self, after: u64, qos: &[(&str, &str)]) -> HistoryBuilder {
-        let qos = wish(qos);
+        let qos = qos_of(qos);
         let (consumer, channel) = ("w".into(), "c".into());
         let (max_deliveries, ack_wait_ms, max_in_flight) = (None, 30_000, 4_096);
         self.then(What::Subscribed {

@@ -17,7 +17,7 @@ const MARK: f64 = 2.0;
 /// Distinct colours.
 pub const COLOURS: usize = 8;
 
-/// How values become heights.
+/// Maps values to heights.
 #[derive(Debug, Clone, Copy)]
 pub enum Scale {
     /// From 0 to this.
@@ -69,7 +69,7 @@ fn nice_step(least: f64) -> f64 {
     [1.0, 2.0, 5.0, 10.0].iter().copied().find(of).unwrap_or(10.0) * decade
 }
 
-/// One chart in the making.
+/// A chart under construction.
 pub struct Chart {
     svg: String,
     height: f64,

@@ -14,7 +14,7 @@ const EVENTS: usize = 20_000;
 /// Consumers whose backlog is kept.
 const CONSUMERS: usize = 64;
 
-/// What plots and tables show.
+/// The aggregated data for plots and tables.
 #[derive(Debug, Default)]
 pub struct Gathered {
     /// When the last thing happened, in microseconds since the run began.
@@ -53,7 +53,7 @@ impl FaultSpan {
     }
 }
 
-/// Gathers while a history is read.
+/// Aggregates a history as it is read.
 #[derive(Default)]
 pub struct Gatherer {
     all: Gathered,

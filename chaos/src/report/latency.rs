@@ -3,7 +3,7 @@
 /// Steps: from a microsecond to over an hour.
 const STEPS: usize = 8 * 32;
 
-/// How often which latency was seen.
+/// A latency histogram.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Latencies {
     /// By step; as long as needed.

@@ -18,7 +18,7 @@ const BARS: usize = 24;
 /// Values at times; `None` is a gap.
 type Line = Vec<(f64, Option<f64>)>;
 
-/// A plot with what a reader needs to understand it.
+/// A plot with its title, description and legend.
 pub struct Plot {
     pub title: String,
     pub about: String,

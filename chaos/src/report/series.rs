@@ -5,7 +5,7 @@ const WIDTH: u64 = 100_000;
 /// Buckets kept; beyond it pairs are joined.
 const BUCKETS: usize = 1200;
 
-/// A bucket's content that two neighbours can be joined to.
+/// Bucket contents that can be merged with a neighbour.
 pub trait Join: Default {
     /// Takes the content of the bucket after.
     fn join(&mut self, later: Self);
@@ -17,7 +17,7 @@ impl Join for u64 {
     }
 }
 
-/// The largest of what was seen in a bucket, if anything was.
+/// The maximum of a bucket, if it has any value.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
 pub struct Most(pub Option<u64>);
 

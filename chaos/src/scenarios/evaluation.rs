@@ -70,7 +70,7 @@ const RESTARTED_MAX: &str = "restarted_ms_max";
 /// The fault whose end is timed.
 const LEADER_KILL: &str = "kill(leader)";
 
-/// Judges a run.
+/// Accumulates the records of a run and produces its verdict.
 pub struct Evaluation {
     judge: Judge,
     name: &'static str,
@@ -228,7 +228,7 @@ fn is_excused(violation: &Violation, stalls: &[(u64, u64)]) -> bool {
     ABOUT_TIME.contains(&&*violation.invariant) && stalled_ms >= STALLED_MS
 }
 
-/// Times kills of the leader.
+/// Measures the failover time after each kill of the leader.
 #[derive(Default)]
 struct Failovers {
     /// When events without an answer were published.

@@ -32,7 +32,7 @@ pub use report::judge_again;
 pub use run::{Interruption, Options, StartError, run};
 pub use table::{all, find};
 
-/// What a run is for, and what it consists of.
+/// A named combination of testbed, load, faults and required coverage.
 pub struct Scenario {
     /// Short, lower case, with dashes.
     pub name: &'static str,
@@ -63,7 +63,7 @@ impl Scenario {
     }
 }
 
-/// What a scenario needs of its testbed.
+/// The testbed that a scenario requires.
 #[derive(Debug, Clone)]
 pub struct TestbedNeeds {
     pub network: NetworkKind,

@@ -14,7 +14,7 @@ use crate::faults::{Fault, FaultContext, NEMESIS, QuorumDemand, Running};
 use crate::history::{Recorder, Stage, What};
 use crate::testbed::{State, Testbed};
 
-/// Plays faults on a testbed.
+/// Injects the faults of a plan into a testbed.
 pub struct Nemesis<'a> {
     pub testbed: &'a mut Testbed,
     pub rng: fastrand::Rng,
@@ -59,20 +59,20 @@ impl Nemesis<'_> {
     }
 
     async fn round(&mut self, round: &Round) {
-        let cues = round.cues(&mut self.rng);
+        let transitions = round.transitions(&mut self.rng);
         let mut dying = match round.leader_dies.map(|at| at.draw_ms(&mut self.rng)) {
-            Some(delay) => self.doom_the_leader(delay).await,
+            Some(delay) => self.schedule_leader_kill(delay).await,
             None => None,
         };
         let began = Instant::now();
         let mut running = BTreeMap::<usize, Running>::new();
-        for Transition { at, act, ends } in cues {
+        for Transition { at, act, ends } in transitions {
             tokio::time::sleep_until(began + at).await;
             let fault = &round.acts[act].fault;
             let demand =
                 if ends { running.get(&act).and_then(Running::demands) } else { fault.demands() };
             if let Some(demand) = demand {
-                self.make_way(&demand, act, &mut running, &mut dying).await;
+                self.restore_quorum_for(&demand, act, &mut running, &mut dying).await;
             }
             if !ends {
                 match fault.begin(&mut self.scene()).await {
@@ -85,7 +85,7 @@ impl Nemesis<'_> {
             dying.iter().for_each(PendingKill::nothing_is_asked);
         }
         if let Some(dying) = dying {
-            self.bury(dying).await;
+            self.finish_pending_kill(dying).await;
         }
     }
 
@@ -97,7 +97,7 @@ impl Nemesis<'_> {
 
     /// Before the act asks something of the cluster: if the other faults of the round have left no
     /// majority for it, they end.
-    async fn make_way(
+    async fn restore_quorum_for(
         &mut self,
         demand: &QuorumDemand,
         act: usize,
@@ -116,7 +116,7 @@ impl Nemesis<'_> {
         }
         running.extend(kept.map(|kept| (act, kept)));
         if let Some(pending_kill) = dying.take_if(|pending_kill| pending_kill.is_dead()) {
-            self.bury(pending_kill).await;
+            self.finish_pending_kill(pending_kill).await;
         }
         if let Err(error) = self.restart().await {
             self.failed(&error).await;
@@ -124,7 +124,7 @@ impl Nemesis<'_> {
     }
 
     /// Has the leader die after `delay`, in the background.
-    async fn doom_the_leader(&self, delay: Duration) -> Option<PendingKill> {
+    async fn schedule_leader_kill(&self, delay: Duration) -> Option<PendingKill> {
         match self.testbed.leader().await.and_then(|id| self.testbed.node(id)) {
             Ok(node) => {
                 PendingKill::after(delay, &node, self.testbed.registry(), self.recorder.clone())
@@ -137,7 +137,7 @@ impl Nemesis<'_> {
     }
 
     /// Starts what died again; other faults may have done so, or have taken it out.
-    async fn bury(&mut self, pending_kill: PendingKill) {
+    async fn finish_pending_kill(&mut self, pending_kill: PendingKill) {
         let (node, died) = pending_kill.end(&self.testbed.registry()).await;
         match died {
             Ok(true) => {}
@@ -154,7 +154,7 @@ impl Nemesis<'_> {
     async fn failed(&mut self, error: &anyhow::Error) {
         tracing::warn!("a fault went wrong: {error:#}");
         self.note(note::FAULT_FAILED, format!("{error:#}"));
-        for mended in [self.restart().await, self.admit_again().await] {
+        for mended in [self.restart().await, self.retry_joins().await] {
             if let Err(error) = mended {
                 tracing::warn!("what it left behind could not be mended: {error:#}");
                 self.note(note::FAULT_FAILED, format!("{error:#}"));
@@ -164,7 +164,7 @@ impl Nemesis<'_> {
 
     /// A node that failed to join again is wiped and tries once more; what is left of its first
     /// attempt is taken out.
-    async fn admit_again(&mut self) -> anyhow::Result<()> {
+    async fn retry_joins(&mut self) -> anyhow::Result<()> {
         let nodes = self.testbed.nodes();
         if nodes.iter().all(|node| node.id != 0) {
             return Ok(());
@@ -220,16 +220,16 @@ impl Nemesis<'_> {
         }
         let ids: Vec<u64> = nodes.iter().map(|node| node.id).collect();
         for disk in ids.iter().filter_map(|id| self.testbed.disk(*id).ok()) {
-            disk.relieve().map_err(|e| failed("empty a disk", e))?;
+            disk.unfill().map_err(|e| failed("empty a disk", e))?;
         }
-        let returned = self.testbed.room_returned(&ids).await;
+        let returned = self.testbed.wait_for_space(&ids).await;
         returned.map_err(|e| failed("find room on their disks again", e))?;
         self.restart().await.map_err(|e| failed("start again", e))?;
         if self.testbed.options().rejoins {
             self.testbed.all_ready().await.map_err(|e| failed("take back damaged nodes", e))?;
         }
         self.testbed.leader().await.map_err(|e| failed("have a leader again", e))?;
-        self.admit_again().await.map_err(|e| failed("let a node join again", e))?;
+        self.retry_joins().await.map_err(|e| failed("let a node join again", e))?;
         self.replace().await.map_err(|e| failed("take back nodes that were out", e))?;
         Ok(())
     }

@@ -21,8 +21,8 @@ const SPARED: &str = "leader_spared";
 /// How long a killed process may take to be gone.
 const GONE_WITHIN: Duration = Duration::from_secs(10);
 
-/// A node that is about to die, and does so unless what is asked of the cluster just then could
-/// never be answered without it.
+/// A scheduled kill of a node. It is skipped if a membership operation in progress could never
+/// complete without that node.
 pub struct PendingKill {
     node: u64,
     pid: u32,

@@ -8,8 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::faults::Fault;
 use crate::workloads::Span;
 
-/// The faults of a run: its rounds, one after the other, again and again until the time is over.
-/// Each round comes once at least.
+/// The faults of a run, as rounds that repeat until the time is up. Each round runs at least once.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Plan {
     pub rounds: Vec<Round>,
@@ -40,7 +39,7 @@ pub struct TimedFault {
     pub lasts: Span,
 }
 
-/// One moment of a round: the act of this number begins, or ends.
+/// The beginning or end of one fault of a round, identified by its index.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Transition {
     pub at: Duration,
@@ -101,16 +100,16 @@ impl Round {
     }
 
     /// Draws when everything begins and ends, in order of time.
-    pub fn cues(&self, rng: &mut fastrand::Rng) -> Vec<Transition> {
-        let mut cues = Vec::new();
+    pub fn transitions(&self, rng: &mut fastrand::Rng) -> Vec<Transition> {
+        let mut transitions = Vec::new();
         for (act, TimedFault { at, lasts, .. }) in self.acts.iter().enumerate() {
             let begins = at.draw_ms(rng);
             let ends = begins + lasts.draw_ms(rng);
-            cues.push(Transition { at: begins, act, ends: false });
-            cues.push(Transition { at: ends, act, ends: true });
+            transitions.push(Transition { at: begins, act, ends: false });
+            transitions.push(Transition { at: ends, act, ends: true });
         }
-        cues.sort_by_key(|cue| (cue.at, cue.ends));
-        cues
+        transitions.sort_by_key(|transition| (transition.at, transition.ends));
+        transitions
     }
 }
 
@@ -131,11 +130,14 @@ mod tests {
             Span::ms(0, 2_000),
         );
         for seed in 0..100 {
-            let cues = round.cues(&mut fastrand::Rng::with_seed(seed));
-            assert_eq!(cues, round.cues(&mut fastrand::Rng::with_seed(seed)));
-            assert!(cues.is_sorted_by_key(|cue| cue.at));
+            let transitions = round.transitions(&mut fastrand::Rng::with_seed(seed));
+            assert_eq!(transitions, round.transitions(&mut fastrand::Rng::with_seed(seed)));
+            assert!(transitions.is_sorted_by_key(|transition| transition.at));
             for act in 0..2 {
-                let of_act = cues.iter().filter(|cue| cue.act == act).map(|cue| cue.ends);
+                let of_act = transitions
+                    .iter()
+                    .filter(|transition| transition.act == act)
+                    .map(|transition| transition.ends);
                 assert_eq!(of_act.collect::<Vec<_>>(), [false, true]);
             }
         }

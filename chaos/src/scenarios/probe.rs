@@ -23,7 +23,7 @@ const STATUS_WITHIN: Duration = Duration::from_secs(3);
 /// Looks between two measurements of a node's process.
 const MEASURE_EVERY: u64 = 5;
 
-/// See the module.
+/// Observes real nodes through the admin service.
 pub struct AdminProbe {
     registry: NodeRegistry,
     /// By node and patience, made when needed.

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use crate::faults::QuorumDemand;
 use crate::testbed::NodeInfo;
 
-/// Who belongs to the cluster, and who of them can be counted on now.
+/// The members of the cluster, and those of them that are available now.
 #[derive(Debug, Clone, Default)]
 pub struct Quorum {
     members: BTreeSet<u64>,

@@ -17,13 +17,13 @@ use crate::history::{Outcome, Record, Recorder, What, Writer};
 /// Records that may wait to be written; beyond it those who record wait.
 const WAITING_MAX: usize = 1 << 16;
 
-/// Takes down a run. Ends with [`Recording::finish`].
+/// Writes and evaluates the history of a run. Must be ended with [`Recording::finish`].
 pub struct Recording {
     recorder: Arc<QueueRecorder>,
-    scribe: JoinHandle<Result<Evaluation>>,
+    writer_thread: JoinHandle<Result<Evaluation>>,
 }
 
-/// The side of those who record.
+/// Stamps records and queues them for the writer thread.
 struct QueueRecorder {
     began: Instant,
     /// Held while a record is stamped and queued, so that the file is in the order of time.
@@ -52,7 +52,7 @@ impl Recording {
         let mut writer =
             Writer::create(path).with_context(|| format!("create {}", path.display()))?;
         let (sender, records) = sync_channel::<Record>(WAITING_MAX);
-        let scribe = std::thread::Builder::new().name("scribe".into()).spawn(move || {
+        let writer_thread = std::thread::Builder::new().name("scribe".into()).spawn(move || {
             for record in records {
                 writer.write(&record).context("write the history")?;
                 if let Some(violation) = evaluation.observe(&record) {
@@ -72,7 +72,7 @@ impl Recording {
             queue: Mutex::new(Some(sender)),
             published: AtomicU64::new(0),
         });
-        Ok(Recording { recorder, scribe })
+        Ok(Recording { recorder, writer_thread })
     }
 
     /// What takes the records.
@@ -91,6 +91,6 @@ impl Recording {
     /// The history could not be written.
     pub fn finish(self) -> Result<Evaluation> {
         drop(self.recorder.queue.lock().take());
-        self.scribe.join().map_err(|_| anyhow::anyhow!("the scribe panicked"))?
+        self.writer_thread.join().map_err(|_| anyhow::anyhow!("the scribe panicked"))?
     }
 }

@@ -79,7 +79,7 @@ impl Options {
 /// A load on real nodes.
 type RealLoad = Running<TcpNet, TokioRuntime>;
 
-/// What all parts of a run share.
+/// State shared by all phases of a run.
 struct Run<'a> {
     scenario: &'a Scenario,
     nodes: usize,
@@ -89,7 +89,7 @@ struct Run<'a> {
     recorder: Arc<dyn Recorder>,
 }
 
-/// Why a run does not begin: it makes no sense as it was asked for.
+/// The options of a run are invalid, so it does not start.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
     #[error(
@@ -116,7 +116,7 @@ impl StartError {
     }
 }
 
-/// A run was told to end; how, for people.
+/// A human-readable reason why a run was interrupted.
 pub type Interruption = &'static str;
 
 impl Options {
@@ -137,7 +137,7 @@ impl Options {
     }
 
     /// Takes the run's directory, which is this run's alone until what is returned is dropped.
-    fn occupy(&self) -> Result<File, StartError> {
+    fn lock_dir(&self) -> Result<File, StartError> {
         let refused = |error| StartError::directory(&self.out, error);
         std::fs::create_dir_all(&self.out).map_err(refused)?;
         let dir = File::open(&self.out).map_err(refused)?;
@@ -166,7 +166,7 @@ pub async fn run(
 ) -> Result<Verdict> {
     let dir = &options.out;
     let binary = options.check(scenario)?;
-    let _ours = options.occupy()?;
+    let _ours = options.lock_dir()?;
     let mut rng = fastrand::Rng::with_seed(options.seed);
     let load = (scenario.load)(&mut rng);
     let plan = (scenario.plan)(&mut rng);
@@ -179,13 +179,13 @@ pub async fn run(
         next_binary: options.next_binary.clone(),
         recorder: recording.recorder(),
     };
-    run.introduce();
+    run.record_header();
     let testbed_dir = dir.join("bed");
     let mut was_interrupted = false;
     make_empty(&testbed_dir).with_context(|| format!("make room in {}", testbed_dir.display()))?;
     // What is given up halfway takes the testbed down with it.
     let done = tokio::select! {
-        done = run.carry_out(&testbed_dir, binary, load, plan, rng, &recording) => done,
+        done = run.execute(&testbed_dir, binary, load, plan, rng, &recording) => done,
         how = interrupted => {
             was_interrupted = true;
             Err(anyhow::anyhow!("interrupted by {how}"))
@@ -229,7 +229,7 @@ impl Run<'_> {
     }
 
     /// The first records: what this is.
-    fn introduce(&self) {
+    fn record_header(&self) {
         self.note(note::SCENARIO, 1, self.scenario.name);
         self.note(note::SEED, self.seed, "");
         self.note(note::NODES, self.nodes as u64, "");
@@ -237,7 +237,7 @@ impl Run<'_> {
     }
 
     /// `dir`: for everything of the testbed.
-    async fn carry_out(
+    async fn execute(
         &self,
         dir: &Path,
         binary: PathBuf,
@@ -297,7 +297,7 @@ impl Run<'_> {
             () = self.play(&mut nemesis, &plan, recording) => {}
             () = watching.follow(&running) => {}
         }
-        self.settle(&mut nemesis, running, watching).await
+        self.heal_and_drain(&mut nemesis, running, watching).await
     }
 
     async fn begin_load(
@@ -343,7 +343,7 @@ impl Run<'_> {
     }
 
     /// Everything after the faults.
-    async fn settle(
+    async fn heal_and_drain(
         &self,
         nemesis: &mut Nemesis<'_>,
         mut running: RealLoad,
@@ -354,7 +354,7 @@ impl Run<'_> {
         } else {
             self.note(note::HEALED, 1, "");
         }
-        watching.look_around(&running);
+        watching.poll_nodes(&running);
         self.phase(Phase::Heal);
         tokio::time::sleep(HEAL_FOR).await;
         let quiet = running.quiet(QUIET_WITHIN).await;
@@ -377,7 +377,7 @@ impl Run<'_> {
             let usage = watching.probe.usage_once_within(most, SPACE_WITHIN).await;
             usage.into_iter().for_each(|used| self.recorder.record("run", used));
         }
-        watching.look_around(&running);
+        watching.poll_nodes(&running);
         self.phase(Phase::End);
         let audited = self.audit(nemesis.testbed).await;
         running.stop().await;
@@ -408,7 +408,7 @@ impl Run<'_> {
     }
 }
 
-/// Has nodes looked at that were not there before, and tells of processes that end by themselves.
+/// Starts polling newly added nodes, and records unexpected process exits.
 struct NodeWatcher {
     registry: NodeRegistry,
     probe: Arc<AdminProbe>,
@@ -421,7 +421,7 @@ struct NodeWatcher {
 }
 
 impl NodeWatcher {
-    fn look_around(&mut self, running: &RealLoad) {
+    fn poll_nodes(&mut self, running: &RealLoad) {
         for node in self.registry.nodes() {
             let told = self.told.entry(node.host).or_default();
             for id in node.cleared.iter().skip(told.0) {
@@ -447,7 +447,7 @@ impl NodeWatcher {
     /// Goes on for ever.
     async fn follow(&mut self, running: &RealLoad) {
         loop {
-            self.look_around(running);
+            self.poll_nodes(running);
             tokio::time::sleep(LOOK_EVERY).await;
         }
     }

@@ -21,7 +21,7 @@ const LATE: Duration = Duration::from_millis(300);
 /// A sync of a few bytes that takes so long had no disk.
 const SLOW: Duration = Duration::from_millis(400);
 
-/// Measures until it is dropped, and records when the machine stands still.
+/// Records stalls of the test machine until it is dropped.
 pub struct StallMonitor {
     over: Arc<AtomicBool>,
     measuring: Option<JoinHandle<()>>,

@@ -26,9 +26,9 @@ use crate::history::{NodeView, Recorder, What};
 const SUPERVISED_MS: u64 = 800;
 
 /// How often a node that waits for room looks.
-const ROOM_EVERY: Duration = Duration::from_millis(200);
+const SPACE_POLL_EVERY: Duration = Duration::from_millis(200);
 
-/// Everything there is. Clones share it.
+/// A simulated cluster. Clones share it.
 #[derive(Clone)]
 pub struct Cluster(Arc<Inner>);
 
@@ -44,7 +44,7 @@ struct Inner {
     looked_at: AtomicU64,
 }
 
-/// Where a node lives: a disk and a clock that outlast its processes.
+/// A simulated machine: a disk and a clock that outlive its processes.
 struct Host {
     /// The node's id; that of a host that has not joined is 0.
     id: u64,
@@ -63,7 +63,7 @@ struct Host {
     /// A bit of it flipped, whether that was noticed or not.
     damaged: bool,
     /// All that was damaged are relocated events, which it gets from others: in these files.
-    curable: bool,
+    repairable: bool,
     wounds: Vec<String>,
     /// The last committed entry that was looked at.
     seen: u64,
@@ -82,7 +82,7 @@ enum State {
     Retired,
 }
 
-/// Numbers of hosts; a node keeps its host's number as its id while the cluster is as founded.
+/// The number of a host. A founding node's id equals the number of its host.
 pub type Slot = u64;
 
 impl Cluster {
@@ -157,7 +157,7 @@ impl Cluster {
             leave: 0,
             failing_sync: 0,
             damaged: false,
-            curable: false,
+            repairable: false,
             wounds: Vec::new(),
             seen: 0,
             hashed: 0,
@@ -187,7 +187,7 @@ impl Cluster {
         });
         let Some((node, life, disk, env)) = prepared else { return };
         let host = self.0.site.node(slot);
-        self.0.fabric.light(&host);
+        self.0.fabric.end_silence(&host);
         let (cluster, net) = (self.clone(), self.0.fabric.host(host));
         let site = self.0.site.clone();
         let place = node::Place { site, slot, id: node, founding: id.is_some() };
@@ -217,7 +217,7 @@ impl Cluster {
             Started::Full(reason) => {
                 env.die();
                 self.host(slot, |host| host.state = State::Down);
-                self.wait_for_room(slot, &reason);
+                self.wait_for_space(slot, &reason);
             }
             Started::Failed(reason) => {
                 env.die();
@@ -241,7 +241,7 @@ impl Cluster {
         if full.is_some() {
             // The process lives, and nothing that it wrote is lost.
             self.kill(slot, Left::Everything, false);
-            return self.wait_for_room(slot, &format!("{failure:?}"));
+            return self.wait_for_space(slot, &format!("{failure:?}"));
         }
         self.note("exits", &format!("host {slot}: {failure:?} removed: {removed}"));
         if !removed {
@@ -260,16 +260,16 @@ impl Cluster {
 
     /// Does what a node does whose disk is full: gives up its ballast, and begins another life when
     /// there is room.
-    fn wait_for_room(&self, slot: Slot, why: &str) {
+    fn wait_for_space(&self, slot: Slot, why: &str) {
         self.hold(slot);
         self.note("waited_for_room", &format!("host {slot}: {why}"));
         let cluster = self.clone();
         let again: Pin<Box<dyn Future<Output = ()> + Send>> = Box::pin(async move {
             loop {
-                SimRuntime::sleep(ROOM_EVERY).await;
+                SimRuntime::sleep(SPACE_POLL_EVERY).await;
                 let room = cluster.disk(slot, |disk| {
                     let ballast = Ballast::new(Arc::new(disk.clone()), node::SPACE.ballast);
-                    ballast.give_up().is_ok() && ballast.is_room_for(node::ROOM_TO_OPEN)
+                    ballast.give_up().is_ok() && ballast.is_room_for(node::SPACE_TO_OPEN)
                 });
                 if room != Some(false) {
                     break;
@@ -407,29 +407,29 @@ impl Cluster {
     }
 
     /// What kind of file was damaged.
-    pub fn damage_is_curable(&self, slot: Slot, first: bool, curable: bool) {
-        self.host(slot, |host| host.curable = curable && (first || host.curable));
+    pub fn set_repairable(&self, slot: Slot, first: bool, repairable: bool) {
+        self.host(slot, |host| host.repairable = repairable && (first || host.repairable));
     }
 
     /// This file was damaged, and must not stay so.
-    pub fn wound(&self, slot: Slot, file: &str) {
+    pub fn mark_file_damaged(&self, slot: Slot, file: &str) {
         self.host(slot, |host| host.wounds.push(file.to_owned()));
     }
 
     /// Whether no file that was damaged is there any more: what is repaired is written anew.
-    pub fn is_mended(&self, slot: Slot) -> bool {
+    pub fn is_repaired(&self, slot: Slot) -> bool {
         let is_gone = |disk: &MemDisk, file: &String| !disk.paths().contains(file);
         self.host(slot, |host| host.wounds.iter().all(|file| is_gone(&host.disk, file)))
             == Some(true)
     }
 
     /// Damaged, in a way that it mends itself.
-    pub fn is_curable(&self, slot: Slot) -> bool {
-        self.is_up(slot) && self.host(slot, |host| host.curable) == Some(true)
+    pub fn is_repairable(&self, slot: Slot) -> bool {
+        self.is_up(slot) && self.host(slot, |host| host.repairable) == Some(true)
     }
 
     /// It counts as sound again.
-    pub fn cured(&self, slot: Slot) {
+    pub fn mark_repaired(&self, slot: Slot) {
         self.host(slot, |host| {
             host.damaged = false;
             host.wounds.clear();

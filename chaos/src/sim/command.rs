@@ -23,31 +23,31 @@ use crate::verdict::{Coverage, RunResult, Violation};
 /// Runs that shortening a schedule may take.
 const SHORTEN_RUNS: usize = 80;
 
-/// What to simulate.
+/// Options of the `sim` command.
 #[derive(Debug, Clone, Args)]
 pub struct SimArgs {
-    /// How many seeds to run
+    /// Number of seeds to run
     #[arg(long, default_value_t = 100, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     pub seeds: u64,
-    /// The first of them
+    /// First seed to run
     #[arg(long, default_value_t = 0, value_name = "S")]
     pub from: u64,
-    /// Run just this seed
+    /// Run only this seed
     #[arg(long, value_name = "S", group = "one", conflicts_with_all = ["seeds", "from"])]
     pub seed: Option<u64>,
-    /// Run this plan (JSON, as --show prints it) instead of a seed's own
+    /// Run the plan in this file (JSON, as printed by --show)
     #[arg(long, value_name = "FILE", group = "one", conflicts_with_all = ["seeds", "from"])]
     pub plan: Option<PathBuf>,
-    /// Write every record of the run to this file; with --seed or --plan
+    /// Write every record of the run to this file; requires --seed or --plan
     #[arg(long, value_name = "FILE", requires = "one")]
     pub trace: Option<PathBuf>,
-    /// Print the plan and do not run it; with --seed or --plan
+    /// Print the plan without running it; requires --seed or --plan
     #[arg(long, requires = "one", conflicts_with = "trace")]
     pub show: bool,
-    /// Simulate clusters that exchange events over a global one, instead of one cluster
+    /// Simulate several clusters that exchange events through a global cluster
     #[arg(long)]
     pub global: bool,
-    /// Have this many of them beside the global one, each a single node
+    /// Number of single-node member clusters, in addition to the global cluster
     #[arg(long, value_name = "N", requires = "global", conflicts_with = "plan", value_parser = clap::value_parser!(u16).range(1..=200))]
     pub members: Option<u16>,
     /// Stop at the first seed that fails
@@ -56,12 +56,12 @@ pub struct SimArgs {
     /// Do not shorten the schedules of failing seeds
     #[arg(long)]
     pub no_shorten: bool,
-    /// Seeds that run at a time; default: one per core
+    /// Number of seeds to run in parallel [default: one per core]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..))]
     pub jobs: Option<u16>,
 }
 
-/// What many seeds came to.
+/// The results of a batch of seeds.
 #[derive(Debug, Default, Serialize)]
 pub struct Summary {
     pub seeds: u64,

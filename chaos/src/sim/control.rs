@@ -26,7 +26,11 @@ impl Cluster {
     ///
     /// # Errors
     /// What the cluster refuses; the last reason if there was no answer for so long.
-    pub async fn insist(&self, command: Command, longest: Duration) -> Result<Reply, Rejection> {
+    pub async fn propose_until_answered(
+        &self,
+        command: Command,
+        longest: Duration,
+    ) -> Result<Reply, Rejection> {
         let deadline = now() + longest;
         let mut last = Rejection::new(Code::NoLeader, "nobody leads");
         while now() < deadline {

@@ -2,7 +2,7 @@
 
 use crate::verdict::Coverage;
 
-/// What must have happened in a number of seeds.
+/// The coverage required of a batch of seeds.
 pub struct Needed {
     /// So many seeds are enough to meet with everything.
     pub enough_seeds: u64,

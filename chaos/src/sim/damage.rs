@@ -30,11 +30,11 @@ impl Cluster {
             disk.flip_bit(&path, bit).then_some((path, bit))
         });
         if let Some(Some((path, bit))) = flipped {
-            self.wound(slot, &path);
+            self.mark_file_damaged(slot, &path);
             let where_ = format!("{path} bit {bit}");
             let (node, how) = (self.id(slot), "a bit flipped".to_string());
             self.note("bits_flipped", &format!("node {node}: {where_}"));
-            self.damage_is_curable(slot, first, where_.contains("seg-"));
+            self.set_repairable(slot, first, where_.contains("seg-"));
             let touched = What::Touched { node, file: where_, how, harmless: false };
             self.record("nemesis", touched);
         }
@@ -65,8 +65,8 @@ impl Cluster {
         });
         if let Some(Some(bit)) = flipped {
             let node = self.id(slot);
-            self.wound(slot, file);
-            self.damage_is_curable(slot, true, true);
+            self.mark_file_damaged(slot, file);
+            self.set_repairable(slot, true, true);
             self.note("rotted", &format!("node {node}: {file} bit {bit}"));
             let (file, how) = (file.clone(), "a bit flipped".to_string());
             self.record("nemesis", What::Touched { node, file, how, harmless: false });
@@ -95,7 +95,7 @@ impl Cluster {
             _ => What::Touched { node, file, how, harmless: false },
         };
         self.note("logs_lost", &format!("node {node}"));
-        self.damage_is_curable(slot, false, false);
+        self.set_repairable(slot, false, false);
         self.record("nemesis", damage);
         self.release(slot).await;
     }

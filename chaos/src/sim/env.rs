@@ -14,14 +14,14 @@ use openraft_rt_sim::{SimInstant, SimRuntime};
 use parking_lot::Mutex;
 
 /// Wall time at the beginning of every simulation, since the Unix epoch.
-const DAWN: Duration = Duration::from_secs(1_800_000_000);
+const START_TIME: Duration = Duration::from_secs(1_800_000_000);
 
 /// Virtual time since the simulation began.
 pub fn now() -> Duration {
     SimInstant::now().elapsed_since_start()
 }
 
-/// The one source of chance of a simulation; clones share it.
+/// The single random number generator of a simulation. Clones share it.
 #[derive(Clone)]
 pub struct SharedRng(Arc<Mutex<fastrand::Rng>>);
 
@@ -35,7 +35,7 @@ impl SharedRng {
     }
 }
 
-/// One life of one process: its runtime ends with it.
+/// The runtime of one simulated process. Its tasks end when the process dies.
 #[derive(Clone)]
 pub struct SimEnv(Arc<ProcessState>);
 
@@ -109,7 +109,7 @@ impl Runtime for SimEnv {
     }
 
     fn wall(&self) -> Duration {
-        let wall = DAWN + self.drifted(now());
+        let wall = START_TIME + self.drifted(now());
         let ahead = self.0.ahead_ms.load(Ordering::Relaxed);
         let shift = Duration::from_millis(ahead.unsigned_abs());
         if ahead >= 0 { wall + shift } else { wall.saturating_sub(shift) }

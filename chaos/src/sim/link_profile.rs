@@ -8,8 +8,8 @@ use serde::{Deserialize, Serialize};
 /// How long a lost segment takes to be sent again, the first time; doubles each time.
 const RESEND_AFTER: Duration = Duration::from_millis(200);
 
-/// The condition of a directed link. A stream is a TCP stream: what is lost is sent again later,
-/// and everything behind it waits.
+/// The quality of a directed link. As in TCP, a lost segment is resent later and delays everything
+/// behind it.
 #[derive(Clone, Copy, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct LinkProfile {

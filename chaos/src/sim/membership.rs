@@ -98,18 +98,18 @@ impl Cluster {
 
     /// Waits for nodes to mend themselves that can: whose relocated events were damaged, whether
     /// anybody read them or not. Says no if one does not.
-    pub async fn mend_damaged(&self, longest: Duration) -> bool {
-        for slot in self.damaged().into_iter().filter(|slot| self.is_curable(*slot)) {
+    pub async fn wait_for_repairs(&self, longest: Duration) -> bool {
+        for slot in self.damaged().into_iter().filter(|slot| self.is_repairable(*slot)) {
             let damage = || self.replica(slot).map(|replica| replica.status().damage);
             let quiet = || damage().is_some_and(|damage| damage.suspects.is_empty());
-            let whole = || quiet() && self.is_mended(slot);
+            let whole = || quiet() && self.is_repaired(slot);
             if !until(longest, whole).await {
                 return false;
             }
             if damage().is_some_and(|damage| damage.repaired > 0) {
                 self.note("mended", &format!("node {}", self.id(slot)));
             }
-            self.cured(slot);
+            self.mark_repaired(slot);
         }
         true
     }

@@ -19,7 +19,7 @@ const CHANGE_MAX: Duration = Duration::from_secs(6);
 const REMOVAL_MAX_MS: u64 = 3_000;
 
 /// Lets the schedule begin; each step runs on its own, and undoes itself.
-pub fn unleash(cluster: &Cluster, steps: &[Timed]) {
+pub fn schedule_faults(cluster: &Cluster, steps: &[Timed]) {
     for timed in steps.iter().cloned() {
         let cluster = cluster.clone();
         drop(SimRuntime::spawn(async move {
@@ -50,7 +50,7 @@ impl Cluster {
                 });
                 let moment = self.chance().draw(|chance| chance.u64(1..200));
                 SimRuntime::sleep(ms(moment)).await;
-                self.black_out(&slots, for_ms).await;
+                self.cut_power(&slots, for_ms).await;
             }
             Step::CutPowerAtRemoval { changes, for_ms, .. } => {
                 slots.iter().for_each(|slot| {
@@ -62,7 +62,7 @@ impl Cluster {
                     SimRuntime::sleep(ms(1)).await;
                     waited += 1;
                 }
-                self.black_out(&slots, for_ms).await;
+                self.cut_power(&slots, for_ms).await;
             }
             Step::Restart { for_ms, .. } => {
                 for slot in &slots {
@@ -80,7 +80,7 @@ impl Cluster {
             Step::Storm { weather, for_ms } => {
                 self.fabric().set_profile(weather);
                 SimRuntime::sleep(ms(for_ms)).await;
-                self.fabric().clear_up();
+                self.fabric().reset_profile();
             }
             Step::BadLink { weather, for_ms, .. } => {
                 self.bad_links(&slots, weather, for_ms).await;
@@ -145,7 +145,7 @@ impl Cluster {
     }
 
     /// Takes the power from nodes without a word.
-    async fn black_out(&self, slots: &[Slot], for_ms: u64) {
+    async fn cut_power(&self, slots: &[Slot], for_ms: u64) {
         slots.iter().for_each(|slot| self.hold(*slot));
         slots.iter().for_each(|slot| self.kill(*slot, Left::Some, true));
         self.revive(slots, for_ms).await;

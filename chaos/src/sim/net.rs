@@ -31,21 +31,21 @@ const ASKED_EVERY: Duration = Duration::from_secs(5);
 /// Streams that wait to be accepted; a dial beyond it is refused.
 const BACKLOG: usize = 128;
 
-/// One host's view of the network. The host of an address is what precedes its colon.
+/// One host's view of the network. The host of an address is the part before the colon.
 #[derive(Clone)]
 pub struct SimNet {
     host: String,
     fabric: Fabric,
 }
 
-/// The network as whoever controls the world sees it. Clones share it.
+/// The control interface of the simulated network. Clones share it.
 #[derive(Clone)]
 pub struct Fabric(Arc<Mutex<State>>);
 
 pub(super) struct State {
     chance: SharedRng,
     /// Without any fault.
-    calm: LinkProfile,
+    baseline: LinkProfile,
     weather: LinkProfile,
     /// Links that differ from the rest.
     local: BTreeMap<Link, LinkProfile>,
@@ -62,7 +62,7 @@ pub(super) struct State {
     next_port: u32,
 }
 
-/// From one host to another.
+/// A directed link between two hosts.
 pub type Link = (String, String);
 
 fn host_of(addr: &str) -> &str {
@@ -78,7 +78,7 @@ impl Fabric {
     pub fn new(chance: SharedRng, weather: LinkProfile) -> Fabric {
         Fabric(Arc::new(Mutex::new(State {
             chance,
-            calm: weather,
+            baseline: weather,
             weather,
             local: BTreeMap::new(),
             blocked: BTreeMap::new(),
@@ -112,9 +112,9 @@ impl Fabric {
     }
 
     /// Brings back the weather of the beginning.
-    pub fn clear_up(&self) {
+    pub fn reset_profile(&self) {
         let mut state = self.lock();
-        state.weather = state.calm;
+        state.weather = state.baseline;
     }
 
     /// Changes the weather of one directed link; `None`: to that of all the others.
@@ -161,7 +161,7 @@ impl Fabric {
     }
 
     /// A host's processes end. Loudly: the other ends hear a reset. Silently: nobody answers at all until
-    /// [`Fabric::light`], and the other ends hear nothing for as long as the product has TCP wait.
+    /// [`Fabric::end_silence`], and the other ends hear nothing for as long as the product has TCP wait.
     pub fn die(&self, host: &str, silently: bool) {
         let mut state = self.lock();
         state.listeners.retain(|addr, _| host_of(addr) != host);
@@ -190,7 +190,7 @@ impl Fabric {
 
     /// A host that died silently answers again, be it with refusals: also to those who ask whether
     /// what they are connected to is still there.
-    pub fn light(&self, host: &str) {
+    pub fn end_silence(&self, host: &str) {
         let mut state = self.lock();
         if state.dark.remove(host) {
             let lost = |pipe: &&mut Pipe| pipe.link.0 == host && pipe.writer_gone;
@@ -205,7 +205,7 @@ impl State {
         self.blocked.contains_key(link)
     }
 
-    pub fn is_dark(&self, host: &str) -> bool {
+    pub fn is_silent(&self, host: &str) -> bool {
         self.dark.contains(host)
     }
 
@@ -242,7 +242,7 @@ impl SimNet {
         let back = (host.to_owned(), self.host.clone());
         let domain = domain_of(host);
         let is_open = domain == domain_of(&self.host) || state.public.contains(domain);
-        is_open && !state.is_blocked(&there) && !state.is_blocked(&back) && !state.is_dark(host)
+        is_open && !state.is_blocked(&there) && !state.is_blocked(&back) && !state.is_silent(host)
     }
 
     fn one_way(&self, from: &str, to: &str) -> Duration {

@@ -37,8 +37,8 @@ const SCRUB_PAUSE: Duration = Duration::from_secs(3);
 pub const SPACE: SpaceOptions =
     SpaceOptions { floor: 32 << 10, ballast: 64 << 10, reserve: 48 << 10 };
 /// Room without which it does not open its disk.
-pub const ROOM_TO_OPEN: u64 = 32 << 10;
-/// What a node is made of, while its process lives.
+pub const SPACE_TO_OPEN: u64 = 32 << 10;
+/// The components of a running node.
 pub struct Process {
     pub env: SimEnv,
     pub replica: Replica<SimEnv>,
@@ -50,7 +50,7 @@ pub struct Process {
     pub goodbye: WatchSender<bool>,
 }
 
-/// How a start went.
+/// The outcome of starting a node.
 pub enum Started {
     Up(Process),
     Quarantined(String),
@@ -60,7 +60,7 @@ pub enum Started {
     Failed(String),
 }
 
-/// Which node lives where.
+/// The site, host and id of a node.
 #[derive(Debug, Clone)]
 pub struct NodeLocation {
     pub site: Site,
@@ -180,7 +180,7 @@ struct Services<E: RaftRuntime> {
 #[derive(Clone)]
 struct ConnectionHandler(Arc<Services<SimEnv>>);
 
-/// A caller that said hello and was not answered yet.
+/// An accepted connection whose hello has not been answered yet.
 struct Connection {
     hello: Hello,
     reader: Reader<SimStream>,

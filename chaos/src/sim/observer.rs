@@ -55,7 +55,7 @@ impl Cluster {
                 let (index, term) = (entry.id.index, entry.id.term);
                 self.record(&by, What::Committed { node, index, term, digest });
                 if self.is_news(index) {
-                    self.tell_judgements(&by, &replica, index, entry.body);
+                    self.record_drops(&by, &replica, index, entry.body);
                 }
             }
         }
@@ -66,7 +66,7 @@ impl Cluster {
     }
 
     /// Takes down what leaders judged, from an entry that nobody looked at before.
-    fn tell_judgements(&self, by: &str, replica: &Replica<SimEnv>, index: u64, entry: Bytes) {
+    fn record_drops(&self, by: &str, replica: &Replica<SimEnv>, index: u64, entry: Bytes) {
         // Entries of consensus itself are no batches.
         let Ok(batch) = Batch::decode(entry) else { return };
         let (tenure, stamp_us) = (batch.tenure.0, batch.stamp.0);

@@ -11,7 +11,7 @@ use super::net::Link;
 /// Bytes on their way before the writer waits.
 const WINDOW: usize = 256 << 10;
 
-/// How a direction ends.
+/// How a pipe is closed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum End {
     /// Nothing more will come.

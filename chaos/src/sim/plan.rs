@@ -18,7 +18,7 @@ pub const HEAL_FOR: Duration = Duration::from_secs(3);
 /// Everything must be settled this long after the load ended.
 pub const DRAIN_MAX: Duration = Duration::from_secs(40);
 
-/// A whole run.
+/// The plan of a single-cluster run.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Plan {
@@ -30,7 +30,7 @@ pub struct Plan {
     pub steps: Vec<Timed>,
 }
 
-/// A cluster as it is founded.
+/// The initial configuration of a cluster.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Founding {
@@ -42,8 +42,7 @@ pub struct Founding {
     pub ahead_ms: Vec<i64>,
 }
 
-/// What a node's storage takes, small enough that everything rotates, snapshots and purges within
-/// seconds.
+/// Storage settings, small enough that rotation, snapshots and purging happen within seconds.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Sizes {
@@ -64,7 +63,7 @@ pub struct Timed {
     pub step: Step,
 }
 
-/// Whom a fault hits, found out when it begins.
+/// The target of a fault, resolved when it begins.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Who {
@@ -76,7 +75,7 @@ pub enum Who {
     All,
 }
 
-/// What a crash leaves of that which was not synced.
+/// How much unsynced data survives a crash.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Left {
@@ -108,7 +107,7 @@ pub enum Cut {
     Clients(Who),
 }
 
-/// A fault, with its own end: leaving one out leaves the others what they are.
+/// A fault, including its duration, so that removing one step does not affect the others.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 pub enum Step {
@@ -233,7 +232,7 @@ pub fn draw(seed: u64) -> Plan {
     let mut rng = fastrand::Rng::with_seed(seed ^ 0xa9_0e_dc_75);
     let rng = &mut rng;
     let nodes = *pick(rng, &[3, 3, 3, 5]);
-    let calm = LinkProfile {
+    let baseline = LinkProfile {
         latency_us: rng.u64(50..1500),
         jitter_us: rng.u64(0..1500),
         loss_per_mille: 0,
@@ -241,7 +240,7 @@ pub fn draw(seed: u64) -> Plan {
     Plan {
         seed,
         cluster: founding(rng, nodes),
-        weather: calm,
+        weather: baseline,
         load: exclusive(qualified(load(rng), seed), seed),
         steps: steps(rng),
     }

@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use super::run::Simulation;
 
-/// What the command line asks for makes no sense.
+/// The command line or the plan that it names is invalid.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub struct UsageError(pub String);

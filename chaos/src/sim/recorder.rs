@@ -23,7 +23,7 @@ pub struct SimRecorder {
 
 struct RecorderState {
     /// Found by others.
-    accused: Vec<Violation>,
+    reported: Vec<Violation>,
     /// Each cluster is judged by itself.
     judges: BTreeMap<String, Judge>,
     rules: Rules,
@@ -35,7 +35,7 @@ struct RecorderState {
     line: Vec<u8>,
 }
 
-/// What a simulation leaves behind.
+/// The violations, coverage and trace hash of a simulation.
 pub struct Findings {
     pub violations: Vec<Violation>,
     pub coverage: Coverage,
@@ -48,7 +48,7 @@ impl SimRecorder {
     /// With a trace, every record is also written there, a line each.
     pub fn new(rules: Rules, trace: Option<File>) -> SimRecorder {
         let notes = RecorderState {
-            accused: Vec::new(),
+            reported: Vec::new(),
             judges: BTreeMap::new(),
             rules,
             hash: Xxh3::new(),
@@ -67,14 +67,14 @@ impl SimRecorder {
     }
 
     /// Takes down what somebody else found wrong.
-    pub fn accuse(&self, violation: Violation) {
+    pub fn report_violation(&self, violation: Violation) {
         let mut notes = self.lock();
         notes.first.get_or_insert_with(|| violation.clone());
-        notes.accused.push(violation);
+        notes.reported.push(violation);
     }
 
     /// Whether something was found wrong.
-    pub fn is_alarmed(&self) -> bool {
+    pub fn has_violation(&self) -> bool {
         self.lock().first.is_some()
     }
 
@@ -84,7 +84,7 @@ impl SimRecorder {
         if let Some(trace) = &mut notes.trace {
             let _ = trace.flush();
         }
-        let mut violations = std::mem::take(&mut notes.accused);
+        let mut violations = std::mem::take(&mut notes.reported);
         for (cluster, judge) in std::mem::take(&mut notes.judges) {
             let Conclusion { violations: found, figures, .. } = judge.conclude(drained);
             violations.extend(found.into_iter().map(|violation| in_cluster(&cluster, violation)));

@@ -15,7 +15,7 @@ use serde::de::DeserializeOwned;
 use super::cluster::{Cluster, until};
 use super::coverage::{self, Needed};
 use super::env::{SharedRng, SimEnv, now};
-use super::nemesis::unleash;
+use super::nemesis::schedule_faults;
 use super::net::Fabric;
 use super::plan::{DRAIN_MAX, FAULTS_FOR, HEAL_FOR, Plan, Timed};
 use super::recorder::{Findings, SimRecorder};
@@ -34,7 +34,7 @@ const LAST_ASK: u64 = 1 << 32;
 /// A healed cluster has a leader, all its members and all their entries after this long.
 const CONVERGE_MAX: Duration = Duration::from_secs(20);
 
-/// What became of a run.
+/// The outcome of a run.
 pub struct RunOutcome {
     pub findings: Findings,
     /// Virtual time it took.
@@ -57,7 +57,7 @@ pub fn watch_panics() {
     }));
 }
 
-/// Something that can be simulated, and again with fewer faults.
+/// A plan that can be run, and rerun with fewer faults.
 pub trait Simulation: Clone + Serialize + DeserializeOwned + Sync {
     /// A fault and when it begins.
     type Step: Clone + Serialize;
@@ -163,20 +163,20 @@ async fn play(plan: &Plan, scribe: SimRecorder) -> Ended {
     running.watch(&probe_and_control, &slots, ASK_EVERY, ASK_EVERY);
     running.operate(&probe_and_control);
     phase(Phase::Faults);
-    unleash(&cluster, &plan.steps);
-    if alarmed_within(&scribe, FAULTS_FOR).await {
+    schedule_faults(&cluster, &plan.steps);
+    if violation_within(&scribe, FAULTS_FOR).await {
         return Ended::Alarmed;
     }
     if let Err(what) = heal(&cluster, plan.seed.is_multiple_of(2)).await {
-        return if scribe.is_alarmed() { Ended::Alarmed } else { Ended::Stuck(what) };
+        return if scribe.has_violation() { Ended::Alarmed } else { Ended::Stuck(what) };
     }
     phase(Phase::Heal);
-    if alarmed_within(&scribe, HEAL_FOR).await {
+    if violation_within(&scribe, HEAL_FOR).await {
         return Ended::Alarmed;
     }
     phase(Phase::Drain);
     let ended = settle(&cluster, &mut running).await;
-    if scribe.is_alarmed() {
+    if scribe.has_violation() {
         return Ended::Alarmed;
     }
     if let Err(what) = ended {
@@ -188,7 +188,7 @@ async fn play(plan: &Plan, scribe: SimRecorder) -> Ended {
     workloads::ask(&cluster, &scribe, "observer", &last, 1).await;
     cluster.observe();
     cluster.audit().await;
-    if scribe.is_alarmed() { Ended::Alarmed } else { Ended::Drained }
+    if scribe.has_violation() { Ended::Alarmed } else { Ended::Drained }
 }
 
 type Loaded = Running<super::net::SimNet, SimEnv>;
@@ -213,8 +213,8 @@ async fn look(cluster: Cluster) {
 }
 
 /// Waits, unless something is found wrong before.
-async fn alarmed_within(scribe: &SimRecorder, time: Duration) -> bool {
-    until(time, || scribe.is_alarmed()).await
+async fn violation_within(scribe: &SimRecorder, time: Duration) -> bool {
+    until(time, || scribe.has_violation()).await
 }
 
 /// Waits until all nodes that are not damaged are there, and one leads.
@@ -238,7 +238,7 @@ async fn heal(cluster: &Cluster, reads_damage: bool) -> Result<(), String> {
     } else {
         cluster.rot();
     }
-    if !cluster.mend_damaged(CONVERGE_MAX).await {
+    if !cluster.wait_for_repairs(CONVERGE_MAX).await {
         return Err(format!("a damaged node does not mend itself: {}", cluster.describe()));
     }
     if !cluster.replace_damaged(CONVERGE_MAX).await {

@@ -3,7 +3,7 @@
 use aqueduct::consensus::Member;
 use aqueduct::types::{ClusterId, NodeId};
 
-/// A cluster's id, and what its hosts are called.
+/// A cluster's id and the domain of its hosts.
 #[derive(Debug, Clone)]
 pub struct Site {
     pub cluster: ClusterId,

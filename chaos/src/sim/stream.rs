@@ -40,7 +40,7 @@ impl SimStream {
     }
 }
 
-/// What a reader finds.
+/// The result of polling a pipe.
 enum Found {
     Bytes(Bytes),
     Over(End),
@@ -136,7 +136,7 @@ impl AsyncWrite for SimStream {
         if deaf {
             // Answered with a reset, if the host still answers and the way back is open.
             let back = (link.1.clone(), link.0.clone());
-            let answered = !state.is_dark(&link.1) && !state.is_blocked(&link);
+            let answered = !state.is_silent(&link.1) && !state.is_blocked(&link);
             let heard = state.arrival(&back).saturating_sub(now()) + due;
             // Once: it wakes the reader, who may be in the same task and write again.
             let back = state.pipes.get_mut(&self.read).filter(|pipe| answered && !pipe.is_reset());

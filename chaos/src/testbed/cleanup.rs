@@ -15,7 +15,7 @@ use super::disk::unmount_patiently;
 /// Below the system's directory for temporary files, followed by the number of the user.
 const DIR: &str = "aqueduct-beds";
 
-/// A process that is meant even if its number is used again.
+/// Identifies a process even if its pid is reused.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 struct ProcessId {
     pid: u32,
@@ -23,7 +23,7 @@ struct ProcessId {
     started: u64,
 }
 
-/// What is in a file of notes.
+/// The contents of a cleanup file.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 struct Resources {
     owner: ProcessId,
@@ -31,7 +31,7 @@ struct Resources {
     mounts: Vec<PathBuf>,
 }
 
-/// The notes of a living testbed. The file goes when this is dropped.
+/// The cleanup file of a running testbed. Dropping it deletes the file.
 #[derive(Debug)]
 pub struct CleanupFile {
     path: PathBuf,

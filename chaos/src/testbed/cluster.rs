@@ -94,10 +94,10 @@ impl Testbed {
     {
         let deadline = Instant::now() + SOON;
         loop {
-            let Err(error) = ask().await else { return self.dismiss(id) };
+            let Err(error) = ask().await else { return self.mark_removed(id) };
             let members = self.admin().cluster().await.map(|answer| answer.value.members);
             if members.is_ok_and(|members| members.iter().all(|member| member.id.0 != id)) {
-                return self.dismiss(id);
+                return self.mark_removed(id);
             }
             if Instant::now() > deadline {
                 return Err(error).with_context(|| format!("take node {id} out"));

@@ -22,7 +22,7 @@ const UNMOUNT_WITHIN: Duration = Duration::from_secs(10);
 /// Less than this is not worth filling.
 const BLOCK_BYTES: u64 = 4096;
 
-/// One node's disk. Clones mean the same disk.
+/// One node's disk. Clones refer to the same disk.
 #[derive(Debug, Clone)]
 pub struct Disk {
     kind: DiskKind,
@@ -103,7 +103,7 @@ impl Disk {
     }
 
     /// Gives back what [`Disk::fill`] took.
-    pub fn relieve(&self) -> Result<()> {
+    pub fn unfill(&self) -> Result<()> {
         match std::fs::remove_file(self.ballast()) {
             Err(error) if error.kind() != std::io::ErrorKind::NotFound => Err(error.into()),
             _ => Ok(()),
@@ -154,7 +154,8 @@ impl Disk {
     }
 }
 
-/// A disk that can be cut off in no time. Must be dropped before the disk is unmounted.
+/// An open handle that cuts a disk's power without delay. Must be dropped before the disk is
+/// unmounted.
 pub struct PowerSwitch(File);
 
 impl PowerSwitch {

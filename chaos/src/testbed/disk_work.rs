@@ -6,7 +6,7 @@ use std::sync::mpsc::{Receiver, Sender, channel};
 use anyhow::{Context, Result};
 use parking_lot::Mutex;
 
-/// See the module.
+/// Tracks disk operations in progress.
 pub struct DiskWork {
     /// Each piece of work holds one of these until it is done.
     hold: Option<Sender<()>>,

@@ -17,7 +17,7 @@ pub enum NetworkKind {
     Proxies,
 }
 
-/// What the nodes' data lies on.
+/// The kind of storage for node data.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum DiskKind {

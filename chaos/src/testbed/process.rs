@@ -26,7 +26,7 @@ pub struct Process {
     watcher: JoinHandle<()>,
 }
 
-/// A line on a node's stdout. What else is in it is of no interest here.
+/// The lines on a node's stdout that the testbed reacts to.
 #[derive(Deserialize)]
 #[serde(tag = "event", rename_all = "snake_case")]
 enum Line {

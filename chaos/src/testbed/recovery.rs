@@ -13,7 +13,7 @@ use tokio::process::Command;
 use super::testbed::Testbed;
 use crate::history::{ChannelView, ClusterView, ProxyView};
 
-/// What `aqueduct recover` says of a log. What else is in it is of no interest here.
+/// The fields of the output of `aqueduct recover` that are used here.
 #[derive(Deserialize)]
 struct Recovery {
     known: Known,
@@ -25,7 +25,7 @@ struct Known {
     last_index: u64,
 }
 
-/// What `aqueduct snapshot dump` says.
+/// The output of `aqueduct snapshot dump`.
 #[derive(Deserialize)]
 struct Store {
     /// The newest first.

@@ -102,7 +102,7 @@ impl NodeInfo {
     }
 }
 
-/// All nodes. Clones show the same.
+/// The current state of all nodes. Clones share it.
 #[derive(Debug, Clone)]
 pub struct NodeRegistry(watch::Sender<Vec<NodeInfo>>);
 
@@ -126,7 +126,7 @@ impl NodeRegistry {
     }
 
     /// The node that has this id, or had it before it gave its data up.
-    pub fn heir(&self, id: u64) -> Result<NodeInfo> {
+    pub fn successor(&self, id: u64) -> Result<NodeInfo> {
         let nodes = self.0.borrow();
         let found = nodes.iter().find(|node| node.id == id || node.cleared.contains(&id)).cloned();
         found.with_context(|| format!("there is no node {id}, and there was none"))

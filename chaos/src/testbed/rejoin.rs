@@ -15,14 +15,14 @@ impl Testbed {
     /// Kills the process that was `node` once, whatever it is now, and starts it again. Says no if
     /// there was none.
     pub async fn start_over(&mut self, node: u64) -> Result<bool> {
-        let host = self.registry().heir(node)?.host;
+        let host = self.registry().successor(node)?.host;
         self.start_over_at(host).await
     }
 
     /// Waits until what was `node` is a voter under another id; that id, and when it said that it is
     /// ready, which it does as soon as it votes.
     pub async fn rejoined(&mut self, node: u64) -> Result<(u64, Instant)> {
-        let host = self.registry().heir(node)?.host;
+        let host = self.registry().successor(node)?.host;
         let settled = |at: &NodeInfo| {
             let another = at.state == State::Ready && at.id != node;
             another || !at.state.is_running()

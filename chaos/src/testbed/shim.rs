@@ -21,7 +21,7 @@ const CLOCK_OFFSET_NS: u64 = 16;
 const COUNTS: u64 = 24;
 const CONTROL_BYTES: u64 = 4096;
 
-/// What the shim has done in a node's processes so far.
+/// Counters of a node's shim, summed over all of the node's processes.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct ShimCounts {
     pub syncs: u64,
@@ -35,7 +35,7 @@ pub struct ShimCounts {
     pub writes_after_failure: u64,
 }
 
-/// The control file of one node's shim. What it says outlives the node's process.
+/// The control file of one node's shim. Its settings outlive the node's process.
 #[derive(Debug)]
 pub struct ShimControl {
     file: File,

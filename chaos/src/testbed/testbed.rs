@@ -21,13 +21,13 @@ use super::shim::{self, ShimControl};
 /// How long a node may take from its start to its first word. Machines under test are busy.
 pub const READY_WITHIN: Duration = Duration::from_secs(120);
 /// How long a node may take to go on after its disk has room.
-const ROOM_WITHIN: Duration = Duration::from_secs(60);
+const SPACE_WITHIN: Duration = Duration::from_secs(60);
 /// How long a node may take to end when told to.
 const ENDED_WITHIN: Duration = Duration::from_secs(30);
 /// How long a killed process may take to be gone.
 const KILLED_WITHIN: Duration = Duration::from_secs(10);
 
-/// Nodes, disks and a network. See the module.
+/// A cluster of real nodes with their disks and network.
 pub struct Testbed {
     options: TestbedOptions,
     registry: NodeRegistry,
@@ -40,7 +40,7 @@ pub struct Testbed {
     cleanup: CleanupFile,
 }
 
-/// Where a node lives, whether or not it does.
+/// The resources of one host, which outlive its processes.
 struct NodeSlot {
     disk: Disk,
     addresses: Addresses,
@@ -134,7 +134,7 @@ impl Testbed {
         self.registry.add(describe(host, &disk, &addresses, self.path(host, "log")));
         self.slots.insert(host, NodeSlot { disk, addresses, shim, entry, process: None });
         self.launch_at(host)?;
-        self.first_word(host).await?;
+        self.wait_for_startup(host).await?;
         self.member_at(host)
     }
 
@@ -154,7 +154,7 @@ impl Testbed {
     pub async fn restart(&mut self, id: u64) -> Result<State> {
         let host = self.node(id)?.host;
         self.launch_at(host)?;
-        self.first_word(host).await
+        self.wait_for_startup(host).await
     }
 
     /// Kills whatever runs at a host, and starts it again without waiting. Says no if nothing ran.
@@ -177,19 +177,19 @@ impl Testbed {
             self.launch(*id)?;
         }
         for id in ids {
-            self.first_word(self.node(*id)?.host).await?;
+            self.wait_for_startup(self.node(*id)?.host).await?;
         }
         Ok(())
     }
 
     /// Waits until those of the nodes that wait for room have found it, by themselves; which these
     /// were.
-    pub async fn room_returned(&mut self, ids: &[u64]) -> Result<Vec<u64>> {
+    pub async fn wait_for_space(&mut self, ids: &[u64]) -> Result<Vec<u64>> {
         let waits =
             |node: &&NodeInfo| ids.contains(&node.id) && matches!(node.state, State::Full(_));
         let waiting: Vec<u64> = self.nodes().iter().filter(waits).map(|node| node.id).collect();
         let returned = |nodes: &[NodeInfo]| !nodes.iter().any(|node| waits(&node));
-        self.registry.until("nodes take part again that have room", ROOM_WITHIN, returned).await?;
+        self.registry.until("nodes take part again that have room", SPACE_WITHIN, returned).await?;
         Ok(waiting)
     }
 
@@ -250,21 +250,22 @@ impl Testbed {
         self.disk_work.run(move || disk.wipe()).await?;
         let entry = self.entry();
         self.registry.change(info.host, info.life, |node| (node.id, node.member) = (0, false));
-        self.slots.get_mut(&info.host).context("a node without a seat")?.entry = entry;
+        self.slots.get_mut(&info.host).context("the node has no slot in the testbed")?.entry =
+            entry;
         self.launch_at(info.host)?;
-        self.first_word(info.host).await?;
+        self.wait_for_startup(info.host).await?;
         self.member_at(info.host)
     }
 
     /// The cluster does not count on this node any more.
-    pub(super) fn dismiss(&self, id: u64) -> Result<()> {
+    pub(super) fn mark_removed(&self, id: u64) -> Result<()> {
         let NodeInfo { host, life, .. } = self.node(id)?;
         self.registry.change(host, life, |node| node.member = false);
         Ok(())
     }
 
     fn slot(&self, id: u64) -> Result<&NodeSlot> {
-        self.slots.get(&self.node(id)?.host).context("a node without a seat")
+        self.slots.get(&self.node(id)?.host).context("the node has no slot in the testbed")
     }
 
     fn path(&self, host: Host, extension: &str) -> PathBuf {
@@ -283,9 +284,9 @@ impl Testbed {
 
     pub(super) fn launch_at(&mut self, host: Host) -> Result<()> {
         let config = self.write_config(host)?;
-        let slot = self.slots.get_mut(&host).context("a node without a seat")?;
+        let slot = self.slots.get_mut(&host).context("the node has no slot in the testbed")?;
         let nodes = self.registry.nodes();
-        let node = nodes.iter().find(|node| node.host == host).context("a seat without a node")?;
+        let node = nodes.iter().find(|node| node.host == host).context("the slot has no node")?;
         if node.state.is_running() {
             bail!("node {} is still running", node.id);
         }
@@ -312,7 +313,7 @@ impl Testbed {
     }
 
     fn write_config(&self, host: Host) -> Result<PathBuf> {
-        let slot = self.slots.get(&host).context("a node without a seat")?;
+        let slot = self.slots.get(&host).context("the node has no slot in the testbed")?;
         let Addresses { listen, reached } = &slot.addresses;
         let mut text = format!("data_dir = {:?}\ninsecure_bind = true\n", slot.disk.data_dir());
         let keys = ["listen", "peer", "admin", "http"];
@@ -332,7 +333,7 @@ impl Testbed {
     }
 
     /// Waits until the node's present life is no longer starting.
-    async fn first_word(&self, host: Host) -> Result<State> {
+    async fn wait_for_startup(&self, host: Host) -> Result<State> {
         let of =
             |nodes: &[NodeInfo]| nodes.iter().find(|n| n.host == host).map(|n| n.state.clone());
         let spoken = |nodes: &[NodeInfo]| of(nodes) != Some(State::Starting);

@@ -9,7 +9,7 @@ use aqueduct::transport::Net;
 use super::{ClientTimeouts, World};
 use crate::history::What;
 
-/// How far a load has come.
+/// The phase of a load.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum LoadPhase {
     Load,
@@ -21,14 +21,14 @@ pub enum LoadPhase {
     Stop,
 }
 
-/// One part of a load.
+/// State common to all actors of a load.
 pub struct Actor<N, E> {
     pub world: World<N, E>,
     /// Its name in records.
     pub by: String,
     pub patience: ClientTimeouts,
     pub rng: fastrand::Rng,
-    pub course: Watch<LoadPhase>,
+    pub phase: Watch<LoadPhase>,
 }
 
 /// Pause before a client that could not be made is tried again.
@@ -49,30 +49,30 @@ impl<N: Net, E: Runtime> Actor<N, E> {
     }
 
     /// Whether the load has come so far, or nobody steers it any more.
-    pub fn reached(&self, course: LoadPhase) -> bool {
-        self.course.peek() >= course
+    pub fn reached(&self, phase: LoadPhase) -> bool {
+        self.phase.peek() >= phase
     }
 
     /// Waits until the load has come so far; also ends if nobody steers it any more.
-    pub fn until(&self, course: LoadPhase) -> impl Future<Output = ()> + Send + 'static {
-        let mut news = self.course.clone();
+    pub fn until(&self, phase: LoadPhase) -> impl Future<Output = ()> + Send + 'static {
+        let mut news = self.phase.clone();
         async move {
             // `None` means that the load was dropped, which ends everything.
-            news.wait_for(|now| *now >= course).await;
+            news.wait_for(|now| *now >= phase).await;
         }
     }
 
     /// Sleeps; wakes early and says no if the load comes so far before.
-    pub async fn pause(&self, time: Duration, course: LoadPhase) -> bool {
+    pub async fn pause(&self, time: Duration, phase: LoadPhase) -> bool {
         tokio::select! {
             biased;
-            () = self.until(course) => false,
+            () = self.until(phase) => false,
             () = self.world.env.sleep(time) => true,
         }
     }
 
     /// A client, tried for until there is one. `None`: the load came so far before.
-    pub async fn client(&self, course: LoadPhase) -> Option<Client> {
+    pub async fn client(&self, phase: LoadPhase) -> Option<Client> {
         let connecting = async {
             loop {
                 match self.world.client(&self.by, &self.patience).await {
@@ -83,7 +83,7 @@ impl<N: Net, E: Runtime> Actor<N, E> {
         };
         tokio::select! {
             biased;
-            () = self.until(course) => None,
+            () = self.until(phase) => None,
             client = connecting => Some(client),
         }
     }

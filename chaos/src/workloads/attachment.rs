@@ -9,7 +9,7 @@ use super::operator::changes;
 use super::supplier::valid;
 use super::{ConsumerSpec, Mode};
 
-/// See the module.
+/// A push or pull attachment to a durable consumer.
 pub enum Attachment {
     Push(Subscriber),
     Pull(Puller, u32),

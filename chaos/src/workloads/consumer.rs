@@ -12,7 +12,7 @@ use super::attachment::Attachment;
 use super::{ConsumerSpec, lane_number};
 use crate::history::{Outcome, Verdict, What, body};
 
-/// See the module.
+/// One client of a durable consumer.
 pub struct ConsumerClient<N, E> {
     actor: Actor<N, E>,
     spec: ConsumerSpec,
@@ -25,7 +25,7 @@ const HELD_MAX: usize = 4_096;
 /// Pause after an attachment that failed.
 const AGAIN: Duration = Duration::from_millis(100);
 
-/// Verdicts of a common kind.
+/// Events that are settled with the same verdict.
 struct Group {
     verdict: Verdict,
     delay_ms: u64,

@@ -8,7 +8,7 @@ use crate::history::{EventId, EventQos};
 /// Numbers remembered: what has an answer and lies further back is forgotten.
 const REMEMBERED: usize = 4_096;
 
-/// What is known of a number.
+/// The known outcome of publishing a lane number.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum PublishState {
     /// Given to a client, and no answer heard.
@@ -28,7 +28,7 @@ pub struct Entry {
     pub known: PublishState,
 }
 
-/// Where to begin on a lane that is taken up again.
+/// Where to restart when a lane is reopened.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Resume {
     /// At the first number that had no answer.
@@ -39,7 +39,7 @@ pub enum Resume {
     Overlap(u64),
 }
 
-/// The numbers of one lane. A number stands for one event as long as it is remembered.
+/// The numbers of one lane. A number identifies the same event for as long as it is remembered.
 #[derive(Debug, Default)]
 pub struct LaneJournal {
     entries: BTreeMap<u64, Entry>,

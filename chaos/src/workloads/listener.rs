@@ -16,7 +16,7 @@ use crate::history::What;
 /// Pause after an attachment that failed.
 const AGAIN: Duration = Duration::from_millis(200);
 
-/// See the module.
+/// An ephemeral consumer.
 pub struct Listener<N, E> {
     pub actor: Actor<N, E>,
     pub spec: ListenerSpec,

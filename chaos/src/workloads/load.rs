@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::history::{EventQos, QosProperties};
 
-/// Who publishes and who consumes, and how they behave.
+/// The suppliers and consumers of a run, and their behaviour.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Load {
@@ -41,7 +41,7 @@ impl Default for Load {
     }
 }
 
-/// From how much to how much; what is drawn lies between, both included.
+/// An inclusive range from which values are drawn.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Span {
@@ -121,7 +121,7 @@ impl Default for SupplierSpec {
     }
 }
 
-/// What events ask for, each by its own chance.
+/// The probability and range of each QoS property of events.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct EventQosSpec {
@@ -180,7 +180,7 @@ impl EventQosSpec {
     }
 }
 
-/// Somebody who changes what is set for durable consumers, and suspends and resumes them.
+/// The timing of an operator that reconfigures, suspends and resumes durable consumers.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct OperatorSpec {
@@ -238,8 +238,7 @@ impl ConsumerSpec {
     }
 }
 
-/// What the clients of a consumer do with an event: with these probabilities something odd, else
-/// they acknowledge it.
+/// The probabilities with which a consumer's clients do something other than ack an event.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Behaviour {
@@ -304,7 +303,7 @@ impl ListenerSpec {
     }
 }
 
-/// How patient the clients are with a server; see the product's client options.
+/// Connection timeouts of the clients; see the client's `Options`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct ClientTimeouts {

@@ -58,7 +58,7 @@ pub use running::Running;
 
 use crate::history::Recorder;
 
-/// Where a load runs.
+/// The network, runtime, servers and recorder that a load uses.
 pub struct World<N, E> {
     /// The network as the client of this name sees it.
     pub net: Arc<dyn Fn(&str) -> N + Send + Sync>,

@@ -10,8 +10,8 @@ use aqueduct::transport::Net;
 use super::actor::{Actor, LoadPhase};
 use crate::history::{ClusterView, Outcome, Recorder, What};
 
-/// How nodes are looked at: over the admin service on real nodes, directly in the simulation.
-/// Every answer comes in bounded time.
+/// Observes nodes: through the admin service for real nodes, directly in the simulation. Every call
+/// completes in bounded time.
 pub trait Probe: Send + Sync + 'static {
     /// The nodes to look at now: those that are there, and those that should be.
     fn nodes(&self) -> Vec<u64>;
@@ -43,7 +43,7 @@ pub async fn ask(
     view
 }
 
-/// Asks for linearizable statuses, through one node after the other.
+/// Polls for linearizable statuses, through each node in turn.
 pub struct StatusPoller<N, E, Y> {
     pub actor: Actor<N, E>,
     pub probe: Arc<Y>,
@@ -66,7 +66,7 @@ impl<N: Net, E: Runtime, Y: Probe> StatusPoller<N, E, Y> {
     }
 }
 
-/// Looks at one node.
+/// Polls one node.
 pub struct NodePoller<N, E, Y> {
     pub actor: Actor<N, E>,
     pub probe: Arc<Y>,

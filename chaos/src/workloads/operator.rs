@@ -17,8 +17,8 @@ use crate::history::{Cut, Definition, Outcome, QosProperties, What};
 /// Pause before a change that did not certainly happen is asked for again.
 const AGAIN: Duration = Duration::from_millis(100);
 
-/// How consumers are defined anew: over the admin service on real nodes, directly in the
-/// simulation. Every answer comes in bounded time.
+/// Reconfigures consumers: through the admin service for real nodes, directly in the simulation.
+/// Every call completes in bounded time.
 pub trait Control: Send + Sync + 'static {
     /// Changes the proxy of this name.
     fn redefine(
@@ -33,14 +33,14 @@ pub trait Control: Send + Sync + 'static {
 ///
 /// # Errors
 /// There is no such property for a proxy, or it cannot have that value.
-pub fn changes(wish: &QosProperties) -> Result<Vec<QosChange>, Rejection> {
-    read_wish(Level::Proxy, wish).map_err(|faults| {
+pub fn changes(properties: &QosProperties) -> Result<Vec<QosChange>, Rejection> {
+    read_wish(Level::Proxy, properties).map_err(|faults| {
         let faults: Vec<String> = faults.into_iter().map(|fault| fault.message).collect();
         Rejection::new(Code::InvalidQos, faults.join("; "))
     })
 }
 
-/// See the module.
+/// The actor that reconfigures, suspends and resumes consumers.
 pub struct Operator<N, E, H> {
     actor: Actor<N, E>,
     control: Arc<H>,
@@ -72,8 +72,8 @@ impl<N: Net, E: Runtime, H: Control> Operator<N, E, H> {
             if self.actor.rng.u8(..6) == 0 {
                 self.interrupt(whom).await;
             } else {
-                let wish = draw(&mut self.actor.rng);
-                self.redefine(whom, Definition::Qos(wish)).await;
+                let properties = draw(&mut self.actor.rng);
+                self.redefine(whom, Definition::Qos(properties)).await;
             }
         }
         while let Some(whom) = self.suspended.first().copied() {
@@ -136,18 +136,18 @@ fn draw(rng: &mut fastrand::Rng) -> QosProperties {
         ("rate_limit", &["inherit", "inherit", "500", "2000"]),
         ("redelivery_delay", &["inherit", "10/100/800", "50", "200/400"]),
     ];
-    let mut wish = QosProperties::new();
+    let mut properties = QosProperties::new();
     for _ in 0..rng.usize(1..3) {
         let (name, values) = choices[rng.usize(..choices.len())];
         let value = values[rng.usize(..values.len())];
-        wish.insert(name.to_string(), value.to_string());
+        properties.insert(name.to_string(), value.to_string());
     }
-    wish
+    properties
 }
 
 /// Properties that a consumer of the load may begin with.
 pub fn draw_beginning(rng: &mut fastrand::Rng) -> QosProperties {
-    let mut wish = draw(rng);
-    wish.retain(|_, value| value != "inherit");
-    wish
+    let mut properties = draw(rng);
+    properties.retain(|_, value| value != "inherit");
+    properties
 }

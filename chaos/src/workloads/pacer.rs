@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-/// Keeps a rate on average, and forgets what was missed while nothing moved.
+/// Maintains an average rate, without catching up after a long stall.
 pub struct Pacer {
     rate: u64,
     began: Option<Duration>,

@@ -28,13 +28,13 @@ const DRAIN_LOOK: Duration = Duration::from_millis(200);
 /// How long reading a channel of dead letters may take.
 const READ_MAX: Duration = Duration::from_secs(20);
 
-/// A load that runs. Dropping it stops everything without waiting.
+/// A running load. Dropping it stops all actors without waiting.
 pub struct Running<N, E> {
     world: World<N, E>,
     load: Load,
     seed: u64,
     /// Not tokio's, which wakes in an order of chance.
-    course: WatchSender<LoadPhase>,
+    phase: WatchSender<LoadPhase>,
     news: Watch<LoadPhase>,
     /// Everybody holds a sender for as long as it lives.
     suppliers: WaitGroup,
@@ -44,11 +44,11 @@ pub struct Running<N, E> {
 
 impl<N, E> Drop for Running<N, E> {
     fn drop(&mut self) {
-        self.course.set(LoadPhase::Stop);
+        self.phase.set(LoadPhase::Stop);
     }
 }
 
-/// Tells when the last of many is gone.
+/// Waits until all tasks of a group have ended.
 struct WaitGroup {
     ticket: Option<mpsc::Sender<()>>,
     gone: mpsc::Receiver<()>,
@@ -77,12 +77,12 @@ impl Load {
         world: World<N, E>,
         seed: u64,
     ) -> anyhow::Result<Running<N, E>> {
-        let (course, news) = watch(LoadPhase::Load);
+        let (phase, news) = watch(LoadPhase::Load);
         let mut running = Running {
             world,
             load: self,
             seed,
-            course,
+            phase,
             news,
             suppliers: WaitGroup::new(),
             others: WaitGroup::new(),
@@ -107,7 +107,7 @@ impl<N: Net, E: Runtime> Running<N, E> {
             by,
             patience: self.load.patience.clone(),
             rng: fastrand::Rng::with_seed(seed),
-            course: self.news.clone(),
+            phase: self.news.clone(),
         }
     }
 
@@ -199,7 +199,7 @@ impl<N: Net, E: Runtime> Running<N, E> {
     /// No new events from here on; waits until every supplier has the answers it can get, at most
     /// so long. Says whether they all ended.
     pub async fn quiet(&mut self, within: Duration) -> bool {
-        self.course.set(LoadPhase::Quiet);
+        self.phase.set(LoadPhase::Quiet);
         tokio::select! {
             biased;
             () = self.suppliers.gone() => true,
@@ -210,7 +210,7 @@ impl<N: Net, E: Runtime> Running<N, E> {
     /// Everybody behaves and settles; waits until nothing is pending for any durable consumer of
     /// the load, at most so long. Says whether it came to that.
     pub async fn drain(&mut self, within: Duration, probe: &impl Probe) -> bool {
-        self.course.set(LoadPhase::Drain);
+        self.phase.set(LoadPhase::Drain);
         let until = self.world.env.monotonic() + within;
         let recorder = self.world.recorder.clone();
         for turn in 0.. {
@@ -258,7 +258,7 @@ impl<N: Net, E: Runtime> Running<N, E> {
 
     /// Ends everybody, and waits for it.
     pub async fn stop(mut self) {
-        self.course.set(LoadPhase::Stop);
+        self.phase.set(LoadPhase::Stop);
         self.suppliers.gone().await;
         self.others.gone().await;
     }

@@ -20,7 +20,7 @@ use crate::history::{EventId, EventQos, Outcome, Place, What, body};
 /// Pause after a life that could not begin.
 const AGAIN: Duration = Duration::from_millis(100);
 
-/// See the module.
+/// The actor that publishes on one lane.
 pub struct Supplier<N, E> {
     actor: Actor<N, E>,
     spec: SupplierSpec,
@@ -34,14 +34,14 @@ pub struct Supplier<N, E> {
     reconciled: bool,
 }
 
-/// The notebook, shared by who gives events and who hears the answers.
+/// The journal, shared by the code that publishes and the code that awaits receipts.
 type SharedJournal = Arc<Mutex<LaneJournal>>;
 
 fn open(pages: &SharedJournal) -> MutexGuard<'_, LaneJournal> {
     pages.lock()
 }
 
-/// An event given to the client.
+/// An event that was handed to the client.
 struct SubmittedEvent {
     number: u64,
     event: EventId,
@@ -108,8 +108,8 @@ impl<N: Net, E: Runtime> Supplier<N, E> {
         let (sender, given) = mpsc::channel(self.spec.in_flight.max(1));
         let recorder = self.actor.world.recorder.clone();
         let (by, journal) = (self.actor.by.clone(), self.journal.clone());
-        let hear = hear(given, journal, move |what| recorder.record(&by, what));
-        tokio::join!(self.give(&publisher, sender), hear);
+        let await_receipts = await_receipts(given, journal, move |what| recorder.record(&by, what));
+        tokio::join!(self.give(&publisher, sender), await_receipts);
     }
 
     /// Opens the lane, at a place that is drawn if it is taken up again.
@@ -247,7 +247,7 @@ impl<N: Net, E: Runtime> Supplier<N, E> {
 }
 
 /// Hears the answers, which come in lane order.
-async fn hear(
+async fn await_receipts(
     mut given: mpsc::Receiver<SubmittedEvent>,
     journal: SharedJournal,
     record: impl Fn(What),

@@ -113,7 +113,7 @@ fn a_free_address() -> String {
     candidates.find(|addr| std::net::TcpListener::bind(addr).is_ok()).unwrap()
 }
 
-/// What became of each event and each consumer, as the history has it.
+/// The outcomes of events and consumers, according to the history.
 #[derive(Default)]
 struct Outcomes {
     accepted: BTreeSet<EventId>,

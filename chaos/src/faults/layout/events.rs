@@ -28,7 +28,7 @@ pub struct SegmentInfo {
     pub events: u64,
 }
 
-/// Which files count.
+/// The list of live files.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 pub struct Manifest {
     pub next: u64,

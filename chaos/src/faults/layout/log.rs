@@ -14,7 +14,7 @@ const ENTRY_FIXED_BYTES: usize = 21;
 /// Greater indexes are random bytes.
 const INDEX_MAX: u64 = 1 << 48;
 
-/// A whole record somewhere in a file.
+/// An intact record and its location in a file.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Found {
     pub path: PathBuf,

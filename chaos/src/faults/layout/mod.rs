@@ -29,7 +29,7 @@ fn open(path: &Path) -> Result<File> {
     file.with_context(|| format!("open {}", path.display()))
 }
 
-/// An entry of the log, as postcard has it in snapshots and the floor.
+/// The id of a log entry, as postcard encodes it in snapshots and the floor register.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Deserialize)]
 pub struct EntryId {
     pub term: u64,

@@ -10,7 +10,7 @@ const FIXED_BYTES: usize = 24;
 /// Name ends of the two slots.
 pub const SLOTS: [&str; 2] = ["a", "b"];
 
-/// A whole slot.
+/// An intact slot of a register.
 #[derive(Debug, Clone)]
 pub struct Slot {
     pub path: PathBuf,

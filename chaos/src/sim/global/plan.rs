@@ -9,7 +9,7 @@ use crate::sim::plan::{Founding, Left, OUTAGES, Step, Who, founding, pick};
 /// Faults end, and healing begins, this long after the load began.
 pub const FAULTS_FOR_MS: u64 = 10_000;
 
-/// A whole run.
+/// The plan of a multi-cluster run.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Plan {
@@ -21,7 +21,7 @@ pub struct Plan {
     pub steps: Vec<Timed>,
 }
 
-/// One cluster and its part in the traffic.
+/// One cluster and its traffic.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Member {
@@ -38,7 +38,7 @@ pub struct Member {
     pub imports: EventSelection,
 }
 
-/// Which events travel.
+/// The events that a bridge forwards.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum EventSelection {
@@ -48,7 +48,7 @@ pub enum EventSelection {
     Everything,
 }
 
-/// Something that goes wrong, and when it begins.
+/// A fault and its start time.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Timed {
@@ -57,7 +57,7 @@ pub struct Timed {
     pub trouble: GlobalFault,
 }
 
-/// What can go wrong, with its own end.
+/// A fault, including its duration.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 pub enum GlobalFault {
@@ -72,7 +72,7 @@ pub enum GlobalFault {
     LoseProxy { place: Place },
 }
 
-/// Which clusters.
+/// The clusters that a fault affects.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Place {
@@ -83,7 +83,7 @@ pub enum Place {
     Everywhere,
 }
 
-/// Seen from a member.
+/// A direction of traffic, from a member's point of view.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Direction {
@@ -131,7 +131,7 @@ pub fn draw(seed: u64, members: Option<u16>) -> Plan {
         loss_per_mille: 0,
     };
     let clusters = match members {
-        Some(members) => crowd(rng, members),
+        Some(members) => many_members(rng, members),
         None => few(rng),
     };
     Plan { seed, weather, clusters, steps: steps(rng) }
@@ -176,7 +176,7 @@ fn busy(mut founding: Founding, rng: &mut fastrand::Rng) -> Founding {
 }
 
 /// Many small clusters, which publish about 200 events a second together.
-fn crowd(rng: &mut fastrand::Rng, members: u16) -> Vec<Member> {
+fn many_members(rng: &mut fastrand::Rng, members: u16) -> Vec<Member> {
     let member = |_| Member {
         cluster: founding(rng, 1),
         pause_ms: 5 * u64::from(members),

@@ -68,7 +68,7 @@ impl Simulation for Plan {
         };
         phase(Phase::Faults);
         inject(&world, self, &scribe);
-        if until(Duration::from_millis(FAULTS_FOR_MS), || scribe.is_alarmed()).await {
+        if until(Duration::from_millis(FAULTS_FOR_MS), || scribe.has_violation()).await {
             return Ended::Alarmed;
         }
         for cluster in &world.clusters {
@@ -91,8 +91,8 @@ impl Simulation for Plan {
         phase(Phase::End);
         traffic.judge(self, &scribe);
         let broken = lock(&cursors).judge(self, &traffic.reads());
-        broken.into_iter().for_each(|broken| scribe.accuse(broken));
-        if scribe.is_alarmed() {
+        broken.into_iter().for_each(|broken| scribe.report_violation(broken));
+        if scribe.has_violation() {
             return Ended::Alarmed;
         }
         for cluster in &world.clusters {
@@ -101,7 +101,7 @@ impl Simulation for Plan {
             }
             cluster.audit_states();
         }
-        if scribe.is_alarmed() { Ended::Alarmed } else { Ended::Drained }
+        if scribe.has_violation() { Ended::Alarmed } else { Ended::Drained }
     }
 }
 
@@ -119,7 +119,7 @@ fn look(world: &World) -> Arc<Mutex<Cursors>> {
     cursors
 }
 
-/// Who publishes and who reads.
+/// The suppliers and readers of all clusters.
 struct Traffic {
     stop: WatchSender<bool>,
     /// By cluster; `None` while its supplier is at work.
@@ -182,7 +182,7 @@ impl Traffic {
     /// Waits until everything is everywhere; what does not arrive in time is found missing.
     async fn arrive(&self, plan: &Plan, scribe: &SimRecorder) {
         let deadline = now() + ARRIVE_MAX;
-        while !self.is_complete(plan) && !scribe.is_alarmed() && now() < deadline {
+        while !self.is_complete(plan) && !scribe.has_violation() && now() < deadline {
             SimRuntime::sleep(ARRIVED_EVERY).await;
         }
     }
@@ -208,7 +208,9 @@ impl Traffic {
             let wanted = |number| plan.reaches(from, to, number);
             let broken = judge::judge(&name(from), published, &name(to), read, &wanted);
             let at = now().as_micros() as u64;
-            broken.into_iter().for_each(|broken| scribe.accuse(Violation { at, ..broken }));
+            broken
+                .into_iter()
+                .for_each(|broken| scribe.report_violation(Violation { at, ..broken }));
         });
     }
 

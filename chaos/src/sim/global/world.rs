@@ -23,7 +23,7 @@ const BRIDGE: &str = "up";
 /// How long preparations may take.
 const SETUP_MAX: Duration = Duration::from_secs(20);
 
-/// See the module. The global cluster is the first.
+/// The simulated clusters and their bridges. The global cluster is the first.
 #[derive(Clone)]
 pub struct World {
     pub clusters: Vec<Cluster>,
@@ -66,7 +66,10 @@ impl World {
             let changes = vec![(Property::MaxQueueLength, Some(member.queue))];
             if let Some(channel) = channel.filter(|_| member.queue > 0) {
                 let command = Command::SetQos { target: Target::Channel(channel), changes };
-                cluster.insist(command, SETUP_MAX).await.map_err(|error| error.to_string())?;
+                cluster
+                    .propose_until_answered(command, SETUP_MAX)
+                    .await
+                    .map_err(|error| error.to_string())?;
             }
         }
         for (number, member) in plan.clusters.iter().enumerate().skip(1) {
@@ -113,7 +116,7 @@ impl World {
         let name = Name::new(BRIDGE).map_err(|error| error.to_string())?;
         let command = Command::DefineBridge { name: name.clone(), wish: Box::new(wish) };
         let cluster = &self.clusters[number];
-        match cluster.insist(command, SETUP_MAX).await {
+        match cluster.propose_until_answered(command, SETUP_MAX).await {
             Err(rejection) if rejection.code != Code::BridgeExists => {
                 return Err(rejection.to_string());
             }
@@ -154,20 +157,23 @@ impl World {
     pub async fn pause(&self, number: usize, paused: bool) {
         let bridge = self.bridge(number).id();
         let command = Command::PauseBridge { bridge, paused };
-        let _ = self.clusters[number].insist(command, SETUP_MAX).await;
+        let _ = self.clusters[number].propose_until_answered(command, SETUP_MAX).await;
     }
 
     /// Removes the proxy that a member is known to import from; says whether that came about.
     pub async fn remove_import_proxy(&self, number: usize) -> bool {
         let member = &self.clusters[number];
-        let moored = |facts: &Machine| {
+        let is_bound = |facts: &Machine| {
             let bridge = facts.bridges().next()?;
             bridge.wish().legs.iter().find_map(|leg| bridge.mooring(leg)?.proxy)
         };
         let known =
-            member.slots().into_iter().filter_map(|slot| member.replica(slot)?.read(moored));
+            member.slots().into_iter().filter_map(|slot| member.replica(slot)?.read(is_bound));
         let Some(proxy) = known.max() else { return false };
-        self.clusters[0].insist(Command::DeleteProxy { proxy }, SETUP_MAX).await.is_ok()
+        self.clusters[0]
+            .propose_until_answered(Command::DeleteProxy { proxy }, SETUP_MAX)
+            .await
+            .is_ok()
     }
 
     /// A client of a cluster.

@@ -19,7 +19,7 @@ const TCP: u8 = 6;
 /// First of the ports that stand for connections.
 const FIRST_PORT: u16 = 20_000;
 
-/// What a gateway does.
+/// The configuration of a gateway.
 #[derive(Debug, Clone, Copy)]
 pub struct Rules {
     /// Its address in the public network: all that comes out seems to come from there.
@@ -102,8 +102,8 @@ fn pipe() -> Result<(File, File)> {
     Ok((File::from(one), File::from(other)))
 }
 
-/// Which connection of the private network stands behind which port of the gateway. Changes packets in
-/// place; `None`: the packet does not pass.
+/// The NAT table: maps connections of the private network to gateway ports. Its methods rewrite
+/// packets in place and return `None` for a packet that is dropped.
 struct Translation {
     rules: Rules,
     /// By private end and public end.
@@ -139,7 +139,7 @@ impl Translation {
     }
 }
 
-/// Who a packet is from and for.
+/// The source and destination of a packet.
 struct Ends {
     source: SocketAddrV4,
     destination: SocketAddrV4,
@@ -166,17 +166,17 @@ fn rewrite(packet: &mut [u8], ip: usize, port: usize, to: SocketAddrV4) {
     let tcp = usize::from(packet[0] & 15) * 4;
     let octets = to.ip().octets();
     for (place, value) in [(ip, [octets[0], octets[1]]), (ip + 2, [octets[2], octets[3]])] {
-        mend(packet, 10, place, value);
-        mend(packet, tcp + 16, place, value);
+        update_checksum(packet, 10, place, value);
+        update_checksum(packet, tcp + 16, place, value);
         packet[place..place + 2].copy_from_slice(&value);
     }
     let value = to.port().to_be_bytes();
-    mend(packet, tcp + 16, port, value);
+    update_checksum(packet, tcp + 16, port, value);
     packet[port..port + 2].copy_from_slice(&value);
 }
 
 /// Takes note in a checksum that a word changes (RFC 1624, equation 3).
-fn mend(packet: &mut [u8], checksum: usize, place: usize, value: [u8; 2]) {
+fn update_checksum(packet: &mut [u8], checksum: usize, place: usize, value: [u8; 2]) {
     let word = |at: usize| u32::from(u16::from_be_bytes([packet[at], packet[at + 1]]));
     let mut sum =
         (word(checksum) ^ 0xffff) + (word(place) ^ 0xffff) + u32::from(u16::from_be_bytes(value));

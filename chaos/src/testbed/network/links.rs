@@ -21,7 +21,7 @@ impl Host {
     pub const GATEWAY: Host = Host(u8::MAX);
 }
 
-/// How a link is spoilt. The default is a perfect link.
+/// Traffic shaping of a link. The default is a perfect link.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Shape {
@@ -40,7 +40,7 @@ pub struct Shape {
 /// The longest queue before a slow link.
 pub const QUEUE_MAX: Duration = Duration::from_millis(400);
 
-/// What a link has carried.
+/// Traffic counters of a link.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Count {
     /// Packets, or pieces of streams.
@@ -60,7 +60,7 @@ struct Link {
     count: Count,
 }
 
-/// What is to be done with a packet.
+/// Whether and when a packet is delivered.
 #[derive(Debug, PartialEq, Eq)]
 pub enum PacketAction {
     Lost,
@@ -69,7 +69,7 @@ pub enum PacketAction {
     At(Instant, Option<Instant>),
 }
 
-/// All links. Clones are handles to the same.
+/// The rules of all links. Clones share them.
 #[derive(Clone, Default)]
 pub struct Links {
     table: Arc<Mutex<BTreeMap<(Host, Host), Link>>>,

@@ -26,7 +26,7 @@ const SUBNET: Ipv4Addr = Ipv4Addr::new(255, 255, 255, 0);
 /// What nodes try to reach through it: the hosts of all networks. Without a gateway nothing comes of it.
 const EVERYWHERE: Ipv4Addr = Ipv4Addr::new(255, 0, 0, 0);
 
-/// See the module.
+/// The network backend that uses namespaces.
 pub struct Namespaces {
     subnet: [u8; 3],
     /// The namespaces of the nodes.

@@ -32,7 +32,7 @@ const PIECES_MAX: usize = 256;
 /// Nodes listen on low host numbers of the subnet, their proxies on high ones.
 const PROXY_OFFSET: u8 = 128;
 
-/// See the module.
+/// The network backend that uses loopback proxies.
 pub struct Proxies {
     links: Links,
     registry: NodeRegistry,
@@ -95,7 +95,7 @@ fn is_free([a, b, c]: [u8; 3]) -> bool {
     })
 }
 
-/// Where a connection leads.
+/// The destination of a proxied connection.
 #[derive(Clone)]
 struct Route {
     links: Links,

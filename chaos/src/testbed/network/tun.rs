@@ -26,7 +26,7 @@ const AF_INET: u16 = 2;
 /// Packets that wait for the switch.
 const QUEUE_PACKETS: i32 = 4096;
 
-/// `struct ifreq`: a name, and something about the interface.
+/// `struct ifreq`: an interface name and one setting.
 #[repr(C)]
 struct Request {
     name: [u8; 16],
