@@ -20,7 +20,7 @@ pub type EventId = u64;
 pub struct Record {
     /// Microseconds since the run began, on the one clock of the recorder.
     pub at: u64,
-    /// Who did or saw it: `supplier-1`, `worker/2`, `node-3`, `observer`, `nemesis`.
+    /// The actor: `supplier-1`, `worker/2`, `node-3`, `observer`, `nemesis`.
     pub by: String,
     #[serde(flatten)]
     pub what: What,
@@ -45,10 +45,10 @@ pub enum What {
         number: u64,
         digest: u64,
         bytes: u32,
-        #[serde(default, skip_serializing_if = "Asks::is_none")]
+        #[serde(default, skip_serializing_if = "EventQos::is_none")]
         asks: EventQos,
     },
-    /// How that ended.
+    /// The outcome of a `Publish`.
     Published {
         event: EventId,
         outcome: Outcome<Place>,
@@ -60,27 +60,27 @@ pub enum What {
         channel: String,
         after: u64,
         max_deliveries: Option<u32>,
-        /// The lease of a delivery: not settled by then, it goes again.
+        /// The lease of a delivery, after which an unsettled event is redelivered.
         ack_wait_ms: u64,
-        /// Most deliveries without a verdict at a time; 0: not known.
+        /// The limit on unsettled deliveries; 0 if unknown.
         #[serde(default)]
         max_in_flight: u32,
-        /// What is set for its proxy.
-        #[serde(default, skip_serializing_if = "Wish::is_empty")]
+        /// The QoS of the consumer's proxy.
+        #[serde(default, skip_serializing_if = "QosProperties::is_empty")]
         qos: QosProperties,
     },
-    /// An operator is about to define the consumer's proxy anew.
+    /// An operator is about to reconfigure the consumer's proxy.
     Redefine {
         ask: u64,
         consumer: String,
         to: Definition,
     },
-    /// How that ended.
+    /// The outcome of a `Redefine`.
     Redefined {
         ask: u64,
         outcome: Outcome<Cut>,
     },
-    /// A client of the consumer came or went: `by` says which.
+    /// The client named in `by` attached to the consumer or detached from it.
     Attached {
         consumer: String,
     },
@@ -99,9 +99,9 @@ pub enum What {
         /// As read from the body; `None` if the body is not one of ours.
         event: Option<EventId>,
         digest: u64,
-        /// The how many-eth delivery it claims to be, from 1.
+        /// The delivery count that it carries, from 1.
         delivery: u32,
-        /// Whether it is marked as perhaps delivered before.
+        /// Whether it is marked as a possible duplicate.
         marked: bool,
         /// The tenure it was delivered in; 0: not known.
         #[serde(default)]
@@ -109,17 +109,17 @@ pub enum What {
         /// When it was accepted, by the time of the cluster, in microseconds; 0: not known.
         #[serde(default)]
         accepted_us: u64,
-        /// The token of the holder of an exclusive consumer; 0: it is none.
+        /// The fencing token of an exclusive consumer's holder; 0 for other consumers.
         #[serde(default, skip_serializing_if = "is_none")]
         fencing: u64,
     },
-    /// A client is about to give a verdict on events it got.
+    /// A client is about to settle events.
     Settle {
         consumer: String,
         seqs: Vec<u64>,
         verdict: Verdict,
     },
-    /// How that ended; `Ok` means committed.
+    /// The outcome of a `Settle`; `Ok` means committed.
     Settled {
         consumer: String,
         seqs: Vec<u64>,
@@ -127,8 +127,8 @@ pub enum What {
         outcome: Outcome<()>,
     },
 
-    /// A dead letter: the consumer's event at this place, found in the dead-letter channel of the
-    /// event's channel when everything was settled.
+    /// The consumer's event with this sequence was found in the dead-letter channel after the
+    /// drain.
     DeadLetter {
         consumer: String,
         channel: String,
@@ -140,7 +140,7 @@ pub enum What {
         ask: u64,
         via: u64,
     },
-    /// The answer.
+    /// The outcome of an `AskStatus`.
     Status {
         ask: u64,
         outcome: Outcome<ClusterView>,
@@ -150,12 +150,12 @@ pub enum What {
         ask: u64,
         via: u64,
     },
-    /// The answer.
+    /// The outcome of an `AskMembers`.
     Members {
         ask: u64,
         outcome: Outcome<MembersView>,
     },
-    /// What one node says, or shows, of itself.
+    /// One node's view of itself.
     Node {
         node: u64,
         view: NodeView,
@@ -178,18 +178,18 @@ pub enum What {
         term: u64,
         digest: u64,
     },
-    /// A leader's judgement on events of a consumer, as it is in the log: what `judgement` says
-    /// ended them. Whether it counted the log does not say: somebody may have been first.
+    /// A log entry in which a leader dropped events of a consumer, for the reason in `judgement`.
+    /// It may have had no effect, if the events were settled first.
     Judged {
         index: u64,
         tenure: u64,
-        /// Of the entry, by the time of the cluster, in microseconds.
+        /// The entry's timestamp in cluster time, in microseconds.
         stamp_us: u64,
         consumer: String,
         judgement: DropReason,
         seqs: Vec<u64>,
     },
-    /// What a node reads of an event that it retains; `problem`: why it cannot.
+    /// A node read an event that it retains, or failed to for the reason in `problem`.
     Stored {
         node: u64,
         channel: String,
@@ -198,7 +198,7 @@ pub enum What {
         digest: u64,
         problem: Option<String>,
     },
-    /// What a node's process uses.
+    /// The resource usage of a node's process.
     Usage {
         node: u64,
         rss_bytes: u64,
@@ -220,15 +220,15 @@ pub enum What {
         file: String,
         how: String,
     },
-    /// Bytes on this node's disk were changed while it was down. It may notice or not; if it is
-    /// `harmless` the node must go on as if nothing had been.
+    /// Bytes on this node's disk were changed while it was down. The node need not notice. If the
+    /// change is `harmless`, it must continue normally.
     Touched {
         node: u64,
         file: String,
         how: String,
         harmless: bool,
     },
-    /// A node's process ended by itself, and not because the cluster took the node out.
+    /// A node's process exited by itself, other than after its removal from the cluster.
     Exited {
         node: u64,
         how: String,
@@ -237,43 +237,45 @@ pub enum What {
     Wiped {
         node: u64,
     },
-    /// A damaged node says that its cluster has let it go and that it has given its data up: what
-    /// its process is from here on is another node.
+    /// A damaged node reported that it was removed and has cleared its data. Its process is a
+    /// different node from now on.
     Cleared {
         node: u64,
     },
-    /// The disks of these nodes, out of so many, are filled from here on; none: they are about to be relieved.
+    /// The disks of these nodes, out of the given total, are full from now on. An empty list means
+    /// that space is about to be freed.
     Filled {
         nodes: Vec<u64>,
         of: usize,
     },
-    /// Syncs of files of a node's log have failed; so often a process wrote to such a file afterwards.
+    /// Syncs of a node's log files failed. Counts the writes of the same process to those files
+    /// afterwards.
     LogSyncFailed {
         node: u64,
         writes_after: u64,
     },
-    /// A node has installed a snapshot: so much came from all its senders, and so much is in the files
-    /// that it has since.
+    /// A node installed a snapshot. Gives the bytes received from all senders, and the size of the
+    /// resulting files.
     SnapshotReceived {
         node: u64,
         arrived_bytes: u64,
         stored_bytes: u64,
     },
-    /// An event was damaged in a file of a node; whether it was on its disk again, whole, in time.
+    /// An event was corrupted on a node's disk. Says whether it was repaired in time.
     Rotted {
         node: u64,
         file: String,
         repaired: bool,
     },
-    /// A node was started on a file in a newer format. `refusal`: its last words, if it ended with an
-    /// error. `kept`: the file is as it was.
+    /// A node was started on a file in a newer format. `refusal` is its error message if it exited
+    /// with one, and `kept` says whether the file is unchanged.
     NewerMet {
         node: u64,
         file: String,
         refusal: Option<String>,
         kept: bool,
     },
-    /// Something the run says for a reader, or counts for coverage.
+    /// A remark for readers, or a coverage count.
     Note {
         key: String,
         count: u64,
@@ -314,16 +316,17 @@ pub enum Stage {
 #[serde(rename_all = "snake_case")]
 pub enum Outcome<T> {
     Ok(T),
-    /// It certainly did not happen; the code of the refusal.
+    /// It certainly did not happen. Holds the error code.
     Fail(String),
-    /// It may have happened, or may yet; why nobody knows.
+    /// It may have happened, or may still happen. Holds the reason for the uncertainty.
     Unknown(String),
 }
 
 /// The position of an accepted event.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Place {
-    /// Sequence in the channel; 0: accepted, but the place is not known any more.
+    /// The sequence in the channel; 0 if the event was accepted but its sequence is no longer
+    /// known.
     pub seq: u64,
     /// It had been accepted by an earlier attempt.
     pub duplicate: bool,
@@ -341,7 +344,7 @@ pub enum Verdict {
 /// A node's own view.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeView {
-    /// Counts the lives of this node's process, as far as the recorder knows.
+    /// Counts the node's restarts, as far as the recorder knows.
     pub life: u64,
     /// `leader`, `follower`, `candidate`, `learner`, `quarantined`, `stopped`.
     pub role: String,

@@ -22,10 +22,10 @@ use super::recorder::SimRecorder;
 use super::site::Site;
 use crate::history::{NodeView, Recorder, What};
 
-/// A process that ended by itself is started again after up to this long.
+/// The longest delay before a process that exited is restarted.
 const SUPERVISED_MS: u64 = 800;
 
-/// How often a node that waits for room looks.
+/// How often a node that waits for disk space checks again.
 const SPACE_POLL_EVERY: Duration = Duration::from_millis(200);
 
 /// A simulated cluster. Clones share it.
@@ -40,7 +40,7 @@ struct Inner {
     sizes: Sizes,
     founders: u64,
     hosts: Mutex<BTreeMap<u64, Host>>,
-    /// The last committed entry that anybody looked at.
+    /// The highest committed index inspected on any node.
     looked_at: AtomicU64,
 }
 
@@ -54,21 +54,21 @@ struct Host {
     drift_ppm: i64,
     ahead_ms: i64,
     slow_disk: Duration,
-    /// Whoever keeps it down; started when the last lets go.
+    /// The number of faults that keep it down. It starts when this reaches zero.
     holds: u32,
     full: u32,
-    /// What is left free while it is full, counted from when that began.
+    /// The bytes left free when the disk was filled.
     leave: u64,
     failing_sync: u32,
     /// A bit of it flipped, whether that was noticed or not.
     damaged: bool,
-    /// All that was damaged are relocated events, which it gets from others: in these files.
+    /// Only relocated events were damaged, which peers can supply again. They are in these files.
     repairable: bool,
     wounds: Vec<String>,
     /// The last committed entry that was looked at.
     seen: u64,
     hashed: u64,
-    /// Snapshots received in this life.
+    /// Snapshots received since the node started.
     received: u64,
 }
 
@@ -86,7 +86,7 @@ enum State {
 pub type Slot = u64;
 
 impl Cluster {
-    /// Hosts with nothing on them.
+    /// Creates the cluster's hosts, with empty disks.
     pub fn new(
         site: Site,
         founding: &Founding,
@@ -117,7 +117,7 @@ impl Cluster {
         &self.0.site
     }
 
-    /// The hosts of the beginning.
+    /// The hosts of the founding members.
     pub fn founders(&self) -> impl Iterator<Item = Slot> + use<> {
         1..=self.0.founders
     }
@@ -166,7 +166,7 @@ impl Cluster {
         self.hosts().insert(slot, host);
     }
 
-    /// A host that never was.
+    /// Adds a new host.
     pub fn new_host(&self) -> Slot {
         let slot = self.hosts().keys().next_back().map_or(1, |last| last + 1);
         self.add_host(slot, 0, 0);
@@ -190,7 +190,7 @@ impl Cluster {
         self.0.fabric.end_silence(&host);
         let (cluster, net) = (self.clone(), self.0.fabric.host(host));
         let site = self.0.site.clone();
-        let place = node::Place { site, slot, id: node, founding: id.is_some() };
+        let place = node::NodeLocation { site, slot, id: node, founding: id.is_some() };
         let started = node::start(place, &disk, self.0.sizes, net, env.clone()).await;
         let current = self.host(slot, |host| host.life == life && env.is_alive());
         match started {
@@ -258,8 +258,8 @@ impl Cluster {
         self.supervise(slot);
     }
 
-    /// Does what a node does whose disk is full: gives up its ballast, and begins another life when
-    /// there is room.
+    /// Handles a full disk as a real node does: frees the ballast, and restarts when there is
+    /// space.
     fn wait_for_space(&self, slot: Slot, why: &str) {
         self.hold(slot);
         self.note("waited_for_room", &format!("host {slot}: {why}"));
@@ -280,7 +280,7 @@ impl Cluster {
         drop(SimRuntime::spawn(again));
     }
 
-    /// Has a host started again in a while.
+    /// Schedules a restart of the host's process.
     fn supervise(&self, slot: Slot) {
         self.hold(slot);
         let pause = self.0.chance.draw(|chance| chance.u64(50..SUPERVISED_MS));
@@ -292,8 +292,8 @@ impl Cluster {
         drop(SimRuntime::spawn(again));
     }
 
-    /// Ends a process at once. What it still does changes nothing: its network is gone, and the
-    /// disk that is found afterwards is another.
+    /// Kills a process. Its remaining tasks have no effect, because its network is gone and the
+    /// next process gets a separate disk.
     pub fn kill(&self, slot: Slot, left: Left, silently: bool) {
         let seed = self.0.chance.draw(|chance| chance.u64(..));
         let keep = match left {
@@ -327,7 +327,7 @@ impl Cluster {
         drop(SimRuntime::spawn(async move { replica.shutdown().await }));
     }
 
-    /// Ends a process in order.
+    /// Stops a process gracefully.
     pub async fn stop(&self, slot: Slot) {
         let Some(replica) = self.replica(slot) else { return };
         if replica.leadership().peek().tenure.is_some() && replica.members().len() > 1 {
@@ -351,7 +351,7 @@ impl Cluster {
         self.host(slot, |host| host.holds += 1);
     }
 
-    /// Lets go of a host; whoever lets go last starts it.
+    /// Releases one hold on a host, and starts it if that was the last.
     pub async fn release(&self, slot: Slot) {
         let start = self.host(slot, |host| {
             host.holds = host.holds.saturating_sub(1);
@@ -362,7 +362,7 @@ impl Cluster {
         }
     }
 
-    /// Takes a host out of the game.
+    /// Permanently removes a host.
     pub fn retire(&self, slot: Slot) {
         self.kill(slot, Left::Everything, false);
         self.host(slot, |host| host.state = State::Retired);
@@ -375,7 +375,7 @@ impl Cluster {
         self.host(slot, |host| act(&host.disk))
     }
 
-    /// Adds to the reasons why the disk is full, with so many bytes free now, or takes one away.
+    /// Adds a fault that fills the disk, leaving `leave` bytes free, or removes one.
     pub fn fill(&self, slot: Slot, leave: Option<u64>) {
         self.host(slot, |host| {
             host.full = if leave.is_some() { host.full + 1 } else { host.full.saturating_sub(1) };
@@ -386,7 +386,7 @@ impl Cluster {
         });
     }
 
-    /// Adds to (or takes from) the reasons why syncs fail.
+    /// Adds or removes a fault that makes syncs fail.
     pub fn fail_sync(&self, slot: Slot, fail: bool) {
         self.host(slot, |host| {
             let now = host.failing_sync;
@@ -406,29 +406,29 @@ impl Cluster {
         may && self.host(slot, |host| host.damaged = true).is_some()
     }
 
-    /// What kind of file was damaged.
+    /// Records whether the node can repair the damage by itself.
     pub fn set_repairable(&self, slot: Slot, first: bool, repairable: bool) {
         self.host(slot, |host| host.repairable = repairable && (first || host.repairable));
     }
 
-    /// This file was damaged, and must not stay so.
+    /// Records a damaged file that must be repaired.
     pub fn mark_file_damaged(&self, slot: Slot, file: &str) {
         self.host(slot, |host| host.wounds.push(file.to_owned()));
     }
 
-    /// Whether no file that was damaged is there any more: what is repaired is written anew.
+    /// Whether all damaged files are gone. A repair writes a new file.
     pub fn is_repaired(&self, slot: Slot) -> bool {
         let is_gone = |disk: &MemDisk, file: &String| !disk.paths().contains(file);
         self.host(slot, |host| host.wounds.iter().all(|file| is_gone(&host.disk, file)))
             == Some(true)
     }
 
-    /// Damaged, in a way that it mends itself.
+    /// Whether the node is damaged and can repair itself.
     pub fn is_repairable(&self, slot: Slot) -> bool {
         self.is_up(slot) && self.host(slot, |host| host.repairable) == Some(true)
     }
 
-    /// It counts as sound again.
+    /// Marks the disk as undamaged.
     pub fn mark_repaired(&self, slot: Slot) {
         self.host(slot, |host| {
             host.damaged = false;
@@ -467,7 +467,7 @@ impl Cluster {
 }
 
 impl State {
-    /// What a process that runs, or is about to, lives in.
+    /// The runtime of a running or starting process.
     fn env(&self) -> Option<&SimEnv> {
         match self {
             State::Up(process) => Some(&process.env),
@@ -478,14 +478,14 @@ impl State {
 }
 
 impl Host {
-    /// Puts the disk into the condition that the reasons ask for.
+    /// Applies the active disk faults to the disk.
     fn repair(&mut self) {
         self.disk.fill((self.full > 0).then_some(self.leave));
         self.disk.fail_sync(self.failing_sync > 0);
     }
 }
 
-/// Waits until something holds, looking every few milliseconds; says no after `longest`.
+/// Polls a condition every few milliseconds. Returns false after `longest`.
 pub async fn until(longest: Duration, mut holds: impl FnMut() -> bool) -> bool {
     let deadline = super::env::now() + longest;
     while !holds() {

@@ -75,10 +75,10 @@ impl Span {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum LaneKind {
-    /// A new lane with each life of the supplier.
+    /// A new lane after each crash of the supplier.
     Fresh,
-    /// The lane of this name, taken up again after a crash; what had no answer is published again
-    /// under its number.
+    /// A named lane that is reopened after a crash. Unanswered events are resent with their
+    /// numbers.
     Named(String),
 }
 
@@ -100,8 +100,8 @@ pub struct SupplierSpec {
     pub crash_every: Option<Span>,
     /// It ends after so many events; 0: without limit.
     pub events_max: u64,
-    /// What its events ask for.
-    #[serde(skip_serializing_if = "Wants::is_none")]
+    /// The QoS of its events.
+    #[serde(skip_serializing_if = "EventQosSpec::is_none")]
     pub asks: EventQosSpec,
 }
 
@@ -139,7 +139,7 @@ pub struct EventQosSpec {
 }
 
 impl EventQosSpec {
-    /// Something of everything.
+    /// A mix of all properties.
     pub fn mixed() -> EventQosSpec {
         EventQosSpec {
             priority: 0.5,
@@ -156,8 +156,7 @@ impl EventQosSpec {
         *self == EventQosSpec::default()
     }
 
-    /// What one event asks for, made up at this moment of the wall clock. Nothing is drawn where
-    /// nothing is wanted.
+    /// Draws the QoS of one event at wall time `now`. Unused properties consume no random numbers.
     pub fn draw(&self, rng: &mut fastrand::Rng, now: Duration) -> EventQos {
         let mut asks = EventQos::default();
         if self.is_none() {
@@ -212,16 +211,16 @@ pub struct ConsumerSpec {
     pub max_deliveries: u32,
     /// Unsettled deliveries at a time, over all clients.
     pub max_in_flight: u32,
-    /// Events a client holds that it has not looked at; events of one pull.
+    /// The most unread events that a client buffers, or the size of one pull.
     pub credit: u32,
     pub behaviour: Behaviour,
-    /// What is set for its proxy from the beginning.
-    #[serde(default, skip_serializing_if = "Wish::is_empty")]
+    /// The initial QoS of its proxy.
+    #[serde(default, skip_serializing_if = "QosProperties::is_empty")]
     pub qos: QosProperties,
 }
 
 impl ConsumerSpec {
-    /// A consumer of two clients that are sent events and behave as a mixed lot.
+    /// A push consumer with two clients and mixed behaviour.
     pub fn new(name: &str) -> ConsumerSpec {
         ConsumerSpec {
             name: name.into(),
@@ -252,13 +251,13 @@ pub struct Behaviour {
     pub stall_time: Span,
     /// Work on a batch before its verdicts.
     pub work: Span,
-    /// Time until a client goes without a word; another comes after `away`. `None`: it stays.
+    /// Time until a client disconnects abruptly; another attaches after `away`. `None` means never.
     pub vanish_every: Option<Span>,
     pub away: Span,
 }
 
 impl Default for Behaviour {
-    /// A mixed lot.
+    /// A mix of all behaviours.
     fn default() -> Behaviour {
         Behaviour {
             nack: 0.02,

@@ -14,14 +14,14 @@ use crate::sim::net::Link;
 use crate::sim::plan;
 use crate::sim::recorder::SimRecorder;
 
-/// Lets everything begin that is to go wrong; each undoes itself.
+/// Schedules all faults of the plan. Each undoes itself.
 pub fn inject(world: &World, plan: &Plan, scribe: &SimRecorder) {
     for Timed { at_ms, trouble } in plan.steps.iter().cloned() {
         match trouble {
             GlobalFault::Within { place, step } => {
                 let step = [plan::Timed { at_ms, step }];
                 let hit = plan.at(place).into_iter().map(|number| &world.clusters[number]);
-                hit.for_each(|cluster| nemesis::inject(cluster, &step));
+                hit.for_each(|cluster| nemesis::schedule_faults(cluster, &step));
             }
             GlobalFault::Cut { place, way, for_ms, late_ms } => {
                 let (world, hit, scribe) = (world.clone(), plan.at(place), scribe.clone());
