@@ -23,13 +23,13 @@ impl<T: Copy + Default + PartialEq> Table<T> {
         self.0.get(&page).map_or_else(T::default, |page| page[at])
     }
 
-    /// The place of a number's value.
+    /// A mutable reference to a number's value.
     pub fn slot(&mut self, number: u64) -> &mut T {
         let (page, at) = split(number);
         &mut self.0.entry(page).or_insert_with(|| Box::new([T::default(); PAGE]))[at]
     }
 
-    /// What is there, ascending.
+    /// The entries in ascending order.
     pub fn iter(&self) -> impl Iterator<Item = (u64, T)> + '_ {
         let all = self.0.iter().flat_map(|(page, values)| entries(*page, values));
         all.filter(|(_, value)| *value != T::default())
@@ -85,7 +85,7 @@ impl Set {
     }
 }
 
-/// The value of a name, made if there is none; allocates only then.
+/// The value for a name, inserted if absent. Allocates only on insertion.
 pub fn entry<'a, V: Default>(map: &'a mut BTreeMap<String, V>, name: &str) -> &'a mut V {
     if !map.contains_key(name) {
         map.insert(name.to_owned(), V::default());

@@ -19,11 +19,11 @@ pub struct Violation {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum RunResult {
-    /// Everything held, and the run did what it is for.
+    /// All invariants held, and the required coverage was reached.
     Pass,
-    /// Something did not hold.
+    /// An invariant was violated.
     Fail,
-    /// Nothing is known to be wrong, but the run did not do what it is for, or could not be judged.
+    /// No violation was found, but the run missed required coverage or could not be evaluated.
     Unknown,
 }
 
@@ -61,18 +61,18 @@ pub struct Verdict {
     pub acked: u64,
     /// Acknowledged events that some durable consumer never got.
     pub lost: u64,
-    /// Events of which nobody knows whether they were accepted.
+    /// Events whose publish outcome is unknown.
     pub unknown: u64,
     pub violations: Vec<Violation>,
-    /// Invariants that had nothing to look at: that none of them was broken says nothing.
+    /// Invariants that saw no relevant record, and so prove nothing.
     #[serde(default)]
     pub nothing_to_judge: Vec<String>,
     pub coverage: Coverage,
-    /// What the run was to do at least.
+    /// The required coverage.
     pub required: Coverage,
-    /// What it could not do here, and why.
+    /// The parts of the scenario that this machine could not run, with reasons.
     pub left_out: Vec<String>,
-    /// Faults that went wrong themselves, and how.
+    /// Faults that could not be injected or undone, with their errors.
     #[serde(default)]
     pub faults_failed: Vec<String>,
     /// From a kill of the leader to the next acknowledgement of an event published after it, each
@@ -83,13 +83,12 @@ pub struct Verdict {
     pub rejoin_ms: Vec<u64>,
     /// What went wrong with the run itself, if anything.
     pub error: Option<String>,
-    /// The command that does it again.
+    /// The command that reproduces the run.
     pub reproduce: String,
 }
 
 impl Verdict {
-    /// Why nothing follows from the run, if that is so. A run that broke off did not do its thing
-    /// either, and that goes without saying.
+    /// The reasons why the run is inconclusive. Missed coverage is not listed for an aborted run.
     pub fn doubts(&self) -> Vec<String> {
         let mut doubts: Vec<String> = self.error.clone().into_iter().collect();
         doubts.extend(self.faults_failed.iter().map(|why| format!("a fault went wrong: {why}")));
@@ -105,7 +104,7 @@ impl Verdict {
         doubts
     }
 
-    /// Something went wrong with the run, so that it cannot pass.
+    /// Records a problem of the run itself, which prevents a pass.
     pub fn doubt(&mut self, why: &str) {
         self.error.get_or_insert_with(|| why.into());
         if self.verdict == RunResult::Pass {
@@ -113,12 +112,12 @@ impl Verdict {
         }
     }
 
-    /// How often something was done.
+    /// The value of a coverage counter.
     pub fn count(&self, key: &str) -> u64 {
         self.coverage.get(key).copied().unwrap_or_default()
     }
 
-    /// Whether it was not even tried; what is left out says why.
+    /// Whether the run was skipped. `left_out` has the reason.
     fn did_nothing(&self) -> bool {
         self.acked == 0 && !self.left_out.is_empty()
     }
@@ -128,7 +127,7 @@ impl Verdict {
 /// counters.
 pub type Coverage = BTreeMap<String, u64>;
 
-/// Counts what a record shows to have happened.
+/// Adds a record to the coverage counters.
 pub fn cover(coverage: &mut Coverage, record: &Record) {
     let key = match &record.what {
         What::Published { outcome: Outcome::Ok(place), .. } if place.duplicate => {
@@ -175,7 +174,7 @@ pub fn cover(coverage: &mut Coverage, record: &Record) {
     *coverage.entry(key.to_owned()).or_default() += 1;
 }
 
-/// Judges a run: any violation fails it; what it was to do and did not makes it unknown.
+/// Computes the result: fail on any violation, otherwise unknown if required coverage is missing.
 pub fn word(violations: &[Violation], coverage: &Coverage, required: &Coverage) -> RunResult {
     let did = |(key, least): (&String, &u64)| coverage.get(key).is_some_and(|count| count >= least);
     match violations {

@@ -16,12 +16,12 @@ use super::target::Target;
 use super::{FaultContext, FaultState, Inject};
 use crate::history::What;
 
-/// How long the node may take until a snapshot is under way, and until it has arrived.
+/// Timeout for the snapshot transfer to start, and for it to finish.
 const WITHIN: Duration = Duration::from_secs(30);
 const LOOK_EVERY: Duration = Duration::from_millis(2);
-/// The note of a sender that died while it sent.
+/// Note key: a sender was killed during a transfer.
 const SENDERS_DIED: &str = "senders_died";
-/// Another, if at least so many percent had arrived.
+/// Note key for a sender killed late, and the percentage that counts as late.
 const SENDERS_DIED_LATE: (&str, u8) = ("senders_died_late", 90);
 
 /// Kills a follower. After it restarts, kills the leader that is sending it a snapshot, once a
@@ -88,13 +88,13 @@ impl Inject for Absence {
     }
 }
 
-/// Snapshots and segments of a node, and their bytes. Those that go meanwhile are left out.
+/// A node's snapshots and segments with their sizes. Files deleted meanwhile are omitted.
 fn event_files(data_dir: &Path) -> Result<BTreeMap<OsString, u64>> {
     let files = data_dir.join("events").read_dir().context("list the event store")?.flatten();
     Ok(files.filter_map(|file| Some((file.file_name(), file.metadata().ok()?.len()))).collect())
 }
 
-/// Looks until what is seen satisfies `wanted`.
+/// Polls until the observed value satisfies `wanted`.
 async fn until(
     admin: &AdminClient,
     wanted: impl Fn(&SnapshotReport) -> bool,

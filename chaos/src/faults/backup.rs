@@ -13,15 +13,15 @@ use super::target::Target;
 use super::{FaultContext, FaultState, Inject};
 use crate::history::{Outcome, What};
 
-/// A note's key.
+/// Note key: a backup was restored.
 const RESTORED: &str = "backups_restored";
-/// No observer counts so far.
+/// The first request number of backups, above those of all observers.
 const ASKS_FROM: u64 = 1 << 40;
 
 /// Takes a backup, restores it elsewhere, and records the restored state.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Backup {
-    /// Through which node.
+    /// The node through which the backup is taken.
     pub whom: Target,
 }
 

@@ -13,14 +13,14 @@ use super::{FaultContext, FaultState};
 use crate::history::What;
 use crate::testbed::State;
 
-/// A note's key. Count: milliseconds from the start of a damaged node to its refusal to serve.
+/// Note key. The count is the milliseconds from starting a damaged node to its refusal to serve.
 pub const REFUSED: &str = "refused_after_ms";
-/// Another. Count: milliseconds from the start of a damaged node until it was a voter again, by
-/// itself and under another id.
+/// Note key. The count is the milliseconds from starting a damaged node until it has rejoined as a
+/// voter under a new id.
 pub const REJOINED: &str = "rejoined_after_ms";
-/// Another: a node was killed on its way from quarantine to being a voter.
+/// Note key: a node was killed while rejoining.
 const KILLED_MIDWAY: &str = "killed_while_rejoining";
-/// The longest until then.
+/// The longest delay before that kill.
 const MIDWAY_MS: u64 = 400;
 
 /// The kind of file to damage.
@@ -47,17 +47,18 @@ pub enum Copies {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Expect {
-    /// Something acknowledged is gone for good: it must not vote, lead or serve.
+    /// Acknowledged data is lost, so the node must not vote, lead or serve.
     Quarantine,
-    /// There is another copy: it must start, with nothing lost.
+    /// Another copy exists, so the node must start without loss.
     Repair,
-    /// It starts; the damage shows when an event is read, if anybody still needs it.
+    /// The node starts; the damage is detected if the event is read.
     OnRead,
-    /// Either is right: it cannot be said from outside whether what was hit still counted.
+    /// Both reactions are valid, because the fault cannot tell whether the damaged data was live.
     Either,
-    /// Nothing that counts has changed.
+    /// No live data has changed.
     Nothing,
-    /// The directory is as it once was. No node can know by itself: nothing is promised.
+    /// The directory is a consistent older state. A node cannot detect that, so nothing is
+    /// required.
     Unnoticed,
 }
 
@@ -76,7 +77,7 @@ pub struct Damage {
 pub struct Observed {
     pub node: u64,
     pub state: State,
-    /// When it was started, and from there to its first word.
+    /// When the node was started, and how long it took to report a state.
     pub start: Instant,
     pub after_ms: u64,
 }
@@ -105,8 +106,8 @@ impl fmt::Display for Copies {
 /// The result of damaging a directory: the file, a description, and the expected reaction.
 pub type Done = Vec<(String, String, Expect)>;
 
-/// Kills the chosen nodes, has `work` damage their directories, records that, and starts them
-/// again.
+/// Kills the chosen nodes, damages their directories with `work`, records the damage, and restarts
+/// them.
 pub(super) async fn damage_nodes(
     scene: &mut FaultContext<'_>,
     name: String,
@@ -125,7 +126,7 @@ pub(super) async fn damage_nodes(
     Ok(begun)
 }
 
-/// Records what was done to a stopped node.
+/// Records the damage done to a stopped node.
 pub(super) fn note(scene: &FaultContext<'_>, begun: &mut FaultState, node: u64, done: Done) {
     for (file, how, expect) in done {
         let damage = Damage { node, file, how, expect };
@@ -144,7 +145,7 @@ pub(super) fn note(scene: &FaultContext<'_>, begun: &mut FaultState, node: u64, 
     }
 }
 
-/// Starts the targets, and notes what they say.
+/// Starts the targets and records the states that they report.
 pub(super) async fn observe(scene: &mut FaultContext<'_>, begun: &mut FaultState) -> Result<()> {
     for node in begun.targets.clone() {
         let start = Instant::now();
@@ -171,8 +172,8 @@ pub(super) async fn observe(scene: &mut FaultContext<'_>, begun: &mut FaultState
     Ok(())
 }
 
-/// Has nodes that are quarantined, or do not start, become whole again: by themselves if that is how
-/// the testbed is set up, else by an operator.
+/// Restores nodes that are quarantined or do not start: by automatic rejoin if the testbed enables
+/// it, otherwise by replacing them.
 pub(super) async fn restore(begun: &FaultState, scene: &mut FaultContext<'_>) -> Result<String> {
     let mut done = Vec::new();
     for Observed { node, state, start, .. } in &begun.observed {
@@ -187,7 +188,7 @@ pub(super) async fn restore(begun: &FaultState, scene: &mut FaultContext<'_>) ->
     Ok(done.join(", "))
 }
 
-/// Does what an operator does: takes the node out, wipes it and lets it join again under a new id.
+/// Removes the node from the cluster, wipes it, and joins it under a new id.
 async fn replace(node: u64, scene: &mut FaultContext<'_>) -> Result<String> {
     scene.testbed.kill(&[node]).await?;
     scene.testbed.remove(node).await?;
@@ -196,7 +197,7 @@ async fn replace(node: u64, scene: &mut FaultContext<'_>) -> Result<String> {
     Ok(format!("node {node} was replaced by node {new}"))
 }
 
-/// Waits until the node votes again under a new id; now and then it is killed on its way.
+/// Waits until the node votes under a new id. Sometimes kills it while it is rejoining.
 async fn rejoin(node: u64, start: Instant, scene: &mut FaultContext<'_>) -> Result<String> {
     if scene.rng.bool() {
         let moment = Duration::from_millis(scene.rng.u64(..MIDWAY_MS));

@@ -16,7 +16,7 @@ pub struct FailingSync {
     /// How many syncs of each node; 0: all until the end.
     #[serde(default)]
     pub count: u32,
-    /// sled writes back before the node syncs, and so meets a failure first, unless this is set.
+    /// Fail the node's own sync. Otherwise sled's earlier writeback gets the failure.
     #[serde(default)]
     pub late: bool,
 }

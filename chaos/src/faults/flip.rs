@@ -73,7 +73,8 @@ pub fn flip(dir: &Path, part: Part, copies: Copies, rng: &mut fastrand::Rng) -> 
     }
 }
 
-/// All copies of a record below the mark, never none, and what must come of its loss.
+/// All copies (at least one) of a record below the durable mark, and the expected reaction to its
+/// loss.
 pub(super) fn durable_record(
     dir: &Path,
     rng: &mut fastrand::Rng,
@@ -84,7 +85,7 @@ pub(super) fn durable_record(
     Ok((chosen, expect))
 }
 
-/// What must come of a log that ends before `end`, if entries before `mark` were durable.
+/// The expected reaction to a log that ends before `end`, if entries before `mark` were durable.
 pub(super) fn loss_of_log(end: u64, mark: u64) -> Expect {
     if end < mark { Expect::Quarantine } else { Expect::Either }
 }
@@ -104,8 +105,8 @@ pub(super) fn choose_copies<T>(
     Expect::Repair
 }
 
-/// The snapshots to hit, and what must come of it: the newest one alone falls back to the one
-/// before.
+/// The snapshots to damage, and the expected reaction. If only the newest is damaged, the node
+/// falls back to the previous one.
 pub(super) fn snapshots(dir: &Path, copies: Copies) -> Result<(Vec<events::FileInfo>, Expect)> {
     let manifest = events::manifest(dir)?;
     let current = manifest.current.context("the node has no snapshot yet")?;
@@ -117,14 +118,14 @@ pub(super) fn snapshots(dir: &Path, copies: Copies) -> Result<(Vec<events::FileI
     })
 }
 
-/// Any segment that counts.
+/// A random live segment.
 pub(super) fn segment(dir: &Path, rng: &mut fastrand::Rng) -> Result<events::FileInfo> {
     let segments = events::manifest(dir)?.segments;
     let chosen = rng.choice(&segments).context("the node has no segment yet")?;
     Ok(chosen.file.clone())
 }
 
-/// A name for people: the path below the data directory.
+/// The path relative to the data directory, for messages.
 pub(super) fn below(dir: &Path, path: &Path) -> String {
     path.strip_prefix(dir).unwrap_or(path).display().to_string()
 }

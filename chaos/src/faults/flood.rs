@@ -12,9 +12,9 @@ use tokio::net::TcpStream;
 use super::target::Target;
 use super::{FaultContext, FaultState, Inject};
 
-/// Before a refused stranger tries again.
+/// Delay before reconnecting after a refusal.
 const PAUSE: Duration = Duration::from_millis(50);
-/// Descriptors of this process that others need.
+/// File descriptors reserved for the rest of this process.
 const SPARE_DESCRIPTORS: u64 = 512;
 
 /// Floods the client and peer ports of nodes with connections until it ends.
@@ -52,7 +52,7 @@ impl Inject for Flood {
     }
 }
 
-/// Holds a connection as long as the node does, again and again.
+/// Holds a connection until the node closes it, then reconnects.
 async fn hold(addr: String, made: Arc<AtomicU64>) {
     loop {
         if let Ok(mut stream) = TcpStream::connect(&addr).await {

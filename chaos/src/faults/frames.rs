@@ -12,7 +12,7 @@ use tokio::net::TcpStream;
 use super::target::Target;
 use super::{FaultContext, FaultState, Inject};
 
-/// How long a node may take to hang up.
+/// Timeout for a node to close the connection.
 const PATIENCE: Duration = Duration::from_secs(5);
 /// Most bytes of one message.
 const BYTES_MAX: usize = 1 << 20;
@@ -71,7 +71,7 @@ fn frame(kind: u8, body: &[u8]) -> Vec<u8> {
     [&len.to_le_bytes()[..], &crc.to_le_bytes(), &checked].concat()
 }
 
-/// Some message that no peer or client would send.
+/// A random message that no valid peer or client would send.
 fn garbage(rng: &mut fastrand::Rng) -> Vec<u8> {
     let some = |rng: &mut fastrand::Rng, max: usize| -> Vec<u8> {
         let len = rng.usize(..max);

@@ -8,7 +8,7 @@ use super::target::Target;
 use super::{FaultContext, FaultState, Inject};
 use crate::history::What;
 
-/// The note of nodes that were started again; count: milliseconds until the first word of all.
+/// Note key. The count is the milliseconds until all restarted nodes have reported a state.
 pub const RESTARTED: &str = "restarted_after_ms";
 
 /// Kills nodes, all at once.

@@ -13,7 +13,7 @@ use crate::testbed::{Host, Shape, Testbed};
 pub struct Link {
     pub whom: Target,
     pub shape: Shape,
-    /// Whether clients suffer, too.
+    /// Whether links to clients are degraded too.
     #[serde(default)]
     pub clients: bool,
 }

@@ -16,15 +16,16 @@ use super::vanish::vanish;
 use super::{FaultContext, FaultState, Inject};
 use crate::history::What;
 
-/// A note's key. Count: milliseconds from the beginning of the recovery until all nodes vote again.
+/// Note key. The count is the milliseconds from the start of recovery until all nodes vote.
 const RECOVERED: &str = "recovered_after_ms";
-/// Another: nodes that were damaged beyond repair together, and kept what they had.
+/// Note key: a majority was damaged beyond repair, and its nodes kept their data.
 const KEPT: &str = "majority_kept_its_data";
 
 /// Destroys a majority of the members.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct LostQuorum {
-    /// The lost ones are damaged first, and run until the end comes: nobody may give its data up.
+    /// Damage the majority first and keep it running until the fault ends. No node may clear its
+    /// data meanwhile.
     #[serde(default)]
     pub damaged_first: bool,
 }
@@ -88,7 +89,7 @@ impl Inject for LostQuorum {
     }
 }
 
-/// The stopped node whose log goes farthest: by term, then by index.
+/// The stopped node with the most advanced log, by term and then index.
 async fn farthest(scene: &FaultContext<'_>, nodes: &[u64]) -> Result<u64> {
     let mut ends = Vec::new();
     for id in nodes {

@@ -13,11 +13,11 @@ use crate::history::What;
 pub enum Change {
     /// A node joins; it leaves at the end.
     Grow,
-    /// Nodes leave on their own account; wiped, they join again at the end.
+    /// Nodes leave at their own request. When the fault ends they are wiped and join again.
     Leave(Target),
-    /// Nodes are removed while they run; wiped, they join again at the end.
+    /// Running nodes are removed. When the fault ends they are wiped and join again.
     Remove(Target),
-    /// Another node leads.
+    /// Leadership is transferred.
     Transfer,
 }
 
@@ -28,7 +28,7 @@ pub struct Membership {
 }
 
 impl Membership {
-    /// What it asks of the cluster when it begins.
+    /// The membership operation needed to begin the fault.
     pub(super) fn demands(&self) -> QuorumDemand {
         let leaving = usize::from(matches!(self.change, Change::Leave(_) | Change::Remove(_)));
         QuorumDemand { leaving, ..QuorumDemand::default() }

@@ -52,7 +52,7 @@ use tokio::task::JoinSet;
 use crate::history::{Recorder, Stage, What};
 use crate::testbed::{Host, Testbed};
 
-/// Who does all this, in histories.
+/// The actor name of faults in histories.
 pub const NEMESIS: &str = "nemesis";
 
 /// The testbed, random number generator and recorder that a fault uses.
@@ -68,28 +68,28 @@ pub struct FaultState {
     name: String,
     /// Ids of the nodes it hit.
     pub targets: Vec<u64>,
-    /// For a reader.
+    /// A human-readable description.
     pub detail: String,
-    /// What it did to files.
+    /// The damage done to files.
     pub damage: Vec<damage::Damage>,
-    /// What damaged nodes did next.
+    /// The reactions of damaged nodes.
     pub observed: Vec<damage::Observed>,
     /// Nodes it added.
     added: Vec<u64>,
     /// Links it blocked or shaped.
     links: Vec<(Host, Host)>,
-    /// Things done in the background.
+    /// Counts the operations of the background tasks.
     count: Arc<AtomicU64>,
-    /// What it does meanwhile; ends with this.
+    /// Background tasks, aborted on drop.
     background: JoinSet<()>,
 }
 
 /// A membership operation of a fault, which needs a leader and a majority.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct QuorumDemand {
-    /// Members that are to leave,
+    /// The members that will leave.
     pub leavers: Vec<u64>,
-    /// and how many more, not chosen yet.
+    /// The number of further members that will leave, not yet chosen.
     pub leaving: usize,
 }
 
@@ -98,16 +98,16 @@ trait Inject {
     /// Its name in histories, such as `kill(leader)`.
     fn name(&self) -> String;
 
-    /// What this testbed lacks for it, if anything.
+    /// The capability that the testbed lacks for this fault, if any.
     fn lacks(&self, testbed: &Testbed) -> Option<String> {
         let _ = testbed;
         None
     }
 
-    /// Chooses targets, announces itself by [`FaultContext::announce`], and acts.
+    /// Chooses targets, calls [`FaultContext::announce`], and injects the fault.
     async fn begin(&self, scene: &mut FaultContext<'_>) -> Result<FaultState>;
 
-    /// Undoes what `begin` did; says what came of it, if there is anything to say.
+    /// Undoes `begin`. Returns a description of the outcome, which may be empty.
     async fn end(&self, begun: &mut FaultState, scene: &mut FaultContext<'_>) -> Result<String>;
 }
 
@@ -126,7 +126,8 @@ macro_rules! faults {
                 match self { $(Fault::$variant(fault) => fault.name(),)* }
             }
 
-            /// What this testbed lacks for it, if anything: then it is to be left out.
+            /// The capability that the testbed lacks for this fault, if any. Such a fault must be
+            /// skipped.
             pub fn lacks(&self, testbed: &Testbed) -> Option<String> {
                 match self { $(Fault::$variant(fault) => fault.lacks(testbed),)* }
             }
@@ -176,7 +177,7 @@ pub struct Running {
 }
 
 impl Fault {
-    /// What it asks of the cluster when it begins.
+    /// The membership operation needed to begin the fault.
     pub fn demands(&self) -> Option<QuorumDemand> {
         match self {
             Fault::Membership(membership) => Some(membership.demands()),
@@ -184,10 +185,10 @@ impl Fault {
         }
     }
 
-    /// Begins the fault; the history says so before anything happens.
+    /// Records the beginning of the fault, then injects it.
     ///
     /// # Errors
-    /// If the testbed lacks what it needs, or something does not work; it may have happened in part.
+    /// The testbed lacks a capability, or a step fails. The fault may then be partly injected.
     pub async fn begin(&self, scene: &mut FaultContext<'_>) -> Result<Running> {
         if let Some(lack) = self.lacks(scene.testbed) {
             anyhow::bail!("{} needs {lack}", self.name());
@@ -198,18 +199,18 @@ impl Fault {
 }
 
 impl Running {
-    /// What it hit.
+    /// The fault's targets and changes.
     pub fn begun(&self) -> &FaultState {
         &self.begun
     }
 
-    /// What it asks of the cluster when it ends.
+    /// The membership operation needed to end the fault.
     pub fn demands(&self) -> Option<QuorumDemand> {
         let leavers = self.begun.added.clone();
         self.fault.demands().map(|_| QuorumDemand { leavers, leaving: 0 })
     }
 
-    /// The nodes that it keeps from the others although they run.
+    /// The running nodes that the fault isolates from the others.
     pub fn cuts_off(&self) -> &[u64] {
         match self.fault {
             Fault::Partition(_) => &self.begun.targets,
@@ -217,7 +218,7 @@ impl Running {
         }
     }
 
-    /// Ends the fault: what was broken is whole again, nodes run, and the history says so.
+    /// Undoes the fault, restarts its nodes, and records its end.
     pub async fn end(mut self, scene: &mut FaultContext<'_>) -> Result<()> {
         let name = self.begun.name.clone();
         let undone = self.fault.undo(&mut self.begun, scene).await;
@@ -245,7 +246,7 @@ impl FaultContext<'_> {
         self.recorder.record(NEMESIS, what);
     }
 
-    /// Starts again those of the nodes that have no process.
+    /// Restarts those of the nodes that are not running.
     async fn restart_ended(&mut self, ids: &[u64]) -> Result<Vec<u64>> {
         let nodes = self.testbed.nodes();
         let ended = nodes.iter().filter(|n| ids.contains(&n.id) && !n.state.is_running());

@@ -14,22 +14,22 @@ use crate::testbed::{Host, Testbed};
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Cut {
-    /// A minority and the others do not hear each other.
+    /// A minority is cut off from the rest.
     Split,
-    /// The leader and the others do not hear each other.
+    /// The leader is cut off from the rest.
     IsolateLeader,
-    /// The leader hears nobody, but is heard: its heartbeats go on.
+    /// The leader can send but not receive, so its heartbeats continue.
     DeafLeader,
-    /// Nobody hears the leader, but it hears them.
+    /// The leader can receive but not send.
     MuteLeader,
-    /// Nobody hears some node, which hears all.
+    /// One node can receive but not send.
     OneWay,
     /// Two halves that only one node in the middle connects.
     Bridge,
-    /// In a ring, each hears a majority, and no two hear the same one.
+    /// A ring in which each node reaches a different majority.
     MajorityRing,
-    /// The leader and one follower do not hear each other; the leader's heartbeats still reach the
-    /// others, so they have no reason to let that follower lead.
+    /// The leader and one follower are cut off from each other. The other followers still get
+    /// heartbeats, so they have no reason to elect that follower.
     Partial,
 }
 
@@ -92,12 +92,12 @@ impl Inject for Partition {
     }
 }
 
-/// Where a node is in the network.
+/// The host of a node.
 pub(super) fn host(testbed: &Testbed, id: u64) -> Result<Host> {
     Ok(testbed.node(id).context("find a node in the network")?.host)
 }
 
-/// From each of `side` to each of the others.
+/// The links from each node of `side` to each other node.
 fn across(side: &[u64], nodes: &[u64]) -> Pairs {
     let others = || nodes.iter().filter(|id| !side.contains(id));
     side.iter().flat_map(|from| others().map(|to| (*from, *to))).collect()
@@ -124,7 +124,7 @@ fn bridge(nodes: &[u64]) -> Pairs {
     both_ways(&across(left, &[left, right].concat()))
 }
 
-/// Each node hears itself and its nearest neighbours in the ring, as many as make a majority.
+/// Each node reaches just enough of its nearest neighbours in the ring to form a majority.
 fn majority_ring(nodes: &[u64]) -> Pairs {
     let (count, majority) = (nodes.len(), nodes.len() / 2 + 1);
     let mut pairs = Pairs::new();

@@ -28,7 +28,7 @@ pub enum Old {
 pub struct Rollback {
     pub whom: Target,
     pub what: Old,
-    /// Of the slots of the vote.
+    /// How many slots of the vote to roll back.
     #[serde(default)]
     pub copies: Copies,
     /// Milliseconds between copying and restoring, with the node running.

@@ -16,8 +16,7 @@ use super::target::Target;
 use super::{FaultContext, FaultState, Inject, flip};
 use crate::history::What;
 
-/// How long a repair may take, beyond twice the time of a round of the scrub; and how long the log
-/// may take to leave an event behind.
+/// Timeout for the repair, in addition to two scrub rounds, and for the log to purge an event.
 const WITHIN: Duration = Duration::from_secs(20);
 const LOOK_EVERY: Duration = Duration::from_millis(250);
 
@@ -59,13 +58,14 @@ impl Inject for Rot {
     }
 }
 
-/// The stored events that the log does not have any more.
+/// The stored events whose log entries are purged.
 fn purged(dir: &Path) -> Result<Vec<events::Found>> {
     let floor = register::floor(dir)?.map_or(0, |floor| floor.index);
     Ok(events::records(dir)?.into_iter().filter(|event| event.index <= floor).collect())
 }
 
-/// Whether it comes to hold in time. Files may go while they are looked at: an error counts as no.
+/// Whether the condition holds within `time`. Errors count as false, because files may be deleted
+/// while being read.
 async fn within(time: Duration, holds: impl Fn() -> Result<bool>) -> bool {
     let deadline = Instant::now() + time;
     while !holds().unwrap_or(false) {

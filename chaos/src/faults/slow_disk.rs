@@ -11,7 +11,7 @@ use crate::testbed::Testbed;
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct SlowDisk {
     pub whom: Target,
-    /// Milliseconds more.
+    /// The added delay in milliseconds.
     pub sync_ms: u32,
 }
 

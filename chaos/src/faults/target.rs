@@ -16,13 +16,13 @@ pub enum Target {
     Follower,
     /// Any node.
     One,
-    /// As many as a cluster survives.
+    /// The largest number of nodes whose loss the cluster tolerates.
     Minority,
-    /// One more than that: nothing can be committed without them.
+    /// Enough nodes to prevent any commit.
     Majority,
     #[default]
     All,
-    /// These.
+    /// The listed nodes.
     Nodes(Vec<u64>),
 }
 
@@ -41,7 +41,7 @@ impl fmt::Display for Target {
 }
 
 impl Target {
-    /// Chooses nodes; ids in ascending order, never none.
+    /// Chooses at least one node. Returns ids in ascending order.
     pub(super) async fn choose(&self, scene: &mut FaultContext<'_>) -> Result<Vec<u64>> {
         let mut live = members(scene);
         live.retain(|id| scene.testbed.node(*id).is_ok_and(|node| node.is_live()));

@@ -35,7 +35,7 @@ impl Inject for Truncate {
     }
 }
 
-/// Cuts off a file in the directory of a stopped node.
+/// Truncates a file in the directory of a stopped node.
 pub fn truncate(dir: &Path, part: Part, copies: Copies, rng: &mut fastrand::Rng) -> Result<Done> {
     match part {
         Part::Log => {

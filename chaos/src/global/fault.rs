@@ -10,19 +10,19 @@ use crate::testbed::{Host, Shape};
 /// A fault of a multi-cluster scenario.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub enum GlobalFault {
-    /// Leaders die at one moment, and come back.
+    /// Kills leaders simultaneously and restarts them.
     Kill(Scope),
-    /// No packet passes the gateways for so long.
+    /// Blocks all packets at the gateways.
     Cut { ms: u64 },
-    /// The same, and the members' leaders die meanwhile.
+    /// Blocks the gateways and meanwhile kills the members' leaders.
     CutAndKill { ms: u64 },
-    /// Packets through the gateways are late, and some are lost, from now on.
+    /// Delays and drops packets at the gateways from now on.
     Spoil { delay_ms: u32, loss: f64 },
-    /// The global channel takes nothing for so long, and all leaders die meanwhile.
+    /// Fills the global channel so that it refuses events, and meanwhile kills all leaders.
     Fill { ms: u64 },
     /// All bridges are paused and resumed.
     Reload,
-    /// Leadership moves, everywhere.
+    /// Transfers leadership in every cluster.
     Transfer,
 }
 
@@ -53,7 +53,7 @@ impl GlobalFault {
         }
     }
 
-    /// Does it, and mends what is to be mended.
+    /// Injects the fault and, if it is temporary, undoes it.
     pub async fn inject(self, world: &mut World) -> Result<()> {
         match self {
             GlobalFault::Kill(place) => kill(world, place).await,

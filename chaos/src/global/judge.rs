@@ -13,13 +13,13 @@ use std::collections::BTreeSet;
 use super::traffic::{Published, Read, body};
 use crate::verdict::Violation;
 
-/// Events named in one violation.
+/// The most events that one violation lists.
 const NAMED: usize = 5;
 
 /// Selects, by number, the events of a supplier that should reach a cluster.
 pub type Wanted<'a> = &'a dyn Fn(u64) -> bool;
 
-/// All of them.
+/// Selects all events.
 pub const ALL: Wanted = &|_| true;
 
 /// Events of `published` that were acknowledged and wanted, and are not in `read`.
@@ -29,7 +29,7 @@ pub fn missing(cluster: &str, published: &Published, read: &Read, wanted: Wanted
     bodies.filter(|body| !read.places.contains_key(body)).collect()
 }
 
-/// Judges what the supplier of `origin` published by what was read in `place`.
+/// Checks the events published in `origin` against those read in `place`.
 pub fn judge(
     origin: &str,
     published: &Published,

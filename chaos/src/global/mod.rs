@@ -27,7 +27,7 @@ pub use table::all;
 /// A multi-cluster scenario. Its faults repeat until its time is up.
 pub struct Scenario {
     pub name: &'static str,
-    /// What it guards; of others, the failure that was published.
+    /// The behaviour under test, or the published failure of another system that it guards against.
     pub guards: &'static str,
     pub seconds: u64,
     pub faults: &'static [GlobalFault],

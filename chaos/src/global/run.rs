@@ -18,19 +18,19 @@ use crate::scenarios::{Interruption, Options};
 use crate::testbed::{Testbed, binary};
 use crate::verdict::{Coverage, RunResult, Verdict, word};
 
-/// Between two troubles.
+/// Pause between faults.
 const PAUSE: Duration = Duration::from_secs(2);
-/// How long the last events may take to be everywhere.
+/// Timeout for the last events to reach all clusters.
 const DRAIN_WITHIN: Duration = Duration::from_secs(90);
-/// Between two looks.
+/// Polling interval.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
-/// How long what must not come is waited for, after everything has come.
+/// How long to wait for unexpected events after all expected ones have arrived.
 const AFTERMATH: Duration = Duration::from_secs(3);
 const PACE: Pace = Pace { pause: Duration::from_millis(4), ballast: 0 };
-/// Events that each member must have published for each second: far fewer than it can, on a busy machine.
+/// The minimum events per second from each member, low enough for a busy machine.
 const ACKED_MIN: u64 = 10;
 
-/// Plays a scenario and judges it; the verdict is in the run's directory, too.
+/// Runs and checks a scenario. Also writes the verdict to the run's directory.
 pub async fn run(
     scenario: &'static Scenario,
     options: &Options,
@@ -90,7 +90,7 @@ pub async fn run(
     Ok(verdict)
 }
 
-/// What a run must have done to pass.
+/// The coverage that a run needs to pass.
 fn required(scenario: &Scenario) -> Coverage {
     let faults = scenario.faults.iter().map(|trouble| (trouble.key().to_string(), 1));
     let mut required: Coverage = faults.collect();
@@ -175,7 +175,7 @@ async fn client(testbed: &Testbed, name: &str) -> Result<(Client, Name)> {
 }
 
 impl Seen {
-    /// Waits until everything acknowledged is everywhere, or for as long as that may take.
+    /// Waits until every acknowledged event is in all clusters, or until the timeout.
     async fn until_complete(&self) {
         let complete = || {
             self.published.iter().all(|(origin, published)| {

@@ -9,9 +9,9 @@ use aqueduct::env::{Runtime, Watch};
 use aqueduct::types::{ClusterId, Event, Seq, Value};
 use parking_lot::{Mutex, MutexGuard};
 
-/// The type of an event that is one of the few.
+/// The event type of rare events.
 pub const RARE: &str = "rare";
-/// One event of so many is.
+/// One in this many events is rare.
 const RARE_EVERY: u64 = 4;
 
 /// The outcomes of one supplier's events, numbered from 0.
@@ -47,7 +47,7 @@ pub fn body(cluster: &str, number: u64) -> String {
     format!("{cluster} {number}")
 }
 
-/// Whether the event of this number is one of the few.
+/// Whether the event with this number is rare.
 pub fn is_rare(number: u64) -> bool {
     number.is_multiple_of(RARE_EVERY)
 }
@@ -64,13 +64,13 @@ fn event(cluster: &str, number: u64, ballast: usize) -> Event {
 /// The publish interval and event size.
 #[derive(Debug, Clone, Copy)]
 pub struct Pace {
-    /// Between two of them.
+    /// Pause between events.
     pub pause: Duration,
-    /// Bytes of each that say nothing.
+    /// Padding bytes per event.
     pub ballast: usize,
 }
 
-/// Publishes numbered events one after the other, until told to stop.
+/// Publishes numbered events in sequence until stopped.
 pub async fn supply<E: Runtime>(
     env: E,
     publisher: Publisher,
@@ -104,7 +104,7 @@ impl Reader {
         self.0.lock()
     }
 
-    /// Takes down what a durable consumer gets, until it gets nothing any more.
+    /// Records the deliveries of a durable consumer until its stream ends.
     pub async fn read(self, mut subscriber: Subscriber) {
         while let Ok(batch) = subscriber.next_batch().await {
             let seqs: Vec<Seq> = batch.iter().map(|delivery| delivery.seq).collect();

@@ -10,13 +10,13 @@ use tokio::process::Command;
 use crate::testbed::network::Gateway;
 use crate::testbed::{DiskKind, Host, NetworkKind, Testbed, TestbedOptions};
 
-/// The channel that everybody has.
+/// The channel's name in every cluster.
 pub const CHANNEL: &str = "news";
-/// The durable consumer that each cluster's copy of it has.
+/// The durable consumer of that channel in every cluster.
 pub const READER: &str = "reader";
 /// The port of the global channel that may be dialled.
 const PORT: u16 = 7400;
-/// How long a connection is waited for that must not come about.
+/// Timeout for a connection attempt that must fail.
 const NEVER: Duration = Duration::from_millis(500);
 
 /// Names of the clusters: the global one first.
@@ -73,18 +73,18 @@ impl World {
         &self.testbeds
     }
 
-    /// The same, to do something to their nodes.
+    /// All clusters, mutably.
     pub fn testbeds_mut(&mut self) -> impl Iterator<Item = &mut Testbed> {
         self.testbeds.iter_mut()
     }
 
-    /// Packets that crossed gateways, and that did not.
+    /// The numbers of packets that the gateways passed and dropped.
     pub fn crossed(&self) -> (u64, u64) {
         let sum = |count: fn(&Gateway) -> u64| self.gateways.iter().map(count).sum();
         (sum(Gateway::passed), sum(Gateway::refused))
     }
 
-    /// Does something (`pause`, `resume`) to the bridge of every member.
+    /// Runs a bridge command (`pause`, `resume`) on every member.
     pub async fn bridges(&self, verb: &str) -> Result<()> {
         for testbed in self.members() {
             self.command(testbed, &["bridge", verb, "up"]).await?;
@@ -92,21 +92,21 @@ impl World {
         Ok(())
     }
 
-    /// Lets the global channel fill up: one event waits there, nobody takes it, and no other is accepted.
+    /// Fills the global channel: it holds one unconsumed event and refuses all others.
     pub async fn fill_global(&self) -> Result<()> {
         self.command(&self.testbeds[0], &["proxy", "suspend", CHANNEL, READER]).await?;
         self.command(&self.testbeds[0], &["qos", "set", CHANNEL, "max_queue_length=1"]).await
     }
 
-    /// It has room again.
+    /// Lets the global channel accept events again.
     pub async fn unfill_global(&self) -> Result<()> {
         self.command(&self.testbeds[0], &["qos", "set", CHANNEL, "max_queue_length=inherit"])
             .await?;
         self.command(&self.testbeds[0], &["proxy", "resume", CHANNEL, READER]).await
     }
 
-    /// Makes sure that nodes of a member reach the one port of the global channel, and nothing else:
-    /// neither its other ports, nor the other member, nor it them.
+    /// Verifies that a member reaches only the one open port of the global cluster: not its other
+    /// ports or the other member, and that no connection can be made in the other direction.
     pub async fn check_isolation(&self) -> Result<()> {
         let addr = |testbed: &Testbed, port: u16| -> Result<SocketAddr> {
             let nodes = testbed.nodes();

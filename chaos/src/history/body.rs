@@ -5,7 +5,7 @@ use super::EventId;
 /// The shortest body.
 pub const BYTES_MIN: usize = 8;
 
-/// The body of an event, `bytes` long: its id, then filler that follows from it.
+/// The body of an event, `bytes` long: its id, followed by filler derived from the id.
 pub fn make(event: EventId, bytes: usize) -> Vec<u8> {
     let mut body = event.to_le_bytes().to_vec();
     let mut filler = fastrand::Rng::with_seed(event);
@@ -13,12 +13,12 @@ pub fn make(event: EventId, bytes: usize) -> Vec<u8> {
     body
 }
 
-/// Which event a body is that of.
+/// The id of the event with this body.
 pub fn event(body: &[u8]) -> Option<EventId> {
     body.first_chunk().map(|id| u64::from_le_bytes(*id))
 }
 
-/// What [`super::What::Publish`] and [`super::What::Delivered`] compare.
+/// The digest recorded in [`super::What::Publish`] and [`super::What::Delivered`].
 pub fn digest(body: &[u8]) -> u64 {
     xxhash_rust::xxh3::xxh3_64(body)
 }

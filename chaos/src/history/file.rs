@@ -26,9 +26,8 @@ impl Writer {
     }
 }
 
-/// Reads a history; each line that is not a record is an error with its number. A last line that
-/// was not written to its end, as a run leaves it that was cut short, is passed over; [`is_torn`]
-/// tells.
+/// Reads a history. A line that is not a record yields an error with its line number. An incomplete
+/// last line, as an aborted run leaves it, is skipped; see [`is_torn`].
 pub fn read(path: &Path) -> io::Result<impl Iterator<Item = io::Result<Record>>> {
     let lines = BufReader::with_capacity(1 << 20, File::open(path)?).split(b'\n');
     let torn = is_torn(path)?;
@@ -46,7 +45,7 @@ pub fn read(path: &Path) -> io::Result<impl Iterator<Item = io::Result<Record>>>
     }))
 }
 
-/// Whether the last line of a history was not written to its end.
+/// Whether the last line of a history is incomplete.
 pub fn is_torn(path: &Path) -> io::Result<bool> {
     let mut file = File::open(path)?;
     if file.metadata()?.len() == 0 {

@@ -10,29 +10,29 @@ use serde::{Deserialize, Serialize};
 #[serde(default)]
 pub struct EventQos {
     pub priority: i16,
-    /// After it was accepted, in milliseconds.
+    /// Milliseconds from acceptance until expiry.
     pub timeout_ms: u32,
     pub start_ms: u64,
     pub stop_ms: u64,
 }
 
 impl EventQos {
-    /// Whether it asks for nothing.
+    /// Whether no property is set.
     pub fn is_none(&self) -> bool {
         *self == EventQos::default()
     }
 
-    /// Whether it ends by itself, for every consumer.
+    /// Whether the event expires by its own QoS, for every consumer.
     pub fn ends(&self) -> bool {
         self.timeout_ms > 0 || self.stop_ms > 0
     }
 
-    /// When it may be delivered, in microseconds; 0: at once.
+    /// The earliest delivery time in microseconds; 0 means immediately.
     pub fn start_us(&self) -> u64 {
         self.start_ms * 1000
     }
 
-    /// When it ends, accepted at this moment, in microseconds; `None`: never.
+    /// The expiry time in microseconds for this accept time, if the event expires.
     pub fn end_us(&self, accepted_us: u64) -> Option<u64> {
         let timeout = Some(self.timeout_ms).filter(|ms| *ms > 0);
         let timeout = timeout.map(|ms| accepted_us + u64::from(ms) * 1000);
@@ -44,7 +44,7 @@ impl EventQos {
 /// QoS properties and their values, as `aqueduct qos set` takes them.
 pub type QosProperties = BTreeMap<String, String>;
 
-/// Whether a consumer with these is exclusive.
+/// Whether these properties make a consumer exclusive.
 pub fn is_exclusive(qos: &QosProperties) -> bool {
     qos.get("exclusive_consumer").is_some_and(|value| value == "true")
 }
@@ -60,9 +60,9 @@ pub enum Definition {
 /// The log position at which a change takes effect.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Cut {
-    /// Place in the log.
+    /// The log index.
     pub index: u64,
-    /// The tenure that place belongs to; 0: not known.
+    /// The tenure of that index; 0 if unknown.
     pub tenure: u64,
 }
 

@@ -29,7 +29,7 @@ pub(super) struct AckSettled {
 struct Consumer {
     /// When a sequence was first confirmed: milliseconds since the run began, plus 1.
     settled: Table<u32>,
-    /// By client: everything it reads now was sent after this.
+    /// By client: a lower bound on the send time of its further deliveries.
     sent_after: BTreeMap<String, u64>,
 }
 

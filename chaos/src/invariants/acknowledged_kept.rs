@@ -24,26 +24,26 @@ const NAMED: usize = 5;
 
 #[derive(Default)]
 pub(super) struct AcknowledgedKept {
-    /// Places of acknowledged events, by channel.
+    /// Sequences of acknowledged events, by channel.
     acknowledged: BTreeMap<String, Set>,
     consumers: BTreeMap<String, Consumer>,
-    /// Places of those of them that can end by themselves, likewise.
+    /// Sequences of acknowledged events that can expire, by channel.
     expirable: BTreeMap<String, Set>,
     definitions: Definitions,
-    /// Events published and not yet acknowledged with their place.
+    /// Published events whose sequence has not been acknowledged.
     open: HashMap<EventId, Open>,
-    /// Those of them acknowledged without a place.
+    /// Events acknowledged without a sequence.
     placeless: HashSet<EventId>,
-    /// Events whose place is known: a repeat of an old one is answered without.
+    /// Events with a known sequence. A resend of an old event is acknowledged without one.
     placed: HashSet<EventId>,
     lost: u64,
 }
 
 struct Open {
     channel: String,
-    /// Where it was seen; 0: nowhere.
+    /// The sequence at which it was seen; 0 if it was not.
     seq: u64,
-    /// Whether it ends by itself.
+    /// Whether it can expire.
     ends: bool,
 }
 
@@ -53,9 +53,9 @@ struct Consumer {
     after: u64,
     delivered: Set,
     terminated: Set,
-    /// Whether an event is given up after so many deliveries.
+    /// Whether the consumer has a delivery limit.
     limited: bool,
-    /// A client has asked for it, whatever came of that.
+    /// Sequences that a client tried to terminate, whatever the outcome.
     given_up: Set,
     /// Its dead letters, as far as they were read.
     dead: Set,
@@ -190,8 +190,8 @@ impl AcknowledgedKept {
         }
     }
 
-    /// Events acknowledged without a place are where they were seen. Those that nobody saw are
-    /// lost if anybody was to see them.
+    /// Resolves events acknowledged without a sequence from their deliveries. One that was never
+    /// delivered is lost if any consumer should have received it.
     fn resolve_unplaced(&mut self) -> Vec<String> {
         let mut unseen = Vec::new();
         for event in std::mem::take(&mut self.placeless) {
@@ -220,12 +220,12 @@ impl Consumer {
         seq > self.after && !self.delivered.contains(seq) && !self.dead.contains(seq)
     }
 
-    /// Whether all dead letters are known by name.
+    /// Whether every dead letter was read.
     fn dead_are_known(&self) -> bool {
         self.dead.len() >= self.ledger.dead_lettered
     }
 
-    /// How many events the ledger accounts for, and not by name, that need not have been delivered.
+    /// How many undelivered events the ledger's counts account for.
     fn excused(&self) -> u64 {
         let ProxyView { filtered, expired, discarded, dead_lettered, skipped, .. } = self.ledger;
         let nameless = match self.dead_are_known() {
@@ -235,7 +235,7 @@ impl Consumer {
         filtered + expired + discarded + skipped + nameless
     }
 
-    /// The first dead letter that there is no reason for.
+    /// The first dead letter without a cause.
     fn unexplained_dead_letter(&self) -> Option<u64> {
         self.dead.iter().find(|seq| !self.limited && !self.given_up.contains(*seq))
     }

@@ -22,14 +22,14 @@ use crate::history::{MembersView, Outcome, Record, What};
 
 #[derive(Default)]
 pub(super) struct ClearedAfterRemoval {
-    /// When questions were asked that have no answer yet, in records.
+    /// The record numbers of unanswered membership queries.
     asked: BTreeMap<u64, u64>,
     /// Records so far.
     now: u64,
-    /// When a node had given its data up, and whether it was found gone since.
+    /// When each node cleared its data, and whether a later query showed it removed.
     cleared: BTreeMap<u64, (u64, bool)>,
     damaged: BTreeSet<u64>,
-    /// Of the latest question that has an answer.
+    /// The voters according to the latest answered query.
     voters: BTreeSet<u64>,
     latest: u64,
     told: BTreeSet<u64>,
@@ -77,7 +77,7 @@ impl Invariant for ClearedAfterRemoval {
 }
 
 impl ClearedAfterRemoval {
-    /// A node gave its data up.
+    /// Handles a node clearing its data.
     fn clears(&mut self, node: u64) -> Result<(), String> {
         let now = self.now;
         self.cleared.entry(node).or_insert((now, false));
@@ -94,7 +94,7 @@ impl ClearedAfterRemoval {
         Ok(())
     }
 
-    /// Somebody named the members, asked at `asked`.
+    /// Handles the answer to a membership query made at `asked`.
     fn named(&mut self, asked: u64, view: &MembersView) -> Result<(), String> {
         if asked > self.latest {
             self.latest = asked;

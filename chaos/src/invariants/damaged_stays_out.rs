@@ -12,7 +12,7 @@ use crate::history::{NodeView, Record, What};
 
 pub(super) struct DamagedStaysOut {
     grace: u64,
-    /// Latest life seen of each node.
+    /// The latest `life` seen of each node.
     lives: BTreeMap<u64, u64>,
     damaged: BTreeMap<u64, Damage>,
 }

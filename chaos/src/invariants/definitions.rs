@@ -64,7 +64,7 @@ impl Change {
 }
 
 impl Definitions {
-    /// Takes in what the record says of definitions.
+    /// Updates the definitions from a record.
     pub fn observe(&mut self, at: u64, what: &What) {
         match what {
             What::Subscribed { consumer, qos, .. } => {
@@ -99,7 +99,7 @@ impl Definitions {
         self.consumers.contains_key(consumer)
     }
 
-    /// What held of that which `read` finds in definitions; `None`: that is not certain.
+    /// The value that `read` extracts from the definition in force, or `None` if that is uncertain.
     fn value<T>(
         &self,
         consumer: &str,
@@ -130,7 +130,7 @@ impl Definitions {
         self.value(consumer, moment, 0, read)
     }
 
-    /// Whether its proxy delivers nothing.
+    /// Whether the consumer's proxy was suspended.
     pub fn is_suspended(&self, consumer: &str, moment: Moment) -> Option<bool> {
         let read = |to: &Definition| match to {
             Definition::Suspended(suspended) => Some(*suspended),
@@ -139,7 +139,7 @@ impl Definitions {
         self.value(consumer, moment, false, read)
     }
 
-    /// The least number but 0 that a property may have had so far.
+    /// The smallest non-zero value that a property may have had so far.
     pub fn least(&self, consumer: &str, name: &str) -> Option<u64> {
         let changes = self.consumers.get(consumer)?.iter();
         let numbers = changes.filter_map(|change| Some(number(property(&change.to, name)?)));
@@ -154,7 +154,7 @@ fn property<'a>(to: &'a Definition, name: &str) -> Option<&'a str> {
     }
 }
 
-/// Nothing is set above the proxies of a run, so what is inherited is the default.
+/// Parses an order. Runs set no QoS above proxies, so an inherited order is the default.
 fn order(value: &str) -> Order {
     match value {
         "priority" => Order::Priority,

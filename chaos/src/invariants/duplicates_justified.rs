@@ -53,7 +53,7 @@ struct Consumer {
     ack_wait: u64,
     events: Table<Event>,
     nacks: HashMap<u64, u64>,
-    /// A client came or went.
+    /// Times at which a client attached or detached.
     moves: Times,
     /// A settlement did not certainly succeed.
     unsettled: Times,
@@ -84,9 +84,9 @@ struct Cluster {
     term: u64,
     tenures: u64,
     lives: BTreeMap<u64, u64>,
-    /// When faults were under way: from when to when.
+    /// The intervals in which faults were active.
     faults: Vec<(u64, u64)>,
-    /// How many are.
+    /// The number of active faults.
     faulty: u64,
     damaged: bool,
 }
@@ -201,7 +201,7 @@ impl DuplicatesJustified {
         ))
     }
 
-    /// What justifies a duplicate, if enough does so far.
+    /// The cause that justifies a duplicate, if one has been seen.
     fn cause(&self, duplicate: &Duplicate) -> Option<&'static str> {
         let consumer = self.consumers.get(&duplicate.consumer)?;
         let from = duplicate.first.saturating_sub(self.delivery_lag);
@@ -221,8 +221,7 @@ impl DuplicatesJustified {
         self.cluster.was_faulty(from, to).then_some("duplicates_faults")
     }
 
-    /// Judges the duplicates whose cause should have been seen by now; says what is wrong with the
-    /// first.
+    /// Checks the duplicates whose cause should have been seen by now. Returns the first violation.
     fn judge(&mut self, now: u64) -> Option<String> {
         while let Some(oldest) = self.waiting.front() {
             let due = oldest.at.saturating_add(self.observe_lag) < now;

@@ -35,12 +35,12 @@ pub(super) struct JudgedRightly {
     definitions: Definitions,
     published: HashMap<EventId, Published>,
     channels: Vec<Channel>,
-    /// Their places, by name.
+    /// Indexes of channels, by name.
     names: BTreeMap<String, usize>,
     consumers: BTreeMap<String, Consumer>,
-    /// The latest stamp seen: what is accepted from now on has none before it.
+    /// The latest timestamp seen: a lower bound for events accepted from now on.
     stamp: u64,
-    /// When faults were last under way, and how many are.
+    /// When a fault was last active, and the number of active faults.
     faulty: (u64, u64),
     /// When an operator last changed anything.
     redefined: u64,
@@ -59,11 +59,11 @@ struct Published {
 
 #[derive(Default)]
 struct Channel {
-    /// The event at each place, where that is known.
+    /// The event at each sequence, where known.
     events: Table<u64>,
-    /// When it was accepted, likewise.
+    /// The accept time at each sequence, where known.
     accepted: Table<u64>,
-    /// Events published that can end by themselves.
+    /// The number of published events that can expire.
     can_end: u64,
 }
 
@@ -74,7 +74,7 @@ struct Consumer {
     out: HashMap<u64, Out>,
     expired: Set,
     discarded: Set,
-    /// Judgements on events that nobody has named yet.
+    /// Drops of events that have not been identified yet.
     open: Vec<(u64, u64)>,
     ledger: ProxyView,
 }
@@ -84,7 +84,7 @@ struct Out {
     by: String,
     published: u64,
     tenure: u64,
-    /// The leader's time was that at least when it was sent.
+    /// A lower bound on the leader's time when it was sent.
     time: u64,
 }
 
@@ -113,7 +113,7 @@ impl JudgedRightly {
         }
     }
 
-    /// The place of a channel, made if there is none yet.
+    /// The index of a channel, which is added if absent.
     fn place(&mut self, channel: &str) -> usize {
         if let Some(place) = self.names.get(channel) {
             return *place;
@@ -123,7 +123,7 @@ impl JudgedRightly {
         self.channels.len() - 1
     }
 
-    /// Whether the end of an event for a consumer had come; `None`: the event is not known.
+    /// Whether an event's deadline had passed for a consumer; `None` if the event is unknown.
     fn had_ended(&self, name: &str, consumer: &Consumer, seq: u64, stamp: u64) -> Option<bool> {
         let channel = self.channels.get(consumer.channel)?;
         let published = self.published.get(&channel.events.get(seq))?;
@@ -174,7 +174,7 @@ impl JudgedRightly {
         self.check_ends(name, seqs.iter().map(|seq| (*seq, stamp)).collect())
     }
 
-    /// Judges expiries, those of events not named yet when they are.
+    /// Checks expiries. The check of an unidentified event is deferred until it is identified.
     fn check_ends(&mut self, name: &str, expired: Vec<(u64, u64)>) -> Result<(), String> {
         let Some(consumer) = self.consumers.get(name) else { return Ok(()) };
         let (mut open, mut early) = (Vec::new(), None);
@@ -215,7 +215,7 @@ impl JudgedRightly {
         }
     }
 
-    /// What a ledger may count at most although the log is not known.
+    /// Checks the upper bounds on a ledger's counts that hold without knowing the log.
     fn check_counts(&self, name: &str, view: &ProxyView) -> Result<(), String> {
         let Some(consumer) = self.consumers.get(name) else { return Ok(()) };
         let least = |property| self.definitions.least(name, property);

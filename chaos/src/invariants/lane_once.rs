@@ -18,7 +18,7 @@ pub(super) struct LaneOnce {
 #[derive(Default)]
 struct Lane {
     name: String,
-    /// What the product calls it.
+    /// The lane id that the cluster assigned.
     id: Option<u64>,
     /// By number; 0: not known.
     sequences: Table<u64>,
@@ -50,7 +50,7 @@ impl LaneOnce {
         }
     }
 
-    /// The event was seen at this place.
+    /// Records that the event was seen at this sequence.
     fn placed(&mut self, event: EventId, seq: u64) -> Result<(), String> {
         let Some(Numbered { lane, number }) = self.events.get(&event) else { return Ok(()) };
         let Some(lane) = self.lanes.get_mut(*lane as usize) else { return Ok(()) };

@@ -30,7 +30,7 @@ pub(super) struct LedgerExact {
 #[derive(Default)]
 struct Channel {
     acknowledged: Set,
-    /// Acknowledged without a place.
+    /// Events acknowledged without a sequence.
     placeless: u64,
     open: u64,
 }

@@ -52,7 +52,7 @@ pub use rules::Rules;
 use crate::history::{Record, What};
 use crate::verdict::{Coverage, Violation};
 
-/// Violations kept of one invariant; the rest is counted.
+/// The most violations kept per invariant. Further ones are only counted.
 const KEPT_EACH: u64 = 10;
 /// Violations kept in all.
 const KEPT: usize = 100;
@@ -62,20 +62,21 @@ pub trait Invariant: Send {
     /// Its name in verdicts: short, lower case, with dashes.
     fn name(&self) -> &'static str;
 
-    /// Whether this is what it is about: a history without any is none it can say something of.
+    /// Whether the record is relevant. The invariant says nothing about a history without such
+    /// records.
     fn judges(&self, what: &What) -> bool;
 
-    /// Looks at the next record; `Err` says what is wrong with it.
+    /// Checks the next record. `Err` describes a violation.
     fn observe(&mut self, record: &Record) -> Result<(), String>;
 
-    /// Judges what can only be judged at the end. `drained`: the run ended healed and with every
-    /// consumer given the time to settle everything.
+    /// Runs the checks that need the whole history. `drained` means that the run ended healed, and
+    /// every consumer had time to settle everything.
     fn finish(&mut self, drained: bool) -> Vec<String> {
         let _ = drained;
         Vec::new()
     }
 
-    /// What it counted, for the report. Asked after [`Invariant::finish`].
+    /// Counters for the report. Called after [`Invariant::finish`].
     fn figures(&self) -> Vec<(&'static str, u64)> {
         Vec::new()
     }
@@ -135,7 +136,7 @@ struct Judged {
     one: Box<dyn Invariant>,
     /// How often it was broken.
     broken: u64,
-    /// Whether it had anything to look at.
+    /// Whether it saw a relevant record.
     saw: bool,
 }
 
@@ -144,9 +145,9 @@ struct Judged {
 pub struct Conclusion {
     /// The first of each invariant; see [`Judge::finish`].
     pub violations: Vec<Violation>,
-    /// What the invariants counted: `acked`, `lost`, `unknown`, `duplicates` …
+    /// The invariants' counters, such as `acked`, `lost`, `unknown` and `duplicates`.
     pub figures: Coverage,
-    /// Names of the invariants that had nothing to look at.
+    /// Names of the invariants that saw no relevant record.
     pub nothing_to_judge: Vec<String>,
 }
 
@@ -157,7 +158,7 @@ impl Judge {
         Judge { invariants, violations: Vec::new(), at: 0 }
     }
 
-    /// Looks at the next record; returns the first thing wrong with it.
+    /// Checks the next record and returns its first violation.
     pub fn observe(&mut self, record: &Record) -> Option<Violation> {
         self.at = record.at;
         let mut first = None;
@@ -171,8 +172,8 @@ impl Judge {
         first
     }
 
-    /// Ends the history; what was found in it, in the order it was found. Of each invariant the
-    /// first few are kept; that there were more is one more violation.
+    /// Ends the history and returns its violations in the order found. Only the first few of each
+    /// invariant are kept; one extra violation reports the rest.
     pub fn finish(self, drained: bool) -> Vec<Violation> {
         self.conclude(drained).violations
     }

@@ -13,7 +13,7 @@ use super::{Invariant, Rules};
 use crate::history::{Phase, Record, What, is_exclusive};
 use crate::table::entry;
 
-/// So many events to siblings, and none to one that waits, are no chance.
+/// A waiting client that gets nothing while the others get this many events is starving.
 const MANY: u64 = 200;
 /// The note of a client that takes and settles nothing for a while.
 const STALLS: &str = "consumers_stalled";
@@ -34,7 +34,7 @@ struct Consumer {
 
 struct Client {
     waits: bool,
-    /// When it was last fed, came, or had done what it did; and its consumer's deliveries then.
+    /// When the client last started waiting, and the consumer's delivery count at that time.
     since: u64,
     deliveries: u64,
 }
@@ -50,7 +50,7 @@ impl NoClientStarves {
         }
     }
 
-    /// From here on the client waits, or does something else.
+    /// Sets whether the client is waiting from now on.
     fn set(&mut self, record: &Record, consumer: &str, waits: bool) {
         let consumer = entry(&mut self.consumers, consumer);
         let client = Client { waits, since: record.at, deliveries: consumer.deliveries };

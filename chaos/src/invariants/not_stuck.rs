@@ -23,9 +23,9 @@ pub(super) struct NotStuck {
     stuck_after: u64,
     healed: bool,
     consumers: BTreeMap<String, Consumer>,
-    /// Suspensions, and ends of them, not answered yet.
+    /// Unanswered suspend and resume requests.
     asks: BTreeMap<u64, (String, bool)>,
-    /// How many events were published with which start, of those to come.
+    /// The number of published events for each future start time.
     starts: BTreeMap<u64, u64>,
     longest: u64,
 }
@@ -38,7 +38,7 @@ struct Consumer {
     in_flight_max: u64,
     clients: BTreeSet<String>,
     suspended: bool,
-    /// Its latest progress, or when it last had no reason to make any.
+    /// The last time that it made progress or was not required to.
     fine: u64,
 }
 

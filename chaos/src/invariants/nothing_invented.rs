@@ -19,10 +19,10 @@ pub(super) struct NothingInvented {
 
 #[derive(Clone, Copy)]
 struct Published {
-    /// The upper half of the digest; that a change hides in the other half is one in four billion.
+    /// The upper half of the digest. It misses one change in four billion.
     digest: u32,
     channel: u32,
-    /// Attempts that were not refused, or not yet.
+    /// Attempts that have not been refused.
     live_attempts: u16,
     delivered: bool,
 }
@@ -37,7 +37,8 @@ impl Published {
     }
 }
 
-/// The channel whose events a channel carries: its own, or another's dead letters.
+/// The channel on which this channel's events were published: itself, or the source of its dead
+/// letters.
 pub(super) fn origin(channel: &str) -> &str {
     channel.strip_suffix(limits::DEAD_LETTER_SUFFIX).unwrap_or(channel)
 }

@@ -17,11 +17,11 @@ pub(super) struct OneHolder {
 
 #[derive(Default)]
 struct Exclusive {
-    /// Whose each token is.
+    /// The client that holds each token.
     holders: BTreeMap<u64, String>,
-    /// Under which token each client got something last.
+    /// The token of each client's latest delivery.
     tokens: BTreeMap<String, u64>,
-    /// Verdicts that come too late: who gives them, and the first sequence.
+    /// Settlements by fenced-off clients: the client and the first sequence.
     late: BTreeSet<(String, u64)>,
 }
 

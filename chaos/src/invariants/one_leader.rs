@@ -11,7 +11,7 @@ use crate::history::{NodeView, Record, What};
 
 #[derive(Default)]
 pub(super) struct OneLeader {
-    /// Which life of the node led the term.
+    /// The `life` in which a node led a term.
     lives: BTreeMap<(u64, u64), u64>,
     tenures: BTreeMap<u64, u64>,
 }

@@ -10,7 +10,7 @@ use crate::table::{Table, entry};
 
 #[derive(Default)]
 pub(super) struct OneSequence {
-    /// Events published and not seen at a place yet, with their channel.
+    /// Published events with no known sequence yet, and their channels.
     unplaced: HashMap<EventId, String>,
     sequences: HashMap<EventId, u64>,
     /// By channel and sequence; the event's id plus 1.
@@ -18,7 +18,7 @@ pub(super) struct OneSequence {
 }
 
 impl OneSequence {
-    /// The event was seen at this place of its channel.
+    /// Records that the event was seen at this sequence.
     fn placed(&mut self, event: EventId, channel: &str, seq: u64, who: &str) -> Result<(), String> {
         match self.sequences.insert(event, seq) {
             Some(before) if before != seq => {

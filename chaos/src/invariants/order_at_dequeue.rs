@@ -48,12 +48,12 @@ pub(super) struct OrderAtDequeue {
 #[derive(Default)]
 struct Client {
     tenure: u64,
-    /// Everything it reads now was sent after this.
+    /// A lower bound on the send time of the client's further deliveries.
     sent_after: u64,
     reached: Reached,
     order: Option<Rule>,
-    /// First deliveries under this order, but for those that a later one of a higher rank makes
-    /// superfluous: so ranks descend, while what the leader had reached ascends.
+    /// First deliveries under this order, less those superseded by a later one of higher rank.
+    /// Ranks therefore descend while the leader's progress ascends.
     steps: Vec<(Reached, Rank)>,
 }
 
@@ -90,7 +90,7 @@ impl First {
 }
 
 impl Client {
-    /// A delivery of this tenure. False: it is of an older one than what came before.
+    /// Notes a delivery. Returns false if its tenure is older than that of an earlier delivery.
     fn advance(&mut self, tenure: u64, seq: u64, accepted: u64) -> bool {
         if tenure > self.tenure {
             *self = Client { tenure, sent_after: self.sent_after, ..Client::default() };
@@ -100,7 +100,7 @@ impl Client {
         tenure == self.tenure
     }
 
-    /// What went before this event although this one could have gone.
+    /// An event that was delivered first although this one was deliverable and preferred.
     fn overtaken_by(&self, first: &First) -> Option<u64> {
         let rank = first.rank(self.order?);
         let waited = |(reached, _): &(Reached, Rank)| {
@@ -124,7 +124,7 @@ impl Client {
     }
 }
 
-/// By what a consumer's proxy went; `None`: that is not certain.
+/// The rule that the consumer's proxy followed, or `None` if that is uncertain.
 fn rule(definitions: &Definitions, consumer: &str, moment: Moment) -> Option<Rule> {
     let order = definitions.order(consumer, moment)?;
     let timeout_ms = match order {

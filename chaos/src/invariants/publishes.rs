@@ -4,7 +4,7 @@ use std::collections::{HashMap, VecDeque};
 
 use crate::history::{EventId, EventQos};
 
-/// Events remembered. Of an older one nothing is concluded.
+/// The number of events remembered. Nothing is concluded about older ones.
 const REMEMBERED: usize = 200_000;
 
 /// The first publish of an event.
@@ -21,7 +21,7 @@ pub(super) struct Publishes {
 }
 
 impl Publishes {
-    /// An event is published; what was known of it before stays.
+    /// Records a publish, unless the event is already known.
     pub fn add(&mut self, event: EventId, publish: Publish) {
         if self.first.contains_key(&event) {
             return;

@@ -23,7 +23,7 @@ struct Gaps {
     ms_max: u64,
     /// The name of the fault that is timed, and its stage.
     fault: Option<(String, Stage)>,
-    /// Since when nothing came in it.
+    /// The start of the current gap.
     since: u64,
     /// The longest gap of each fault, by name.
     gaps_ms: BTreeMap<String, Vec<u64>>,
@@ -34,7 +34,7 @@ impl Gaps {
         Gaps { ms_max, ..Gaps::default() }
     }
 
-    /// `came`: the record is of what is waited for.
+    /// `came` says whether the record is an acknowledgement or delivery that ends a gap.
     fn observe(&mut self, record: &Record, came: bool) {
         let gaps = self.fault.as_ref().and_then(|(name, _)| self.gaps_ms.get_mut(name));
         if let Some(longest) = gaps.and_then(|gaps| gaps.last_mut()) {

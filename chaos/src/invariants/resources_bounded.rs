@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use super::{Invariant, Rules};
 use crate::history::{Phase, Record, What};
 
-/// How long after its start, in microseconds, a run still shows how it begins.
+/// The length of the initial period that sets the baseline, in microseconds.
 const BEGINNING: u64 = 10_000_000;
 
 pub(super) struct ResourcesBounded {

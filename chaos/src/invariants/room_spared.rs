@@ -11,23 +11,23 @@ use std::collections::BTreeSet;
 use super::{Invariant, Rules};
 use crate::history::{EventId, Outcome, Record, Verdict, What};
 
-/// Microseconds for nodes to look at their disks, tell each other, and hand over.
+/// Microseconds allowed for nodes to check their disks, inform each other and hand over leadership.
 const NOTICED_AFTER: u64 = 4_000_000;
-/// In so many more a consumer settles something.
+/// Further microseconds within which a consumer must settle something.
 const SETTLED_WITHIN: u64 = 3_000_000;
 
 #[derive(Default)]
 pub(super) struct RoomSpared {
     asked: bool,
     shortage: Option<Shortage>,
-    /// The events that were published so far, of which a repeat may be accepted for what it was before.
+    /// Events published so far. A resend of one may be acknowledged as a duplicate.
     published: BTreeSet<EventId>,
     judged: u64,
 }
 
 struct Shortage {
     nodes: Vec<u64>,
-    /// The others are no majority.
+    /// The nodes that have space are not a majority.
     is_general: bool,
     noticed_at: u64,
     /// Events first published since then.

@@ -9,15 +9,15 @@ pub struct Rules {
     /// After healing, a consumer with events waiting and a client attached gets one at least this
     /// often.
     pub stuck_after: Duration,
-    /// How much later than it was sent a client may record a delivery: what it did not read yet
-    /// waits in sockets and buffers while leases end and leaders change.
+    /// The longest delay between sending a delivery and its client recording it. Unread deliveries
+    /// wait in buffers while leases expire and leaders change.
     pub delivery_lag: Duration,
-    /// How much later than it happened an observer may record something.
+    /// The longest delay between a change and an observer recording it.
     pub observe_lag: Duration,
-    /// How much later than the cluster attached it a client may record that it is attached.
+    /// The longest delay between the cluster attaching a client and the client recording it.
     pub attach_lag: Duration,
-    /// How long a delivery sent before an ack was committed may stay unread, whatever else is
-    /// known: after this it counts as sent afterwards.
+    /// How long a delivery sent before an ack committed may stay unread. A later one always counts
+    /// as sent after the commit.
     pub settled_grace: Duration,
     /// How often one cause may repeat one event for one consumer.
     pub repeats_per_cause: u64,
@@ -27,19 +27,21 @@ pub struct Rules {
     pub rss_bytes_max: u64,
     /// Most files and sockets a node's process may have open.
     pub descriptors_max: u64,
-    /// By how many it may have more at the end than any node had at the beginning.
+    /// How many more descriptors a node may have at the end than any node had at the start.
     pub descriptors_growth: u64,
     /// Most bytes of disk a node may use.
     pub disk_bytes_max: u64,
-    /// The same once everything is settled, after a minute at most.
+    /// The disk limit that applies within a minute after everything is settled.
     pub drained_disk_bytes_max: Option<u64>,
-    /// A disk that was filled is below its node's floor until it is relieved, and has room for settlements.
+    /// A filled disk stays below its node's free-space floor until the fault ends, but has space
+    /// for settlements.
     pub filled_is_short: bool,
     /// No fault of the run is a reason for an election.
     pub leader_stays: bool,
     /// Longest median time without an acknowledgement for each kind of fault, in milliseconds.
     pub failover_ms_max: Option<u64>,
-    /// The same without a delivery, for each consumer. All must have events waiting, and take them steadily.
+    /// The corresponding limit for deliveries to each consumer. All consumers must have a backlog
+    /// and consume steadily.
     pub delivery_ms_max: Option<u64>,
     /// Longest time from the start of a node that was killed until it serves, in milliseconds.
     pub restart_ms_max: Option<u64>,

@@ -10,20 +10,20 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::Invariant;
 use crate::history::{Record, Stage, What};
 
-/// How the names of faults begin that make syncs fail.
+/// Name prefixes of the faults that make syncs fail.
 const FAILING: [&str; 3] = ["failing", "power_cut", "power-cut"];
-/// How long after such a fault a process may end of it, in microseconds.
+/// How long after such a fault an exit is still excused, in microseconds.
 const AFTERMATH: u64 = 10_000_000;
 
 #[derive(Default)]
 pub(super) struct SoundStaysIn {
     /// Nodes whose bytes were changed so that they may notice.
     damaged: BTreeSet<u64>,
-    /// Those of them that gave their data up: what their processes have now is sound.
+    /// Damaged nodes that have cleared their data, so their processes now have sound data.
     cleared: BTreeSet<u64>,
-    /// Until when a node's disk excuses the end of its process.
+    /// Until when a failing disk excuses each node's exit.
     failing: BTreeMap<u64, u64>,
-    /// Nodes that are to refuse a start.
+    /// Nodes that are expected to refuse to start.
     refusing: BTreeSet<u64>,
     told: BTreeSet<u64>,
 }

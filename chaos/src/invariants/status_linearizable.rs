@@ -7,7 +7,7 @@ use super::Invariant;
 use crate::history::{ChannelView, ClusterView, Outcome, ProxyView, Record, Verdict, What};
 use crate::table::{Set, entry};
 
-/// Questions that may wait for an answer; an older one is not judged.
+/// The most unanswered requests tracked. Older ones are not checked.
 const ASKS: usize = 256;
 
 #[derive(Default)]

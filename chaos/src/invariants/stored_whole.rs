@@ -8,7 +8,7 @@ use crate::history::{EventId, Outcome, Record, What};
 #[derive(Default)]
 pub(super) struct StoredWhole {
     digests: HashMap<EventId, u64>,
-    /// Acknowledged events by channel and place.
+    /// Acknowledged events by channel and sequence.
     places: HashMap<(String, u64), EventId>,
     /// Channels of publishes under way.
     channels: HashMap<EventId, String>,

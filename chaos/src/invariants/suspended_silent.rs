@@ -17,7 +17,7 @@ use crate::table::entry;
 pub(super) struct SuspendedSilent {
     definitions: Definitions,
     publishes: Publishes,
-    /// By consumer, then client: everything it reads now was sent after this.
+    /// By consumer, then client: a lower bound on the send time of further deliveries.
     sent_after: BTreeMap<String, BTreeMap<String, u64>>,
 }
 

@@ -13,7 +13,7 @@ pub(super) struct HistoryBuilder {
     pub records: Vec<Record>,
 }
 
-/// A story at its beginning.
+/// An empty history.
 pub(super) fn story() -> HistoryBuilder {
     HistoryBuilder { at: 1_000_000, by: "w/1".into(), asks: 0, records: Vec::new() }
 }
@@ -98,7 +98,7 @@ impl HistoryBuilder {
         self.asking_on(lane, number, event, EventQos::default())
     }
 
-    /// Published with a wish.
+    /// Publishes an event with this QoS.
     pub fn asking(self, event: EventId, asks: EventQos) -> HistoryBuilder {
         self.asking_on("l", event, event, asks)
     }
@@ -130,7 +130,7 @@ impl HistoryBuilder {
         self.subscribed_as(after, &[])
     }
 
-    /// With this set for its proxy.
+    /// Subscribes with this QoS.
     pub fn subscribed_as(self, after: u64, qos: &[(&str, &str)]) -> HistoryBuilder {
         let qos = qos_of(qos);
         let (consumer, channel) = ("w".into(), "c".into());
@@ -167,7 +167,7 @@ impl HistoryBuilder {
         self.then(what)
     }
 
-    /// Delivered to whoever has this token.
+    /// Delivers to the holder of this token.
     pub fn held(self, token: u64, seq: u64) -> HistoryBuilder {
         let mut what = delivery(seq, seq);
         if let What::Delivered { fencing, .. } = &mut what {
@@ -192,7 +192,7 @@ impl HistoryBuilder {
         self.then(What::Redefine { ask, consumer: "w".into(), to })
     }
 
-    /// Which was committed at this place of the log.
+    /// Confirms a change at this log index.
     pub fn redefined(self, ask: u64, index: u64, tenure: u64) -> HistoryBuilder {
         self.then(What::Redefined { ask, outcome: Outcome::Ok(Cut { index, tenure }) })
     }
@@ -241,7 +241,7 @@ impl HistoryBuilder {
     }
 }
 
-/// What an invariant says of a history.
+/// The violations that an invariant finds in a history.
 pub(super) fn judge(mut one: impl Invariant, story: HistoryBuilder, drained: bool) -> Vec<String> {
     let seen = |record: &Record| one.observe(record).err();
     let mut found: Vec<String> = story.records.iter().filter_map(seen).collect();
@@ -249,13 +249,13 @@ pub(super) fn judge(mut one: impl Invariant, story: HistoryBuilder, drained: boo
     found
 }
 
-/// The invariant holds for a history.
+/// Asserts that the invariant holds.
 #[track_caller]
 pub(super) fn holds(one: impl Invariant, story: HistoryBuilder) {
     assert_eq!(judge(one, story, true), Vec::<String>::new());
 }
 
-/// The invariant finds exactly one thing wrong, and says so.
+/// Asserts that the invariant finds exactly one violation, with the given text.
 #[track_caller]
 pub(super) fn catches(one: impl Invariant, story: HistoryBuilder, says: &str) {
     let found = judge(one, story, true);

@@ -6,7 +6,7 @@
 use super::Invariant;
 use crate::history::{Record, What};
 
-/// The snapshot's own file is another one at each sender.
+/// Allowance for the snapshot's state file, which differs between senders.
 const IMAGE_BYTES_MAX: u64 = 1 << 20;
 
 pub(super) struct TransferResumed;

@@ -22,14 +22,15 @@ use super::publishes::{Publish, Publishes};
 use crate::history::{Record, What};
 use crate::table::entry;
 
-/// Tenures of which starts are remembered: there is one leader, and perhaps one that was deposed.
+/// The number of tenures whose start times are remembered, enough for a leader and its deposed
+/// predecessors.
 const TENURES: usize = 4;
 
 #[derive(Default)]
 pub(super) struct WithinItsTime {
     definitions: Definitions,
     publishes: Publishes,
-    /// By tenure: when something that had a start was delivered, and the latest start so far.
+    /// By tenure: when an event with a start time was delivered, and the latest start time so far.
     started: BTreeMap<u64, Vec<(u64, u64)>>,
     /// By consumer, then client.
     consumers: BTreeMap<String, BTreeMap<String, Client>>,
@@ -40,7 +41,7 @@ pub(super) struct WithinItsTime {
 #[derive(Default)]
 struct Client {
     tenure: u64,
-    /// The leader's time was that at least when it decided what the client reads now.
+    /// A lower bound on the leader's time when it decided the client's next delivery.
     time: u64,
     sent_after: u64,
 }
@@ -85,7 +86,7 @@ impl WithinItsTime {
         Ok(())
     }
 
-    /// Something with this start was delivered, or something without.
+    /// Notes the delivery of an event with this start time, if it has one.
     fn note_start(&mut self, tenure: u64, at: u64, start: u64) {
         if start == 0 {
             return;
@@ -100,7 +101,7 @@ impl WithinItsTime {
         }
     }
 
-    /// An event of this tenure was published at that time, and accepted at this.
+    /// Checks earlier deliveries of the tenure against an event's publish and accept times.
     fn check_starts(&self, tenure: u64, published: u64, accepted: u64) -> Result<(), String> {
         let Some(starts) = self.started.get(&tenure) else { return Ok(()) };
         let before = starts.partition_point(|(at, _)| *at < published);

@@ -79,7 +79,7 @@ pub struct Chart {
 }
 
 impl Chart {
-    /// A chart of this height, from 0 to `end`, that says what it is to those who cannot see it.
+    /// A chart of this height, from 0 to `end`, with a description for screen readers.
     pub fn new(height: f64, end: f64, scale: Scale, says: &str) -> Chart {
         let (full, says) = (height + TOP + BOTTOM, text::escape(says));
         let svg = format!(
@@ -136,7 +136,7 @@ impl Chart {
         self.axis(nice_step(self.end / 10.0), text::span);
     }
 
-    /// Lines across with what they stand for.
+    /// Draws labelled horizontal grid lines.
     pub fn values(&mut self, label: impl Fn(f64) -> String) {
         for tick in self.scale.ticks() {
             let (y, label) = (self.y(tick), label(tick));
@@ -200,7 +200,7 @@ impl Chart {
         self.put(format_args!("<path class=\"rule\" d=\"M{x:.1} {TOP}v{height}\"/>"));
     }
 
-    /// A mark over the whole height, for what must not be overlooked.
+    /// Draws a prominent full-height marker.
     pub fn alarm(&mut self, at: f64, title: &str) {
         self.block(at, at, (TOP, self.height), "alarm", title);
     }

@@ -7,7 +7,7 @@ use super::series::{Most, Series};
 use crate::history::{ClusterView, EventId, NodeView, Outcome, Phase, Record, Stage, What};
 use crate::table::{Set, Table, entry};
 
-/// Publishes whose beginning is remembered; of the rest no latency is known.
+/// The most publishes whose start time is tracked. Others get no latency.
 const OPEN: usize = 1_000_000;
 /// Faults and changes of leadership kept.
 const EVENTS: usize = 20_000;
@@ -24,7 +24,7 @@ pub struct Gathered {
     pub faults: Vec<FaultSpan>,
     /// Nodes seen.
     pub nodes: Vec<u64>,
-    /// Who leads from when on, as observers saw it.
+    /// Leader changes, as observers saw them.
     pub leaders: Vec<(u64, Option<u64>)>,
     pub acks: Series<u64>,
     pub deliveries: Series<u64>,
@@ -187,7 +187,7 @@ impl Gatherer {
         }
     }
 
-    /// What was gathered, and what only the end tells.
+    /// Completes the aggregation with the values that need the whole history.
     pub fn finish(mut self) -> Gathered {
         for consumer in self.consumers.values().filter(|consumer| consumer.durable) {
             let Some(acknowledged) = self.channels.get(&consumer.channel) else { continue };

@@ -35,7 +35,7 @@ impl Latencies {
         self.total += other.total;
     }
 
-    /// The latency that so large a part does not exceed, in microseconds; `None` without any.
+    /// The latency at this quantile in microseconds; `None` if the histogram is empty.
     pub fn quantile(&self, part: f64) -> Option<f64> {
         let rank = (self.total as f64 * part).ceil().max(1.0) as u64;
         let mut seen = 0;

@@ -20,7 +20,7 @@ pub fn lasted(fault: &FaultSpan) -> String {
     }
 }
 
-/// Text as it stands in a cell of a table.
+/// Escapes text for a table cell.
 fn cell(text: &str) -> String {
     text.replace('|', "\\|").replace(['\n', '\r'], " ")
 }

@@ -25,10 +25,10 @@ use crate::history;
 use crate::verdict::Verdict;
 use gather::{Gathered, Gatherer};
 
-/// What a verdict without violations says of them.
+/// The text shown for a verdict without violations.
 const NO_VIOLATIONS: &str = "None in the invariants that had something to judge.";
 
-/// Which invariants say nothing of this run, if there are any.
+/// Lists the invariants that saw no relevant record, if any.
 fn nothing_to_judge(run: &Verdict) -> Option<String> {
     let names = run.nothing_to_judge.join(", ");
     let text =
@@ -36,7 +36,7 @@ fn nothing_to_judge(run: &Verdict) -> Option<String> {
     (!names.is_empty()).then_some(text)
 }
 
-/// The figures at the head of a report, under the names that coverage has them by.
+/// The headline figures of a report, named as in the coverage.
 fn figures(run: &Verdict) -> [(&'static str, u64); 6] {
     let Verdict { acked, lost, unknown, .. } = *run;
     let counted = ["refused", "deliveries", "duplicates"].map(|name| (name, run.count(name)));
@@ -44,8 +44,8 @@ fn figures(run: &Verdict) -> [(&'static str, u64); 6] {
     [("acked", acked), ("lost", lost), ("unknown", unknown), refused, deliveries, duplicates]
 }
 
-/// Writes `report.md` and `report.html` into a run's directory, from its `history.jsonl`. Reads the
-/// history once; what is kept of it does not grow with its length, but for a few bytes per event.
+/// Writes `report.md` and `report.html` from the `history.jsonl` in a run's directory. Reads the
+/// history once, and needs only a few bytes of memory per event.
 ///
 /// # Errors
 /// The history cannot be read, or the reports cannot be written.

@@ -106,7 +106,7 @@ fn faults(run: &Gathered) -> Option<Plot> {
     Some(Plot { title: "Faults".into(), about, legend: Vec::new(), svg: chart.finish() })
 }
 
-/// Counts as rates per second, without a last bucket that is hardly begun.
+/// Converts counts to rates per second, omitting a last bucket that has barely started.
 fn rates(run: &Gathered, series: &Series<u64>) -> Line {
     let series = series.coarsened(width(run));
     let seconds = series.width as f64 / 1e6;
@@ -203,7 +203,7 @@ fn pending(run: &Gathered) -> Option<Plot> {
     Some(Plot { title: "Pending per consumer".into(), about, legend, svg: chart.finish() })
 }
 
-/// Counts as a growing sum.
+/// Converts counts to a cumulative sum.
 fn sums(run: &Gathered, series: &Series<u64>) -> Line {
     let series = series.coarsened(width(run));
     let mut sum = 0;

@@ -7,7 +7,7 @@ const BUCKETS: usize = 1200;
 
 /// Bucket contents that can be merged with a neighbour.
 pub trait Join: Default {
-    /// Takes the content of the bucket after.
+    /// Merges the next bucket into this one.
     fn join(&mut self, later: Self);
 }
 

@@ -42,7 +42,7 @@ pub fn moment(micros: u64) -> String {
     format!("{:.2} s", micros as f64 / 1e6)
 }
 
-/// Text as it stands in HTML.
+/// Escapes text for HTML.
 pub fn escape(text: &str) -> String {
     let mut safe = String::with_capacity(text.len());
     for letter in text.chars() {

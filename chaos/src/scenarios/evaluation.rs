@@ -9,7 +9,7 @@ use crate::history::{EventId, Outcome, Record, Stage, What};
 use crate::invariants::Judge;
 use crate::verdict::{Coverage, RunResult, Verdict, Violation, cover, word};
 
-/// Notes by which a run tells about itself, so that its history is enough to judge it.
+/// Keys of the notes that describe a run, so that it can be evaluated from its history alone.
 pub mod note {
     /// Count: the seed.
     pub const SEED: &str = "seed";
@@ -19,9 +19,9 @@ pub mod note {
     pub const LEFT_OUT: &str = "left_out";
     /// Text: why the run itself failed.
     pub const ERROR: &str = "run_failed";
-    /// Text: what the cluster did not manage to do.
+    /// Text: the way in which the cluster failed to recover.
     pub const UNRECOVERED: &str = "unrecovered";
-    /// Count: milliseconds for which the machine stood still just now.
+    /// Count: the length of a stall of the test machine, in milliseconds.
     pub const STALLS: &str = "machine_stalled_ms";
     pub const HEALED: &str = "healed";
     pub const DRAINED: &str = "drained";
@@ -31,7 +31,7 @@ pub mod note {
     pub const SCENARIO: &str = "scenario";
 }
 
-/// What is about being in time, and means nothing if the machine stood still before.
+/// Timing checks, whose violations mean nothing after a stall of the test machine.
 const ABOUT_TIME: [&str; 10] = [
     "not-stuck",
     "no-client-starves",
@@ -44,30 +44,30 @@ const ABOUT_TIME: [&str; 10] = [
     REJOINS,
     RESTARTS,
 ];
-/// Standing still for so long, within so many microseconds before, excuses a cluster that is late.
+/// Stalls of this total length within the preceding window excuse a late cluster.
 const STALLED_MS: u64 = 3_000;
 const STALLED_WITHIN: u64 = 90_000_000;
 
-/// The invariant that the runner itself watches.
+/// Invariant checked by the runner: the cluster recovers after healing.
 const RECOVERS: &str = "recovers";
-/// Another: a damaged node says so at once.
+/// Invariant: a damaged node reports its damage promptly.
 const REFUSES: &str = "refuses-in-time";
 const REFUSED_WITHIN_MS: u64 = 1_000;
-/// The longest that any damaged node took, among what a run did.
+/// Coverage key: the longest time that a damaged node took to report its damage.
 const REFUSED_MAX: &str = "refused_ms_max";
 
-/// Another: a damaged node that may do so by itself is whole again in time.
+/// Invariant: a damaged node with automatic rejoin enabled rejoins in time.
 const REJOINS: &str = "rejoins-in-time";
 const REJOINED_WITHIN_MS: u64 = 60_000;
-/// How many did.
+/// Coverage key: the number of nodes that rejoined.
 const DID_REJOIN: &str = "rejoined";
 
-/// Another: a node that was killed serves again in time, where the rules name one.
+/// Invariant: a killed node serves again within the limit, if the rules set one.
 const RESTARTS: &str = "restarts-in-time";
-/// The longest that any took.
+/// Coverage key: the longest restart.
 const RESTARTED_MAX: &str = "restarted_ms_max";
 
-/// The fault whose end is timed.
+/// The fault whose failover time is measured.
 const LEADER_KILL: &str = "kill(leader)";
 
 /// Accumulates the records of a run and produces its verdict.
@@ -84,7 +84,7 @@ pub struct Evaluation {
     failovers: Failovers,
     rejoin_ms: Vec<u64>,
     restart_ms_max: Option<u64>,
-    /// Until when the machine stood still, and for how many milliseconds.
+    /// The end and the length in milliseconds of each stall of the test machine.
     stalls: Vec<(u64, u64)>,
 }
 
@@ -110,7 +110,7 @@ impl Evaluation {
         }
     }
 
-    /// Looks at the next record; returns what is wrong with it.
+    /// Checks the next record and returns its violation, if any.
     pub fn observe(&mut self, record: &Record) -> Option<Violation> {
         self.failovers.observe(record);
         match &record.what {
@@ -220,7 +220,7 @@ impl Evaluation {
     }
 }
 
-/// Whether a violation may be the machine's doing.
+/// Whether a stall of the test machine may explain a violation.
 fn is_excused(violation: &Violation, stalls: &[(u64, u64)]) -> bool {
     let since = violation.at.saturating_sub(STALLED_WITHIN);
     let before = stalls.iter().filter(|(at, _)| (since..=violation.at).contains(at));

@@ -9,14 +9,14 @@ use aqueduct::wire::admin::{Answer, Members, Role};
 use crate::history::{MembersView, Outcome, Recorder, What};
 use crate::testbed::{NodeInfo, NodeRegistry, State};
 
-/// Who asks, in histories.
+/// The actor name in histories.
 const BY: &str = "census";
-/// Between two questions.
+/// Polling interval.
 const EVERY: Duration = Duration::from_millis(300);
 /// How long an answer may take.
 const WITHIN: Duration = Duration::from_secs(3);
 
-/// Asks for ever, through one node after the other.
+/// Polls forever, through each node in turn.
 pub async fn watch(registry: NodeRegistry, recorder: Arc<dyn Recorder>) {
     for ask in 0.. {
         let ready = |node: &NodeInfo| node.state == State::Ready && !node.paused;

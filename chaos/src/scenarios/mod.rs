@@ -36,21 +36,21 @@ pub use table::{all, find};
 pub struct Scenario {
     /// Short, lower case, with dashes.
     pub name: &'static str,
-    /// What it guards; of others, the failure that was published.
+    /// The behaviour under test, or the published failure of another system that it guards against.
     pub guards: &'static str,
     pub nodes: usize,
-    /// With fewer its faults have nothing to hit.
+    /// The fewest nodes for which its faults have targets.
     pub nodes_min: usize,
-    /// How long the faults go on unless said otherwise.
+    /// The default duration of the fault phase.
     pub seconds: u64,
-    /// Whether it belongs to the quick check of everything.
+    /// Whether `all --smoke` runs it.
     pub smoke: bool,
     pub testbed: TestbedNeeds,
     pub load: fn(&mut fastrand::Rng) -> Load,
     pub plan: fn(&mut fastrand::Rng) -> Plan,
     /// Changes to the thresholds by which it is judged.
     pub rules: fn(&mut Rules),
-    /// What it must have done at least to pass, beside [`REQUIRED`].
+    /// The coverage that it needs to pass, in addition to [`REQUIRED`].
     pub required: &'static [(&'static str, u64)],
 }
 
@@ -71,14 +71,14 @@ pub struct TestbedNeeds {
     /// Size of a disk image or tmpfs.
     pub disk_bytes: u64,
     pub shim: bool,
-    /// Damaged nodes become whole again by themselves.
+    /// Whether damaged nodes rejoin automatically (`rejoin = "auto"`).
     pub rejoins: bool,
     /// Further lines of the nodes' configuration. Empty: default settings.
     pub config: &'static str,
 }
 
 impl TestbedNeeds {
-    /// What in the machine it cannot do without, for people.
+    /// Describes the capabilities that the test machine must have.
     pub fn describe(&self) -> String {
         let parts = [
             (self.network == NetworkKind::Namespaces, "network namespaces (root)"),
@@ -91,7 +91,7 @@ impl TestbedNeeds {
     }
 }
 
-/// What every run must have done to pass.
+/// The coverage that every run needs to pass.
 pub const REQUIRED: &[(&str, u64)] = &[
     ("acked", 100),
     ("deliveries", 100),

@@ -30,7 +30,7 @@ impl Nemesis<'_> {
         self.recorder.record(NEMESIS, What::Note { key: key.into(), count: 1, text });
     }
 
-    /// Takes out of the plan what the testbed lacks the means for; says what.
+    /// Removes the faults that the testbed cannot inject from the plan, and returns the reasons.
     pub fn leave_out(&self, plan: &mut Plan) -> Vec<String> {
         let lacks = |fault: &Fault| fault.lacks(self.testbed).map(|lack| (fault.name(), lack));
         let left_out = plan.faults().filter_map(lacks);
@@ -95,8 +95,8 @@ impl Nemesis<'_> {
         }
     }
 
-    /// Before the act asks something of the cluster: if the other faults of the round have left no
-    /// majority for it, they end.
+    /// Ends the round's other faults if they leave no majority for this fault's membership
+    /// operation.
     async fn restore_quorum_for(
         &mut self,
         demand: &QuorumDemand,
@@ -123,7 +123,7 @@ impl Nemesis<'_> {
         }
     }
 
-    /// Has the leader die after `delay`, in the background.
+    /// Schedules a kill of the leader after `delay`.
     async fn schedule_leader_kill(&self, delay: Duration) -> Option<PendingKill> {
         match self.testbed.leader().await.and_then(|id| self.testbed.node(id)) {
             Ok(node) => {
@@ -136,7 +136,7 @@ impl Nemesis<'_> {
         }
     }
 
-    /// Starts what died again; other faults may have done so, or have taken it out.
+    /// Restarts the killed node, unless another fault has restarted or removed it.
     async fn finish_pending_kill(&mut self, pending_kill: PendingKill) {
         let (node, died) = pending_kill.end(&self.testbed.registry()).await;
         match died {
@@ -162,8 +162,8 @@ impl Nemesis<'_> {
         }
     }
 
-    /// A node that failed to join again is wiped and tries once more; what is left of its first
-    /// attempt is taken out.
+    /// Wipes each node that failed to rejoin, removes the remains of its first attempt, and joins
+    /// it again.
     async fn retry_joins(&mut self) -> anyhow::Result<()> {
         let nodes = self.testbed.nodes();
         if nodes.iter().all(|node| node.id != 0) {
@@ -187,8 +187,7 @@ impl Nemesis<'_> {
         self.testbed.restart_all(&down).await
     }
 
-    /// Does what an operator does with members that do not take part: takes them out, wipes them
-    /// and lets them join again.
+    /// Replaces members that do not participate: removes, wipes and joins them again.
     async fn replace(&mut self) -> anyhow::Result<()> {
         let nodes = self.testbed.nodes();
         for node in nodes.iter().filter(|node| node.member && node.state != State::Ready) {
@@ -205,8 +204,8 @@ impl Nemesis<'_> {
         Ok(())
     }
 
-    /// Makes everything whole again that may be, whatever went wrong, and waits for a leader.
-    /// Says what did not recover.
+    /// Undoes all faults as far as possible and waits for a leader. The error says what did not
+    /// recover.
     pub async fn heal(&mut self) -> Result<(), String> {
         let failed = |what: &str, error: anyhow::Error| format!("{what}: {error:#}");
         self.testbed.network().heal_all();

@@ -16,7 +16,7 @@ use crate::testbed::{NodeInfo, NodeRegistry};
 
 /// Its name in histories.
 pub const LEADER_DIES: &str = "kill(leader, meanwhile)";
-/// Coverage: deaths that would have left no majority for what was just going on.
+/// Coverage key: kills skipped because the operation in progress would have lost its majority.
 const SPARED: &str = "leader_spared";
 /// How long a killed process may take to be gone.
 const GONE_WITHIN: Duration = Duration::from_secs(10);
@@ -32,7 +32,7 @@ pub struct PendingKill {
 
 #[derive(Default)]
 struct KillState {
-    /// What is being asked of the cluster, and which nodes are out of reach meanwhile.
+    /// The membership operation in progress, and the nodes that are unreachable meanwhile.
     asked: Option<(QuorumDemand, BTreeSet<u64>)>,
     dead: bool,
 }
@@ -47,7 +47,7 @@ fn lock(state: &Mutex<KillState>) -> MutexGuard<'_, KillState> {
 }
 
 impl PendingKill {
-    /// Has `node` die after `delay`; `None` if it is dead already.
+    /// Schedules a kill of `node` after `delay`; `None` if it is not running.
     pub fn after(
         delay: Duration,
         node: &NodeInfo,
@@ -77,7 +77,7 @@ impl PendingKill {
         Some(PendingKill { node: id, pid, state, death })
     }
 
-    /// Something is asked of the cluster from now on; the node if it is dead already.
+    /// Registers a membership operation. Returns the node if it has already been killed.
     pub fn asks(&self, demand: QuorumDemand, out: &BTreeSet<u64>) -> Option<u64> {
         let mut state = lock(&self.state);
         state.asked = Some((demand, out.clone()));
@@ -92,7 +92,7 @@ impl PendingKill {
         lock(&self.state).dead
     }
 
-    /// Waits until it was its time and it is gone; whether it died, or could not be killed.
+    /// Waits for the kill and the process's exit. Returns the node, and whether it was killed.
     pub async fn end(self, registry: &NodeRegistry) -> (u64, Result<bool>) {
         let died = self.death.await.context("the death panicked").flatten();
         if died.is_err() || !lock(&self.state).dead {

@@ -14,7 +14,7 @@ pub struct Plan {
     pub rounds: Vec<Round>,
     /// Pause before each round, in milliseconds.
     pub pause: Span,
-    /// The rounds come in an order that is drawn, not in turn.
+    /// Run the rounds in random order.
     pub drawn: bool,
     /// Ends after so many rounds; 0: when the time is over.
     pub rounds_max: u64,
@@ -24,8 +24,8 @@ pub struct Plan {
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct Round {
     pub acts: Vec<TimedFault>,
-    /// The leader that there was when the round began dies at this moment of it, whatever is going
-    /// on then: in the middle of a change of membership, say. It is back after the round.
+    /// When in the round to kill the node that led at its start, for example during a membership
+    /// change. The node is restarted after the round.
     pub leader_dies: Option<Span>,
 }
 
@@ -54,13 +54,13 @@ impl Plan {
         Plan { rounds: rounds.collect(), pause, drawn: false, rounds_max: 0 }
     }
 
-    /// The same, ending after so many rounds.
+    /// Limits the number of rounds.
     pub fn at_most(mut self, rounds: u64) -> Plan {
         self.rounds_max = rounds;
         self
     }
 
-    /// The same, with the order drawn.
+    /// Runs the rounds in random order.
     pub fn shuffled(mut self) -> Plan {
         self.drawn = true;
         self
@@ -87,19 +87,19 @@ impl Round {
         Round { acts: vec![TimedFault { at: Span::ms(0, 0), fault, lasts }], leader_dies: None }
     }
 
-    /// The same with another fault, beginning later.
+    /// Adds a fault that begins later.
     pub fn and(mut self, at: Span, fault: Fault, lasts: Span) -> Round {
         self.acts.push(TimedFault { at, fault, lasts });
         self
     }
 
-    /// The same with the death of the leader on the way.
+    /// Adds a kill of the leader during the round.
     pub fn while_the_leader_dies(mut self, at: Span) -> Round {
         self.leader_dies = Some(at);
         self
     }
 
-    /// Draws when everything begins and ends, in order of time.
+    /// Draws the beginning and end of each fault, sorted by time.
     pub fn transitions(&self, rng: &mut fastrand::Rng) -> Vec<Transition> {
         let mut transitions = Vec::new();
         for (act, TimedFault { at, lasts, .. }) in self.acts.iter().enumerate() {

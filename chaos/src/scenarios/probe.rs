@@ -16,17 +16,17 @@ use crate::history::{ChannelView, ClusterView, NodeView, Outcome, ProxyView, Wha
 use crate::testbed::{NodeInfo, NodeRegistry};
 use crate::workloads::Probe;
 
-/// A node that does not say how it is within this time counts as down.
+/// A node that does not report its status within this time counts as down.
 const LOOK_WITHIN: Duration = Duration::from_millis(700);
 /// How long a linearizable status may take.
 const STATUS_WITHIN: Duration = Duration::from_secs(3);
-/// Looks between two measurements of a node's process.
+/// Resource usage is measured once in this many polls.
 const MEASURE_EVERY: u64 = 5;
 
 /// Observes real nodes through the admin service.
 pub struct AdminProbe {
     registry: NodeRegistry,
-    /// By node and patience, made when needed.
+    /// Clients by node and timeout, created on demand.
     clients: Mutex<BTreeMap<(u64, Duration), Arc<AdminClient>>>,
     looks: Mutex<BTreeMap<u64, u64>>,
     turns: AtomicUsize,
@@ -55,18 +55,19 @@ impl AdminProbe {
         clients.entry((node.id, patience)).or_insert_with(make).clone()
     }
 
-    /// The admin service of a member, asked with this patience.
+    /// An admin client for a member, with this timeout.
     pub fn admin(&self, node: u64, patience: Duration) -> Option<Arc<AdminClient>> {
         let node = self.registry.node(node).ok()?;
         Some(self.client(&node, patience))
     }
 
-    /// Counts who is asked for changes.
+    /// A counter that rotates change requests among the members.
     pub fn turn(&self) -> usize {
         self.turns.fetch_add(1, Ordering::Relaxed)
     }
 
-    /// What the nodes use as soon as none has more than so many bytes of disk, or after `patience`.
+    /// The resource usage of all nodes, as soon as none exceeds `disk_bytes_max`, or after
+    /// `patience`.
     pub async fn usage_once_within(&self, disk_bytes_max: u64, patience: Duration) -> Vec<What> {
         let deadline = Instant::now() + patience;
         let is_within = |used: &What| matches!(used, What::Usage { disk_bytes, .. } if *disk_bytes <= disk_bytes_max);
@@ -178,7 +179,7 @@ fn proxy(report: &ProxyReport) -> ProxyView {
     }
 }
 
-/// What a process uses; `None` if it is gone.
+/// The resource usage of a process; `None` if it has exited.
 fn usage(node: u64, pid: u32, data: &Path) -> Option<What> {
     let statm = std::fs::read_to_string(format!("/proc/{pid}/statm")).ok()?;
     let pages: u64 = statm.split_whitespace().nth(1)?.parse().ok()?;
@@ -187,8 +188,8 @@ fn usage(node: u64, pid: u32, data: &Path) -> Option<What> {
     Some(What::Usage { node, rss_bytes, descriptors, disk_bytes: disk_bytes(data) })
 }
 
-/// Bytes that a directory takes on its disk. What vanishes meanwhile does not count, nor does the
-/// ballast: it is given up when it is needed.
+/// The disk usage of a directory. Excludes files deleted meanwhile, and the ballast, which a node
+/// frees when needed.
 fn disk_bytes(dir: &Path) -> u64 {
     use std::os::unix::fs::MetadataExt;
     let Ok(entries) = std::fs::read_dir(dir) else { return 0 };

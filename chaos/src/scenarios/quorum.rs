@@ -14,7 +14,7 @@ pub struct Quorum {
 }
 
 impl Quorum {
-    /// As the testbed knows it; `out` are those that faults keep from the others.
+    /// The quorum according to the testbed. `out` holds the nodes that faults isolate.
     pub fn of(nodes: &[NodeInfo], out: &BTreeSet<u64>) -> Quorum {
         let members = nodes.iter().filter(|node| node.member);
         let able = members.clone().filter(|node| node.is_live() && !out.contains(&node.id));
@@ -22,14 +22,14 @@ impl Quorum {
         Quorum { members: members.map(ids).collect(), able: able.map(ids).collect() }
     }
 
-    /// The same without a node that dies.
+    /// The quorum after this node dies.
     pub fn without(mut self, node: u64) -> Quorum {
         self.able.remove(&node);
         self
     }
 
-    /// Whether a majority is there for what is asked, while it is done and when it is done. Whoever
-    /// is to leave must be there, too; if it is not known who, somebody able is.
+    /// Whether a majority is available during and after the operation. Leaving members must be
+    /// available too; those not chosen yet are assumed to be available ones.
     pub fn meets(&self, demand: &QuorumDemand) -> bool {
         let QuorumDemand { leavers, leaving } = demand;
         let known = leavers.iter().all(|id| self.able.contains(id) || !self.members.contains(id));

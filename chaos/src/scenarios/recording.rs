@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 use super::evaluation::Evaluation;
 use crate::history::{Outcome, Record, Recorder, What, Writer};
 
-/// Records that may wait to be written; beyond it those who record wait.
+/// The capacity of the record queue. Recording blocks when it is full.
 const WAITING_MAX: usize = 1 << 16;
 
 /// Writes and evaluates the history of a run. Must be ended with [`Recording::finish`].
@@ -26,8 +26,8 @@ pub struct Recording {
 /// Stamps records and queues them for the writer thread.
 struct QueueRecorder {
     began: Instant,
-    /// Held while a record is stamped and queued, so that the file is in the order of time.
-    /// `None`: the tape is finished, and what comes late is dropped.
+    /// Locked while a record is stamped and queued, so that the file is in time order. `None` after
+    /// the recording has finished; later records are dropped.
     queue: Mutex<Option<SyncSender<Record>>>,
     published: AtomicU64,
 }
@@ -75,7 +75,7 @@ impl Recording {
         Ok(Recording { recorder, writer_thread })
     }
 
-    /// What takes the records.
+    /// The recorder for this run.
     pub fn recorder(&self) -> Arc<dyn Recorder> {
         self.recorder.clone()
     }
@@ -85,7 +85,7 @@ impl Recording {
         self.recorder.published.load(Ordering::Relaxed)
     }
 
-    /// Ends the history; hands back who judges it. What is recorded later is dropped.
+    /// Closes the history and returns its evaluation. Later records are dropped.
     ///
     /// # Errors
     /// The history could not be written.

@@ -13,7 +13,7 @@ use crate::verdict::Verdict;
 pub const HISTORY: &str = "history.jsonl";
 pub const VERDICT: &str = "verdict.json";
 
-/// Reads the history in `dir` again, judges it by today's invariants and writes the verdict.
+/// Checks the history in `dir` against the current invariants and writes the verdict.
 ///
 /// # Errors
 /// The directory is not that of a run, or its history is damaged; then nothing is written.
@@ -42,7 +42,7 @@ pub fn judge_again(dir: &Path) -> Result<Verdict> {
     Ok(verdict)
 }
 
-/// Writes the verdict, and the reports for people.
+/// Writes the verdict and the reports.
 pub fn write(dir: &Path, verdict: &Verdict) -> Result<()> {
     let path = dir.join(VERDICT);
     let text = serde_json::to_string_pretty(verdict)? + "\n";

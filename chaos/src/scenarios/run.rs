@@ -27,20 +27,20 @@ use crate::testbed::{
 use crate::verdict::{RunResult, Verdict};
 use crate::workloads::{Load, Running, World};
 
-/// How often each node is looked at, and a linearizable status is asked for.
+/// The polling interval for node views and linearizable statuses.
 const LOOK_EVERY: Duration = Duration::from_millis(250);
 const ASK_EVERY: Duration = Duration::from_millis(500);
 /// How long the load goes on after healing.
 const HEAL_FOR: Duration = Duration::from_secs(5);
-/// How long suppliers may take to find out what became of their last events.
+/// Timeout for suppliers to learn the outcomes of their last events.
 const QUIET_WITHIN: Duration = Duration::from_secs(30);
 /// How long well-behaved consumers may take to settle everything.
 const DRAIN_WITHIN: Duration = Duration::from_secs(90);
-/// How long the space of what is settled may take to come back.
+/// Timeout for the disk space of settled events to be reclaimed.
 const SPACE_WITHIN: Duration = Duration::from_secs(60);
 /// How long the nodes may take to agree on their state in the end.
 const AUDIT_WITHIN: Duration = Duration::from_secs(30);
-/// Between two lines about how it goes.
+/// The interval between progress lines.
 const PROGRESS_EVERY: Duration = Duration::from_secs(10);
 
 /// How to run a scenario.
@@ -120,10 +120,10 @@ impl StartError {
 pub type Interruption = &'static str;
 
 impl Options {
-    /// Whether `scenario` can be run with these; the program under test.
+    /// Validates the options for `scenario` and returns the binary under test.
     ///
     /// # Errors
-    /// With what makes no sense.
+    /// The options are invalid.
     pub fn check(&self, scenario: &Scenario) -> Result<PathBuf, StartError> {
         let (name, least) = (scenario.name, scenario.nodes_min);
         match self.nodes {
@@ -136,7 +136,7 @@ impl Options {
         }
     }
 
-    /// Takes the run's directory, which is this run's alone until what is returned is dropped.
+    /// Locks the run's directory until the returned file is dropped.
     fn lock_dir(&self) -> Result<File, StartError> {
         let refused = |error| StartError::directory(&self.out, error);
         std::fs::create_dir_all(&self.out).map_err(refused)?;
@@ -153,9 +153,9 @@ impl Options {
     }
 }
 
-/// Runs a scenario until it is over, or `interrupted`: leaves `history.jsonl`, `verdict.json`,
-/// `report.md`, `report.html` and the nodes' logs in the run's directory, in the place of those of
-/// an earlier run. A run that could not be carried out has a verdict, too: unknown, and why.
+/// Runs a scenario to its end, or until `interrupted`. Writes `history.jsonl`, `verdict.json`,
+/// `report.md`, `report.html` and the nodes' logs to the run's directory, replacing those of an
+/// earlier run. A run that cannot be carried out has the verdict unknown, with the reason.
 ///
 /// # Errors
 /// The directory cannot be written to, or the program under test is not there.
@@ -205,8 +205,7 @@ pub async fn run(
     Ok(verdict)
 }
 
-/// Makes an empty directory for a testbed. What an earlier run left there, for whoever looks into it,
-/// would be the data of this one's nodes.
+/// Creates an empty testbed directory, so that nodes do not start on data kept from an earlier run.
 fn make_empty(dir: &Path) -> io::Result<()> {
     testbed::sweep()
         .iter()
@@ -228,7 +227,7 @@ impl Run<'_> {
         self.recorder.record("run", What::Phase { phase });
     }
 
-    /// The first records: what this is.
+    /// Records the notes that identify the run.
     fn record_header(&self) {
         self.note(note::SCENARIO, 1, self.scenario.name);
         self.note(note::SEED, self.seed, "");
@@ -236,7 +235,7 @@ impl Run<'_> {
         self.note(note::SECONDS, self.seconds, "");
     }
 
-    /// `dir`: for everything of the testbed.
+    /// Runs all phases, with the testbed in `dir`.
     async fn execute(
         &self,
         dir: &Path,
@@ -319,7 +318,7 @@ impl Run<'_> {
         Ok(running)
     }
 
-    /// Faults, under load.
+    /// Runs the fault phase.
     async fn play(&self, nemesis: &mut Nemesis<'_>, plan: &Plan, recording: &Recording) {
         self.phase(Phase::Faults);
         let began = Instant::now();
@@ -342,7 +341,7 @@ impl Run<'_> {
         }
     }
 
-    /// Everything after the faults.
+    /// Runs the phases after the faults.
     async fn heal_and_drain(
         &self,
         nemesis: &mut Nemesis<'_>,
@@ -414,9 +413,9 @@ struct NodeWatcher {
     probe: Arc<AdminProbe>,
     recorder: Arc<dyn Recorder>,
     known: BTreeSet<u64>,
-    /// How many ids given up, and ends, at each host are recorded.
+    /// For each host, how many cleared ids and exits have been recorded.
     told: BTreeMap<Host, (usize, usize)>,
-    /// How many waits for room at each host.
+    /// For each host, the number of waits for disk space.
     waits: BTreeMap<Host, u64>,
 }
 
@@ -444,7 +443,7 @@ impl NodeWatcher {
         }
     }
 
-    /// Goes on for ever.
+    /// Watches the nodes forever.
     async fn follow(&mut self, running: &RealLoad) {
         loop {
             self.poll_nodes(running);

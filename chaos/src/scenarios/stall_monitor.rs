@@ -16,9 +16,9 @@ use crate::history::{Recorder, What};
 
 /// Between two measurements.
 const EVERY: Duration = Duration::from_millis(200);
-/// A thread that wakes up so much too late had no processor.
+/// A wake-up this late indicates a CPU stall.
 const LATE: Duration = Duration::from_millis(300);
-/// A sync of a few bytes that takes so long had no disk.
+/// A small sync this slow indicates a disk stall.
 const SLOW: Duration = Duration::from_millis(400);
 
 /// Records stalls of the test machine until it is dropped.
@@ -28,7 +28,7 @@ pub struct StallMonitor {
 }
 
 impl StallMonitor {
-    /// Begins to measure processor and disk, the latter in `dir`.
+    /// Starts measuring the CPU, and the disk that holds `dir`.
     pub fn watch(dir: &Path, recorder: Arc<dyn Recorder>) -> Result<StallMonitor> {
         let path = dir.join("machine");
         let mut file = File::create(&path).with_context(|| format!("create {}", path.display()))?;

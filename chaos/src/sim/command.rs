@@ -20,7 +20,7 @@ use super::run::{RunOutcome, Simulation, run, watch_panics};
 use super::shrink::shorten;
 use crate::verdict::{Coverage, RunResult, Violation};
 
-/// Runs that shortening a schedule may take.
+/// The most runs spent on shrinking a schedule.
 const SHORTEN_RUNS: usize = 80;
 
 /// Options of the `sim` command.
@@ -72,9 +72,9 @@ pub struct Summary {
     /// Virtual time of all runs, in seconds.
     pub simulated_seconds: f64,
     pub coverage: Coverage,
-    /// Why nothing is known although nothing failed: what should have happened and did not.
+    /// Required coverage that was not reached, which makes the result unknown.
     pub missed: Vec<String>,
-    /// Of all runs, in the order of their seeds; equal for equal seeds of equal builds.
+    /// A hash of all runs in seed order. The same build gives the same hash for the same seeds.
     pub trace_hash: String,
 }
 
@@ -89,14 +89,14 @@ pub struct Failure {
     pub detail: String,
     /// All violations, the first one included.
     pub violations: Vec<Violation>,
-    /// The command that does it again.
+    /// The command that reproduces the run.
     pub reproduce: String,
-    /// The same plan with the steps that are enough for it, for `--plan`; none if it was not
+    /// The plan reduced to the steps needed for the failure, for `--plan`; `None` if it was not
     /// shortened.
     pub shortened: Option<Value>,
 }
 
-/// The plan as JSON, if it is all that is asked for.
+/// The plan as JSON, if `--show` is given.
 pub fn shown(args: &SimArgs) -> Result<Option<String>> {
     fn text(plan: Option<impl Simulation>) -> Result<Option<String>> {
         Ok(plan.map(|plan| serde_json::to_string_pretty(&plan)).transpose()?)
@@ -124,7 +124,7 @@ fn play<P: Simulation>(args: &SimArgs, draw: impl Fn(u64) -> P + Sync) -> Result
     }
 }
 
-/// The one plan that is asked for, if it is one.
+/// The plan selected by `--plan` or `--seed`, if any.
 fn chosen<P: Simulation>(args: &SimArgs, draw: impl Fn(u64) -> P) -> Result<Option<P>> {
     Ok(match (&args.plan, args.seed) {
         (Some(path), _) => Some(plan_file::read(path)?),
@@ -132,7 +132,7 @@ fn chosen<P: Simulation>(args: &SimArgs, draw: impl Fn(u64) -> P) -> Result<Opti
     })
 }
 
-/// The words that ask for a plan again.
+/// The arguments that reproduce a run.
 fn how(args: &SimArgs, seed: u64) -> String {
     let mut how = if args.global { "--global ".to_string() } else { String::new() };
     if let Some(members) = args.members {
@@ -230,7 +230,7 @@ fn progress(summary: &Summary, seeds: u64, started: Instant, failed: Option<u64>
 }
 
 impl Summary {
-    /// The one word for it.
+    /// The overall result.
     pub fn word(&self) -> RunResult {
         match (&self.failed[..], &self.missed[..]) {
             ([_, ..], _) => RunResult::Fail,
@@ -239,7 +239,7 @@ impl Summary {
         }
     }
 
-    /// For people, a line each.
+    /// The summary as human-readable lines.
     pub fn lines(&self) -> Vec<String> {
         let Summary { passed, seeds, simulated_seconds, seconds, trace_hash, .. } = self;
         let mut lines = vec![

@@ -18,14 +18,14 @@ use crate::workloads::{Control, changes};
 const ANSWER_MAX: Duration = Duration::from_secs(3);
 /// Pause before a leader is asked again.
 const AGAIN: Duration = Duration::from_millis(20);
-/// In whose name definitions go to the log: in that of no session and no proxy.
+/// The source id of proposed definitions, distinct from every session and proxy.
 const SOURCE: u64 = u64::MAX - 1;
 
 impl Cluster {
-    /// Has whoever leads take a command, again and again if there is no answer.
+    /// Proposes a command on the current leader, retrying until it is answered.
     ///
     /// # Errors
-    /// What the cluster refuses; the last reason if there was no answer for so long.
+    /// The cluster's refusal, or the last failure if there is no answer within `longest`.
     pub async fn propose_until_answered(
         &self,
         command: Command,

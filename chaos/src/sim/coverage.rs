@@ -4,7 +4,7 @@ use crate::verdict::Coverage;
 
 /// The coverage required of a batch of seeds.
 pub struct Needed {
-    /// So many seeds are enough to meet with everything.
+    /// The number of seeds that should reach all of the coverage.
     pub enough_seeds: u64,
     pub everything: &'static [&'static str],
 }
@@ -80,11 +80,11 @@ const MUST_HAPPEN: &[&str] = &[
     "removed",
 ];
 
-/// Without these not even one seed has done anything.
+/// Coverage that even a single seed must reach.
 const ALWAYS: &[&str] = &["accepted_answers", "deliveries"];
 
 impl Needed {
-    /// What should have happened in so many seeds and never did.
+    /// The required coverage that `seeds` seeds did not reach.
     pub fn missed(&self, coverage: &Coverage, seeds: u64) -> Vec<&'static str> {
         let needed = if seeds < self.enough_seeds { ALWAYS } else { self.everything };
         needed.iter().filter(|key| !coverage.contains_key(**key)).copied().collect()

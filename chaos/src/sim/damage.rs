@@ -9,8 +9,7 @@ use crate::faults::layout::{EntryId, register};
 use crate::history::What;
 
 impl Cluster {
-    /// Flips a bit on the disk of a node that is down meanwhile, as long as damaged nodes, and this
-    /// one with them, are a minority.
+    /// Flips a bit on the disk of a stopped node, provided that damaged nodes stay a minority.
     pub(super) async fn flip(&self, slots: &[Slot], choice: u64) {
         let Some(slot) = slots.first().copied() else { return };
         let first = !self.damaged().contains(&slot);
@@ -41,8 +40,8 @@ impl Cluster {
         self.release(slot).await;
     }
 
-    /// Flips a bit of relocated events under a node that runs, when nothing else is wrong: it has to
-    /// find that by itself, and the others have what is lost.
+    /// Flips a bit in a running node's relocated events while no other fault is active. The node
+    /// must detect it and repair it from its peers.
     pub(super) fn rot(&self) {
         let choice = self.chance().draw(|chance| chance.u64(..));
         let at = |many: usize| choice as usize % many.max(1);
@@ -73,7 +72,7 @@ impl Cluster {
         }
     }
 
-    /// Removes a node's log. What counts as damaged is a node whose log had durable entries.
+    /// Removes a node's log. The node counts as damaged if the log had durable entries.
     pub(super) async fn lose_log(&self, slots: &[Slot]) {
         let Some(slot) = slots.first().copied() else { return };
         if !self.may_damage(slot) {
@@ -101,7 +100,7 @@ impl Cluster {
     }
 }
 
-/// Paths of the files in which something is.
+/// Paths of all files except the ballast.
 fn counting(disk: &MemDisk) -> impl Iterator<Item = String> {
     disk.paths().into_iter().filter(|path| path != BALLAST)
 }
@@ -120,8 +119,8 @@ fn has_durable_entries(disk: &MemDisk) -> bool {
     matches!((mark, floor), (Some(mark), Some(floor)) if mark > first(floor))
 }
 
-/// Paths of the segments that the manifest names. Others are there for a while, and nobody misses what
-/// is in them: it is in the log.
+/// Paths of the segments in the manifest. Other segments are temporary, and their contents are
+/// still in the log.
 fn segments_that_count(disk: &MemDisk) -> Vec<String> {
     let manifest = disk.read_all("events/MANIFEST").unwrap_or_default();
     let is_named = |name: &str| manifest.windows(name.len()).any(|part| part == name.as_bytes());

@@ -52,7 +52,7 @@ struct ProcessState {
 }
 
 impl SimEnv {
-    /// A process that is born now.
+    /// The runtime of a new process.
     pub fn new(chance: SharedRng, drift_ppm: i64, ahead_ms: i64) -> SimEnv {
         SimEnv(Arc::new(ProcessState {
             born: now(),

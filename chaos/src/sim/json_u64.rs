@@ -3,7 +3,7 @@
 
 use serde::{Deserialize, Deserializer, Serializer};
 
-/// What floating point holds exactly.
+/// The limit up to which floating point represents all integers exactly.
 const SAFE: u64 = 1 << 53;
 
 #[derive(Deserialize)]

@@ -13,7 +13,7 @@ use crate::history::What;
 const AGAIN: Duration = Duration::from_millis(100);
 
 impl Cluster {
-    /// Founds the cluster: the first host bootstraps, the others join. Says no if that fails.
+    /// Bootstraps the cluster on the first host and joins the others. Returns false on failure.
     pub async fn found(&self) -> bool {
         self.start(1, Some(1)).await;
         let Some(first) = self.replica(1) else { return false };
@@ -32,8 +32,8 @@ impl Cluster {
         true
     }
 
-    /// Makes a new node on an empty host a voter. Says no if that is not done within `longest`;
-    /// it may be a learner then.
+    /// Joins a new node on an empty host as a voter. Returns false after `longest`, possibly
+    /// leaving a learner.
     pub async fn join(&self, slot: Slot, longest: Duration) -> bool {
         let deadline = now() + longest;
         let id = loop {
@@ -64,8 +64,8 @@ impl Cluster {
         false
     }
 
-    /// Removes the node on a host from the cluster, and then its process. Says no if the cluster
-    /// did not agree within `longest`; the host stays what it was.
+    /// Removes a host's node from the cluster and stops it. Returns false, leaving the host
+    /// unchanged, if the cluster does not agree within `longest`.
     pub async fn leave(&self, slot: Slot, longest: Duration) -> bool {
         let id = aqueduct::types::NodeId(self.id(slot));
         let deadline = now() + longest;
@@ -96,8 +96,8 @@ impl Cluster {
         false
     }
 
-    /// Waits for nodes to mend themselves that can: whose relocated events were damaged, whether
-    /// anybody read them or not. Says no if one does not.
+    /// Waits for nodes with damaged relocated events to repair them, whether or not those were
+    /// read. Returns false if one does not.
     pub async fn wait_for_repairs(&self, longest: Duration) -> bool {
         for slot in self.damaged().into_iter().filter(|slot| self.is_repairable(*slot)) {
             let damage = || self.replica(slot).map(|replica| replica.status().damage);
@@ -114,8 +114,8 @@ impl Cluster {
         true
     }
 
-    /// Replaces nodes with damaged disks, also those whose damage nobody has read yet: out of the
-    /// cluster first, then a fresh disk joins. Says no if one could not be.
+    /// Replaces nodes with damaged disks, even if the damage is undetected: removes each, then
+    /// joins a fresh disk. Returns false on failure.
     pub async fn replace_damaged(&self, longest: Duration) -> bool {
         for slot in self.damaged() {
             let node = self.id(slot);

@@ -11,14 +11,14 @@ use super::net::Link;
 use super::plan::{Cut, Left, Step, Timed};
 use crate::history::{Stage, What};
 
-/// Fewer voters are never left by a removal.
+/// A removal never leaves fewer voters than this.
 const VOTERS_MIN: usize = 3;
 /// A membership change asked for during faults is given up after this long.
 const CHANGE_MAX: Duration = Duration::from_secs(6);
-/// A disk that removes no file meanwhile loses its power all the same.
+/// Power is cut after this time even if the disk has removed no file.
 const REMOVAL_MAX_MS: u64 = 3_000;
 
-/// Lets the schedule begin; each step runs on its own, and undoes itself.
+/// Spawns a task for each step of the schedule. Each step undoes itself.
 pub fn schedule_faults(cluster: &Cluster, steps: &[Timed]) {
     for timed in steps.iter().cloned() {
         let cluster = cluster.clone();
@@ -144,7 +144,7 @@ impl Cluster {
         }
     }
 
-    /// Takes the power from nodes without a word.
+    /// Cuts the power of nodes without resetting their connections.
     async fn cut_power(&self, slots: &[Slot], for_ms: u64) {
         slots.iter().for_each(|slot| self.hold(*slot));
         slots.iter().for_each(|slot| self.kill(*slot, Left::Some, true));

@@ -22,11 +22,11 @@ use super::link_profile::LinkProfile;
 use super::pipe::{End, Pipe};
 use super::stream::SimStream;
 
-/// A dial into silence gives up after this long.
+/// Connect timeout for a host that does not answer.
 const DIAL_MAX: Duration = Duration::from_secs(3);
-/// A host that is silent for so long is given up, as `aqueduct::transport` has TCP do.
+/// The TCP timeout for a silent host, as `aqueduct::transport` configures it.
 const GIVEN_UP_AFTER: Duration = Duration::from_millis(limits::SESSION_STALL_MS);
-/// Until then it is asked for a sign of life so often.
+/// The interval between keepalive probes.
 const ASKED_EVERY: Duration = Duration::from_secs(5);
 /// Streams that wait to be accepted; a dial beyond it is refused.
 const BACKLOG: usize = 128;
@@ -44,14 +44,14 @@ pub struct Fabric(Arc<Mutex<State>>);
 
 pub(super) struct State {
     chance: SharedRng,
-    /// Without any fault.
+    /// The profile without faults.
     baseline: LinkProfile,
     weather: LinkProfile,
     /// Links that differ from the rest.
     local: BTreeMap<Link, LinkProfile>,
-    /// Blocked links, and how many times over.
+    /// Blocked links, and the number of blocks on each.
     blocked: BTreeMap<Link, u32>,
-    /// Hosts that do not even refuse.
+    /// Hosts that do not answer at all.
     dark: BTreeSet<String>,
     clients: BTreeSet<String>,
     /// Domains that may be dialled from others.
@@ -69,7 +69,7 @@ fn host_of(addr: &str) -> &str {
     addr.split(':').next().unwrap_or(addr)
 }
 
-/// What follows the first dot: a network of its own.
+/// The part of a host name after the first dot, which identifies its network.
 fn domain_of(host: &str) -> &str {
     host.split_once('.').map_or("", |(_, domain)| domain)
 }
@@ -106,18 +106,18 @@ impl Fabric {
         self.lock().public.insert(domain.into());
     }
 
-    /// Changes the weather everywhere but where it was set locally.
+    /// Sets the profile of all links that have none of their own.
     pub fn set_profile(&self, weather: LinkProfile) {
         self.lock().weather = weather;
     }
 
-    /// Brings back the weather of the beginning.
+    /// Restores the baseline profile.
     pub fn reset_profile(&self) {
         let mut state = self.lock();
         state.weather = state.baseline;
     }
 
-    /// Changes the weather of one directed link; `None`: to that of all the others.
+    /// Sets the profile of one directed link; `None` restores the common profile.
     pub fn set_link(&self, link: Link, weather: Option<LinkProfile>) {
         let mut state = self.lock();
         match weather {
@@ -146,8 +146,8 @@ impl Fabric {
         state.pipes.values_mut().for_each(Pipe::wake);
     }
 
-    /// What is on these links arrives later by so much than what streams that are new carry: who sends
-    /// over a link that is cut tries ever more seldom.
+    /// Delays existing streams on these links, but not new ones. This models TCP's retransmission
+    /// backoff after a partition.
     pub fn hold_up(&self, links: &[Link], by: Duration) {
         let until = now() + by;
         let mut state = self.lock();
@@ -160,8 +160,8 @@ impl Fabric {
         self.lock().clients.clone()
     }
 
-    /// A host's processes end. Loudly: the other ends hear a reset. Silently: nobody answers at all until
-    /// [`Fabric::end_silence`], and the other ends hear nothing for as long as the product has TCP wait.
+    /// Kills a host's processes. Normally their peers get a reset. If `silently`, the host answers
+    /// nothing until [`Fabric::end_silence`], and peers notice only when TCP times out.
     pub fn die(&self, host: &str, silently: bool) {
         let mut state = self.lock();
         state.listeners.retain(|addr, _| host_of(addr) != host);
@@ -188,8 +188,8 @@ impl Fabric {
         state.sweep();
     }
 
-    /// A host that died silently answers again, be it with refusals: also to those who ask whether
-    /// what they are connected to is still there.
+    /// Makes a silent host answer again. It refuses dials, and resets the old streams that peers
+    /// probe.
     pub fn end_silence(&self, host: &str) {
         let mut state = self.lock();
         if state.dark.remove(host) {

@@ -33,10 +33,10 @@ use super::stream::SimStream;
 const HELLO_MAX: Duration = Duration::from_secs(5);
 /// Pause between rounds of the scrub: everything is read several times in a run.
 const SCRUB_PAUSE: Duration = Duration::from_secs(3);
-/// What a node's disk is to keep.
+/// The free-space settings of a node.
 pub const SPACE: SpaceOptions =
     SpaceOptions { floor: 32 << 10, ballast: 64 << 10, reserve: 48 << 10 };
-/// Room without which it does not open its disk.
+/// The free space that a node needs to open its storage.
 pub const SPACE_TO_OPEN: u64 = 32 << 10;
 /// The components of a running node.
 pub struct Process {
@@ -44,9 +44,9 @@ pub struct Process {
     pub replica: Replica<SimEnv>,
     pub log: LogStore,
     pub delivery: delivery::Handle,
-    /// How its bridges fare.
+    /// The status of its bridges.
     pub bridges: bridge::StatusTable,
-    /// Sends sessions home.
+    /// Tells sessions to shut down.
     pub goodbye: WatchSender<bool>,
 }
 
@@ -54,9 +54,9 @@ pub struct Process {
 pub enum Started {
     Up(Process),
     Quarantined(String),
-    /// Its disk is full: why it did not start.
+    /// The node did not start because its disk is full. Holds the error.
     Full(String),
-    /// It could not start at all, and said why.
+    /// The node failed to start. Holds the error.
     Failed(String),
 }
 
@@ -67,7 +67,7 @@ pub struct NodeLocation {
     /// The number of its host.
     pub slot: u64,
     pub id: u64,
-    /// Makes an empty disk its own.
+    /// Whether to initialize an empty disk for this node.
     pub founding: bool,
 }
 
@@ -153,7 +153,7 @@ pub async fn start(
     Started::Up(Process { env, replica, log, delivery, bridges: handle.board, goodbye })
 }
 
-/// Does the log's writing, a round at a time: what a disk takes is what passes between rounds.
+/// Drives the log writer in rounds. The pause between rounds models disk latency.
 async fn pump(log: LogStore, env: SimEnv, every: Duration) {
     loop {
         env.sleep(every).await;

@@ -14,7 +14,7 @@ use crate::history::{DropReason, NodeView, What, body};
 const LOOK_BYTES: usize = 1 << 20;
 
 impl Cluster {
-    /// Takes down what each node shows of itself, and what it newly knows to be committed.
+    /// Records each node's view and its newly committed entries.
     pub fn observe(&self) {
         for slot in self.slots() {
             self.look_at(slot);
@@ -65,7 +65,7 @@ impl Cluster {
         }
     }
 
-    /// Takes down what leaders judged, from an entry that nobody looked at before.
+    /// Records the expiries and discards in an entry that was not inspected before.
     fn record_drops(&self, by: &str, replica: &Replica<SimEnv>, index: u64, entry: Bytes) {
         // Entries of consensus itself are no batches.
         let Ok(batch) = Batch::decode(entry) else { return };
@@ -88,7 +88,7 @@ impl Cluster {
         }
     }
 
-    /// Walks every ledger, sums every hash anew, and reads every event that a node retains.
+    /// Verifies every ledger, recomputes every state hash, and reads every retained event.
     pub async fn audit(&self) {
         for slot in self.slots() {
             self.audit_state(slot);
@@ -96,13 +96,13 @@ impl Cluster {
         }
     }
 
-    /// The same without the events.
+    /// Like `audit`, without reading events.
     pub fn audit_states(&self) {
         self.slots().into_iter().for_each(|slot| self.audit_state(slot));
     }
 
-    /// Reads every event of nodes whose disk was hit and that did not find out: what they cannot
-    /// read they may say, but what they read must be what was published.
+    /// Reads every event on nodes with undetected damage. A read may fail, but a successful one
+    /// must return the published bytes.
     pub async fn audit_damaged(&self) {
         for slot in self.damaged() {
             self.audit_store(slot, true).await;

@@ -8,7 +8,7 @@ use bytes::Bytes;
 
 use super::net::Link;
 
-/// Bytes on their way before the writer waits.
+/// The bytes in transit at which the writer blocks.
 const WINDOW: usize = 256 << 10;
 
 /// How a pipe is closed.
@@ -28,7 +28,7 @@ pub(super) struct Pipe {
     pub segments: VecDeque<(Duration, Bytes)>,
     pub queued: usize,
     pub end: Option<(Duration, End)>,
-    /// Nothing that is sent from here on arrives before.
+    /// The earliest arrival time of further data.
     pub last_due: Duration,
     pub reader: Option<Waker>,
     pub writer: Option<Waker>,
@@ -64,7 +64,7 @@ impl Pipe {
         self.wake_reader();
     }
 
-    /// What is on its way arrives no sooner than then, nor does what follows.
+    /// Delays all data in transit, and any that follows, until `until`.
     pub fn hold_up(&mut self, until: Duration) {
         self.last_due = self.last_due.max(until);
         let due = self.segments.iter_mut().map(|(due, _)| due);
@@ -72,7 +72,8 @@ impl Pipe {
         self.wake_reader();
     }
 
-    /// Ends the direction. A reset overtakes what is under way; a fin does not. Of several the first counts.
+    /// Closes the pipe. A reset overtakes data in transit; a FIN does not. Only the first close
+    /// counts.
     pub fn finish(&mut self, end: End, due: Duration) {
         match self.end {
             Some((at, End::Reset)) if end == End::Reset => self.end = Some((at.min(due), end)),

@@ -79,11 +79,11 @@ pub enum Who {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Left {
-    /// All: the process died, the kernel lives.
+    /// All of it, as after a process crash.
     Everything,
-    /// Nothing: the power went.
+    /// None of it, as after a power cut.
     Nothing,
-    /// By chance, torn writes among it.
+    /// A random part, including torn writes.
     Some,
 }
 
@@ -91,19 +91,19 @@ pub enum Left {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Cut {
-    /// All links of the one, both ways.
+    /// All links of the target, in both directions.
     Around(Who),
-    /// What the one sends.
+    /// The target's outbound links.
     From(Who),
-    /// What is sent to the one.
+    /// The target's inbound links.
     To(Who),
-    /// The one reaches its peers, and they it; but the followers do not reach each other.
+    /// The links between followers.
     BetweenFollowers,
     /// Two sides that share one node.
     Bridge,
     /// Each node reaches only its neighbours in a ring, which are a majority with it.
     Ring,
-    /// Clients are cut off from the one; nodes are not.
+    /// The links between clients and the target.
     Clients(Who),
 }
 
@@ -118,19 +118,19 @@ pub enum Step {
         silent: bool,
         for_ms: u64,
     },
-    /// The power goes in the middle of what the disk does: after so many more changes.
+    /// Power is cut after a given number of further disk operations.
     CutPowerWithin {
         who: Who,
         changes: u64,
         for_ms: u64,
     },
-    /// The power goes so many changes after the disk has removed a file.
+    /// Power is cut a given number of disk operations after a file is removed.
     CutPowerAtRemoval {
         who: Who,
         changes: u64,
         for_ms: u64,
     },
-    /// A process ends in order and is started again.
+    /// A process is stopped gracefully and restarted.
     Restart {
         who: Who,
         for_ms: u64,
@@ -301,9 +301,8 @@ fn load(rng: &mut fastrand::Rng) -> Load {
     }
 }
 
-/// Half of the seeds ask for quality of service: events with priorities and times, consumers with
-/// orders and limits, and an operator who changes them. Drawn by itself, so that all else of a seed
-/// is what it would be without.
+/// Adds QoS to half of the seeds: event priorities and times, consumer orders and limits, and an
+/// operator. Uses separate random numbers, so the rest of the plan is unaffected.
 fn qualified(mut load: Load, seed: u64) -> Load {
     if (seed >> 1) & 1 == 0 {
         return load;
@@ -321,7 +320,7 @@ fn qualified(mut load: Load, seed: u64) -> Load {
     load
 }
 
-/// In a quarter of the seeds some consumers are exclusive. Drawn by itself, too.
+/// Makes some consumers exclusive in a quarter of the seeds. Also uses separate random numbers.
 fn exclusive(mut load: Load, seed: u64) -> Load {
     if (seed >> 2) & 3 == 0 {
         let rng = &mut fastrand::Rng::with_seed(seed ^ 0xec_1c_51_5e);
@@ -344,7 +343,7 @@ fn behaviour(rng: &mut fastrand::Rng) -> Behaviour {
     }
 }
 
-/// Which kinds of fault are active, each by its own draw, and how often the active ones come.
+/// Draws the active kinds of faults, independently of each other, and their frequency.
 fn steps(rng: &mut fastrand::Rng) -> Vec<Timed> {
     let mut kinds: Vec<fn(&mut fastrand::Rng) -> Step> = Vec::new();
     for kind in KINDS {
@@ -366,7 +365,7 @@ fn steps(rng: &mut fastrand::Rng) -> Vec<Timed> {
     steps
 }
 
-/// What goes wrong without damage, and leaves the members who they are.
+/// Faults that neither damage data nor change the membership.
 pub const OUTAGES: &[fn(&mut fastrand::Rng) -> Step] =
     &[crash, crash, midway, at_removal, restart, partition, slow_disk, clock_jump, |_| {
         Step::Transfer

@@ -12,8 +12,8 @@ use super::run::Simulation;
 #[error("{0}")]
 pub struct UsageError(pub String);
 
-/// Least and most that a number may be, by the end of its path; the first that fits counts. Beyond
-/// these a run hangs, or fails for reasons that are not the product's.
+/// Valid ranges of numbers, by path suffix; the first match applies. Outside them a run hangs or
+/// fails for reasons unrelated to Aqueduct.
 const NUMBERS: &[(&str, f64, f64)] = &[
     ("nodes", 1.0, 9.0),
     ("tail_bytes", 4_096.0, 1e9),
@@ -67,7 +67,7 @@ const NUMBERS: &[(&str, f64, f64)] = &[
     ("changes", 0.0, 1e6),
 ];
 
-/// The same for the lengths of lists.
+/// Valid ranges of list lengths.
 const LENGTHS: &[(&str, usize, usize)] = &[
     ("clusters", 2, 201),
     ("suppliers", 1, 16),
@@ -91,7 +91,7 @@ pub fn read<P: Simulation>(path: &Path) -> Result<P, UsageError> {
     Err(UsageError(format!("{shown} cannot be run:\n  {}", faults.join("\n  "))))
 }
 
-/// What is wrong with a plan, a line each.
+/// The problems of a plan, one per line.
 fn faults(plan: &impl Simulation) -> Vec<String> {
     let mut faults = Vec::new();
     // It was read from JSON, and can be written as such.

@@ -21,7 +21,8 @@ impl Probe for Cluster {
         self.slots()
     }
 
-    /// As the leader answers it, whoever is asked: passing on is the business of administration.
+    /// Asks the leader directly, because forwarding is part of the admin service, which is not
+    /// simulated.
     async fn status(&self, _via: u64) -> Outcome<ClusterView> {
         let serving = self.leader().and_then(|leader| Some((leader, self.replica(leader)?)));
         let Some((leader, replica)) = serving else { return Outcome::Fail("no_leader".into()) };
@@ -51,7 +52,7 @@ impl Probe for Cluster {
         })
     }
 
-    /// The cluster looks at nodes itself, and more closely.
+    /// Returns nothing: the simulated cluster records node views itself.
     async fn look(&self, _node: u64) -> Vec<What> {
         Vec::new()
     }

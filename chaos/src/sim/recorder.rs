@@ -22,7 +22,7 @@ pub struct SimRecorder {
 }
 
 struct RecorderState {
-    /// Found by others.
+    /// Violations reported by checks other than the invariants.
     reported: Vec<Violation>,
     /// Each cluster is judged by itself.
     judges: BTreeMap<String, Judge>,
@@ -66,19 +66,19 @@ impl SimRecorder {
         SimRecorder { cluster: cluster.into(), notes: self.notes.clone() }
     }
 
-    /// Takes down what somebody else found wrong.
+    /// Records a violation found by another check.
     pub fn report_violation(&self, violation: Violation) {
         let mut notes = self.lock();
         notes.first.get_or_insert_with(|| violation.clone());
         notes.reported.push(violation);
     }
 
-    /// Whether something was found wrong.
+    /// Whether a violation has been found.
     pub fn has_violation(&self) -> bool {
         self.lock().first.is_some()
     }
 
-    /// Ends the recording. `drained`: what can only be judged at the end may be.
+    /// Ends the recording. `drained` enables the checks that need a drained run.
     pub fn finish(&self, drained: bool) -> Findings {
         let mut notes = self.lock();
         if let Some(trace) = &mut notes.trace {

@@ -42,11 +42,11 @@ pub struct RunOutcome {
 }
 
 thread_local! {
-    /// What tasks of this thread panicked with while a plan runs; the runtime keeps it to itself.
+    /// Panic messages of this thread's tasks during a run, which the runtime would swallow.
     static PANICS: RefCell<Option<Vec<String>>> = const { RefCell::new(None) };
 }
 
-/// Must be called once, before the first run: makes panics in tasks known.
+/// Installs the hook that records task panics. Must be called once, before the first run.
 pub fn watch_panics() {
     panic::set_hook(Box::new(|info| {
         let text = info.to_string();
@@ -61,17 +61,17 @@ pub fn watch_panics() {
 pub trait Simulation: Clone + Serialize + DeserializeOwned + Sync {
     /// A fault and when it begins.
     type Step: Clone + Serialize;
-    /// What seeds of it must meet with.
+    /// The coverage that a batch of seeds must reach.
     const COVERAGE: Needed;
 
     fn seed(&self) -> u64;
 
     fn steps(&self) -> &[Self::Step];
 
-    /// The same with these faults.
+    /// The same plan with these steps.
     fn with_steps(&self, steps: Vec<Self::Step>) -> Self;
 
-    /// From the first moment to the last.
+    /// Runs the plan to its end.
     fn play(&self, scribe: SimRecorder) -> impl Future<Output = Ended>;
 }
 
@@ -104,17 +104,17 @@ pub fn run<P: Simulation>(plan: &P, trace: Option<File>) -> RunOutcome {
 
 /// How a run ended.
 pub enum Ended {
-    /// As it should: healed and settled.
+    /// The cluster healed and everything was settled.
     Drained,
-    /// A violation was seen before.
+    /// A violation ended the run early.
     Alarmed,
-    /// It did not come to its end.
+    /// The run could not complete.
     Stuck(String),
     /// It panicked.
     Broken,
 }
 
-/// What is allowed in a simulation: nobody is late but by the plan, which has consumers stall.
+/// The thresholds for a simulation, where the only client delays are planned stalls.
 fn rules() -> Rules {
     Rules {
         delivery_lag: Duration::from_secs(4),
@@ -212,7 +212,7 @@ async fn look(cluster: Cluster) {
     }
 }
 
-/// Waits, unless something is found wrong before.
+/// Waits for `time`, or until a violation is found.
 async fn violation_within(scribe: &SimRecorder, time: Duration) -> bool {
     until(time, || scribe.has_violation()).await
 }

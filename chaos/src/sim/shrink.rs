@@ -3,7 +3,7 @@
 
 use super::run::Simulation;
 
-/// Leaves out whatever can be left out while `fails` still says yes, with at most `runs` tries.
+/// Removes as many steps as possible while `fails` stays true, in at most `runs` attempts.
 pub fn shorten<P: Simulation>(plan: &P, mut runs: usize, mut fails: impl FnMut(&P) -> bool) -> P {
     let mut steps = plan.steps().to_vec();
     let mut parts = 2;

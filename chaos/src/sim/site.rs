@@ -7,17 +7,17 @@ use aqueduct::types::{ClusterId, NodeId};
 #[derive(Debug, Clone)]
 pub struct Site {
     pub cluster: ClusterId,
-    /// What the names of its hosts end with; empty: it is alone.
+    /// The domain of its hosts; empty in a single-cluster run.
     domain: String,
 }
 
 impl Site {
-    /// The place of the only cluster there is.
+    /// The site of a single-cluster run.
     pub fn alone() -> Site {
         Site { cluster: ClusterId(0x5eed), domain: String::new() }
     }
 
-    /// The place of one of several clusters, by number.
+    /// The site of one of several clusters.
     pub fn of(number: usize, name: &str) -> Site {
         Site { cluster: ClusterId(0x5eed_0000 + number as u64), domain: format!(".{name}") }
     }

@@ -9,8 +9,7 @@ use parking_lot::Mutex;
 /// Names the program to use instead of the one in the target directory.
 const VARIABLE: &str = "AQUEDUCT_BINARY";
 
-/// The `aqueduct` program: this one, else what `AQUEDUCT_BINARY` says, else the one beside this
-/// program.
+/// The `aqueduct` binary: `chosen`, else `AQUEDUCT_BINARY`, else the one beside this program.
 pub fn find(chosen: Option<&Path>) -> Result<PathBuf> {
     let named = || std::env::var_os(VARIABLE).map(PathBuf::from);
     let (path, hint) = match chosen.map(Path::to_path_buf).or_else(named) {
@@ -30,7 +29,7 @@ pub fn find(chosen: Option<&Path>) -> Result<PathBuf> {
     path.canonicalize().with_context(|| format!("find {}", path.display()))
 }
 
-/// The same, for tests: builds the program with cargo if it is missing.
+/// Like [`find`], but builds the binary with cargo if it is missing. For tests.
 pub fn find_or_build() -> Result<PathBuf> {
     static BUILDING: Mutex<()> = Mutex::new(());
     let _one_at_a_time = BUILDING.lock();

@@ -39,7 +39,7 @@ pub struct CleanupFile {
 }
 
 impl CleanupFile {
-    /// Begins to take notes.
+    /// Creates the cleanup file.
     pub fn begin() -> Result<CleanupFile> {
         let dir = dir();
         std::fs::create_dir_all(&dir).with_context(|| format!("create {}", dir.display()))?;
@@ -52,20 +52,20 @@ impl CleanupFile {
         Ok(cleanup)
     }
 
-    /// A process runs that must not stay.
+    /// Registers a process to kill during cleanup.
     pub fn add_process(&mut self, pid: u32) -> Result<()> {
         self.notes.processes.retain(ProcessId::is_alive);
         self.notes.processes.extend(ProcessId::of(pid));
         self.save()
     }
 
-    /// Something is about to be mounted here.
+    /// Registers a mount point. Call it before mounting.
     pub fn add_mount(&mut self, root: &Path) -> Result<()> {
         self.notes.mounts.push(root.to_path_buf());
         self.save()
     }
 
-    /// Where something is mounted, or was about to be.
+    /// The registered mount points.
     pub fn mounts(&self) -> &[PathBuf] {
         &self.notes.mounts
     }
@@ -84,8 +84,8 @@ impl Drop for CleanupFile {
     }
 }
 
-/// Removes what testbeds of dead processes have left behind: processes and mounts, by their notes.
-/// Returns a line for each. Testbeds of living processes are left alone.
+/// Removes the processes and mounts listed in the cleanup files of dead testbeds, and returns one
+/// line for each. Running testbeds are not affected.
 pub fn sweep() -> Vec<String> {
     let Ok(files) = std::fs::read_dir(dir()) else { return Vec::new() };
     let mut swept = Vec::new();

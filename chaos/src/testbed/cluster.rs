@@ -10,11 +10,11 @@ use aqueduct::wire::admin::ClusterStatus;
 use super::registry::{NodeInfo, State};
 use super::testbed::Testbed;
 
-/// How long a question may be tried again.
+/// How long an admin request is retried.
 const PATIENCE: Duration = Duration::from_secs(5);
-/// How long a cluster may take to have a leader, or to be whole.
+/// Timeout for the cluster to have a leader, or all of its members.
 pub const SOON: Duration = Duration::from_secs(60);
-/// Between two looks.
+/// Polling interval.
 const PAUSE: Duration = Duration::from_millis(50);
 
 impl Testbed {
@@ -23,14 +23,14 @@ impl Testbed {
         self.nodes().into_iter().map(|node| node.client_addr).collect()
     }
 
-    /// An administrator who asks any node that is ready.
+    /// An admin client that uses any ready node.
     pub fn admin(&self) -> AdminClient {
         let ready = |node: &NodeInfo| node.state == State::Ready && !node.paused;
         let nodes = self.nodes().into_iter().filter(ready);
         admin_of(nodes.map(|node| node.admin_addr).collect())
     }
 
-    /// An administrator who asks this node only.
+    /// An admin client that uses only this node.
     pub fn admin_at(&self, id: u64) -> Result<AdminClient> {
         Ok(admin_of(vec![self.node(id)?.admin_addr]))
     }
@@ -69,7 +69,7 @@ impl Testbed {
         bail!("not within {SOON:?}: {what}; {last}")
     }
 
-    /// Hands leadership to a node, or to the one best suited; who leads then.
+    /// Transfers leadership to a node, or to the best candidate. Returns the new leader.
     pub async fn transfer(&self, to: Option<u64>) -> Result<u64> {
         let answer = self.admin().transfer(to.map(NodeId)).await?;
         Ok(answer.value.leader.0)
@@ -86,8 +86,8 @@ impl Testbed {
         self.until_out(id, || async { admin.leave().await.map(drop) }).await
     }
 
-    /// Asks until the node is no member. The answer to one attempt may get lost, or be that an
-    /// earlier one has done it.
+    /// Repeats a request until the node is no longer a member. A reply may be lost, or say that an
+    /// earlier attempt succeeded.
     async fn until_out<Asked>(&self, id: u64, ask: impl Fn() -> Asked) -> Result<()>
     where
         Asked: Future<Output = Result<(), AdminError>>,

@@ -16,7 +16,7 @@ use super::options::DiskKind;
 const SHUTDOWN: Opcode = 0x8004_587d;
 const NO_LOG_FLUSH: u32 = 2;
 
-/// Somebody may look at a file just when its disk is to be unmounted.
+/// How long to retry an unmount, since a file may briefly be in use.
 const UNMOUNT_WITHIN: Duration = Duration::from_secs(10);
 
 /// Less than this is not worth filling.
@@ -68,7 +68,7 @@ impl Disk {
         matches!(self.kind, DiskKind::Ext4Images | DiskKind::Tmpfs)
     }
 
-    /// Gets hold of the disk to cut its power later, without any delay.
+    /// Opens a handle that can cut the disk's power later without delay.
     pub fn hold(&self) -> Result<PowerSwitch> {
         if !self.can_lose_power() {
             bail!("{} has no power of its own to be cut", self.root.display());
@@ -102,7 +102,7 @@ impl Disk {
         Ok(())
     }
 
-    /// Gives back what [`Disk::fill`] took.
+    /// Frees the space that [`Disk::fill`] took.
     pub fn unfill(&self) -> Result<()> {
         match std::fs::remove_file(self.ballast()) {
             Err(error) if error.kind() != std::io::ErrorKind::NotFound => Err(error.into()),
@@ -127,7 +127,7 @@ impl Disk {
         }
     }
 
-    /// Takes the disk out of the file system. Succeeds if it is not there.
+    /// Unmounts the disk. Succeeds if it is not mounted.
     pub fn unmount(&self) -> Result<()> {
         match self.mount_point() {
             Some(root) => unmount_patiently(root),
@@ -159,7 +159,7 @@ impl Disk {
 pub struct PowerSwitch(File);
 
 impl PowerSwitch {
-    /// From now on nothing reaches the disk; what has not reached it yet is lost.
+    /// Cuts the power: unsynced data and all further writes are lost.
     pub fn cut(&self) -> Result<()> {
         // SAFETY: this call reads one u32, and touches no memory of ours.
         unsafe { ioctl(&self.0, Setter::<SHUTDOWN, u32>::new(NO_LOG_FLUSH)) }
@@ -167,7 +167,7 @@ impl PowerSwitch {
     }
 }
 
-/// The kind of disks that `Auto` means here, and why it is not images.
+/// Resolves `Auto` for this machine, with the reason if images are unavailable.
 pub fn choose(kind: DiskKind, dir: &Path) -> Result<(DiskKind, Option<String>)> {
     if kind != DiskKind::Auto {
         return Ok((kind, None));

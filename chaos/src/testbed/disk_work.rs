@@ -21,7 +21,7 @@ impl Default for DiskWork {
 }
 
 impl DiskWork {
-    /// Does something slow.
+    /// Runs a blocking operation.
     pub async fn run<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> Result<T> + Send + 'static,
@@ -34,7 +34,7 @@ impl DiskWork {
         working.await.context("work on a disk panicked")?
     }
 
-    /// Blocks until nothing is being done any more.
+    /// Blocks until all operations have finished.
     pub fn finish(&mut self) {
         self.hold = None;
         let held = self.held.get_mut();

@@ -51,13 +51,13 @@ pub struct TestbedOptions {
     pub node_flags: Vec<String>,
     /// Further lines of the nodes' configuration files (TOML).
     pub node_config: String,
-    /// Damaged nodes become whole again by themselves (`rejoin = "auto"`).
+    /// Whether damaged nodes rejoin automatically (`rejoin = "auto"`).
     pub rejoins: bool,
     /// Further environment of the nodes.
     pub node_env: Vec<(String, String)>,
     /// Loads the shim into the nodes: failing and slow syncs, full disk, clock jumps.
     pub shim: bool,
-    /// Decides about loss, jitter and the like.
+    /// The seed for packet loss, jitter and duplication.
     pub seed: u64,
 }
 

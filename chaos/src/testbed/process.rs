@@ -21,7 +21,7 @@ use super::registry::{NodeInfo, NodeRegistry, State};
 /// A running process, or one that has just ended. Killed when dropped.
 pub struct Process {
     pub pid: u32,
-    /// A handle that never means another process.
+    /// A pidfd, which is safe against pid reuse.
     handle: OwnedFd,
     watcher: JoinHandle<()>,
 }
@@ -62,7 +62,7 @@ pub fn spawn(mut command: Command, log: &Path) -> Result<Child> {
 }
 
 impl Process {
-    /// Watches the process of a node's present life, and keeps the roster up to date.
+    /// Monitors the node's current process and keeps the registry up to date.
     pub fn watch(
         mut child: Child,
         registry: &NodeRegistry,
@@ -105,7 +105,7 @@ impl Process {
             .with_context(|| format!("send {signal:?} to process {}", self.pid))
     }
 
-    /// Whether the process has ended, even if nobody was told yet.
+    /// Whether the process has exited, even if the registry does not show it yet.
     pub fn has_ended(&self) -> bool {
         self.wait_blocking(Duration::ZERO)
     }

@@ -114,8 +114,7 @@ impl Testbed {
         self.run::<serde_json::Value>(&words).await.map(drop)
     }
 
-    /// The state with which a node would start on this directory; an error if anything in it is
-    /// damaged.
+    /// The state that a node would load from this directory. Fails if anything in it is damaged.
     pub async fn state_in(&self, dir: &Path) -> Result<ClusterView> {
         let words = ["snapshot".as_ref(), "dump".as_ref(), dir.as_os_str()];
         let Store { snapshots, findings } = self.run(&words).await?;
@@ -138,7 +137,7 @@ impl Testbed {
         self.run(&["recover".as_ref(), dir.as_os_str(), how.as_ref()]).await
     }
 
-    /// Runs the program, and understands its answer.
+    /// Runs the `aqueduct` binary and parses its JSON output.
     async fn run<T: DeserializeOwned>(&self, words: &[&OsStr]) -> Result<T> {
         let mut command = Command::new(&self.options().binary);
         command.args(["--output", "json"]).args(words).kill_on_drop(true);

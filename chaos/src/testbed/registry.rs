@@ -11,23 +11,23 @@ use super::network::Host;
 /// A node's process, as the testbed sees it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum State {
-    /// Started, and has said nothing yet.
+    /// Started, and has not reported a state yet.
     Starting,
-    /// It said that it is ready.
+    /// Reported that it is ready.
     Ready,
-    /// It said that its disk is full, and waits for room.
+    /// Reported that its disk is full, and is waiting for space.
     Full(String),
-    /// It said that its data is damaged, and why.
+    /// Reported damaged data. Holds the reason.
     Quarantined(String),
-    /// It said that the cluster has let it go; it joins as another node.
+    /// Reported that it was removed and cleared its data. It rejoins under a new id.
     Cleared,
-    /// It said that the cluster has taken it out.
+    /// Reported that it was removed from the cluster.
     Removed,
     /// It has ended: by itself with a code, or by a signal.
     Exited { code: Option<i32>, signal: Option<i32> },
 }
 
-/// What it has done, for people.
+/// Describes the state for messages.
 impl std::fmt::Display for State {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
@@ -51,7 +51,7 @@ impl State {
     }
 }
 
-/// No process waits for room more often.
+/// An upper bound on how often one process waits for disk space.
 const LIVES_PER_PROCESS: u64 = 10_000;
 
 /// One node.
@@ -61,7 +61,7 @@ pub struct NodeInfo {
     pub host: Host,
     /// Its id in the cluster; 0 while it has none.
     pub id: u64,
-    /// Ids under which it was here before, and whose data it has given up by itself.
+    /// Earlier ids of this node, whose data it cleared by itself.
     pub cleared: Vec<u64>,
     pub data_dir: PathBuf,
     /// What it writes to stderr.
@@ -75,7 +75,7 @@ pub struct NodeInfo {
     pub pid: Option<u32>,
     /// How many times it was started.
     pub life: u64,
-    /// How many times its processes have waited for room on the disk.
+    /// How many times its processes have waited for disk space.
     pub waits: u64,
     pub state: State,
     /// When it last said that it is ready.
@@ -84,14 +84,15 @@ pub struct NodeInfo {
     pub member: bool,
     /// Stopped by SIGSTOP.
     pub paused: bool,
-    /// Told to end.
+    /// Whether the testbed has asked the process to exit.
     pub told: bool,
-    /// Processes that ended though nobody wanted it: which node that was, and how.
+    /// Unexpected exits: the node id and the exit status.
     pub exits: Vec<(u64, String)>,
 }
 
 impl NodeInfo {
-    /// Which of its lives it is: a process that waited for room on its disk begins another one.
+    /// Identifies the node's current run. A new run begins with each process, and after each wait
+    /// for disk space.
     pub fn lives(&self) -> u64 {
         self.life * LIVES_PER_PROCESS + self.waits
     }
@@ -125,7 +126,7 @@ impl NodeRegistry {
         found.with_context(|| format!("there is no node {id}"))
     }
 
-    /// The node that has this id, or had it before it gave its data up.
+    /// The node that has this id, or had it before clearing its data.
     pub fn successor(&self, id: u64) -> Result<NodeInfo> {
         let nodes = self.0.borrow();
         let found = nodes.iter().find(|node| node.id == id || node.cleared.contains(&id)).cloned();
@@ -156,7 +157,7 @@ impl NodeRegistry {
         self.0.send_modify(|nodes| nodes.push(node));
     }
 
-    /// Changes a node, unless another life has begun since.
+    /// Updates a node, unless it has been restarted since `life`.
     pub(super) fn change(&self, host: Host, life: u64, change: impl FnOnce(&mut NodeInfo)) {
         self.0.send_modify(|nodes| {
             if let Some(node) = nodes.iter_mut().find(|n| n.host == host && n.life == life) {

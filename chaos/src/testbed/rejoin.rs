@@ -8,19 +8,19 @@ use super::network::Host;
 use super::registry::{NodeInfo, State};
 use super::testbed::Testbed;
 
-/// Nobody waits longer for a node to be whole again; what is too long is for others to judge.
+/// Timeout for a rejoin. The evaluation applies the actual limit.
 const REJOINED_WITHIN: Duration = Duration::from_secs(120);
 
 impl Testbed {
-    /// Kills the process that was `node` once, whatever it is now, and starts it again. Says no if
-    /// there was none.
+    /// Kills and restarts the process that has or had the id `node`. Returns false if it was not
+    /// running.
     pub async fn start_over(&mut self, node: u64) -> Result<bool> {
         let host = self.registry().successor(node)?.host;
         self.start_over_at(host).await
     }
 
-    /// Waits until what was `node` is a voter under another id; that id, and when it said that it is
-    /// ready, which it does as soon as it votes.
+    /// Waits until the former `node` is a voter under a new id. Returns that id and the time at
+    /// which it reported ready, which it does as soon as it votes.
     pub async fn rejoined(&mut self, node: u64) -> Result<(u64, Instant)> {
         let host = self.registry().successor(node)?.host;
         let settled = |at: &NodeInfo| {
@@ -40,8 +40,8 @@ impl Testbed {
         Ok((new.id, new.ready_at.unwrap_or_else(Instant::now)))
     }
 
-    /// Starts what was damaged and has no process, and waits until everything is ready: with
-    /// `rejoin = "auto"` nobody has to do more.
+    /// Starts damaged nodes that are not running and waits until all nodes are ready. With `rejoin
+    /// = "auto"` nothing else is needed.
     pub async fn all_ready(&mut self) -> Result<()> {
         for node in self.nodes().iter().filter(|node| !node.state.is_running()) {
             self.launch_at(node.host)?;

@@ -60,7 +60,7 @@ pub fn compile(dir: &Path) -> Result<PathBuf> {
 }
 
 impl ShimControl {
-    /// A control file that asks for nothing.
+    /// Creates a control file with no faults enabled.
     pub fn create(path: &Path) -> Result<ShimControl> {
         let mut options = OpenOptions::new();
         let file = options.create(true).truncate(true).read(true).write(true).open(path);
@@ -103,12 +103,12 @@ impl ShimControl {
         self.write(CLOCK_OFFSET_NS, &ms.saturating_mul(1_000_000).to_ne_bytes())
     }
 
-    /// Nothing is spoilt any more.
+    /// Disables all faults.
     pub fn reset(&self) -> Result<()> {
         self.write(0, &[0; COUNTS as usize])
     }
 
-    /// What has happened so far.
+    /// The current counters.
     pub fn counts(&self) -> Result<ShimCounts> {
         let count = |place: u64| {
             let mut bytes = [0; 8];

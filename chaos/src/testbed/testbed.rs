@@ -18,9 +18,9 @@ use super::process::{self, Process};
 use super::registry::{NodeInfo, NodeRegistry, State};
 use super::shim::{self, ShimControl};
 
-/// How long a node may take from its start to its first word. Machines under test are busy.
+/// Timeout for a started node to report a state. It allows for a busy machine.
 pub const READY_WITHIN: Duration = Duration::from_secs(120);
-/// How long a node may take to go on after its disk has room.
+/// Timeout for a node to resume after disk space is freed.
 const SPACE_WITHIN: Duration = Duration::from_secs(60);
 /// How long a node may take to end when told to.
 const ENDED_WITHIN: Duration = Duration::from_secs(30);
@@ -45,7 +45,7 @@ struct NodeSlot {
     disk: Disk,
     addresses: Addresses,
     shim: Option<ShimControl>,
-    /// How it was told to enter the cluster.
+    /// The arguments with which it bootstrapped or joined the cluster.
     entry: [String; 2],
     process: Option<Process>,
 }
@@ -82,7 +82,7 @@ impl Testbed {
         self.registry.nodes()
     }
 
-    /// The same for those who watch while others act.
+    /// A shared view of the nodes, for concurrent observers.
     pub fn registry(&self) -> NodeRegistry {
         self.registry.clone()
     }
@@ -97,12 +97,12 @@ impl Testbed {
         &self.network
     }
 
-    /// Settings, with everything that was left to this machine decided.
+    /// The options, with `Auto` values resolved.
     pub fn options(&self) -> &TestbedOptions {
         &self.options
     }
 
-    /// What cannot be had here, and why.
+    /// The capabilities that this machine lacks, with reasons.
     pub fn left_out(&self) -> &[String] {
         &self.left_out
     }
@@ -150,14 +150,14 @@ impl Testbed {
         self.launch_at(self.node(id)?.host)
     }
 
-    /// Starts a stopped node and waits for its first word: ready, quarantined or its end.
+    /// Starts a stopped node and waits until it reports a state or exits.
     pub async fn restart(&mut self, id: u64) -> Result<State> {
         let host = self.node(id)?.host;
         self.launch_at(host)?;
         self.wait_for_startup(host).await
     }
 
-    /// Kills whatever runs at a host, and starts it again without waiting. Says no if nothing ran.
+    /// Kills and restarts a host's process without waiting. Returns false if none was running.
     pub(super) async fn start_over_at(&mut self, host: Host) -> Result<bool> {
         let process = self.slots.get(&host).and_then(|slot| slot.process.as_ref());
         let Some(process) = process.filter(|process| !process.has_ended()) else {
@@ -171,7 +171,7 @@ impl Testbed {
         Ok(true)
     }
 
-    /// Starts several stopped nodes at once, and waits for the first word of each.
+    /// Starts several stopped nodes at once, and waits until each reports a state or exits.
     pub async fn restart_all(&mut self, ids: &[u64]) -> Result<()> {
         for id in ids {
             self.launch(*id)?;
@@ -182,8 +182,7 @@ impl Testbed {
         Ok(())
     }
 
-    /// Waits until those of the nodes that wait for room have found it, by themselves; which these
-    /// were.
+    /// Waits until the nodes that are waiting for disk space have resumed, and returns their ids.
     pub async fn wait_for_space(&mut self, ids: &[u64]) -> Result<Vec<u64>> {
         let waits =
             |node: &&NodeInfo| ids.contains(&node.id) && matches!(node.state, State::Full(_));
@@ -257,7 +256,7 @@ impl Testbed {
         self.member_at(info.host)
     }
 
-    /// The cluster does not count on this node any more.
+    /// Marks the node as no longer a member.
     pub(super) fn mark_removed(&self, id: u64) -> Result<()> {
         let NodeInfo { host, life, .. } = self.node(id)?;
         self.registry.change(host, life, |node| node.member = false);
@@ -272,7 +271,7 @@ impl Testbed {
         self.options.dir.join(format!("node{}.{extension}", host.0))
     }
 
-    /// How a new node enters: through every member there is.
+    /// The arguments with which a new node joins through the current members.
     fn entry(&self) -> [String; 2] {
         let nodes = self.registry.nodes();
         let members = nodes.iter().filter(|node| node.id != 0).map(|n| n.peer_addr.clone());
@@ -332,7 +331,7 @@ impl Testbed {
         Ok(path)
     }
 
-    /// Waits until the node's present life is no longer starting.
+    /// Waits until the node's current process has left the starting state.
     async fn wait_for_startup(&self, host: Host) -> Result<State> {
         let of =
             |nodes: &[NodeInfo]| nodes.iter().find(|n| n.host == host).map(|n| n.state.clone());

@@ -17,7 +17,7 @@ pub enum LoadPhase {
     Quiet,
     /// Consumers settle everything.
     Drain,
-    /// Everybody goes.
+    /// All actors exit.
     Stop,
 }
 
@@ -31,7 +31,7 @@ pub struct Actor<N, E> {
     pub phase: Watch<LoadPhase>,
 }
 
-/// Pause before a client that could not be made is tried again.
+/// Delay before retrying to create a client.
 const AGAIN: Duration = Duration::from_millis(200);
 
 impl<N: Net, E: Runtime> Actor<N, E> {
@@ -39,7 +39,7 @@ impl<N: Net, E: Runtime> Actor<N, E> {
         self.world.recorder.record(&self.by, what);
     }
 
-    /// Something for the coverage of the run.
+    /// Records a coverage note.
     pub fn note(&self, key: &str, text: impl Into<String>) {
         self.record(What::Note { key: key.into(), count: 1, text: text.into() });
     }
@@ -48,12 +48,12 @@ impl<N: Net, E: Runtime> Actor<N, E> {
         self.world.env.monotonic()
     }
 
-    /// Whether the load has come so far, or nobody steers it any more.
+    /// Whether the load has reached this phase or was dropped.
     pub fn reached(&self, phase: LoadPhase) -> bool {
         self.phase.peek() >= phase
     }
 
-    /// Waits until the load has come so far; also ends if nobody steers it any more.
+    /// Waits until the load reaches this phase or is dropped.
     pub fn until(&self, phase: LoadPhase) -> impl Future<Output = ()> + Send + 'static {
         let mut news = self.phase.clone();
         async move {
@@ -62,7 +62,7 @@ impl<N: Net, E: Runtime> Actor<N, E> {
         }
     }
 
-    /// Sleeps; wakes early and says no if the load comes so far before.
+    /// Sleeps for `time`. Returns false early if the load reaches the phase.
     pub async fn pause(&self, time: Duration, phase: LoadPhase) -> bool {
         tokio::select! {
             biased;
@@ -71,7 +71,7 @@ impl<N: Net, E: Runtime> Actor<N, E> {
         }
     }
 
-    /// A client, tried for until there is one. `None`: the load came so far before.
+    /// Creates a client, retrying until it succeeds. `None` if the load reaches the phase first.
     pub async fn client(&self, phase: LoadPhase) -> Option<Client> {
         let connecting = async {
             loop {
@@ -89,7 +89,7 @@ impl<N: Net, E: Runtime> Actor<N, E> {
     }
 }
 
-/// Waits for ever if there is no time.
+/// Sleeps for `time`, or forever if it is `None`.
 pub async fn after<E: Runtime>(env: &E, time: Option<Duration>) {
     match time {
         Some(time) => env.sleep(time).await,

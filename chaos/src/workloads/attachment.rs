@@ -56,7 +56,7 @@ impl Attachment {
         })
     }
 
-    /// What has come; perhaps nothing, if it asks and there is nothing. Cancel-safe.
+    /// The next batch of deliveries, which may be empty in pull mode. Cancel-safe.
     pub async fn next(&mut self) -> Result<Vec<Delivery>, Rejection> {
         match self {
             Attachment::Push(subscriber) => subscriber.next_batch().await,

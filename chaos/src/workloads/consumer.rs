@@ -32,7 +32,7 @@ struct Group {
     seqs: Vec<u64>,
 }
 
-/// What a client records of a delivery.
+/// The history record of a delivery.
 pub fn delivered(consumer: &str, channel: &str, delivery: &Delivery) -> What {
     let body = delivery.event.body();
     What::Delivered {
@@ -56,7 +56,7 @@ impl<N: Net, E: Runtime> ConsumerClient<N, E> {
         ConsumerClient { actor, spec, held: Vec::new() }
     }
 
-    /// Comes, and comes again, until the load stops.
+    /// Attaches and reattaches until the load stops.
     pub async fn run(mut self) {
         while let Some(client) = self.actor.client(LoadPhase::Stop).await {
             let vanish = match self.actor.reached(LoadPhase::Drain) {
@@ -85,7 +85,7 @@ impl<N: Net, E: Runtime> ConsumerClient<N, E> {
         }
     }
 
-    /// Takes and settles; ends only when the client is of no more use.
+    /// Receives and settles events until the client is no longer usable.
     async fn life(&mut self, client: &client::Client) -> Result<(), Rejection> {
         let mut attachment = Attachment::open(client, &self.spec).await?;
         self.actor.record(What::Attached { consumer: self.spec.name.clone() });
@@ -105,7 +105,7 @@ impl<N: Net, E: Runtime> ConsumerClient<N, E> {
         }
     }
 
-    /// Verdicts on a batch, each as it is drawn.
+    /// Draws a verdict for each event of a batch.
     async fn work(&mut self, batch: &[Delivery], settler: &Settler) -> Result<(), Rejection> {
         let draining = self.actor.reached(LoadPhase::Drain);
         if !draining && !batch.is_empty() {

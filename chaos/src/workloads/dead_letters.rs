@@ -6,15 +6,15 @@ use aqueduct::types::{Rejection, Start, limits};
 use super::supplier::valid;
 use crate::history::{ChannelView, Recorder, What};
 
-/// Who reads, in histories.
+/// The actor name in histories.
 const BY: &str = "coroner";
 
-/// Whether a channel is one of dead letters, and has any.
+/// Whether this is a dead-letter channel that has events.
 pub fn has_any(channel: &ChannelView) -> bool {
     channel.name.ends_with(limits::DEAD_LETTER_SUFFIX) && channel.last_seq > 0
 }
 
-/// Records every dead letter in a channel that is still there, up to its end as it was seen.
+/// Records every retained dead letter of a channel, up to the last sequence in its view.
 pub async fn read(
     client: &Client,
     channel: &ChannelView,

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::history::{EventId, EventQos};
 
-/// Numbers remembered: what has an answer and lies further back is forgotten.
+/// The number of lane numbers remembered. Older answered ones are forgotten.
 const REMEMBERED: usize = 4_096;
 
 /// The known outcome of publishing a lane number.
@@ -52,7 +52,7 @@ impl LaneJournal {
         self.entries.get(&number).copied()
     }
 
-    /// The number is given to a client.
+    /// Records that the number was handed to a client.
     pub fn give(&mut self, number: u64, event: EventId, bytes: usize, asks: EventQos) {
         self.entries.insert(number, Entry { event, bytes, asks, known: PublishState::Open });
         self.awaited.insert(number);
@@ -63,7 +63,7 @@ impl LaneJournal {
         }
     }
 
-    /// An answer, or the lack of one.
+    /// Records the outcome of a number.
     pub fn note(&mut self, number: u64, known: PublishState) {
         if let Some(entry) = self.entries.get_mut(&number) {
             entry.known = known;
@@ -71,7 +71,7 @@ impl LaneJournal {
         self.awaited.remove(&number);
     }
 
-    /// The client is gone: the events that it never answered.
+    /// Handles the loss of the client, and returns the events that it never answered.
     pub fn abandon(&mut self) -> Vec<EventId> {
         let awaited = std::mem::take(&mut self.awaited);
         awaited.iter().filter_map(|number| self.get(*number)).map(|entry| entry.event).collect()

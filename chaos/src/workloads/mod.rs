@@ -98,7 +98,7 @@ impl<N: Net, E: Runtime> World<N, E> {
     }
 }
 
-/// A lane's id as one number, as histories have it: log index, then the place in the entry.
+/// Packs a lane id into one number for histories: the log index, then the position in the entry.
 pub fn lane_number(lane: LaneId) -> u64 {
     // An entry has at most 4096 commands.
     lane.index << 12 | u64::from(lane.position)

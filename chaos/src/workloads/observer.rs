@@ -13,7 +13,7 @@ use crate::history::{ClusterView, Outcome, Recorder, What};
 /// Observes nodes: through the admin service for real nodes, directly in the simulation. Every call
 /// completes in bounded time.
 pub trait Probe: Send + Sync + 'static {
-    /// The nodes to look at now: those that are there, and those that should be.
+    /// The nodes to poll: those that are running or should be.
     fn nodes(&self) -> Vec<u64>;
 
     /// A linearizable status, asked through this node.
@@ -24,7 +24,7 @@ pub trait Probe: Send + Sync + 'static {
     fn look(&self, node: u64) -> impl Future<Output = Vec<What>> + Send;
 }
 
-/// Asks for a linearizable status through a node, on the record.
+/// Requests a linearizable status through a node, and records the request and its outcome.
 pub async fn ask(
     probe: &impl Probe,
     recorder: &dyn Recorder,
@@ -52,7 +52,7 @@ pub struct StatusPoller<N, E, Y> {
 }
 
 impl<N: Net, E: Runtime, Y: Probe> StatusPoller<N, E, Y> {
-    /// Asks until the load stops.
+    /// Polls until the load stops.
     pub async fn run(self) {
         let recorder = self.actor.world.recorder.clone();
         for turn in 0.. {
@@ -75,7 +75,7 @@ pub struct NodePoller<N, E, Y> {
 }
 
 impl<N: Net, E: Runtime, Y: Probe> NodePoller<N, E, Y> {
-    /// Looks until the load stops.
+    /// Polls until the load stops.
     pub async fn run(self) {
         while self.actor.pause(self.every, LoadPhase::Stop).await {
             if !self.probe.nodes().contains(&self.node) {

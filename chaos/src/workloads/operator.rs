@@ -29,7 +29,7 @@ pub trait Control: Send + Sync + 'static {
     ) -> impl Future<Output = Outcome<Cut>> + Send;
 }
 
-/// The changes that properties and values stand for.
+/// Converts properties and values to QoS changes.
 ///
 /// # Errors
 /// There is no such property for a proxy, or it cannot have that value.
@@ -47,7 +47,7 @@ pub struct Operator<N, E, H> {
     spec: OperatorSpec,
     consumers: Vec<ConsumerSpec>,
     asks: u64,
-    /// Consumers that may be suspended, by their place.
+    /// Indexes of the consumers that may be suspended.
     suspended: BTreeSet<usize>,
 }
 
@@ -103,7 +103,7 @@ impl<N: Net, E: Runtime, H: Control> Operator<N, E, H> {
         self.suspended.remove(&whom);
     }
 
-    /// Asks for a change, on the record; whether it certainly happened.
+    /// Requests and records a change. Returns whether it certainly took effect.
     async fn redefine(&mut self, whom: usize, to: Definition) -> bool {
         let Some(spec) = self.consumers.get(whom) else { return true };
         self.asks += 1;
@@ -122,7 +122,7 @@ impl<N: Net, E: Runtime, H: Control> Operator<N, E, H> {
     }
 }
 
-/// What an operator may think of.
+/// Draws a random QoS change.
 fn draw(rng: &mut fastrand::Rng) -> QosProperties {
     let choices: &[(&str, &[&str])] = &[
         ("order_policy", &["fifo", "priority", "deadline", "inherit"]),

@@ -33,10 +33,10 @@ pub struct Running<N, E> {
     world: World<N, E>,
     load: Load,
     seed: u64,
-    /// Not tokio's, which wakes in an order of chance.
+    /// Not tokio's watch channel, whose wake-up order is random.
     phase: WatchSender<LoadPhase>,
     news: Watch<LoadPhase>,
-    /// Everybody holds a sender for as long as it lives.
+    /// Each supplier holds a ticket while it runs.
     suppliers: WaitGroup,
     others: WaitGroup,
     asks: Arc<AtomicU64>,
@@ -60,7 +60,7 @@ impl WaitGroup {
         WaitGroup { ticket: Some(ticket), gone }
     }
 
-    /// Waits until all are gone; nobody may come any more.
+    /// Waits until all tasks have ended. No task may be added afterwards.
     async fn gone(&mut self) {
         self.ticket = None;
         while self.gone.recv().await.is_some() {}
@@ -68,7 +68,7 @@ impl WaitGroup {
 }
 
 impl Load {
-    /// Creates the durable consumers, then lets everybody begin. What is drawn follows `seed`.
+    /// Creates the durable consumers, then starts all actors. Random choices derive from `seed`.
     ///
     /// # Errors
     /// A consumer cannot be created in 30 s.
@@ -183,21 +183,21 @@ impl<N: Net, E: Runtime> Running<N, E> {
         }
     }
 
-    /// Looks at these nodes, each every `look`, and asks for a status every `ask`, until the end.
+    /// Polls each of these nodes every `look`, and a status every `ask`, until the load stops.
     pub fn watch<Y: Probe>(&self, probe: &Arc<Y>, nodes: &[u64], look: Duration, ask: Duration) {
         let (asks, actor) = (self.asks.clone(), self.actor("observer".into()));
         self.spawn(StatusPoller { actor, probe: probe.clone(), asks, every: ask }.run());
         nodes.iter().for_each(|&node| self.watch_node(probe, node, look));
     }
 
-    /// Looks at one more node.
+    /// Starts polling one more node.
     pub fn watch_node<Y: Probe>(&self, probe: &Arc<Y>, node: u64, every: Duration) {
         let actor = self.actor(format!("node-{node}"));
         self.spawn(NodePoller { actor, probe: probe.clone(), every, node }.run());
     }
 
-    /// No new events from here on; waits until every supplier has the answers it can get, at most
-    /// so long. Says whether they all ended.
+    /// Stops publishing and waits up to `within` for the suppliers' last answers. Returns whether
+    /// all suppliers finished.
     pub async fn quiet(&mut self, within: Duration) -> bool {
         self.phase.set(LoadPhase::Quiet);
         tokio::select! {
@@ -207,8 +207,8 @@ impl<N: Net, E: Runtime> Running<N, E> {
         }
     }
 
-    /// Everybody behaves and settles; waits until nothing is pending for any durable consumer of
-    /// the load, at most so long. Says whether it came to that.
+    /// Makes consumers settle everything, and waits up to `within` until no durable consumer has
+    /// pending events. Returns whether that happened.
     pub async fn drain(&mut self, within: Duration, probe: &impl Probe) -> bool {
         self.phase.set(LoadPhase::Drain);
         let until = self.world.env.monotonic() + within;
@@ -230,7 +230,7 @@ impl<N: Net, E: Runtime> Running<N, E> {
         false
     }
 
-    /// What cannot be read is not known by name, which whoever judges finds out by counting.
+    /// Reads the dead letters. The invariants detect unread ones by comparing counts.
     async fn read_dead_letters(&self, view: &ClusterView) {
         let (env, recorder) = (&self.world.env, &*self.world.recorder);
         for channel in view.channels.iter().filter(|channel| dead_letters::has_any(channel)) {
@@ -256,7 +256,7 @@ impl<N: Net, E: Runtime> Running<N, E> {
         })
     }
 
-    /// Ends everybody, and waits for it.
+    /// Stops all actors and waits for them.
     pub async fn stop(mut self) {
         self.phase.set(LoadPhase::Stop);
         self.suppliers.gone().await;
@@ -268,7 +268,7 @@ impl<N: Net, E: Runtime> Running<N, E> {
         &self.load
     }
 
-    /// How patient its clients are.
+    /// The timeouts of its clients.
     pub fn patience(&self) -> &ClientTimeouts {
         &self.load.patience
     }

@@ -17,7 +17,7 @@ use super::pacer::Pacer;
 use super::{LaneKind, SupplierSpec};
 use crate::history::{EventId, EventQos, Outcome, Place, What, body};
 
-/// Pause after a life that could not begin.
+/// Delay before retrying after a failed start.
 const AGAIN: Duration = Duration::from_millis(100);
 
 /// The actor that publishes on one lane.
@@ -30,7 +30,7 @@ pub struct Supplier<N, E> {
     made: u64,
     pacer: Pacer,
     journal: SharedJournal,
-    /// Whether everything in doubt was repeated at the end.
+    /// Whether all events with unknown outcomes were resent at the end.
     reconciled: bool,
 }
 
@@ -55,7 +55,7 @@ impl<N: Net, E: Runtime> Supplier<N, E> {
         Supplier { actor, spec, number, made: 0, pacer, journal, reconciled: false }
     }
 
-    /// Lives until the load is quiet and nothing is left to find out.
+    /// Runs until the load is quiet and no outcome remains to be resolved.
     pub async fn run(mut self) {
         while !self.actor.reached(LoadPhase::Stop) && !self.is_finished() {
             self.life().await;
@@ -75,7 +75,7 @@ impl<N: Net, E: Runtime> Supplier<N, E> {
         self.is_done_making() && clear
     }
 
-    /// One client, from its making to its end or crash.
+    /// Runs one client until it finishes or crashes.
     async fn life(&mut self) {
         let Some(client) = self.actor.client(LoadPhase::Stop).await else { return };
         let crash = self.spec.crash_every.map(|span| span.draw_ms(&mut self.actor.rng));
@@ -112,7 +112,7 @@ impl<N: Net, E: Runtime> Supplier<N, E> {
         tokio::join!(self.give(&publisher, sender), await_receipts);
     }
 
-    /// Opens the lane, at a place that is drawn if it is taken up again.
+    /// Opens the lane. A reopened lane resumes at a randomly chosen point.
     async fn open_lane(&mut self, client: &Client) -> Option<Publisher> {
         let resume = match self.actor.rng.u32(..4) {
             _ if self.is_done_making() => Resume::Doubt,
@@ -159,7 +159,7 @@ impl<N: Net, E: Runtime> Supplier<N, E> {
         client.publisher(valid(&self.spec.channel)?, options).await
     }
 
-    /// Gives events to the lane: first what is repeated, then new ones at their pace.
+    /// Publishes on the lane: resends first, then new events at the configured rate.
     async fn give(&mut self, publisher: &Publisher, given: mpsc::Sender<SubmittedEvent>) {
         let lane = lane_number(publisher.lane()).to_string();
         loop {
@@ -190,7 +190,7 @@ impl<N: Net, E: Runtime> Supplier<N, E> {
         }
     }
 
-    /// A new event when it is due. `None`: there are to be no more.
+    /// Waits until a new event is due and creates it. `None` if no more are to be published.
     async fn make(&mut self) -> Option<(EventId, usize, EventQos)> {
         loop {
             if self.is_done_making() {
@@ -246,7 +246,7 @@ impl<N: Net, E: Runtime> Supplier<N, E> {
     }
 }
 
-/// Hears the answers, which come in lane order.
+/// Awaits the receipts, which arrive in lane order.
 async fn await_receipts(
     mut given: mpsc::Receiver<SubmittedEvent>,
     journal: SharedJournal,
@@ -270,7 +270,7 @@ async fn await_receipts(
     }
 }
 
-/// A name of the load, which may be none.
+/// Validates a name from the load.
 pub fn valid(name: &str) -> Result<Name, Rejection> {
     Name::new(name).map_err(|e| Rejection::new(aqueduct::types::Code::BadRequest, e.to_string()))
 }

@@ -26,7 +26,7 @@ impl Recorder for Memory {
 }
 
 impl Memory {
-    /// The last that each one did, for a test that fails.
+    /// The last records of each actor, for failure messages.
     fn ends(&self) -> String {
         let mut ends = BTreeMap::<&str, Vec<&What>>::new();
         let records = self.0.lock();
@@ -106,7 +106,7 @@ impl Node {
     }
 }
 
-/// One that nobody gets by asking for any: it must still be free when the node starts again.
+/// An address outside the ephemeral port range, so that it is still free when the node restarts.
 fn a_free_address() -> String {
     let mut candidates =
         std::iter::repeat_with(|| format!("127.0.0.1:{}", fastrand::u16(20_000..30_000)));

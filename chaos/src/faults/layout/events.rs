@@ -47,7 +47,7 @@ pub fn manifest_path(dir: &Path) -> PathBuf {
     path(dir, "MANIFEST")
 }
 
-/// Reads the manifest, which must be whole.
+/// Reads the manifest, which must be intact.
 pub fn manifest(dir: &Path) -> Result<Manifest> {
     let bytes = std::fs::read(manifest_path(dir)).context("read the manifest")?;
     let (fixed, body) = bytes.split_at_checked(MANIFEST_FIXED_BYTES).context("cut short")?;
@@ -56,7 +56,7 @@ pub fn manifest(dir: &Path) -> Result<Manifest> {
     postcard::from_bytes(body).context("understand the manifest")
 }
 
-/// The last entry that a snapshot covers; an error if it is not whole.
+/// The last entry that a snapshot covers. Fails if the snapshot is damaged.
 pub fn last_of(dir: &Path, snapshot: &FileInfo) -> Result<EntryId> {
     let bytes = std::fs::read(path(dir, &snapshot.name)).context("read a snapshot")?;
     anyhow::ensure!(crc32fast::hash(&bytes) == snapshot.crc, "the snapshot is damaged");
@@ -65,14 +65,14 @@ pub fn last_of(dir: &Path, snapshot: &FileInfo) -> Result<EntryId> {
     Ok(last)
 }
 
-/// Whether a snapshot is whole and the log goes on where it ends.
+/// Whether a snapshot is intact and the log continues where it ends.
 pub fn is_usable(dir: &Path, snapshot: &FileInfo) -> bool {
     let floor = register::floor(dir).ok().flatten();
     last_of(dir, snapshot).is_ok_and(|last| floor.is_none_or(|f| last.index >= f.index))
 }
 
-/// Whether what the manifest names is enough to start from, by its rules: all segments, and the
-/// newest snapshot or the one before.
+/// Whether a node can start from the manifest's files: it needs all segments, and the newest or the
+/// previous snapshot.
 pub fn is_sufficient(dir: &Path, manifest: &Manifest) -> bool {
     let exists = |segment: &SegmentInfo| path(dir, &segment.file.name).exists();
     let Manifest { current, previous, segments, .. } = manifest;
@@ -81,7 +81,7 @@ pub fn is_sufficient(dir: &Path, manifest: &Manifest) -> bool {
         && (fresh || current.iter().chain(previous).any(|snapshot| is_usable(dir, snapshot)))
 }
 
-/// Where the events of a segment lie, and how long its file is.
+/// The location of the events in a segment, and the length of its file.
 pub fn events_of(dir: &Path, segment: &FileInfo) -> Result<(std::ops::Range<u64>, u64)> {
     let bytes = std::fs::read(path(dir, &segment.name)).context("read a segment")?;
     let len = bytes.len() as u64;
@@ -97,12 +97,12 @@ pub fn events_of(dir: &Path, segment: &FileInfo) -> Result<(std::ops::Range<u64>
 pub struct Found {
     pub path: PathBuf,
     pub offset: u64,
-    /// Of the log entry that brought it.
+    /// The index of the log entry that published the event.
     pub index: u64,
     pub bytes: Vec<u8>,
 }
 
-/// The records of all segments that count, unchecked; an error if a length in one is beyond belief.
+/// The records of all live segments, unverified. Fails on an implausible length.
 pub fn records(dir: &Path) -> Result<Vec<Found>> {
     let mut found = Vec::new();
     for SegmentInfo { file, events } in manifest(dir)?.segments {

@@ -11,7 +11,7 @@ use aqueduct::types::limits::LOG_RECORD_BYTES_MAX;
 
 const FIXED_BYTES: usize = 28;
 const ENTRY_FIXED_BYTES: usize = 21;
-/// Greater indexes are random bytes.
+/// A larger index means that the bytes are not a record.
 const INDEX_MAX: u64 = 1 << 48;
 
 /// An intact record and its location in a file.
@@ -23,7 +23,7 @@ pub struct Found {
     /// Indexes of its first and last entry.
     pub first: u64,
     pub last: u64,
-    /// Which part of an entry too large for a record, and of how many.
+    /// The part number and part count, for an entry that spans several records.
     part: (u32, u32),
     crc: u32,
 }
@@ -44,7 +44,7 @@ impl Found {
     }
 }
 
-/// All whole records in a log directory.
+/// All intact records in a log directory.
 pub fn records(log: &Path) -> Result<Vec<Found>> {
     let mut found = Vec::new();
     let failed = || format!("look through {}", log.display());
@@ -57,8 +57,8 @@ pub fn records(log: &Path) -> Result<Vec<Found>> {
     Ok(found)
 }
 
-/// All copies of one record, chosen at random, that certainly counts and whose entries lie
-/// between `after` and `before`, exclusively.
+/// All copies of a random record that is certainly live and whose entries lie strictly between
+/// `after` and `before`.
 pub fn choose(
     log: &Path,
     after: Option<u64>,
@@ -95,7 +95,7 @@ fn scan(path: &Path, bytes: &[u8], found: &mut Vec<Found>) {
     }
 }
 
-/// The record that these bytes begin with, without its place.
+/// Parses the record at the start of `bytes`, leaving its location unset.
 fn read(bytes: &[u8], rests: &mut HashMap<(u64, u32), usize>) -> Option<Found> {
     if bytes.get(..2)? != [1, 0] {
         return None;
@@ -123,7 +123,7 @@ fn read(bytes: &[u8], rests: &mut HashMap<(u64, u32), usize>) -> Option<Found> {
     is_whole.then_some(Found { path: PathBuf::new(), offset: 0, len, first, last, part, crc })
 }
 
-/// Length of a record of so many whole entries.
+/// The length of a record of `count` complete entries.
 fn whole_len(bytes: &[u8], count: u64) -> Option<usize> {
     let mut len = FIXED_BYTES;
     for _ in 0..count {

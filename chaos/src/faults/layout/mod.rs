@@ -19,7 +19,7 @@ pub fn flip(path: &Path, offset: u64, bit: u8) -> Result<()> {
     file.write_all_at(&[byte[0] ^ (1 << (bit % 8))], offset).context("damage a byte")
 }
 
-/// Cuts a file off.
+/// Truncates a file.
 pub fn truncate(path: &Path, len: u64) -> Result<()> {
     open(path)?.set_len(len).with_context(|| format!("truncate {}", path.display()))
 }

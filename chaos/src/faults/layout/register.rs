@@ -7,7 +7,7 @@ use anyhow::{Context, Result, bail};
 use super::EntryId;
 
 const FIXED_BYTES: usize = 24;
-/// Name ends of the two slots.
+/// The file suffixes of the two slots.
 pub const SLOTS: [&str; 2] = ["a", "b"];
 
 /// An intact slot of a register.
@@ -19,18 +19,18 @@ pub struct Slot {
 }
 
 impl Slot {
-    /// Bytes that count; what follows in the file is a leftover.
+    /// The length of the slot's content. Any further bytes in the file are stale.
     pub fn bytes(&self) -> u64 {
         (FIXED_BYTES + self.payload.len()) as u64
     }
 }
 
-/// Both slots of a register, which must be whole.
+/// Both slots of a register, which must be intact.
 pub fn slots(dir: &Path, name: &str) -> Result<Vec<Slot>> {
     SLOTS.iter().map(|slot| read(dir.join(format!("{name}.{slot}")))).collect()
 }
 
-/// The value of a register: that of the newer whole slot.
+/// The value of a register, taken from the newer intact slot.
 pub fn value(dir: &Path, name: &str) -> Result<Vec<u8>> {
     let slots = SLOTS.iter().flat_map(|slot| read(dir.join(format!("{name}.{slot}"))));
     let newest = slots.max_by_key(|slot| slot.generation);
@@ -49,7 +49,7 @@ pub fn floor(dir: &Path) -> Result<Option<EntryId>> {
     postcard::from_bytes(&value(dir, "floor")?).context("understand the floor")
 }
 
-/// The bytes of a whole slot, as a build would write them that has the next format.
+/// The bytes of an intact slot, rewritten with the next format version.
 pub fn in_next_format(slot: &Slot) -> Result<Vec<u8>> {
     let mut bytes =
         std::fs::read(&slot.path).with_context(|| format!("read {}", slot.path.display()))?;
@@ -69,7 +69,7 @@ fn read(path: PathBuf) -> Result<Slot> {
     }
 }
 
-/// Generation and payload of a slot's bytes, if they are whole.
+/// The generation and payload of a slot, if it is intact.
 pub fn parse(bytes: &[u8]) -> Option<(u64, Vec<u8>)> {
     let number = |at: usize, len: usize| {
         let mut number = [0; 8];

@@ -11,7 +11,7 @@ fn one() -> DuplicatesJustified {
 /// Long enough for everything before to be no cause of anything after.
 const LONG: u64 = 20_000;
 
-/// One event, delivered once, in a cluster at peace.
+/// One event, delivered once, without faults.
 fn once() -> HistoryBuilder {
     story().leads(1, 1).subscribed(0).attached().wait(LONG).delivered(1, 1).wait(10)
 }

@@ -82,7 +82,8 @@ pub fn pause(whom: Target) -> Fault {
     Fault::Pause(Pause { whom })
 }
 
-/// The usual, and large events that all stay pending: what one sender's snapshot needs, the next one's does.
+/// The usual load plus large events that stay pending, so that the snapshots of successive senders
+/// need the same segments.
 fn bulky(_: &mut fastrand::Rng) -> Load {
     let bulk = SupplierSpec {
         rate: 60,

@@ -149,7 +149,7 @@ pub const ALL: &[Scenario] = &[
     },
 ];
 
-/// Everything that has a node quarantined, by itself and while the leader is dead for a moment.
+/// Each kind of damage that quarantines a node, alone and combined with a brief leader outage.
 fn losses() -> Plan {
     let whom = Target::Minority;
     let losses = [

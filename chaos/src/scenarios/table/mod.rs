@@ -49,7 +49,7 @@ const BUSY_SNAPSHOTS: TestbedNeeds = TestbedNeeds { config: SHORT_LOG, ..PLAIN }
 /// Makes snapshots frequent.
 const SHORT_LOG: &str = "snapshot_log_bytes = \"1MiB\"\nfree_space_floor = \"16MiB\"\n";
 
-/// What scenarios have in common.
+/// Default values for scenarios.
 const DEFAULT: Scenario = Scenario {
     name: "",
     guards: "",
@@ -64,7 +64,7 @@ const DEFAULT: Scenario = Scenario {
     required: &[],
 };
 
-/// Crashing suppliers, push and pull consumers that do everything consumers do, a listener.
+/// Crashing suppliers, push and pull consumers with mixed behaviour, and a listener.
 fn mixed(_: &mut fastrand::Rng) -> Load {
     Load::default()
 }

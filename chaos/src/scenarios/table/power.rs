@@ -12,16 +12,16 @@ use crate::scenarios::{Plan, Scenario, TestbedNeeds};
 use crate::testbed::DiskKind;
 use crate::workloads::{Behaviour, ConsumerSpec, LaneKind, Load, Mode, Span, SupplierSpec};
 
-/// Disks with a power of their own; nodes with default settings.
+/// Disk images that can lose power, and nodes with default settings.
 const IMAGES: TestbedNeeds = TestbedNeeds { disks: DiskKind::Auto, ..PLAIN };
-/// Disks that can be full, and nodes that see it coming.
+/// Small disks that can be filled, and nodes that monitor free space.
 const SMALL: TestbedNeeds = TestbedNeeds {
     disks: DiskKind::Auto,
     disk_bytes: 512 << 20,
     config: "free_space_floor = \"48MiB\"\nsnapshot_log_bytes = \"8MiB\"\n",
     ..PLAIN
 };
-/// The same without a ballast: nodes have nothing to give up, and wait.
+/// Settings without a ballast, so that nodes can free nothing and must wait.
 const NO_BALLAST: &str =
     "free_space_floor = \"48MiB\"\nsnapshot_log_bytes = \"8MiB\"\nballast = \"0MiB\"\n";
 /// Disks whose floor is more than their nodes can give back.

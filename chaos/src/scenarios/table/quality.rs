@@ -61,7 +61,7 @@ const QUALITY: Scenario = Scenario {
     ..DEFAULT
 };
 
-/// Clients that hang until another has taken over, and say what they have to say then.
+/// Clients that stall until another has taken over, and then try to settle.
 fn exclusive(_: &mut fastrand::Rng) -> Load {
     let hangs = Behaviour { stall: 0.02, stall_time: Span::ms(500, 4_000), ..Behaviour::default() };
     let slow = Behaviour { work: Span::ms(0, 1_500), ..Behaviour::default() };

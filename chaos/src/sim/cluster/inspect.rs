@@ -22,7 +22,7 @@ impl Cluster {
         self.host(slot, of).flatten()
     }
 
-    /// How a bridge fares, if the leader runs it.
+    /// The status of a bridge, if the leader runs it.
     pub fn bridge_progress(&self, bridge: BridgeId) -> Option<BridgeStatus> {
         let of = |host: &mut Host| match &host.state {
             State::Up(process) => Some(process.bridges.clone()),
@@ -92,7 +92,7 @@ impl Cluster {
         statuses.len() == slots.len() && statuses.iter().all(|status| Some(status.applied) == last)
     }
 
-    /// One line about each host, for people.
+    /// One human-readable line per host.
     pub fn describe(&self) -> String {
         let hosts: Vec<Slot> = self.hosts().keys().copied().collect();
         let line = |slot: Slot| {
@@ -142,7 +142,7 @@ impl Cluster {
         self.slots().into_iter().find(serves)
     }
 
-    /// Whom a fault hits.
+    /// Resolves the target of a fault.
     pub fn find(&self, who: Who) -> Vec<Slot> {
         let slots = self.slots();
         let leader = self.leader().or(slots.first().copied());
@@ -161,7 +161,7 @@ impl Cluster {
         }
     }
 
-    /// Where the last look at a host's committed entries ended, and where its log is.
+    /// The last committed index inspected on a host, and its log.
     pub(in crate::sim) fn seen(&self, slot: Slot) -> Option<(u64, u64, LogStore)> {
         let of = |host: &mut Host| match &host.state {
             State::Up(process) => Some((host.life, host.seen, process.log.clone())),
@@ -175,13 +175,14 @@ impl Cluster {
         self.0.looked_at.fetch_max(index, Ordering::Relaxed) < index
     }
 
-    /// Remembers how many snapshots the node of this life has received; returns what it was before.
+    /// Stores the number of snapshots received since the node started, and returns the previous
+    /// value.
     pub(in crate::sim) fn set_received(&self, slot: Slot, received: u64) -> u64 {
         let set = |host: &mut Host| std::mem::replace(&mut host.received, received);
         self.host(slot, set).unwrap_or_default()
     }
 
-    /// Remembers where a look ended; returns the index whose state was hashed last.
+    /// Stores the last inspected index, and returns the index at which the state was last hashed.
     pub(in crate::sim) fn set_seen(&self, slot: Slot, seen: u64, hashed: u64) -> Option<u64> {
         self.host(slot, |host| {
             host.seen = seen;

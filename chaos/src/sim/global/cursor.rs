@@ -18,13 +18,13 @@ use crate::sim::cluster::Cluster;
 use crate::sim::env::{SimEnv, now};
 use crate::verdict::Violation;
 
-/// Events named in one violation.
+/// The most events that one violation lists.
 const NAMED: usize = 5;
 
 /// The cursors of all legs.
 pub struct Cursors {
     legs: Vec<Leg>,
-    /// The latest term that anybody in a cluster was seen to know of.
+    /// The latest term seen on any node of each cluster.
     terms: Vec<u64>,
 }
 
@@ -36,14 +36,14 @@ struct Leg {
     /// All that have had this name.
     proxies: BTreeSet<ProxyId>,
     channel: Name,
-    /// Below it everything is settled, and was looked for.
+    /// All events below this sequence are settled and have been checked.
     seen: Seq,
-    /// Settled, and not there when it was looked for.
+    /// Settled events that were absent from the destination when checked.
     missing: Vec<(Seq, u64)>,
 }
 
 impl Cursors {
-    /// Of all bridges as they are defined now.
+    /// Cursors for all currently defined bridges.
     pub fn new(world: &World) -> Cursors {
         let mut legs = Vec::new();
         for number in 1..world.clusters.len() {
@@ -66,7 +66,7 @@ impl Cursors {
         Cursors { legs, terms: vec![0; world.clusters.len()] }
     }
 
-    /// Takes a look at all of them.
+    /// Checks all cursors.
     pub fn look(&mut self, world: &World) {
         let replicas: Vec<Vec<Replica<SimEnv>>> = world.clusters.iter().map(running).collect();
         let leaders: Vec<Option<&Replica<SimEnv>>> = (replicas.iter().zip(&mut self.terms))
@@ -79,7 +79,7 @@ impl Cursors {
         }
     }
 
-    /// What was to travel, and was settled before it had arrived.
+    /// Reports events that should have been forwarded and were settled before they arrived.
     pub fn judge(&self, plan: &Plan, reads: &[Read]) -> Vec<Violation> {
         let events: Vec<BTreeMap<Seq, Event>> = reads.iter().map(by_place).collect();
         let judge = |leg: &Leg| {
@@ -144,7 +144,7 @@ fn running(cluster: &Cluster) -> Vec<Replica<SimEnv>> {
     cluster.slots().into_iter().filter_map(|slot| cluster.replica(slot)).collect()
 }
 
-/// The leader of the latest term that anybody knew of, if it serves.
+/// The leader of the latest known term, if it is serving.
 fn authority<'a>(replicas: &'a [Replica<SimEnv>], latest: &mut u64) -> Option<&'a Replica<SimEnv>> {
     let terms: Vec<u64> = replicas.iter().map(|replica| replica.status().term).collect();
     *latest = terms.iter().copied().fold(*latest, u64::max);

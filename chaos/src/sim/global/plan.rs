@@ -26,15 +26,15 @@ pub struct Plan {
 #[serde(deny_unknown_fields)]
 pub struct Member {
     pub cluster: Founding,
-    /// Between two events that are published in it; 0: none is.
+    /// Pause between publishes in this cluster; 0 means no publishing.
     pub pause_ms: u64,
-    /// Bytes of each event that say nothing.
+    /// Padding bytes per event.
     pub ballast: usize,
-    /// As many events wait in its channel at most; more are refused until some are settled. 0: no limit.
+    /// The channel's queue limit, above which publishes are refused; 0 means none.
     pub queue: i64,
-    /// What goes from it to the global one.
+    /// The events that it exports to the global cluster.
     pub exports: EventSelection,
-    /// What comes to it from there.
+    /// The events that it imports from the global cluster.
     pub imports: EventSelection,
 }
 
@@ -61,10 +61,10 @@ pub struct Timed {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 pub enum GlobalFault {
-    /// The same befalls clusters at one moment.
+    /// The same fault in several clusters at once.
     Within { place: Place, step: Step },
-    /// Segments between members and the global cluster are held up.
-    /// After that streams that were there carry nothing for a while, and new ones do.
+    /// Blocks traffic between members and the global cluster. Afterwards existing streams stay
+    /// stalled for a while, but new ones work.
     Cut { place: Place, way: Direction, for_ms: u64, late_ms: u64 },
     /// Bridges are paused.
     Pause { place: Place, for_ms: u64 },
@@ -104,7 +104,7 @@ impl EventSelection {
 }
 
 impl Plan {
-    /// Whether an event, by number, that is published in one cluster is to come to another.
+    /// Whether an event published in cluster `from` should reach cluster `to`.
     pub fn reaches(&self, from: usize, to: usize, number: u64) -> bool {
         let out = from == 0 || self.clusters[from].exports.has(number);
         from == to || out && (to == 0 || self.clusters[to].imports.has(number))
@@ -190,7 +190,7 @@ fn many_members(rng: &mut fastrand::Rng, members: u16) -> Vec<Member> {
     clusters
 }
 
-/// Which kinds of trouble a run has, each by its own draw, and how often they come.
+/// Draws the kinds of faults in a run, independently of each other, and their frequency.
 fn steps(rng: &mut fastrand::Rng) -> Vec<Timed> {
     let mut kinds: Vec<fn(&mut fastrand::Rng) -> GlobalFault> = Vec::new();
     for kind in KINDS {

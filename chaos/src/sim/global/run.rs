@@ -26,14 +26,14 @@ use crate::verdict::Violation;
 
 /// Time between looks at all nodes.
 const LOOK_EVERY: Duration = Duration::from_millis(10);
-/// Suppliers have the last answers they can get after this long.
+/// Timeout for suppliers to get their last answers.
 const QUIET_MAX: Duration = Duration::from_secs(40);
-/// How long the last events may take to be everywhere. A cluster learns late of a host that vanished
-/// without a word.
+/// Timeout for the last events to reach all clusters. A cluster is slow to detect a host that died
+/// silently.
 const ARRIVE_MAX: Duration = Duration::from_secs(100);
 /// Time between looks at what is missing.
 const ARRIVED_EVERY: Duration = Duration::from_millis(200);
-/// How long what must not come is waited for, after everything has come.
+/// How long to wait for unexpected events after all expected ones have arrived.
 const AFTERMATH: Duration = Duration::from_secs(1);
 /// A healed cluster agrees after this long.
 const AGREE_MAX: Duration = Duration::from_secs(20);
@@ -105,7 +105,7 @@ impl Simulation for Plan {
     }
 }
 
-/// Looks at all nodes and cursors from here on.
+/// Starts polling all nodes and cursors.
 fn look(world: &World) -> Arc<Mutex<Cursors>> {
     let cursors = Arc::new(Mutex::new(Cursors::new(world)));
     let (world, looking) = (world.clone(), cursors.clone());
@@ -162,7 +162,7 @@ impl Traffic {
         Ok(traffic)
     }
 
-    /// No new events from here on; says whether all suppliers got the answers they can get.
+    /// Stops publishing. Returns whether all suppliers finished.
     async fn quiet(&self) -> bool {
         self.stop.set(true);
         until(QUIET_MAX, || self.published.iter().all(|published| lock(published).is_some())).await
@@ -179,7 +179,7 @@ impl Traffic {
         }
     }
 
-    /// Waits until everything is everywhere; what does not arrive in time is found missing.
+    /// Waits until all events have reached their destinations. Late events are reported as missing.
     async fn arrive(&self, plan: &Plan, scribe: &SimRecorder) {
         let deadline = now() + ARRIVE_MAX;
         while !self.is_complete(plan) && !scribe.has_violation() && now() < deadline {

@@ -37,10 +37,10 @@ pub fn name(number: usize) -> String {
 }
 
 impl World {
-    /// Founds all clusters, and waits until their bridges carry events.
+    /// Bootstraps all clusters and waits until their bridges forward events.
     ///
     /// # Errors
-    /// Says what does not come about.
+    /// Describes the step that failed.
     pub async fn found(plan: &Plan, scribe: &SimRecorder) -> Result<World, String> {
         let chance = SharedRng::new(plan.seed);
         let fabric = Fabric::new(chance.clone(), plan.weather);
@@ -83,7 +83,8 @@ impl World {
         Ok(world)
     }
 
-    /// Makes sure that members reach the global cluster and nobody else does anybody.
+    /// Verifies that members can reach the global cluster, and that no other cross-cluster
+    /// connection is possible.
     async fn check_isolation(&self) -> Result<(), String> {
         let [global, one, other, ..] = &self.clusters[..] else { return Ok(()) };
         for (from, to, wanted) in [(one, global, true), (one, other, false), (global, one, false)] {
@@ -133,12 +134,12 @@ impl World {
         &self.bridges[number - 1]
     }
 
-    /// How the bridge of a member fares, as far as anybody knows.
+    /// The status of a member's bridge, if known.
     pub fn progress(&self, number: usize) -> Option<BridgeStatus> {
         self.clusters[number].bridge_progress(self.bridge(number).id())
     }
 
-    /// Whether what is published in the global cluster from here on waits for a member that imports.
+    /// Whether the global cluster now retains new events for this importing member.
     fn imports_wait(&self, number: usize) -> bool {
         let bridge = self.bridge(number);
         let global = &self.clusters[0];
@@ -160,7 +161,7 @@ impl World {
         let _ = self.clusters[number].propose_until_answered(command, SETUP_MAX).await;
     }
 
-    /// Removes the proxy that a member is known to import from; says whether that came about.
+    /// Removes a member's import proxy. Returns whether that succeeded.
     pub async fn remove_import_proxy(&self, number: usize) -> bool {
         let member = &self.clusters[number];
         let is_bound = |facts: &Machine| {
@@ -184,7 +185,7 @@ impl World {
         Client::connect_with(net, self.env(), options).await
     }
 
-    /// The runtime of those who live in no cluster.
+    /// The runtime of tasks that belong to no cluster.
     pub fn env(&self) -> SimEnv {
         SimEnv::new(self.clusters[0].chance().clone(), 0, 0)
     }

@@ -16,13 +16,13 @@ use rustix::net::{AddressFamily, SocketFlags, SocketType, socketpair};
 use super::tun::MTU;
 
 const TCP: u8 = 6;
-/// First of the ports that stand for connections.
+/// The first port used for translated connections.
 const FIRST_PORT: u16 = 20_000;
 
 /// The configuration of a gateway.
 #[derive(Debug, Clone, Copy)]
 pub struct Rules {
-    /// Its address in the public network: all that comes out seems to come from there.
+    /// The gateway's public address, which is the source of all outbound packets.
     pub outside: Ipv4Addr,
     /// The port that may be dialled.
     pub port: u16,
@@ -147,7 +147,7 @@ struct Ends {
     tcp: usize,
 }
 
-/// Reads the ends of a TCP packet; others have none.
+/// Parses the addresses of a TCP packet; `None` for other packets.
 fn ends(packet: &[u8]) -> Option<Ends> {
     let tcp = usize::from(packet.first()? & 15) * 4;
     if packet[0] >> 4 != 4 || *packet.get(9)? != TCP || packet.len() < tcp + 20 || tcp < 20 {
@@ -160,7 +160,7 @@ fn ends(packet: &[u8]) -> Option<Ends> {
     Some(Ends { source: end(12, tcp)?, destination: end(16, tcp + 2)?, tcp })
 }
 
-/// Writes another address at `ip` and port at `port`, and mends the checksums of both headers.
+/// Overwrites the address at offset `ip` and the port at offset `port`, and updates both checksums.
 fn rewrite(packet: &mut [u8], ip: usize, port: usize, to: SocketAddrV4) {
     // The port is the first or second word of the TCP header, whose checksum is its ninth.
     let tcp = usize::from(packet[0] & 15) * 4;
@@ -175,7 +175,7 @@ fn rewrite(packet: &mut [u8], ip: usize, port: usize, to: SocketAddrV4) {
     packet[port..port + 2].copy_from_slice(&value);
 }
 
-/// Takes note in a checksum that a word changes (RFC 1624, equation 3).
+/// Updates a checksum for one changed word (RFC 1624, equation 3).
 fn update_checksum(packet: &mut [u8], checksum: usize, place: usize, value: [u8; 2]) {
     let word = |at: usize| u32::from(u16::from_be_bytes([packet[at], packet[at + 1]]));
     let mut sum =

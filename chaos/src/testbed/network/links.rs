@@ -15,9 +15,9 @@ use tokio::sync::watch;
 pub struct Host(pub u8);
 
 impl Host {
-    /// Where all clients and observers are.
+    /// The host of all clients and observers.
     pub const CLIENTS: Host = Host(0);
-    /// What leads out of the network, if anything does.
+    /// The network's gateway, if it has one.
     pub const GATEWAY: Host = Host(u8::MAX);
 }
 
@@ -47,7 +47,7 @@ pub struct Count {
     pub carried: u64,
     /// Lost to a block, a loss or a full queue; in streams, what a block has held up.
     pub lost: u64,
-    /// Came late, or twice.
+    /// Delayed or duplicated.
     pub spoilt: u64,
 }
 
@@ -79,17 +79,17 @@ pub struct Links {
 }
 
 impl Links {
-    /// Nothing from `from` reaches `to` any more.
+    /// Blocks the link from `from` to `to`.
     pub fn block(&self, from: Host, to: Host) {
         self.change(from, to, |link| link.blocked = true);
     }
 
-    /// What `from` sends reaches `to` again.
+    /// Unblocks the link from `from` to `to`.
     pub fn unblock(&self, from: Host, to: Host) {
         self.change(from, to, |link| link.blocked = false);
     }
 
-    /// Spoils what goes from `from` to `to`.
+    /// Applies traffic shaping to the link from `from` to `to`.
     pub fn shape(&self, from: Host, to: Host, shape: Shape) {
         self.change(from, to, |link| {
             link.shape = Some(shape).filter(|shape| *shape != Shape::default());
@@ -102,7 +102,7 @@ impl Links {
         self.resets.send_modify(|resets| *resets.entry(from).or_default() += 1);
     }
 
-    /// Completes when that is done the next time.
+    /// Completes at the next reset of this host's connections.
     pub(super) async fn next_reset(&self, from: Host) {
         let mut resets = self.resets.subscribe();
         let before = resets.borrow().get(&from).copied();
@@ -110,7 +110,7 @@ impl Links {
         let _ = resets.wait_for(|resets| resets.get(&from).copied() != before).await;
     }
 
-    /// Every link is whole again.
+    /// Removes all blocks and traffic shaping.
     pub fn heal_all(&self) {
         for link in self.lock().values_mut() {
             *link = Link { count: link.count, ..Link::default() };
@@ -175,7 +175,7 @@ impl Links {
         link.queued(&shape, bytes, now) + shape.travel(rng)
     }
 
-    /// Completes when the link is not blocked; a block that holds somebody up is counted.
+    /// Completes when the link is unblocked. Counts a block that causes a wait.
     pub(super) async fn open(&self, from: Host, to: Host) {
         if let Some(link) = self.lock().get_mut(&(from, to)).filter(|link| link.blocked) {
             link.count.lost += 1;

@@ -37,7 +37,7 @@ enum Backend {
 }
 
 impl Network {
-    /// Lays a network without hosts. `Auto` falls back to proxies, and says why in
+    /// Creates a network without hosts. `Auto` falls back to proxies, with the reason in
     /// [`Network::left_out`].
     pub fn start(kind: NetworkKind, registry: &NodeRegistry, seed: u64) -> Result<Network> {
         let links = Links::default();
@@ -68,7 +68,7 @@ impl Network {
         }
     }
 
-    /// Does something where `host` is: what is started there is connected as the host is.
+    /// Runs `work` in the network of `host`. Processes that it starts inherit that network.
     pub fn inside<T: Send>(&self, host: Host, work: impl FnOnce() -> T + Send) -> Result<T> {
         match &self.backend {
             Backend::Namespaces(namespaces) => namespaces.inside(host, work),
@@ -76,8 +76,8 @@ impl Network {
         }
     }
 
-    /// Lets the hosts of this network dial one port of those of a public one, through a gateway; both
-    /// have to be namespaces. `site` is another number for each network.
+    /// Lets this network's hosts dial one port of a public network's hosts through a gateway. Both
+    /// networks must use namespaces, and `site` must be unique per network.
     pub fn behind(&self, public: &Network, site: u8, port: u16) -> Result<Gateway> {
         match (&self.backend, &public.backend) {
             (Backend::Namespaces(here), Backend::Namespaces(there)) => {
@@ -92,17 +92,17 @@ impl Network {
         &self.links
     }
 
-    /// Nothing from `from` reaches `to` any more.
+    /// Blocks the link from `from` to `to`.
     pub fn block(&self, from: Host, to: Host) {
         self.links.block(from, to);
     }
 
-    /// Every link is whole again.
+    /// Removes all blocks and traffic shaping.
     pub fn heal_all(&self) {
         self.links.heal_all();
     }
 
-    /// Spoils what goes from `from` to `to`.
+    /// Applies traffic shaping to the link from `from` to `to`.
     pub fn shape(&self, from: Host, to: Host, shape: Shape) {
         self.links.shape(from, to, shape);
     }
@@ -112,7 +112,7 @@ impl Network {
         matches!(self.backend, Backend::Namespaces(_))
     }
 
-    /// What this network cannot do.
+    /// The capabilities that this network lacks.
     pub fn left_out(&self) -> Vec<String> {
         self.left_out.clone()
     }

@@ -21,9 +21,10 @@ use super::tun;
 const CLIENTS_IP: u8 = 254;
 /// Host numbers of gateways of other networks begin here.
 const GATEWAYS_IP: u8 = 200;
-/// What the clients reach through this network: its own hosts.
+/// The netmask of clients, which covers this network's hosts.
 const SUBNET: Ipv4Addr = Ipv4Addr::new(255, 255, 255, 0);
-/// What nodes try to reach through it: the hosts of all networks. Without a gateway nothing comes of it.
+/// The netmask of nodes, which covers all networks. Other networks are reachable only through a
+/// gateway.
 const EVERYWHERE: Ipv4Addr = Ipv4Addr::new(255, 0, 0, 0);
 
 /// The network backend that uses namespaces.
@@ -78,7 +79,7 @@ impl Namespaces {
         Ok(gateway)
     }
 
-    /// Does something in a host's namespace.
+    /// Runs `work` in a host's namespace.
     pub fn inside<T: Send>(&self, host: Host, work: impl FnOnce() -> T + Send) -> Result<T> {
         let file = self.files.get(&host).context("there is no such host")?;
         on_thread(|| {

@@ -25,7 +25,7 @@ use crate::testbed::registry::NodeRegistry;
 
 /// Bytes taken from a stream at a time.
 const PIECE_BYTES: usize = 16 << 10;
-/// How often it is looked whether somebody listens again.
+/// How often to check whether the node is listening again.
 const BACK_EVERY: Duration = Duration::from_millis(10);
 /// Pieces on their way through a link; then the sender waits.
 const PIECES_MAX: usize = 256;
@@ -41,7 +41,7 @@ pub struct Proxies {
     listeners: BTreeMap<Host, JoinSet<()>>,
 }
 
-/// What goes without saying on a real network and does not happen here.
+/// The features of a real network that proxies cannot provide.
 pub fn left_out() -> Vec<String> {
     ["loss, duplication and reordering of packets", "unanswered connection attempts"]
         .map(|what| format!("{what}: the network is a proxy per port on loopback"))
@@ -84,9 +84,9 @@ impl Proxies {
     }
 }
 
-/// Whether nobody listens where the first node and its proxy would. Found out by connecting, not by
-/// listening for a moment: a process that is forked meanwhile keeps a listener open until it
-/// becomes a program of its own, and the address is in use for as long.
+/// Whether the addresses of the first node and its proxy are unused. Tests by connecting rather
+/// than binding: a process forked meanwhile would keep the listener open until its `exec`, and so
+/// keep the address in use.
 fn is_free([a, b, c]: [u8; 3]) -> bool {
     let hosts = [1, 1 + PROXY_OFFSET].map(|host| Ipv4Addr::new(a, b, c, host));
     hosts.iter().flat_map(|ip| addresses::on(*ip)).all(|addr| {
@@ -132,7 +132,7 @@ async fn is_refused(to: &str) -> bool {
     refused.is_err_and(|kind| kind == ErrorKind::ConnectionRefused)
 }
 
-/// Waits until somebody listens there, and takes connections for him again.
+/// Waits until the node listens again, then rebinds its proxy.
 async fn until_back(addr: SocketAddr, to: &str) -> TcpListener {
     while is_refused(to).await {
         tokio::time::sleep(BACK_EVERY).await;
@@ -146,7 +146,7 @@ async fn until_back(addr: SocketAddr, to: &str) -> TcpListener {
     }
 }
 
-/// Carries one connection until either end has enough. Whether nobody listens at its other end.
+/// Forwards one connection until either end closes it. Returns whether the node was not listening.
 async fn carry(
     stream: TcpStream,
     caller: SocketAddr,
@@ -178,7 +178,7 @@ async fn carry(
     false
 }
 
-/// Carries one direction, then closes it.
+/// Forwards one direction, then closes it.
 async fn pass(
     mut from: OwnedReadHalf,
     mut to: OwnedWriteHalf,

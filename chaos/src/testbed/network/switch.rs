@@ -21,7 +21,7 @@ const TURN_PACKETS: usize = 64;
 /// Packets on their way; more are lost, as in any network.
 const UNDER_WAY_MAX: usize = 100_000;
 
-/// Where packets go that no device is for.
+/// The key of the default route.
 const ELSEWHERE: Ipv4Addr = Ipv4Addr::UNSPECIFIED;
 
 /// A running switch. Stops when dropped.

@@ -74,9 +74,9 @@ impl Request {
     }
 }
 
-/// A new TUN device in the network namespace of the calling thread, up, with an address and a mask:
-/// what is in that network is reached through it. `pattern` is its name; `%d` in it becomes a number.
-/// It goes with the last copy of the file.
+/// Creates a TUN device in the calling thread's network namespace, assigns the address and mask,
+/// and brings it up. `%d` in the name `pattern` is replaced by a number. The device is removed when
+/// the last copy of the file is closed.
 pub fn create(pattern: &str, ip: Ipv4Addr, mask: Ipv4Addr) -> Result<File> {
     let file = OpenOptions::new()
         .read(true)
