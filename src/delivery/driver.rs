@@ -521,7 +521,7 @@ impl Driver {
         std::mem::take(&mut self.visited).into_iter().chain(here).collect()
     }
 
-    /// Number of volatile consumers, by channel.
+    /// Number of plain subscribers, by channel.
     pub fn subscribers(&self) -> BTreeMap<ChannelId, usize> {
         let mut subscribers = BTreeMap::new();
         for bound in self.consumers.values() {

@@ -25,7 +25,7 @@ pub struct Heads {
     /// The client's handle of the consumer.
     pub consumer: u32,
     pub tenure: Tenure,
-    /// `None`: a volatile consumer.
+    /// `None`: a plain subscriber.
     pub proxy: Option<ProxyId>,
     pub channel: ChannelId,
     /// The channel holds dead letters.

@@ -94,7 +94,7 @@ pub struct Settlement {
 /// An instruction to the driver. Actions must be carried out in order.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Action {
-    /// Send these events. `proxy` is `None` for a volatile consumer.
+    /// Send these events. `proxy` is `None` for a plain subscriber.
     Deliver {
         consumer: ConsumerKey,
         proxy: Option<ProxyId>,
@@ -113,9 +113,9 @@ pub enum Action {
     Delay { proxy: ProxyId, proposal: u64, events: Vec<(Seq, Delay)> },
     /// Propose this holder, or none, for an exclusive proxy; then report `held`.
     Hold { proxy: ProxyId, holder: Option<ConsumerIdentity> },
-    /// Tell a volatile consumer what it missed because it is no longer retained.
+    /// Tell a plain subscriber what it missed because it is no longer retained.
     Gap { consumer: ConsumerKey, missed: SeqRange },
-    /// Tell a volatile consumer that its position has advanced to `before`, past unwanted events.
+    /// Tell a plain subscriber that its position has advanced to `before`, past unwanted events.
     Passed { consumer: ConsumerKey, before: Seq },
     /// A pull request ended, after its deliveries.
     PullDone { consumer: ConsumerKey, request: u64, delivered: u32 },

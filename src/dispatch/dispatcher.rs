@@ -384,7 +384,7 @@ impl Dispatcher {
         }
     }
 
-    /// Returns events whose start time has come to the volatile consumers that skipped them.
+    /// Returns events whose start time has come to the plain subscribers that skipped them.
     pub(super) fn start_for_subscribers(&mut self, channel: ChannelId, started: &SeqRanges) {
         let Some(index) = self.indexes.get_mut(&channel) else { return };
         let rebuilt = index.take_rebuilt();
@@ -473,7 +473,7 @@ impl Dispatcher {
         queue.map(stats).unwrap_or_default()
     }
 
-    /// The scheduler statistics of a volatile consumer.
+    /// The scheduler statistics of a plain subscriber.
     pub fn subscriber_turns(&self, channel: ChannelId, consumer: ConsumerKey) -> TurnStats {
         self.run_queue.stats(channel, Owner::Volatile(consumer))
     }

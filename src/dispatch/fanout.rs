@@ -1,4 +1,4 @@
-//! Delivery to volatile consumers.
+//! Delivery to plain subscribers.
 //!
 //! Each has a cursor over the channel's retained events. The cursor skips events that have expired
 //! or do not match its types. It also skips events whose start time has not come, and returns to
@@ -11,7 +11,7 @@ use super::proxy::serve::DispatchContext;
 use super::{Action, ConsumerKey, Delivery, SlotView, StateView};
 use crate::types::{ChannelId, Seq, SeqRange, SeqRanges, Tenure, Timestamp, TypeId, limits};
 
-/// The position of one volatile consumer. It keeps no event retained: events that leave the channel
+/// The position of one plain subscriber. It keeps no event retained: events that leave the channel
 /// before delivery are reported as a gap.
 #[derive(Debug)]
 pub(super) struct Cursor {

@@ -36,7 +36,7 @@
 //!   with this limit record every attempt in the log.
 //! - An event that does not match the types of its proxy and admin is not delivered. Its only
 //!   possible outcome is `filtered`, unless a consumer already has it.
-//! - A volatile consumer gets every matching event from its start on, or is told of the gap. It
+//! - A plain subscriber gets every matching event from its start on, or is told of the gap. It
 //!   keeps no event retained.
 //! - A poll does bounded work ([`limits::DISPATCH_EVENTS_MAX`]) and touches only what changed.
 //!

@@ -87,7 +87,7 @@ pub trait StateView {
     /// The durable proxies of a channel.
     fn proxies(&self, channel: ChannelId) -> Vec<ProxyId>;
 
-    /// Whether volatile consumers are suspended, because the default admin that they share is.
+    /// Whether plain subscribers are suspended, because the default admin that they share is.
     fn subscribers_rest(&self, channel: ChannelId) -> bool;
 
     /// The policy that picks the channel's next proxy to serve.

@@ -170,7 +170,7 @@ impl<W: AsyncWrite + Unpin, C: Cluster, E: Runtime> Writer<W, C, E> {
         }
     }
 
-    /// Unreadable events: a durable proxy gets them again later, a volatile consumer is told that
+    /// Unreadable events: a durable proxy gets them again later, a plain subscriber is told that
     /// it missed them.
     async fn report_unreadable(
         &mut self,

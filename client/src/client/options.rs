@@ -187,7 +187,7 @@ pub struct SubscribeOptions {
     /// The name of a durable consumer. The cluster keeps its unsettled events in a *proxy* of this
     /// name, and clients that use the same name share its events.
     ///
-    /// `None` makes an ephemeral consumer, which receives every event while connected and settles
+    /// `None` makes a plain subscriber, which receives every event while connected and settles
     /// nothing. If `admin` or `qos` is set, it gets a private durable proxy instead. That proxy is
     /// deleted after the client has been gone for its `inactivity_expiry`, by default
     /// [`limits::OWN_PROXY_IDLE_MS`].

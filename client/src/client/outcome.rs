@@ -105,7 +105,7 @@ pub enum ConnectionEvent {
     },
     /// The connection was lost or could not be made. The next attempt follows after `retry_in`.
     Reconnecting { reason: String, retry_in: Duration },
-    /// An ephemeral consumer of `channel` missed events that are no longer retained.
+    /// A plain subscriber of `channel` missed events that are no longer retained.
     Gap { channel: Name, missed: SeqRange },
     /// The client has closed and will not reconnect.
     Closed { reason: String },

@@ -118,7 +118,7 @@ impl Publisher {
         &self.channel
     }
 
-    /// Whether the channel had a durable proxy or an ephemeral consumer when the lane was opened.
+    /// Whether the channel had a durable proxy or a plain subscriber when the lane was opened.
     /// Without one, events are kept only as the channel's history.
     pub fn channel_interest(&self) -> bool {
         self.interest

@@ -150,7 +150,7 @@ impl Subscriber {
         Ok(taken)
     }
 
-    /// The sequences that this ephemeral consumer has missed since the last call, because the
+    /// The sequences that this plain subscriber has missed since the last call, because the
     /// channel no longer retained them.
     pub fn missed(&self) -> Vec<SeqRange> {
         let attachment = &self.settler.attachment;
@@ -211,7 +211,7 @@ impl Subscriber {
 }
 
 impl Settler {
-    /// The id of the consumer's durable proxy, or `None` for an ephemeral consumer.
+    /// The id of the consumer's durable proxy, or `None` for a plain subscriber.
     pub fn proxy(&self) -> Option<ProxyId> {
         let mut state = self.attachment.client_guard.shared.lock();
         state.conversation.consumer(self.attachment.key).and_then(|consumer| consumer.proxy())
@@ -248,7 +248,7 @@ impl Settler {
         consumer.map_or(Timestamp(0), |consumer| consumer.server_time(shared.now()))
     }
 
-    /// The token with which any client can settle `delivery`, or `None` for an ephemeral consumer.
+    /// The token with which any client can settle `delivery`, or `None` for a plain subscriber.
     pub fn token(&self, delivery: &Delivery) -> Option<DeliveryToken> {
         let Delivery { seq, tenure, delivery, fencing, .. } = *delivery;
         let lease = Some(Lease { tenure, delivery });
@@ -257,7 +257,7 @@ impl Settler {
 
     /// Queues a verdict on the deliveries `seqs`. Verdicts are batched, and resent until the
     /// cluster confirms them. Waits while [`SubscribeOptions::unconfirmed_max`] verdicts are
-    /// unconfirmed. Does nothing for an ephemeral consumer.
+    /// unconfirmed. Does nothing for a plain subscriber.
     ///
     /// # Errors
     /// The consumer has ended.

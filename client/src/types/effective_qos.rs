@@ -189,7 +189,7 @@ pub struct ChannelQos {
     pub reject_new_events: bool,
     /// Which event is discarded beyond `max_queue_length`.
     pub discard: Discard,
-    /// The limit on durable proxies plus ephemeral consumers; 0 means that the channel sets none.
+    /// The limit on durable proxies plus plain subscribers; 0 means that the channel sets none.
     pub max_consumers: u64,
     /// The limit on connected suppliers; 0 means that the channel sets none.
     pub max_suppliers: u64,

@@ -209,7 +209,7 @@ pub(super) fn glob(pattern: &str, text: &str) -> bool {
     text.ends_with(tail)
 }
 
-/// The event types that a proxy, admin or ephemeral consumer receives: those that match any of its
+/// The event types that a proxy, admin or plain subscriber receives: those that match any of its
 /// patterns. An empty subscription matches every event.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]

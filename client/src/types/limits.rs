@@ -57,7 +57,7 @@ pub const DEDUP_KEYS_MAX: usize = 10_000;
 pub const CREDIT_EVENTS_MAX: u32 = 65_536;
 /// The largest credit in bytes that a consumer may request.
 pub const CREDIT_BYTES_MAX: u64 = 64 << 20;
-/// Type patterns per proxy, admin or ephemeral consumer. A change that exceeds it is refused.
+/// Type patterns per proxy, admin or plain subscriber. A change that exceeds it is refused.
 pub const PATTERNS_MAX: usize = 256;
 /// How far in the future a new consumer's start time may be. The consumer waits for a nearer time;
 /// a later one is refused.
@@ -81,7 +81,7 @@ pub const HOLDER_RETURN_MS: u64 = 2_000;
 /// Events per proxy that wait behind an unsettled event with the same ordering key. At the limit
 /// the proxy takes on no new events, of any key, until some are delivered.
 pub const WAITING_FOR_KEYS_MAX: usize = 65_536;
-/// An ephemeral consumer that reconnects is sent the delayed events whose start time passed at most
+/// A plain subscriber that reconnects is sent the delayed events whose start time passed at most
 /// this long ago, and those among the last [`HISTORY_EVENTS`].
 pub const RESUME_STARTS_MS: u64 = 60_000;
 /// The leader truncates a consumer's reason for terminating an event to this length. See also
@@ -300,7 +300,7 @@ pub const BEST_EFFORT_EVENT_OVERHEAD: u64 = 160;
 pub const DELIVERY_REQUESTS_MAX: usize = 4096;
 /// Deliveries per dispatch round. The rest follow in the next round.
 pub const DISPATCH_EVENTS_MAX: usize = 16_384;
-/// Deliveries per scheduling turn of one proxy or ephemeral consumer.
+/// Deliveries per scheduling turn of one proxy or plain subscriber.
 pub const DISPATCH_TURN_EVENTS: usize = 1024;
 /// Uncommitted settlement ranges per proxy. Beyond it the proxy delivers nothing new until some are
 /// confirmed. After a refused proposal, this many ranges plus one per event that the proxy may have

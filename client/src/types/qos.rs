@@ -68,7 +68,7 @@ pub enum Property {
     PacingInterval = 12,
     /// The limit on a channel's pending events.
     MaxQueueLength = 13,
-    /// The limit on a channel's durable proxies plus ephemeral consumers.
+    /// The limit on a channel's durable proxies plus plain subscribers.
     MaxConsumers = 14,
     /// The limit on suppliers connected to a channel or supplier admin.
     MaxSuppliers = 15,

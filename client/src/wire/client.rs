@@ -121,7 +121,7 @@ pub struct Attach {
     pub consumer: u32,
     /// The channel to consume from.
     pub channel: Name,
-    /// The durable proxy or ephemeral cursor to attach to.
+    /// The durable proxy or plain subscriber to attach to.
     pub target: AttachTarget,
     /// Push or pull.
     pub mode: FlowMode,
@@ -132,7 +132,7 @@ pub struct Attach {
 /// What a consumer attaches to.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum AttachTarget {
-    /// An ephemeral cursor in the leader's memory, whose deliveries are not settled.
+    /// A plain subscriber in the leader's memory, whose deliveries are not settled.
     Volatile {
         /// The start position.
         start: Start,

@@ -41,7 +41,7 @@ pub struct LaneOpened {
     pub held_since: u32,
     /// The last accepted lane sequence, or 0 if there is none. The client resends what follows it.
     pub last_sequence: u64,
-    /// False if the channel has no durable proxy and no ephemeral consumer, so that events are kept
+    /// False if the channel has no durable proxy and no plain subscriber, so that events are kept
     /// only as history.
     pub channel_interest: bool,
     /// Whether the channel is best-effort. Events that an earlier leader acknowledged may then be
@@ -113,9 +113,9 @@ pub struct Attached {
     pub request: u32,
     /// The consumer's handle.
     pub consumer: u32,
-    /// The durable proxy to name in `Settle`, or `None` for an ephemeral consumer.
+    /// The durable proxy to name in `Settle`, or `None` for a plain subscriber.
     pub proxy: Option<ProxyId>,
-    /// The revision of the proxy's definition. For an ephemeral consumer, the channel's id, which
+    /// The revision of the proxy's definition. For a plain subscriber, the channel's id, which
     /// reveals a recreated channel. 0 if not reported.
     pub revision: u64,
     /// The sequence of the channel's next event.
@@ -181,7 +181,7 @@ pub struct Closed {
     pub reason: Option<Rejection>,
 }
 
-/// Reports events that an ephemeral consumer missed because they are no longer retained.
+/// Reports events that a plain subscriber missed because they are no longer retained.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Gap {
     /// The consumer's handle.

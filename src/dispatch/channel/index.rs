@@ -65,7 +65,7 @@ pub(crate) struct EventIndex {
     known: Seq,
     /// The channel's definition counter when its proxies were last read.
     pub definitions: Option<u64>,
-    /// The type subscriptions of proxies and volatile consumers.
+    /// The type subscriptions of proxies and plain subscribers.
     pub interests: Interests,
     /// Proxies with a type filter were notified of events before this sequence.
     notified: Seq,

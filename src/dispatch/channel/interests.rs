@@ -1,4 +1,4 @@
-//! An index from event types to the proxies and volatile consumers that filter by type. It is
+//! An index from event types to the proxies and plain subscribers that filter by type. It is
 //! derived from the replicated state.
 //!
 //! A type is matched once, when its first event arrives: by name against exact patterns, then
@@ -81,7 +81,7 @@ impl Interests {
         changed
     }
 
-    /// Adds the filter of a volatile consumer.
+    /// Adds the filter of a plain subscriber.
     pub fn join(
         &mut self,
         view: &impl StateView,
@@ -93,7 +93,7 @@ impl Interests {
         self.register_all_types(view, channel);
     }
 
-    /// Removes the filter of a volatile consumer.
+    /// Removes the filter of a plain subscriber.
     pub fn leave(&mut self, consumer: ConsumerKey) {
         self.set(Owner::Volatile(consumer), Interest::default());
     }

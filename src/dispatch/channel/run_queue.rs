@@ -6,7 +6,7 @@ use crate::dispatch::owner::Owner;
 use crate::schedule::{Claim, Policy, RoundRobin, Scheduler};
 use crate::types::{ChannelId, Scheduling, Timestamp};
 
-/// Scheduler statistics of a proxy or a volatile consumer.
+/// Scheduler statistics of a proxy or a plain subscriber.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct TurnStats {
     /// Turns it had in this tenure.

@@ -10,7 +10,7 @@ use crate::types::{ChannelId, Code, ProxyId, Rejection, Timestamp, limits};
 /// The proxy and channel that a consumer is attached to.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Origin {
-    /// `None` for a volatile consumer.
+    /// `None` for a plain subscriber.
     pub proxy: Option<ProxyId>,
     pub channel: ChannelId,
 }

@@ -49,7 +49,7 @@ pub struct Consumer {
     ever_attached: bool,
     /// Whether the channel is best-effort.
     best_effort: bool,
-    /// The position of an ephemeral consumer.
+    /// The position of a plain subscriber.
     position: ResumePosition,
     received: VecDeque<Delivery>,
     /// The proxy's latest reported progress.
@@ -287,7 +287,7 @@ impl Consumer {
     }
 
     /// Handles `Backlog`: the proxy's progress, which applies to the following deliveries, or the
-    /// position of an ephemeral consumer whose filter skipped events.
+    /// position of a plain subscriber whose filter skipped events.
     pub fn told_of(&mut self, backlog: Backlog, now: Duration) {
         if self.options.name.is_none() {
             self.position.passed(backlog.settled_below);
@@ -435,7 +435,7 @@ impl Consumer {
         self.taken_bytes += delivery.event.len() as u64;
     }
 
-    /// Records events that this ephemeral consumer missed. Returns those that it did not receive on
+    /// Records events that this plain subscriber missed. Returns those that it did not receive on
     /// an earlier connection.
     pub fn gap(&mut self, missed: SeqRange) -> SeqRanges {
         if self.failed.is_some() { SeqRanges::new() } else { self.position.gap(missed) }

@@ -1,4 +1,4 @@
-//! The position of an ephemeral consumer, which the client tracks because no server does.
+//! The position of a plain subscriber, which the client tracks because no server does.
 
 use crate::types::{Seq, SeqRange, SeqRanges, limits};
 use crate::wire::Delivery;
@@ -8,7 +8,7 @@ const GAPS_MAX: usize = 64;
 /// The most ranges in `known`. The lowest are forgotten first.
 const KNOWN_MAX: usize = limits::HISTORY_EVENTS as usize;
 
-/// The position at which an ephemeral consumer resumes, and the gaps that it has seen.
+/// The position at which a plain subscriber resumes, and the gaps that it has seen.
 #[derive(Debug, Default)]
 pub struct ResumePosition {
     /// The channel's id, or 0 if it is not known.
