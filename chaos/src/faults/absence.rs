@@ -50,7 +50,7 @@ impl Inject for Absence {
         let data_dir = scene.testbed.node(away)?.data_dir;
         let had = event_files(&data_dir)?;
         if !scene.testbed.node(away)?.state.is_running() {
-            // It is not waited for: everything may be over when it is ready.
+            // Do not wait for the node: the transfer may be over by the time it is ready.
             scene.testbed.launch(away)?;
         }
         let admin = scene.testbed.admin_at(away)?;

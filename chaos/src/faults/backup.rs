@@ -40,7 +40,7 @@ impl Inject for Backup {
         scene.record(What::AskStatus { ask, via });
         let outcome = match restored(scene, via, &dir).await {
             Ok(view) => Outcome::Ok(view),
-            // Whoever is asked may die meanwhile. What was written must be whole all the same.
+            // The node may die during the backup, but a file that was written must be complete.
             Err(error) if dir.join("it").exists() => bail!("a backup that was taken: {error:#}"),
             Err(error) => Outcome::Unknown(format!("{error:#}")),
         };

@@ -52,7 +52,7 @@ impl Inject for DiskFull {
             }
         }
         let waited = scene.testbed.wait_for_space(&begun.targets).await?;
-        // Only those of other faults: who ends of a full disk is found out by an invariant.
+        // Restarts nodes stopped by other faults. An invariant catches exits due to a full disk.
         let ended = scene.restart_ended(&begun.targets).await?;
         Ok(format!("nodes {waited:?} have waited for room; nodes {ended:?} had ended"))
     }

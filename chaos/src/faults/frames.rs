@@ -84,7 +84,7 @@ fn garbage(rng: &mut fastrand::Rng) -> Vec<u8> {
         // A length that is huge, in either byte order, and little behind it.
         2 => [&rng.u32(1 << 24..).to_le_bytes()[..], &some(rng, 4096)].concat(),
         3 => [&rng.u32(1 << 24..).to_be_bytes()[..], &some(rng, 4096)].concat(),
-        // A frame that is whole, of any kind, with nonsense in it.
+        // A well-formed frame of any kind with a random body.
         4 => frame(rng.u8(..), &some(rng, 4096)),
         // Another protocol.
         _ => b"GET / HTTP/1.1\r\nHost: somewhere\r\n\r\n".repeat(rng.usize(1..100)),

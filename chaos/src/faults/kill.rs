@@ -32,7 +32,7 @@ impl Inject for Kill {
     async fn end(&self, begun: &mut FaultState, scene: &mut FaultContext<'_>) -> Result<String> {
         let began = Instant::now();
         let restarted = scene.restart_ended(&begun.targets).await;
-        // Also of nodes that were waited for in vain: they are the latest of all.
+        // Includes nodes whose restart timed out, since they are the slowest.
         let text = format!("nodes {:?}", restarted.as_ref().unwrap_or(&begun.targets));
         let count = began.elapsed().as_millis() as u64;
         scene.record(What::Note { key: RESTARTED.into(), count, text });

@@ -96,7 +96,7 @@ impl Rollback {
             done.push((if name.is_empty() { "everything".into() } else { name }, how, expect));
         }
         if self.what == Old::Manifest && expect == Expect::Either {
-            // Now that the old one is there, its own rules say whether it is enough.
+            // The restored manifest decides whether the files on disk are sufficient.
             let manifest = events::manifest(dir)?;
             if !events::is_sufficient(dir, &manifest) {
                 done[0].2 = Expect::Quarantine;

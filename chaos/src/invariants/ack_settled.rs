@@ -92,7 +92,7 @@ impl Invariant for AckSettled {
                 if *verdict == Verdict::Nack {
                     return Ok(());
                 }
-                // Rounded up: a little later claims a little less.
+                // Round up: a later time is the weaker claim.
                 let now = u32::try_from(record.at / 1000 + 1).unwrap_or(u32::MAX);
                 let consumer = entry(&mut self.consumers, consumer);
                 for seq in seqs {

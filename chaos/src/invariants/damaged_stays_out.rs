@@ -33,7 +33,7 @@ impl DamagedStaysOut {
 
     fn check(&mut self, at: u64, node: u64, view: &NodeView) -> Result<(), String> {
         let Some(damage) = self.damaged.get_mut(&node) else { return Ok(()) };
-        // An answer of before that was recorded late.
+        // A view from before the damage that was recorded late.
         if damage.before.is_some_and(|before| view.life <= before) {
             return Ok(());
         }

@@ -270,7 +270,7 @@ impl Invariant for DuplicatesJustified {
                 let nacks = &mut entry(&mut self.consumers, consumer).nacks;
                 seqs.iter().for_each(|seq| *nacks.entry(*seq).or_default() += 1);
             }
-            // What was judged under the definition before goes again, as one more delivery.
+            // An event dropped under the old definition may be delivered once more.
             What::Redefine { consumer, .. }
             | What::Settled { consumer, outcome: Outcome::Fail(_) | Outcome::Unknown(_), .. } => {
                 entry(&mut self.consumers, consumer).unsettled.0.push(at);

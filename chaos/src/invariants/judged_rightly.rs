@@ -265,7 +265,7 @@ impl Invariant for JudgedRightly {
                 }
             }
             What::Delivered { .. } => self.delivered(record),
-            // What was judged before it does not count and is given back: a client may get it.
+            // Drops decided under the old definition are void, so a client may still get the event.
             What::Redefine { .. } => self.redefined = at,
             What::Fault { stage: Stage::Begin, .. } => self.faulty = (at, self.faulty.1 + 1),
             What::Fault { stage: Stage::End, .. } => {

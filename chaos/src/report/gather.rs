@@ -119,7 +119,7 @@ impl Gatherer {
     }
 
     fn acknowledged(&mut self, at: u64, event: EventId, seq: u64) {
-        // What is asked twice is answered twice.
+        // A resent event is acknowledged twice.
         if !self.acknowledged.insert(event) {
             return;
         }

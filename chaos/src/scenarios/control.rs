@@ -15,7 +15,7 @@ const CHANGE_WITHIN: Duration = Duration::from_secs(5);
 
 impl Control for AdminProbe {
     async fn redefine(&self, channel: &str, consumer: &str, to: &Definition) -> Outcome<Cut> {
-        // Members that are down are passed over by and by.
+        // Rotating through the members eventually skips those that are down.
         let nodes = self.nodes();
         let turn = self.turn();
         let via =
@@ -55,6 +55,6 @@ async fn change(
             (answer.tenure.0, answer.value.cut)
         }
     };
-    // A tenure begun after that place says nothing of it.
+    // A tenure that began after the index is not the tenure of that index.
     Ok(Cut { index, tenure: if tenure <= index { tenure } else { 0 } })
 }

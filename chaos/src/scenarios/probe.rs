@@ -118,7 +118,7 @@ impl Probe for AdminProbe {
         let Some(pid) = before.pid else { return vec![What::NodeDown { node }] };
         let client = self.client(&before, LOOK_WITHIN);
         let asked = tokio::time::timeout(LOOK_WITHIN, client.node_status()).await;
-        // An answer may be that of the life before, or of the one after.
+        // If the node restarted meanwhile, the answer may be from either run.
         if self.registry.node(node).map(|after| after.lives()).ok() != Some(before.lives()) {
             return Vec::new();
         }

@@ -40,7 +40,7 @@ impl Recorder for QueueRecorder {
         let queue = self.queue.lock();
         if let Some(queue) = &*queue {
             let at = self.began.elapsed().as_micros() as u64;
-            // A scribe that is gone has a reason, which the end of the run tells.
+            // If the writer thread has failed, `finish` reports its error.
             let _ = queue.send(Record { at, by: by.to_string(), what });
         }
     }

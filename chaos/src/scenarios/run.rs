@@ -183,7 +183,7 @@ pub async fn run(
     let testbed_dir = dir.join("bed");
     let mut was_interrupted = false;
     make_empty(&testbed_dir).with_context(|| format!("make room in {}", testbed_dir.display()))?;
-    // What is given up halfway takes the testbed down with it.
+    // Cancelling the run drops the testbed, which tears it down.
     let done = tokio::select! {
         done = run.execute(&testbed_dir, binary, load, plan, rng, &recording) => done,
         how = interrupted => {
@@ -269,7 +269,7 @@ impl Run<'_> {
         }
         let of_network = nemesis.testbed.network().left_out();
         for what in nemesis.testbed.left_out() {
-            // Proxies are no lack where proxies were asked for.
+            // The limits of proxies are not reported if the scenario asked for proxies.
             if needs.network == NetworkKind::Auto || !of_network.contains(what) {
                 self.note(note::LEFT_OUT, 1, what);
             }

@@ -173,7 +173,7 @@ impl Cluster {
         slot
     }
 
-    // Lives and deaths ---------------------------------------------------------------------------
+    // Starting and stopping ---------------------------------------------------------------------
 
     /// Starts a host's process. With `id` its disk, which is empty, becomes that of the node.
     pub async fn start(&self, slot: Slot, id: Option<u64>) {

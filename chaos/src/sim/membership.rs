@@ -85,7 +85,7 @@ impl Cluster {
                     () = SimRuntime::sleep(deadline.saturating_sub(now())) => false,
                 };
                 if removed {
-                    // It finds out by itself, or is told the hard way.
+                    // The node exits by itself, or else is killed.
                     SimRuntime::sleep(Duration::from_millis(300)).await;
                     self.retire(slot);
                     return true;

@@ -118,7 +118,7 @@ pub async fn start(
         local: door,
         handle: handle.clone(),
         suppliers: suppliers.clone(),
-        // Nobody administrates here, and so nobody hears how this cluster is.
+        // There is no admin service, so the cluster never sends a status report.
         describe: Arc::new(|| Box::pin(std::future::pending())),
     });
     let (goodbye, leaving) = watch(false);

@@ -284,7 +284,7 @@ fn load(rng: &mut fastrand::Rng) -> Load {
         ConsumerSpec {
             mode: if rng.u8(0..3) == 0 { Mode::Pull } else { Mode::Push },
             clients: rng.u32(1..4),
-            // Time may run a tenth slow, and leases with it: they end well before anybody is called stuck.
+            // Clocks may run 10 % slow. Leases must still expire well before `stuck_after`.
             ack_wait_ms: rng.u64(600..2_000),
             max_deliveries: *pick(rng, &[0, 0, 5]),
             max_in_flight: *pick(rng, &[8, 64, 4_096]),

@@ -232,7 +232,7 @@ pub async fn recover(cluster: &Cluster) -> Result<(), String> {
 /// Waits until all faults are over, and replaces what is damaged.
 async fn heal(cluster: &Cluster, reads_damage: bool) -> Result<(), String> {
     recover(cluster).await?;
-    // Reading finds damage, and hides that a scrub would not have: half of the runs do without.
+    // Reading detects damage and would mask a broken scrub, so half of the runs skip it.
     if reads_damage {
         cluster.audit_damaged().await;
     } else {

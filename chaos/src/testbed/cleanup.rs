@@ -123,7 +123,7 @@ impl Resources {
 impl ProcessId {
     fn of(pid: u32) -> Option<ProcessId> {
         let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
-        // The name before may contain anything.
+        // The preceding command name may contain any character.
         let (_, rest) = stat.rsplit_once(')')?;
         let mut fields = rest.split_whitespace();
         let state = fields.next()?;
@@ -139,7 +139,7 @@ impl ProcessId {
     fn kill(&self) {
         let Some(pid) = Pid::from_raw(self.pid as i32) else { return };
         let Ok(handle) = pidfd_open(pid, PidfdFlags::empty()) else { return };
-        // Looked at again: the handle may be that of a later process of the same number.
+        // Check again: the handle may refer to a later process with the same pid.
         if self.is_alive() && pidfd_send_signal(&handle, Signal::KILL).is_ok() {
             let within = Timespec { tv_sec: Duration::from_secs(5).as_secs() as i64, tv_nsec: 0 };
             let _ = poll(&mut [PollFd::new(&handle, PollFlags::IN)], Some(&within));

@@ -89,7 +89,7 @@ impl Disk {
             bail!("{} shares its space with others", self.root.display());
         }
         let ballast = File::create(self.ballast()).context("create the ballast")?;
-        // Others write meanwhile, and the file system needs some for itself: by ever smaller steps.
+        // Fill in ever smaller steps: other writers and file system metadata also take space.
         let (mut len, mut step) = (0, u64::MAX);
         while step >= BLOCK_BYTES {
             step = step.min(self.free_bytes()?.saturating_sub(leave));

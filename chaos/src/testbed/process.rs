@@ -86,7 +86,7 @@ impl Process {
             let signal = status.and_then(|status| status.signal());
             registry.change(host, life, |node| {
                 let killed = signal == Some(Signal::KILL.as_raw());
-                // One that gave its data up is not known by another id yet.
+                // A node that cleared its data has no new id yet.
                 let id = if node.id == 0 { node.cleared.last().copied() } else { Some(node.id) };
                 let wanted = killed || node.told || node.state == State::Removed;
                 if let Some(id) = id.filter(|_| !wanted) {

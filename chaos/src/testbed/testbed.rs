@@ -36,7 +36,7 @@ pub struct Testbed {
     library: Option<PathBuf>,
     left_out: Vec<String>,
     disk_work: DiskWork,
-    // Last: notes stay until everything they are about is gone.
+    // Dropped last, so that the file outlives the resources that it lists.
     cleanup: CleanupFile,
 }
 

@@ -36,7 +36,7 @@ impl Attachment {
         spec: &ConsumerSpec,
         mut qos: Qos,
     ) -> Result<Attachment, Rejection> {
-        // These the operator leaves alone.
+        // The operator never changes these properties.
         qos.change(&[
             (Property::AckWait, Some(spec.ack_wait_ms as i64)),
             (Property::MaxDeliveries, Some(spec.max_deliveries.into())),

@@ -172,7 +172,7 @@ impl<N: Net, E: Runtime> ConsumerClient<N, E> {
             };
             settler.settle(seqs, said).await?;
         }
-        // An error here may be about verdicts given long ago: the counts tell.
+        // An error here may concern earlier settlements, so the counts decide.
         let flushed = settler.flush().await;
         let after = settler.settlements();
         let given: u64 = groups.iter().map(|group| group.seqs.len() as u64).sum();

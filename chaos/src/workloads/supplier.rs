@@ -86,7 +86,7 @@ impl<N: Net, E: Runtime> Supplier<N, E> {
             () = after(&env, crash) => true,
             () = self.publish(&client) => false,
         };
-        // Whoever waited for answers is gone: they are not heard any more.
+        // A crashed supplier receives no further answers.
         client.close();
         for event in open(&self.journal).abandon() {
             let outcome = Outcome::Unknown("the supplier is gone".into());

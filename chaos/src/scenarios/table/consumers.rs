@@ -36,8 +36,8 @@ pub const ALL: &[Scenario] = &[
         load: one_never_acks,
         plan: |_| Plan::of(Span::ms(10_000, 15_000), [(kill(Target::Leader), Span::ms(0, 500))]),
         seconds: 90,
-        // Held is a hundredth of what is published. A node's own needs are some databases of the log,
-        // the history and two snapshots.
+        // The consumer holds 1 % of the published events. The rest of the allowance is for a few
+        // log databases, the history and two snapshots.
         rules: |rules| rules.disk_bytes_max = 200_000_000,
         required: &[("acked", 300_000)],
         ..DEFAULT

@@ -99,7 +99,7 @@ fn bulky(_: &mut fastrand::Rng) -> Load {
 
 fn choreography() -> Plan {
     let rounds = vec![
-        // The leader sleeps through its deposition; its successor dies; it wakes up.
+        // The leader is deposed while paused, its successor dies, and then it resumes.
         Round::one(pause(Target::Leader), Span::ms(1_500, 4_000)).and(
             Span::ms(1_000, 1_400),
             kill(Target::Leader),

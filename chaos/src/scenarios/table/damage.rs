@@ -141,7 +141,7 @@ pub const ALL: &[Scenario] = &[
         load: snapshots_soon,
         plan: |_| {
             let lost = |damaged_first| Fault::LostQuorum(LostQuorum { damaged_first });
-            // Longer than damaged nodes take to be let go where somebody can.
+            // Longer than a damaged node takes to be removed when a majority exists.
             Plan::of(SOON, [(lost(false), Span::ms(0, 500)), (lost(true), Span::ms(5_000, 7_000))])
         },
         required: &[("recovered_after_ms", 1), ("majority_kept_its_data", 1)],

@@ -54,7 +54,7 @@ pub const ALL: &[Scenario] = &[
     Scenario {
         name: "quick-transfers",
         guards: "a hand-over of the leadership holds suppliers up for a tenth of a second at most",
-        // A proxy takes milliseconds to find out who connects, and here everybody does.
+        // Proxies need milliseconds to identify a caller, and here all clients connect at once.
         testbed: NETWORK,
         plan: |_| {
             let transfer = Fault::Membership(Membership { change: Change::Transfer });

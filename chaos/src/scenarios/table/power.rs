@@ -137,7 +137,7 @@ pub const ALL: &[Scenario] = &[
             Plan::of(
                 soon,
                 [
-                    // Longer than a supplier tries on.
+                    // Longer than a supplier keeps retrying.
                     (full(Target::All, some), Span::ms(7_000, 10_000)),
                     (full(Target::Follower, 0), lasts),
                     (full(Target::Leader, some), lasts),

@@ -142,7 +142,7 @@ fn few(rng: &mut fastrand::Rng) -> Vec<Member> {
     let member = |number: usize| {
         let nodes = *pick(rng, &[1, 1, 3]);
         let nodes = if number == 0 { *pick(rng, &[1, 3]) } else { nodes };
-        // The first two always have something to tell each other.
+        // The first two members always exchange events.
         let selections: &[EventSelection] = match number {
             0..=2 => {
                 &[EventSelection::Everything, EventSelection::Everything, EventSelection::Rare]

@@ -117,7 +117,7 @@ async fn serve(mut listener: TcpListener, to: String, way: Route, seed: u64) {
                 Err(_) => tokio::task::yield_now().await,
             },
             Some(ended) = connections.join_next() => {
-                // It may have been a while ago.
+                // The refusal may be stale, so check again.
                 if ended.is_ok_and(|refused| refused) && is_refused(&to).await {
                     drop(listener);
                     listener = until_back(addr, &to).await;
@@ -208,7 +208,7 @@ async fn pass(
                 return;
             }
         }
-        // The end of a stream is news, too: it does not cross a partition.
+        // The end of a stream must not cross a partition either.
         arriving.open(link.0, link.1).await;
         let _ = to.shutdown().await;
     };
