@@ -158,8 +158,10 @@ async fn what_events_ask_for_comes_with_them() {
     // To the millisecond: the first may be as late.
     let first = &cluster.lines(&words).await[0]["seq"];
     assert!(*first == 1 || *first == 2, "{first}");
-    let past = ["proxy", "create", "default", "none", "--from", "time:+1h"];
-    assert_eq!(cluster.one(&past).await["start_seq"], 3);
+    let future = ["proxy", "create", "default", "none", "--from", "time:+1h"];
+    assert_eq!(cluster.run(&future).await.status.code(), Some(3), "it would get earlier events");
+    let past = ["proxy", "create", "default", "all", "--from", "time:-1h"];
+    assert_eq!(cluster.one(&past).await["start_seq"], 1);
 }
 
 #[tokio::test]

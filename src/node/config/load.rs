@@ -278,7 +278,7 @@ mod tests {
             ("[listen]\nport = 1", &[], &[], "setting 'listen' has a bad value"),
             ("qwertyuiop = 1", &[], &[], "unknown setting 'qwertyuiop'"),
             ("listen = ", &[], &[], "is not valid TOML"),
-            ("bootstrap = 2", &[], &[], "'2' is not a truth value"),
+            ("bootstrap = 2", &[], &[], "'2' is not a boolean"),
             ("bootstrap = \"perhaps\"", &[], &[], "'bootstrap' has a bad value"),
             ("snapshot_log_bytes = \"64XB\"", &[], &[], "'64XB' is not a size"),
             ("shutdown_grace_ms = -1", &[], &[], "'shutdown_grace_ms' has a bad value"),
