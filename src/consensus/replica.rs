@@ -35,7 +35,7 @@ use super::peer::addresses::Addresses;
 use super::peer::dial::{Dialer, PeerIdentity};
 use super::peer::network::Peers;
 use super::peer::versions::Versions;
-use super::propose::clock::SoftClock;
+use super::propose::clock::LogClock;
 use super::propose::clock_sync::ClockSync;
 use super::propose::proposer::{Done, Proposer};
 use super::raft::config::{RaftRuntime, Timing};
@@ -43,7 +43,7 @@ use super::raft::instance::{Raft, RaftWriter};
 use super::raft::log_store::RaftLog;
 use super::raft::state_machine::StateMachine;
 use super::shared_state::{Audit, SharedState};
-use super::snapshot::compaction::Compaction;
+use super::snapshot::policy::SnapshotScheduler;
 use super::snapshot::receive::Inbox;
 use super::snapshot::send::SnapshotSender;
 
@@ -110,7 +110,7 @@ struct Inner<E: RaftRuntime> {
     versions: Versions,
     detector: FailureDetector,
     proposer: Proposer,
-    clock: SoftClock<E>,
+    clock: LogClock<E>,
     leadership: Watch<Leadership>,
     space: Watch<DiskSpace>,
     /// The reason why publishes are blocked for lack of disk space, if they are.
@@ -164,7 +164,7 @@ pub async fn start_with_protocol<N: Net, E: RaftRuntime>(
     let bytes_per_s = options.snapshot_bytes_per_s.max(1);
     let payloads = Payloads::new(options.payload_cache_bytes, log.clone(), store);
     let shared = Arc::new(SharedState::new(payloads, options.snapshot_log_bytes));
-    let clock = SoftClock::new(env.clone());
+    let clock = LogClock::new(env.clone());
     let identity = PeerIdentity { node, cluster, token, incarnation };
     let addresses = Addresses::default();
     let versions = Versions::new(version_max.clamp(PROTOCOL_VERSION_MIN, PROTOCOL_VERSION));
@@ -247,7 +247,7 @@ pub async fn start_with_protocol<N: Net, E: RaftRuntime>(
         write_block,
         env: env.clone(),
     };
-    let compaction = Compaction {
+    let compaction = SnapshotScheduler {
         raft: raft.clone(),
         shared,
         waste_max: options.snapshot_log_bytes,
@@ -436,7 +436,7 @@ impl<E: RaftRuntime> Replica<E> {
         self.0.clock.wall()
     }
 
-    /// Soft time: the clock that stamps entries while this node leads.
+    /// Log time: the clock that stamps entries while this node leads.
     pub fn now(&self) -> Timestamp {
         self.0.clock.now()
     }

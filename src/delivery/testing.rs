@@ -1,4 +1,4 @@
-//! A machine without a cluster around it: what sessions and delivery are tested against.
+//! A fake `Cluster` for the tests of sessions and delivery: one state machine, without Raft.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;

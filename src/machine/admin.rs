@@ -7,8 +7,7 @@ use serde::{Deserialize, Serialize};
 use crate::types::{Name, Qos, Side, Subscription};
 
 /// Settings that an admin's proxies or lanes inherit unless they set their own. An OMG
-/// ConsumerAdmin groups the proxies of consumers, a SupplierAdmin the lanes of suppliers. (One
-/// sentence of the paper has it the other way round; its figure and OMG agree with this.)
+/// ConsumerAdmin groups the proxies of consumers, a SupplierAdmin the lanes of suppliers.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Admin {
     pub qos: Qos,

@@ -41,6 +41,7 @@
 //! Clones share slots, proxies, channels and lanes copy-on-write, so a snapshot is built from a
 //! clone while apply continues.
 #![deny(clippy::disallowed_types, clippy::disallowed_methods)]
+#![deny(clippy::float_arithmetic)]
 
 mod admin;
 mod apply;

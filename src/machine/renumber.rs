@@ -1,8 +1,8 @@
 //! New proxy ids for a restored or recovered cluster.
 //!
-//! Such a cluster gives sequences to new events that its predecessor gave to others. Every
-//! settlement names a proxy id, so with new ids no token of the predecessor settles anything, whichever
-//! client sends it. Like [`Machine::give_up`], this runs offline and is not a log command.
+//! Such a cluster reuses sequence numbers that its predecessor gave out after the backup. Every
+//! settlement names a proxy id, so with new ids no token of the predecessor settles anything,
+//! whichever client sends it. Like [`Machine::give_up`], this runs offline and is no log command.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

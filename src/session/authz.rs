@@ -1,5 +1,6 @@
 //! Authorization of clients that are member clusters. Each may use only the channels granted to it,
-//! and its lanes and proxies live in an admin of its own.
+//! and its lanes and proxies live in an admin of its own. The rules for single events are in
+//! `publishing.rs` (`check_sender`).
 
 use std::sync::Arc;
 

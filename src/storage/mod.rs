@@ -36,7 +36,7 @@ mod lock;
 pub mod log;
 mod open;
 pub mod register;
-mod registers;
+mod register_check;
 mod staging_dir;
 #[cfg(test)]
 mod tests;
@@ -54,7 +54,7 @@ pub use inspect::{Inspector, Register as RegisterLook};
 pub use lock::Released;
 pub use log::{Done, Entry, HighWaterMark, LogPiece, LogState, LogStore, WriterMode};
 pub use open::{Opened, Options, Storage, is_in_use, open, open_on, peek};
-pub use registers::Registers;
+pub use register_check::Registers;
 pub use staging_dir::StagingDir;
 
 // Former names, for programs that use them.

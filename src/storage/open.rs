@@ -13,7 +13,7 @@ use super::log::{
     recover,
 };
 use super::register::Register;
-use super::registers::Registers as NodeRegisters;
+use super::register_check::Registers as NodeRegisters;
 use crate::env::disk::{Disk, RealDisk};
 use crate::env::private;
 use crate::types::limits;

@@ -110,7 +110,7 @@ pub async fn start(
     (door.name, door.cluster) = ("bridge".into(), Some(identity.cluster));
     let handle = bridge::Handle::default();
     let suppliers = session::Suppliers::default();
-    let bridges = bridge::keep(bridge::HomeCluster {
+    let bridges = bridge::supervise(bridge::HomeCluster {
         net: net.clone(),
         env: env.clone(),
         facts: cluster.clone(),

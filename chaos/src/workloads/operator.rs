@@ -8,7 +8,7 @@ use std::time::Duration;
 use aqueduct::env::Runtime;
 use aqueduct::transport::Net;
 use aqueduct::types::{Code, Level, QosChange, Rejection};
-use aqueduct::wire::admin::read_wish;
+use aqueduct::wire::admin::parse_qos_spec;
 
 use super::actor::{Actor, LoadPhase};
 use super::{ConsumerSpec, OperatorSpec};
@@ -34,7 +34,7 @@ pub trait Control: Send + Sync + 'static {
 /// # Errors
 /// There is no such property for a proxy, or it cannot have that value.
 pub fn changes(properties: &QosProperties) -> Result<Vec<QosChange>, Rejection> {
-    read_wish(Level::Proxy, properties).map_err(|faults| {
+    parse_qos_spec(Level::Proxy, properties).map_err(|faults| {
         let faults: Vec<String> = faults.into_iter().map(|fault| fault.message).collect();
         Rejection::new(Code::InvalidQos, faults.join("; "))
     })

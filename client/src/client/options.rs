@@ -180,8 +180,8 @@ impl From<LaneChoice> for PublishOptions {
     }
 }
 
-/// The name, start position, filter and buffer limits of a consumer. The default is an ephemeral
-/// consumer of new events.
+/// The name, start position, filter and buffer limits of a consumer. The default is a plain
+/// subscriber of new events.
 #[derive(Debug, Clone)]
 pub struct SubscribeOptions {
     /// The name of a durable consumer. The cluster keeps its unsettled events in a *proxy* of this

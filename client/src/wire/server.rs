@@ -127,8 +127,8 @@ pub struct Attached {
     pub best_effort: bool,
 }
 
-/// The progress of a durable proxy, sent ahead of its deliveries. Also sent to an ephemeral
-/// consumer whose filter has skipped many events.
+/// The progress of a durable proxy, sent ahead of its deliveries. Also sent to a plain
+/// subscriber whose filter has skipped many events.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Backlog {
     /// The consumer's handle.

@@ -1,4 +1,4 @@
-//! The soft clock that stamps log entries.
+//! The log clock that stamps log entries.
 //!
 //! Replicated time advances with this node's monotonic clock and slews towards wall time by at most
 //! 10 %. It never runs backwards along the log, and a wrong wall clock does little harm. It jumps
@@ -49,7 +49,7 @@ impl Clock {
         Timestamp(leaned)
     }
 
-    /// Jumps forward to `time`, if that is later than soft time.
+    /// Jumps forward to `time`, if that is later than log time.
     pub fn catch_up(&mut self, time: Timestamp, monotonic: Duration, wall: Duration) {
         if time > self.now(monotonic, wall) {
             *self = Clock { stamp: time, at: monotonic };
@@ -57,23 +57,23 @@ impl Clock {
     }
 }
 
-/// A node's soft clock, shared by the state machine and the proposer.
+/// A node's log clock, shared by the state machine and the proposer.
 #[derive(Debug, Clone)]
-pub struct SoftClock<E> {
+pub struct LogClock<E> {
     clock: Arc<Mutex<Clock>>,
     env: E,
 }
 
-impl<E: Runtime> SoftClock<E> {
-    pub fn new(env: E) -> SoftClock<E> {
-        SoftClock { clock: Arc::default(), env }
+impl<E: Runtime> LogClock<E> {
+    pub fn new(env: E) -> LogClock<E> {
+        LogClock { clock: Arc::default(), env }
     }
 
     fn lock(&self) -> MutexGuard<'_, Clock> {
         self.clock.lock()
     }
 
-    /// Soft time.
+    /// Log time.
     pub fn now(&self) -> Timestamp {
         self.lock().now(self.env.monotonic(), self.env.wall())
     }
@@ -83,12 +83,12 @@ impl<E: Runtime> SoftClock<E> {
         Timestamp(micros(self.env.wall()))
     }
 
-    /// How far soft time is behind the wall clock here.
+    /// How far log time is behind the wall clock here.
     pub fn lag(&self) -> Duration {
         Duration::from_micros(self.wall().0.saturating_sub(self.now().0))
     }
 
-    /// Jumps forward to `time`, if that is later than soft time.
+    /// Jumps forward to `time`, if that is later than log time.
     pub fn catch_up(&self, time: Timestamp) {
         self.lock().catch_up(time, self.env.monotonic(), self.env.wall());
     }

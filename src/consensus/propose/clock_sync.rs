@@ -1,6 +1,6 @@
-//! Moves a new leader's soft clock forward after the whole cluster was down.
+//! Moves a new leader's log clock forward after the whole cluster was down.
 //!
-//! Soft time slews towards wall time by only 10 %, and after an outage or a rollback of the disks
+//! Log time slews towards wall time by only 10 %, and after an outage or a rollback of the disks
 //! it can be hours behind. A new leader then asks the voters for their wall clocks and jumps to the
 //! median, so that one wrong clock has no effect.
 
@@ -12,7 +12,7 @@ use openraft::async_runtime::WatchReceiver;
 use crate::transport::Net;
 use crate::types::Timestamp;
 
-use super::clock::SoftClock;
+use super::clock::LogClock;
 use crate::consensus::member::Member;
 use crate::consensus::peer::dial::Dialer;
 use crate::consensus::peer::link::Link;
@@ -25,17 +25,17 @@ const LAG_MAX: Duration = Duration::from_secs(1);
 /// Longest wait for a voter's time.
 const ASK_MAX: Duration = Duration::from_millis(300);
 
-/// Corrects the soft clock of a new leader.
+/// Corrects the log clock of a new leader.
 #[derive(Clone)]
 pub(crate) struct ClockSync<N, E: RaftRuntime> {
     pub raft: Raft<E>,
     pub dialer: Dialer<N>,
-    pub clock: SoftClock<E>,
+    pub clock: LogClock<E>,
     pub env: E,
 }
 
 impl<N: Net, E: RaftRuntime> ClockSync<N, E> {
-    /// Jumps to the voters' median time. Sends nothing if soft time is close to the local wall
+    /// Jumps to the voters' median time. Sends nothing if log time is close to the local wall
     /// clock, and changes nothing unless a majority answers.
     pub async fn catch_up(&self) {
         if self.clock.lag() <= LAG_MAX {

@@ -30,7 +30,7 @@ use crate::machine::{Batch, Command, Reply};
 use crate::schedule::Policy;
 use crate::types::{ChannelId, LaneId, Tenure, Timestamp, limits};
 
-use super::clock::SoftClock;
+use super::clock::LogClock;
 use super::order::{SchedulingRules, WaitingLane};
 use crate::consensus::error::ProposeError;
 use crate::consensus::member::Member;
@@ -116,7 +116,7 @@ impl Proposer {
     pub fn start<E: Runtime>(
         writer: impl EntryWriter,
         rules: impl SchedulingRules,
-        clock: SoftClock<E>,
+        clock: LogClock<E>,
         env: E,
     ) -> Proposer {
         let (events, inbox) = mpsc::unbounded_channel();
@@ -246,7 +246,7 @@ struct Task<E, W, R> {
     events: mpsc::UnboundedSender<ProposerEvent>,
     writer: W,
     rules: R,
-    clock: SoftClock<E>,
+    clock: LogClock<E>,
     env: E,
     next_ticket: u64,
     /// Until this monotonic time, settlements wait to share an entry with other commands.

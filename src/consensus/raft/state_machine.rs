@@ -21,7 +21,7 @@ use crate::types::Timestamp;
 use super::config::{Proposal, RaftLogId, RaftPayload, RaftRuntime, Replies, SnapshotMeta, Types};
 use super::entry::entry_id;
 use crate::consensus::payload::lookup::Payloads;
-use crate::consensus::propose::clock::SoftClock;
+use crate::consensus::propose::clock::LogClock;
 use crate::consensus::shared_state::SharedState;
 use crate::consensus::snapshot::build::{
     Builder, RaftSnapshot, SnapshotData, SnapshotHeader, held_snapshot,
@@ -30,14 +30,14 @@ use crate::consensus::snapshot::build::{
 /// The machine of this node, for openraft.
 pub(crate) struct StateMachine<E> {
     shared: Arc<SharedState>,
-    clock: SoftClock<E>,
+    clock: LogClock<E>,
     env: E,
     state: SnapshotHeader,
 }
 
 impl<E: RaftRuntime> StateMachine<E> {
     /// A machine that has applied nothing; openraft installs what is on disk.
-    pub fn new(shared: Arc<SharedState>, clock: SoftClock<E>, env: E) -> StateMachine<E> {
+    pub fn new(shared: Arc<SharedState>, clock: LogClock<E>, env: E) -> StateMachine<E> {
         StateMachine { shared, clock, env, state: SnapshotHeader::default() }
     }
 

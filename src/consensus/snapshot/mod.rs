@@ -2,8 +2,8 @@
 
 pub mod backup;
 pub mod build;
-pub mod compaction;
 pub mod marks;
+pub mod policy;
 pub mod receive;
 pub mod send;
 pub mod transfers;

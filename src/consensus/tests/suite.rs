@@ -10,7 +10,7 @@ use crate::storage::{self, Opened, Owner, Storage, WriterMode};
 use crate::types::{ClusterId, NodeId};
 
 use crate::consensus::payload::lookup::Payloads;
-use crate::consensus::propose::clock::SoftClock;
+use crate::consensus::propose::clock::LogClock;
 use crate::consensus::raft::config::Types;
 use crate::consensus::raft::log_store::RaftLog;
 use crate::consensus::raft::state_machine::StateMachine;
@@ -30,7 +30,7 @@ fn parts(opened: Opened) -> (Storage, RaftLog<TokioRuntime>, StateMachine<TokioR
     let (log, store) = (storage.log.clone(), storage.events.clone());
     let payloads = Payloads::new(1 << 20, log.clone(), store);
     let shared = Arc::new(SharedState::new(payloads, 1 << 20));
-    let machine = StateMachine::new(shared, SoftClock::new(env.clone()), env.clone());
+    let machine = StateMachine::new(shared, LogClock::new(env.clone()), env.clone());
     (storage, RaftLog::new(log, env), machine)
 }
 

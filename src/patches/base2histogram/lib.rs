@@ -1,9 +1,9 @@
-//! The histograms of openraft's statistics, in the place of the crate of the same name.
+//! A replacement for the crate `base2histogram`, which openraft uses for statistics.
 //!
-//! openraft records the sizes of its batches whether anybody asks for them or not. The crate it
-//! does that with prepares tables for sixteen degrees of precision, 25 MiB in each process, of which
-//! openraft uses the third smallest. Here a bucket is a power of two, and a histogram takes half a
-//! kibibyte. Only what openraft calls is here; the patch goes when the tables do (`Cargo.toml`).
+//! openraft always records its batch sizes. The original crate builds tables for sixteen degrees of
+//! precision, 25 MiB in each process, and openraft uses only one of them. Here a bucket is a power of
+//! two, and a histogram takes 512 bytes. This has only the functions that openraft calls. Remove the
+//! patch from `Cargo.toml` when the original no longer builds those tables.
 
 use std::fmt;
 use std::marker::PhantomData;

@@ -1,9 +1,9 @@
 //! Compaction: reclaims the space of events that no retained snapshot needs.
 //!
 //! A segment without needed events is dropped. A segment in which less than half of the bytes are
-//! needed is rewritten, so each copy frees more than it takes. The space is freed only at the
-//! commit, so on a nearly full disk compaction works in passes, each using the space that the
-//! previous one freed.
+//! needed (`Segment::is_sparse`) is rewritten, so each copy frees more than it takes. The space is
+//! freed only at the commit, so on a nearly full disk compaction works in passes, each using the
+//! space that the previous one freed.
 
 use std::sync::Arc;
 

@@ -48,7 +48,7 @@ impl Cursors {
         let mut legs = Vec::new();
         for number in 1..world.clusters.len() {
             let bridge = world.bridge(number);
-            legs.extend(bridge.wish().legs.iter().map(|leg| {
+            legs.extend(bridge.spec().legs.iter().map(|leg| {
                 let (from, to) =
                     if leg.way == Direction::Export { (number, 0) } else { (0, number) };
                 let (proxy, channel) = (bridge.proxy_name(leg), leg.source().clone());

@@ -146,7 +146,7 @@ impl World {
         let Some(leader) = global.leader().and_then(|slot| global.replica(slot)) else {
             return false;
         };
-        bridge.wish().legs.iter().filter(|leg| leg.way == Direction::Import).all(|leg| {
+        bridge.spec().legs.iter().filter(|leg| leg.way == Direction::Import).all(|leg| {
             let proxy = bridge.proxy_name(leg);
             leader.read(|machine| {
                 machine.channel_by_name(leg.source()).is_some_and(|at| at.proxy(&proxy).is_some())
@@ -166,7 +166,7 @@ impl World {
         let member = &self.clusters[number];
         let is_bound = |facts: &Machine| {
             let bridge = facts.bridges().next()?;
-            bridge.wish().legs.iter().find_map(|leg| bridge.mooring(leg)?.proxy)
+            bridge.spec().legs.iter().find_map(|leg| bridge.import_binding(leg)?.proxy)
         };
         let known =
             member.slots().into_iter().filter_map(|slot| member.replica(slot)?.read(is_bound));

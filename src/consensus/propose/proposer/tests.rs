@@ -59,7 +59,7 @@ fn bench() -> Bench {
 fn bench_in(env: impl Runtime) -> Bench {
     let (to_test, written) = mpsc::unbounded_channel();
     let (tell, told) = mpsc::unbounded_channel();
-    let proposer = Proposer::start(Fake(to_test), Definitions, SoftClock::new(env.clone()), env);
+    let proposer = Proposer::start(Fake(to_test), Definitions, LogClock::new(env.clone()), env);
     Bench { proposer, written, tell, told }
 }
 

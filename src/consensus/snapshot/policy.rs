@@ -41,7 +41,7 @@ const DUE_EVERY: Duration = Duration::from_millis(100);
 const QUIET_BYTES_PER_S: u64 = 16 << 10;
 
 /// Decides when snapshots are built and the log is purged.
-pub(crate) struct Compaction<E: RaftRuntime> {
+pub(crate) struct SnapshotScheduler<E: RaftRuntime> {
     pub raft: Raft<E>,
     pub shared: Arc<SharedState>,
     /// Waste on the disk beyond this is worth a snapshot.
@@ -56,7 +56,7 @@ struct LastCheck {
     again_in: Duration,
 }
 
-impl<E: RaftRuntime> Compaction<E> {
+impl<E: RaftRuntime> SnapshotScheduler<E> {
     /// Runs until openraft stops.
     pub async fn run(self) {
         let applied_bytes = self.shared.applied_bytes();
