@@ -1,7 +1,10 @@
 //! Time, tasks and randomness behind a trait, so that a simulation can replace tokio.
 
+use std::any::Any;
 use std::future::Future;
 use std::time::Duration;
+
+use futures::future::BoxFuture;
 
 /// The clock, task spawner and random source of a long-running component. Cheap to clone.
 ///
@@ -53,6 +56,8 @@ impl Default for TokioRuntime {
 
 impl Runtime for TokioRuntime {
     fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+        // Boxed, so that tokio's task machinery is compiled once and not for each future.
+        let task: BoxFuture<'static, ()> = Box::pin(task);
         tokio::spawn(task);
     }
 
@@ -76,6 +81,8 @@ impl Runtime for TokioRuntime {
         &self,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Option<T> {
-        tokio::task::spawn_blocking(work).await.ok()
+        let work: Box<dyn FnOnce() -> Box<dyn Any + Send> + Send> = Box::new(|| Box::new(work()));
+        let result = tokio::task::spawn_blocking(work).await.ok()?;
+        result.downcast().ok().map(|result| *result)
     }
 }
