@@ -2,10 +2,9 @@
 
 mod inspect;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use aqueduct::env::disk::{Disk, Keep, MemDisk};
@@ -40,8 +39,9 @@ struct Inner {
     sizes: Sizes,
     founders: u64,
     hosts: Mutex<BTreeMap<u64, Host>>,
-    /// The highest committed index inspected on any node.
-    looked_at: AtomicU64,
+    /// The committed indexes inspected on any node. Not only the highest: one node may purge an
+    /// entry before it is inspected, and another show it later.
+    inspected: Mutex<BTreeSet<u64>>,
 }
 
 /// A simulated machine: a disk and a clock that outlive its processes.
@@ -102,7 +102,7 @@ impl Cluster {
             sizes: founding.sizes,
             founders: founding.nodes,
             hosts: Mutex::default(),
-            looked_at: AtomicU64::new(0),
+            inspected: Mutex::default(),
         }));
         for slot in cluster.founders() {
             let at = slot as usize - 1;

@@ -1,7 +1,6 @@
 //! Queries on a simulated cluster: live nodes, the leader, and whether replicas agree.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::Ordering;
 
 use aqueduct::bridge::BridgeStatus;
 use aqueduct::consensus::Replica;
@@ -172,7 +171,7 @@ impl Cluster {
 
     /// Whether no node showed a committed entry of this index before.
     pub(in crate::sim) fn is_news(&self, index: u64) -> bool {
-        self.0.looked_at.fetch_max(index, Ordering::Relaxed) < index
+        self.0.inspected.lock().insert(index)
     }
 
     /// Stores the number of snapshots received since the node started, and returns the previous
