@@ -62,8 +62,8 @@ pub const ALL: &[Scenario] = &[
     },
     Scenario {
         name: "power-cuts-in-a-used-log",
-        guards: "power cuts while the log goes round in files that it has filled before: what these \
-                 held does not come back, and what was synced over it stays",
+        guards: "power cuts while log databases are created and purged in quick succession: synced \
+                 entries stay, and purged ones do not come back",
         testbed: TestbedNeeds { config: FREQUENT_SNAPSHOTS, ..IMAGES },
         load: |rng| {
             let mut load = bulky(rng);
