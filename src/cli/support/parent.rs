@@ -1,11 +1,12 @@
 //! Ties a node that `demo` or `bench` started to that process, so that it never outlives it.
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use rustix::process::{Pid, getppid};
 
 /// Asks the kernel to kill this process when its parent exits. Fails unless that is `parent`.
 #[cfg(target_os = "linux")]
 pub fn end_with(parent: u32) -> Result<()> {
+    use anyhow::Context;
     use rustix::process::{Signal, set_parent_process_death_signal};
     set_parent_process_death_signal(Some(Signal::KILL)).context("bind to the parent process")?;
     check_parent(parent)
