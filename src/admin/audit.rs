@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use super::context::AdminContext;
+use super::rejections::unexpected_reply;
 use crate::env::Runtime;
 use crate::machine::{Command, Reply};
 use crate::transport::Net;
@@ -67,11 +68,6 @@ impl<N: Net> AdminContext<N> {
 fn equal(nodes: &[NodeAudit]) -> bool {
     let first = nodes.first().and_then(|node| node.hash.as_ref());
     first.is_some() && nodes.iter().all(|node| node.ledger_ok && node.hash.as_ref() == first)
-}
-
-/// The error for a state machine reply that does not belong to its command.
-pub(super) fn unexpected_reply(reply: &Reply) -> Rejection {
-    Rejection::new(Code::BadRequest, format!("unexpected reply to the command: {reply:?}"))
 }
 
 #[cfg(test)]

@@ -5,8 +5,8 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use futures::future::join_all;
 
-use super::audit::unexpected_reply;
 use super::context::{AdminContext, after_change};
+use super::rejections::unexpected_reply;
 use crate::bridge::{BridgeState, BridgeStatus, LegBacklog, LegState};
 use crate::client::{AdminClient, AdminError, AdminOptions};
 use crate::delivery::MachinePair;

@@ -11,7 +11,7 @@ use tarpc::context::Context;
 
 use super::backups::Backups;
 use super::clusters::Reports;
-use super::qos::unknown_channel;
+use super::rejections::unknown_channel;
 use super::report;
 use crate::bridge;
 use crate::client::admin::{DialError, dial_admin};

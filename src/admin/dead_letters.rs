@@ -3,9 +3,9 @@
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 
-use super::audit::unexpected_reply;
 use super::context::AdminContext;
-use super::qos::unknown_channel;
+use super::rejections::{unexpected_reply, unknown_channel};
+use super::report::dead_letter_ledger;
 use crate::env::Runtime;
 use crate::machine::{
     Channel, Command, DeadLetter, DeadLetterEffect, DeadLetterRun, Machine, ReplayTo, Reply, Slot,
@@ -36,7 +36,7 @@ impl<N: Net> AdminContext<N> {
             let letters = letters.filter_map(|(seq, letter)| {
                 Some(report(machine, seq, letter, &channel.slot(seq)?, now_us))
             });
-            Ok(DeadLetterList { ledger: ledger(channel), letters: letters.collect() })
+            Ok(DeadLetterList { ledger: dead_letter_ledger(channel), letters: letters.collect() })
         })
     }
 
@@ -157,20 +157,6 @@ fn unknown_dead_letter(dead: &Name, seq: Seq) -> Rejection {
     let message = format!("channel '{dead}' has no dead letter {seq}");
     Rejection::new(Code::BadRequest, message)
         .hint(format!("list them with `aqueduct dead ls {dead}`"))
-}
-
-/// The ledger of a dead-letter channel.
-pub fn ledger(channel: &Channel) -> DeadLetterLedger {
-    let counts = channel.dead_letter_counts();
-    DeadLetterLedger {
-        dead_channel: channel.name().clone(),
-        kept: channel.dead_letter_count(),
-        kept_bytes: channel.retained().bytes,
-        replayed: counts.replayed,
-        dropped: counts.dropped,
-        pushed_out: counts.pushed_out,
-        lost: counts.lost,
-    }
 }
 
 fn empty_ledger(dead_channel: Name) -> DeadLetterLedger {

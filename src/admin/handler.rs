@@ -8,7 +8,7 @@ use futures::future::{self, BoxFuture};
 use tarpc::context::Context;
 
 use super::context::{AdminContext, after_change};
-use super::qos::unknown_proxy;
+use super::rejections::unknown_proxy;
 use super::report;
 use crate::consensus::ClientRoute;
 use crate::machine::Command;

@@ -25,6 +25,7 @@ mod former;
 mod handler;
 mod membership;
 mod qos;
+mod rejections;
 mod report;
 mod unavailable;
 

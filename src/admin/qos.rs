@@ -1,7 +1,7 @@
 //! Admin operations on QoS properties, admins and proxies.
 
-use super::audit::unexpected_reply;
 use super::context::{AdminContext, after_change};
+use super::rejections::{unexpected_reply, unknown_channel, unknown_proxy};
 use super::report;
 use crate::machine::{self, Admin, Channel, Command, Lane, Machine, Proxy, Reply};
 use crate::transport::Net;
@@ -341,19 +341,6 @@ fn cut(reply: Reply) -> Result<Cut, Rejection> {
 
 fn find_channel<'a>(machine: &'a Machine, name: &Name) -> Result<&'a Channel, Rejection> {
     machine.channel_by_name(name).ok_or_else(|| unknown_channel(name))
-}
-
-/// The rejection for a channel that does not exist.
-pub fn unknown_channel(name: &Name) -> Rejection {
-    Rejection::new(Code::UnknownChannel, format!("there is no channel '{name}'"))
-        .hint("list them with `aqueduct channel ls`")
-}
-
-/// The rejection for a proxy that does not exist.
-pub fn unknown_proxy(channel: &Name, proxy: &Name) -> Rejection {
-    let message = format!("channel '{channel}' has no durable consumer '{proxy}'");
-    Rejection::new(Code::UnknownProxy, message)
-        .hint(format!("list them with `aqueduct proxy ls {channel}`"))
 }
 
 fn unknown_lane(channel: &Name, lane: &Name) -> Rejection {

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use super::dead_letters;
 use crate::consensus;
 use crate::delivery::{MachinePair, ProxyStats, Stats};
 use crate::intake::LaneTurns;
@@ -50,11 +49,25 @@ fn last_seq(channel: &Channel) -> Seq {
     if channel.accepted() == 0 { 0 } else { channel.next_seq() - 1 }
 }
 
+/// The ledger of a dead-letter channel.
+pub fn dead_letter_ledger(channel: &Channel) -> DeadLetterLedger {
+    let counts = channel.dead_letter_counts();
+    DeadLetterLedger {
+        dead_channel: channel.name().clone(),
+        kept: channel.dead_letter_count(),
+        kept_bytes: channel.retained().bytes,
+        replayed: counts.replayed,
+        dropped: counts.dropped,
+        pushed_out: counts.pushed_out,
+        lost: counts.lost,
+    }
+}
+
 /// The dead-letter ledger of a channel, or of a dead-letter channel itself.
 fn dead_letters(machine: &Machine, channel: &Channel) -> Option<DeadLetterLedger> {
     match channel.is_dead_letters() {
-        true => Some(dead_letters::ledger(channel)),
-        false => machine.channel_by_name(&channel.name().dead_letter()).map(dead_letters::ledger),
+        true => Some(dead_letter_ledger(channel)),
+        false => machine.channel_by_name(&channel.name().dead_letter()).map(dead_letter_ledger),
     }
 }
 
