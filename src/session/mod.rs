@@ -7,7 +7,7 @@
 //! ```
 //!
 //! [`Session`] does no I/O: it validates every client message, tracks open lanes and attached
-//! consumers, and turns replies into answers. [`serve`] runs it as one task per client, which reads
+//! consumers, and turns replies into answers. [`serve()`] runs it as one task per client, which reads
 //! frames, proposes commands, loads payloads and writes frames.
 //!
 //! Invariants:

@@ -55,8 +55,8 @@ pub struct Handling {
     ///
     /// The body is on stdin. The attributes are in the variables EVENT_CHANNEL, EVENT_SEQ,
     /// EVENT_DOMAIN, EVENT_TYPE, EVENT_NAME, EVENT_PRIORITY, EVENT_ACCEPTED, EVENT_DELIVERY,
-    /// EVENT_MAYBE_REDELIVERED, EVENT_FENCING_TOKEN, EVENT_DEAD_LETTER_REASON, EVENT_HEADER_<NAME>
-    /// and EVENT_FIELD_<NAME>.
+    /// EVENT_MAYBE_REDELIVERED, EVENT_FENCING_TOKEN, EVENT_DEAD_LETTER_REASON, EVENT_HEADER_*
+    /// and EVENT_FIELD_*, where * is the name in upper case.
     #[arg(long, value_name = "COMMAND", value_parser = NonEmptyStringValueParser::new())]
     #[arg(conflicts_with_all = ["raw", "cloud_events"])]
     pub exec: Option<String>,
