@@ -24,6 +24,8 @@ pub mod dispatch;
 #[doc(hidden)]
 pub mod env;
 #[doc(hidden)]
+pub mod filter;
+#[doc(hidden)]
 pub mod intake;
 #[doc(hidden)]
 pub mod machine;

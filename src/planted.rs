@@ -333,6 +333,18 @@ bugs! {
     ExpiredTwice, "expired-twice", Simulation,
         "An expiry out of turn is counted, and once more when the floor passes it.",
         "each expiry is counted once";
+
+    // Filters.
+    FilterWatermarkIgnored, "filter-watermark-ignored", Simulation,
+        "Every event that is not known to pass a filter is filtered, evaluated or not.",
+        "a consumer gets exactly the events that match";
+    FilterEditKeepsWatermark, "filter-edit-keeps-watermark", Simulation,
+        "A changed filter continues where the old one stopped: the events before were evaluated.",
+        "a consumer gets exactly the events that match";
+    UnreadableIsFiltered, "unreadable-is-filtered",
+        Test("delivery::tests::filters::an_unreadable_payload_stops_only_the_proxies_that_wait_for_it"),
+        "An event that cannot be read has no attributes, so it does not pass.",
+        "a consumer gets exactly the events that match";
 }
 
 impl std::str::FromStr for Bug {

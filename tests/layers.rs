@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 const LAYERS: &[&[&str]] = &[
     &["planted", "runtime"],
     &["types"],
-    &["schedule", "env"],
+    &["schedule", "env", "filter"],
     &["machine", "dispatch", "intake", "wire", "transport", "storage"],
     &["consensus", "client"],
     &["delivery"],

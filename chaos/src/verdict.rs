@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::history::{DropReason, Outcome, Record, Stage, What};
+use crate::history::{DropReason, Ending, Outcome, Record, Stage, What};
 
 /// A violation of an invariant.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -156,6 +156,14 @@ pub fn cover(coverage: &mut Coverage, record: &Record) {
             let key = match judgement {
                 DropReason::Expired => "judged_expired",
                 DropReason::Discarded => "judged_discarded",
+            };
+            *coverage.entry(key.into()).or_default() += seqs.len() as u64;
+            return;
+        }
+        What::Excluded { ending, seqs, .. } => {
+            let key = match ending {
+                Ending::Filtered => "filtered",
+                Ending::DeadLettered => "filter_dead_letters",
             };
             *coverage.entry(key.into()).or_default() += seqs.len() as u64;
             return;

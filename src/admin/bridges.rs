@@ -11,16 +11,18 @@ use crate::bridge::{BridgeState, BridgeStatus, LegBacklog, LegState};
 use crate::client::{AdminClient, AdminError, AdminOptions};
 use crate::delivery::MachinePair;
 use crate::env::Runtime;
+use crate::filter;
 use crate::machine::{Bridge, Command, Reply};
 use crate::transport::Net;
 use crate::types::{
     BridgeId, BridgeSpec, ClusterId, Code, Direction, Leg, Name, Rejection, Timestamp,
+    needs_filters,
 };
-use crate::wire::ROUTES_SINCE;
 use crate::wire::admin::{
     BridgeChange, BridgeLag, BridgeList, BridgeRemoved, BridgeReport, ClusterNode, ClusterReport,
     LegReport,
 };
+use crate::wire::{FILTERS_SINCE, ROUTES_SINCE};
 
 /// The time limit for removing a bridge's proxies at the peer.
 const PEER_WAIT: Duration = Duration::from_secs(3);
@@ -37,6 +39,10 @@ impl<N: Net> AdminContext<N> {
             return Err(Rejection::new(Code::VersionMismatch, message).hint(
                 "upgrade all nodes, and take protocol_version_max out of their configuration",
             ));
+        }
+        spec.legs.iter().try_for_each(|leg| filter::check(&leg.types))?;
+        if spec.legs.iter().any(|leg| needs_filters(&spec.qos, &leg.types)) {
+            self.replica().check_version(FILTERS_SINCE, "filters")?;
         }
         spec.tag = self.env().random();
         let command = Command::DefineBridge { name: name.clone(), wish: Box::new(spec) };
@@ -188,7 +194,7 @@ impl<N: Net> AdminContext<N> {
                 way: leg.way,
                 local: leg.local.clone(),
                 remote: leg.remote.clone(),
-                types: leg.types.clone(),
+                types: leg.types.without_filter(),
                 proxy,
                 lag_events: waiting.events,
                 lag_s: waiting.since.map_or(0.0, |since| now.millis_since(since) as f64 / 1000.0),

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use futures::future::join_all;
 use tarpc::client::RpcError;
 use tarpc::context::Context;
+use tokio::sync::oneshot;
 
 use super::backups::Backups;
 use super::clusters::Reports;
@@ -18,14 +19,15 @@ use crate::client::admin::{DialError, dial_admin};
 use crate::consensus::{
     ClientRoute, LEADER_WAIT, Leadership, Member, MemberInfo, ProposeError, Replica, Timing, route,
 };
-use crate::delivery::{self, MachinePair};
+use crate::delivery::{self, BestEffort, Cluster, MachinePair};
 use crate::env::{Runtime, TokioRuntime, Watch};
 use crate::machine::{Command, Reply};
 use crate::session;
 use crate::transport::Net;
 use crate::types::{ClusterId, Code, Name, NodeId, Rejection};
 use crate::wire::admin::{
-    AdminServiceClient, Answer, ChannelReport, ClusterStatus, NodeReport, Role, SnapshotReport,
+    AdminServiceClient, AdminServiceRequest, AdminServiceResponse, Answer, ChannelReport,
+    ClusterStatus, NodeReport, Role, SnapshotReport,
 };
 use crate::wire::{Hello, Service};
 
@@ -154,6 +156,15 @@ impl<N: Net> AdminContext<N> {
         &self.0.options.bridges
     }
 
+    pub(super) fn delivery(&self) -> &delivery::Handle {
+        &self.0.options.delivery
+    }
+
+    /// The replica together with the events of best-effort channels.
+    pub(super) fn events_cluster(&self) -> BestEffort<Replica<TokioRuntime>> {
+        BestEffort::sharing(self.replica().clone(), self.0.options.transient.clone())
+    }
+
     pub(super) fn net(&self) -> N {
         self.0.options.net.clone()
     }
@@ -260,6 +271,18 @@ impl<N: Net> AdminContext<N> {
         }
     }
 
+    /// Like [`Self::propose`], for a command about events, which may be those of a best-effort
+    /// channel.
+    pub(super) async fn submit(&self, command: Command) -> Result<Reply, Rejection> {
+        let (tell, told) = oneshot::channel();
+        let done = move |result| drop(tell.send(result));
+        self.events_cluster().submit(SOURCE, command, Box::new(done));
+        match told.await.unwrap_or_else(|_| Err(ProposeError::TenureLost.into()))? {
+            Reply::Rejected(rejection) => Err(rejection),
+            reply => Ok(reply),
+        }
+    }
+
     /// Connects to a member's peer port and runs `ask` there. A lost answer is reported as
     /// `TenureLost`, which tells the client that the outcome is unknown.
     pub async fn ask<T, Asked>(
@@ -271,6 +294,25 @@ impl<N: Net> AdminContext<N> {
     where
         Asked: Future<Output = Result<Result<T, Rejection>, RpcError>>,
     {
+        let (service, _) = self.dial(member).await?;
+        ask(service, context_until(deadline)).await.map_err(|error| answer_lost(member, &error))?
+    }
+
+    /// Forwards a request to the leader, unless that is too old to understand it.
+    pub(super) async fn forward(
+        &self,
+        leader: &Member,
+        deadline: Instant,
+        request: AdminServiceRequest,
+    ) -> Result<AdminServiceResponse, Rejection> {
+        let (service, version) = self.dial(leader).await?;
+        request.check_version(&format!("the leader, node {},", leader.id), version)?;
+        let response = service.send(context_until(deadline), request).await;
+        response.map_err(|error| answer_lost(leader, &error))
+    }
+
+    /// Connects to a member's peer port. Also returns the negotiated protocol version.
+    async fn dial(&self, member: &Member) -> Result<(AdminServiceClient, u16), Rejection> {
         let options = &self.0.options;
         let hello = Hello {
             version_max: options.replica.protocol_version(),
@@ -291,17 +333,7 @@ impl<N: Net> AdminContext<N> {
                 welcome.node, member.peer_addr, member.id
             )));
         }
-        let mut context = Context::current();
-        context.deadline = deadline;
-        match ask(service, context).await {
-            Ok(answer) => answer,
-            // The request may have arrived.
-            Err(error) => Err(Rejection::new(
-                Code::TenureLost,
-                format!("the request was forwarded to {member}, whose answer was lost: {error}"),
-            )
-            .hint("check whether it took effect before trying again")),
-        }
+        Ok((service, welcome.version))
     }
 
     /// Asks all other members in parallel, while `here` answers for this node. The results are
@@ -476,6 +508,19 @@ pub(super) fn after_change(rejection: Rejection) -> Rejection {
     let message = format!("the change was made, but now {}", rejection.message);
     Rejection::new(Code::TenureLost, message)
         .hint("another client changed the same object at the same time")
+}
+
+fn context_until(deadline: Instant) -> Context {
+    let mut context = Context::current();
+    context.deadline = deadline;
+    context
+}
+
+/// The rejection for a request to a member that may have arrived.
+fn answer_lost(member: &Member, error: &RpcError) -> Rejection {
+    let message = format!("the request was forwarded to {member}, whose answer was lost: {error}");
+    Rejection::new(Code::TenureLost, message)
+        .hint("check whether it took effect before trying again")
 }
 
 fn unreachable_member(why: String) -> Rejection {

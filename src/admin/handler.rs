@@ -15,8 +15,8 @@ use crate::machine::Command;
 use crate::transport::Net;
 use crate::types::{Code, Name, Rejection, TokenDigest};
 use crate::wire::admin::{
-    AdminServiceClient, AdminServiceRequest as Request, AdminServiceResponse as Response, Answer,
-    BackupBegun, ChannelList, ChannelReport, Members, RequestHandler, mismatched_response,
+    AdminServiceRequest as Request, AdminServiceResponse as Response, Answer, BackupBegun,
+    ChannelList, ChannelReport, Members, RequestHandler, mismatched_response,
 };
 
 /// Who is at the other end of an admin connection.
@@ -66,10 +66,7 @@ impl<N: Net> RequestHandler for AdminHandler<N> {
                     Err(Rejection::new(Code::NoLeader, message).hint("try again"))
                 }
                 ClientRoute::Elsewhere(leader) => {
-                    let forward = |client: AdminServiceClient, context| async move {
-                        client.send(context, request).await.map(Ok)
-                    };
-                    self.admin.ask(&leader, context.deadline, forward).await
+                    self.admin.forward(&leader, context.deadline, request).await
                 }
             }
         })
@@ -176,6 +173,33 @@ impl<N: Net> AdminHandler<N> {
             }
             Request::Subscribe { target, add, remove } => {
                 Response::Subscribe(self.changed(admin.subscribe(&target, add, remove).await))
+            }
+
+            Request::SetFilter { target, filter } => {
+                let changed = admin.set_filter(&target, filter.as_deref()).await;
+                Response::SetFilter(self.changed(changed))
+            }
+            Request::Filters { channel } => {
+                Response::Filters(self.read(admin.filters(&channel)).await)
+            }
+            Request::BridgeFilters {} => {
+                Response::BridgeFilters(self.read(async { Ok(admin.bridge_filters()) }).await)
+            }
+            Request::Explain { channel, seq, proxy } => {
+                Response::Explain(self.read(admin.explain(&channel, seq, proxy.as_ref())).await)
+            }
+            Request::Events { channel, query } => {
+                Response::Events(self.read(admin.events(&channel, &query)).await)
+            }
+            Request::Event { channel, seq } => {
+                Response::Event(self.read(admin.event(&channel, seq)).await)
+            }
+            Request::Purge { channel, proxy, filter, cursor } => {
+                let purged = admin.purge(&channel, &proxy, filter.as_deref(), cursor).await;
+                Response::Purge(self.changed(purged))
+            }
+            Request::Seek { channel, proxy, start } => {
+                Response::Seek(self.changed(admin.seek(&channel, &proxy, start).await))
             }
 
             Request::BackupBegin {} => Response::BackupBegin(self.begin_backup(context).await),

@@ -21,12 +21,17 @@ mod bridges;
 mod clusters;
 mod context;
 mod dead_letters;
+mod events;
+mod explain;
+mod filters;
 mod former;
 mod handler;
 mod membership;
 mod qos;
 mod rejections;
+mod repair;
 mod report;
+mod scan;
 mod unavailable;
 
 use std::sync::Arc;
@@ -35,6 +40,7 @@ use futures::StreamExt;
 use tarpc::server::{BaseChannel, Channel};
 
 pub use context::{AdminContext, LocalNode, Options};
+pub(crate) use filters::unevaluated;
 pub use handler::{AdminHandler, Caller};
 pub use unavailable::UnavailableHandler;
 

@@ -1,18 +1,24 @@
 //! Admin operations on QoS properties, admins and proxies.
 
+mod target;
+
+use self::target::unknown_admin;
+pub(super) use self::target::{ResolvedTarget, find_channel};
 use super::context::{AdminContext, after_change};
-use super::rejections::{unexpected_reply, unknown_channel, unknown_proxy};
+use super::rejections::{unexpected_reply, unknown_proxy};
 use super::report;
-use crate::machine::{self, Admin, Channel, Command, Lane, Machine, Proxy, Reply};
+use crate::filter;
+use crate::machine::{self, Channel, Command, Machine, Proxy, Reply};
 use crate::transport::Net;
 use crate::types::{
-    Code, EventType, Level, Name, Property, Qos, QosChange, Rejection, Side, Subscription,
+    Code, EventType, Level, Name, Property, Qos, QosKey, QosSetting, Rejection, Side, Subscription,
     TypePattern,
 };
+use crate::wire::FILTERS_SINCE;
 use crate::wire::admin::{
     AdminChanged, AdminList, AdminReport, ChannelReport, Cut, OfferedType, OfferedTypes,
-    PropertyReport, PropertyValue, ProxyCreated, ProxySpec, QosFault, QosReport, QosSet, QosSource,
-    QosSpec, QosValidation, Subscribed, Suspension, Target, parse_qos_spec, unit,
+    PropertyReport, PropertyValue, ProxyCreated, ProxySpec, QosFault, QosReport, QosSet, QosSpec,
+    QosValidation, Subscribed, Suspension, Target,
 };
 
 impl<N: Net> AdminContext<N> {
@@ -30,10 +36,11 @@ impl<N: Net> AdminContext<N> {
     ) -> Result<QosValidation, Rejection> {
         let (of, level) = (self.machine_target(target)?, target.level());
         let mut answer = QosValidation::new(level, requested);
-        let changes = parse_qos_spec(level, requested).unwrap_or_default();
-        for ((name, value), change) in requested.iter().zip(&changes) {
-            let change = std::slice::from_ref(change);
-            let checked = self.replica().read(|machine| machine.check_change(&of, change));
+        let settings = QosValidation::settings(level, requested).unwrap_or_default();
+        for ((name, value), setting) in requested.iter().zip(settings) {
+            let checked = self.check_known(setting.0).and_then(|()| {
+                self.replica().read(|machine| machine.check_settings(&of, &[setting]))
+            });
             if let Err(rejection) = checked {
                 answer.errors.push(QosFault::for_now(name, value, &rejection));
             }
@@ -44,9 +51,9 @@ impl<N: Net> AdminContext<N> {
 
     /// Sets all properties of `requested`, or none.
     pub async fn set_qos(&self, target: &Target, requested: &QosSpec) -> Result<QosSet, Rejection> {
-        let changes = parse_changes(target.level(), requested, &target.to_string())?;
+        let settings = self.settings(target.level(), requested, &target.to_string())?;
         let of = self.machine_target(target)?;
-        let cut = cut(self.propose(Command::SetQos { target: of, changes }).await?)?;
+        let cut = cut(self.propose(set_command(of, settings)).await?)?;
         Ok(QosSet { report: self.qos(target).await.map_err(after_change)?, cut })
     }
 
@@ -56,8 +63,8 @@ impl<N: Net> AdminContext<N> {
         name: &Name,
         requested: &QosSpec,
     ) -> Result<ChannelReport, Rejection> {
-        let changes = parse_changes(Level::Channel, requested, &format!("channel '{name}'"))?;
-        let command = Command::CreateChannel { name: name.clone(), qos: qos_of(&changes) };
+        let settings = self.settings(Level::Channel, requested, &format!("channel '{name}'"))?;
+        let command = Command::CreateChannel { name: name.clone(), qos: Qos::from_iter(settings) };
         match self.propose(command).await? {
             Reply::ChannelCreated { .. } => self.channel(name).await.map_err(after_change),
             other => Err(unexpected_reply(&other)),
@@ -82,9 +89,10 @@ impl<N: Net> AdminContext<N> {
         types: Subscription,
     ) -> Result<AdminChanged, Rejection> {
         let level = side.admin_level();
-        let changes = parse_changes(level, requested, &format!("{level} '{name}'"))?;
+        let settings = self.settings(level, requested, &format!("{level} '{name}'"))?;
+        self.check_filter_of(&types)?;
         let id = self.replica().read(|machine| find_channel(machine, channel).map(Channel::id))?;
-        let (name, qos) = (name.clone(), qos_of(&changes));
+        let (name, qos) = (name.clone(), Qos::from_iter(settings));
         let command = Command::CreateAdmin { channel: id, side, name: name.clone(), qos, types };
         let cut = cut(self.propose(command).await?)?;
         let admin = self.admin(channel, side, &name).map_err(after_change)?;
@@ -121,7 +129,8 @@ impl<N: Net> AdminContext<N> {
         requested: ProxySpec,
     ) -> Result<ProxyCreated, Rejection> {
         let ProxySpec { name, start, admin, qos, types } = requested;
-        let changes = parse_changes(Level::Proxy, &qos, &format!("proxy '{name}'"))?;
+        let settings = self.settings(Level::Proxy, &qos, &format!("proxy '{name}'"))?;
+        self.check_filter_of(&types)?;
         let id = self.replica().read(|machine| find_channel(machine, channel).map(Channel::id))?;
         // A proxy that exists keeps its position.
         if self
@@ -132,7 +141,7 @@ impl<N: Net> AdminContext<N> {
                 .read_state(|machines| machines.of(id).channel(id).map_or(1, Channel::next_seq));
             start.check(channel, next_seq, self.replica().now())?;
         }
-        let (qos, known) = (qos_of(&changes), name.clone());
+        let (qos, known) = (Qos::from_iter(settings), name.clone());
         let command = Command::CreateProxy { channel: id, name, start, admin, qos, types };
         match self.propose(command).await? {
             Reply::ProxyReady { start_seq, created, .. } => {
@@ -166,7 +175,7 @@ impl<N: Net> AdminContext<N> {
             let found = ResolvedTarget::new(machine, target)?;
             let admin = found.admin.as_ref().map(|(_, _, admin)| &admin.types);
             let types = found.proxy.map(Proxy::types).or(admin);
-            Ok::<_, Rejection>(types.cloned().unwrap_or_default())
+            Ok::<_, Rejection>(types.map(Subscription::without_filter).unwrap_or_default())
         });
         let types = types.map_err(after_change)?;
         let (channel, level, name) = (target.channel().clone(), target.level(), target.name());
@@ -188,72 +197,38 @@ impl<N: Net> AdminContext<N> {
         })
     }
 
-    fn machine_target(&self, target: &Target) -> Result<machine::Target, Rejection> {
-        self.replica()
-            .read(|machine| ResolvedTarget::new(machine, target).map(|found| found.target()))
-    }
-}
-
-/// A target, resolved together with the levels that it inherits from.
-struct ResolvedTarget<'a> {
-    level: Level,
-    channel: &'a Channel,
-    /// The target admin, or the admin of the target proxy or lane.
-    admin: Option<(Side, Name, Admin)>,
-    proxy: Option<&'a Proxy>,
-    lane: Option<&'a Lane>,
-}
-
-impl<'a> ResolvedTarget<'a> {
-    fn new(machine: &'a Machine, target: &Target) -> Result<ResolvedTarget<'a>, Rejection> {
-        let name = target.channel();
-        let channel = find_channel(machine, name)?;
-        let (mut proxy, mut lane) = (None, None);
-        let admin = match target {
-            Target::Channel { .. } => None,
-            Target::Admin { side, admin, .. } => Some((*side, admin)),
-            Target::Proxy { proxy: known, .. } => {
-                let found = channel.proxy(known).and_then(|id| machine.proxy(id));
-                let found = proxy.insert(found.ok_or_else(|| unknown_proxy(name, known))?);
-                Some((Side::Consumer, found.admin()))
-            }
-            Target::Lane { lane: known, .. } => {
-                let found = channel.lane(known).and_then(|id| machine.lane(id));
-                let found = lane.insert(found.ok_or_else(|| unknown_lane(name, known))?);
-                Some((Side::Supplier, found.admin()))
-            }
-        };
-        let admin = match admin {
-            None => None,
-            Some((side, known)) => {
-                let found = channel.admins().get(side, known);
-                let found = found.ok_or_else(|| unknown_admin(name, side, known))?;
-                Some((side, known.clone(), found))
-            }
-        };
-        Ok(ResolvedTarget { level: target.level(), channel, admin, proxy, lane })
+    /// Parses `requested`, and checks that every member knows its properties.
+    fn settings(
+        &self,
+        level: Level,
+        requested: &QosSpec,
+        what: &str,
+    ) -> Result<Vec<QosSetting>, Rejection> {
+        let settings = parse_settings(level, requested, what)?;
+        settings.iter().try_for_each(|(key, _)| self.check_known(*key))?;
+        Ok(settings)
     }
 
-    fn target(&self) -> machine::Target {
-        let channel = self.channel.id();
-        match (self.proxy, self.lane, &self.admin) {
-            (Some(proxy), ..) => machine::Target::Proxy(proxy.id()),
-            (_, Some(lane), _) => machine::Target::Lane(lane.id()),
-            (.., Some((side, name, _))) => machine::Target::Admin(channel, *side, name.clone()),
-            (.., None) => machine::Target::Channel(channel),
+    fn check_known(&self, key: QosKey) -> Result<(), Rejection> {
+        match key.since() {
+            0 => Ok(()),
+            since => self.replica().check_version(since, key.definition().name),
         }
     }
 
-    /// The properties set at each level, from the target's own up to the channel's.
-    fn levels(&self) -> Vec<(QosSource, &Qos)> {
-        let proxy = self.proxy.map(|proxy| (QosSource::Proxy, proxy.qos()));
-        let lane = self.lane.map(|lane| (QosSource::Lane, lane.qos()));
-        let admin = self.admin.as_ref().map(|(side, _, admin)| match side {
-            Side::Consumer => (QosSource::Admin, &admin.qos),
-            Side::Supplier => (QosSource::SupplierAdmin, &admin.qos),
-        });
-        let channel = Some((QosSource::Channel, self.channel.qos()));
-        [proxy, lane, admin, channel].into_iter().flatten().collect()
+    /// Checks that a filter, if there is one, is valid, and that every member can store it.
+    fn check_filter_of(&self, subscription: &Subscription) -> Result<(), Rejection> {
+        if subscription.filter().is_none() {
+            return Ok(());
+        }
+        filter::check(subscription)?;
+        self.replica().check_version(FILTERS_SINCE, "filters")
+    }
+
+    /// The state machine's name for a target.
+    pub(super) fn machine_target(&self, target: &Target) -> Result<machine::Target, Rejection> {
+        self.replica()
+            .read(|machine| ResolvedTarget::new(machine, target).map(|found| found.target()))
     }
 }
 
@@ -262,7 +237,7 @@ fn qos_report(machine: &Machine, target: &Target) -> Result<QosReport, Rejection
     let levels = found.levels();
     let settable = Property::all().iter().filter(|spec| spec.levels.contains(&found.level));
     let mut properties: Vec<PropertyReport> =
-        settable.map(|spec| property_report(spec.property, &levels)).collect();
+        settable.map(|spec| PropertyReport::new(spec.property, &levels)).collect();
     let admission = found.channel.admission();
     let best_effort = admission.best_effort;
     for line in properties.iter_mut().filter(|_| best_effort) {
@@ -289,68 +264,33 @@ fn qos_report(machine: &Machine, target: &Target) -> Result<QosReport, Rejection
     })
 }
 
-fn property_report(property: Property, levels: &[(QosSource, &Qos)]) -> PropertyReport {
-    let spec = property.spec();
-    let show = |value: i64| PropertyValue::new(property, value);
-    let first = |levels: &[(QosSource, &Qos)]| {
-        let set = levels.iter().find_map(|(from, qos)| Some((qos.get(property)?, *from)));
-        set.unwrap_or((spec.default, QosSource::Default))
-    };
-    let own = levels.first().and_then(|(_, qos)| qos.get(property));
-    let (inherited, inherited_from) = first(levels.get(1..).unwrap_or_default());
-    let (effective, effective_from) = first(levels);
-    PropertyReport {
-        property,
-        own: own.map(show),
-        inherited: show(inherited),
-        inherited_from,
-        default: show(spec.default),
-        effective: show(effective),
-        effective_from,
-        allowed: spec.domain.to_string(),
-        unit: unit(property).into(),
-        meaning: spec.meaning.into(),
-    }
-}
-
 /// Parses `requested`. The rejection lists every invalid entry.
-fn parse_changes(
+fn parse_settings(
     level: Level,
     requested: &QosSpec,
     what: &str,
-) -> Result<Vec<QosChange>, Rejection> {
-    parse_qos_spec(level, requested).map_err(|faults| {
+) -> Result<Vec<QosSetting>, Rejection> {
+    QosValidation::settings(level, requested).map_err(|faults| {
         let faults: Vec<String> = faults.into_iter().map(|fault| fault.message).collect();
         Rejection::new(Code::InvalidQos, format!("{what}: {}", faults.join("; ")))
             .hint("`aqueduct qos properties` lists names, levels and ranges")
     })
 }
 
-fn qos_of(changes: &[QosChange]) -> Qos {
-    let mut qos = Qos::default();
-    qos.change(changes);
-    qos
+/// The command for `settings`: if possible the one that nodes of protocol 12 can read.
+fn set_command(target: machine::Target, settings: Vec<QosSetting>) -> Command {
+    match settings.iter().map(|(key, value)| Some((key.property()?, *value))).collect() {
+        Some(changes) => Command::SetQos { target, changes },
+        None => Command::ChangeQos { target, settings },
+    }
 }
 
-fn cut(reply: Reply) -> Result<Cut, Rejection> {
+/// The place in the log of the change that `reply` confirms.
+pub(super) fn cut(reply: Reply) -> Result<Cut, Rejection> {
     match reply {
         Reply::Changed { index, next_seq } => Ok(Cut { index, next_seq }),
         other => Err(unexpected_reply(&other)),
     }
-}
-
-fn find_channel<'a>(machine: &'a Machine, name: &Name) -> Result<&'a Channel, Rejection> {
-    machine.channel_by_name(name).ok_or_else(|| unknown_channel(name))
-}
-
-fn unknown_lane(channel: &Name, lane: &Name) -> Rejection {
-    Rejection::new(Code::UnknownLane, format!("channel '{channel}' has no lane '{lane}'"))
-        .hint(format!("list them with `aqueduct proxy ls {channel}`; unused lanes expire"))
-}
-
-fn unknown_admin(channel: &Name, side: Side, admin: &Name) -> Rejection {
-    Rejection::new(Code::UnknownAdmin, format!("channel '{channel}' has no {side} admin '{admin}'"))
-        .hint(format!("list them with `aqueduct admin ls {channel}`, or create it"))
 }
 
 #[cfg(test)]

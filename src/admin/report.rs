@@ -1,4 +1,7 @@
 //! Converts the state machine's and Raft's state to the values of the admin protocol.
+//!
+//! Subscriptions are reported without their filters, which clients of protocol version 12 cannot
+//! decode.
 
 use std::collections::BTreeMap;
 
@@ -83,6 +86,7 @@ pub fn admins(machine: &Machine, channel: &Channel) -> Vec<AdminReport> {
             }
         };
         let Admin { qos, suspended, types } = admin;
+        let types = types.without_filter();
         AdminReport { name, side, qos, suspended, types, proxies: members as u64 }
     };
     let of = |side: Side| channel.admins().iter(side).map(move |admin| report(side, admin));
@@ -175,7 +179,7 @@ pub fn proxy(machine: &Machine, proxy: &Proxy) -> ProxyReport {
         admin: proxy.admin().clone(),
         qos: proxy.qos().clone(),
         suspended: proxy.is_suspended(),
-        types: proxy.types().clone(),
+        types: proxy.types().without_filter(),
         turns: 0,
         waiting_ms: 0,
         longest_wait_ms: 0,

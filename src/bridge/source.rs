@@ -27,7 +27,8 @@ impl<C: Cluster> SourceProxy<C> {
         let mut from = if self.options.from == Start::All { Start::All } else { self.start() };
         loop {
             let options = SubscribeOptions { from, ..self.options.clone() };
-            let subscriber = client.subscribe(self.leg.source().clone(), options).await?;
+            let subscriber = client.subscribe(self.leg.source().clone(), options).await;
+            let subscriber = subscriber.map_err(|rejection| self.explain(rejection))?;
             self.bind(subscriber.proxy().ok_or_else(|| self.gone())?).await?;
             // A reconnecting client repeats its subscription and may thereby create the next proxy,
             // so the subscription must have the start position for that one.
@@ -37,6 +38,18 @@ impl<C: Cluster> SourceProxy<C> {
             }
             subscriber.leave().await;
         }
+    }
+
+    /// Says which cluster is too old for an import's filter. The leg does not run without it.
+    fn explain(&self, mut rejection: Rejection) -> Rejection {
+        if rejection.code == Code::VersionMismatch && self.leg.way == Direction::Import {
+            rejection.message = format!(
+                "the other cluster cannot apply this import's filter: {}; upgrade its nodes, or \
+                 define the bridge without the filter",
+                rejection.message
+            );
+        }
+        rejection
     }
 
     /// Removes and returns the deliveries that were already imported through an earlier proxy.

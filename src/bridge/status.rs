@@ -66,7 +66,7 @@ pub struct BridgeCounts {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct LegBacklog {
     pub events: u64,
-    /// Bytes of events that the leg's type patterns filtered out.
+    /// Bytes of events that the leg's type patterns or filter kept from being sent.
     pub spared_bytes: u64,
     /// When the source accepted the oldest waiting event. While the source is disconnected, no
     /// later than the time of the disconnection.

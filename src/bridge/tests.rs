@@ -1,7 +1,10 @@
 //! Tests with two single-machine clusters, each with sessions and delivery, and a bridge between
 //! them.
 
+mod filters;
+
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU16, Ordering};
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
@@ -17,8 +20,8 @@ use crate::session;
 use crate::transport::{Listener, MemNet, MemStream, Net, split};
 use crate::types::{
     BridgeSpec, ClusterId, Code, DedupKey, Direction, Event, HopPosition, LaneId, Leg, Name,
-    NodeId, Outcome, Property, ProxyId, Qos, Rejection, Route, Start, Tenure, Timestamp, Value,
-    limits,
+    NodeId, Outcome, Property, ProxyId, Qos, Rejection, Route, Start, Subscription, Tenure,
+    Timestamp, Value, limits,
 };
 use crate::wire::{Greeting, Hello, Welcome, newest_version};
 
@@ -33,6 +36,8 @@ struct TestCluster {
     delivery: delivery::Handle,
     suppliers: session::Suppliers,
     event_bytes_max: u32,
+    /// The newest protocol version that it speaks on new connections.
+    version_max: Arc<AtomicU16>,
     stopping: Watch<bool>,
 }
 
@@ -47,7 +52,9 @@ impl TestCluster {
         let delivery = delivery::start(facts.clone(), facts.time());
         let (stop, stopping) = watch(false);
         let (id, suppliers) = (ClusterId(id), session::Suppliers::default());
-        let cluster = TestCluster { id, facts, delivery, suppliers, event_bytes_max, stopping };
+        let version_max = Arc::new(AtomicU16::new(newest_version()));
+        let cluster =
+            TestCluster { id, facts, delivery, suppliers, event_bytes_max, version_max, stopping };
         let mut listener = net.host(name).listen(&format!("{name}:1")).await.unwrap();
         let host = cluster.clone();
         tokio::spawn(async move {
@@ -61,7 +68,8 @@ impl TestCluster {
     async fn serve(self, stream: MemStream) {
         let (mut reader, mut writer) = split(stream, limits::FRAME_BYTES_MAX);
         let Ok(Some(frame)) = reader.read().await else { return };
-        let hello = Hello::decode(frame.kind, frame.body).unwrap();
+        let mut hello = Hello::decode(frame.kind, frame.body).unwrap();
+        hello.version_max = hello.version_max.min(self.version_max.load(Ordering::Relaxed));
         let wrong = hello.cluster.is_some_and(|cluster| cluster != self.id);
         let greeting = match wrong {
             true => Greeting::Refused(Rejection::new(Code::WrongCluster, "another cluster")),
@@ -118,16 +126,27 @@ struct Rig {
 
 impl Rig {
     async fn new(event_bytes_max: u32, ways: &[Direction]) -> Rig {
+        Rig::selecting(event_bytes_max, ways, Subscription::default(), newest_version()).await
+    }
+
+    /// The legs select `types`, and the peer speaks at most `peer_version`.
+    async fn selecting(
+        event_bytes_max: u32,
+        ways: &[Direction],
+        types: Subscription,
+        peer_version: u16,
+    ) -> Rig {
         let net = MemNet::new("bridge");
         let (here, stop_here) = TestCluster::start(&net, "here", 1, 1 << 20).await;
         let (there, stop_there) = TestCluster::start(&net, "there", 2, event_bytes_max).await;
+        there.version_max.store(peer_version, Ordering::Relaxed);
         let env = TokioRuntime::new();
         let channel = Name::default_channel();
         let leg = |way: &Direction| Leg {
             way: *way,
             local: channel.clone(),
             remote: channel.clone(),
-            types: Default::default(),
+            types: types.clone(),
         };
         let legs = ways.iter().map(leg).collect();
         let wish = BridgeSpec { servers: vec!["there:1".into()], legs, ..Default::default() };

@@ -7,6 +7,8 @@ mod bench;
 mod bridge;
 mod clusters;
 mod dead;
+mod events;
+mod filter;
 mod offline;
 mod publish;
 mod qos;
@@ -17,14 +19,19 @@ use std::path::PathBuf;
 use clap::{Args, Parser, Subcommand};
 
 pub use self::bench::{
-    Bench, BenchBacklog, BenchCatchUp, BenchChannels, BenchConsume, BenchFailover, BenchFanout,
-    BenchLatency, BenchMode, BenchOrder, BenchPublish, BenchTarget, LossBy,
+    Bench, BenchBacklog, BenchCatchUp, BenchChannels, BenchConsume, BenchContent, BenchFailover,
+    BenchFanout, BenchFilters, BenchLatency, BenchLength, BenchMode, BenchOrder, BenchPublish,
+    BenchTarget, FilterRow, LossBy,
 };
 pub use self::bridge::{Bridge, BridgeAdd};
 pub use self::clusters::{ClusterAdd, Clusters};
 #[doc(hidden)]
 pub use self::dead::DeadLetterSelection as Letters;
 pub use self::dead::{Dead, DeadLetterSelection};
+pub use self::events::{
+    EventOutput, EventSelection, Events, EventsLs, EventsShow, Explain, ProxyPurge, ProxySeek,
+};
+pub use self::filter::{Filter, FilterTarget, FilterTest};
 pub use self::offline::{Backup, Log, LogDump, Recover, Restore, Snapshot, SnapshotDump};
 pub use self::publish::*;
 pub use self::receive::*;
@@ -33,7 +40,7 @@ pub use super::support::output::Format;
 use super::support::values::{property_value, seconds};
 use crate::node::ByteSize;
 use crate::types::parse::millis;
-use crate::types::{Name, QosChange};
+use crate::types::{Name, QosSetting};
 pub use qos::{
     Admin, AdminCreate, AdminName, AdminTypes, Proxy, ProxyCreate, ProxyName, ProxyOrLane,
     ProxyTypes, Qos, QosTarget, Scheduler,
@@ -79,6 +86,16 @@ pub enum Command {
 The cluster polls every poll_interval (a QoS property, 100 ms by default), and again at once after a \
 full batch. With --file and --lane, a later run resumes after the last accepted line.")]
     Serve(Serve),
+    /// List and show a channel's retained events without consuming them
+    #[command(subcommand)]
+    Events(Events),
+    /// Say what became of an event for each proxy, or why a proxy is idle or behind
+    #[command(after_help = "Examples:
+  aqueduct explain orders 4211
+  aqueduct explain orders --proxy billing
+
+`aqueduct events ls CHANNEL --filter EXPR` finds the sequence of an event.")]
+    Explain(Explain),
     /// List, show, replay and drop dead letters
     #[command(subcommand)]
     Dead(Dead),
@@ -91,6 +108,9 @@ full batch. With --file and --lane, a later run resumes after the last accepted 
     /// Manage admins: groups of proxies or lanes that share QoS settings
     #[command(subcommand)]
     Admin(Admin),
+    /// Set, clear, list and test filters, which select events by their content
+    #[command(subcommand)]
+    Filter(Filter),
     /// Show, set and validate quality of service (QoS) properties
     #[command(subcommand)]
     Qos(Qos),
@@ -310,5 +330,5 @@ pub struct ChannelCreate {
     /// Set a QoS property, such as max_queue_length=1000; repeatable. `aqueduct qos properties`
     /// lists them.
     #[arg(long, value_name = "PROPERTY=VALUE", value_delimiter = ',', value_parser = property_value)]
-    pub qos: Vec<QosChange>,
+    pub qos: Vec<QosSetting>,
 }

@@ -18,15 +18,17 @@ use std::num::NonZero;
 use std::process::ExitCode;
 
 use clap::Parser;
+use clap::error::{ContextKind, ContextValue, ErrorKind};
 use futures::FutureExt;
 use tokio::runtime::Runtime;
 
 use self::args::{Cli, Command, Common, Format};
 use self::commands::{
-    admins, backup, bridge, channel, cluster, clusters, dead, dump, node, proxies, publish, qos,
-    receive, recover, scheduler, serve, status,
+    admins, backup, bridge, channel, cluster, clusters, dead, dump, events, explain, filter, node,
+    proxies, publish, qos, receive, recover, scheduler, serve, status,
 };
 use self::support::exit::{Exit, Failure};
+use self::support::expression::QUOTING_HINT;
 use self::support::interrupt::unless_interrupted;
 use self::support::output::escape;
 
@@ -37,22 +39,9 @@ pub fn run(args: impl IntoIterator<Item = OsString>) -> ExitCode {
 
 /// Not generic, or each caller of [`run`] would compile all commands again.
 fn run_args(args: Vec<OsString>) -> ExitCode {
-    let wants_json = wants_json(&args);
-    let cli = match Cli::try_parse_from(args) {
+    let cli = match Cli::try_parse_from(&args) {
         Ok(cli) => cli,
-        Err(error) => {
-            // clap also reports `--help` and `--version` as errors.
-            if !error.use_stderr() {
-                let _ = error.print();
-                return Exit::Ok.into();
-            }
-            match wants_json {
-                true => Failure::usage(error.to_string().trim_end()).print(Format::Jsonl),
-                // The message quotes the user's arguments.
-                false => error.to_string().lines().for_each(|line| eprintln!("{}", escape(line))),
-            }
-            return Exit::Usage.into();
-        }
+        Err(error) => return report_usage(&error, &args).into(),
     };
     let runtime = match runtime() {
         Ok(runtime) => runtime,
@@ -71,6 +60,42 @@ fn run_args(args: Vec<OsString>) -> ExitCode {
             failure.exit.into()
         }
     }
+}
+
+/// Prints why the arguments do not parse. clap also reports `--help` and `--version` as errors.
+fn report_usage(error: &clap::Error, args: &[OsString]) -> Exit {
+    if !error.use_stderr() {
+        let _ = error.print();
+        return Exit::Ok;
+    }
+    let (text, is_split) = (error.to_string(), is_split_expression(error, args));
+    if is_split {
+        let cause = text.lines().next().unwrap_or_default().trim_start_matches("error: ");
+        let format = if wants_json(args) { Format::Jsonl } else { Format::Table };
+        Failure::usage(cause).hint(QUOTING_HINT).print(format);
+    } else if wants_json(args) {
+        Failure::usage(text.trim_end()).print(Format::Jsonl);
+    } else {
+        // The message quotes the user's arguments.
+        text.lines().for_each(|line| eprintln!("{}", escape(line)));
+    }
+    Exit::Usage
+}
+
+/// Whether the error is a surplus word after a filter expression, as when its quotes are missing.
+fn is_split_expression(error: &clap::Error, args: &[OsString]) -> bool {
+    let Some(ContextValue::String(surplus)) = error.get(ContextKind::InvalidArg) else {
+        return false;
+    };
+    let args: Vec<_> = args.iter().filter_map(|arg| arg.to_str()).collect();
+    let is_flag = |arg: &str| {
+        let name = arg.split('=').next().unwrap_or_default();
+        name.starts_with("--") && name.ends_with("-filter")
+    };
+    let begins = |pair: &[&str]| is_flag(pair[0]) || matches!(pair, ["filter", "set" | "test"]);
+    error.kind() == ErrorKind::UnknownArgument
+        && !surplus.starts_with("--")
+        && args.windows(2).skip_while(|pair| !begins(pair)).any(|pair| pair[1] == surplus)
 }
 
 /// Builds a runtime with one worker per two CPUs, unless `TOKIO_WORKER_THREADS` is set.
@@ -121,6 +146,9 @@ async fn dispatch(common: &Common, command: &Command) -> Result<Exit, Failure> {
         Command::Admin(command) => admins::run(common, command).boxed_local(),
         Command::Proxy(command) => proxies::run(common, command).boxed_local(),
         Command::Scheduler(command) => scheduler::run(common, command).boxed_local(),
+        Command::Filter(command) => filter::run(common, command).boxed_local(),
+        Command::Events(command) => events::run(common, command).boxed_local(),
+        Command::Explain(flags) => explain::run(common, flags).boxed_local(),
         Command::Dead(command) => dead::run(common, command).boxed_local(),
         Command::Bridge(command) => bridge::run(common, command).boxed_local(),
         Command::Pub(flags) => publish::run(common, flags).boxed_local(),
@@ -147,7 +175,6 @@ async fn dispatch(common: &Common, command: &Command) -> Result<Exit, Failure> {
 #[cfg(test)]
 mod tests {
     use clap::CommandFactory;
-    use clap::error::ErrorKind;
 
     use super::*;
 

@@ -49,6 +49,7 @@ pub use member::{Leadership, Member, MemberInfo, ReplicaStatus, Role, SnapshotCo
 pub use payload::lookup::PayloadError;
 pub use payload::scrub::Pace;
 pub use peer::serve::{PeerError, serve_peer};
+pub(crate) use peer::versions::needs_version;
 pub use propose::proposer::Done;
 pub use raft::config::{RaftRuntime, Timing};
 pub use replica::{Options, Replica, start, start_with_protocol};

@@ -17,7 +17,8 @@ use crate::planted::{Bug, planted};
 use crate::storage::{Identity, LogStore, Storage, StorageError};
 use crate::transport::Net;
 use crate::types::{
-    ChannelId, LaneId, NodeId, Payload, PayloadKey, Timestamp, debug_without_token, limits,
+    ChannelId, ClusterId, LaneId, NodeId, Payload, PayloadKey, Rejection, Timestamp,
+    debug_without_token, limits,
 };
 use crate::wire::{PROTOCOL_VERSION, PROTOCOL_VERSION_MIN};
 
@@ -103,6 +104,7 @@ impl Options {
 pub struct Replica<E: RaftRuntime>(Arc<Inner<E>>);
 
 struct Inner<E: RaftRuntime> {
+    cluster: ClusterId,
     member: Member,
     raft: Raft<E>,
     shared: Arc<SharedState>,
@@ -206,6 +208,7 @@ pub async fn start_with_protocol<N: Net, E: RaftRuntime>(
         (watch(DiskSpace::default()), watch(None));
     let disk = storage.disk.clone();
     let replica = Replica(Arc::new(Inner {
+        cluster,
         member,
         raft: raft.clone(),
         shared: shared.clone(),
@@ -360,6 +363,19 @@ impl<E: RaftRuntime> Replica<E> {
     /// The newest protocol version that all members speak, as far as this node has met them.
     pub fn common_version(&self) -> u16 {
         self.0.versions.common(self.membership().nodes().map(|(id, _)| NodeId(*id)))
+    }
+
+    /// Refuses `feature`, with the reason, while a member that this node has met speaks less than
+    /// protocol version `since`.
+    pub fn check_version(&self, since: u16, feature: &str) -> Result<(), Rejection> {
+        let membership = self.membership();
+        let members = membership.nodes().map(|(id, _)| NodeId(*id));
+        self.0.versions.check((self.me(), members), since, feature)
+    }
+
+    /// The cluster's id.
+    pub fn cluster_id(&self) -> ClusterId {
+        self.0.cluster
     }
 
     /// Reads the machine. Keep the closure short: no entries are applied while it runs.

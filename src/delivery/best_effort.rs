@@ -8,7 +8,9 @@ use super::cluster::{Changes, Cluster, Done};
 use super::transient::Transient;
 use super::view::MachinePair;
 use crate::machine::{Command, Machine, Reply};
-use crate::types::{ChannelId, LaneId, Payload, PayloadKey, ProxyId, Rejection, Tenure, Timestamp};
+use crate::types::{
+    ChannelId, ClusterId, LaneId, Payload, PayloadKey, ProxyId, Rejection, Tenure, Timestamp,
+};
 
 /// The source id of this module's own commands; no session or proxy has it.
 const SOURCE: u64 = u64::MAX - 1;
@@ -24,6 +26,11 @@ impl<C: Cluster> BestEffort<C> {
     /// Wraps `cluster`, with no events in memory.
     pub fn new(cluster: C) -> BestEffort<C> {
         BestEffort { cluster, transient: Transient::default() }
+    }
+
+    /// Wraps `cluster`, with the in-memory state of another wrapper of it.
+    pub fn sharing(cluster: C, transient: Transient) -> BestEffort<C> {
+        BestEffort { cluster, transient }
     }
 
     /// The in-memory state of the best-effort channels.
@@ -86,7 +93,8 @@ impl<C: Cluster> Cluster for BestEffort<C> {
         let held = match &command {
             Command::OpenLane { .. }
             | Command::OpenSeatedLane { .. }
-            | Command::CreateProxy { .. } => None,
+            | Command::CreateProxy { .. }
+            | Command::Seek { .. } => None,
             Command::Hold { proxy, .. } => Some(*proxy),
             _ => return self.cluster.submit(source, command, done),
         };
@@ -106,6 +114,14 @@ impl<C: Cluster> Cluster for BestEffort<C> {
 
     fn common_version(&self) -> u16 {
         self.cluster.common_version()
+    }
+
+    fn check_version(&self, since: u16, feature: &str) -> Result<(), Rejection> {
+        self.cluster.check_version(since, feature)
+    }
+
+    fn cluster_id(&self) -> ClusterId {
+        self.cluster.cluster_id()
     }
 
     fn is_congested(&self) -> bool {

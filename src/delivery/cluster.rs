@@ -5,8 +5,9 @@ use std::collections::BTreeSet;
 use std::future::Future;
 
 use super::view::MachinePair;
+use crate::consensus::needs_version;
 use crate::machine::{Command, Machine, Reply};
-use crate::types::{ChannelId, Payload, PayloadKey, Rejection, Tenure, Timestamp};
+use crate::types::{ChannelId, ClusterId, Payload, PayloadKey, Rejection, Tenure, Timestamp};
 
 /// Called with a command's reply, or with the reason why it was not or may not have been applied.
 /// Must be quick.
@@ -25,6 +26,19 @@ pub trait Cluster: Clone + Send + Sync + 'static {
 
     /// The newest protocol version that all members speak: commands of a later one are not submitted.
     fn common_version(&self) -> u16;
+
+    /// Refuses `feature` while a member speaks less than protocol version `since`.
+    fn check_version(&self, since: u16, feature: &str) -> Result<(), Rejection> {
+        match self.common_version() {
+            common if common < since => Err(needs_version(feature, since, "a member", common)),
+            _ => Ok(()),
+        }
+    }
+
+    /// The cluster's id.
+    fn cluster_id(&self) -> ClusterId {
+        ClusterId(0)
+    }
 
     /// Reads the replicated machine. Keep the closure short: it blocks applying.
     fn read<T>(&self, read: impl FnOnce(&Machine) -> T) -> T;

@@ -1,14 +1,16 @@
 //! The sans-I/O core of delivery.
 
+mod filters;
+mod stats;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::confirmations::{Confirmations, ProposalInFlight, Waiter};
-use super::handle::ProxyStats;
 use super::outbox::Heads;
 use super::request::{ConsumerId, Request, SessionId, has_verdict, is_ack};
 use crate::dispatch::{
-    Action, Attachment, ConsumerKey, Departure, Dispatcher, Mode, Pull, Settlement, StateView,
-    TurnStats,
+    Action, Attachment, ConsumerKey, Departure, Dispatcher, FilterJob, Mode, Pull, Settlement,
+    StateView,
 };
 use crate::machine::{Command, Reply, Settle, SettlePart, Settled};
 use crate::planted::{Bug, planted};
@@ -41,6 +43,9 @@ pub struct Driver {
     confirmations: Confirmations,
     /// The proxies of `Hold` proposals in flight, by token.
     holds: BTreeMap<u64, ProxyId>,
+    /// The proxy and filter revision of filter reports in flight, by token.
+    filter_reports: BTreeMap<u64, (ProxyId, u64)>,
+    filter_jobs: Vec<FilterJob>,
     /// Proxies to which a consumer attached, or from which one detached, since `take_active`.
     visited: BTreeSet<ProxyId>,
     next_token: u64,
@@ -83,6 +88,8 @@ impl Driver {
             next_key: 1,
             confirmations: Confirmations::default(),
             holds: BTreeMap::new(),
+            filter_reports: BTreeMap::new(),
+            filter_jobs: Vec::new(),
             visited: BTreeSet::new(),
             next_token: first_token,
             outputs: Vec::new(),
@@ -114,7 +121,7 @@ impl Driver {
             Request::Pull { consumer, request, events_max, bytes_max, wait_ms } => {
                 let deadline = now.plus_millis(wait_ms);
                 let pull = Pull { request: request.into(), events_max, bytes_max, deadline };
-                self.pull(consumer, request, pull);
+                self.pull(state, (consumer, request), pull, now);
             }
             Request::Settle { session, settle, lease } => {
                 self.settle(state, session, (&settle, lease), now);
@@ -162,13 +169,19 @@ impl Driver {
         self.consumers.insert(key, AttachedConsumer { id, attachment, pulls, dead_letters });
     }
 
-    fn pull(&mut self, consumer: ConsumerId, request: u32, pull: Pull) {
+    fn pull(
+        &mut self,
+        state: &impl StateView,
+        (consumer, request): (ConsumerId, u32),
+        pull: Pull,
+        now: Timestamp,
+    ) {
         let Some(key) = self.bound.get(&consumer) else {
             // Closed while the pull was on its way.
             let done = PullDone { request, consumer: consumer.handle, delivered: 0 };
             return self.send(consumer.session, done);
         };
-        if let Err(rejection) = self.dispatcher.pull(*key, pull) {
+        if let Err(rejection) = self.dispatcher.pull_evaluated(state, *key, pull, now) {
             self.send(consumer.session, Failed { request, rejection });
         }
     }
@@ -332,11 +345,20 @@ impl Driver {
         channels.iter().for_each(|channel| self.dispatcher.channel_touched(*channel));
     }
 
+    /// Notes that an administrator has settled events of this proxy.
+    pub fn purged(&mut self, state: &impl StateView, proxy: ProxyId) {
+        self.dispatcher.purged(state, proxy);
+    }
+
     /// Handles the outcome of a proposal. Sessions do not hear of a temporary refusal: the
     /// dispatcher retries, and they get the outcome of the retry.
     pub fn completed(&mut self, token: u64, outcome: Result<Reply, Rejection>, now: Timestamp) {
         if let Some(proxy) = self.holds.remove(&token) {
             return self.dispatcher.held(proxy, matches!(outcome, Ok(Reply::Held { .. })), now);
+        }
+        if let Some((proxy, revision)) = self.filter_reports.remove(&token) {
+            let applied = outcome.is_ok_and(|reply| !matches!(reply, Reply::Rejected(_)));
+            return self.dispatcher.reported(proxy, revision, applied, now);
         }
         let Some(flight) = self.confirmations.finish(token) else { return };
         let outcome: Result<Settled, Rejection> = match outcome {
@@ -362,9 +384,11 @@ impl Driver {
 
     /// Delivers whatever can go now. Returns everything to be done since the last call.
     pub fn poll(&mut self, state: &impl StateView, now: Timestamp) -> Vec<Output> {
-        for action in self.dispatcher.poll(state, now) {
-            self.act(action);
+        let actions = self.dispatcher.poll(state, now);
+        for action in self.dispatcher.take_filter_actions() {
+            self.act_on_filter(action);
         }
+        actions.into_iter().for_each(|action| self.act(action));
         std::mem::take(&mut self.outputs)
     }
 
@@ -470,71 +494,6 @@ impl Driver {
 
     fn send(&mut self, session: SessionId, message: impl Into<ServerMessage>) {
         self.outputs.push(Output::Send { session, message: message.into() });
-    }
-
-    /// Statistics of these durable proxies.
-    pub fn stats(&self, proxies: &[ProxyId], now: Timestamp) -> BTreeMap<ProxyId, ProxyStats> {
-        let of = |id: &ProxyId| {
-            let TurnStats { turns, longest_wait_ms, waiting_since } =
-                self.dispatcher.turn_stats(*id);
-            let waiting_ms = waiting_since.map_or(0, |since| now.millis_since(since));
-            let in_flight = self.dispatcher.in_flight(*id);
-            let standby = self.dispatcher.standby(*id);
-            let stats =
-                ProxyStats { in_flight, turns, waiting_ms, longest_wait_ms, standby, clients: 0 };
-            (*id, stats)
-        };
-        let mut stats: BTreeMap<_, _> = proxies.iter().map(of).collect();
-        for bound in self.consumers.values() {
-            if let Attachment::Durable(proxy) = bound.attachment
-                && let Some(stats) = stats.get_mut(&proxy)
-            {
-                stats.clients += 1;
-            }
-        }
-        stats
-    }
-
-    /// Statistics of the plain subscribers, summed by channel.
-    pub fn subscriber_stats(&self, now: Timestamp) -> BTreeMap<ChannelId, ProxyStats> {
-        let mut all = BTreeMap::<ChannelId, ProxyStats>::new();
-        for (key, bound) in &self.consumers {
-            let Attachment::Volatile { channel, .. } = bound.attachment else { continue };
-            let turn_stats = self.dispatcher.subscriber_turns(channel, *key);
-            let waiting_ms = turn_stats.waiting_since.map_or(0, |since| now.millis_since(since));
-            let stats = all.entry(channel).or_default();
-            stats.clients += 1;
-            stats.turns += turn_stats.turns;
-            stats.waiting_ms = stats.waiting_ms.max(waiting_ms);
-            stats.longest_wait_ms = stats.longest_wait_ms.max(turn_stats.longest_wait_ms);
-        }
-        all
-    }
-
-    /// The durable proxies that have clients, or had since the last call.
-    pub fn take_active(&mut self) -> BTreeSet<ProxyId> {
-        let durable = |bound: &AttachedConsumer| match bound.attachment {
-            Attachment::Durable(proxy) => Some(proxy),
-            Attachment::Volatile { .. } => None,
-        };
-        let here = self.consumers.values().filter_map(durable);
-        std::mem::take(&mut self.visited).into_iter().chain(here).collect()
-    }
-
-    /// Number of plain subscribers, by channel.
-    pub fn subscribers(&self) -> BTreeMap<ChannelId, usize> {
-        let mut subscribers = BTreeMap::new();
-        for bound in self.consumers.values() {
-            if let Attachment::Volatile { channel, .. } = bound.attachment {
-                *subscribers.entry(channel).or_insert(0) += 1;
-            }
-        }
-        subscribers
-    }
-
-    /// Number of consumers attached.
-    pub fn consumers(&self) -> usize {
-        self.consumers.len()
     }
 }
 

@@ -9,8 +9,8 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::outbox::Outbox;
 use super::request::{Request, SessionId};
-use crate::dispatch::Departure;
-use crate::types::{ChannelId, ConsumerIdentity, ProxyId};
+use crate::dispatch::{Departure, Explanation};
+use crate::types::{ChannelId, ConsumerIdentity, FilterErrors, ProxyId, Seq};
 
 /// A handle on the delivery task; cheap to clone.
 #[derive(Clone)]
@@ -33,11 +33,15 @@ pub(super) enum QueuedInput {
     Request(Request),
     Leave(SessionId, Departure),
     Stats(Vec<ProxyId>, oneshot::Sender<Stats>),
+    Explain(Vec<ProxyId>, Option<Seq>, oneshot::Sender<BTreeMap<ProxyId, Explanation>>),
+    FilterErrors(oneshot::Sender<BTreeMap<ChannelId, FilterErrors>>),
+    Purged(ProxyId),
 }
 
 /// An input that bypasses the queue.
 pub(super) enum UrgentInput {
     Connect(SessionId, Outbox),
+    Describe(SessionId, String),
     /// A session's task was dropped without calling [`Connection::leave`].
     Drop(SessionId),
 }
@@ -104,6 +108,30 @@ impl Handle {
         let _ = self.queued.send(QueuedInput::Stats(proxies, answer)).await;
         stats.await.unwrap_or_default()
     }
+
+    /// The delivery state of these proxies, and of the event `seq` or else their oldest pending one.
+    /// Empty on a node that does not serve.
+    pub async fn explain(
+        &self,
+        proxies: Vec<ProxyId>,
+        seq: Option<Seq>,
+    ) -> BTreeMap<ProxyId, Explanation> {
+        let (answer, explained) = oneshot::channel();
+        let _ = self.queued.send(QueuedInput::Explain(proxies, seq, answer)).await;
+        explained.await.unwrap_or_default()
+    }
+
+    /// The filter errors of plain subscribers in this tenure, for the channels that had any.
+    pub async fn subscriber_filter_errors(&self) -> BTreeMap<ChannelId, FilterErrors> {
+        let (answer, errors) = oneshot::channel();
+        let _ = self.queued.send(QueuedInput::FilterErrors(answer)).await;
+        errors.await.unwrap_or_default()
+    }
+
+    /// Reports a committed purge, so that its events stop counting as in flight.
+    pub async fn purged(&self, proxy: ProxyId) {
+        let _ = self.queued.send(QueuedInput::Purged(proxy)).await;
+    }
 }
 
 impl Shared {
@@ -127,6 +155,11 @@ impl Connection {
     /// Which session this is.
     pub fn id(&self) -> SessionId {
         self.session
+    }
+
+    /// Sets the words by which explanations name the session's client.
+    pub fn describe(&self, label: String) {
+        let _ = self.handle.urgent.send(UrgentInput::Describe(self.session, label));
     }
 
     /// Detaches the session's consumers, after all of its earlier requests.

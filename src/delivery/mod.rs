@@ -22,12 +22,14 @@
 //!   machine that lasts as long as the tenure.
 //! - Order, leases and retries are decided by `dispatch`.
 //!
-//! Loading payloads and writing frames is the job of `session`.
+//! Filters are evaluated in tasks of their own (`filter_job`). Loading the payloads of deliveries and
+//! writing frames is the job of `session`.
 
 mod best_effort;
 mod cluster;
 mod confirmations;
 mod driver;
+mod filter_job;
 mod handle;
 mod outbox;
 mod replicated;

@@ -6,7 +6,9 @@ use std::future::Future;
 use super::cluster::{Changes, Cluster, Done};
 use crate::consensus::{self, ProposeError, RaftRuntime, Replica};
 use crate::machine::{Command, Machine};
-use crate::types::{ChannelId, Payload, PayloadKey, Rejection, Tenure, Timestamp, limits};
+use crate::types::{
+    ChannelId, ClusterId, Payload, PayloadKey, Rejection, Tenure, Timestamp, limits,
+};
 
 impl<E: RaftRuntime> Cluster for Replica<E> {
     type Changes = consensus::Changes;
@@ -18,6 +20,14 @@ impl<E: RaftRuntime> Cluster for Replica<E> {
 
     fn common_version(&self) -> u16 {
         Replica::common_version(self)
+    }
+
+    fn check_version(&self, since: u16, feature: &str) -> Result<(), Rejection> {
+        Replica::check_version(self, since, feature)
+    }
+
+    fn cluster_id(&self) -> ClusterId {
+        Replica::cluster_id(self)
     }
 
     fn is_congested(&self) -> bool {

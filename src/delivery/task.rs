@@ -8,15 +8,16 @@ use tokio::sync::mpsc;
 
 use super::cluster::{Changes, Cluster};
 use super::driver::{Driver, Output};
+use super::filter_job;
 use super::handle::{Handle, QueuedInput, Shared, Stats, UrgentInput};
 use super::outbox::Outbox;
 use super::request::{Request, SessionId};
 use super::sweep::Sweep;
-use crate::dispatch::Departure;
+use crate::dispatch::{Departure, Explanation, FilterJobResult};
 use crate::env::Runtime;
 use crate::machine::{Command, Reply};
 use crate::planted::{Bug, planted};
-use crate::types::{ChannelId, Rejection, Tenure, Timestamp, limits};
+use crate::types::{ChannelId, ProxyId, Rejection, Seq, Tenure, Timestamp, limits};
 use crate::wire::DELAYS_SINCE;
 
 /// The source id of housekeeping commands; no session or proxy has it.
@@ -46,6 +47,7 @@ fn create<C: Cluster, E: Runtime>(cluster: C, env: E) -> (Task<C, E>, Handle) {
         completions,
         shared: shared.clone(),
         outboxes: BTreeMap::new(),
+        labels: BTreeMap::new(),
         driver: None,
         overtaken: false,
         next_token: 1,
@@ -54,7 +56,12 @@ fn create<C: Cluster, E: Runtime>(cluster: C, env: E) -> (Task<C, E>, Handle) {
     (task, Handle::new(queued_in, urgent_in, shared))
 }
 
-type Completion = (u64, Result<Reply, Rejection>);
+/// The end of work that the task has started.
+enum Completion {
+    /// The outcome of the proposal with this token.
+    Proposal(u64, Result<Reply, Rejection>),
+    FilterJob(Tenure, FilterJobResult),
+}
 
 struct Task<C: Cluster, E> {
     cluster: C,
@@ -63,10 +70,12 @@ struct Task<C: Cluster, E> {
     queued: mpsc::Receiver<QueuedInput>,
     urgent: mpsc::UnboundedReceiver<UrgentInput>,
     completions_in: mpsc::UnboundedSender<Completion>,
-    /// Outcomes of proposals. Bounded, because each proxy has only a few in flight.
+    /// Bounded, because each proxy has only a few proposals in flight, and few filter jobs run.
     completions: mpsc::UnboundedReceiver<Completion>,
     shared: Arc<Shared>,
     outboxes: BTreeMap<SessionId, Outbox>,
+    /// The words that name each session's client.
+    labels: BTreeMap<SessionId, String>,
     /// Set while this node serves.
     driver: Option<Driver>,
     /// The machine has applied a later tenure, so another leader delivers now.
@@ -98,7 +107,7 @@ impl<C: Cluster, E: Runtime> Task<C, E> {
             match wakeup {
                 Wakeup::Tenure(tenure) => self.set_tenure(tenure),
                 Wakeup::Urgent(notice) => self.notice(notice),
-                Wakeup::Completion((token, outcome)) => self.completed(token, outcome),
+                Wakeup::Completion(completion) => self.completed(completion),
                 Wakeup::Queued(ask) => self.ask(ask),
                 Wakeup::Changed(channels) => self.changed(&channels),
                 Wakeup::Time => {}
@@ -139,8 +148,8 @@ impl<C: Cluster, E: Runtime> Task<C, E> {
         while let Ok(notice) = self.urgent.try_recv() {
             self.notice(notice);
         }
-        while let Ok((token, outcome)) = self.completions.try_recv() {
-            self.completed(token, outcome);
+        while let Ok(completion) = self.completions.try_recv() {
+            self.completed(completion);
         }
         for _ in 0..ROUND_REQUESTS {
             let Ok(ask) = self.queued.try_recv() else { break };
@@ -166,21 +175,33 @@ impl<C: Cluster, E: Runtime> Task<C, E> {
             UrgentInput::Connect(session, outbox) => {
                 self.outboxes.insert(session, outbox);
             }
+            UrgentInput::Describe(session, label) => {
+                if self.outboxes.contains_key(&session) {
+                    self.labels.insert(session, label);
+                }
+            }
             UrgentInput::Drop(session) => self.leave(session, Departure::Lost),
         }
     }
 
     fn leave(&mut self, session: SessionId, departure: Departure) {
         self.outboxes.remove(&session);
+        self.labels.remove(&session);
         if let Some(driver) = &mut self.driver {
             driver.disconnect(session, departure);
             self.shared.set_subscribers(driver.subscribers());
         }
     }
 
-    fn completed(&mut self, token: u64, outcome: Result<Reply, Rejection>) {
-        if let Some(driver) = &mut self.driver {
-            driver.completed(token, outcome, self.cluster.now());
+    fn completed(&mut self, completion: Completion) {
+        let Some(driver) = &mut self.driver else { return };
+        let now = self.cluster.now();
+        match completion {
+            Completion::Proposal(token, outcome) => driver.completed(token, outcome, now),
+            Completion::FilterJob(tenure, result) if tenure == driver.tenure() => {
+                self.cluster.see(|machines| driver.evaluated(&machines, result, now));
+            }
+            Completion::FilterJob(..) => {}
         }
     }
 
@@ -207,7 +228,36 @@ impl<C: Cluster, E: Runtime> Task<C, E> {
                 // The caller may have gone.
                 let _ = answer.send(Stats { proxies, subscribers, consumers });
             }
+            QueuedInput::Explain(proxies, seq, answer) => {
+                let _ = answer.send(self.explain(proxies, seq));
+            }
+            QueuedInput::FilterErrors(answer) => {
+                let errors = self.driver.as_ref().map(Driver::subscriber_filter_errors);
+                let _ = answer.send(errors.unwrap_or_default());
+            }
+            QueuedInput::Purged(proxy) => {
+                if let Some(driver) = &mut self.driver {
+                    self.cluster.see(|machines| driver.purged(&machines, proxy));
+                }
+            }
         }
+    }
+
+    fn explain(
+        &mut self,
+        proxies: Vec<ProxyId>,
+        seq: Option<Seq>,
+    ) -> BTreeMap<ProxyId, Explanation> {
+        let Some(driver) = &mut self.driver else { return BTreeMap::new() };
+        let now = self.cluster.now();
+        let label = |session: &SessionId| {
+            Some(self.labels.get(session).cloned().unwrap_or_else(|| "a client".into()))
+        };
+        let explain = |proxy| {
+            let found = self.cluster.see(|machines| driver.explain(&machines, proxy, seq, now))?;
+            Some((proxy, found.named(label)))
+        };
+        proxies.into_iter().filter_map(explain).collect()
     }
 
     fn request(&mut self, request: Request) {
@@ -236,6 +286,14 @@ impl<C: Cluster, E: Runtime> Task<C, E> {
         });
         self.overtaken = outputs.is_none();
         let Some(outputs) = outputs else { return };
+        for job in driver.take_filter_jobs() {
+            let running = filter_job::run(self.cluster.clone(), self.env.clone(), job);
+            let (tenure, completions) = (driver.tenure(), self.completions_in.clone());
+            self.env.spawn(async move {
+                // The task may have ended meanwhile.
+                let _ = completions.send(Completion::FilterJob(tenure, running.await));
+            });
+        }
         outputs.into_iter().for_each(|output| self.carry_out(output));
         if self.sweep.due() <= now {
             let active = || self.driver.as_mut().map(Driver::take_active).unwrap_or_default();
@@ -262,7 +320,7 @@ impl<C: Cluster, E: Runtime> Task<C, E> {
                 let completions = self.completions_in.clone();
                 let done = move |outcome| {
                     // The task may have ended meanwhile.
-                    let _ = completions.send((token, outcome));
+                    let _ = completions.send(Completion::Proposal(token, outcome));
                 };
                 match command {
                     // Older nodes cannot read this command: the delay lasts only as long as this

@@ -14,6 +14,7 @@ use crate::types::{
 use crate::wire::{Nack, ServerMessage, Settle, SettleConfirmed, Terminate};
 
 mod best_effort;
+mod filters;
 mod leases;
 mod refused;
 

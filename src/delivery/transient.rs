@@ -100,6 +100,10 @@ impl Transient {
 
     /// Applies a command that concerns only best-effort events, and returns any other as the error.
     /// The flag is true if sequences are running out and a log entry should raise the ceiling.
+    #[allow(
+        clippy::result_large_err,
+        reason = "the error is the usual case, and is only passed on"
+    )]
     pub(super) fn apply(
         &self,
         command: Command,
@@ -173,9 +177,10 @@ impl Memory {
             Command::Publish(publish) => self.machine.channel(publish.channel).is_some(),
             Command::SkipSequences { lane, .. } => self.machine.lane(*lane).is_some(),
             Command::Settle(settle) => self.machine.proxy(settle.proxy).is_some(),
-            Command::CountAttempts { proxy, .. } | Command::Delay { proxy, .. } => {
-                self.machine.proxy(*proxy).is_some()
-            }
+            Command::SettleFiltered(results) => self.machine.proxy(results.proxy).is_some(),
+            Command::CountAttempts { proxy, .. }
+            | Command::Delay { proxy, .. }
+            | Command::Purge { proxy, .. } => self.machine.proxy(*proxy).is_some(),
             _ => false,
         }
     }

@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use crate::dispatch::{ProxyView, SlotView, StateView};
-use crate::machine::{Channel, Machine, Proxy, Slot};
+use crate::dispatch::{FilterView, ProxyView, SlotView, StateView};
+use crate::machine::{Channel, ContentFilter, Machine, Proxy, Slot};
 use crate::planted::{Bug, planted};
 use crate::types::{
-    ChannelId, Delay, Discard, EventType, Interest, LaneId, ProxyId, Scheduling, Seq, SeqRange,
-    Side, Timestamp, TypeId,
+    ChannelId, Delay, Discard, EventType, Interest, LaneId, OnFilterError, ProxyId, Scheduling,
+    Seq, SeqRange, Side, Timestamp, TypeId,
 };
 
 /// A consistent view of the replicated machine and the leader's in-memory one.
@@ -161,6 +161,17 @@ impl StateView for MachinePair<'_> {
         machine.proxy(proxy).map(|proxy| machine.interest(proxy)).unwrap_or_default()
     }
 
+    fn filter(&self, proxy: ProxyId) -> Option<FilterView> {
+        let ContentFilter { revision, watermark, on_error } =
+            self.of_proxy(proxy).proxy(proxy)?.content_filter()?;
+        Some(FilterView { revision, watermark, on_error })
+    }
+
+    fn on_filter_error(&self, channel: ChannelId) -> OnFilterError {
+        let resolve = |channel: &Channel| OnFilterError::resolve(&[channel.qos()]);
+        self.channel(channel).map(resolve).unwrap_or_default()
+    }
+
     fn is_scarce(&self, channel: ChannelId) -> bool {
         self.channel(channel).is_some_and(|channel| {
             let rules = channel.admission();
@@ -180,7 +191,7 @@ impl StateView for MachinePair<'_> {
             revision: proxy.revision(),
             service: *proxy.service(),
             rests: proxy.is_delivery_suspended(),
-            picks: proxy.has_filter(),
+            picks: proxy.has_filter() && proxy.content_filter().is_none(),
             holder: held.and_then(Proxy::holder),
             fencing: held.map_or(0, Proxy::fencing),
             start_seq: proxy.start_seq(),

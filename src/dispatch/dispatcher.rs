@@ -5,6 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::channel::index::EventIndex;
 use super::channel::run_queue::{RunQueue, TurnStats};
 use super::channel::timers::ChannelTimers;
+use super::content::FilterWork;
+use super::content::subscriber::SubscriberFilter;
 use super::fanout::Cursor;
 use super::flow::consumers::{Consumers, Origin};
 use super::owner::Owner;
@@ -33,9 +35,9 @@ pub struct Dispatcher {
     pub(super) tenure: Tenure,
     /// The previous leader handed over in order, so no event can have crashed it.
     handed_over: bool,
-    consumers: Consumers,
+    pub(super) consumers: Consumers,
     pub(super) queues: BTreeMap<ProxyId, Queue>,
-    cursors: BTreeMap<ConsumerKey, Cursor>,
+    pub(super) cursors: BTreeMap<ConsumerKey, Cursor>,
     by_channel: BTreeMap<ChannelId, BTreeSet<Owner>>,
     /// The owners that have work.
     pub(super) run_queue: RunQueue,
@@ -46,6 +48,7 @@ pub struct Dispatcher {
     timers: ProxyTimers,
     pub(super) indexes: BTreeMap<ChannelId, EventIndex>,
     pub(super) channel_timers: ChannelTimers,
+    pub(super) filter_work: FilterWork,
     /// Channels whose replicated state changed since their last refresh.
     pub(super) stale: BTreeSet<ChannelId>,
     /// Whether every channel was refreshed once.
@@ -68,6 +71,7 @@ impl Dispatcher {
             timers: ProxyTimers::default(),
             indexes: BTreeMap::new(),
             channel_timers: ChannelTimers::default(),
+            filter_work: FilterWork::default(),
             stale: BTreeSet::new(),
             initialized: false,
         }
@@ -101,12 +105,15 @@ impl Dispatcher {
             Attachment::Volatile { channel, next_seq, types, resumes } => {
                 let end = view.next_seq(channel).ok_or_else(unknown_channel)?;
                 let next = next_seq.min(end).max(1);
-                let cursor = Cursor::new(consumer, channel, self.tenure, (next, resumes));
-                self.cursors.insert(consumer, cursor);
-                if !types.is_empty() {
+                let mut cursor = Cursor::new(consumer, channel, self.tenure, (next, resumes));
+                if types.filter().is_some() {
+                    let filter = SubscriberFilter::new(types, view.on_filter_error(channel));
+                    cursor.filter = Some(Box::new(filter));
+                } else if types.has_patterns() {
                     let interests = &mut self.indexes.entry(channel).or_default().interests;
                     interests.join(view, channel, consumer, types);
                 }
+                self.cursors.insert(consumer, cursor);
                 let owner = Owner::Volatile(consumer);
                 self.by_channel.entry(channel).or_default().insert(owner);
                 (owner, Origin { proxy: None, channel })
@@ -149,6 +156,7 @@ impl Dispatcher {
                 self.cursors.remove(&consumer);
                 if let Some(index) = self.indexes.get_mut(&origin.channel) {
                     index.interests.leave(consumer);
+                    index.filters.remove(Owner::Volatile(consumer));
                 }
                 self.forget_owner(origin.channel, Owner::Volatile(consumer));
             }
@@ -361,6 +369,11 @@ impl Dispatcher {
         self.reset_discards(proxy);
     }
 
+    /// Reports that an administrator settled events of a proxy, so that they leave its window.
+    pub fn purged(&mut self, view: &impl StateView, proxy: ProxyId) {
+        self.report(proxy, |queue| queue.forget_purged(view));
+    }
+
     fn change(&mut self, proxy: ProxyId, ranges: &SeqRanges, apply: impl Fn(&mut Queue, SeqRange)) {
         self.report(proxy, |queue| ranges.iter().for_each(|range| apply(queue, range)));
     }
@@ -371,14 +384,16 @@ impl Dispatcher {
         Some(apply(queue))
     }
 
-    /// Reports that the replicated state of a channel or its proxies changed. Proxies with a type
-    /// filter are woken only when a matching event arrives.
+    /// Reports that the replicated state of a channel or its proxies changed. Proxies with type
+    /// patterns or a filter are woken only when a matching event arrives.
     pub fn channel_touched(&mut self, channel: ChannelId) {
         self.stale.insert(channel);
-        let interests = self.indexes.get(&channel).map(|index| &index.interests);
+        let index = self.indexes.get(&channel);
         for owner in self.by_channel.get(&channel).into_iter().flatten() {
-            let has_filter = interests.is_some_and(|interests| interests.has_filter(*owner));
-            if !has_filter || matches!(owner, Owner::Volatile(_)) {
+            let selects = index.is_some_and(|index| {
+                index.interests.has_filter(*owner) || index.filters.contains(*owner)
+            });
+            if !selects || matches!(owner, Owner::Volatile(_)) {
                 self.run_queue.wake(*owner);
             }
         }
@@ -435,6 +450,8 @@ impl Dispatcher {
         for proxy in std::mem::take(&mut self.unfinished) {
             self.run_queue.wake(Owner::Proxy(proxy));
         }
+        self.plan_filter_jobs(view, now);
+        self.release_pulls();
         // Pulls expire last, so that available events win over a deadline that has just passed. A
         // pull whose owner has not had its turn keeps waiting.
         let run_queue = &self.run_queue;
@@ -517,9 +534,11 @@ impl Dispatcher {
         queue.update_definition(known);
         queue.pass_time(now);
         let index = self.indexes.entry(queue.definition.channel).or_default();
+        queue.take_filter_results(view, index);
         let more = queue.settle_unattended(view, index, now);
         let context = DispatchContext { view, index, now };
         let given = queue.serve(&context, turn, &mut self.consumers, out);
+        self.filter_work.after_turn(view, queue, &mut index.filters, now);
         queue.flush(now, out);
         queue.resume_batching(index);
         out.extend(queue.propose_holder(now));
@@ -547,13 +566,17 @@ impl Dispatcher {
         let Some(cursor) = self.cursors.get_mut(&consumer) else { return 0 };
         let channel = cursor.channel;
         if view.next_seq(channel).is_some() {
-            let index = &*self.indexes.entry(channel).or_default();
-            return cursor.serve(
-                &DispatchContext { view, index, now },
-                turn,
-                &mut self.consumers,
-                out,
-            );
+            let index = self.indexes.entry(channel).or_default();
+            let mut may_plan = cursor.take_filter_results(view, index, now);
+            let context = DispatchContext { view, index, now };
+            let given = cursor.serve(&context, turn, &mut self.consumers, out);
+            // The cursor's progress may have made room for more results.
+            may_plan |= cursor.take_filter_results(view, index, now);
+            if self.filter_work.after_subscriber_turn(cursor, &mut index.filters, may_plan) {
+                // So that the same errors are not counted again after a reconnect.
+                cursor.report_position(&mut self.consumers, out);
+            }
+            return given;
         }
         self.detach(consumer, Departure::Returned);
         out.push(Action::Close { consumer, rejection: unknown_channel() });

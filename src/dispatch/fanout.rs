@@ -1,10 +1,11 @@
 //! Delivery to plain subscribers.
 //!
 //! Each has a cursor over the channel's retained events. The cursor skips events that have expired
-//! or do not match its types. It also skips events whose start time has not come, and returns to
+//! or do not match its subscription. It also skips events whose start time has not come, and returns to
 //! them when it has.
 
 use super::channel::index::EventIndex;
+use super::content::subscriber::SubscriberFilter;
 use super::flow::consumers::Consumers;
 use super::owner::Owner;
 use super::proxy::serve::DispatchContext;
@@ -15,7 +16,7 @@ use crate::types::{ChannelId, Seq, SeqRange, SeqRanges, Tenure, Timestamp, TypeI
 /// before delivery are reported as a gap.
 #[derive(Debug)]
 pub(super) struct Cursor {
-    consumer: ConsumerKey,
+    pub(super) consumer: ConsumerKey,
     pub(super) channel: ChannelId,
     tenure: Tenure,
     /// The next sequence that was not delivered, skipped or reported as missed.
@@ -30,6 +31,7 @@ pub(super) struct Cursor {
     early: SeqRanges,
     /// Such events whose start time has come since.
     started: SeqRanges,
+    pub(super) filter: Option<Box<SubscriberFilter>>,
 }
 
 /// The consumer is told its position after this many skipped events. If it resumes at another
@@ -46,7 +48,19 @@ impl Cursor {
     ) -> Cursor {
         let (early, started) = (SeqRanges::new(), SeqRanges::new());
         let fresh_from = if resumes.is_some() { next } else { 0 };
-        Cursor { consumer, channel, tenure, next, known: next, resumes, fresh_from, early, started }
+        let (known, filter) = (next, None);
+        Cursor {
+            consumer,
+            channel,
+            tenure,
+            next,
+            known,
+            resumes,
+            fresh_from,
+            early,
+            started,
+            filter,
+        }
     }
 
     /// Marks skipped events as started.
@@ -64,6 +78,37 @@ impl Cursor {
         started.remove_all(unstarted);
         self.early.remove_all(&started);
         self.started.insert_all(&started);
+    }
+
+    /// Takes in the results of the subscriber's filter, if it has one. Returns true if a filter job
+    /// may be possible now.
+    pub fn take_filter_results(
+        &mut self,
+        view: &impl StateView,
+        index: &mut EventIndex,
+        now: Timestamp,
+    ) -> bool {
+        if self.filter.is_none() {
+            return false;
+        }
+        self.correct_position(&DispatchContext { view, index, now });
+        let Some(filter) = &mut self.filter else { return false };
+        let timed = self.early.first().into_iter().chain(self.started.first());
+        let positions = (timed.fold(self.next, Seq::min), self.next);
+        let may_plan = filter.take_results(self.consumer, &mut index.filters, positions);
+        self.early.remove_all(filter.excluded());
+        self.started.remove_all(filter.excluded());
+        may_plan
+    }
+
+    /// Whether the event has still to be evaluated by the subscriber's filter.
+    fn is_unevaluated(&self, seq: Seq) -> bool {
+        self.filter.as_ref().is_some_and(|filter| !filter.has_evaluated(seq))
+    }
+
+    /// Whether the cursor waits for the subscriber's filter.
+    pub fn awaits_evaluation(&self) -> bool {
+        self.is_unevaluated(self.next)
     }
 
     /// Delivers or skips up to `events_max` events; returns how many. Fewer means that nothing more
@@ -104,6 +149,7 @@ impl Cursor {
             range.filter(|(first, end)| !(first..=end).contains(&&self.next))
         {
             self.next = if self.next > end { first } else { self.next.max(first) };
+            self.filter.iter_mut().for_each(|filter| filter.restart());
         }
         if let Some(from) = self.resumes.take().filter(|from| *from < self.next) {
             self.look_back(*view, index, from, *now);
@@ -159,6 +205,9 @@ impl Cursor {
         else {
             return false;
         };
+        if self.is_unevaluated(run.first) {
+            return false;
+        }
         let retained = view.next_retained(self.channel, run.first);
         let done = match retained.filter(|(seq, _)| *seq <= run.last) {
             Some((seq, slot)) if seq == run.first => {
@@ -189,6 +238,9 @@ impl Cursor {
         out: &mut Vec<Action>,
     ) -> bool {
         let retained = context.view.next_retained(self.channel, self.next);
+        if retained.is_some_and(|(seq, _)| seq == self.next) && self.awaits_evaluation() {
+            return false;
+        }
         if let Some((seq, slot)) = retained.filter(|(seq, _)| *seq == self.next)
             && let Some(after) = self.after_passing(context, seq, &slot)
         {
@@ -224,6 +276,9 @@ impl Cursor {
     ) -> Option<Seq> {
         if !index.interests.wants(Owner::Volatile(self.consumer), slot.kind) {
             return Some(self.after_stretch(*view, seq, slot.kind));
+        }
+        if self.filter.as_ref().is_some_and(|filter| filter.excluded().contains(seq)) {
+            return Some(seq + 1);
         }
         let starts_later = slot.start > *now;
         if starts_later && !has_ended(slot, slot.start) {
@@ -264,7 +319,8 @@ impl Cursor {
         }
     }
 
-    fn report_position(&mut self, consumers: &mut Consumers, out: &mut Vec<Action>) {
+    /// Tells the consumer its position.
+    pub fn report_position(&mut self, consumers: &mut Consumers, out: &mut Vec<Action>) {
         self.known = self.next;
         consumers.flush(self.consumer, out);
         out.push(Action::Passed { consumer: self.consumer, before: self.next });

@@ -40,8 +40,8 @@
 //!   keeps no event retained.
 //! - A poll does bounded work ([`limits::DISPATCH_EVENTS_MAX`]) and touches only what changed.
 //!
-//! Not handled here: payloads (an event is a key, a size, a type and delivery attributes) and
-//! filters by content.
+//! Not handled here: payloads (an event is a key, a size, a type and delivery attributes). The
+//! driver therefore evaluates filters; `content` has the rules for their results.
 //!
 //! [`limits::WAITING_FOR_KEYS_MAX`]: crate::types::limits::WAITING_FOR_KEYS_MAX
 //! [`limits::DISPATCH_EVENTS_MAX`]: crate::types::limits::DISPATCH_EVENTS_MAX
@@ -49,7 +49,9 @@
 
 mod action;
 mod channel;
+mod content;
 mod dispatcher;
+mod explain;
 mod fanout;
 mod flow;
 mod owner;
@@ -62,8 +64,10 @@ mod tests;
 
 pub use action::{Action, Attachment, ConsumerKey, Delivery, Departure, Mode, Pull, Settlement};
 pub use channel::run_queue::TurnStats;
+pub use content::job::{FilterAction, FilterJob, FilterJobResult, FilterReport, JobKind};
 pub use dispatcher::Dispatcher;
-pub use view::{ProxyView, SlotView, StateView};
+pub use explain::{EventState, Explanation, Wait};
+pub use view::{FilterView, ProxyView, SlotView, StateView};
 
 // Former names, for programs that use them.
 #[doc(hidden)]

@@ -9,3 +9,13 @@ pub(super) enum Owner {
     Proxy(ProxyId),
     Volatile(ConsumerKey),
 }
+
+impl Owner {
+    /// The durable proxy, if it is one.
+    pub fn proxy(self) -> Option<ProxyId> {
+        match self {
+            Owner::Proxy(proxy) => Some(proxy),
+            Owner::Volatile(_) => None,
+        }
+    }
+}

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use crate::types::{
-    ChannelId, ConsumerIdentity, Delay, Discard, EventType, Interest, OrderKey, PayloadKey,
-    ProxyId, ProxyQos, Scheduling, Seq, SeqRange, SeqRanges, Timestamp, TypeId,
+    ChannelId, ConsumerIdentity, Delay, Discard, EventType, Interest, OnFilterError, OrderKey,
+    PayloadKey, ProxyId, ProxyQos, Scheduling, Seq, SeqRange, SeqRanges, Timestamp, TypeId,
 };
 
 /// A view of the replicated state that does not change during one call of the dispatcher.
@@ -65,8 +65,18 @@ pub trait StateView {
         range: SeqRange,
     ) -> impl Iterator<Item = (SeqRange, TypeId)>;
 
-    /// Which types a proxy wants.
+    /// The subscriptions of a proxy and its admin.
     fn interest(&self, proxy: ProxyId) -> Interest;
+
+    /// The state of a proxy's filter; `None` if neither it nor its admin has one.
+    fn filter(&self, _proxy: ProxyId) -> Option<FilterView> {
+        None
+    }
+
+    /// The `on_filter_error` of the channel itself, which applies to plain subscribers.
+    fn on_filter_error(&self, _channel: ChannelId) -> OnFilterError {
+        OnFilterError::default()
+    }
 
     /// Whether the channel's limits require `filtered` settlements to be proposed at once.
     fn is_scarce(&self, channel: ChannelId) -> bool;
@@ -130,6 +140,16 @@ pub struct SlotView {
     pub again: bool,
 }
 
+/// The replicated state of a proxy's filter.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct FilterView {
+    /// Rises when the proxy's subscriptions or its `on_filter_error` change.
+    pub revision: u64,
+    /// Every unsettled event before this sequence has passed.
+    pub watermark: Seq,
+    pub on_error: OnFilterError,
+}
+
 /// A durable proxy's definition.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ProxyView {
@@ -140,7 +160,7 @@ pub struct ProxyView {
     pub service: ProxyQos,
     /// It is suspended: nothing is delivered.
     pub rests: bool,
-    /// It has a type filter: see [`StateView::interest`].
+    /// It has type patterns and no filter: see [`StateView::interest`].
     pub picks: bool,
     /// The holder of an exclusive proxy, if any.
     pub holder: Option<ConsumerIdentity>,

@@ -13,7 +13,8 @@ pub struct Admin {
     pub qos: Qos,
     /// Its proxies deliver no events; its lanes accept none.
     pub suspended: bool,
-    /// The event types that its proxies may get; each proxy can narrow them.
+    /// The events that its proxies may get, which each proxy can narrow; or the filter that the
+    /// events of its lanes must pass.
     pub types: Subscription,
 }
 

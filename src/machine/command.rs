@@ -5,9 +5,10 @@ use serde::{Deserialize, Serialize};
 
 use super::ReporterId;
 use crate::types::{
-    BridgeId, BridgeSpec, ChannelId, ChannelSet, ClusterId, ConsumerIdentity, Delay, LaneId,
-    MemberCluster, Name, NodeId, Opener, Outcome, PinnedClusters, ProxyId, Qos, QosChange,
-    Rejection, Seq, SeqRange, SeqRanges, Side, Start, Subscription, Tenure, Timestamp, TypePattern,
+    BridgeId, BridgeSpec, ChannelId, ChannelSet, ClusterId, ConsumerIdentity, Delay, FilterError,
+    LaneId, MemberCluster, Name, NodeId, Opener, Outcome, PinnedClusters, ProxyId, Qos, QosChange,
+    QosSetting, Rejection, Seq, SeqRange, SeqRanges, Side, Start, Subscription, Tenure, Timestamp,
+    TypePattern, needs_filters,
 };
 
 /// The content of one log entry: commands of many sources under one stamp and tenure.
@@ -47,8 +48,8 @@ pub enum Command {
         admin: Option<Name>,
         /// The proxy's own QoS; an existing proxy must have the same effective values.
         qos: Qos,
-        /// The event types, which an existing proxy must match. Empty: all types, or any for an
-        /// existing proxy.
+        /// The type patterns and the filter. An existing proxy must match the patterns if there are
+        /// any, and the filter if there is one.
         types: Subscription,
     },
     DeleteProxy {
@@ -60,7 +61,7 @@ pub enum Command {
         side: Side,
         name: Name,
         qos: Qos,
-        /// The types of events that its proxies get.
+        /// The events that its proxies get. A supplier admin has no patterns, only a filter.
         types: Subscription,
     },
     /// Deletes an admin with its proxies or lanes. The default ones stay.
@@ -137,7 +138,7 @@ pub enum Command {
         holder: Option<ConsumerIdentity>,
     },
     /// Changes the event types of an admin or a proxy (OMG `subscription_change`), for all
-    /// unsettled events. A pattern in both lists is added.
+    /// unsettled events. A pattern in both lists is added. The filter stays.
     Subscribe {
         target: Target,
         add: Vec<TypePattern>,
@@ -217,6 +218,76 @@ pub enum Command {
         peer: ClusterId,
         proxy: ProxyId,
     },
+    /// Replaces the filter of an admin or a proxy, or with `None` removes it. On the consumer side
+    /// this holds for all unsettled events. The leader has checked that the expression parses. This
+    /// and the following commands need protocol version 13.
+    SetFilter {
+        target: Target,
+        filter: Option<String>,
+    },
+    /// Records what the leader found by evaluating the filters of a proxy.
+    SettleFiltered(FilterResults),
+    /// Settles the pending events among `sequences` as `skipped`.
+    Purge {
+        proxy: ProxyId,
+        sequences: SeqRanges,
+    },
+    /// Replaces a proxy by one with a new id and the same name and settings, for which every
+    /// retained event from `start` on is pending. If `start` is above the old floor, the new ledger
+    /// begins at that floor and counts the events between them as `skipped`.
+    Seek {
+        proxy: ProxyId,
+        start: Start,
+    },
+    /// Like `SetQos`, for any property.
+    ChangeQos {
+        target: Target,
+        settings: Vec<QosSetting>,
+    },
+}
+
+impl Command {
+    /// Whether it is or contains something that only nodes of protocol version 13 can read.
+    pub fn needs_filters(&self) -> bool {
+        let no_types = Subscription::default();
+        match self {
+            Command::CreateChannel { qos, .. } => needs_filters(qos, &no_types),
+            Command::CreateProxy { qos, types, .. } | Command::CreateAdmin { qos, types, .. } => {
+                needs_filters(qos, types)
+            }
+            Command::DefineBridge { wish, .. } => {
+                wish.legs.iter().any(|leg| leg.types.filter().is_some())
+                    || needs_filters(&wish.qos, &no_types)
+            }
+            Command::SetFilter { .. }
+            | Command::SettleFiltered(_)
+            | Command::Purge { .. }
+            | Command::Seek { .. }
+            | Command::ChangeQos { .. } => true,
+            _ => false,
+        }
+    }
+}
+
+/// The results of evaluating the filters of one proxy. They take effect in one step.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+pub struct FilterResults {
+    pub proxy: ProxyId,
+    /// The filter revision under which the events were evaluated. Results of another revision than
+    /// the proxy's are ignored.
+    pub revision: u64,
+    /// Events that did not pass.
+    pub filtered: SeqRanges,
+    /// Events that become dead letters because their evaluation failed, each with its reason.
+    pub dead_letters: Vec<(Seq, String)>,
+    /// Events whose evaluation failed. Those below an earlier `evaluated` are not counted again.
+    pub errors: SeqRanges,
+    /// The last of those failures.
+    pub latest_error: Option<FilterError>,
+    /// Every failure below this sequence is in these or in earlier results.
+    pub evaluated: Seq,
+    /// Every event below this sequence is settled now, or has passed.
+    pub watermark: Seq,
 }
 
 /// The proxies that get a replayed dead letter.

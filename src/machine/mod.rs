@@ -6,7 +6,8 @@
 //!
 //! It holds channels, durable proxies and lanes; a *slot* for each retained event (payload key,
 //! size, number of waiting proxies); and each proxy's settlements. It holds no event bytes, and
-//! nothing that the leader alone can derive: delivery order, leases, credit or filter results.
+//! nothing that the leader alone can derive: delivery order, leases or credit. It stores filters as
+//! text and never evaluates them.
 //!
 //! Invariants:
 //! - *Refusals are replies.* A refused command changes nothing; apply has no other failure.
@@ -73,8 +74,8 @@ pub use channel::live::LiveRun;
 pub use channel::loss::Loss;
 pub use channel::slot::{DeliveryAttributes, Slot, Tally};
 pub use command::{
-    Batch, Command, DeadLetterEffect, DeadLetterRun, LaneTarget, Publish, PublishRun, Published,
-    ReplayTo, Reply, Settle, SettlePart, Settled, Target,
+    Batch, Command, DeadLetterEffect, DeadLetterRun, FilterResults, LaneTarget, Publish,
+    PublishRun, Published, ReplayTo, Reply, Settle, SettlePart, Settled, Target,
 };
 pub use federation::bridge::Bridge;
 pub(crate) use federation::bridge::is_of_bridge;
@@ -83,6 +84,8 @@ pub use federation::import_binding::ImportBinding;
 pub use federation::reports::{ClusterReportRecord, ReporterId};
 pub use lane::Lane;
 pub use proxy::Proxy;
+pub use proxy::filter::ContentFilter;
+pub use proxy::outcomes::RecordedOutcome;
 pub use snapshot::SnapshotError;
 pub use state::Machine;
 pub use transient::SEQUENCE_BLOCK;

@@ -30,7 +30,7 @@ impl Machine {
         };
         self.last_id = self.last_id.saturating_add(offset);
         for (id, mut proxy) in std::mem::take(&mut self.proxies) {
-            Arc::make_mut(&mut proxy).renumber(moved(id));
+            Arc::make_mut(&mut proxy).renumber(moved);
             self.proxies.insert(moved(id), proxy);
         }
         for channel in self.channels.values_mut().map(Arc::make_mut) {

@@ -29,6 +29,9 @@ pub struct Machine {
     pub(super) bridges: BTreeMap<Name, Arc<Bridge>>,
     /// Bytes of events filtered out by the proxies of local and remote bridges.
     pub(super) spared: BTreeMap<ProxyId, u64>,
+    /// Whether a command that needs protocol version 13 was applied. This decides only the version
+    /// of snapshots, and is not hashed.
+    pub(super) extended: bool,
     /// Channels by name; derived.
     pub(super) names: BTreeMap<Name, ChannelId>,
     /// Best-effort channels, whose events stay in the leader's memory; derived.
@@ -62,6 +65,7 @@ impl Machine {
             cluster_reports: BTreeMap::new(),
             bridges: BTreeMap::new(),
             spared: BTreeMap::new(),
+            extended: false,
             names: BTreeMap::new(),
             best_effort: BTreeSet::new(),
             is_transient: false,
@@ -124,7 +128,7 @@ impl Machine {
         ids.filter_map(|id| self.proxy(*id))
     }
 
-    /// Which types of events a proxy gets.
+    /// Which events a proxy gets.
     pub fn interest(&self, proxy: &Proxy) -> Interest {
         let channel = self.channel(proxy.channel());
         let admin = channel.and_then(|channel| channel.admins.get(Side::Consumer, proxy.admin()));
@@ -152,6 +156,12 @@ impl Machine {
             true => Err(channel_full(channel)),
             false => Ok(supply),
         }
+    }
+
+    /// The filter of a lane's supplier admin, which the lane's events must pass.
+    pub fn supplier_filter(&self, lane: LaneId) -> Option<&str> {
+        let lane = self.lane(lane)?;
+        self.channel(lane.channel())?.admins.written(Side::Supplier, lane.admin())?.types.filter()
     }
 
     /// All lanes, by id.

@@ -41,6 +41,8 @@ pub(super) enum HashKind {
     Origin = 34,
     Delay = 35,
     Mooring = 36,
+    Filter = 37,
+    FirstId = 38,
 }
 
 /// The most words in a numeric term.

@@ -8,7 +8,8 @@
 //! - A channel's sequences are above those of all earlier tenures. Each log entry owns a block of
 //!   sequences; a tenure uses those from its first entry on, and none beyond the last committed
 //!   entry ([`Machine::sequence_ceiling`]).
-//! - A proxy gets the events accepted after the transient machine learns of it.
+//! - A proxy gets the events accepted after the transient machine learns of it. After a seek, its
+//!   ledger begins at the floor of the proxy that it replaces.
 //! - A lane that the transient machine has not seen continues at its supplier's next sequence:
 //!   earlier events were answered or are lost.
 
@@ -16,10 +17,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::channel::slots::Slots;
+use super::proxy::filter::Marks;
 use super::proxy::settled::Settled;
 use super::state_hash::HashSum;
 use super::{Channel, Lane, Machine, Proxy, Publish};
-use crate::types::{BridgeId, ChannelId, LaneId, PinnedClusters, ProxyId, Seq, Tenure, Timestamp};
+use crate::types::{
+    BridgeId, ChannelId, LaneId, Outcome, PinnedClusters, ProxyId, Seq, SeqRange, Tenure, Timestamp,
+};
 
 /// The number of best-effort sequences that one log entry owns.
 #[cfg(not(test))]
@@ -93,14 +97,17 @@ impl Machine {
         let own = self.channels.entry(id).or_insert_with(|| Arc::new(defined.begun_at(origin)));
         let own = Arc::make_mut(own);
         let (next, had) = (own.next_seq(), own.proxies.clone());
+        for proxy in replicated.proxies(id) {
+            let namesake = had.get(proxy.name()).and_then(|old| self.proxy(*old));
+            let replaced = namesake.filter(|old| old.first_id() == proxy.first_id());
+            let first = replaced.map_or(next, Proxy::floor);
+            let own = self.proxies.entry(proxy.id());
+            let own = own.or_insert_with(|| Arc::new(proxy.begun_at(first, next)));
+            Arc::make_mut(own).follow(proxy, next);
+        }
         for gone in had.into_values().filter(|proxy| replicated.proxy(*proxy).is_none()) {
             // Its channel names it, so it is there.
             let _ = self.delete_proxy(gone);
-        }
-        for proxy in replicated.proxies(id) {
-            let own = self.proxies.entry(proxy.id());
-            let own = own.or_insert_with(|| Arc::new(proxy.begun_at(next)));
-            Arc::make_mut(own).follow(proxy);
         }
         if let Some(own) = self.channels.get_mut(&id) {
             Arc::make_mut(own).follow(defined);
@@ -116,7 +123,8 @@ impl Machine {
     /// Copies the definition and holder of a best-effort channel's proxy.
     pub fn mirror_proxy(&mut self, replicated: &Machine, id: ProxyId) {
         if let (Some(own), Some(proxy)) = (self.proxies.get_mut(&id), replicated.proxy(id)) {
-            Arc::make_mut(own).follow(proxy);
+            let next = self.channels.get(&proxy.channel()).map_or(0, |of| of.next_seq());
+            Arc::make_mut(own).follow(proxy, next);
             self.touched.insert(proxy.channel());
         }
     }
@@ -169,22 +177,36 @@ impl Channel {
 }
 
 impl Proxy {
-    /// The same proxy, which waits for nothing before `seq`.
-    fn begun_at(&self, seq: Seq) -> Proxy {
+    /// The same proxy with a ledger that begins at `first`, and has skipped everything before
+    /// `next`.
+    fn begun_at(&self, first: Seq, next: Seq) -> Proxy {
         let mut proxy = self.clone();
-        proxy.start_seq = seq;
-        proxy.settled = Settled::new(self.id(), seq);
+        proxy.start_seq = first;
+        proxy.settled = Settled::new(self.id(), first);
+        if first < next {
+            proxy.settled.settle(SeqRange { first, last: next - 1 }, Outcome::Skipped);
+        }
         (proxy.attempts, proxy.attempts_sum) = (BTreeMap::new(), HashSum::default());
+        proxy.filter.marks = self.filter.marks.map(|marks| Marks::new(marks.revision, first));
         proxy
     }
 
-    /// Takes the definition of `other`, keeping its own settlements.
-    fn follow(&mut self, other: &Proxy) {
+    /// Takes the definition of `other`, keeping its own settlements and filter results. `next_seq`
+    /// is that of its channel.
+    fn follow(&mut self, other: &Proxy, next_seq: Seq) {
         let own = std::mem::replace(self, other.clone());
         self.start_seq = own.start_seq;
         self.settled = own.settled;
         self.attempts = own.attempts;
         self.attempts_sum = own.attempts_sum;
+        self.filter.errors = own.filter.errors;
+        self.filter.marks = other.filter.marks.map(|Marks { revision, .. }| {
+            let kept = own.filter.marks.filter(|marks| marks.revision == revision);
+            kept.unwrap_or(Marks::new(revision, own.start_seq))
+        });
+        if self.selection != own.selection {
+            self.settled.record.selection_since = next_seq;
+        }
     }
 }
 

@@ -1,5 +1,7 @@
 //! A node's health, for `/readyz`, `/metrics` and the node's own entry in `status`.
 
+mod filters;
+
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
@@ -174,6 +176,8 @@ impl<N: Net> Services<N> {
         if self.admin_context.leadership().tenure.is_some() {
             bridge_metrics(&self.admin_context.bridges().bridges, sample);
         }
+        let errors = self.sessions.delivery.subscriber_filter_errors().await;
+        self.replica.read(|machine| filters::subscriber_metrics(machine, &errors, sample));
         let stats = self.sessions.delivery.stats(Vec::new()).await;
         sample.gauge("consumers", "Consumers attached here.", stats.consumers as f64);
     }
@@ -250,6 +254,7 @@ fn channel_metrics(machines: &MachinePair, sample: &mut Sample) {
                 &labels,
                 pending,
             );
+            filters::proxy_metrics(machine, proxy, labels, sample);
             for outcome in Outcome::ALL {
                 let labels = [labels[0], labels[1], ("outcome", outcome.as_str())];
                 let ended = proxy.counts().get(outcome) as f64;

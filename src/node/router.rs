@@ -192,7 +192,8 @@ impl<N: Net> Services<N> {
         let Connection { hello, mut reader, mut writer, from, .. } = connection;
         reader.set_frame_bytes_max(limits::FRAME_BYTES_MAX);
         writer.set_frame_bytes_max(limits::FRAME_BYTES_MAX);
-        let end = session::serve(reader, writer, &hello, self.sessions.clone()).await;
+        let end =
+            session::serve_from(reader, writer, &hello, Some(&from), self.sessions.clone()).await;
         debug!(from, client = hello.name, ?end, "a session ended");
     }
 

@@ -1,16 +1,19 @@
 //! Handles consumer messages: attach, credit, pull, settle and detach.
 
+use super::moves::AttachedProxy;
 use super::protocol::{Effect, Pending, Session, unexpected, unknown_channel};
 use super::subscriber_limit::SubscriberPermit;
-use super::view::{ChannelView, View};
+use super::view::{ChannelView, View, check_version};
 use crate::delivery::{ConsumerId, Request};
 use crate::dispatch::{Attachment, Mode};
+use crate::filter;
 use crate::machine::{Command, Reply, is_of_bridge};
 use crate::types::{
     ChannelId, Code, ConsumerIdentity, Lease, MemberCluster, ProxyId, Rejection, Start, limits,
 };
 use crate::wire::{
-    Attach, AttachTarget, Attached, Closed, Credit, FlowMode, Nack, Pull, Settle, SettleConfirmed,
+    Attach, AttachTarget, Attached, Closed, Credit, FILTERS_SINCE, FlowMode, Moved, Nack, Pull,
+    Settle, SettleConfirmed,
 };
 
 /// A consumer as its session sees it.
@@ -90,6 +93,7 @@ impl Session {
             let hint = format!("use at most {}", limits::PATTERNS_MAX);
             return refuse(Code::BadRequest, message, &hint);
         }
+        self.check_filter(&attach.target, view)?;
         let channel = view.channel(&attach.channel);
         let channel = channel.ok_or_else(|| unknown_channel(&attach.channel))?;
         if self.params.member.is_none()
@@ -116,6 +120,22 @@ impl Session {
             start.check(&attach.channel, view.next_seq(channel.id), view.now())?;
         }
         Ok(channel)
+    }
+
+    /// Checks a filter, and that the connection and all members know what the target asks for.
+    fn check_filter(&self, target: &AttachTarget, view: &impl View) -> Result<(), Rejection> {
+        let (types, qos_since) = match target {
+            AttachTarget::Volatile { types, .. } => (types, 0),
+            AttachTarget::Durable { types, qos, .. } => (types, qos.since()),
+        };
+        let filter_since = types.filter().map_or(0, |_| FILTERS_SINCE);
+        for (since, feature) in [(filter_since, "a filter"), (qos_since, "on_filter_error")] {
+            if since > 0 {
+                view.check_version(since, feature)?;
+                check_version(self.params.version, since, feature)?;
+            }
+        }
+        filter::check(types)
     }
 
     /// Enforces `max_consumers`. A resuming subscriber is always admitted, because its previous
@@ -145,7 +165,7 @@ impl Session {
         if let Some(proxy) = view.proxy(channel.id, &name)
             && admin.is_none()
             && types.is_empty()
-            && qos.iter().all(|(property, value)| proxy.qos.get(property) == Some(value))
+            && qos.entries().all(|(key, value)| proxy.qos.value(key) == Some(value))
         {
             let attachment = Attachment::Durable(proxy.id);
             return self.attached(&attach, channel, attachment, proxy.revision, view);
@@ -202,6 +222,13 @@ impl Session {
             Attachment::Volatile { .. } => None,
         };
         let (request, consumer, tenure) = (attach.request, attach.consumer, self.tenure);
+        if let (Some(id), AttachTarget::Durable { name, .. }) = (proxy, &attach.target) {
+            let proxy = AttachedProxy { channel: channel.id, name: name.clone(), id };
+            if let Some(first_id) = proxy.first_id(view).filter(|first_id| *first_id != id) {
+                self.send(Moved { consumer, first_id });
+            }
+            self.proxies.insert(consumer, proxy);
+        }
         let next_seq = view.next_seq(channel.id);
         let best_effort = channel.best_effort;
         self.send(Attached { request, consumer, proxy, revision, next_seq, tenure, best_effort });
@@ -301,6 +328,7 @@ impl Session {
 
     /// Detaches a consumer. One that is already closed gets no second answer.
     pub(super) fn detach(&mut self, handle: u32) {
+        self.proxies.remove(handle);
         match self.consumers.remove(&handle) {
             Some(consumer) if consumer.attached => {
                 let consumer = self.consumer_id(handle);

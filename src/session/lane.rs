@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 
+use super::supplier_filter::LaneFilter;
 use crate::machine::{PublishRun, Published};
 use crate::types::{ChannelId, LaneId, Rejection, limits};
 
@@ -17,18 +18,34 @@ pub struct Lane {
     waiting: VecDeque<Waiting>,
     /// Ticket of the head of `waiting`.
     head: u64,
+    /// The number of proposed publishes without a reply, and the sequence after the last of them.
+    proposals: usize,
+    proposed_end: u64,
+    pub(super) filter: LaneFilter,
 }
 
 #[derive(Debug)]
 struct Waiting {
     events: usize,
     answer: Option<Published>,
+    /// Why the end of the publish was not proposed, if it was not.
+    rest_refused: Option<Rejection>,
 }
 
 impl Lane {
     /// A lane just opened, with nothing in flight.
     pub fn new(id: LaneId, channel: ChannelId, epoch: u32) -> Lane {
-        Lane { id, channel, epoch, in_flight: 0, waiting: VecDeque::new(), head: 0 }
+        Lane {
+            id,
+            channel,
+            epoch,
+            in_flight: 0,
+            waiting: VecDeque::new(),
+            head: 0,
+            proposals: 0,
+            proposed_end: 0,
+            filter: LaneFilter::default(),
+        }
     }
 
     /// Whether `events` more may be on their way.
@@ -45,22 +62,48 @@ impl Lane {
     /// Reserves the next answer slot for a publish of `events`, and returns its ticket.
     pub fn admit(&mut self, events: usize) -> u64 {
         self.in_flight += events;
-        self.waiting.push_back(Waiting { events, answer: None });
+        self.waiting.push_back(Waiting { events, answer: None, rest_refused: None });
         self.head + self.waiting.len() as u64 - 1
     }
 
     /// Queues a refusal by the session behind the answers to earlier publishes.
     pub fn refuse(&mut self, rejection: Rejection) {
         let answer = Published { runs: Vec::new(), refused: Some(rejection) };
-        self.waiting.push_back(Waiting { events: 0, answer: Some(answer) });
+        self.waiting.push_back(Waiting { events: 0, answer: Some(answer), rest_refused: None });
+    }
+
+    /// Records a proposed publish, which ends before the sequence `end`.
+    pub fn proposed(&mut self, end: u64) {
+        (self.proposals, self.proposed_end) = (self.proposals + 1, end);
+    }
+
+    /// Records that a proposed publish has its reply.
+    pub fn replied(&mut self) {
+        self.proposals = self.proposals.saturating_sub(1);
+    }
+
+    /// Whether `sequence` may be part of a proposed publish that has no reply yet.
+    pub fn may_be_proposed(&self, sequence: u64) -> bool {
+        self.proposals > 0 && sequence < self.proposed_end
+    }
+
+    /// Makes the answer to this ticket end in `rejection`, unless an earlier event is refused.
+    pub fn refuse_rest(&mut self, ticket: u64, rejection: Rejection) {
+        if let Some(waiting) = self.waiting_mut(ticket) {
+            waiting.rest_refused = Some(rejection);
+        }
     }
 
     /// Records the answer to the publish with this ticket. An unknown ticket is ignored.
-    pub fn answer(&mut self, ticket: u64, answer: Published) {
-        let place = ticket.checked_sub(self.head).and_then(|p| usize::try_from(p).ok());
-        if let Some(waiting) = place.and_then(|p| self.waiting.get_mut(p)) {
+    pub fn answer(&mut self, ticket: u64, mut answer: Published) {
+        if let Some(waiting) = self.waiting_mut(ticket) {
+            answer.refused = answer.refused.or(waiting.rest_refused.take());
             waiting.answer = Some(answer);
         }
+    }
+
+    fn waiting_mut(&mut self, ticket: u64) -> Option<&mut Waiting> {
+        self.waiting.get_mut(usize::try_from(ticket.checked_sub(self.head)?).ok()?)
     }
 
     /// Merges the answers that are ready, in order, up to the first refusal. Call until `None`.

@@ -14,6 +14,7 @@
 //! - Nothing reaches the log unvalidated: names, counts, lengths and sizes are checked here.
 //! - A lane's answers are sent in the order of its publishes, including refusals by the session.
 //!   When a lane is reopened, no answer of the old epoch follows `LaneOpened`.
+//! - An event that does not pass its supplier admin's filter is refused before it is proposed.
 //! - A session lasts for at most one tenure. It then sends `Goodbye`, and the client resumes.
 //! - A client that stops reading is no longer read from, and blocks no other client. Queues are per
 //!   session and bounded by what that client has in flight.
@@ -26,12 +27,14 @@
 mod authz;
 mod consumers;
 mod lane;
+mod moves;
 mod protocol;
 mod publishing;
 mod refusals;
 mod serve;
 mod sources;
 mod subscriber_limit;
+mod supplier_filter;
 mod supplier_limit;
 mod suppliers;
 mod view;
@@ -42,11 +45,13 @@ mod tests;
 
 pub use protocol::{Effect, Pending, Session, SessionParams};
 pub use refusals::{Refusals, Refused, unknown_member_cluster};
-pub use serve::{End, Options, serve};
+pub use serve::{End, Options, serve, serve_from};
 pub use subscriber_limit::SubscriberCount;
 pub use supplier_limit::SupplierKey;
 pub use suppliers::{Connected, Suppliers};
-pub use view::{ChannelView, ConsumerLimitView, ProxyView, SupplierLimitView, View};
+pub use view::{
+    ChannelView, ConsumerLimitView, ProxyView, SupplierFilterView, SupplierLimitView, View,
+};
 
 // Former names, for programs that use them.
 #[doc(hidden)]

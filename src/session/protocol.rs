@@ -5,9 +5,11 @@ use std::sync::Arc;
 
 use super::consumers::Consumer;
 use super::lane::Lane;
+use super::moves::AttachedProxies;
 use super::refusals::{Refusals, permissions_changed_error, unknown_member_cluster};
 use super::sources::Source;
 use super::subscriber_limit::SubscriberCount;
+use super::supplier_filter::FilterQueue;
 use super::supplier_limit::SupplierKey;
 use super::suppliers::Suppliers;
 use super::view::View;
@@ -40,6 +42,7 @@ pub struct Session {
     pub(super) lanes: BTreeMap<LaneId, Lane>,
     /// Lanes that may have answers to hand out.
     pub(super) answered: BTreeSet<LaneId>,
+    pub(super) filter_queue: FilterQueue,
     /// Lanes that are polled.
     pub(super) sources: BTreeMap<LaneId, Source>,
     pub(super) suppliers: Suppliers,
@@ -48,6 +51,7 @@ pub struct Session {
     /// The client's member cluster record, as of its first message.
     pub(super) member_at_start: Option<Arc<MemberCluster>>,
     pub(super) consumers: BTreeMap<u32, Consumer>,
+    pub(super) proxies: AttachedProxies,
     /// Bytes of publishes that wait for their answer.
     pub(super) publish_bytes: usize,
     /// The number of proposals in flight, other than publishes.
@@ -110,12 +114,14 @@ impl Session {
             params,
             lanes: BTreeMap::new(),
             answered: BTreeSet::new(),
+            filter_queue: FilterQueue::default(),
             sources: BTreeMap::new(),
             suppliers,
             subscribers,
             refusals,
             member_at_start: None,
             consumers: BTreeMap::new(),
+            proxies: AttachedProxies::default(),
             publish_bytes: 0,
             requests: 0,
             effects: Vec::new(),
@@ -144,7 +150,9 @@ impl Session {
                 }
                 self.open_lane(open, view);
             }
-            ClientMessage::Publish(publish) => self.publish(publish, member.flatten().as_deref()),
+            ClientMessage::Publish(publish) => {
+                self.publish(publish, member.flatten().as_deref(), view)
+            }
             ClientMessage::Skip(skip) => self.skip(skip),
             ClientMessage::Serve(serve) => self.serve_source(serve),
             ClientMessage::Polled(polled) => self.polled(polled),

@@ -2,6 +2,7 @@
 
 use super::lane::Lane;
 use super::protocol::{Effect, Pending, Session, SessionParams, unexpected, unknown_channel};
+use super::supplier_filter::Checked;
 use super::supplier_limit::SupplierKey;
 use super::view::{ChannelView, SupplierLimitView, View};
 use crate::machine::has_passed;
@@ -102,7 +103,12 @@ impl Session {
     }
 
     /// Validates and proposes a publish. `member` is set if the client is a member cluster.
-    pub(super) fn publish(&mut self, publish: wire::Publish, member: Option<&MemberCluster>) {
+    pub(super) fn publish(
+        &mut self,
+        publish: wire::Publish,
+        member: Option<&MemberCluster>,
+        view: &impl View,
+    ) {
         let id = publish.lane;
         let params = self.params;
         let Some(lane) = self.lanes.get_mut(&id) else {
@@ -113,19 +119,13 @@ impl Session {
             let rejection = fenced(lane, publish.epoch);
             return self.send(refusal(id, publish.epoch, rejection));
         }
-        let bytes = publish.events.len();
         match check(&publish, lane, (params, member)) {
-            Ok((publish, bridged)) => {
-                if !bridged {
+            Ok((publish, block)) => {
+                if !block.is_routed() {
                     self.suppliers.publish();
                 }
                 let ticket = lane.admit(publish.count as usize);
-                let pending = Pending::Publish { lane: id, epoch: publish.epoch, ticket, bytes };
-                if planted(Bug::AckBeforeCommit) {
-                    lane.answer(ticket, accept_unplaced(&publish));
-                    self.answered.insert(id);
-                }
-                self.propose(Command::Publish(publish), pending);
+                self.filter_publish(Checked { publish, block, ticket }, view);
             }
             Err(Fault::Refused(rejection)) => {
                 if let Some(member) = member.filter(|_| !rejection.code.retryable()) {
@@ -145,6 +145,19 @@ impl Session {
         }
     }
 
+    /// Proposes a publish, whose answer has the place `ticket` in its lane.
+    pub(super) fn propose_publish(&mut self, publish: Publish, ticket: u64) {
+        let Publish { lane: id, epoch, first_sequence, count, .. } = publish;
+        let Some(lane) = self.lanes.get_mut(&id) else { return };
+        lane.proposed(first_sequence + u64::from(count));
+        if planted(Bug::AckBeforeCommit) {
+            lane.answer(ticket, accept_unplaced(&publish));
+            self.answered.insert(id);
+        }
+        let pending = Pending::Publish { lane: id, epoch, ticket, bytes: publish.events.len() };
+        self.propose(Command::Publish(publish), pending);
+    }
+
     pub(super) fn published(
         &mut self,
         id: LaneId,
@@ -158,15 +171,20 @@ impl Session {
             Ok(other) => Published { runs: Vec::new(), refused: Some(unexpected(&other)) },
             Err(rejection) => Published { runs: Vec::new(), refused: Some(rejection) },
         };
+        lane.replied();
         lane.answer(ticket, answer);
         self.answered.insert(id);
     }
 
     pub(super) fn skip(&mut self, skip: wire::Skip) {
-        let wire::Skip { request, lane, epoch, through } = skip;
-        if !self.lanes.contains_key(&lane) {
-            return self.fail(request, lane_not_open(lane));
+        if !self.lanes.contains_key(&skip.lane) {
+            return self.fail(skip.request, lane_not_open(skip.lane));
         }
+        self.filter_skip(skip);
+    }
+
+    pub(super) fn propose_skip(&mut self, skip: wire::Skip) {
+        let wire::Skip { request, lane, epoch, through } = skip;
         self.propose(Command::SkipSequences { lane, epoch, through }, Pending::Skip { request });
     }
 
@@ -206,12 +224,12 @@ enum Fault {
     Violation(Rejection),
 }
 
-/// Validates a publish. Returns the command, and whether its events came over a bridge.
+/// Validates a publish. Returns the command and its events.
 fn check(
     publish: &wire::Publish,
     lane: &Lane,
     (params, member): (SessionParams, Option<&MemberCluster>),
-) -> Result<(Publish, bool), Fault> {
+) -> Result<(Publish, EventsBlock), Fault> {
     let wire::Publish { epoch, first_sequence, count, .. } = *publish;
     let block = EventsBlock::check(publish.events.clone(), count, params.event_bytes_max);
     let block = block.map_err(|error| match error {
@@ -239,9 +257,8 @@ fn check(
             false => Fault::Refused(rejection),
         });
     }
-    let (lane, channel, bridged) = (lane.id, lane.channel, block.is_routed());
-    let events = block.into_bytes();
-    Ok((Publish { channel, lane, epoch, first_sequence, count, events }, bridged))
+    let (lane, channel, events) = (lane.id, lane.channel, block.as_bytes().clone());
+    Ok((Publish { channel, lane, epoch, first_sequence, count, events }, block))
 }
 
 /// Checks that a member cluster publishes only events that originated in that cluster.

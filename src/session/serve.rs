@@ -5,14 +5,20 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::FutureExt;
+use futures::future::{BoxFuture, OptionFuture};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::mpsc;
 
+use super::moves::AttachedProxies;
 use super::protocol::{Effect, Pending, Session, SessionParams, goodbye};
 use super::refusals::Refusals;
 use super::subscriber_limit::SubscriberCount;
+use super::supplier_filter::Failure;
 use super::suppliers::Suppliers;
-use super::view::{ChannelView, ConsumerLimitView, ProxyView, SupplierLimitView, View};
+use super::view::{
+    ChannelView, ConsumerLimitView, ProxyView, SupplierFilterView, SupplierLimitView, View,
+};
 use super::writer::Writer;
 use crate::delivery::{Cluster, Handle, Outbox};
 use crate::dispatch::Departure;
@@ -76,6 +82,23 @@ where
     C: Cluster,
     E: Runtime,
 {
+    serve_from(reader, frames, hello, None, options).await
+}
+
+/// Like [`serve()`], for a connection from `address`. Reports about deliveries name that address.
+pub async fn serve_from<R, W, C, E>(
+    reader: FrameReader<R>,
+    frames: FrameWriter<W>,
+    hello: &Hello,
+    address: Option<&str>,
+    options: Options<C, E>,
+) -> End
+where
+    R: AsyncRead + Unpin,
+    W: AsyncWrite + Unpin,
+    C: Cluster,
+    E: Runtime,
+{
     let Options {
         cluster,
         delivery,
@@ -91,6 +114,8 @@ where
     let params = SessionParams { version, home, event_bytes_max, member };
     let outbox = Outbox::default();
     let connection = delivery.connect(outbox.clone());
+    connection.describe(label(hello, address));
+    let proxies = AttachedProxies::default();
     let mut writer = Writer {
         frames,
         outbox: outbox.clone(),
@@ -99,13 +124,15 @@ where
         session: connection.id(),
         version,
         env: env.clone(),
+        proxies: proxies.clone(),
         unreadable: BTreeSet::new(),
     };
     let mut write = pin!(writer.run());
     let end = match cluster.tenure() {
         Some(tenure) => {
-            let session =
+            let mut session =
                 Session::new(connection.id(), tenure, params, (suppliers, audience, refusals));
+            session.proxies = proxies;
             let (replies_in, replies) = mpsc::unbounded_channel();
             let read_loop = ReadLoop {
                 session,
@@ -139,6 +166,16 @@ where
     end
 }
 
+/// Who the client is. Behind a relay, `address` is the relaying node's and is not shown.
+fn label(hello: &Hello, address: Option<&str>) -> String {
+    let name = if hello.name.is_empty() { "a client" } else { &hello.name };
+    match (hello.node, address) {
+        (Some(node), _) => format!("{name} via node {node}"),
+        (None, Some(address)) => format!("{name} at {address}"),
+        (None, None) => name.to_string(),
+    }
+}
+
 /// The half of a session that reads client frames and the replies to its proposals.
 struct ReadLoop<R, C, E> {
     session: Session,
@@ -168,8 +205,10 @@ impl<R: AsyncRead + Unpin, C: Cluster, E: Runtime> ReadLoop<R, C, E> {
         if let Err(rejection) = confirmed {
             return End::Closed(rejection);
         }
+        let mut evaluation = None;
         loop {
             let poll_pause = self.poll_sources();
+            evaluation = evaluation.or_else(|| self.start_evaluation());
             if let Some(end) = self.carry_out().await {
                 return end;
             }
@@ -182,6 +221,13 @@ impl<R: AsyncRead + Unpin, C: Cluster, E: Runtime> ReadLoop<R, C, E> {
                 }
                 _ = &mut tenure_over => self.session.close(self.cluster.not_serving()),
                 reply = self.replies.recv() => self.handle_replies(reply),
+                Some(result) = OptionFuture::from(evaluation.as_mut()) => {
+                    evaluation = None;
+                    match result {
+                        Some(failure) => self.session.on_evaluated(failure),
+                        None => self.session.close(evaluation_aborted()),
+                    }
+                }
                 frame = self.reader.read(), if may_read => match frame {
                     Ok(Some(frame)) => self.handle_frames(frame),
                     Ok(None) | Err(FrameError::Io(_) | FrameError::Truncated { .. }) => {
@@ -193,6 +239,14 @@ impl<R: AsyncRead + Unpin, C: Cluster, E: Runtime> ReadLoop<R, C, E> {
                 () = self.env.sleep(poll_pause.unwrap_or_default()), if poll_pause.is_some() => {}
             }
         }
+    }
+
+    /// Starts to evaluate the next publish that must pass a filter, if there is one.
+    fn start_evaluation(&mut self) -> Option<BoxFuture<'static, Option<Option<Failure>>>> {
+        let view = LazyView { cluster: &self.cluster, delivery: &self.delivery };
+        let job = self.session.next_evaluation(&view)?;
+        let env = self.env.clone();
+        Some(async move { env.blocking(|| job.run()).await }.boxed())
     }
 
     /// Polls the sources that are due, and returns the time until the next one is.
@@ -280,6 +334,11 @@ fn shutting_down() -> Rejection {
     Rejection::new(Code::ShuttingDown, "the node is stopping").hint("use another node")
 }
 
+fn evaluation_aborted() -> Rejection {
+    Rejection::new(Code::Overloaded, "the evaluation of a supplier admin's filter was aborted")
+        .hint("connect again and resend")
+}
+
 fn bad_frame(error: &FrameError) -> Rejection {
     Rejection::new(Code::BadRequest, error.to_string())
 }
@@ -350,5 +409,17 @@ impl<C: Cluster> View for LazyView<'_, C> {
     fn has_interest(&self, channel: ChannelId) -> bool {
         self.delivery.has_subscribers(channel)
             || self.cluster.read(|machine| View::has_interest(machine, channel))
+    }
+
+    fn check_version(&self, since: u16, feature: &str) -> Result<(), Rejection> {
+        self.cluster.check_version(since, feature)
+    }
+
+    fn first_proxy_id(&self, channel: ChannelId, name: &Name) -> Option<ProxyId> {
+        self.cluster.read(|machine| View::first_proxy_id(machine, channel, name))
+    }
+
+    fn supplier_filter(&self, lane: LaneId) -> Option<SupplierFilterView> {
+        self.cluster.see(|machines| View::supplier_filter(machines.of_lane(lane), lane))
     }
 }

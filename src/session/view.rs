@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use crate::machine::{Lane, Machine};
 use crate::types::{
-    ChannelId, LaneId, LaneQos, MemberCluster, Name, Property, ProxyId, Qos, Rejection, Seq, Side,
-    Timestamp, TokenDigest,
+    ChannelId, Code, LaneId, LaneQos, MemberCluster, Name, Property, ProxyId, Qos, Rejection, Seq,
+    Side, Timestamp, TokenDigest,
 };
 use crate::wire::{LaneTarget, OpenLane, PROTOCOL_VERSION};
 
@@ -55,6 +55,44 @@ pub trait View {
 
     /// Whether the channel has a durable proxy or a connected subscriber.
     fn has_interest(&self, channel: ChannelId) -> bool;
+
+    /// Refuses `feature` while a member speaks a protocol version before `since`.
+    fn check_version(&self, since: u16, feature: &str) -> Result<(), Rejection> {
+        check_version(self.common_version(), since, feature)
+    }
+
+    /// The id with which the proxy of this name was created. A move gives a proxy a new id.
+    fn first_proxy_id(&self, channel: ChannelId, name: &Name) -> Option<ProxyId> {
+        self.proxy(channel, name).map(|proxy| proxy.id)
+    }
+
+    /// The filter of the lane's supplier admin, if it has one.
+    fn supplier_filter(&self, _lane: LaneId) -> Option<SupplierFilterView> {
+        None
+    }
+}
+
+/// Refuses `feature` if `version` is before `since`.
+pub(super) fn check_version(version: u16, since: u16, feature: &str) -> Result<(), Rejection> {
+    if version >= since {
+        return Ok(());
+    }
+    let message = format!("{feature} needs protocol version {since}, and {version} is in use");
+    Err(Rejection::new(Code::VersionMismatch, message)
+        .hint("upgrade the client and all nodes, and lift protocol_version_max"))
+}
+
+/// The filter that a lane's events must pass.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct SupplierFilterView {
+    /// The filter's text.
+    pub expression: String,
+    /// The supplier admin that has the filter.
+    pub admin: Name,
+    /// The lane's channel.
+    pub channel: Name,
+    /// The sequence that the lane expects next.
+    pub next_sequence: u64,
 }
 
 /// A channel as a session sees it.
@@ -177,5 +215,18 @@ impl View for Machine {
 
     fn has_interest(&self, channel: ChannelId) -> bool {
         Machine::channel(self, channel).is_some_and(|channel| channel.proxies().next().is_some())
+    }
+
+    fn first_proxy_id(&self, channel: ChannelId, name: &Name) -> Option<ProxyId> {
+        let id = Machine::channel(self, channel)?.proxy(name)?;
+        Some(Machine::proxy(self, id)?.first_id())
+    }
+
+    fn supplier_filter(&self, lane: LaneId) -> Option<SupplierFilterView> {
+        let expression = Machine::supplier_filter(self, lane)?.to_string();
+        let lane = self.lane(lane)?;
+        let channel = Machine::channel(self, lane.channel())?.name().clone();
+        let (admin, next_sequence) = (lane.admin().clone(), lane.next_sequence());
+        Some(SupplierFilterView { expression, admin, channel, next_sequence })
     }
 }

@@ -7,6 +7,7 @@ use std::time::Duration;
 use futures::{FutureExt, Stream, StreamExt, stream};
 use tokio::io::AsyncWrite;
 
+use super::moves::{AttachedProxies, moved_error};
 use super::serve::End;
 use crate::delivery::{Cluster, ConsumerId, Handle, Heads, Outbox, Outgoing, Request, SessionId};
 use crate::dispatch;
@@ -14,9 +15,10 @@ use crate::env::Runtime;
 use crate::machine::Machine;
 use crate::planted::{Bug, planted};
 use crate::transport::{FrameError, FrameWriter};
-use crate::types::{ChannelId, Payload, PayloadKey, Seq, SeqRange, Timestamp, limits};
+use crate::types::{ChannelId, Code, Payload, PayloadKey, Seq, SeqRange, Timestamp, limits};
 use crate::wire::{
-    Backlog, DATED_SINCE, DeadLetter, Deliver, Delivery, Gap, Pong, ROUTES_SINCE, ServerMessage,
+    Backlog, Closed, DATED_SINCE, DeadLetter, Deliver, Delivery, FILTERS_SINCE, Gap, Moved, Pong,
+    ROUTES_SINCE, ServerMessage,
 };
 
 /// Approximate bytes of a delivery, without its event.
@@ -36,6 +38,7 @@ pub(super) struct Writer<W, C, E> {
     /// The protocol version spoken.
     pub version: u16,
     pub env: E,
+    pub proxies: AttachedProxies,
     /// Unreadable payloads that were logged: each is logged once, not at every retry.
     pub unreadable: BTreeSet<PayloadKey>,
 }
@@ -53,9 +56,7 @@ impl<W: AsyncWrite + Unpin, C: Cluster, E: Runtime> Writer<W, C, E> {
             }
             for item in items {
                 let written = match item {
-                    Outgoing::Message(ServerMessage::Backlog(_)) if self.version < ROUTES_SINCE => {
-                        Ok(())
-                    }
+                    Outgoing::Message(ServerMessage::Closed(closed)) => self.close(closed).await,
                     Outgoing::Message(message) => self.feed(&message).await,
                     Outgoing::Deliver(heads) => self.deliver(heads).await,
                 };
@@ -69,8 +70,31 @@ impl<W: AsyncWrite + Unpin, C: Cluster, E: Runtime> Writer<W, C, E> {
         }
     }
 
-    /// Buffers a message, and flushes once the buffer reaches its target size.
+    /// Passes on the end of a consumer, and says if a move of its proxy is the cause.
+    async fn close(&mut self, mut closed: Closed) -> Result<(), End> {
+        let consumer = closed.consumer;
+        if let Some(reason) = &mut closed.reason
+            && let Some(proxy) = self.proxies.remove(consumer)
+            && reason.code == Code::UnknownProxy
+            && let Some(first_id) = self.cluster.read(|machine| proxy.first_id(machine))
+        {
+            *reason = moved_error();
+            self.feed(&Moved { consumer, first_id }.into()).await?;
+        }
+        self.feed(&closed.into()).await
+    }
+
+    /// Buffers a message, and flushes once the buffer reaches its target size. A message that the
+    /// connection's version does not have is left out.
     async fn feed(&mut self, message: &ServerMessage) -> Result<(), End> {
+        let since = match message {
+            ServerMessage::Backlog(_) => ROUTES_SINCE,
+            ServerMessage::FilterFailed(_) | ServerMessage::Moved(_) => FILTERS_SINCE,
+            _ => 0,
+        };
+        if self.version < since {
+            return Ok(());
+        }
         self.frames.feed(message.encode().into()).map_err(End::Broken)?;
         match self.frames.pending_bytes() >= limits::FRAME_BYTES_TARGET {
             true => self.flush().await,

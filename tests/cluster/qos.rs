@@ -1,7 +1,11 @@
 //! Quality of service as people and scripts meet it: set on a level, inherited below, refused with
 //! what would be allowed, and kept when the leader dies. What it does to deliveries is tested elsewhere.
 
+use aqueduct::transport::{Net, TcpNet, exchange, reunite};
+use aqueduct::types::limits;
+use aqueduct::wire::{Hello, Service};
 use serde_json::{Value, json};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::support::{Cluster, both, cluster};
 
@@ -249,4 +253,109 @@ async fn who_asks_for_more_without_a_name_shares_a_proxy_with_nobody() {
 
     let (code, error) = cluster.failure(&["sub", "default", "--qos", "order_policy=odd"]).await;
     assert_eq!((code, &error["code"]), (64, &json!("bad_value")), "{error:#}");
+}
+
+#[tokio::test]
+async fn on_filter_error_is_a_property_like_any_other() {
+    let mut cluster = cluster(3, &[]).await;
+    let set = "on_filter_error=dead_letter";
+    let orders = cluster.one(&["channel", "create", "orders", "--qos", set]).await;
+    assert_eq!(orders["qos"], json!({"on_filter_error": "dead_letter"}));
+    cluster.one(&["admin", "create", "orders", "eu", "--qos", "OnFilterError=Deliver"]).await;
+    let proxy = ["orders", "--name", "p", "--admin", "eu", "--wait", "0", "--qos"];
+    let pull = |qos| [&["pull"], &proxy[..], &[qos]].concat();
+    cluster.lines(&pull("on_filter_error=skip")).await;
+    let (_, error) = cluster.failure(&pull(set)).await;
+    assert_eq!(error["code"], "proxy_exists", "{error:#}");
+    cluster.replace_leader().await;
+
+    let get = ["qos", "get", "orders", "--proxy", "p"];
+    let skip = json!("skip");
+    assert_eq!(of(&cluster.one(&get).await, "on_filter_error"), (&skip, "proxy", &skip));
+    for (target, value, source) in [
+        (&["--proxy", "p"][..], "deliver", "admin"),
+        (&["--admin", "eu"], "dead_letter", "channel"),
+        (&[], "skip", "default"),
+    ] {
+        let unset = [&["qos", "set", "orders"], target, &["on_filter_error=inherit"]].concat();
+        for report in [cluster.one(&unset).await, cluster.one(&get).await] {
+            assert_eq!(of(&report, "on_filter_error"), (&json!(value), source, &Value::Null));
+        }
+    }
+
+    let valid = cluster.one(&["qos", "validate", "orders", "--proxy", "p", set]).await;
+    let possible = valid["possible"].as_array().expect("a list");
+    assert!(possible.iter().any(|line| line["property"] == "on_filter_error"), "{valid:#}");
+    let (code, error) = cluster.failure(&["qos", "set", "orders", "on_filter_error=drop"]).await;
+    assert_eq!((code, &error["code"]), (64, &json!("bad_value")), "{error:#}");
+    cluster.audit().await;
+}
+
+#[tokio::test]
+async fn on_filter_error_is_refused_while_a_member_speaks_protocol_12() {
+    let cluster = cluster(1, &["--protocol-version-max", "12"]).await;
+    let set = "on_filter_error=deliver";
+    for words in [
+        &["qos", "set", "default", set][..],
+        &["channel", "create", "orders", "--qos", set],
+        &["admin", "create", "default", "eu", "--qos", set],
+        &["proxy", "create", "default", "p", "--qos", set],
+        &["pull", "default", "--wait", "0", "--qos", set],
+    ] {
+        let (_, error) = cluster.failure(words).await;
+        assert_eq!(error["code"], "version_mismatch", "{words:?}: {error:#}");
+    }
+    let validated = cluster.run(&["qos", "validate", "default", set]).await;
+    assert!(both(&validated).contains("protocol version 13"), "{}", both(&validated));
+    cluster.one(&["qos", "set", "default", "ack_wait=5s"]).await;
+}
+
+/// The JSON of the answer to an admin request in the form of release 0.1.0, which names no protocol
+/// version.
+async fn ask_as_released(server: &str, message: &Value) -> String {
+    let hello = Hello { version_max: 12, ..Hello::new(Service::Admin, "released") };
+    let stream = TcpNet.dial(server).await.expect("connect");
+    let greeted = exchange(stream, hello.encode().into(), limits::HANDSHAKE_BYTES_MAX).await;
+    let (_, reader, writer) = greeted.expect("a greeting");
+    let mut stream = reunite(reader, writer).expect("nothing is unsent");
+    let context = json!({"trace_context": tarpc::trace::Context::default()});
+    let request = json!({"Request": {"context": context, "id": 1, "message": message}}).to_string();
+    stream.write_u32(request.len() as u32).await.expect("send");
+    stream.write_all(request.as_bytes()).await.expect("send");
+    let mut answer = vec![0; stream.read_u32().await.expect("an answer") as usize];
+    stream.read_exact(&mut answer).await.expect("the whole answer");
+    String::from_utf8(answer).expect("JSON")
+}
+
+#[tokio::test]
+async fn a_released_client_is_never_sent_a_property_that_it_does_not_know() {
+    let (here, peer) = (cluster(1, &[]).await, cluster(1, &[]).await);
+    let (qos, to) = ("on_filter_error=deliver,ack_wait=5000", peer.servers());
+    for words in [
+        &["channel", "create", "c"][..],
+        &["admin", "create", "c", "a"],
+        &["proxy", "create", "c", "p"],
+        &["bridge", "add", "b", "--to", &to, "--export", "default"],
+    ] {
+        let made = here.one(&[words, &["--qos", qos]].concat()).await;
+        assert_eq!(made["qos"]["on_filter_error"], "deliver", "{words:?}: {made:#}");
+    }
+    let target = json!({"proxy": {"channel": "c", "proxy": "p"}});
+    for request in [
+        json!({"Status": {"stale": false}}),
+        json!({"Channel": {"name": "c"}}),
+        json!({"Qos": {"target": target}}),
+        json!({"SetQos": {"target": target, "wish": {"rate_limit": "9"}}}),
+        json!({"Admins": {"channel": "c"}}),
+        json!({"CreateProxy": {"channel": "c", "wish": {"name": "p"}}}),
+        json!({"Bridges": {}}),
+        json!({"ChangeBridge": {"name": "b", "change": "pause"}}),
+        json!({"RemoveProxy": {"channel": "c", "proxy": "p"}}),
+        json!({"RemoveAdmin": {"channel": "c", "side": "consumer", "name": "a"}}),
+        json!({"RemoveChannel": {"name": "c"}}),
+    ] {
+        let answer = ask_as_released(&here.servers(), &request).await;
+        assert!(answer.contains(r#""ack_wait":5000"#), "{request}: {answer}");
+        assert!(!answer.contains("on_filter_error"), "{request}: {answer}");
+    }
 }

@@ -4,15 +4,21 @@
 //! never recorded. On disk a history is JSONL, one [`Record`] per line.
 
 pub mod body;
+pub mod content;
 mod file;
+pub mod predicate;
 mod quality;
 
 use serde::{Deserialize, Serialize};
 
+pub use content::Content;
 pub use file::{Writer, is_torn, read};
-pub use quality::{Cut, Definition, DropReason, EventQos, QosProperties, is_exclusive};
+pub use predicate::Predicate;
+pub use quality::{
+    Cut, Definition, DropReason, Ending, EventQos, ON_FILTER_ERROR, QosProperties, is_exclusive,
+};
 
-/// Identifies an event within a run: the first eight bytes of its body, little endian.
+/// Identifies an event within a run. Its [`body`] begins with it.
 pub type EventId = u64;
 
 /// One entry of a history.
@@ -68,6 +74,12 @@ pub enum What {
         /// The QoS of the consumer's proxy.
         #[serde(default, skip_serializing_if = "QosProperties::is_empty")]
         qos: QosProperties,
+    },
+    /// A durable consumer or a listener begins with this filter. It is recorded before any publish.
+    Filtering {
+        consumer: String,
+        channel: String,
+        filter: Predicate,
     },
     /// An operator is about to reconfigure the consumer's proxy.
     Redefine {
@@ -187,6 +199,14 @@ pub enum What {
         stamp_us: u64,
         consumer: String,
         judgement: DropReason,
+        seqs: Vec<u64>,
+    },
+    /// A log entry in which a leader settled events of a consumer because of its filters. It has no
+    /// effect if the filters changed first.
+    Excluded {
+        index: u64,
+        consumer: String,
+        ending: Ending,
         seqs: Vec<u64>,
     },
     /// A node read an event that it retains, or failed to for the reason in `problem`.

@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use super::Predicate;
+
 /// The QoS of an event; all zero means none. Times are milliseconds since the Unix epoch, in
 /// cluster time.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -44,6 +46,9 @@ impl EventQos {
 /// QoS properties and their values, as `aqueduct qos set` takes them.
 pub type QosProperties = BTreeMap<String, String>;
 
+/// The property that says what becomes of an event whose evaluation by a filter fails.
+pub const ON_FILTER_ERROR: &str = "on_filter_error";
+
 /// Whether these properties make a consumer exclusive.
 pub fn is_exclusive(qos: &QosProperties) -> bool {
     qos.get("exclusive_consumer").is_some_and(|value| value == "true")
@@ -55,6 +60,24 @@ pub fn is_exclusive(qos: &QosProperties) -> bool {
 pub enum Definition {
     Qos(QosProperties),
     Suspended(bool),
+    /// The proxy's own filter; `None` removes it.
+    Filter(Option<Predicate>),
+    /// The filter of the proxy's admin. It is recorded for each proxy of that admin.
+    AdminFilter(Option<Predicate>),
+}
+
+impl Definition {
+    /// The value that it gives a QoS property, if any.
+    pub fn property(&self, name: &str) -> Option<&str> {
+        let Definition::Qos(properties) = self else { return None };
+        properties.get(name).map(String::as_str)
+    }
+
+    /// Whether it may change which events the proxy delivers.
+    pub fn selects(&self) -> bool {
+        matches!(self, Definition::Filter(_) | Definition::AdminFilter(_))
+            || self.property(ON_FILTER_ERROR).is_some()
+    }
 }
 
 /// The log position at which a change takes effect.
@@ -72,4 +95,12 @@ pub struct Cut {
 pub enum DropReason {
     Expired,
     Discarded,
+}
+
+/// The outcome of an event that a filter keeps from a consumer.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Ending {
+    Filtered,
+    DeadLettered,
 }

@@ -4,7 +4,8 @@
 //! reached one of its clients, or is covered by an outcome in the last linearizable ledger.
 //!
 //! - Dead letters are read individually at the end, so each accounts for exactly its own event.
-//!   Without a delivery limit, only events that a client terminated may be dead letters.
+//!   Without a delivery limit, only events that a client terminated may be dead letters, or those
+//!   of a filter's errors, which `filter_exact` checks.
 //! - Other outcomes are only counts, and account for that many missing events. Expiry covers only
 //!   events that can expire, by their own QoS or by the consumer's timeout.
 //! - If some dead letters could not be read, they are treated as a count too, less those that the
@@ -138,7 +139,8 @@ impl Invariant for AcknowledgedKept {
             let ends =
                 |seq: &u64| all_end || expirable.is_some_and(|expirable| expirable.contains(*seq));
             let (expirable, immortal): (Vec<u64>, Vec<u64>) = missing.partition(ends);
-            found.extend(consumer.unexplained_dead_letter().map(|seq| {
+            let filter_may = self.definitions.may_dead_letter_errors(name);
+            found.extend(consumer.unexplained_dead_letter().filter(|_| !filter_may).map(|seq| {
                 format!("{name} has a dead letter that nobody asked for, such as [{seq}]")
             }));
             let excused = consumer.excused();
@@ -197,8 +199,12 @@ impl AcknowledgedKept {
         for event in std::mem::take(&mut self.placeless) {
             match self.open.remove(&event) {
                 Some(Open { channel, seq: 0, .. }) => {
-                    let mut owed = self.consumers.values().filter(|c| c.channel == channel);
-                    if owed.any(|consumer| consumer.excused() == 0) {
+                    let is_owed = |(name, consumer): (&String, &Consumer)| {
+                        consumer.channel == channel
+                            && consumer.excused() == 0
+                            && !self.definitions.may_dead_letter_errors(name)
+                    };
+                    if self.consumers.iter().any(is_owed) {
                         unseen.push(event);
                     }
                 }
@@ -332,6 +338,14 @@ mod tests {
         let given_up = story.clone().settle(&[1], Verdict::Terminate);
         holds(one(), dead(given_up, 1));
         catches(one(), dead(story, 1), "a dead letter that nobody asked for, such as [1]");
+    }
+
+    #[test]
+    fn an_error_in_a_filter_may_make_a_dead_letter() {
+        let story = story().subscribed_as(0, &[("on_filter_error", "dead_letter")]);
+        let story = story.event(1, 1).event(2, 0);
+        let story = story.status(view(2, &[ProxyView { dead_lettered: 2, ..proxy(0, 0) }]));
+        holds(one(), dead(dead(story, 1), 2));
     }
 
     #[test]

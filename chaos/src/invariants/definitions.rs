@@ -9,7 +9,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::history::{Cut, Definition, Outcome, What};
+use crate::history::{Cut, Definition, ON_FILTER_ERROR, Outcome, What};
 use crate::table::entry;
 
 /// Bounds on when a delivery was decided: its tenure, and an interval.
@@ -35,14 +35,18 @@ pub(super) struct Definitions {
     open: BTreeMap<u64, String>,
 }
 
-struct Change {
+/// A requested change that did not certainly fail.
+pub(super) struct Change {
     ask: u64,
-    asked: u64,
-    to: Definition,
-    told: Option<(u64, Cut)>,
+    /// When it was requested.
+    pub asked: u64,
+    pub to: Definition,
+    /// When it was confirmed, and its position.
+    pub told: Option<(u64, Cut)>,
 }
 
-enum Effect {
+/// Whether a change had taken effect.
+pub(super) enum Effect {
     Certain,
     None,
     Doubtful,
@@ -105,10 +109,10 @@ impl Definitions {
         consumer: &str,
         moment: Moment,
         default: T,
-        read: impl Fn(&Definition) -> Option<T>,
+        read: impl Fn(&Change) -> Option<T>,
     ) -> Option<T> {
         for change in self.consumers.get(consumer)?.iter().rev() {
-            let Some(value) = read(&change.to) else { continue };
+            let Some(value) = read(change) else { continue };
             match change.effect(moment) {
                 Effect::Certain => return Some(value),
                 Effect::None => {}
@@ -120,37 +124,46 @@ impl Definitions {
 
     /// The order of its proxy.
     pub fn order(&self, consumer: &str, moment: Moment) -> Option<Order> {
-        let read = |to: &Definition| Some(order(property(to, "order_policy")?));
+        let read = |change: &Change| Some(order(change.to.property("order_policy")?));
         self.value(consumer, moment, Order::Fifo, read)
     }
 
     /// The timeout of its proxy in milliseconds; 0: none.
     pub fn timeout(&self, consumer: &str, moment: Moment) -> Option<u64> {
-        let read = |to: &Definition| Some(number(property(to, "timeout")?));
+        let read = |change: &Change| Some(number(change.to.property("timeout")?));
         self.value(consumer, moment, 0, read)
     }
 
     /// Whether the consumer's proxy was suspended.
     pub fn is_suspended(&self, consumer: &str, moment: Moment) -> Option<bool> {
-        let read = |to: &Definition| match to {
-            Definition::Suspended(suspended) => Some(*suspended),
-            Definition::Qos(_) => None,
+        let read = |change: &Change| match change.to {
+            Definition::Suspended(suspended) => Some(suspended),
+            _ => None,
         };
         self.value(consumer, moment, false, read)
+    }
+
+    /// The request that last changed the proxy's filters or `on_filter_error`; 0: none.
+    pub fn selection(&self, consumer: &str, moment: Moment) -> Option<u64> {
+        self.value(consumer, moment, 0, |change| change.to.selects().then_some(change.ask))
+    }
+
+    /// The changes of a consumer so far, in the order of their requests.
+    pub fn changes(&self, consumer: &str) -> &[Change] {
+        self.consumers.get(consumer).map_or(&[], Vec::as_slice)
+    }
+
+    /// Whether an error in a filter may have made a dead letter so far.
+    pub fn may_dead_letter_errors(&self, consumer: &str) -> bool {
+        let sets = |change: &Change| change.to.property(ON_FILTER_ERROR) == Some("dead_letter");
+        self.changes(consumer).iter().any(sets)
     }
 
     /// The smallest non-zero value that a property may have had so far.
     pub fn least(&self, consumer: &str, name: &str) -> Option<u64> {
         let changes = self.consumers.get(consumer)?.iter();
-        let numbers = changes.filter_map(|change| Some(number(property(&change.to, name)?)));
+        let numbers = changes.filter_map(|change| Some(number(change.to.property(name)?)));
         numbers.filter(|number| *number > 0).min()
-    }
-}
-
-fn property<'a>(to: &'a Definition, name: &str) -> Option<&'a str> {
-    match to {
-        Definition::Qos(qos_of) => qos_of.get(name).map(String::as_str),
-        Definition::Suspended(_) => None,
     }
 }
 

@@ -18,6 +18,7 @@ mod definitions;
 mod duplicates_justified;
 mod explicit_outcome;
 mod failed_sync_final;
+mod filter_exact;
 mod judged_rightly;
 mod lane_once;
 mod leader_stays;
@@ -36,6 +37,7 @@ mod resources_bounded;
 mod room_spared;
 mod rot_repaired;
 mod rules;
+mod selections;
 mod sound_stays_in;
 mod states_agree;
 mod status_linearizable;
@@ -93,6 +95,7 @@ pub fn all(rules: &Rules) -> Vec<Box<dyn Invariant>> {
         Box::new(within_its_time::WithinItsTime::default()),
         Box::new(suspended_silent::SuspendedSilent::default()),
         Box::new(judged_rightly::JudgedRightly::new(rules)),
+        Box::new(filter_exact::FilterExact::default()),
         Box::new(one_sequence::OneSequence::default()),
         Box::new(lane_once::LaneOnce::default()),
         Box::new(ledger_exact::LedgerExact::default()),

@@ -1,10 +1,10 @@
 //! After all faults have ended, a consumer with pending events and an attached client makes
 //! progress at least every `stuck_after`.
 //!
-//! Progress is a delivery or a confirmed settlement. One `ack_wait` is added if all pending events
-//! are in flight or the in-flight limit is reached, because nothing can be delivered until a lease
-//! expires (pulled events stay leased when their client leaves). The same applies to an exclusive
-//! consumer, whose holder is replaced only after it has gone silent.
+//! Progress is a delivery, a confirmed settlement, or an event that a filter settles. One `ack_wait`
+//! is added if all pending events are in flight or the in-flight limit is reached, because nothing
+//! can be delivered until a lease expires (pulled events stay leased when their client leaves). The
+//! same applies to an exclusive consumer, whose holder is replaced only after it has gone silent.
 //!
 //! No progress is required from a suspend request until the resume is confirmed, or while every
 //! waiting event may be scheduled for later, that is, no observed timestamp has reached its start
@@ -12,6 +12,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::definitions::Definitions;
 use super::rules::micros;
 use super::{Invariant, Rules};
 use crate::history::{
@@ -22,6 +23,7 @@ use crate::table::entry;
 pub(super) struct NotStuck {
     stuck_after: u64,
     healed: bool,
+    definitions: Definitions,
     consumers: BTreeMap<String, Consumer>,
     /// Unanswered suspend and resume requests.
     asks: BTreeMap<u64, (String, bool)>,
@@ -38,6 +40,8 @@ struct Consumer {
     in_flight_max: u64,
     clients: BTreeSet<String>,
     suspended: bool,
+    /// The most events that a status counted as settled by its filters.
+    excluded: u64,
     /// The last time that it made progress or was not required to.
     fine: u64,
 }
@@ -47,6 +51,7 @@ impl NotStuck {
         NotStuck {
             stuck_after: micros(rules.stuck_after),
             healed: false,
+            definitions: Definitions::default(),
             consumers: BTreeMap::new(),
             asks: BTreeMap::new(),
             starts: BTreeMap::new(),
@@ -66,7 +71,11 @@ impl NotStuck {
             let Some(consumer) = self.consumers.get_mut(&proxy.name) else { continue };
             let waiting = proxy.pending.saturating_sub(proxy.in_flight) <= unstarted;
             let excused = consumer.suspended || (unstarted > 0 && waiting);
-            if proxy.pending == 0 || consumer.clients.is_empty() || excused {
+            let has_errors = self.definitions.may_dead_letter_errors(&proxy.name);
+            let excluded = proxy.filtered + if has_errors { proxy.dead_lettered } else { 0 };
+            let filters = excluded > consumer.excluded;
+            consumer.excluded = excluded.max(consumer.excluded);
+            if proxy.pending == 0 || consumer.clients.is_empty() || excused || filters {
                 consumer.fine = at;
                 continue;
             }
@@ -106,6 +115,7 @@ impl Invariant for NotStuck {
 
     fn observe(&mut self, record: &Record) -> Result<(), String> {
         let at = record.at;
+        self.definitions.observe(at, &record.what);
         match &record.what {
             What::Phase { phase } => {
                 let healed = *phase >= Phase::Heal;
@@ -223,6 +233,16 @@ mod tests {
         holds(one(), waits(starts.clone().delivered_in(7, 1, 1, 699).wait(9000)));
         let started = starts.delivered_in(7, 1, 1, 700).wait(3001);
         catches(one(), waits(started), "got nothing for 3001 ms");
+    }
+
+    #[test]
+    fn a_filter_that_settles_events_is_progress() {
+        let filters = |story: HistoryBuilder, filtered| {
+            story.wait(2000).status(view(9, &[ProxyView { filtered, ..proxy(0, 1) }]))
+        };
+        let story = filters(filters(filters(healed(), 1), 2), 2);
+        holds(one(), story.clone());
+        catches(one(), filters(story, 2), "got nothing for 4000 ms");
     }
 
     #[test]

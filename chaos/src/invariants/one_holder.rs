@@ -2,16 +2,20 @@
 //!
 //! Each delivery carries its holder's fencing token, and a token belongs to one client. A client
 //! that reads a delivery with a higher token became the holder before that read. A later settlement
-//! from a client that received nothing under that token must not be confirmed.
+//! from a client that received nothing under that token must not be confirmed, unless the client is
+//! the holder again. It may be so without having read a delivery under its new token. A confirmation
+//! is therefore wrong only once an event that was published after it arrives under the other's token.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use super::Invariant;
+use super::publishes::{Publish, Publishes};
 use crate::history::{Outcome, Record, Verdict, What, is_exclusive};
 
 #[derive(Default)]
 pub(super) struct OneHolder {
     consumers: BTreeMap<String, Exclusive>,
+    publishes: Publishes,
     judged: u64,
 }
 
@@ -21,8 +25,16 @@ struct Exclusive {
     holders: BTreeMap<u64, String>,
     /// The token of each client's latest delivery.
     tokens: BTreeMap<String, u64>,
-    /// Settlements by fenced-off clients: the client and the first sequence.
-    late: BTreeSet<(String, u64)>,
+    /// Settlements by fenced-off clients, by client and first sequence: the newest token then.
+    late: BTreeMap<(String, u64), u64>,
+    /// By that token: the first such settlement that was confirmed.
+    confirmed: BTreeMap<u64, Confirmed>,
+}
+
+struct Confirmed {
+    at: u64,
+    by: String,
+    seq: u64,
 }
 
 impl Exclusive {
@@ -40,9 +52,20 @@ impl Exclusive {
         let newest = self.holders.last_key_value().map_or(0, |(token, _)| *token);
         let verdict = (by.into(), first);
         match self.tokens.get(by).is_some_and(|token| *token < newest) {
-            true => self.late.insert(verdict),
+            true => self.late.insert(verdict, newest),
             false => self.late.remove(&verdict),
         };
+    }
+
+    /// Checks a delivery under `token` of an event that was first published at `published`.
+    fn check_confirmed(&mut self, name: &str, token: u64, published: u64) -> Result<(), String> {
+        let was_current = self.confirmed.get(&token).is_some_and(|late| late.at < published);
+        match was_current.then(|| self.confirmed.remove(&token)).flatten() {
+            Some(Confirmed { by, seq, .. }) => {
+                Err(format!("{by} settled seq {seq} of {name}, which another held by then"))
+            }
+            None => Ok(()),
+        }
     }
 }
 
@@ -61,9 +84,14 @@ impl Invariant for OneHolder {
             What::Subscribed { consumer, qos, .. } if is_exclusive(qos) => {
                 self.consumers.insert(consumer.clone(), Exclusive::default());
             }
-            What::Delivered { consumer, seq, fencing, .. } => {
-                let known = self.consumers.get_mut(consumer);
-                return known.map_or(Ok(()), |known| known.delivered(by, *seq, *fencing));
+            What::Publish { event, asks, .. } if !self.consumers.is_empty() => {
+                self.publishes.add(*event, Publish { at: record.at, asks: *asks });
+            }
+            What::Delivered { consumer, seq, event, fencing, .. } => {
+                let Some(known) = self.consumers.get_mut(consumer) else { return Ok(()) };
+                known.delivered(by, *seq, *fencing)?;
+                let published = self.publishes.get(*event).map_or(0, |publish| publish.at);
+                return known.check_confirmed(consumer, *fencing, published);
             }
             What::Settle { consumer, seqs, verdict: Verdict::Ack | Verdict::Terminate } => {
                 let known = self.consumers.get_mut(consumer);
@@ -74,13 +102,12 @@ impl Invariant for OneHolder {
             }
             What::Settled { consumer, seqs, outcome, .. } => {
                 let Some(known) = self.consumers.get_mut(consumer) else { return Ok(()) };
-                let first = seqs.first().copied().unwrap_or_default();
-                let is_late = known.late.remove(&(by.clone(), first));
-                self.judged += u64::from(is_late);
-                if is_late && *outcome == Outcome::Ok(()) {
-                    return Err(format!(
-                        "{by} settled seq {first} of {consumer}, which another held by then"
-                    ));
+                let seq = seqs.first().copied().unwrap_or_default();
+                let Some(token) = known.late.remove(&(by.clone(), seq)) else { return Ok(()) };
+                self.judged += 1;
+                if *outcome == Outcome::Ok(()) {
+                    let confirmed = Confirmed { at: record.at, by: by.clone(), seq };
+                    known.confirmed.entry(token).or_insert(confirmed);
                 }
             }
             _ => {}
@@ -130,6 +157,15 @@ mod tests {
     #[test]
     fn catches_a_verdict_that_comes_too_late() {
         let story = exclusive().by("w/1").held(7, 1).by("w/2").held(9, 2).by("w/1").acks(&[1]);
+        let story = story.publish(3).by("w/2").held(9, 3);
         catches(one(), story, "w/1 settled seq 1 of w, which another held by then");
+    }
+
+    #[test]
+    fn a_former_holder_may_hold_again_before_it_reads_its_token() {
+        let story = exclusive().by("w/2").held(9, 1).acks(&[1]).publish(2);
+        let story = story.by("w/1").held(7, 1).acks(&[1]);
+        let story = story.by("w/2").held(9, 2).publish(3);
+        holds(one(), story.by("w/1").held(12, 3));
     }
 }

@@ -13,6 +13,8 @@
 //! - `a` was available: an event delivered for the first time in a tenure was not in flight or
 //!   being dropped in it, and had not expired.
 //! - The proxy's order is certain (see `definitions`).
+//! - Its filters were certainly the same for all these deliveries. After an edit the leader evaluates
+//!   the unsettled events again, and knows only those that it has reached.
 //!
 //! Redeliveries are not checked: they pass a full window while new events wait, and have their own
 //! delays. Deliveries are not compared across clients, which read at different speeds, or across
@@ -52,6 +54,8 @@ struct Client {
     sent_after: u64,
     reached: Reached,
     order: Option<Rule>,
+    /// The edit of the filters under which `reached` was found; `None` if that is uncertain.
+    selection: Option<u64>,
     /// First deliveries under this order, less those superseded by a later one of higher rank.
     /// Ranks therefore descend while the leader's progress ascends.
     steps: Vec<(Reached, Rank)>,
@@ -100,6 +104,14 @@ impl Client {
         tenure == self.tenure
     }
 
+    /// Forgets the deliveries before `seq` unless they were certainly under the same filters.
+    fn select(&mut self, selection: Option<u64>, seq: u64) {
+        if selection.is_none() || selection != self.selection {
+            (self.selection, self.reached.seq) = (selection, seq);
+            self.steps.clear();
+        }
+    }
+
     /// An event that was delivered first although this one was deliverable and preferred.
     fn overtaken_by(&self, first: &First) -> Option<u64> {
         let rank = first.rank(self.order?);
@@ -143,14 +155,19 @@ impl OrderAtDequeue {
         let Some(publish) = self.publishes.get(event) else { return Ok(()) };
         let client = entry(entry(&mut self.consumers, consumer), &record.by);
         client.sent_after = client.sent_after.max(publish.at);
-        if *tenure == 0 || !client.advance(*tenure, *seq, *accepted_us) || *delivery != 1 {
+        if *tenure == 0 || !client.advance(*tenure, *seq, *accepted_us) {
             return Ok(());
         }
         let moment = Moment { tenure: *tenure, after: client.sent_after, before: record.at };
-        let order = match self.definitions.knows(consumer) {
-            true => rule(&self.definitions, consumer, moment),
-            false => Some((Order::Fifo, 0)),
+        let known = &self.definitions;
+        let (order, selection) = match known.knows(consumer) {
+            true => (rule(known, consumer, moment), known.selection(consumer, moment)),
+            false => (Some((Order::Fifo, 0)), Some(0)),
         };
+        client.select(selection, *seq);
+        if *delivery != 1 {
+            return Ok(());
+        }
         let start = publish.asks.start_us();
         let first = First { seq: *seq, accepted: *accepted_us, asks: publish.asks, start };
         let (by, under) = (client.overtaken_by(&first), client.order);
@@ -283,6 +300,15 @@ mod tests {
         holds(one(), after(story.clone().redefined(1, 9, 7)));
         let known = story.redefined(1, 9, 7).publish(6).delivered_in(7, 6, 3, 350);
         catches(one(), known.delivered_in(7, 2, 2, 200), "by fifo");
+    }
+
+    #[test]
+    fn an_edit_of_the_filter_may_let_earlier_events_pass() {
+        let story = events("fifo").delivered_in(7, 4, 4, 400).redefine(1, Definition::Filter(None));
+        let story = story.redefined(1, 9, 7).delivered_in(7, 2, 2, 200);
+        holds(one(), story.clone().delivered_in(7, 1, 1, 100));
+        let certain = story.publish(6).delivered_in(7, 6, 6, 600);
+        catches(one(), certain.delivered_in(7, 5, 5, 500), "seq 5 of w after 6");
     }
 
     #[test]

@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use aqueduct::client::{AdminClient, AdminError};
-use aqueduct::types::{Code, Name, Rejection};
+use aqueduct::types::{Code, Name, Rejection, Side};
 use aqueduct::wire::admin::{self, Target};
 
 use super::probe::AdminProbe;
-use crate::history::{Cut, Definition, Outcome};
+use crate::history::{Cut, Definition, Outcome, Predicate};
 use crate::workloads::{Control, Probe, changes};
 
 /// How long one change may take.
@@ -39,15 +39,16 @@ async fn change(
     consumer: &str,
     to: &Definition,
 ) -> Result<Cut, AdminError> {
-    let name =
-        |text: &str| Name::new(text).map_err(|e| Rejection::new(Code::BadRequest, e.to_string()));
-    let target =
-        name(channel).and_then(|channel| Ok(Target::Proxy { channel, proxy: name(consumer)? }));
-    let target = target.map_err(AdminError::Refused)?;
+    let target = target(channel, consumer, to).map_err(AdminError::Refused)?;
     let (tenure, admin::Cut { index, .. }) = match to {
         Definition::Qos(wish) => {
             let changes = changes(wish).map_err(AdminError::Refused)?;
-            let answer = client.set_qos(&target, &changes).await?;
+            let (answer, cut) = client.change_qos(&target, &changes).await?;
+            (answer.tenure.0, cut)
+        }
+        Definition::Filter(filter) | Definition::AdminFilter(filter) => {
+            let filter = filter.as_ref().map(Predicate::to_string);
+            let answer = client.set_filter(&target, filter.as_deref()).await?;
             (answer.tenure.0, answer.value.cut)
         }
         Definition::Suspended(suspended) => {
@@ -57,4 +58,16 @@ async fn change(
     };
     // A tenure that began after the index is not the tenure of that index.
     Ok(Cut { index, tenure: if tenure <= index { tenure } else { 0 } })
+}
+
+fn target(channel: &str, consumer: &str, to: &Definition) -> Result<Target, Rejection> {
+    let name =
+        |text: &str| Name::new(text).map_err(|e| Rejection::new(Code::BadRequest, e.to_string()));
+    let channel = name(channel)?;
+    Ok(match to {
+        Definition::AdminFilter(_) => {
+            Target::Admin { channel, side: Side::Consumer, admin: Name::default_admin() }
+        }
+        _ => Target::Proxy { channel, proxy: name(consumer)? },
+    })
 }

@@ -4,14 +4,14 @@
 use std::time::Duration;
 
 use aqueduct::consensus::{ProposeError, Replica};
-use aqueduct::machine::{Command, Reply, Target};
-use aqueduct::types::{Code, Name, ProxyId, Rejection};
+use aqueduct::machine::{Command, Machine, Reply, Target};
+use aqueduct::types::{Code, Name, QosSetting, Rejection, Side};
 use openraft_rt::AsyncRuntime;
 use openraft_rt_sim::SimRuntime;
 
 use super::cluster::Cluster;
 use super::env::{SimEnv, now};
-use crate::history::{Cut, Definition, Outcome};
+use crate::history::{Cut, Definition, Outcome, Predicate};
 use crate::workloads::{Control, changes};
 
 /// How long an answer may take.
@@ -89,16 +89,32 @@ fn command(
     consumer: &str,
     to: &Definition,
 ) -> Result<Command, Rejection> {
-    let proxy = replica.read(|machine| find(machine, channel, consumer));
-    let proxy = proxy.ok_or_else(|| Rejection::new(Code::UnknownProxy, consumer))?;
-    let target = Target::Proxy(proxy);
+    let target = replica.read(|machine| target(machine, channel, consumer, to));
+    let target = target.ok_or_else(|| Rejection::new(Code::UnknownProxy, consumer))?;
     Ok(match to {
-        Definition::Qos(wish) => Command::SetQos { target, changes: changes(wish)? },
+        Definition::Qos(wish) => set_qos(target, changes(wish)?),
         Definition::Suspended(suspended) => Command::Suspend { target, suspended: *suspended },
+        Definition::Filter(filter) | Definition::AdminFilter(filter) => {
+            Command::SetFilter { target, filter: filter.as_ref().map(Predicate::to_string) }
+        }
     })
 }
 
-fn find(machine: &aqueduct::machine::Machine, channel: &str, consumer: &str) -> Option<ProxyId> {
-    let (channel, consumer) = (Name::new(channel).ok()?, Name::new(consumer).ok()?);
-    machine.channel_by_name(&channel)?.proxy(&consumer)
+/// Like the admin service, uses the older command if that can name all the properties.
+fn set_qos(target: Target, settings: Vec<QosSetting>) -> Command {
+    match settings.iter().map(|(key, value)| Some((key.property()?, *value))).collect() {
+        Some(changes) => Command::SetQos { target, changes },
+        None => Command::ChangeQos { target, settings },
+    }
+}
+
+fn target(machine: &Machine, channel: &str, consumer: &str, to: &Definition) -> Option<Target> {
+    let channel = machine.channel_by_name(&Name::new(channel).ok()?)?;
+    let proxy = channel.proxy(&Name::new(consumer).ok()?)?;
+    Some(match to {
+        Definition::AdminFilter(_) => {
+            Target::Admin(channel.id(), Side::Consumer, machine.proxy(proxy)?.admin().clone())
+        }
+        _ => Target::Proxy(proxy),
+    })
 }

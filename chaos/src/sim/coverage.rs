@@ -47,6 +47,13 @@ const MUST_HAPPEN: &[&str] = &[
     "judged_discarded",
     "redefined",
     "suspensions",
+    "filters_passed",
+    "filtered",
+    "filter_dead_letters",
+    "filter_errors_delivered",
+    "filter_edits",
+    "filter_edits_unknown",
+    "filter_edits_before_failover",
     "holders",
     "late_verdicts_judged",
     "consumers_vanished",
@@ -91,13 +98,20 @@ impl Needed {
     }
 }
 
-/// In a line: how much was published and delivered, and how often which fault began.
+/// In a line: how much was published, delivered and filtered, and how often which fault began.
 pub fn described(coverage: &Coverage) -> String {
     let (faults, rest): (Vec<_>, Vec<_>) =
         coverage.iter().partition(|(key, _)| key.starts_with("fault:"));
     let of = |key: &str| rest.iter().find(|(name, _)| *name == key).map_or(0, |(_, count)| **count);
     let begun: u64 = faults.iter().map(|(_, count)| **count).sum();
-    let all = ["accepted_answers", "deliveries", "deliveries_marked", "quarantined"];
+    let all = [
+        "accepted_answers",
+        "deliveries",
+        "deliveries_marked",
+        "filtered",
+        "filter_edits",
+        "quarantined",
+    ];
     let counts: Vec<String> = all.iter().map(|key| format!("{} {key}", of(key))).collect();
     format!("{}, {begun} faults of {} kinds", counts.join(", "), faults.len())
 }

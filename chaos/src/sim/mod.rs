@@ -4,7 +4,7 @@
 //! seed ─► plan (cluster, load, faults) ─► run ─► records ─► judge
 //!                                          │
 //!          cluster: nodes (production code) on SimEnv, SimNet and MemDisk
-//!          nemesis: injects the plan's faults
+//!          nemesis: injects the plan's faults; edits: changes its filters
 //! ```
 //!
 //! The runtime is deterministic, time is virtual, and all randomness derives from the seed, so a
@@ -16,7 +16,9 @@ mod command;
 mod control;
 pub mod coverage;
 mod damage;
+mod edits;
 mod env;
+mod filters;
 mod global;
 mod json_u64;
 mod link_profile;

@@ -18,9 +18,10 @@ const CHANGE_MAX: Duration = Duration::from_secs(6);
 /// Power is cut after this time even if the disk has removed no file.
 const REMOVAL_MAX_MS: u64 = 3_000;
 
-/// Spawns a task for each step of the schedule. Each step undoes itself.
+/// Spawns a task for each fault of the schedule. Each fault undoes itself.
 pub fn schedule_faults(cluster: &Cluster, steps: &[Timed]) {
-    for timed in steps.iter().cloned() {
+    // An edit must not be recorded as a fault, which would excuse duplicates.
+    for timed in steps.iter().filter(|timed| !matches!(timed.step, Step::Edit { .. })).cloned() {
         let cluster = cluster.clone();
         drop(SimRuntime::spawn(async move {
             SimRuntime::sleep(Duration::from_millis(timed.at_ms)).await;
@@ -111,6 +112,7 @@ impl Cluster {
                 self.note(if joined { "joined" } else { "joins_given_up" }, "");
             }
             Step::Shrink { .. } => self.shrink(&slots).await,
+            Step::Edit { .. } => {}
         }
         self.fault(name, &slots, Stage::End, "");
     }
@@ -140,7 +142,7 @@ impl Cluster {
                 ..
             } => self.find(*who),
             Step::Partition { .. } => self.slots(),
-            Step::Storm { .. } | Step::Transfer | Step::Grow => Vec::new(),
+            Step::Storm { .. } | Step::Transfer | Step::Grow | Step::Edit { .. } => Vec::new(),
         }
     }
 

@@ -3,12 +3,12 @@
 
 use aqueduct::consensus::Replica;
 use aqueduct::machine::{Batch, Command, Machine};
-use aqueduct::types::{Outcome, PayloadKey};
+use aqueduct::types::{Outcome, PayloadKey, ProxyId, SeqRanges};
 use bytes::Bytes;
 
 use super::cluster::{Cluster, Slot};
 use super::env::SimEnv;
-use crate::history::{DropReason, NodeView, What, body};
+use crate::history::{DropReason, Ending, NodeView, What, body};
 
 /// Bytes of log looked at in one go.
 const LOOK_BYTES: usize = 1 << 20;
@@ -65,26 +65,21 @@ impl Cluster {
         }
     }
 
-    /// Records the expiries and discards in an entry that was not inspected before.
+    /// Records the expiries, discards and filter results in an entry that was not inspected before.
     fn record_drops(&self, by: &str, replica: &Replica<SimEnv>, index: u64, entry: Bytes) {
         // Entries of consensus itself are no batches.
         let Ok(batch) = Batch::decode(entry) else { return };
         let (tenure, stamp_us) = (batch.tenure.0, batch.stamp.0);
-        for command in &batch.commands {
-            let Command::Settle(settle) = command else { continue };
-            let name = |machine: &Machine| Some(machine.proxy(settle.proxy)?.name().to_string());
+        for (proxy, cause, seqs) in batch.commands.iter().flat_map(drops) {
+            let name = |machine: &Machine| Some(machine.proxy(proxy)?.name().to_string());
             let Some(consumer) = replica.read(name) else { continue };
-            for part in &settle.parts {
-                let judgement = match part.outcome {
-                    Outcome::Expired => DropReason::Expired,
-                    Outcome::Discarded => DropReason::Discarded,
-                    _ => continue,
-                };
-                let seqs = part.sequences.iter().flat_map(|range| range.first..=range.last);
-                let (consumer, seqs) = (consumer.clone(), seqs.collect());
-                let what = What::Judged { index, tenure, stamp_us, consumer, judgement, seqs };
-                self.record(by, what);
-            }
+            let what = match cause {
+                Cause::Policy(judgement) => {
+                    What::Judged { index, tenure, stamp_us, consumer, judgement, seqs }
+                }
+                Cause::Filter(ending) => What::Excluded { index, consumer, ending, seqs },
+            };
+            self.record(by, what);
         }
     }
 
@@ -147,4 +142,37 @@ impl Cluster {
             self.record(&format!("node-{node}"), what);
         }
     }
+}
+
+/// Why a leader settled events by itself.
+enum Cause {
+    Policy(DropReason),
+    Filter(Ending),
+}
+
+/// The events that a command settles without a consumer.
+fn drops(command: &Command) -> Vec<(ProxyId, Cause, Vec<u64>)> {
+    let list = |seqs: &SeqRanges| seqs.iter().flat_map(|range| range.first..=range.last).collect();
+    let mut drops: Vec<(ProxyId, Cause, Vec<u64>)> = Vec::new();
+    match command {
+        Command::Settle(settle) => {
+            for part in &settle.parts {
+                let cause = match part.outcome {
+                    Outcome::Expired => Cause::Policy(DropReason::Expired),
+                    Outcome::Discarded => Cause::Policy(DropReason::Discarded),
+                    Outcome::Filtered => Cause::Filter(Ending::Filtered),
+                    _ => continue,
+                };
+                drops.push((settle.proxy, cause, list(&part.sequences)));
+            }
+        }
+        Command::SettleFiltered(results) => {
+            let dead = results.dead_letters.iter().map(|(seq, _)| *seq).collect();
+            drops.push((results.proxy, Cause::Filter(Ending::Filtered), list(&results.filtered)));
+            drops.push((results.proxy, Cause::Filter(Ending::DeadLettered), dead));
+        }
+        _ => {}
+    }
+    drops.retain(|(.., seqs)| !seqs.is_empty());
+    drops
 }

@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use super::filters::add_filters;
 use super::link_profile::LinkProfile;
+use crate::history::Definition;
 use crate::workloads::{
     Behaviour, ConsumerSpec, EventQosSpec, LaneKind, ListenerSpec, Load, Mode, OperatorSpec, Span,
     SupplierSpec, draw_beginning,
@@ -187,6 +189,11 @@ pub enum Step {
     Shrink {
         who: Who,
     },
+    /// A consumer's filter, its admin's or its `on_filter_error` is changed. This is no fault.
+    Edit {
+        consumer: String,
+        to: Definition,
+    },
 }
 
 impl Step {
@@ -210,6 +217,7 @@ impl Step {
             Step::Transfer => "transfer",
             Step::Grow => "grow",
             Step::Shrink { .. } => "shrink",
+            Step::Edit { .. } => "edit",
         }
     }
 }
@@ -237,13 +245,13 @@ pub fn draw(seed: u64) -> Plan {
         jitter_us: rng.u64(0..1500),
         loss_per_mille: 0,
     };
-    Plan {
+    add_filters(Plan {
         seed,
         cluster: founding(rng, nodes),
         weather: baseline,
         load: exclusive(qualified(load(rng), seed), seed),
         steps: steps(rng),
-    }
+    })
 }
 
 /// A cluster of so many nodes.

@@ -14,6 +14,7 @@ use serde::de::DeserializeOwned;
 
 use super::cluster::{Cluster, until};
 use super::coverage::{self, Needed};
+use super::edits::schedule_edits;
 use super::env::{SharedRng, SimEnv, now};
 use super::nemesis::schedule_faults;
 use super::net::Fabric;
@@ -164,6 +165,7 @@ async fn play(plan: &Plan, scribe: SimRecorder) -> Ended {
     running.operate(&probe_and_control);
     phase(Phase::Faults);
     schedule_faults(&cluster, &plan.steps);
+    schedule_edits(&cluster, plan);
     if violation_within(&scribe, FAULTS_FOR).await {
         return Ended::Alarmed;
     }

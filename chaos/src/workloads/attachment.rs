@@ -3,11 +3,12 @@
 use std::time::Duration;
 
 use aqueduct::client::{Client, Delivery, Puller, Settler, SubscribeOptions, Subscriber};
-use aqueduct::types::{Property, Qos, Rejection, Start};
+use aqueduct::types::{Property, Qos, Rejection, Start, Subscription};
 
 use super::operator::changes;
 use super::supplier::valid;
 use super::{ConsumerSpec, Mode};
+use crate::history::Predicate;
 
 /// A push or pull attachment to a durable consumer.
 pub enum Attachment {
@@ -18,23 +19,29 @@ pub enum Attachment {
 /// How long one pull waits for events.
 const PULL_WAIT: Duration = Duration::from_millis(500);
 
+/// A subscription to the events of all types that pass this filter.
+pub fn subscription(filter: Option<&Predicate>) -> Subscription {
+    Subscription::default().with_filter(filter.map(Predicate::to_string).as_deref())
+}
+
 impl Attachment {
     /// Creates the consumer as `spec` says, and attaches.
     pub async fn create(client: &Client, spec: &ConsumerSpec) -> Result<Attachment, Rejection> {
         let mut qos = Qos::default();
-        qos.change(&changes(&spec.qos)?);
-        Attachment::attach(client, spec, qos).await
+        qos.apply(&changes(&spec.qos)?);
+        Attachment::attach(client, spec, qos, subscription(spec.filter.as_ref())).await
     }
 
     /// Attaches to the consumer, however it is defined by now.
     pub async fn open(client: &Client, spec: &ConsumerSpec) -> Result<Attachment, Rejection> {
-        Attachment::attach(client, spec, Qos::default()).await
+        Attachment::attach(client, spec, Qos::default(), Subscription::default()).await
     }
 
     async fn attach(
         client: &Client,
         spec: &ConsumerSpec,
         mut qos: Qos,
+        types: Subscription,
     ) -> Result<Attachment, Rejection> {
         // The operator never changes these properties.
         qos.change(&[
@@ -46,6 +53,7 @@ impl Attachment {
             // The channel is empty then, so this means: whatever will be published.
             from: Start::All,
             qos,
+            types,
             credit_events: spec.credit,
             ..SubscribeOptions::durable(valid(&spec.name)?)
         };

@@ -9,6 +9,7 @@ use aqueduct::types::Rejection;
 
 use super::ListenerSpec;
 use super::actor::{Actor, LoadPhase};
+use super::attachment::subscription;
 use super::consumer::delivered;
 use super::supplier::valid;
 use crate::history::What;
@@ -40,7 +41,9 @@ impl<N: Net, E: Runtime> Listener<N, E> {
 
     async fn life(&self, client: &Client) -> Result<(), Rejection> {
         let channel = valid(&self.spec.channel)?;
-        let mut subscriber = client.subscribe(channel, SubscribeOptions::default()).await?;
+        let types = subscription(self.spec.filter.as_ref());
+        let options = SubscribeOptions { types, ..SubscribeOptions::default() };
+        let mut subscriber = client.subscribe(channel, options).await?;
         self.actor.record(What::Attached { consumer: self.spec.name.clone() });
         loop {
             for delivery in subscriber.next_batch().await? {

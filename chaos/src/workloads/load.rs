@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::history::{EventQos, QosProperties};
+use crate::history::{EventQos, Predicate, QosProperties};
 
 /// The suppliers and consumers of a run, and their behaviour.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -103,6 +103,9 @@ pub struct SupplierSpec {
     /// The QoS of its events.
     #[serde(skip_serializing_if = "EventQosSpec::is_none")]
     pub asks: EventQosSpec,
+    /// Whether its events have fields and JSON bodies for filters to read.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub content: bool,
 }
 
 impl Default for SupplierSpec {
@@ -117,6 +120,7 @@ impl Default for SupplierSpec {
             crash_every: None,
             events_max: 0,
             asks: EventQosSpec::default(),
+            content: false,
         }
     }
 }
@@ -217,6 +221,9 @@ pub struct ConsumerSpec {
     /// The initial QoS of its proxy.
     #[serde(default, skip_serializing_if = "QosProperties::is_empty")]
     pub qos: QosProperties,
+    /// The initial filter of its proxy.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub filter: Option<Predicate>,
 }
 
 impl ConsumerSpec {
@@ -233,6 +240,7 @@ impl ConsumerSpec {
             credit: 512,
             behaviour: Behaviour::default(),
             qos: QosProperties::new(),
+            filter: None,
         }
     }
 }
@@ -293,12 +301,14 @@ impl Behaviour {
 pub struct ListenerSpec {
     pub name: String,
     pub channel: String,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub filter: Option<Predicate>,
 }
 
 impl ListenerSpec {
     /// A listener on the default channel.
     pub fn new(name: &str) -> ListenerSpec {
-        ListenerSpec { name: name.into(), channel: "default".into() }
+        ListenerSpec { name: name.into(), channel: "default".into(), filter: None }
     }
 }
 

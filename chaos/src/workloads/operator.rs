@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use aqueduct::env::Runtime;
 use aqueduct::transport::Net;
-use aqueduct::types::{Code, Level, QosChange, Rejection};
-use aqueduct::wire::admin::parse_qos_spec;
+use aqueduct::types::{Code, Level, QosSetting, Rejection};
+use aqueduct::wire::admin::QosValidation;
 
 use super::actor::{Actor, LoadPhase};
 use super::{ConsumerSpec, OperatorSpec};
@@ -33,8 +33,8 @@ pub trait Control: Send + Sync + 'static {
 ///
 /// # Errors
 /// There is no such property for a proxy, or it cannot have that value.
-pub fn changes(properties: &QosProperties) -> Result<Vec<QosChange>, Rejection> {
-    parse_qos_spec(Level::Proxy, properties).map_err(|faults| {
+pub fn changes(properties: &QosProperties) -> Result<Vec<QosSetting>, Rejection> {
+    QosValidation::settings(Level::Proxy, properties).map_err(|faults| {
         let faults: Vec<String> = faults.into_iter().map(|fault| fault.message).collect();
         Rejection::new(Code::InvalidQos, faults.join("; "))
     })

@@ -89,6 +89,7 @@ impl Load {
             asks: Arc::default(),
         };
         running.prepare().await?;
+        running.record_filters();
         running.begin();
         Ok(running)
     }
@@ -136,6 +137,16 @@ impl<N: Net, E: Runtime> Running<N, E> {
             );
         }
         Ok(())
+    }
+
+    fn record_filters(&self) {
+        let consumers = self.load.consumers.iter().map(|c| (&c.name, &c.channel, &c.filter));
+        let listeners = self.load.listeners.iter().map(|l| (&l.name, &l.channel, &l.filter));
+        for (name, channel, filter) in consumers.chain(listeners) {
+            let Some(filter) = filter.clone() else { continue };
+            let (consumer, channel) = (name.clone(), channel.clone());
+            self.world.recorder.record("setup", What::Filtering { consumer, channel, filter });
+        }
     }
 
     async fn create(&self, by: &str, spec: &super::ConsumerSpec) -> anyhow::Result<()> {

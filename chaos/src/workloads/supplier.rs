@@ -6,7 +6,7 @@ use std::time::Duration;
 use aqueduct::client::{Client, LaneChoice, PublishError, PublishOptions, Publisher, Receipt};
 use aqueduct::env::Runtime;
 use aqueduct::transport::Net;
-use aqueduct::types::{Event, EventBytes, Name, Rejection};
+use aqueduct::types::{Event, EventBytes, Header, Name, Rejection};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::mpsc;
 
@@ -15,7 +15,8 @@ use super::journal::{Entry, LaneJournal, PublishState, Resume};
 use super::lane_number;
 use super::pacer::Pacer;
 use super::{LaneKind, SupplierSpec};
-use crate::history::{EventId, EventQos, Outcome, Place, What, body};
+use crate::history::content::WITH_CONTENT;
+use crate::history::{Content, EventId, EventQos, Outcome, Place, What, body};
 
 /// Delay before retrying after a failed start.
 const AGAIN: Duration = Duration::from_millis(100);
@@ -203,7 +204,8 @@ impl<N: Net, E: Runtime> Supplier<N, E> {
         }
         self.made += 1;
         let bytes = self.spec.bytes.draw(&mut self.actor.rng) as usize;
-        let event = u64::from(self.number) << 32 | self.made;
+        let content = if self.spec.content { WITH_CONTENT } else { 0 };
+        let event = content | u64::from(self.number) << 32 | self.made;
         let now = self.actor.world.env.wall();
         let asks = self.spec.asks.draw(&mut self.actor.rng, now);
         Some((event, bytes.max(body::BYTES_MIN), asks))
@@ -229,8 +231,9 @@ impl<N: Net, E: Runtime> Supplier<N, E> {
             asks,
         });
         let EventQos { priority, timeout_ms, start_ms, stop_ms } = asks;
-        let event = Event { priority, timeout_ms, start_ms, stop_ms, ..Event::of_body(body) };
-        event.encode().ok()
+        let header = Header { fields: Content::of(event).fields(), ..Header::default() };
+        let event = Event { header, ..Event::of_body(body) };
+        Event { priority, timeout_ms, start_ms, stop_ms, ..event }.encode().ok()
     }
 
     /// The client did not take the event, which says nothing about earlier attempts.

@@ -211,6 +211,8 @@ impl<N: Net, E: Runtime> Driver<N, E> {
             writer.feed(FrameOut::from(message.encode())).map_err(|error| error.to_string())?;
             state.conversation.wrote(writer.pending_bytes() - before, now);
         }
+        // A lane or consumer may have failed because the server is too old for it.
+        state.notify_handles(&self.shared);
         Ok(state.conversation.wake_at())
     }
 

@@ -199,11 +199,11 @@ pub struct SubscribeOptions {
     pub admin: Option<Name>,
     /// The QoS properties of a new proxy. An existing proxy must already have these values.
     pub qos: Qos,
-    /// The event types to receive. An existing proxy must have the same patterns. Empty means all
-    /// types for a new consumer, and any patterns for an existing proxy.
+    /// The type patterns and the filter that select the events. An existing proxy must have the
+    /// same. Empty means all events for a new consumer, and any selection for an existing proxy.
     pub types: Subscription,
-    /// Whether to attach to an existing proxy whose QoS or types differ, instead of failing with
-    /// `proxy_exists`.
+    /// Whether to attach to an existing proxy whose QoS, types or filter differ, instead of failing
+    /// with `proxy_exists`.
     pub takes_as_is: bool,
     /// How many events the server may send ahead of the application. Default: 8,192; at most
     /// [`limits::CREDIT_EVENTS_MAX`].
@@ -261,7 +261,17 @@ impl SubscribeOptions {
 
     /// Restricts the consumer to events that match one of `patterns`.
     pub fn types(mut self, patterns: impl IntoIterator<Item = TypePattern>) -> SubscribeOptions {
-        self.types = patterns.into_iter().collect();
+        self.types = Subscription::from_iter(patterns).with_filter(self.types.filter());
+        self
+    }
+
+    /// Restricts the consumer to events that pass `expression`, a filter in CloudEvents SQL such
+    /// as `region = 'eu' AND data.total > 100`.
+    ///
+    /// The cluster checks it when the consumer attaches. Attaching fails with `bad_request` if the
+    /// expression is invalid, and with `version_mismatch` before protocol version 13.
+    pub fn filter(mut self, expression: impl AsRef<str>) -> SubscribeOptions {
+        self.types = self.types.with_filter(Some(expression.as_ref()));
         self
     }
 }
@@ -269,6 +279,15 @@ impl SubscribeOptions {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn types_and_filter_combine_in_either_order() {
+        let patterns = || ["shop::*".parse().unwrap()];
+        let first = SubscribeOptions::default().types(patterns()).filter("a = 1").types;
+        let second = SubscribeOptions::default().filter("a = 1").types(patterns()).types;
+        assert_eq!((first.len(), first.filter()), (1, Some("a = 1")));
+        assert_eq!(first, second);
+    }
 
     #[test]
     fn pauses_grow_and_stay_bounded() {

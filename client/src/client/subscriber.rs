@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::client::{Attachment, ClientGuard};
 use super::conversation::{Mode, Settlements, Verdict};
 use super::{DeliveryToken, SubscribeOptions};
-use crate::types::{Lease, Name, ProxyId, Rejection, Seq, SeqRange, Timestamp};
+use crate::types::{FilterErrors, Lease, Name, ProxyId, Rejection, Seq, SeqRange, Timestamp};
 use crate::wire::Delivery;
 
 /// A consumer that receives events as they arrive. Created by
@@ -211,7 +211,8 @@ impl Subscriber {
 }
 
 impl Settler {
-    /// The id of the consumer's durable proxy, or `None` for a plain subscriber.
+    /// The id of the consumer's durable proxy, or `None` for a plain subscriber. It changes
+    /// when the proxy is moved by `aqueduct proxy seek`.
     pub fn proxy(&self) -> Option<ProxyId> {
         let mut state = self.attachment.client_guard.shared.lock();
         state.conversation.consumer(self.attachment.key).and_then(|consumer| consumer.proxy())
@@ -231,7 +232,17 @@ impl Settler {
         consumer.is_some_and(|consumer| consumer.best_effort())
     }
 
-    /// For bridges: the bytes of events that the type filter kept from being sent, as last
+    /// The events on which a plain subscriber's filter has failed, over all its connections. The
+    /// cluster reports them with a short delay, and may count some again after a reconnection.
+    ///
+    /// Always empty for a durable consumer: its proxy keeps the count.
+    pub fn filter_errors(&self) -> FilterErrors {
+        let mut state = self.attachment.client_guard.shared.lock();
+        let consumer = state.conversation.consumer(self.attachment.key);
+        consumer.map(|consumer| consumer.filter_errors().clone()).unwrap_or_default()
+    }
+
+    /// For bridges: the bytes of events that the subscription kept from being sent, as last
     /// reported.
     pub fn spared_bytes(&self) -> u64 {
         let mut state = self.attachment.client_guard.shared.lock();
@@ -252,7 +263,9 @@ impl Settler {
     pub fn token(&self, delivery: &Delivery) -> Option<DeliveryToken> {
         let Delivery { seq, tenure, delivery, fencing, .. } = *delivery;
         let lease = Some(Lease { tenure, delivery });
-        self.proxy().map(|proxy| DeliveryToken { proxy, seq, lease, fencing })
+        let mut state = self.attachment.client_guard.shared.lock();
+        let proxy = state.conversation.consumer(self.attachment.key)?.proxy_of(seq)?;
+        Some(DeliveryToken { proxy, seq, lease, fencing })
     }
 
     /// Queues a verdict on the deliveries `seqs`. Verdicts are batched, and resent until the

@@ -98,7 +98,7 @@ impl BridgeSpec {
             (Property::MaxDeliveries, 0),
             (Property::InactivityExpiry, 0),
         ]);
-        self.qos.iter().for_each(|(property, value)| qos.set(property, Some(value)));
+        self.qos.entries().for_each(|(key, value)| qos.apply(&[(key, Some(value))]));
         qos.set(Property::ExclusiveConsumer, Some(1));
         qos
     }

@@ -1,7 +1,7 @@
 //! Effective QoS: the typed settings of a channel, proxy or lane after inheritance and defaults.
 
-use super::qos::{Property, Qos};
-use super::{RedeliveryDelays, limits};
+use super::qos::{Property, Qos, QosKey, QosSetting};
+use super::{OnFilterError, RedeliveryDelays, limits};
 
 /// The order in which a proxy delivers its events (`order_policy`).
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -129,6 +129,22 @@ impl ProxyQos {
     /// Whether the proxy discards or expires events even while no consumer is attached.
     pub fn acts_alone(&self) -> bool {
         self.max_events > 0 || self.timeout_ms > 0
+    }
+}
+
+impl OnFilterError {
+    /// The effective `on_filter_error` of `levels`, which lists the lowest level first.
+    pub fn resolve(levels: &[&Qos]) -> OnFilterError {
+        match QosKey::ON_FILTER_ERROR.resolve(levels) {
+            1 => OnFilterError::Deliver,
+            2 => OnFilterError::DeadLetter,
+            _ => OnFilterError::Skip,
+        }
+    }
+
+    /// The setting of `on_filter_error` to this value, for [`Qos::apply`].
+    pub fn setting(self) -> QosSetting {
+        (QosKey::ON_FILTER_ERROR, Some(self as i64))
     }
 }
 

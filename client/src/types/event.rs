@@ -476,6 +476,12 @@ impl EventBytes {
         self.0.slice(self.fixed_len() + self.header_len()..)
     }
 
+    /// The encoded header section and the body, borrowed.
+    #[doc(hidden)]
+    pub fn sections(&self) -> (&[u8], &[u8]) {
+        self.0[self.fixed_len()..].split_at(self.header_len())
+    }
+
     /// Parses the whole event.
     pub fn decode(&self) -> Result<Event, EventError> {
         let EventQos { priority, timeout_ms, start_ms, stop_ms } = self.qos();

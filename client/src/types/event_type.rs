@@ -1,7 +1,6 @@
 //! Event types and the patterns that match them (OMG Notification Service 1.1, §2.2 and §2.5:
 //! `EventType`, `subscription_change`).
 
-use std::collections::BTreeSet;
 use std::fmt;
 use std::str::FromStr;
 
@@ -209,84 +208,12 @@ pub(super) fn glob(pattern: &str, text: &str) -> bool {
     text.ends_with(tail)
 }
 
-/// The event types that a proxy, admin or plain subscriber receives: those that match any of its
-/// patterns. An empty subscription matches every event.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(transparent)]
-pub struct Subscription(BTreeSet<TypePattern>);
-
-impl Subscription {
-    /// Whether there are no patterns, so that every event matches.
-    pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
-    }
-
-    /// The number of patterns.
-    pub fn len(&self) -> usize {
-        self.0.len()
-    }
-
-    /// Whether events of this type match.
-    pub fn wants(&self, of: TypeRef) -> bool {
-        self.0.is_empty() || self.0.iter().any(|pattern| pattern.picks(of))
-    }
-
-    /// The patterns, sorted.
-    pub fn iter(&self) -> impl Iterator<Item = &TypePattern> {
-        self.0.iter()
-    }
-
-    /// Removes and then adds patterns (OMG `subscription_change`). A pattern in both lists is
-    /// added.
-    pub fn change(&mut self, add: &[TypePattern], remove: &[TypePattern]) {
-        self.0.retain(|pattern| !remove.contains(pattern));
-        self.0.extend(add.iter().cloned());
-    }
-}
-
-impl FromIterator<TypePattern> for Subscription {
-    fn from_iter<I: IntoIterator<Item = TypePattern>>(patterns: I) -> Subscription {
-        Subscription(patterns.into_iter().collect())
-    }
-}
-
-impl fmt::Display for Subscription {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if self.0.is_empty() {
-            return f.pad("everything");
-        }
-        let patterns: Vec<String> = self.0.iter().map(ToString::to_string).collect();
-        f.pad(&patterns.join(", "))
-    }
-}
-
-/// The effective type filter of a proxy. An event must match both subscriptions.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Interest {
-    /// The proxy's own subscription.
-    pub own: Subscription,
-    /// The subscription of the proxy's admin.
-    pub admin: Subscription,
-}
-
-impl Interest {
-    /// Whether both subscriptions are empty, so that every event matches.
-    pub fn is_whole(&self) -> bool {
-        self.own.is_empty() && self.admin.is_empty()
-    }
-
-    /// Whether events of this type match both subscriptions.
-    pub fn wants(&self, of: TypeRef) -> bool {
-        self.own.wants(of) && self.admin.wants(of)
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
     use proptest::prelude::*;
 
-    use super::super::{Event, EventBytes, EventError, Header};
+    use super::super::{Event, EventBytes, EventError, Header, Subscription};
     use super::*;
 
     fn pattern(text: &str) -> TypePattern {

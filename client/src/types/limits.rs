@@ -59,6 +59,8 @@ pub const CREDIT_EVENTS_MAX: u32 = 65_536;
 pub const CREDIT_BYTES_MAX: u64 = 64 << 20;
 /// Type patterns per proxy, admin or plain subscriber. A change that exceeds it is refused.
 pub const PATTERNS_MAX: usize = 256;
+/// The length of a filter expression, in bytes. A longer one is refused.
+pub const FILTER_BYTES_MAX: usize = 8192;
 /// How far in the future a new consumer's start time may be. The consumer waits for a nearer time;
 /// a later one is refused.
 pub const START_AHEAD_MS_MAX: u64 = 5_000;
@@ -317,6 +319,17 @@ pub const VERDICT_PAUSE_MS_MAX: u64 = 500;
 pub const FILTER_PAUSE_MS: u64 = 250;
 /// Filtered events are settled early when this many ranges have accumulated.
 pub const FILTER_RANGES_MAX: usize = 1024;
+/// Ranges of events that did not pass a filter and are not yet settled or skipped. Beyond it the
+/// filter evaluates no more events.
+pub const FILTER_RESULTS_MAX: usize = 8192;
+/// Events that the leader reads and evaluates in one filter job.
+pub const FILTER_JOB_EVENTS_MAX: usize = 4096;
+/// A filter job takes no more events once it has this many bytes.
+pub const FILTER_JOB_BYTES: usize = 4 << 20;
+/// Filter jobs that run at a time for new events, and as many for backlogs. Further channels wait.
+pub const FILTER_JOBS_MAX: usize = 4;
+/// How long a pull may outlast its own wait while a filter evaluates the events before it.
+pub const FILTER_PULL_WAIT_MS: u64 = 2_000;
 /// How long the delivery of a damaged event waits for its repair, holding up later deliveries to
 /// the same client. After that they overtake it.
 pub const REPAIR_WAIT_MS: u64 = 2_000;

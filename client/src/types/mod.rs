@@ -31,6 +31,7 @@ mod rejection;
 mod route;
 mod side;
 mod start;
+mod subscription;
 
 pub use address::Recipients;
 pub use backoff::RedeliveryDelays;
@@ -40,9 +41,7 @@ pub use dedup_key::DedupKey;
 pub use delay::Delay;
 pub use effective_qos::{ChannelQos, Discard, History, LaneQos, Order, ProxyQos, Scheduling};
 pub use event::{Event, EventBytes, EventError, EventQos, Header, Payload, Value};
-pub use event_type::{
-    EventType, Interest, PatternError, Subscription, TypeId, TypePattern, TypeRef,
-};
+pub use event_type::{EventType, PatternError, TypeId, TypePattern, TypeRef};
 pub use id::{
     BridgeId, ChannelId, ClusterId, ConsumerIdentity, EntryId, GroupId, LaneId, NodeId, Opener,
     PayloadKey, ProxyId, Seq, Tenure, Timestamp,
@@ -54,12 +53,16 @@ pub use member_cluster::{
 pub use name::{Name, NameError};
 pub use order_key::OrderKey;
 pub use outcome::{Counts, Outcome};
-pub use qos::{Domain, Level, Property, Qos, QosChange, QosError, Spec};
+pub use qos::{
+    Definition, Domain, Level, Property, PropertyValue, PropertyValues, Qos, QosChange, QosError,
+    QosKey, QosSetting, QosSource, QosValues, SettingError, Spec, needs_filters,
+};
 pub use ranges::{SeqRange, SeqRanges};
 pub use rejection::{Code, Rejection};
 pub use route::{HopPosition, Route};
 pub use side::Side;
 pub use start::Start;
+pub use subscription::{FilterError, FilterErrors, Interest, OnFilterError, Subscription};
 
 #[doc(hidden)]
 pub use crate::debug_without_token;

@@ -57,6 +57,15 @@ impl EventsBlock {
         events(&self.bytes, limits::EVENT_BYTES_CEILING).map_while(Result::ok)
     }
 
+    /// The block of the first `count` events, which shares this one's bytes.
+    pub fn first(&self, count: u32) -> EventsBlock {
+        let (mut end, mut routed) = (0, false);
+        for event in self.events().take(count as usize) {
+            (end, routed) = (end + LEN_BYTES + event.len(), routed || event.is_routed());
+        }
+        EventsBlock { count: count.min(self.count), routed, bytes: self.bytes.slice(..end) }
+    }
+
     /// The bytes of the block.
     pub fn as_bytes(&self) -> &Bytes {
         &self.bytes

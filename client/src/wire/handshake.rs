@@ -13,7 +13,8 @@ use super::codec::{Encoded, WireError, put_head, take_head, whole_head};
 use crate::types::{ClusterId, NodeId, Rejection, TokenDigest, debug_without_token, limits};
 
 /// The newest protocol version that this build speaks. Version 10 added routes for bridged events,
-/// 11 acceptance times in routes, 12 further log commands, and 13 the release of deliveries.
+/// 11 acceptance times in routes, 12 further log commands, and 13 filters and the release of
+/// deliveries.
 pub const PROTOCOL_VERSION: u16 = 13;
 /// The oldest protocol version that this build speaks. Earlier builds replicate different state,
 /// and cannot share a cluster with this one.
@@ -33,6 +34,8 @@ pub const DELAYS_SINCE: u16 = 12;
 pub const SUPPLIER_LIMIT_SINCE: u16 = 12;
 /// The version since which the proxies that an import has consumed from are replicated.
 pub const IMPORT_BINDINGS_SINCE: u16 = 12;
+/// The version since which subscriptions may have a filter, and proxies can be purged and moved.
+pub const FILTERS_SINCE: u16 = 13;
 
 /// The `version_max` of [`Hello::new`].
 static NEWEST: AtomicU16 = AtomicU16::new(PROTOCOL_VERSION);

@@ -42,13 +42,13 @@ pub use client::{
 pub use codec::{Encoded, Payload, WireError};
 pub use deliver::{DeadLetter, Deliver, Delivery};
 pub use handshake::{
-    DATED_SINCE, DELAYS_SINCE, Greeting, Hello, IMPORT_BINDINGS_SINCE, LEASES_SINCE,
+    DATED_SINCE, DELAYS_SINCE, FILTERS_SINCE, Greeting, Hello, IMPORT_BINDINGS_SINCE, LEASES_SINCE,
     PROTOCOL_VERSION, PROTOCOL_VERSION_MIN, REOPENED_SINCE, ROUTES_SINCE, SUPPLIER_LIMIT_SINCE,
     Service, Welcome, newest_version, speak_at_most,
 };
 pub use server::{
-    AckRun, Attached, Backlog, Closed, Done, Failed, Gap, Goodbye, LaneOpened, Poll, Pong,
-    PublishAck, PullDone, ServerMessage, SettleConfirmed,
+    AckRun, Attached, Backlog, Closed, Done, Failed, FilterFailed, Gap, Goodbye, LaneOpened, Moved,
+    Poll, Pong, PublishAck, PullDone, ServerMessage, SettleConfirmed,
 };
 
 // Former names, kept for compatibility.

@@ -5,7 +5,9 @@ use serde::{Deserialize, Serialize};
 
 use super::codec::{Payload, WireError, messages};
 use super::deliver::Deliver;
-use crate::types::{LaneId, Outcome, ProxyId, Rejection, Seq, SeqRange, Tenure, Timestamp};
+use crate::types::{
+    FilterErrors, LaneId, Outcome, ProxyId, Rejection, Seq, SeqRange, Tenure, Timestamp,
+};
 
 messages! {
     /// A message from server to client.
@@ -24,6 +26,8 @@ messages! {
         0x4d Gap head,
         0x4e Goodbye head,
         0x4f Pong head,
+        0x50 FilterFailed head,
+        0x51 Moved head,
     }
 }
 
@@ -188,6 +192,27 @@ pub struct Gap {
     pub consumer: u32,
     /// The missed sequences.
     pub missed: SeqRange,
+}
+
+/// Tells a plain subscriber that its filter failed on some events. Sent at most four times a
+/// second. Requires version [`FILTERS_SINCE`](super::FILTERS_SINCE).
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FilterFailed {
+    /// The consumer's handle.
+    pub consumer: u32,
+    /// The totals since the consumer attached on this connection.
+    pub errors: FilterErrors,
+}
+
+/// Says that a consumer's durable proxy was moved to another position, which gave it a new id.
+/// Precedes every `Attached` for such a proxy, and the `Closed` that the move causes, after which
+/// the client attaches again. Requires version [`FILTERS_SINCE`](super::FILTERS_SINCE).
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Moved {
+    /// The consumer's handle.
+    pub consumer: u32,
+    /// The id with which the proxy was created. A deleted and recreated proxy has another.
+    pub first_id: ProxyId,
 }
 
 /// Announces that the server is closing the connection.

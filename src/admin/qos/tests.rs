@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::machine::{Batch, LaneTarget};
-use crate::types::{NodeId, Opener, Start, Timestamp};
+use crate::types::{NodeId, OnFilterError, Opener, QosSource, Start, Timestamp};
 
 /// A machine with the admin `fast` and its proxy `p` in the default channel.
 struct Rig {
@@ -58,10 +58,9 @@ impl Rig {
         self.machine.apply(self.index, &batch).remove(0)
     }
 
-    fn set(&mut self, level: Level, property: Property, value: Option<i64>) {
+    fn set(&mut self, level: Level, key: impl Into<QosKey>, value: Option<i64>) {
         let target = ResolvedTarget::new(&self.machine, &target(level)).unwrap().target();
-        let changes = vec![(property, value)];
-        cut(self.apply(Command::SetQos { target, changes })).unwrap();
+        cut(self.apply(set_command(target, vec![(key.into(), value)]))).unwrap();
     }
 
     fn report(&self, level: Level, property: Property) -> PropertyReport {
@@ -101,6 +100,44 @@ fn each_level_says_what_it_has_and_what_it_inherits() {
 }
 
 #[test]
+fn on_filter_error_is_inherited_and_reported_with_its_source() {
+    use OnFilterError::{DeadLetter, Deliver, Skip};
+    let (mut rig, key) = (Rig::new(), QosKey::ON_FILTER_ERROR);
+    for (level, value, effective, source) in [
+        (Level::Channel, Some(Deliver), Deliver, QosSource::Channel),
+        (Level::Proxy, Some(Skip), Skip, QosSource::Proxy),
+        (Level::Admin, Some(DeadLetter), Skip, QosSource::Proxy),
+        (Level::Proxy, None, DeadLetter, QosSource::Admin),
+        (Level::Admin, None, Deliver, QosSource::Channel),
+        (Level::Channel, None, Skip, QosSource::Default),
+    ] {
+        rig.set(level, key, value.and_then(|value| value.setting().1));
+        let found = ResolvedTarget::new(&rig.machine, &target(Level::Proxy)).unwrap();
+        assert_eq!(found.proxy.unwrap().on_filter_error(), effective, "{level} {value:?}");
+
+        let report = |level| qos_report(&rig.machine, &target(level)).unwrap();
+        let above = [
+            (QosSource::Admin, report(Level::Admin).qos),
+            (QosSource::Channel, report(Level::Channel).qos),
+        ];
+        let values = report(Level::Proxy).into_values(&above);
+        let line = values.properties.iter().find(|line| line.property == key).unwrap();
+        let expected = (key.show(effective.setting().1), source);
+        assert_eq!((line.effective.to_string(), line.effective_from), expected);
+    }
+}
+
+#[test]
+fn only_an_added_property_needs_the_new_command() {
+    let channel = Rig::new().machine.channel_by_name(&Name::default_channel()).unwrap().id();
+    let command = |settings| set_command(machine::Target::Channel(channel), settings);
+    let (old, new) = ((Property::AckWait.into(), Some(5)), (QosKey::ON_FILTER_ERROR, None));
+    assert!(matches!(command(vec![old]), Command::SetQos { .. }));
+    assert!(matches!(command(vec![old, new]), Command::ChangeQos { .. }));
+    assert_eq!(new.0.since(), FILTERS_SINCE);
+}
+
+#[test]
 fn only_what_can_be_set_on_a_level_is_told_of_it() {
     let rig = Rig::new();
     for level in [Level::Channel, Level::Admin, Level::Proxy] {
@@ -135,11 +172,14 @@ fn a_spec_is_parsed_whole_or_rejected_with_all_its_faults() {
         pairs.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect()
     };
     let good = spec(&[("OrderPolicy", "priority"), ("timeout", "inherit")]);
-    let changes = parse_changes(Level::Proxy, &good, "proxy 'p'").unwrap();
-    assert_eq!(changes, [(Property::OrderPolicy, Some(2)), (Property::Timeout, None)]);
+    let changes = parse_settings(Level::Proxy, &good, "proxy 'p'").unwrap();
+    assert_eq!(
+        changes,
+        [(Property::OrderPolicy.into(), Some(2)), (Property::Timeout.into(), None)]
+    );
 
     let bad = spec(&[("colour", "red"), ("max_queue_length", "inherit"), ("timeout", "-1")]);
-    let rejection = parse_changes(Level::Proxy, &bad, "proxy 'p'").unwrap_err();
+    let rejection = parse_settings(Level::Proxy, &bad, "proxy 'p'").unwrap_err();
     assert_eq!(rejection.code, Code::InvalidQos);
     for said in ["proxy 'p'", "bad_property", "unavailable_property", "bad_value", "4294967295"] {
         assert!(rejection.message.contains(said), "{said}: {rejection}");

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand};
 
 use crate::cli::support::values::{item, property_value, server};
-use crate::types::{Name, QosChange, TypePattern};
+use crate::types::{Name, QosSetting, TypePattern};
 
 /// A bridge transfers events between this cluster and another, over a connection that this one
 /// opens.
@@ -15,6 +15,7 @@ pub enum Bridge {
     #[command(after_help = "Examples:
   aqueduct bridge add hq --to global.example.com:7400 --export orders --import prices
   aqueduct bridge add hq --to g1:7400,g2:7400 --export 'orders:eu::*' --import orders --as foreign
+  aqueduct bridge add hq --to g1:7400 --export orders --filter 'data.total > 100'
   aqueduct bridge add hq --to g1:7400 --export logs --rate 500 --qos max_events_per_consumer=100000
 
 Only events published from now on are exported. While the remote cluster is unreachable they queue \
@@ -73,6 +74,16 @@ pub struct BridgeAdd {
     /// Local name of the imported channel; needs exactly one [default: the same name].
     #[arg(long = "as", value_name = "NAME", requires = "import")]
     pub import_as: Option<Name>,
+    /// Transfer only the events that pass this filter; it is applied before they cross. With
+    /// CHANNEL: it is for that channel only; repeatable.
+    #[arg(long, value_name = "[CHANNEL:]EXPR", allow_hyphen_values = true)]
+    pub filter: Vec<String>,
+    /// As --filter, for exports only.
+    #[arg(long, value_name = "[CHANNEL:]EXPR", allow_hyphen_values = true, requires = "export")]
+    pub export_filter: Vec<String>,
+    /// As --filter, for imports only.
+    #[arg(long, value_name = "[CHANNEL:]EXPR", allow_hyphen_values = true, requires = "import")]
+    pub import_filter: Vec<String>,
     /// Name of this cluster in `pub --to`. Events addressed only to other clusters are not
     /// imported; without this flag, no addressed event is.
     #[arg(long, value_name = "NAME")]
@@ -98,7 +109,7 @@ pub struct BridgeAdd {
     /// Set a QoS property on the proxies that queue the bridge's events; repeatable. `aqueduct qos
     /// properties` lists them.
     #[arg(long, value_name = "PROPERTY=VALUE", value_delimiter = ',', value_parser = property_value)]
-    pub qos: Vec<QosChange>,
+    pub qos: Vec<QosSetting>,
 }
 
 /// Parses `CHANNEL[:PATTERN]`.

@@ -2,11 +2,12 @@
 
 use clap::{Args, Subcommand};
 
+use super::{ProxyPurge, ProxySeek};
 use crate::cli::support::values::{
     property_change, property_text, property_value, start, type_pattern,
 };
 use crate::types::parse::millis;
-use crate::types::{Name, QosChange, Side, Start, TypePattern};
+use crate::types::{Name, QosSetting, Side, Start, TypePattern};
 use crate::wire::admin::Target;
 
 #[derive(Debug, Subcommand)]
@@ -33,7 +34,7 @@ pub enum Qos {
         target: QosTarget,
         /// Property and its value; the value `inherit` unsets the property at this level.
         #[arg(required = true, value_name = "PROPERTY=VALUE", value_delimiter = ',', value_parser = property_change)]
-        changes: Vec<QosChange>,
+        changes: Vec<QosSetting>,
     },
     /// Check properties without setting them; exits with 1 and lists the allowed values if any is
     /// invalid
@@ -123,11 +124,15 @@ pub struct AdminCreate {
     /// Set a QoS property, such as order_policy=priority; repeatable. `aqueduct qos properties`
     /// lists them.
     #[arg(long, value_name = "PROPERTY=VALUE", value_delimiter = ',', value_parser = property_value)]
-    pub qos: Vec<QosChange>,
+    pub qos: Vec<QosSetting>,
     /// Event types that the admin's proxies receive, such as 'telecom::*'; repeatable
     /// [default: all].
     #[arg(long = "type", value_name = "PATTERN", value_parser = type_pattern)]
     pub types: Vec<TypePattern>,
+    /// Filter that events must pass to reach the admin's proxies, such as "region = 'eu'". A
+    /// supplier admin refuses the events that do not pass [default: none].
+    #[arg(long, value_name = "EXPR", allow_hyphen_values = true)]
+    pub filter: Option<String>,
 }
 
 #[derive(Debug, Args)]
@@ -163,6 +168,7 @@ pub enum Proxy {
     /// Create a durable proxy, to which consumers attach by name
     #[command(after_help = "Examples:
   aqueduct proxy create orders billing --admin fast --from all
+  aqueduct proxy create orders europe --filter \"region IN ('eu', 'uk')\"
   aqueduct proxy create orders audit --qos max_events_per_consumer=1000,discard_policy=fifo")]
     Create(ProxyCreate),
     /// List the proxies and lanes of a channel
@@ -183,6 +189,22 @@ pub enum Proxy {
     Suspend(ProxyOrLane),
     /// Resume a suspended proxy or lane
     Resume(ProxyOrLane),
+    /// Settle a proxy's pending events as skipped, without delivering them
+    #[command(after_help = "Examples:
+  aqueduct proxy purge orders billing
+  aqueduct proxy purge orders billing --filter \"customer = 'test'\" --yes
+
+`aqueduct events ls CHANNEL --proxy NAME --filter EXPR` lists the events first. Other proxies are \
+not affected.")]
+    Purge(ProxyPurge),
+    /// Move a proxy back into history, or forward
+    #[command(after_help = "Examples:
+  aqueduct proxy seek orders billing --from -2h
+  aqueduct proxy seek orders billing --from new --yes
+
+Every retained event from that position on becomes pending, and earlier ones are skipped. The proxy \
+keeps its settings and begins a new ledger; running clients continue from the new position.")]
+    Seek(ProxySeek),
 }
 
 #[derive(Debug, Args)]
@@ -195,10 +217,14 @@ pub struct ProxyCreate {
     /// Set a QoS property, such as order_policy=priority; repeatable. `aqueduct qos properties`
     /// lists them.
     #[arg(long, value_name = "PROPERTY=VALUE", value_delimiter = ',', value_parser = property_value)]
-    pub qos: Vec<QosChange>,
+    pub qos: Vec<QosSetting>,
     /// Event types to receive, such as 'telecom::*'; repeatable [default: all].
     #[arg(long = "type", value_name = "PATTERN", value_parser = type_pattern)]
     pub types: Vec<TypePattern>,
+    /// Receive only the events that pass this filter, such as "region = 'eu' AND data.total > 100"
+    /// [default: none].
+    #[arg(long, value_name = "EXPR", allow_hyphen_values = true)]
+    pub filter: Option<String>,
     /// Start position: new, all, seq:N or time:T, where T is -DURATION (ago), 2027-01-31T12:00:00Z
     /// or Unix milliseconds.
     #[arg(long, default_value = "new", value_parser = start)]

@@ -4,7 +4,7 @@ use clap::builder::{ArgPredicate, NonEmptyStringValueParser};
 use clap::{Args, ValueEnum};
 
 use crate::cli::support::values::{property_value, seconds, start, type_pattern};
-use crate::types::{Name, QosChange, Start, TypePattern};
+use crate::types::{Name, QosSetting, Start, TypePattern};
 
 #[derive(Debug, Args)]
 pub struct Subscribe {
@@ -38,6 +38,10 @@ pub struct Subscribe {
     /// Repeatable. Must match the types of an existing durable consumer [default: all].
     #[arg(long = "type", value_name = "PATTERN", value_parser = type_pattern)]
     pub types: Vec<TypePattern>,
+    /// Receive only the events that pass this filter, such as "region = 'eu' AND data.total > 100".
+    /// Must match the filter of an existing durable consumer [default: none].
+    #[arg(long, value_name = "EXPR", allow_hyphen_values = true)]
+    pub filter: Option<String>,
     /// How to settle each event of a durable consumer.
     #[arg(long, value_enum, ignore_case = true, default_value_t = SubAck::Auto, requires_if("manual", "name"))]
     pub ack: SubAck,
@@ -89,7 +93,7 @@ pub struct ConsumerSettings {
     /// Set a QoS property of a new consumer, such as order_policy=priority; repeatable. Must match
     /// the value of an existing consumer. `aqueduct qos properties` lists them.
     #[arg(long, value_name = "PROPERTY=VALUE", value_delimiter = ',', value_parser = property_value)]
-    pub qos: Vec<QosChange>,
+    pub qos: Vec<QosSetting>,
 }
 
 /// How `sub` settles events.
@@ -130,6 +134,10 @@ pub struct Pull {
     /// Repeatable. Must match the types of an existing durable consumer [default: all].
     #[arg(long = "type", value_name = "PATTERN", value_parser = type_pattern)]
     pub types: Vec<TypePattern>,
+    /// Receive only the events that pass this filter, such as "region = 'eu' AND data.total > 100".
+    /// Must match the filter of an existing durable consumer [default: none].
+    #[arg(long, value_name = "EXPR", allow_hyphen_values = true)]
+    pub filter: Option<String>,
     /// How to settle the fetched events.
     #[arg(long, value_enum, ignore_case = true, default_value_t = PullAck::Auto)]
     pub ack: PullAck,

@@ -1,36 +1,25 @@
 //! `admin`: manages consumer admins (groups of proxies) and supplier admins (groups of lanes).
 
 use serde::Serialize;
+use serde_json::json;
 
+use super::filter::report::lookup;
 use super::proxies::lane_name;
 use super::qos::{brief, values};
-use crate::cli::args::{Admin, AdminName, AdminTypes, Common};
+use crate::cli::args::{Admin, AdminCreate, AdminName, AdminTypes, Common};
 use crate::cli::support::exit::{Exit, Failure};
-use crate::cli::support::{connect, output, values};
-use crate::types::{Code, Level, Rejection, Side};
+use crate::cli::support::output::Extended;
+use crate::cli::support::{connect, expression, output, values};
+use crate::types::{Code, Level, Name, PropertyValues, Rejection, Side};
 use crate::wire::admin::{
-    AdminList, AdminReport, Answer, LaneReport, PropertyReport, ProxyReport, Subscribed, Target,
+    AdminReport, Answer, ChannelFilters, LaneReport, ProxyReport, Subscribed, Target,
 };
 
 /// Runs an `admin` command.
 pub async fn run(common: &Common, command: &Admin) -> Result<Exit, Failure> {
     match command {
-        Admin::Create(flags) => {
-            let side = flags.of.side();
-            values::check(side.admin_level(), &flags.qos)?;
-            let AdminName { channel, name, .. } = &flags.of;
-            let types = flags.types.iter().cloned().collect();
-            let admin_client = connect::admin(common)?;
-            let answer = admin_client.create_admin(channel, side, name, &flags.qos, &types).await?;
-            output::result(common.output, &answer, |a| {
-                let (what, set) = (level(side), brief(&a.value.admin.qos));
-                format!("created {what} {name} of channel {channel}: {set}")
-            });
-        }
-        Admin::Ls { channel } => {
-            let answer = connect::admin(common)?.admins(channel).await?;
-            output::result(common.output, &answer, list);
-        }
+        Admin::Create(flags) => create(common, flags).await?,
+        Admin::Ls { channel } => list(common, channel).await?,
         Admin::Show(of) => show(common, of).await?,
         Admin::Rm(of) => {
             let AdminName { channel, name, .. } = of;
@@ -53,6 +42,21 @@ pub async fn run(common: &Common, command: &Admin) -> Result<Exit, Failure> {
         Admin::Resume(of) => suspend(common, of, false).await?,
     }
     Ok(Exit::Ok)
+}
+
+async fn create(common: &Common, flags: &AdminCreate) -> Result<(), Failure> {
+    let (AdminName { channel, name, .. }, side) = (&flags.of, flags.of.side());
+    let qos = values::qos(level(side), &flags.qos)?;
+    let wanted = expression::subscription(&flags.types, flags.filter.as_deref())?;
+    let admin_client = connect::admin(common)?;
+    let report = admin_client.create_admin_with(channel, side, name, &qos, &wanted).await?;
+    let added = json!({"filter": wanted.filter()});
+    output::result(common.output, &Extended { report, added }, |created| {
+        let (what, set) = (level(side), brief(&created.report.value.admin.qos));
+        let filter = wanted.filter().map(|text| format!("filter     {}", output::escape(text)));
+        format!("created {what} {name} of channel {channel}: {set}\n{}", filter.unwrap_or_default())
+    });
+    Ok(())
 }
 
 fn target(of: &AdminName) -> Target {
@@ -93,12 +97,24 @@ pub fn subscribed(answer: &Answer<Subscribed>) -> String {
     )
 }
 
-fn list(answer: &Answer<AdminList>) -> String {
-    table(&answer.value.admins)
+async fn list(common: &Common, channel: &Name) -> Result<(), Failure> {
+    let admin_client = connect::admin(common)?;
+    let answer = admin_client.admins(channel).await?;
+    let (admins, filters) = (&answer.value.admins, lookup(&admin_client, channel).await?);
+    let mut document = json!(answer);
+    for (index, admin) in admins.iter().enumerate() {
+        document["admins"][index]["filter"] = json!(filter_of(admin, &filters));
+    }
+    output::result(common.output, &document, |_| table(admins, &filters));
+    Ok(())
+}
+
+fn filter_of<'a>(admin: &AdminReport, filters: &'a ChannelFilters) -> Option<&'a str> {
+    filters.admin(admin.side, &admin.name)?.filter.as_deref()
 }
 
 /// Formats a channel's admins as a table.
-pub fn table(admins: &[AdminReport]) -> String {
+pub fn table(admins: &[AdminReport], filters: &ChannelFilters) -> String {
     let mut table = output::table(&["side", "admin", "proxies", "state", "types", "set for it"]);
     for admin in admins {
         table.add_row(vec![
@@ -113,6 +129,8 @@ pub fn table(admins: &[AdminReport]) -> String {
             brief(&admin.qos),
         ]);
     }
+    let column: Vec<_> = admins.iter().map(|admin| filter_of(admin, filters)).collect();
+    table.add_optional_column("filter", &column);
     table.to_string()
 }
 
@@ -121,7 +139,8 @@ pub fn table(admins: &[AdminReport]) -> String {
 struct AdminDetail {
     #[serde(flatten)]
     admin: AdminReport,
-    properties: Vec<PropertyReport>,
+    filter: Option<String>,
+    properties: Vec<PropertyValues>,
     members: Vec<ProxyReport>,
     /// Empty for a consumer admin.
     lanes: Vec<LaneReport>,
@@ -129,7 +148,7 @@ struct AdminDetail {
 
 async fn show(common: &Common, of: &AdminName) -> Result<(), Failure> {
     let admin_client = connect::admin(common)?;
-    let properties = admin_client.qos(&target(of)).await?.value.properties;
+    let properties = admin_client.qos_values(&target(of)).await?.value.properties;
     let answer = admin_client.channel(&of.channel).await?;
     let channel = &answer.value;
     let Some(admin) = channel.admin(of.side(), &of.name).cloned() else {
@@ -142,11 +161,13 @@ async fn show(common: &Common, of: &AdminName) -> Result<(), Failure> {
         Side::Consumer => (proxies.filter(|p| p.admin == of.name).cloned().collect(), Vec::new()),
         Side::Supplier => (Vec::new(), lanes.filter(|l| l.admin == of.name).cloned().collect()),
     };
-    let detail = AdminDetail { admin, properties, members: proxies, lanes };
+    let filters = lookup(&admin_client, &of.channel).await?;
+    let filter = filter_of(&admin, &filters).map(String::from);
+    let detail = AdminDetail { admin, filter, properties, members: proxies, lanes };
     output::result(common.output, &detail, |detail| {
         let proxies = detail.members.iter().map(|proxy| proxy.name.to_string());
         let names: Vec<_> = proxies.chain(detail.lanes.iter().map(lane_name)).collect();
-        let admin = table(std::slice::from_ref(&detail.admin));
+        let admin = table(std::slice::from_ref(&detail.admin), &filters);
         let names = if names.is_empty() { "none".into() } else { names.join(", ") };
         let members = members(of.side());
         format!("{admin}\n\n{members}: {names}\n\n{}", values(&detail.properties))

@@ -3,14 +3,16 @@
 use std::path::Path;
 
 use serde::Serialize;
+use serde_json::{Value, json};
 
+use super::filter::report::lookup_bridges;
 use crate::cli::args::{Bridge, BridgeAdd, Common};
 use crate::cli::support::exit::{Exit, Failure};
-use crate::cli::support::{connect, output, values};
+use crate::cli::support::{connect, expression, output, values};
 use crate::types::{
     BridgeSpec, Code, Direction, Leg, Level, Name, Property, Rejection, TypePattern,
 };
-use crate::wire::admin::{Answer, BridgeChange, BridgeReport};
+use crate::wire::admin::{Answer, BridgeChange, BridgeFilters, BridgeReport, LegFilter};
 
 /// Runs a `bridge` command.
 pub async fn run(common: &Common, command: &Bridge) -> Result<Exit, Failure> {
@@ -22,13 +24,23 @@ pub async fn run(common: &Common, command: &Bridge) -> Result<Exit, Failure> {
     };
     match command {
         Bridge::Add(flags) => {
-            let answer = admin.define_bridge(&flags.name, &bridge_spec(flags)?).await?;
-            output::result(common.output, &answer, |a| {
-                format!("bridge {} begins; `aqueduct bridge ls` shows how it fares", a.value.name)
+            let (name, spec) = (&flags.name, bridge_spec(flags)?);
+            let answer = admin.define_bridge(name, &spec).await?;
+            let mut filters = BridgeFilters::default();
+            filters.legs.extend(spec.legs.iter().filter_map(|leg| LegFilter::new(name, leg)));
+            let mut document = json!(answer);
+            add_leg_filters(&mut document, &answer.value, &filters);
+            output::result(common.output, &document, |_| {
+                format!("bridge {name} begins; `aqueduct bridge ls` shows how it fares")
             });
         }
         Bridge::Ls => {
-            output::result(common.output, &admin.bridges().await?, |a| table(&a.value.bridges));
+            let (answer, filters) = (admin.bridges().await?, lookup_bridges(&admin).await?);
+            let (bridges, mut document) = (&answer.value.bridges, json!(answer));
+            for (index, bridge) in bridges.iter().enumerate() {
+                add_leg_filters(&mut document["bridges"][index], bridge, &filters);
+            }
+            output::result(common.output, &document, |_| table(bridges));
         }
         Bridge::Show { name } => {
             let Answer { answered_by, role, tenure, applied, linearizable, stale_ms, value } =
@@ -39,7 +51,9 @@ pub async fn run(common: &Common, command: &Bridge) -> Result<Exit, Failure> {
             })?;
             let answer =
                 Answer { answered_by, role, tenure, applied, linearizable, stale_ms, value };
-            output::result(common.output, &answer, |answer| show(&answer.value));
+            let (filters, mut document) = (lookup_bridges(&admin).await?, json!(answer));
+            add_leg_filters(&mut document, &answer.value, &filters);
+            output::result(common.output, &document, |_| show(&answer.value, &filters));
         }
         Bridge::Pause { name } => change(name, BridgeChange::Pause).await?,
         Bridge::Resume { name } => change(name, BridgeChange::Resume).await?,
@@ -59,9 +73,23 @@ pub async fn run(common: &Common, command: &Bridge) -> Result<Exit, Failure> {
     Ok(Exit::Ok)
 }
 
+/// Adds the field `filter` to each leg in the JSON of `bridge`.
+fn add_leg_filters(document: &mut Value, bridge: &BridgeReport, filters: &BridgeFilters) {
+    for (index, leg) in bridge.legs.iter().enumerate() {
+        document["legs"][index]["filter"] = json!(filters.of(&bridge.name, leg));
+    }
+}
+
 fn bridge_spec(flags: &BridgeAdd) -> Result<BridgeSpec, Failure> {
     let mut legs = legs(Direction::Export, &flags.export, flags.export_as.as_ref())?;
     legs.extend(self::legs(Direction::Import, &flags.import, flags.import_as.as_ref())?);
+    for (way, filters) in [
+        (None, &flags.filter),
+        (Some(Direction::Export), &flags.export_filter),
+        (Some(Direction::Import), &flags.import_filter),
+    ] {
+        filters.iter().try_for_each(|filter| add_filter(&mut legs, way, filter))?;
+    }
     let token = flags.peer_token_file.as_ref().map(|path| read_token(path));
     let own = [(Property::RateLimit, flags.rate), (Property::MaximumBatchSize, flags.batch)];
     Ok(BridgeSpec {
@@ -99,7 +127,7 @@ fn legs(
     for (name, pattern) in channels {
         let types = pattern.clone().into_iter();
         match legs.iter_mut().find(|leg| leg.source() == name) {
-            Some(leg) if leg.types.is_empty() || pattern.is_none() => {
+            Some(leg) if !leg.types.has_patterns() || pattern.is_none() => {
                 let message = format!("channel '{name}' is given with and without a type");
                 return Err(Failure::usage(message)
                     .hint("a channel without a type already includes all types"));
@@ -122,6 +150,32 @@ fn legs(
         }
     }
     Ok(legs)
+}
+
+/// Gives a filter, written as `[CHANNEL:]EXPR`, to the legs of that channel and direction. An
+/// expression has colons only within quotes, so it never begins like a channel's name.
+fn add_filter(legs: &mut [Leg], way: Option<Direction>, text: &str) -> Result<(), Failure> {
+    let named = text
+        .split_once(':')
+        .and_then(|(name, rest)| name.trim().parse::<Name>().ok().map(|name| (Some(name), rest)));
+    let (channel, filter) = named.unwrap_or((None, text));
+    expression::check(Some(filter))?;
+    let is_meant = |leg: &Leg| {
+        way.is_none_or(|way| way == leg.way)
+            && channel.as_ref().is_none_or(|channel| channel == leg.source())
+    };
+    if !legs.iter().any(is_meant) {
+        return Err(Failure::usage(format!("the filter '{text}' applies to no channel"))
+            .hint("name the channel as in --export or --import"));
+    }
+    for leg in legs.iter_mut().filter(|leg| is_meant(leg)) {
+        if leg.types.filter().is_some() {
+            let message = format!("the {} of '{}' is given two filters", leg.way, leg.source());
+            return Err(Failure::usage(message).hint("combine them with AND or OR"));
+        }
+        leg.types = std::mem::take(&mut leg.types).with_filter(Some(filter));
+    }
+    Ok(())
 }
 
 /// Formats bridges as a table.
@@ -157,7 +211,7 @@ pub fn table(bridges: &[BridgeReport]) -> String {
     table.to_string()
 }
 
-fn show(bridge: &BridgeReport) -> String {
+fn show(bridge: &BridgeReport, filters: &BridgeFilters) -> String {
     let mut legs =
         output::table(&["way", "here", "there", "types", "lag", "for", "saved", "blocked by"]);
     for leg in &bridge.legs {
@@ -172,6 +226,8 @@ fn show(bridge: &BridgeReport) -> String {
             leg.blocked.clone().unwrap_or_default(),
         ]);
     }
+    let column: Vec<_> = bridge.legs.iter().map(|leg| filters.of(&bridge.name, leg)).collect();
+    legs.add_optional_column("filter", &column);
     let lost = match bridge.proxies_lost {
         0 => String::new(),
         n => format!("proxies lost {n} at the peer: what it did not retain meanwhile is missing\n"),
@@ -181,7 +237,7 @@ fn show(bridge: &BridgeReport) -> String {
          sent         {}, of which {} are settled ({} were there before)\n\
          not sent     {} that had been there, {} addressed elsewhere, {} that had passed too many clusters\n\
          given up     {} refused for good, dead letters at their source\n\
-         saved        {} of events of other types\n{lost}last error   {}\n\n{legs}",
+         saved        {} of events that were not selected\n{lost}last error   {}\n\n{legs}",
         bridge.name,
         bridge.state,
         bridge.leader_node.map_or(String::new(), |node| format!(", run by node {node}")),

@@ -1,35 +1,37 @@
 //! `channel`: creates, lists, shows and removes channels.
 
-use std::io::IsTerminal;
 use std::time::Duration;
 
 use super::admins;
+use super::filter::report::{lookup, own_filters};
 use super::qos::brief;
 use crate::cli::args::{Channel, ChannelCreate, Common};
 use crate::cli::support::exit::{Exit, Failure};
-use crate::cli::support::{connect, output, values};
-use crate::types::{EventType, Level, Property, QosChange};
-use crate::wire::admin::{Answer, ChannelList, ChannelReport, OfferedType, OfferedTypes};
+use crate::cli::support::{confirm, connect, output, values};
+use crate::types::{EventType, Level, Property, QosSetting};
+use crate::wire::admin::{
+    Answer, ChannelFilters, ChannelList, ChannelReport, OfferedType, OfferedTypes,
+};
 
 /// Runs a `channel` command.
 pub async fn run(common: &Common, command: &Channel) -> Result<Exit, Failure> {
     let admin = connect::admin(common)?;
     match command {
         Channel::Create(flags) => {
-            let changes = changes(flags);
-            values::check(Level::Channel, &changes)?;
-            let answer = admin.create_channel(&flags.name, &changes).await?;
+            let qos = values::qos(Level::Channel, &changes(flags))?;
+            let answer = admin.create_channel_with(&flags.name, &qos).await?;
             output::result(common.output, &answer, |a| format!("created channel {}", a.value.name));
         }
         Channel::Ls => output::result(common.output, &admin.channels().await?, list),
         Channel::Show { name } => {
-            output::result(common.output, &admin.channel(name).await?, show);
+            let (answer, filters) = (admin.channel(name).await?, lookup(&admin, name).await?);
+            output::result(common.output, &answer, |answer| show(&answer.value, &filters));
         }
         Channel::Types { name } => {
             output::result(common.output, &admin.offered_types(name).await?, types);
         }
         Channel::Rm { name, yes } => {
-            if !yes && std::io::stdin().is_terminal() {
+            if confirm::is_wanted(*yes) {
                 confirm_removal(&admin.channel(name).await?.value).await?;
             }
             let answer = admin.remove_channel(name).await?;
@@ -55,18 +57,12 @@ async fn confirm_removal(channel: &ChannelReport) -> Result<(), Failure> {
             _ => return Ok(()),
         },
     };
-    eprint!("channel {name} has {at_stake}. Remove it with its events? [y/N] ");
-    let read = tokio::task::spawn_blocking(|| std::io::stdin().lines().next().transpose());
-    let answer = read.await.map_err(anyhow::Error::from)??.unwrap_or_default();
-    if matches!(answer.trim().to_lowercase().as_str(), "y" | "yes") {
-        return Ok(());
-    }
-    let kept = Failure::from(anyhow::anyhow!("channel {name} was not removed"));
-    Err(kept.hint("answer y, or pass --yes"))
+    let question = format!("channel {name} has {at_stake}. Remove it with its events?");
+    confirm::ask(&question, &format!("channel {name} was not removed")).await
 }
 
 /// The properties from `--qos` and from the shorthand flags.
-fn changes(flags: &ChannelCreate) -> Vec<QosChange> {
+fn changes(flags: &ChannelCreate) -> Vec<QosSetting> {
     let own = [
         (Property::MaxQueueBytes, flags.max_bytes.map(|size| size.0)),
         (Property::HistoryEvents, flags.history_events),
@@ -124,8 +120,7 @@ fn dead_letters_text(channel: &ChannelReport) -> String {
     text
 }
 
-fn show(answer: &Answer<ChannelReport>) -> String {
-    let channel = &answer.value;
+fn show(channel: &ChannelReport, filters: &ChannelFilters) -> String {
     let mut text = format!(
         "channel      {}\nreliability  {}\naccepted     {} events, the last with sequence {}\n\
          retained     {} events from sequence {}, {}\npending      {} of at most {} (then publishes are refused)\n\
@@ -152,8 +147,10 @@ fn show(answer: &Answer<ChannelReport>) -> String {
         output::count(channel.subscribers),
     );
     text.push_str(&dead_letters_text(channel));
-    if channel.admins.len() > 2 || channel.admins.iter().any(|a| a.suspended || !a.qos.is_empty()) {
-        text.push_str(&format!("\n{}\n", admins::table(&channel.admins)));
+    let is_changed = channel.admins.iter().any(|a| a.suspended || !a.qos.is_empty())
+        || filters.admins.iter().any(|admin| admin.filter.is_some());
+    if channel.admins.len() > 2 || is_changed {
+        text.push_str(&format!("\n{}\n", admins::table(&channel.admins, filters)));
     }
     let mut table = output::table(&[
         "consumer",
@@ -182,6 +179,7 @@ fn show(answer: &Answer<ChannelReport>) -> String {
             if limit == 0 { "no limit".into() } else { limit.to_string() },
         ]);
     }
+    table.add_optional_column("filter", &own_filters(filters, &channel.proxies));
     if channel.proxies.is_empty() {
         text.push_str(
             "consumers    none that are durable; `aqueduct sub CHANNEL --name NAME` makes one\n",

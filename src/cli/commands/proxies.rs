@@ -1,15 +1,21 @@
 //! `proxy`: manages a channel's durable proxies, and lists and suspends its lanes.
 
+mod show;
+
 use serde::Serialize;
 
+use self::show::show;
 use super::admins::subscribed;
-use super::qos::{brief, values};
+use super::filter::report::{FilterFields, lookup, own_filters};
+use super::qos::brief;
+use super::repair;
 use crate::cli::args::{Common, Proxy, ProxyCreate, ProxyName, ProxyOrLane, ProxyTypes};
 use crate::cli::support::exit::{Exit, Failure};
-use crate::cli::support::{connect, output, values};
-use crate::types::{Code, Level, Name, Property, QosChange, Rejection, Side, Subscription};
+use crate::cli::support::output::Extended;
+use crate::cli::support::{connect, expression, output, values};
+use crate::types::{Level, Name, Property, QosSetting, Side};
 use crate::wire::admin::{
-    ChannelReport, LaneReport, PropertyReport, ProxyReport, ProxySpec, Target, qos_spec,
+    ChannelFilters, ChannelReport, LaneReport, ProxyReport, ProxySpec, Target,
 };
 
 /// Runs a `proxy` command.
@@ -34,6 +40,8 @@ pub async fn run(common: &Common, command: &Proxy) -> Result<Exit, Failure> {
         }
         Proxy::Suspend(of) => suspend(common, of, true).await?,
         Proxy::Resume(of) => suspend(common, of, false).await?,
+        Proxy::Purge(flags) => repair::purge(common, flags).await?,
+        Proxy::Seek(flags) => repair::seek(common, flags).await?,
     }
     Ok(Exit::Ok)
 }
@@ -43,7 +51,7 @@ fn target(of: &ProxyName) -> Target {
 }
 
 /// The properties from `--qos` and from the shorthand flags.
-fn changes(flags: &ProxyCreate) -> Vec<QosChange> {
+fn changes(flags: &ProxyCreate) -> Vec<QosSetting> {
     let own = [
         (Property::AckWait, flags.ack_wait_ms),
         (Property::MaxDeliveries, flags.max_deliveries.map(u64::from)),
@@ -53,27 +61,30 @@ fn changes(flags: &ProxyCreate) -> Vec<QosChange> {
 }
 
 async fn create(common: &Common, flags: &ProxyCreate) -> Result<(), Failure> {
-    let changes = changes(flags);
-    values::check(Level::Proxy, &changes)?;
     let spec = ProxySpec {
         name: flags.of.name.clone(),
         start: flags.from,
         admin: flags.admin.clone(),
-        qos: qos_spec(&changes),
-        types: flags.types.iter().cloned().collect(),
+        qos: values::qos(Level::Proxy, &changes(flags))?.to_spec(),
+        types: expression::subscription(&flags.types, flags.filter.as_deref())?,
     };
-    let answer = connect::admin(common)?.create_proxy(&flags.of.channel, &spec).await?;
-    output::result(common.output, &answer, |a| {
-        let made = &a.value;
+    let admin_client = connect::admin(common)?;
+    let report = admin_client.create_proxy(&flags.of.channel, &spec).await?;
+    // The proxy exists now, so a failed lookup must not fail the command.
+    let filters = lookup(&admin_client, &flags.of.channel).await.ok();
+    let added = filters.map(|filters| FilterFields::of(&filters, &spec.name));
+    output::result(common.output, &Extended { report, added }, |Extended { report, added }| {
+        let made = &report.value;
         let (name, channel, admin) = (&made.proxy.name, &made.channel, &made.proxy.admin);
-        match made.created {
+        let head = match made.created {
             true => format!(
                 "created proxy {name} of channel {channel} under admin {admin}; it starts with \
                  sequence {}",
                 made.start_seq
             ),
             false => format!("proxy {name} of channel {channel} is there already, as asked for"),
-        }
+        };
+        format!("{head}\n{}", added.as_ref().map(FilterFields::filter_lines).unwrap_or_default())
     });
     Ok(())
 }
@@ -120,6 +131,8 @@ enum ProxyLine {
         state: &'static str,
         #[serde(flatten)]
         proxy: Box<ProxyReport>,
+        #[serde(flatten)]
+        filters: FilterFields,
     },
     /// Plain subscribers; they acknowledge nothing, so there is no ledger.
     Shared { durable: bool, why: &'static str, name: Option<Name>, clients: u64 },
@@ -143,17 +156,20 @@ enum LaneLine {
 const SHARED: &str = "shared: push, default QoS";
 
 async fn list(common: &Common, channel: &Name) -> Result<(), Failure> {
-    let report = connect::admin(common)?.channel(channel).await?.value;
+    let admin_client = connect::admin(common)?;
+    let report = admin_client.channel(channel).await?.value;
+    let filters = lookup(&admin_client, channel).await?;
     let head = match report.best_effort {
         true => format!("channel {channel}{}\n\n", output::best_effort_note(true)),
         false => String::new(),
     };
-    let text = format!("{head}{}\n\n{}", consumers(&report), suppliers(&report));
+    let text = format!("{head}{}\n\n{}", consumers(&report, &filters), suppliers(&report));
     let clients = report.subscribers;
     let shared = ProxyLine::Shared { durable: false, why: SHARED, name: None, clients };
     let durable = |proxy: &ProxyReport| {
         let (why, state) = (own(proxy), state(&report, proxy));
-        ProxyLine::Durable { durable: true, why, state, proxy: Box::new(proxy.clone()) }
+        let filters = FilterFields::of(&filters, &proxy.name);
+        ProxyLine::Durable { durable: true, why, state, proxy: Box::new(proxy.clone()), filters }
     };
     let proxies = report.proxies.iter().map(durable).chain([shared]).collect();
     let (lanes, clients) = (report.suppliers.shared_lanes, report.suppliers.clients);
@@ -213,7 +229,7 @@ fn lane_state(channel: &ChannelReport, lane: &LaneReport) -> &'static str {
     state_text(lane.suspended, admin_suspended(channel, Side::Supplier, &lane.admin))
 }
 
-fn consumers(channel: &ChannelReport) -> String {
+fn consumers(channel: &ChannelReport, filters: &ChannelFilters) -> String {
     let mut table = output::table(&[
         "to consumers",
         "why",
@@ -254,6 +270,7 @@ fn consumers(channel: &ChannelReport) -> String {
         none(),
         none(),
     ]);
+    table.add_optional_column("filter", &own_filters(filters, &channel.proxies));
     table.to_string()
 }
 
@@ -298,53 +315,6 @@ fn suppliers(channel: &ChannelReport) -> String {
     table.to_string()
 }
 
-/// The output of `proxy show`: the proxy and its effective QoS.
-#[derive(Serialize)]
-struct ProxyDetail {
-    channel: Name,
-    /// Whether the channel's events are only in the leader's memory.
-    best_effort: bool,
-    #[serde(flatten)]
-    proxy: ProxyReport,
-    /// Active, suspended, or suspended by its admin.
-    state: &'static str,
-    /// The subscription of the proxy's admin.
-    admin_types: Subscription,
-    properties: Vec<PropertyReport>,
-}
-
-async fn show(common: &Common, of: &ProxyName) -> Result<(), Failure> {
-    let admin_client = connect::admin(common)?;
-    let properties = admin_client.qos(&target(of)).await?.value.properties;
-    let channel = admin_client.channel(&of.channel).await?.value;
-    let Some(proxy) = channel.proxies.iter().find(|proxy| proxy.name == of.name).cloned() else {
-        let message = format!("channel '{}' has no proxy '{}' any more", of.channel, of.name);
-        return Err(Rejection::new(Code::UnknownProxy, message).into());
-    };
-    let state = state(&channel, &proxy);
-    let admin = channel.admins.iter().find(|admin| admin.name == proxy.admin);
-    let admin_types = admin.map(|admin| admin.types.clone()).unwrap_or_default();
-    let (name, best_effort) = (of.channel.clone(), channel.best_effort);
-    let shown = ProxyDetail { channel: name, best_effort, proxy, state, admin_types, properties };
-    output::result(common.output, &shown, detail_text);
-    Ok(())
-}
-
-/// The line about an exclusive proxy's holder and standby clients.
-fn holder_text(proxy: &ProxyReport) -> String {
-    if !proxy.exclusive {
-        return String::new();
-    }
-    let holder =
-        proxy.holder.as_ref().map_or("nobody".to_string(), |holder| format!("client {holder}"));
-    let token = proxy.fencing_token.map_or("none".to_string(), |token| token.to_string());
-    let standby = match proxy.standby.as_slice() {
-        [] => "nobody stands by".to_string(),
-        clients => format!("{} stand by: {}", clients.len(), clients.join(" ")),
-    };
-    format!("held by    {holder}, fencing token {token}; {standby}\n")
-}
-
 fn duration_text(millis: u64) -> String {
     humantime::format_duration(std::time::Duration::from_millis(millis)).to_string()
 }
@@ -355,55 +325,4 @@ fn durability_text(proxy: &ProxyReport) -> String {
         0 => "yes".into(),
         idle => format!("until idle {}", duration_text(idle)),
     }
-}
-
-/// The proxy's delivery settings on one line.
-fn delivery(proxy: &ProxyReport) -> String {
-    let ProxyReport { ack_wait_ms, max_in_flight, max_deliveries, .. } = proxy;
-    let limit = match max_deliveries {
-        0 => "deliveries without limit".to_string(),
-        most => format!("{most} deliveries"),
-    };
-    let end = match proxy.inactivity_expiry_ms {
-        0 => String::new(),
-        idle => format!(", deleted after {} without a client", duration_text(idle)),
-    };
-    format!("ack wait {ack_wait_ms} ms, {max_in_flight} in flight, {limit}{end}")
-}
-
-fn detail_text(shown: &ProxyDetail) -> String {
-    let proxy = &shown.proxy;
-    let count = output::count;
-    format!(
-        "proxy      {} of channel {}{}, admin {}, {}\ndelivery   {}\ntypes      {}{}\n\
-         events     {} offered, {} acked, {} pending, {} in flight\n\
-         otherwise  {} filtered, {} expired, {} discarded, {} dead-lettered, {} skipped\n\
-         clients    {}\n{}\n{}",
-        proxy.name,
-        shown.channel,
-        output::best_effort_note(shown.best_effort),
-        proxy.admin,
-        shown.state,
-        delivery(proxy),
-        output::escape(&proxy.types.to_string()),
-        match shown.admin_types.is_empty() {
-            true => String::new(),
-            false => format!(
-                "; of these what its admin wants: {}",
-                output::escape(&shown.admin_types.to_string())
-            ),
-        },
-        count(proxy.offered),
-        count(proxy.acked),
-        count(proxy.pending),
-        count(proxy.in_flight),
-        count(proxy.filtered),
-        count(proxy.expired),
-        count(proxy.discarded),
-        count(proxy.dead_lettered),
-        count(proxy.skipped),
-        count(proxy.clients),
-        holder_text(proxy),
-        values(&shown.properties),
-    )
 }

@@ -5,33 +5,72 @@ use serde::Serialize;
 use crate::cli::args::{Common, Qos};
 use crate::cli::support::exit::{Exit, Failure};
 use crate::cli::support::{connect, output, values};
-use crate::types::{self, Domain, Level, Property, QosChange, Spec};
-use crate::wire::admin::{
-    Answer, PropertyReport, PropertyValue, QosReport, QosSet, QosSpec, QosValidation, unit,
+use crate::types::{
+    self, Domain, Level, PropertyValue, PropertyValues, QosKey, QosSetting, QosValues,
 };
+use crate::wire::admin::{Answer, Cut, QosFault, QosSpec, QosValidation};
 
 /// Runs a `qos` command.
 pub async fn run(common: &Common, command: &Qos) -> Result<Exit, Failure> {
     match command {
         Qos::Properties => output::result(common.output, &Properties::all(), properties),
         Qos::Get { target } => {
-            let answer = connect::admin(common)?.qos(&target.target()).await?;
+            let answer = connect::admin(common)?.qos_values(&target.target()).await?;
             output::result(common.output, &answer, |a| report(&a.value));
         }
         Qos::Set { target, changes } => {
             let target = target.target();
             values::check(target.level(), changes)?;
-            let answer = connect::admin(common)?.set_qos(&target, changes).await?;
-            output::result(common.output, &answer, |a| changed(a, changes));
+            let (answer, cut) = connect::admin(common)?.change_qos(&target, changes).await?;
+            output::result(common.output, &Changed { answer, cut }, |c| changed(c, changes));
         }
         Qos::Validate { target, wish } => {
             let spec: QosSpec = wish.iter().cloned().collect();
             let answer = connect::admin(common)?.validate_qos(&target.target(), &spec).await?;
+            let answer = Validation::of(answer);
             output::result(common.output, &answer, |a| validation_text(&a.value));
             return Ok(if answer.value.ok { Exit::Ok } else { Exit::CheckFailed });
         }
     }
     Ok(Exit::Ok)
+}
+
+/// The result of `qos set` in JSON.
+#[derive(Serialize)]
+struct Changed {
+    #[serde(flatten)]
+    answer: Answer<QosValues>,
+    cut: Cut,
+}
+
+/// A [`QosValidation`] that lists every property of its level.
+#[derive(Serialize)]
+struct Validation {
+    ok: bool,
+    level: Level,
+    errors: Vec<QosFault>,
+    possible: Vec<Possible>,
+}
+
+#[derive(Serialize)]
+struct Possible {
+    property: QosKey,
+    allowed: String,
+    unit: String,
+    default: PropertyValue,
+}
+
+impl Validation {
+    fn of(answer: Answer<QosValidation>) -> Answer<Validation> {
+        let Answer { answered_by, role, tenure, applied, linearizable, stale_ms, value } = answer;
+        let QosValidation { ok, level, errors, .. } = value;
+        let possible = QosKey::at(level).map(|key| {
+            let PropertyValues { allowed, unit, default, .. } = PropertyValues::new(key, &[]);
+            Possible { property: key, allowed, unit, default }
+        });
+        let value = Validation { ok, level, errors, possible: possible.collect() };
+        Answer { answered_by, role, tenure, applied, linearizable, stale_ms, value }
+    }
 }
 
 /// The table of properties in JSON.
@@ -42,7 +81,7 @@ struct Properties {
 
 #[derive(Serialize)]
 struct PropertyLine {
-    property: Property,
+    property: QosKey,
     /// Its name in the OMG specification.
     omg: &'static str,
     levels: &'static [Level],
@@ -61,26 +100,27 @@ struct PropertyLine {
 
 impl Properties {
     fn all() -> Properties {
-        let line = |spec: &Spec| {
+        let line = |key: QosKey| {
+            let spec = key.definition();
             let (min, max, words) = match spec.domain {
                 Domain::Number { min, max, .. } => (Some(min), Some(max), None),
                 Domain::Word(words) => (None, None, Some(words)),
                 Domain::Flag | Domain::Backoff => (None, None, None),
             };
             PropertyLine {
-                property: spec.property,
+                property: key,
                 omg: spec.omg,
                 levels: spec.levels,
                 allowed: spec.domain.to_string(),
                 words,
                 min,
                 max,
-                unit: unit(spec.property),
-                default: PropertyValue::new(spec.property, spec.default),
+                unit: spec.domain.unit(),
+                default: PropertyValue::of(key, spec.default),
                 meaning: spec.meaning,
             }
         };
-        Properties { properties: Property::all().iter().map(line).collect() }
+        Properties { properties: QosKey::all().map(line).collect() }
     }
 }
 
@@ -100,7 +140,7 @@ fn properties(all: &Properties) -> String {
 }
 
 /// Formats the target and a table of its properties.
-fn report(report: &QosReport) -> String {
+fn report(report: &QosValues) -> String {
     let supplies = matches!(report.level, Level::SupplierAdmin | Level::Lane);
     let admin = if supplies { Level::SupplierAdmin } else { Level::Admin };
     let parts =
@@ -112,7 +152,7 @@ fn report(report: &QosReport) -> String {
 }
 
 /// Formats properties as a table of effective values and their sources.
-pub fn values(properties: &[PropertyReport]) -> String {
+pub fn values(properties: &[PropertyValues]) -> String {
     let mut table =
         output::table(&["property", "value", "from", "if not set here", "default", "values"]);
     for line in properties {
@@ -128,11 +168,9 @@ pub fn values(properties: &[PropertyReport]) -> String {
     table.to_string()
 }
 
-fn changed(answer: &Answer<QosSet>, changes: &[QosChange]) -> String {
-    let QosSet { report: whole, cut } = &answer.value;
-    let touched = |line: &&PropertyReport| changes.iter().any(|(p, _)| *p == line.property);
-    let lines: Vec<_> = whole.properties.iter().filter(touched).cloned().collect();
-    let shown = QosReport { properties: lines, ..whole.clone() };
+fn changed(Changed { answer, cut }: &Changed, changes: &[QosSetting]) -> String {
+    let mut shown = answer.value.clone();
+    shown.properties.retain(|line| changes.iter().any(|(key, _)| *key == line.property));
     format!(
         "{}\n\nholds from log index {} on; the first event accepted after it has sequence {}",
         report(&shown),
@@ -141,7 +179,7 @@ fn changed(answer: &Answer<QosSet>, changes: &[QosChange]) -> String {
     )
 }
 
-fn validation_text(validation: &QosValidation) -> String {
+fn validation_text(validation: &Validation) -> String {
     if validation.ok {
         return format!("can be set on {} level; nothing was changed", validation.level);
     }
@@ -160,9 +198,7 @@ fn validation_text(validation: &QosValidation) -> String {
 
 /// The explicitly set properties on one line; `-` if there are none.
 pub fn brief(qos: &types::Qos) -> String {
-    let set = qos
-        .iter()
-        .map(|(property, value)| format!("{property}={}", property.spec().domain.show(value)));
+    let set = qos.entries().map(|(key, value)| format!("{key}={}", key.show(Some(value))));
     let set: Vec<String> = set.collect();
     if set.is_empty() { "-".into() } else { set.join(" ") }
 }
@@ -170,6 +206,7 @@ pub fn brief(qos: &types::Qos) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::types::{OnFilterError, Property};
 
     const DOCUMENT: &str = include_str!("../../../docs/QOS.md");
 
@@ -186,7 +223,7 @@ mod tests {
         let (_, after) = DOCUMENT.split_once("## Properties").expect("the section");
         let (section, _) = after.split_once("\n## ").expect("the next section");
         let rows: Vec<&str> = section.lines().filter(|line| line.starts_with("| `")).collect();
-        assert_eq!(rows, expected, "docs/QOS.md differs from the table in types/qos.rs");
+        assert_eq!(rows, expected, "docs/QOS.md differs from the tables in types/qos/");
     }
 
     #[test]
@@ -196,5 +233,7 @@ mod tests {
         qos.set(Property::OrderPolicy, Some(2));
         qos.set(Property::RejectNewEvents, Some(0));
         assert_eq!(brief(&qos), "order_policy=priority reject_new_events=false");
+        qos.apply(&[OnFilterError::Deliver.setting()]);
+        assert!(brief(&qos).ends_with("=false on_filter_error=deliver"));
     }
 }

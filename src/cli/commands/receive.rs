@@ -6,6 +6,7 @@
 
 mod environment;
 mod exec;
+mod filter_notes;
 mod format;
 mod handler;
 mod notes;
@@ -15,7 +16,8 @@ mod source;
 mod stdout;
 mod subscribe;
 
-pub use format::{add_event, body_lines, rfc3339};
+pub use format::{OutputFormat, add_event, body_lines, cloud_source, rfc3339};
+pub use notes::say;
 pub use pull::pull;
 pub use settle::{ack, nack, touch};
 pub use subscribe::subscribe;

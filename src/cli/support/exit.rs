@@ -46,6 +46,8 @@ pub struct Failure {
     pub exit: Exit,
     pub code: String,
     pub message: String,
+    /// For a syntax error: the line in question, and below it a caret at the place.
+    pub pointer: Option<String>,
     pub hint: String,
     pub retryable: bool,
 }
@@ -60,6 +62,7 @@ impl Failure {
             exit: Exit::Usage,
             code: code.unwrap_or("usage").into(),
             message,
+            pointer: None,
             hint: "add `--help` to the command to see its arguments".into(),
             retryable: false,
         }
@@ -83,6 +86,7 @@ impl Failure {
             exit: Exit::Unreachable,
             code: "unreachable".into(),
             message: message.into(),
+            pointer: None,
             hint: "check --servers (or AQUEDUCT_SERVERS) and that a majority of the nodes runs; \
                    `aqueduct status --stale` needs no majority, and \
                    `aqueduct demo --keep` starts a local cluster to experiment with"
@@ -95,6 +99,9 @@ impl Failure {
     pub fn print(&self, format: Format) {
         if format == Format::Table {
             eprintln!("error: {}", escape(&self.message));
+            for line in self.pointer.iter().flat_map(|pointer| pointer.lines()) {
+                eprintln!("       {}", escape(line));
+            }
             if !self.hint.is_empty() {
                 // Hints may have several lines. Indenting keeps a server's hint from passing for
                 // other output.
@@ -108,8 +115,12 @@ impl Failure {
 
     /// The failure as a JSON document.
     pub fn to_json(&self) -> serde_json::Value {
-        json!({"error": {"code": self.code, "message": self.message,
-            "hint": self.hint, "retryable": self.retryable}})
+        let mut error = json!({"code": self.code, "message": self.message,
+            "hint": self.hint, "retryable": self.retryable});
+        if let Some(pointer) = &self.pointer {
+            error["pointer"] = json!(pointer);
+        }
+        json!({"error": error})
     }
 }
 
@@ -119,6 +130,7 @@ impl From<Rejection> for Failure {
             exit: of_rejection(&rejection),
             code: rejection.code.as_str().into(),
             message: rejection.message,
+            pointer: None,
             hint: rejection.hint,
             retryable: rejection.code.retryable(),
         }
@@ -134,6 +146,7 @@ impl From<AdminError> for Failure {
                 exit: Exit::Unknown,
                 code: "unknown".into(),
                 message: error.to_string(),
+                pointer: None,
                 hint: "check with `aqueduct status` whether the change took effect".into(),
                 retryable: false,
             },
@@ -147,6 +160,7 @@ impl From<anyhow::Error> for Failure {
             exit: Exit::CheckFailed,
             code: "failed".into(),
             message: format!("{error:#}"),
+            pointer: None,
             hint: String::new(),
             retryable: false,
         }

@@ -1,8 +1,10 @@
 //! Code that commands share: global options, value parsers, connections, output, exit codes and
 //! signals.
 
+pub mod confirm;
 pub mod connect;
 pub mod exit;
+pub mod expression;
 pub mod interrupt;
 pub mod options;
 pub mod output;

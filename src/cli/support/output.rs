@@ -20,25 +20,39 @@ pub enum Format {
 }
 
 /// A table with plain headings and no frame. Every cell is [escaped](escape).
-pub struct Table(comfy_table::Table);
+pub struct Table {
+    headings: Vec<String>,
+    rows: Vec<Vec<String>>,
+}
 
 /// An empty table with these headings.
 pub fn table(headings: &[&str]) -> Table {
-    let mut table = comfy_table::Table::new();
-    table.load_style(presets::NOTHING).set_header(headings.iter().map(|h| h.to_uppercase()));
-    Table(table)
+    Table { headings: headings.iter().map(|h| h.to_uppercase()).collect(), rows: Vec::new() }
 }
 
 impl Table {
     /// Appends a row.
     pub fn add_row(&mut self, cells: impl IntoIterator<Item = impl AsRef<str>>) {
-        self.0.add_row(cells.into_iter().map(|cell| escape(cell.as_ref()).into_owned()));
+        self.rows.push(cells.into_iter().map(|cell| escape(cell.as_ref()).into_owned()).collect());
+    }
+
+    /// Appends a column with a cell for each row, unless all of them are `None`.
+    pub fn add_optional_column(&mut self, heading: &str, cells: &[Option<&str>]) {
+        if cells.iter().any(Option::is_some) {
+            self.headings.push(heading.to_uppercase());
+            let mut cells = cells.iter().copied();
+            for row in &mut self.rows {
+                row.push(escape(cells.next().flatten().unwrap_or("-")).into_owned());
+            }
+        }
     }
 }
 
 impl Display for Table {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        self.0.fmt(f)
+        let mut table = comfy_table::Table::new();
+        table.load_style(presets::NOTHING).set_header(&self.headings).add_rows(&self.rows);
+        table.fmt(f)
     }
 }
 
@@ -86,6 +100,25 @@ pub fn escape(text: &str) -> Cow<'_, str> {
 /// Prints a line on stdout. Errors are ignored, since the reader may have closed it (`| head`).
 pub fn say(line: impl Display) {
     let _ = writeln!(std::io::stdout(), "{line}");
+}
+
+/// Whether stdout still has a reader after this write. Any other error is a failure, so that a full
+/// disk does not cut a listing short unnoticed.
+pub fn is_still_read(written: std::io::Result<()>) -> anyhow::Result<bool> {
+    match written {
+        Ok(()) => Ok(true),
+        Err(error) if error.kind() == std::io::ErrorKind::BrokenPipe => Ok(false),
+        Err(error) => Err(anyhow::anyhow!("cannot write to stdout: {error}")),
+    }
+}
+
+/// A report with further fields, which appear next to its own in JSON.
+#[derive(Serialize)]
+pub struct Extended<T, E> {
+    #[serde(flatten)]
+    pub report: T,
+    #[serde(flatten)]
+    pub added: E,
 }
 
 /// Serializes a value as JSON. An error, which our types never cause, becomes an error document.
@@ -152,6 +185,11 @@ pub fn count(n: u64) -> String {
         grouped.push(c);
     }
     grouped
+}
+
+/// A number of events, as in `1 event` or `1,234 events`.
+pub fn events(n: u64) -> String {
+    format!("{} {}", count(n), if n == 1 { "event" } else { "events" })
 }
 
 #[cfg(test)]

@@ -7,7 +7,8 @@ use super::exit::Failure;
 use super::output;
 use crate::types::parse::{self, ParseError};
 use crate::types::{
-    Level, PatternError, Property, Qos, QosChange, QosError, Start, TypePattern, limits,
+    Level, PatternError, Property, Qos, QosKey, QosSetting, SettingError, Start, TypePattern,
+    limits,
 };
 
 /// The longest wait that a flag can ask for: ten years.
@@ -20,19 +21,19 @@ const CLIENT_PORT: u16 = 7400;
 const PROPERTIES_HINT: &str = "`aqueduct qos properties` lists names, levels and values";
 
 /// Parses `PROPERTY=VALUE`; the value `inherit` unsets the property.
-pub fn property_change(text: &str) -> Result<QosChange, String> {
+pub fn property_change(text: &str) -> Result<QosSetting, String> {
     let (name, value) = item(text)?
         .split_once('=')
         .ok_or_else(|| format!("'{text}' has no value: write PROPERTY=VALUE; {PROPERTIES_HINT}"))?;
-    let read = || -> Result<QosChange, QosError> {
-        let property: Property = name.trim().parse()?;
-        Ok((property, Qos::parse(property, value.trim())?))
+    let read = || -> Result<QosSetting, SettingError> {
+        let key: QosKey = name.trim().parse()?;
+        Ok((key, key.parse_value(value.trim())?))
     };
     read().map_err(|error| error.to_string())
 }
 
 /// Parses `PROPERTY=VALUE` for a new object, where `inherit` is an error.
-pub fn property_value(text: &str) -> Result<QosChange, String> {
+pub fn property_value(text: &str) -> Result<QosSetting, String> {
     match property_change(text)? {
         (property, None) => Err(format!("leave {property} out to have it inherited")),
         change => Ok(change),
@@ -48,17 +49,10 @@ pub fn property_text(text: &str) -> Result<(String, String), String> {
 }
 
 /// Checks that each change is valid at this level and given only once. Reports all errors.
-pub fn check(level: Level, changes: &[QosChange]) -> Result<(), Failure> {
+pub fn check(level: Level, changes: &[QosSetting]) -> Result<(), Failure> {
     let mut errors = Vec::new();
     for (index, (property, value)) in changes.iter().enumerate() {
-        if !property.spec().levels.contains(&level) {
-            errors.push(QosError::Unavailable { property: *property, level }.to_string());
-        }
-        if let Some(value) = value.filter(|value| !property.spec().domain.holds(*value)) {
-            errors.push(
-                QosError::BadValue { property: *property, value: value.to_string() }.to_string(),
-            );
-        }
+        errors.extend(property.check(level, *value).err().map(|error| error.to_string()));
         if changes[..index].iter().any(|(before, _)| before == property) {
             errors.push(format!("{property} is given twice; give it once"));
         }
@@ -70,21 +64,19 @@ pub fn check(level: Level, changes: &[QosChange]) -> Result<(), Failure> {
 }
 
 /// The checked QoS of a new object at this level.
-pub fn qos(level: Level, changes: &[QosChange]) -> Result<Qos, Failure> {
+pub fn qos(level: Level, changes: &[QosSetting]) -> Result<Qos, Failure> {
     check(level, changes)?;
-    let mut qos = Qos::default();
-    qos.change(changes);
-    Ok(qos)
+    Ok(changes.iter().copied().collect())
 }
 
 /// Combines `--qos` properties with the flags that are shorthand for a property.
 pub fn with_flags<const N: usize>(
-    named: &[QosChange],
+    named: &[QosSetting],
     flags: [(Property, Option<u64>); N],
-) -> Vec<QosChange> {
+) -> Vec<QosSetting> {
     // Saturate, so that the range check reports a value that is too large.
     let change = |(property, value): (Property, Option<u64>)| {
-        Some((property, Some(i64::try_from(value?).unwrap_or(i64::MAX))))
+        Some((property.into(), Some(i64::try_from(value?).unwrap_or(i64::MAX))))
     };
     named.iter().copied().chain(flags.into_iter().filter_map(change)).collect()
 }
@@ -203,8 +195,13 @@ mod tests {
 
     #[test]
     fn properties_are_read_or_taught() {
-        assert_eq!(property_change("OrderPolicy=Priority"), Ok((Property::OrderPolicy, Some(2))));
-        assert_eq!(property_change("timeout=inherit"), Ok((Property::Timeout, None)));
+        for (text, key, value) in [
+            ("OrderPolicy=Priority", Property::OrderPolicy.into(), Some(2)),
+            ("timeout=inherit", Property::Timeout.into(), None),
+            (" on-filter-error = dead-letter", QosKey::ON_FILTER_ERROR, Some(2)),
+        ] {
+            assert_eq!(property_change(text), Ok((key, value)), "{text}");
+        }
         let said = |text| property_value(text).unwrap_err();
         assert!(said("order_policy").contains("PROPERTY=VALUE"));
         assert!(said("colour=red").contains("bad_property"));
@@ -215,7 +212,7 @@ mod tests {
 
     #[test]
     fn levels_and_repeats_are_checked_before_anybody_is_asked() {
-        let changes = [(Property::MaxQueueLength, Some(5)), (Property::MaxQueueLength, Some(6))];
+        let changes = [5, 6].map(|length| (Property::MaxQueueLength.into(), Some(length)));
         assert!(check(Level::Channel, &changes[..1]).is_ok());
         let twice = check(Level::Channel, &changes).unwrap_err();
         assert!(twice.message.contains("max_queue_length is given twice"), "{}", twice.message);

@@ -9,7 +9,7 @@ use super::restore::restore_on;
 use super::{Content, DumpedCommand, DumpedEntry, LogFilter, LogItem};
 use crate::consensus::tests::rig::{CLUSTER, Node, Rig, Supplier, check_payloads, until};
 use crate::env::disk::{Keep, MemDisk};
-use crate::machine::{Command, Reply};
+use crate::machine::{Command, FilterResults, Reply, Target};
 use crate::storage::{self, Inspector, Opened, StorageError, WriterMode};
 use crate::types::{ClusterId, Name, NodeId, Outcome, ProxyId, Qos, Start};
 
@@ -218,6 +218,46 @@ async fn events_whose_bytes_are_gone_are_counted_as_discarded() {
         machine.proxy(proxy).unwrap().counts().get(Outcome::Discarded)
     });
     assert_eq!(discarded, 1);
+    rig.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_filter_and_its_watermark_are_dumped_and_recovered() {
+    let mut rig = Rig::new(1, 16 << 10).await;
+    let leader = rig.leader().await;
+    let proxy = idle_consumer(&leader).await;
+    Supplier::open(&leader).await.send(&leader, 8, 100).await.unwrap();
+    let set = Command::SetFilter { target: Target::Proxy(proxy), filter: Some("n > 0".into()) };
+    leader.propose(1, set).await.unwrap();
+    let (filtered, errors) = ([1, 4].into_iter().collect(), [4].into_iter().collect());
+    let results =
+        FilterResults { proxy, revision: 2, filtered, errors, watermark: 6, ..Default::default() };
+    leader.propose(1, Command::SettleFiltered(results)).await.unwrap();
+    drop(leader);
+    rig.kill(1).await;
+
+    let (mut dump, all) = (String::new(), LogFilter { indexes: 0..=u64::MAX, bodies: false });
+    let mut visit = |item: LogItem| {
+        dump += &serde_json::to_string(&item).unwrap();
+        std::ops::ControlFlow::Continue(())
+    };
+    show_log(&inspector(&rig.disks[&1]), &all, &mut visit).unwrap();
+    assert!(dump.contains(r#""filter":"n > 0""#) && dump.contains(r#""watermark":6"#), "{dump}");
+
+    let new = MemDisk::new();
+    recover(&rig.disks[&1], &new).unwrap();
+    assert_eq!(show_store(&inspector(&new)).unwrap().findings, [""; 0]);
+    (rig.cluster, rig.disks) = (NEW, [(2, new)].into());
+    rig.start(2).await;
+    rig.leader().await.read(|machine| {
+        let found = machine.all_proxies().next().unwrap();
+        assert_ne!(found.id(), proxy);
+        assert_eq!((found.types().filter(), machine.pending(found)), (Some("n > 0"), 6));
+        assert_eq!(
+            (found.content_filter().unwrap().watermark, found.filter_errors().count),
+            (6, 1)
+        );
+    });
     rig.stop().await;
 }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use crate::types::NodeId;
+use crate::types::{Code, NodeId, Rejection};
 use crate::wire::PROTOCOL_VERSION;
 
 /// The newest version of each peer, as of the last handshake. Cheap to clone; clones share it.
@@ -43,4 +43,30 @@ impl Versions {
         let known = self.peers.lock();
         members.filter_map(|id| known.get(&id).copied()).fold(self.own, u16::min)
     }
+
+    /// Refuses `feature` while this node, `me`, or one of `members` speaks less than `since`.
+    pub fn check(
+        &self,
+        (me, members): (NodeId, impl Iterator<Item = NodeId>),
+        since: u16,
+        feature: &str,
+    ) -> Result<(), Rejection> {
+        let known = self.peers.lock();
+        let peers = members.filter_map(|id| Some((*known.get(&id)?, id)));
+        match peers.fold((self.own, me), std::cmp::min) {
+            (speaks, node) if speaks < since => {
+                Err(needs_version(feature, since, &format!("node {node}"), speaks))
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+/// The rejection of a feature of protocol version `since`, while `member` speaks less.
+pub fn needs_version(feature: &str, since: u16, member: &str, speaks: u16) -> Rejection {
+    let message = format!(
+        "{feature} cannot be used yet: all nodes must speak protocol version {since}, and {member} speaks {speaks}"
+    );
+    Rejection::new(Code::VersionMismatch, message)
+        .hint("upgrade every node, and remove `protocol_version_max` from its settings")
 }

@@ -8,6 +8,7 @@
 use std::collections::BTreeMap;
 
 use super::interests::Interests;
+use crate::dispatch::content::channel::ChannelFilters;
 use crate::dispatch::{SlotView, StateView};
 use crate::types::{ChannelId, Order, ProxyQos, Seq, SeqRange, SeqRanges, Timestamp, limits};
 
@@ -67,6 +68,8 @@ pub(crate) struct EventIndex {
     pub definitions: Option<u64>,
     /// The type subscriptions of proxies and plain subscribers.
     pub interests: Interests,
+    /// The filters of proxies and plain subscribers.
+    pub filters: ChannelFilters,
     /// Proxies with a type filter were notified of events before this sequence.
     notified: Seq,
     /// When to propose the collected `filtered` settlements.
@@ -113,9 +116,9 @@ impl EventIndex {
         }
     }
 
-    /// Whether exactly the events before `next` are indexed.
+    /// Whether the events before `next` are indexed.
     pub fn knows_until(&self, next: Seq) -> bool {
-        self.known == next
+        self.known >= next
     }
 
     /// Proxies with a type filter were notified of events before this sequence.
@@ -208,7 +211,12 @@ impl EventIndex {
         self.ended.contains(seq)
     }
 
-    /// Takes the events whose stop time has come.
+    /// The events whose stop time has come.
+    pub fn ended(&self) -> &SeqRanges {
+        &self.ended
+    }
+
+    /// Takes the events whose stop time has just come.
     pub fn stopped(&mut self, now: Timestamp) -> SeqRanges {
         let stopped = take_due(&mut self.stops, now);
         stopped.iter().for_each(|range| self.ended.insert_range(range));

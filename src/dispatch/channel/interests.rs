@@ -56,10 +56,7 @@ impl Interests {
 
     /// The durable proxies that have a filter.
     pub fn proxies(&self) -> impl Iterator<Item = ProxyId> + '_ {
-        self.owners.keys().filter_map(|owner| match owner {
-            Owner::Proxy(proxy) => Some(*proxy),
-            Owner::Volatile(_) => None,
-        })
+        self.owners.keys().filter_map(|owner| owner.proxy())
     }
 
     /// Reads the subscriptions of a channel's proxies; returns the proxies whose filter changed.

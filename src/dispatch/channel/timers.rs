@@ -7,6 +7,7 @@ use super::index::EventIndex;
 use crate::dispatch::StateView;
 use crate::dispatch::dispatcher::Dispatcher;
 use crate::dispatch::owner::Owner;
+use crate::dispatch::proxy::queue::Queue;
 use crate::dispatch::settle::discard;
 use crate::dispatch::settle::expiry::ChannelBacklog;
 use crate::types::{ChannelId, Outcome, ProxyId, Seq, SeqRange, SeqRanges, Timestamp, limits};
@@ -91,9 +92,13 @@ impl Dispatcher {
                     queue.restart_filter(if notified == 0 { next } else { notified });
                 }
             }
+            self.define_filters(view, channel);
             self.wake_all(channel);
         }
         self.notify_filters(view, channel, next, now);
+        if self.indexes.get(&channel).is_some_and(|index| !index.filters.is_empty()) {
+            self.filter_work.wake(channel);
+        }
         let due_now = self.indexes.get(&channel).and_then(EventIndex::next_due);
         self.channel_timers.set(channel, due, due_now);
         self.discard_overflow(view, channel);
@@ -139,9 +144,23 @@ impl Dispatcher {
         }
     }
 
+    /// Calls [`Dispatcher::flush_filtered`] at `due` at the latest.
+    pub(crate) fn flush_filtered_at(&mut self, channel: ChannelId, due: Timestamp) {
+        let Some(index) = self.indexes.get_mut(&channel) else { return };
+        let before = index.next_due();
+        index.flush_filtered_at(due);
+        self.channel_timers.set(channel, before, index.next_due());
+    }
+
     /// Makes the channel's proxies propose their `filtered` settlements now.
-    fn flush_filtered(&mut self, channel: ChannelId) {
+    pub(crate) fn flush_filtered(&mut self, channel: ChannelId) {
         let Some(index) = self.indexes.get(&channel) else { return };
+        for id in index.filters.proxies() {
+            if let Some(filter) = self.queues.get_mut(&id).and_then(|q| q.filter.as_mut()) {
+                filter.request_report();
+                self.run_queue.wake(Owner::Proxy(id));
+            }
+        }
         for id in index.interests.proxies() {
             if let Some(queue) = self.queues.get_mut(&id) {
                 queue.type_filter.request_flush();
@@ -166,6 +185,16 @@ impl Dispatcher {
         let filter_due = index.take_filter_due(now);
         self.channel_timers.set(channel, None, index.next_due());
         if filter_due {
+            for owner in index.filters.owners() {
+                if let Owner::Volatile(consumer) = owner
+                    && let Some(filter) =
+                        self.cursors.get_mut(&consumer).and_then(|c| c.filter.as_mut())
+                {
+                    filter.request_report();
+                    self.run_queue.wake(owner);
+                }
+            }
+            self.filter_work.wake(channel);
             self.flush_filtered(channel);
         }
         if !stopped.is_empty() {
@@ -219,6 +248,15 @@ impl Dispatcher {
             return;
         };
         let has_filters = !index.interests.is_empty();
+        // Events that a filter has not evaluated may turn out to need no room.
+        let mut evaluated = view.next_seq(channel).unwrap_or_default();
+        let end = evaluated;
+        for id in index.filters.proxies().collect::<Vec<_>>() {
+            let Some(queue) = self.queues.get_mut(&id) else { continue };
+            queue.take_filter_results(view, index);
+            evaluated = evaluated.min(view.next_unsettled(id, queue.watermark()).unwrap_or(end));
+        }
+        let excess = excess.saturating_sub(end - evaluated);
         let seqs = index.discarded.iter().flat_map(|range| range.first..=range.last);
         let waited = |seq: &u64| view.slot(channel, *seq).is_some_and(|slot| slot.waiting > 0);
         index.discarded = seqs.filter(waited).collect();
@@ -234,6 +272,7 @@ impl Dispatcher {
             proxies: proxies.iter().map(|id| (*id, self.queues.get(id))).collect(),
             channel,
             discarded: &index.discarded,
+            evaluated,
         };
         let chosen = discard::choose(&candidates, index, policy, count);
         for id in proxies {
@@ -250,14 +289,13 @@ impl Dispatcher {
     fn count_settling(&self, view: &impl StateView, proxies: &[ProxyId]) -> u64 {
         let mut settling = SeqRanges::new();
         let queues = proxies.iter().filter_map(|id| self.queues.get(id));
-        queues.for_each(|queue| settling.insert_all(&queue.settling));
+        queues.flat_map(Queue::leaving).for_each(|leaving| settling.insert_all(leaving));
         let (mut waited, mut stays) = (SeqRanges::new(), SeqRanges::new());
         for id in proxies {
             let mut own = view.unsettled_among(*id, &settling);
             waited.insert_all(&own);
-            if let Some(queue) = self.queues.get(id) {
-                own.remove_all(&queue.settling);
-            }
+            let leaving = self.queues.get(id).into_iter().flat_map(Queue::leaving);
+            leaving.for_each(|leaving| own.remove_all(leaving));
             stays.insert_all(&own);
         }
         waited.count() - stays.count()

@@ -100,6 +100,21 @@ impl Consumers {
         Ok(())
     }
 
+    /// Whether this pull is waiting.
+    pub fn has_pull(&self, key: ConsumerKey, request: u64) -> bool {
+        let is_it = |open: &OpenPull| open.pull.request == request;
+        self.all.get(&key).is_some_and(|consumer| consumer.demand.pulls().any(is_it))
+    }
+
+    /// Changes the deadline of a waiting pull.
+    pub fn set_deadline(&mut self, key: ConsumerKey, request: u64, deadline: Timestamp) {
+        let consumer = self.all.get_mut(&key);
+        if let Some(old) = consumer.and_then(|c| c.demand.set_deadline(request, deadline)) {
+            self.deadlines.remove(&(old, key, request));
+            self.deadlines.insert((deadline, key, request));
+        }
+    }
+
     /// Adds an event to the consumer's batch, which is sent at `batch_max` events or a full frame.
     /// Returns true for the first event of a round; the caller must then call
     /// [`Consumers::end_round`].

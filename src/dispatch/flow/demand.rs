@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 
 use crate::dispatch::{Mode, Pull};
-use crate::types::limits;
+use crate::types::{Timestamp, limits};
 
 /// Converts bytes to a signed balance, which the last event may overdraw.
 fn bytes(amount: u64) -> i64 {
@@ -101,6 +101,13 @@ impl Demand {
         let Demand::Pull(open) = self else { return None };
         let at = open.iter().position(|p| p.pull.request == request)?;
         open.remove(at)
+    }
+
+    /// Changes the deadline of a pull; returns the old one.
+    pub fn set_deadline(&mut self, request: u64, deadline: Timestamp) -> Option<Timestamp> {
+        let Demand::Pull(open) = self else { return None };
+        let found = open.iter_mut().find(|open| open.pull.request == request)?;
+        Some(std::mem::replace(&mut found.pull.deadline, deadline))
     }
 
     /// The pulls waiting.

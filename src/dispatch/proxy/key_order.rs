@@ -88,6 +88,15 @@ impl KeyOrder {
         self.waiting.contains_key(&seq)
     }
 
+    /// An outstanding event of this key that `seq` has to wait for.
+    pub fn outstanding(&self, key: OrderKey, seq: Seq) -> Option<Seq> {
+        if self.turns.get(&seq).is_some_and(|turn| turn.out) {
+            return None;
+        }
+        let blocks = |(other, turn): &(&Seq, &Turn)| **other != seq && turn.key == key;
+        self.turns.iter().find(blocks).map(|(other, _)| *other)
+    }
+
     /// How many events wait for their turns.
     pub fn waiting(&self) -> usize {
         self.waiting.len()

@@ -55,6 +55,8 @@ pub(crate) struct Scope<'a> {
     pub channel: ChannelId,
     pub service: &'a ProxyQos,
     pub index: &'a EventIndex,
+    /// Events from this sequence on are treated as not yet arrived: a filter has to evaluate them.
+    pub end: Seq,
     pub now: Timestamp,
 }
 
@@ -188,9 +190,8 @@ impl Progress {
         if self.order == Order::Fifo {
             return;
         }
-        let Some(next) = view.next_seq(scope.channel).filter(|next| *next > self.seen) else {
-            return;
-        };
+        let next = view.next_seq(scope.channel).map(|next| next.min(scope.end));
+        let Some(next) = next.filter(|next| *next > self.seen) else { return };
         if self.position == Rank::MIN && self.timeout_ms == 0 && scope.index.knows_until(next) {
             // The proxy has not started yet: it starts at the lowest rank, which the index knows.
             let first = scope.index.next_class(self.order, Rank::MIN);
@@ -203,7 +204,7 @@ impl Progress {
         let oldest = view.slot(scope.channel, self.seen).filter(|_| self.timeout_ms > 0);
         let mut first = oldest.map_or(ordinary_rank, |slot| rank(scope.service, &slot));
         let mut arrived = vec![ordinary_rank];
-        for (_, slot) in view.marked(scope.channel, self.seen) {
+        for (_, slot) in view.marked(scope.channel, self.seen).take_while(|(seq, _)| *seq < next) {
             arrived.push(class_rank(scope.service, &slot));
             first = first.min(rank(scope.service, &slot));
         }
@@ -245,7 +246,7 @@ impl Progress {
                 let Some(range) = class.next_near(seq, &mut self.near) else { break None };
                 seq = seq.max(range.first);
             }
-            match view.next_unsettled(scope.proxy, seq) {
+            match view.next_unsettled(scope.proxy, seq).filter(|later| *later < scope.end) {
                 None => break None,
                 Some(later) if class.is_some() && later > seq => {
                     seq = later;

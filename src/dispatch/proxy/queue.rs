@@ -7,6 +7,7 @@ use super::key_order::KeyOrder;
 use super::progress::{PassedEvents, Progress};
 use super::window::{State, Window, WindowEntry};
 use crate::dispatch::channel::index::Rank;
+use crate::dispatch::content::proxy::ProxyFilter;
 use crate::dispatch::flow::pacing::Pacing;
 use crate::dispatch::flow::rate::Rate;
 use crate::dispatch::settle::pending::PendingSettlements;
@@ -32,7 +33,8 @@ const LEASE_GRAIN_MS: (u64, u64) = (1, 1000);
 /// - in `settling`: its settlement waits to be proposed or applied;
 /// - in `passed`: its settlement failed, its start time came late, or it matches a changed filter;
 /// - in the channel's index: skipped because its start time has not come;
-/// - in `key_order`: skipped because another event of its key is outstanding.
+/// - in `key_order`: skipped because another event of its key is outstanding;
+/// - in `filter`: skipped because it did not pass.
 #[derive(Debug)]
 pub(crate) struct Queue {
     pub(crate) id: ProxyId,
@@ -47,6 +49,7 @@ pub(crate) struct Queue {
     pub(crate) passed: PassedEvents,
     pub(crate) key_order: KeyOrder,
     pub(crate) type_filter: TypeFilter,
+    pub(crate) filter: Option<Box<ProxyFilter>>,
     pub(crate) settling: SeqRanges,
     /// A search hint: the position of the last lookup in `settling`.
     pub(crate) near_settling: usize,
@@ -100,6 +103,7 @@ impl Queue {
             passed: PassedEvents::default(),
             key_order: KeyOrder::default(),
             type_filter,
+            filter: None,
             settling: SeqRanges::new(),
             near_settling: 0,
             had: SeqRanges::new(),
@@ -147,6 +151,7 @@ impl Queue {
             && self.key_order.is_empty()
             && self.holder_state.is_idle()
             && !self.definition.acts_alone()
+            && self.filter.is_none()
             && self.unproposed.is_empty()
             && self.proposals.is_empty()
     }
@@ -273,6 +278,28 @@ impl Queue {
         events.iter().for_each(|range| self.release_keys(range));
         self.exhausted.remove_all(events);
         self.had.remove_all(events);
+    }
+
+    /// Forgets the delivered events that were settled without this proxy's doing.
+    pub fn forget_purged(&mut self, view: &impl StateView) {
+        let mut seqs: Vec<Seq> = self.window.iter().map(|slot| slot.seq).collect();
+        seqs.retain(|seq| !view.is_pending(self.id, *seq));
+        seqs.sort_unstable();
+        self.settled(&seqs.into_iter().collect());
+        self.filter.iter_mut().for_each(|filter| filter.request_report());
+    }
+
+    /// The events that are pending but will not be delivered: those being settled, and those that
+    /// did not pass the filter.
+    pub fn leaving(&self) -> impl Iterator<Item = &SeqRanges> {
+        std::iter::once(&self.settling).chain(self.filter.iter().map(|filter| &filter.excluded))
+    }
+
+    /// Takes events that did not pass the filter out of the window. If a later filter passes them,
+    /// they are marked as redelivered.
+    pub fn withdraw(&mut self, range: SeqRange) {
+        self.had.insert_range(range);
+        self.forget_range(range);
     }
 
     /// Whether the event may have been delivered in this tenure, although it is not in the window.
@@ -477,7 +504,8 @@ impl Queue {
         let delay = self.delayed.first().map(|(until, _)| *until);
         let pause = self.proposals.pause.until().filter(|_| !self.unproposed.is_empty());
         let holder_state = self.holder_state.next_due(!self.attached.is_empty());
-        let own = [self.lease_check, delay, pause, self.timeout_due, holder_state];
+        let report = self.filter.as_ref().and_then(|filter| filter.next_due());
+        let own = [self.lease_check, delay, pause, self.timeout_due, holder_state, report];
         // These timers are moot while delivery is stopped; serving sets them again.
         let limits = [self.pacing.next_due(), self.rate.next_due()];
         let limits = limits.into_iter().filter(|_| !self.is_halted());

@@ -55,6 +55,12 @@ impl Queue {
     ) -> usize {
         let mut given = 0;
         let may_deliver = self.may_deliver();
+        if self.filter.is_some() {
+            let has_demand = may_deliver && self.receivers().any(|key| consumers.wants(key));
+            if self.awaits_evaluation(context.view, has_demand) {
+                return 0;
+            }
+        }
         self.count_arrivals(context);
         let settled = self.settled_unreported(context);
         while may_deliver && given < events_max {
@@ -77,6 +83,7 @@ impl Queue {
         }
         if given < events_max {
             self.end_round(consumers, out);
+            self.end_demand();
         }
         given
     }
@@ -98,7 +105,8 @@ impl Queue {
 
     fn scope<'a, F>(&self, context: &DispatchContext<'a, F>, service: &'a ProxyQos) -> Scope<'a> {
         let DispatchContext { index, now, .. } = *context;
-        Scope { proxy: self.id, channel: self.definition.channel, service, index, now }
+        let (channel, end) = (self.definition.channel, self.watermark());
+        Scope { proxy: self.id, channel, service, index, end, now }
     }
 
     fn end_round(&mut self, consumers: &mut Consumers, out: &mut Vec<Action>) {
@@ -131,7 +139,8 @@ impl Queue {
             return u64::MAX;
         }
         let out = self.window.len() - self.ready.len() + self.key_order.waiting();
-        let elsewhere = out as u64 + self.settling.count() - settled;
+        let unwanted = self.unwanted_at_most(context.view);
+        let elsewhere = out as u64 + self.settling.count() - settled + unwanted;
         let early = match service.start_time_supported {
             true => context.view.unsettled_among(self.id, context.index.unstarted()).count(),
             false => 0,
@@ -189,7 +198,9 @@ impl Queue {
             Some((_, seq)) if self.progress.is_past(seq) => None,
             _ => grows.then(|| self.next_new(view, scope)).flatten(),
         };
-        let (rank, seq) = again.into_iter().chain(fresh).min()?;
+        // After a change of the filter, even an event that was delivered must pass again.
+        let first = again.into_iter().chain(fresh).min();
+        let (rank, seq) = first.filter(|(_, seq)| *seq < scope.end)?;
         if ready == Some((rank, seq)) {
             self.ready.remove(&(rank, seq));
             let slot = self.window.get_mut(seq)?;
@@ -224,6 +235,7 @@ impl Queue {
         }
         let (settling, window, passed) = (&self.settling, &self.window, &self.passed);
         let key_order = &self.key_order;
+        let excluded = self.filter.as_ref().map(|filter| &filter.excluded);
         let tenure = self.tenure.0;
         let near = Cell::new(self.near_settling);
         let skip = |seq: Seq| {
@@ -231,6 +243,9 @@ impl Queue {
             let range = settling.next_near(seq, &mut at);
             near.set(at);
             if let Some(range) = range.filter(|range| range.first <= seq) {
+                return Some(range.last + 1);
+            }
+            if let Some(range) = excluded.and_then(|excluded| excluded.around(seq)) {
                 return Some(range.last + 1);
             }
             if planted(Bug::InFlightSkipped)
@@ -275,6 +290,12 @@ impl Queue {
         };
         if !self.wants(context.index, &slot) {
             self.filter_out(seq);
+            return None;
+        }
+        if self.is_excluded(seq) {
+            if next.delivered > 0 {
+                self.withdraw(SeqRange::one(seq));
+            }
             return None;
         }
         // The index releases the event at its start time. One that was already delivered is
@@ -344,7 +365,7 @@ impl Queue {
             self.key_order.mark_outstanding(seq, event.order_key);
         }
         let due = self.lease_from(now);
-        let state = State::InFlight { consumer, due };
+        let state = State::InFlight { consumer, since: now, due };
         let slot = WindowEntry { seq, delivery, failed, counted, unrecorded, rank, state };
         match delivered {
             0 => self.window.add(slot),

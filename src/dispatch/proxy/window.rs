@@ -28,8 +28,8 @@ pub(crate) struct WindowEntry {
 /// The state of an event in the window.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum State {
-    /// At a consumer, until `due`.
-    InFlight { consumer: ConsumerKey, due: Timestamp },
+    /// At a consumer from `since` until `due`.
+    InFlight { consumer: ConsumerKey, since: Timestamp, due: Timestamp },
     /// Waiting for a consumer, at its own place in the order.
     Ready,
     /// Not to be delivered before `until`.

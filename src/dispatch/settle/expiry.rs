@@ -31,7 +31,7 @@ impl Queue {
 
     /// Switches to the order of the current definition. Delivered events keep their state; all
     /// others are considered again.
-    fn reorder(&mut self, view: &impl StateView) {
+    pub fn reorder(&mut self, view: &impl StateView) {
         let service = self.definition.service;
         self.progress = Progress::new(&service, self.definition.start_seq);
         self.passed.forget_ranks();
@@ -104,7 +104,7 @@ impl Queue {
                 from = seq.checked_add(1);
                 let place = self.window.get(seq).map(|slot| slot.state);
                 let is_out = matches!(place, Some(State::InFlight { .. }));
-                if is_out || self.settling.contains(seq) {
+                if is_out || self.settling.contains(seq) || self.is_excluded(seq) {
                     continue;
                 }
                 let Some(slot) = view.slot(self.definition.channel, seq) else { continue };
@@ -120,8 +120,10 @@ impl Queue {
         }
     }
 
-    /// Settles by policy the events of a range that are pending and not in flight.
+    /// Settles by policy the events of a range that are pending, not in flight, and have passed the
+    /// proxy's filter.
     pub fn end_pending(&mut self, view: &impl StateView, range: SeqRange, outcome: Outcome) {
+        let range = SeqRange { last: range.last.min(self.watermark().saturating_sub(1)), ..range };
         let mut from = Some(range.first);
         while let Some(run) = from.and_then(|from| view.unsettled_from(self.id, from))
             && run.first <= range.last
@@ -130,7 +132,8 @@ impl Queue {
             let mut ended = SeqRanges::from_iter([run]);
             let kept = self.window.range(run).filter(|s| matches!(s.state, State::InFlight { .. }));
             kept.for_each(|slot| ended.remove_range(SeqRange::one(slot.seq)));
-            self.settling.overlap(run).for_each(|settling| ended.remove_range(settling));
+            let leaving = self.leaving().flat_map(|leaving| leaving.overlap(run));
+            leaving.for_each(|part| ended.remove_range(part));
             ended.iter().for_each(|range| self.end(view, range, outcome));
             from = run.last.checked_add(1);
         }
@@ -146,7 +149,8 @@ impl Queue {
             return false;
         }
         for _ in 0..limits::DISPATCH_EVENTS_MAX {
-            let Some(seq) = view.next_unsettled(self.id, self.timed_out) else { return false };
+            let next = view.next_unsettled(self.id, self.timed_out);
+            let Some(seq) = next.filter(|seq| *seq < self.watermark()) else { return false };
             let Some(slot) = view.slot(self.definition.channel, seq) else { return false };
             let due = slot.accepted.plus_millis(timeout_ms);
             if due > now {
@@ -165,7 +169,8 @@ impl Queue {
         if service.max_events == 0 {
             return false;
         }
-        let pending = view.pending(self.id).saturating_sub(self.settling.count());
+        let leaving = self.settling.count() + self.unwanted_at_most(view);
+        let pending = view.pending(self.id).saturating_sub(leaving);
         let excess = pending.saturating_sub(service.max_events);
         // Events that do not fit into `settling` are chosen again once it has room.
         let room = limits::SETTLING_RANGES_MAX.saturating_sub(self.settling.range_count());
@@ -187,11 +192,11 @@ struct ProxyBacklog<'a, F> {
 
 impl<F: StateView> DiscardCandidates for ProxyBacklog<'_, F> {
     fn first_from(&self, seq: Seq) -> Option<Seq> {
-        self.view.next_unsettled(self.queue.id, seq)
+        self.view.next_unsettled(self.queue.id, seq).filter(|seq| *seq < self.queue.watermark())
     }
 
     fn last_upto(&self, seq: Seq) -> Option<Seq> {
-        self.view.last_unsettled(self.queue.id, seq)
+        self.view.last_unsettled(self.queue.id, seq.min(self.queue.watermark().checked_sub(1)?))
     }
 
     fn slot(&self, seq: Seq) -> Option<SlotView> {
@@ -207,7 +212,7 @@ impl<F: StateView> DiscardCandidates for ProxyBacklog<'_, F> {
         if planted(Bug::DiscardsInFlight) {
             inside = seq;
         }
-        inside.max(after(&self.queue.settling, seq))
+        self.queue.leaving().map(|leaving| after(leaving, seq)).fold(inside, Seq::max)
     }
 }
 
@@ -218,14 +223,18 @@ pub(crate) struct ChannelBacklog<'a, F> {
     pub proxies: Vec<(ProxyId, Option<&'a Queue>)>,
     pub channel: crate::types::ChannelId,
     pub discarded: &'a SeqRanges,
+    /// All filters have evaluated the events before this sequence.
+    pub evaluated: Seq,
 }
 
 impl<F: StateView> DiscardCandidates for ChannelBacklog<'_, F> {
     fn first_from(&self, seq: Seq) -> Option<Seq> {
-        self.proxies.iter().filter_map(|(id, _)| self.view.next_unsettled(*id, seq)).min()
+        let firsts = self.proxies.iter().filter_map(|(id, _)| self.view.next_unsettled(*id, seq));
+        firsts.min().filter(|seq| *seq < self.evaluated)
     }
 
     fn last_upto(&self, seq: Seq) -> Option<Seq> {
+        let seq = seq.min(self.evaluated.checked_sub(1)?);
         self.proxies.iter().filter_map(|(id, _)| self.view.last_unsettled(*id, seq)).max()
     }
 

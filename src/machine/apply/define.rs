@@ -8,8 +8,8 @@ use super::subscribe::check_types;
 use crate::machine::rejections::{unknown_admin, unknown_channel, unknown_proxy};
 use crate::machine::{Channel, Machine, Proxy, Reply};
 use crate::types::{
-    ChannelId, Code, Direction, Leg, Level, Name, Outcome, ProxyId, Qos, Rejection, Side, Start,
-    Subscription, Timestamp, limits,
+    ChannelId, Code, Direction, Leg, Level, Name, Outcome, ProxyId, Qos, QosKey, Rejection, Side,
+    Start, Subscription, limits,
 };
 
 /// The arguments of a request to create a proxy.
@@ -89,44 +89,35 @@ impl Machine {
             return Err(unknown_admin(found, Side::Consumer, admin));
         }
         check_proxy_limit(found)?;
-        let id = ProxyId(self.next_id());
-        let reply = self.add_proxy(id, channel, request);
-        reply.ok_or_else(unknown_channel)
+        let start_seq = found.start_seq(request.start);
+        let place = (channel, request.admin.cloned().unwrap_or_else(Name::default_admin));
+        let mut proxy = Proxy::new(ProxyId(self.next_id()), place, request.name.clone(), start_seq);
+        (proxy.qos, proxy.types) = (request.qos.clone(), request.types.clone());
+        self.add_proxy(proxy)
     }
 
-    /// Adds a proxy that waits for every retained event from its start on. Events after its start
-    /// that are gone already end as `skipped`.
-    fn add_proxy(
-        &mut self,
-        id: ProxyId,
-        channel: ChannelId,
-        request: &ProxyRequest,
-    ) -> Option<Reply> {
-        let host = Arc::make_mut(self.channels.get_mut(&channel)?);
-        let next = host.next_seq();
-        let start_seq = match request.start {
-            Start::New => next,
-            Start::All => host.first_retained(),
-            Start::Seq(seq) => host.next_retained(seq).unwrap_or(next),
-            Start::Time(ms) => host.retained_since(Timestamp(0).plus_millis(ms)).unwrap_or(next),
-        };
-        let admin = request.admin.cloned().unwrap_or_else(Name::default_admin);
-        let mut proxy = Proxy::new(id, (channel, admin), request.name.clone(), start_seq);
-        (proxy.qos, proxy.types) = (request.qos.clone(), request.types.clone());
+    /// Adds a new proxy, which waits for every retained event from its floor on. Later events that
+    /// are gone already end as `skipped`.
+    pub(super) fn add_proxy(&mut self, mut proxy: Proxy) -> Answer {
+        let (id, channel, start_seq) = (proxy.id(), proxy.channel(), proxy.start_seq());
+        let host = Arc::make_mut(self.channels.get_mut(&channel).ok_or_else(unknown_channel)?);
         proxy.last_active = self.stamp;
-        for hole in host.slots.holes(start_seq) {
+        for hole in host.slots.holes(proxy.floor()) {
             proxy.settled.settle(hole, Outcome::Skipped);
         }
-        for range in proxy.settled.unsettled(start_seq, next - 1) {
+        for range in proxy.settled.unsettled(start_seq, host.next_seq() - 1) {
             host.slots.wait(range);
         }
-        host.proxies.insert(request.name.clone(), id);
+        host.proxies.insert(proxy.name().clone(), id);
         host.definitions += 1;
         self.touched.insert(channel);
         let revision = proxy.revision();
         self.proxies.insert(id, Arc::new(proxy));
         self.resolve(channel);
-        Some(Reply::ProxyReady { proxy: id, revision, start_seq, created: true })
+        if let Some(proxy) = self.proxies.get_mut(&id) {
+            Arc::make_mut(proxy).begin_filter_revision();
+        }
+        Ok(Reply::ProxyReady { proxy: id, revision, start_seq, created: true })
     }
 
     pub(in crate::machine) fn delete_proxy(&mut self, id: ProxyId) -> Answer {
@@ -134,7 +125,10 @@ impl Machine {
         self.spared.remove(&id);
         let Some(channel) = self.channels.get_mut(&proxy.channel()) else { return Ok(Reply::Done) };
         let channel = Arc::make_mut(channel);
-        channel.proxies.remove(proxy.name());
+        // After a seek the name belongs to the proxy that replaced this one.
+        if channel.proxy(proxy.name()) == Some(id) {
+            channel.proxies.remove(proxy.name());
+        }
         channel.definitions += 1;
         let unsettled = proxy.settled.unsettled(proxy.start_seq(), channel.next_seq() - 1);
         channel.slots.release(unsettled);
@@ -174,24 +168,13 @@ impl Machine {
             admin.as_ref().map_or(&nothing, |admin| &admin.qos),
             channel.map_or(&nothing, |channel| channel.qos()),
         ];
-        let has = |property| Qos::resolve(&levels, property);
-        if let Some((property, value)) = request.qos.iter().find(|(p, value)| has(*p) != *value) {
-            let show = |value: i64| property.spec().domain.show(value);
-            let (has, asked) = (show(has(property)), show(value));
+        let differs = |(key, value): &(QosKey, i64)| key.resolve(&levels) != *value;
+        if let Some((property, value)) = request.qos.entries().find(differs) {
+            let has = property.show(Some(property.resolve(&levels)));
+            let asked = property.show(Some(value));
             return other(format!("quality: its {property} is {has}; the request has {asked}"));
         }
-        if !request.types.is_empty() && request.types != proxy.types() {
-            let (has, asked) = (proxy.types(), request.types);
-            return Err(Rejection::new(
-                Code::ProxyExists,
-                format!(
-                    "proxy '{name}' exists with other types: it wants {has}; the request has {asked}"
-                ),
-            )
-            .hint(
-                "attach with its current settings, or change it with `proxy subscribe` and `unsubscribe`",
-            ));
-        }
+        check_same_subscription(proxy, request.types)?;
         Ok(Reply::ProxyReady {
             proxy: proxy.id(),
             revision: proxy.revision(),
@@ -199,6 +182,28 @@ impl Machine {
             created: false,
         })
     }
+}
+
+/// Refuses patterns or a filter that an existing proxy does not have.
+fn check_same_subscription(proxy: &Proxy, asked: &Subscription) -> Result<(), Rejection> {
+    let (name, has) = (proxy.name(), proxy.types());
+    if asked.has_patterns() && !asked.iter().eq(has.iter()) {
+        let message = format!(
+            "proxy '{name}' exists with other types: it wants {has}; the request has {asked}"
+        );
+        return Err(Rejection::new(Code::ProxyExists, message).hint(
+            "attach with its current settings, or change it with `proxy subscribe` and `unsubscribe`",
+        ));
+    }
+    if asked.filter().is_none() || asked.filter() == has.filter() {
+        return Ok(());
+    }
+    let message = match has.filter() {
+        Some(filter) => format!("proxy '{name}' exists with another filter: {filter}"),
+        None => format!("proxy '{name}' exists without a filter"),
+    };
+    Err(Rejection::new(Code::ProxyExists, message)
+        .hint("attach without a filter, or change its filter with `filter set`"))
 }
 
 /// Refuses one more proxy than a channel may have.

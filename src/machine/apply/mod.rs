@@ -5,12 +5,14 @@ mod bridges;
 mod dead_letters;
 mod define;
 mod exclusive;
+mod filter;
 mod inactivity;
 mod lanes;
 mod loops;
 mod member_clusters;
 mod publish;
 mod qos;
+mod seek;
 mod settle;
 mod step;
 mod subscribe;
@@ -39,7 +41,9 @@ impl Machine {
         let mut place = LogPosition { index, command: 0, event: 0 };
         let mut replies = Vec::with_capacity(batch.commands.len());
         for command in &batch.commands {
-            replies.push(self.step(place, command).unwrap_or_else(Reply::Rejected));
+            let answer = self.step(place, command);
+            self.extended = self.extended || (answer.is_ok() && command.needs_filters());
+            replies.push(answer.unwrap_or_else(Reply::Rejected));
             place.command = place.command.saturating_add(1);
             if let Command::Publish(publish) = command {
                 place.event = place.event.saturating_add(publish.count);
@@ -73,7 +77,8 @@ impl Machine {
             Command::DeleteAdmin { channel, side, name } => {
                 self.delete_admin(*channel, *side, name)
             }
-            Command::SetQos { target, changes } => self.set_qos(target, changes),
+            Command::SetQos { target, changes } => self.set_qos(target, &qos::settings(changes)),
+            Command::ChangeQos { target, settings } => self.set_qos(target, settings),
             Command::Suspend { target, suspended } => self.suspend(target, *suspended),
             Command::OpenLane { channel, target, opener, admin }
             | Command::OpenSeatedLane { channel, target, opener, admin } => {
@@ -116,6 +121,10 @@ impl Machine {
             Command::PermitCluster { name, publish, consume } => {
                 self.permit_cluster(name, publish.as_ref(), consume.as_ref())
             }
+            Command::SetFilter { target, filter } => self.set_filter(target, filter.as_deref()),
+            Command::SettleFiltered(results) => self.settle_filtered(results),
+            Command::Purge { proxy, sequences } => self.purge(*proxy, sequences),
+            Command::Seek { proxy, start } => self.seek(*proxy, *start),
         }
     }
 }

@@ -1,7 +1,6 @@
 //! Commands that create and delete admins, set QoS and suspend, and the resolution of inherited
 //! settings.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::step::Answer;
@@ -9,8 +8,8 @@ use super::subscribe::check_types;
 use crate::machine::rejections::{unknown_admin, unknown_channel, unknown_lane, unknown_proxy};
 use crate::machine::{Admin, Channel, Lane, Machine, Proxy, Reply, Target};
 use crate::types::{
-    ChannelId, ChannelQos, Code, LaneId, Level, MemberCluster, Name, Property, ProxyId, ProxyQos,
-    Qos, QosChange, Rejection, Side, Subscription, limits,
+    ChannelId, ChannelQos, Code, LaneId, Level, MemberCluster, Name, OnFilterError, Property,
+    ProxyId, ProxyQos, Qos, QosChange, QosSetting, Rejection, Side, Subscription, limits,
 };
 
 /// Properties about publishing and history, which do not apply to a dead-letter channel.
@@ -98,9 +97,16 @@ impl Machine {
     /// # Errors
     /// The rejection that the change would get now.
     pub fn check_change(&self, target: &Target, changes: &[QosChange]) -> Result<(), Rejection> {
+        self.check_settings(target, &settings(changes))
+    }
+
+    /// Like [`Machine::check_change`], for any property.
+    ///
+    /// # Errors
+    /// The rejection that the change would get now.
+    pub fn check_settings(&self, target: &Target, changes: &[QosSetting]) -> Result<(), Rejection> {
         let found = self.find(target)?;
-        let mut asked = Qos::default();
-        asked.change(changes);
+        let asked = changes.iter().copied().collect();
         check_qos(&asked, found.level, &found.what)?;
         if let Target::Channel(id) = target {
             self.check_dead_letters(*id, changes)?;
@@ -109,24 +115,24 @@ impl Machine {
         Ok(())
     }
 
-    pub(super) fn set_qos(&mut self, target: &Target, changes: &[QosChange]) -> Answer {
-        self.check_change(target, changes)?;
+    pub(super) fn set_qos(&mut self, target: &Target, changes: &[QosSetting]) -> Answer {
+        self.check_settings(target, changes)?;
         let found = self.find(target)?;
         match target {
             Target::Channel(id) => {
                 let channel = self.channels.get_mut(id).ok_or_else(unknown_channel)?;
-                Arc::make_mut(channel).qos.change(changes);
+                Arc::make_mut(channel).qos.apply(changes);
             }
             Target::Admin(id, side, name) => {
-                self.admin_mut(*id, *side, name)?.qos.change(changes);
+                self.admin_mut(*id, *side, name)?.qos.apply(changes);
             }
             Target::Proxy(id) => {
                 let proxy = self.proxies.get_mut(id).ok_or_else(unknown_proxy)?;
-                Arc::make_mut(proxy).qos.change(changes);
+                Arc::make_mut(proxy).qos.apply(changes);
             }
             Target::Lane(id) => {
                 let lane = self.lanes.get_mut(id).ok_or_else(unknown_lane)?;
-                Arc::make_mut(lane).qos.change(changes);
+                Arc::make_mut(lane).qos.apply(changes);
             }
         }
         Ok(self.changed(found.channel, found.side))
@@ -134,10 +140,10 @@ impl Machine {
 
     /// Allows `event_reliability` to change only while the channel is unused: reliable and
     /// best-effort events would have no common order.
-    fn check_reliability(&self, id: ChannelId, changes: &[QosChange]) -> Result<(), Rejection> {
+    fn check_reliability(&self, id: ChannelId, changes: &[QosSetting]) -> Result<(), Rejection> {
         let channel = self.channel(id).ok_or_else(unknown_channel)?;
         let mut changes = changes.iter().rev();
-        let asked = changes.find(|(property, _)| *property == Property::EventReliability);
+        let asked = changes.find(|(key, _)| key.property() == Some(Property::EventReliability));
         let Some((_, value)) = asked else { return Ok(()) };
         let best_effort = value.is_some_and(|value| value == 1);
         let has_lanes = || self.lanes.values().any(|lane| lane.channel() == id);
@@ -207,10 +213,11 @@ impl Machine {
 
     /// Refuses publishing and history properties on a dead-letter channel, whose events stay until
     /// they are replayed or dropped.
-    fn check_dead_letters(&self, id: ChannelId, changes: &[QosChange]) -> Result<(), Rejection> {
+    fn check_dead_letters(&self, id: ChannelId, changes: &[QosSetting]) -> Result<(), Rejection> {
         let channel = self.channel(id).filter(|channel| channel.is_dead_letters());
-        let changed = changes.iter().find(|(property, _)| OF_SUPPLIERS.contains(property));
-        let (Some(channel), Some((property, _))) = (channel, changed) else { return Ok(()) };
+        let mut properties = changes.iter().filter_map(|(key, _)| key.property());
+        let changed = properties.find(|property| OF_SUPPLIERS.contains(property));
+        let (Some(channel), Some(property)) = (channel, changed) else { return Ok(()) };
         let message = format!(
             "{property} of channel '{}': it does not apply to dead letters",
             channel.name()
@@ -238,23 +245,7 @@ impl Machine {
     /// not affect accepted events.
     pub(super) fn changed(&mut self, id: ChannelId, side: Side) -> Reply {
         if side == Side::Consumer {
-            let (applied, now) = (self.applied, self.stamp);
-            let lasting = self.proxies(id).filter(|proxy| proxy.service.inactivity_ms == 0);
-            let lasting: BTreeSet<ProxyId> = lasting.map(Proxy::id).collect();
-            self.resolve(id);
-            for proxy in self.members(id) {
-                if let Some(proxy) = self.proxies.get_mut(&proxy) {
-                    let proxy = Arc::make_mut(proxy);
-                    proxy.revision += 1;
-                    // Activity was not recorded while the proxy had no inactivity limit.
-                    if proxy.service.inactivity_ms > 0 && lasting.contains(&proxy.id()) {
-                        proxy.last_active = now;
-                    }
-                    if !proxy.service.exclusive && proxy.holder.take().is_some() {
-                        proxy.fence(applied);
-                    }
-                }
-            }
+            self.revise_proxies(id);
         }
         self.redefined(id);
         self.touched.insert(id);
@@ -265,9 +256,28 @@ impl Machine {
         Reply::Changed { index: self.applied, next_seq }
     }
 
-    fn members(&self, channel: ChannelId) -> Vec<ProxyId> {
-        let found = self.channels.get(&channel);
-        found.map(|channel| channel.proxies.values().copied().collect()).unwrap_or_default()
+    /// Gives each proxy of a channel its new effective settings and a new revision.
+    fn revise_proxies(&mut self, id: ChannelId) {
+        let (applied, now) = (self.applied, self.stamp);
+        let next_seq = self.channel(id).map_or(0, Channel::next_seq);
+        let settings = |of: &Proxy| (of.id(), of.service.inactivity_ms, of.selection.clone());
+        let before: Vec<_> = self.proxies(id).map(settings).collect();
+        self.resolve(id);
+        for (proxy, inactivity_ms, selection) in before {
+            let Some(proxy) = self.proxies.get_mut(&proxy).map(Arc::make_mut) else { continue };
+            proxy.revision += 1;
+            // Activity was not recorded while the proxy had no inactivity limit.
+            if proxy.service.inactivity_ms > 0 && inactivity_ms == 0 {
+                proxy.last_active = now;
+            }
+            if !proxy.service.exclusive && proxy.holder.take().is_some() {
+                proxy.fence(applied);
+            }
+            if proxy.selection != selection {
+                proxy.begin_filter_revision();
+                proxy.settled.record.selection_since = next_seq;
+            }
+        }
     }
 
     /// Recomputes the effective settings of a channel and its proxies.
@@ -286,13 +296,13 @@ impl Machine {
             let admin = channel.admins.get(Side::Consumer, &proxy.admin).unwrap_or_default();
             let service = ProxyQos::new(&proxy.qos, &admin.qos, &channel.qos);
             let delivery_suspended = proxy.suspended || admin.suspended;
-            let has_filter = !proxy.types.is_empty() || !admin.types.is_empty();
-            if (proxy.service, proxy.delivery_suspended, proxy.has_filter)
-                != (service, delivery_suspended, has_filter)
-            {
+            if (proxy.service, proxy.delivery_suspended) != (service, delivery_suspended) {
                 let proxy = Arc::make_mut(proxy);
-                (proxy.service, proxy.delivery_suspended, proxy.has_filter) =
-                    (service, delivery_suspended, has_filter);
+                (proxy.service, proxy.delivery_suspended) = (service, delivery_suspended);
+            }
+            let on_error = OnFilterError::resolve(&[&proxy.qos, &admin.qos, &channel.qos]);
+            if let Some(selection) = proxy.changed_selection(admin.types, on_error) {
+                Arc::make_mut(proxy).selection = selection;
             }
         }
     }
@@ -315,9 +325,14 @@ pub(super) struct ResolvedTarget {
     what: String,
 }
 
+/// The same changes, with keys that can name any property.
+pub(super) fn settings(changes: &[QosChange]) -> Vec<QosSetting> {
+    changes.iter().map(|(property, value)| ((*property).into(), *value)).collect()
+}
+
 /// Refuses invalid QoS, listing every problem.
 pub(super) fn check_qos(qos: &Qos, level: Level, what: &str) -> Result<(), Rejection> {
-    let wrong: Vec<String> = qos.check(level).iter().map(ToString::to_string).collect();
+    let wrong: Vec<String> = qos.errors(level).iter().map(ToString::to_string).collect();
     if wrong.is_empty() {
         return Ok(());
     }

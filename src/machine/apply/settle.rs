@@ -21,9 +21,23 @@ type Letter = (Slot, Arc<EventType>, DeadLetter);
 
 impl Machine {
     pub(in crate::machine) fn settle(&mut self, settle: &Settle) -> Answer {
+        check_fencing(self.proxy(settle.proxy).ok_or_else(unknown_proxy)?, settle)?;
+        self.settle_parts(settle).map(Reply::Settled)
+    }
+
+    /// Settles under the proxy's current definition, whoever holds the proxy.
+    pub(super) fn settle_unfenced(
+        &mut self,
+        proxy: ProxyId,
+        parts: Vec<SettlePart>,
+    ) -> Result<Settled, Rejection> {
+        let revision = self.proxy(proxy).ok_or_else(unknown_proxy)?.revision();
+        self.settle_parts(&Settle { proxy, revision, fencing: 0, parts })
+    }
+
+    fn settle_parts(&mut self, settle: &Settle) -> Result<Settled, Rejection> {
         let spared = self.spared(settle);
         let (proxy, channel) = self.proxy_and_channel(settle.proxy)?;
-        check_fencing(proxy, settle)?;
         let (mut answer, mut letters) = (Settled::default(), Vec::new());
         for part in &settle.parts {
             if is_policy_outcome(part.outcome) && settle.revision != proxy.revision() {
@@ -40,7 +54,7 @@ impl Machine {
         if spared > 0 {
             *self.spared.entry(settle.proxy).or_default() += spared;
         }
-        Ok(Reply::Settled(answer))
+        Ok(answer)
     }
 
     /// A proxy and its channel, both mutable.
@@ -224,7 +238,7 @@ fn collect_dead_letters(
 }
 
 /// The beginning of `text`, at most `bytes` long.
-fn cut(text: &str, bytes: usize) -> &str {
+pub(super) fn cut(text: &str, bytes: usize) -> &str {
     let end = (0..=bytes.min(text.len())).rev().find(|end| text.is_char_boundary(*end));
     &text[..end.unwrap_or(0)]
 }

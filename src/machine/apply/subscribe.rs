@@ -45,9 +45,20 @@ fn for_consumers() -> Rejection {
         .hint("subscribe a consumer admin, or a proxy of consumers")
 }
 
-/// Refuses more patterns than one may have, and any for suppliers.
+/// Refuses a filter that is too long.
+pub(super) fn check_filter_length(filter: Option<&str>) -> Result<(), Rejection> {
+    let (has, max) = (filter.map_or(0, str::len), limits::FILTER_BYTES_MAX);
+    if has <= max {
+        return Ok(());
+    }
+    Err(Rejection::new(Code::BadRequest, format!("the filter has {has} bytes"))
+        .hint(format!("shorten it to at most {max} bytes")))
+}
+
+/// Refuses a filter that is too long, more patterns than one may have, and any for suppliers.
 pub(super) fn check_types(types: &Subscription, side: Side) -> Result<(), Rejection> {
-    if side == Side::Supplier && !types.is_empty() {
+    check_filter_length(types.filter())?;
+    if side == Side::Supplier && types.has_patterns() {
         return Err(for_consumers());
     }
     let (has, max) = (types.len(), limits::PATTERNS_MAX);

@@ -140,7 +140,8 @@ impl DeadLetters {
 
     /// Keeps each letter with its proxy when proxies get other ids.
     pub fn renumber_proxies(&mut self, moved: impl Fn(ProxyId) -> ProxyId) {
-        for letter in self.letters.values_mut().map(Arc::make_mut) {
+        let changed = self.letters.values_mut().filter(|of| moved(of.proxy) != of.proxy);
+        for letter in changed.map(Arc::make_mut) {
             letter.proxy = moved(letter.proxy);
         }
         self.resum();

@@ -23,7 +23,7 @@ use super::federation::hop_dedup::HopDedup;
 use super::state_hash::{self, HashKind};
 use crate::types::{
     ChannelId, ChannelQos, DedupKey, EventQos, EventType, LaneId, LaneQos, Name, OrderKey,
-    PayloadKey, Property, ProxyId, Qos, Route, Seq, SeqRange, SeqRanges, Timestamp, TypeId,
+    PayloadKey, Property, ProxyId, Qos, Route, Seq, SeqRange, SeqRanges, Start, Timestamp, TypeId,
     TypeRef, limits,
 };
 
@@ -210,6 +210,17 @@ impl Channel {
     /// The first event retained that was accepted then or later.
     pub fn retained_since(&self, accepted: Timestamp) -> Option<Seq> {
         self.slots.first_since(accepted)
+    }
+
+    /// The first retained event from `start` on, or the next event to come.
+    pub(super) fn start_seq(&self, start: Start) -> Seq {
+        let retained = match start {
+            Start::New => None,
+            Start::All => Some(self.first_retained()),
+            Start::Seq(seq) => self.next_retained(seq),
+            Start::Time(ms) => self.retained_since(Timestamp(0).plus_millis(ms)),
+        };
+        retained.unwrap_or(self.next_seq())
     }
 
     /// Its durable proxies, by name.

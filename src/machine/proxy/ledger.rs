@@ -29,6 +29,7 @@ impl Machine {
         let mut waits = Waits::default();
         for proxy in self.proxies(channel.id()) {
             self.check_proxy(channel, proxy, &mut waits)?;
+            check_filter(channel, proxy)?;
         }
         check_slots(channel, waits)
     }
@@ -56,6 +57,19 @@ impl Machine {
             channel.name(),
         ))
     }
+}
+
+/// Checks that a proxy has marks exactly while it has a filter, and that they are within what it
+/// was offered.
+fn check_filter(channel: &Channel, proxy: &Proxy) -> Result<(), String> {
+    let (marks, offered) = (proxy.filter.marks, proxy.start_seq()..=channel.next_seq());
+    let within =
+        marks.is_none_or(|at| offered.contains(&at.evaluated) && offered.contains(&at.watermark));
+    if within && marks.is_some() == proxy.selection.interest.has_filter() {
+        return Ok(());
+    }
+    let (name, channel) = (proxy.name(), channel.name());
+    Err(format!("proxy {name} of channel {channel}: the marks {marks:?} do not fit its filters"))
 }
 
 fn check_dead_letters(channel: &Channel) -> Result<(), String> {

@@ -1,13 +1,17 @@
 //! A durable consumer proxy: its definition, and which events are settled for it.
 
+pub mod filter;
 pub mod ledger;
+pub mod outcomes;
 pub mod sequences;
 pub mod settled;
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use self::filter::{FilterState, Selection};
 use self::settled::Settled;
 use super::state_hash::{self, HashKind, HashSum};
 use crate::types::{
@@ -26,7 +30,7 @@ pub struct Proxy {
     /// The QoS set on the proxy itself.
     pub(super) qos: Qos,
     pub(super) suspended: bool,
-    /// The types of events that it wants itself; its admin may want fewer.
+    /// The events that it wants itself; its admin may want fewer.
     pub(super) types: Subscription,
     /// The effective QoS, derived from the proxy, its admin and its channel.
     #[serde(skip)]
@@ -34,9 +38,9 @@ pub struct Proxy {
     /// Whether the proxy or its admin is suspended.
     #[serde(skip)]
     pub(super) delivery_suspended: bool,
-    /// Whether the proxy or its admin filters by type.
+    /// What decides which events it gets, derived from the proxy, its admin and its channel.
     #[serde(skip)]
-    pub(super) has_filter: bool,
+    pub(super) selection: Arc<Selection>,
     /// The holder of an exclusive proxy, if any.
     pub(super) holder: Option<ConsumerIdentity>,
     /// The token of the latest holder; 0: there was none.
@@ -56,6 +60,12 @@ pub struct Proxy {
     /// builds before protocol version 12 lack.
     #[serde(skip)]
     pub(super) delays: BTreeMap<Seq, Delay>,
+    /// Serialized in a separate snapshot section, which builds before protocol version 13 lack.
+    #[serde(skip)]
+    pub(super) filter: FilterState,
+    /// After a seek, the id that it was created with. Serialized like `filter`.
+    #[serde(skip)]
+    pub(super) first_id: Option<ProxyId>,
 }
 
 impl Proxy {
@@ -75,7 +85,7 @@ impl Proxy {
             types: Subscription::default(),
             service: ProxyQos::default(),
             delivery_suspended: false,
-            has_filter: false,
+            selection: Arc::default(),
             holder: None,
             fencing: 0,
             last_active: Timestamp::default(),
@@ -85,11 +95,18 @@ impl Proxy {
             attempts: BTreeMap::new(),
             attempts_sum: HashSum::default(),
             delays: BTreeMap::new(),
+            filter: FilterState::default(),
+            first_id: None,
         }
     }
 
     pub fn id(&self) -> ProxyId {
         self.id
+    }
+
+    /// The id that it was created with. A seek changes [`Proxy::id`], but not this one.
+    pub fn first_id(&self) -> ProxyId {
+        self.first_id.unwrap_or(self.id)
     }
 
     pub fn channel(&self) -> ChannelId {
@@ -125,14 +142,16 @@ impl Proxy {
         self.delivery_suspended
     }
 
-    /// The types of events that it wants itself. Its admin must want them, too.
+    /// The events that it wants itself, by patterns and filter. Its admin must want them, too.
     pub fn types(&self) -> &Subscription {
         &self.types
     }
 
-    /// Whether the proxy or its admin filters by type.
+    /// Whether the proxy or its admin has type patterns. For filters, see
+    /// [`Proxy::content_filter`].
     pub fn has_filter(&self) -> bool {
-        self.has_filter
+        let interest = &self.selection.interest;
+        interest.own.has_patterns() || interest.admin.has_patterns()
     }
 
     /// The holder of an exclusive proxy, if any.
@@ -235,17 +254,23 @@ impl Proxy {
                 [self.id.0, *seq, delay.until.0, delay.failed.into()],
             )
         };
+        let first_id =
+            |first: ProxyId| state_hash::of_words(HashKind::FirstId, [self.id.0, first.0]);
         state_hash::of_value(HashKind::ProxyDefinition, &definition)
             .wrapping_add(hold)
             .wrapping_add(activity)
             .wrapping_add(state_hash::of_value(HashKind::ProxyQos, &qos))
             .wrapping_add(self.settled.hash())
+            .wrapping_add(self.filter.hash(self.id))
+            .wrapping_add(self.first_id.map_or(0, first_id))
             .wrapping_add(self.attempts_sum.value())
             .wrapping_add(self.delays.iter().map(delay).collect::<HashSum>().value())
     }
 
-    /// Gives it another id.
-    pub(super) fn renumber(&mut self, id: ProxyId) {
+    /// Gives it other ids.
+    pub(super) fn renumber(&mut self, moved: impl Fn(ProxyId) -> ProxyId) {
+        let id = moved(self.id);
+        self.first_id = self.first_id.map(moved);
         (self.id, self.settled.proxy) = (id, id);
         self.resum();
     }

@@ -60,6 +60,17 @@ impl SeqSet {
         self.0.is_disjoint(&other.0)
     }
 
+    /// The runs of consecutive members, ascending. A run is split at each multiple of 2^32.
+    pub fn runs(&self) -> impl Iterator<Item = SeqRange> + '_ {
+        self.0.bitmaps().flat_map(|(high, bitmap)| {
+            let (base, mut members) = (u64::from(high) << 32, bitmap.iter());
+            std::iter::from_fn(move || members.next_range()).map(move |low| SeqRange {
+                first: base + u64::from(*low.start()),
+                last: base + u64::from(*low.end()),
+            })
+        })
+    }
+
     /// The first run of consecutive members whose last is at or after `from`, cut to begin there.
     pub fn run_from(&self, from: Seq) -> Option<SeqRange> {
         let mut run: Option<SeqRange> = None;
@@ -159,6 +170,9 @@ mod tests {
         set.insert(SeqRange { first: 5, last: 9 });
         set.insert(SeqRange { first: border - 2, last: border + 3 });
         set.insert(SeqRange::one(border + 9));
+        let runs: Vec<_> = set.runs().map(|run| (run.first, run.last)).collect();
+        let split = [(border - 2, border - 1), (border, border + 3)];
+        assert_eq!(runs, [(5, 9), split[0], split[1], (border + 9, border + 9)]);
         for (from, run) in [
             (0, Some((5, 9))),
             (7, Some((7, 9))),

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use super::outcomes::OutcomeRecord;
 use super::sequences::SeqSet;
 use crate::machine::state_hash::{self, HashKind, HashSum};
 use crate::planted::{Bug, planted};
@@ -21,7 +22,7 @@ enum Border {
 /// - Every event below `floor` is settled, and above it exactly the members of `above`. `floor`
 ///   itself is unsettled.
 /// - Above the floor an event's outcome is known: `acked` unless a set in `others` has it. Below
-///   the floor only the counters remain.
+///   the floor only the counters and the outcome record remain.
 /// - Above the floor the hash terms are the borders of runs of one outcome. They are summed on
 ///   demand, because priority order settles millions of single events and the hash is rarely
 ///   needed.
@@ -32,6 +33,9 @@ pub(crate) struct Settled {
     counts: Counts,
     above: SeqSet,
     others: BTreeMap<Outcome, SeqSet>,
+    /// Serialized in a separate snapshot section, which builds before protocol version 13 lack.
+    #[serde(skip)]
+    pub record: OutcomeRecord,
 }
 
 impl Settled {
@@ -42,6 +46,7 @@ impl Settled {
             counts: Counts::default(),
             above: SeqSet::default(),
             others: BTreeMap::new(),
+            record: OutcomeRecord::new(floor),
         }
     }
 
@@ -52,6 +57,18 @@ impl Settled {
 
     pub fn counts(&self) -> &Counts {
         &self.counts
+    }
+
+    /// The counts of the events below the floor.
+    pub fn counts_below_floor(&self) -> Counts {
+        let others = |outcome| self.others.get(&outcome).map_or(0, SeqSet::len);
+        let acked = self.above.len().saturating_sub(Outcome::ALL.map(others).iter().sum());
+        let mut below = Counts::default();
+        for outcome in Outcome::ALL {
+            let above = if outcome == Outcome::Acked { acked } else { others(outcome) };
+            below.add(outcome, self.counts.get(outcome).saturating_sub(above));
+        }
+        below
     }
 
     /// How many events above the floor are settled.
@@ -156,6 +173,7 @@ impl Settled {
     pub fn settle(&mut self, range: SeqRange, outcome: Outcome) {
         self.counts.add(outcome, range.len());
         if range.first == self.floor {
+            self.record.push(range, outcome);
             self.floor = range.last + 1;
             self.absorb();
             return;
@@ -178,12 +196,27 @@ impl Settled {
         if planted(Bug::SettledTwice) {
             self.counts.add(Outcome::Acked, run.len());
         }
+        self.record_through(run.last);
         self.above.remove(run);
         self.others.retain(|_, set| {
             set.remove(run);
             !set.is_empty()
         });
         self.floor = run.last + 1;
+    }
+
+    /// Copies the outcomes from the floor up to `last`, which ends a run, to the record.
+    fn record_through(&mut self, last: Seq) {
+        let mut rare = Vec::new();
+        for (&outcome, set) in &self.others {
+            let runs = set.runs().take_while(|run| run.first <= last);
+            match outcome {
+                Outcome::Filtered => runs.for_each(|run| self.record.push(run, outcome)),
+                _ => rare.extend(runs.map(|run| (run, outcome))),
+            }
+        }
+        rare.sort();
+        rare.into_iter().for_each(|(run, outcome)| self.record.push(run, outcome));
     }
 
     fn border(&self, seq: Seq, outcome: Outcome, border: Border) -> u64 {

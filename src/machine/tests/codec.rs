@@ -315,7 +315,8 @@ fn sighted_image_golden_hash() {
 
 #[test]
 fn damaged_images_are_refused() {
-    let machines = [sample_machine(), bridged_machine(), sighted_machine()];
+    let machines =
+        [sample_machine(), bridged_machine(), sighted_machine(), super::stored::machine()];
     machines.iter().for_each(damaged_image_is_refused);
 }
 
@@ -323,7 +324,7 @@ fn damaged_image_is_refused(machine: &Machine) {
     let good = machine.encode();
     assert_eq!(Machine::decode(&good).map(|m| m.hash()), Ok(machine.hash()));
     assert_eq!(Machine::decode(b"AQM").err(), Some(SnapshotError::Magic));
-    assert_eq!(Machine::decode(b"AQMS\x0a").err(), Some(SnapshotError::Version(10)));
+    assert_eq!(Machine::decode(b"AQMS\x0b").err(), Some(SnapshotError::Version(11)));
     for at in 0..good.len() {
         for bit in 0..8 {
             let mut bytes = good.clone();

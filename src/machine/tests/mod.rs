@@ -2,11 +2,15 @@
 
 mod bridges;
 mod codec;
+mod filters;
 mod lanes;
 mod model;
+mod outcomes;
 mod properties;
 mod random;
+mod random_filters;
 mod scripts;
+mod stored;
 
 use bytes::{BufMut, Bytes, BytesMut};
 

@@ -5,11 +5,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use proptest::prelude::*;
 
 use super::batch;
-use super::model::Model;
-use super::random::{Op, op};
-use crate::machine::{Batch, Channel, DeadLetterEffect, DeadLetterRun, LiveRun, Machine, Reply};
+use super::model::{Model, ProxyModel};
+use super::outcomes::assert_is_true;
+use super::random::{Op, op, released_op};
+use crate::machine::{
+    Batch, Channel, DeadLetterEffect, DeadLetterRun, LiveRun, Machine, Proxy, Reply,
+};
 use crate::types::{
-    ChannelId, EventType, Interest, Outcome, PayloadKey, ProxyQos, Rejection, SeqRange, Side,
+    ChannelId, ClusterId, EventType, Outcome, PayloadKey, ProxyQos, Rejection, SeqRange, Side,
     Tenure, Timestamp,
 };
 
@@ -26,9 +29,13 @@ struct Entry {
 }
 
 fn entry() -> impl Strategy<Value = Entry> {
+    entry_of(op())
+}
+
+fn entry_of(op: impl Strategy<Value = Op>) -> impl Strategy<Value = Entry> {
     let minutes = prop_oneof![8 => Just(0u16), 2 => 0u16..3, 1 => Just(25 * 60)];
     let late = prop::bool::weighted(0.03);
-    let parts = (prop::collection::vec(op(), 1..5), late, minutes, prop::bool::weighted(0.15));
+    let parts = (prop::collection::vec(op, 1..5), late, minutes, prop::bool::weighted(0.15));
     parts.prop_map(|(ops, late, minutes, restart)| Entry { ops, late, minutes, restart })
 }
 
@@ -91,6 +98,9 @@ fn compare(machine: &Machine, model: &Model) {
         let lane = machine.lane(*id).unwrap();
         assert_eq!((lane.admin(), lane.qos()), (&expected.admin, &expected.qos));
         assert_eq!(lane.is_suspended(), expected.suspended);
+        let admin = (Side::Supplier, expected.admin.clone());
+        let types = model.channels[&expected.channel].admin_types.get(&admin);
+        assert_eq!(machine.supplier_filter(*id), types.and_then(|types| types.filter()));
         assert!(machine.lanes_of(expected.channel).any(|lane| lane.id() == *id));
     }
     let clusters = machine.member_clusters();
@@ -141,10 +151,7 @@ fn compare_proxies(machine: &Machine, model: &Model) {
         let (admin, rests) = &channel.admins[&(Side::Consumer, expected.admin.clone())];
         assert_eq!(*proxy.service(), ProxyQos::new(&expected.qos, admin, &channel.qos));
         assert_eq!(proxy.is_delivery_suspended(), *rests || expected.suspended);
-        let admin_types = channel.admin_types.get(&expected.admin).cloned().unwrap_or_default();
-        let interest = Interest { own: expected.types.clone(), admin: admin_types };
-        assert_eq!(machine.interest(proxy), interest);
-        assert_eq!(proxy.has_filter(), !interest.is_whole());
+        compare_filters(machine, proxy, expected);
         assert_eq!(proxy.revision(), expected.revision());
         assert_eq!((proxy.holder(), proxy.fencing()), (expected.holder, expected.fencing));
         assert_eq!(proxy.last_active(), expected.last_active);
@@ -169,6 +176,21 @@ fn compare_proxies(machine: &Machine, model: &Model) {
             let delay = expected.delays.get(&seq).filter(|_| !expected.outcomes.contains_key(&seq));
             assert_eq!(proxy.delay(seq), delay.copied());
         }
+    }
+}
+
+fn compare_filters(machine: &Machine, proxy: &Proxy, expected: &ProxyModel) {
+    let filter = &expected.filter;
+    let (interest, on_error) = filter.selection.clone().unwrap();
+    assert_eq!(proxy.has_filter(), interest.own.has_patterns() || interest.admin.has_patterns());
+    assert_eq!((machine.interest(proxy), proxy.on_filter_error()), (interest, on_error));
+    let found = proxy.content_filter().map(|of| (of.revision, of.watermark, of.on_error));
+    assert_eq!(found, filter.is_set().then_some((filter.revision, filter.watermark, on_error)));
+    assert_eq!(proxy.filter_errors(), &filter.errors);
+    assert_eq!(proxy.first_id(), expected.first_id.unwrap_or(proxy.id()));
+    for seq in 0..expected.start + machine.offered(proxy) + 2 {
+        let outcome = expected.outcomes.get(&seq).copied();
+        assert_is_true(machine.recorded_outcome(proxy, seq), outcome, seq >= filter.since);
     }
 }
 
@@ -234,6 +256,30 @@ proptest! {
     #[test]
     fn behaves_like_the_naive_model(entries in prop::collection::vec(entry(), 1..80)) {
         run(&entries);
+    }
+
+    #[test]
+    fn released_commands_leave_a_snapshot_of_a_released_version(
+        entries in prop::collection::vec(entry_of(released_op()), 1..30),
+    ) {
+        let machine = run(&entries);
+        prop_assert!(machine.encode()[4] <= 9);
+        prop_assert!(machine.all_proxies().all(|of| of.filter.is_empty() && of.first_id.is_none()));
+    }
+
+    #[test]
+    fn renumbered_proxies_keep_their_state(entries in prop::collection::vec(entry(), 1..30)) {
+        let state = |machine: &Machine| {
+            let of = |proxy: &Proxy| {
+                let seeks = proxy.id().0 - proxy.first_id().0;
+                (proxy.content_filter(), proxy.filter_errors().clone(), *proxy.counts(), seeks)
+            };
+            machine.all_proxies().map(of).collect::<Vec<_>>()
+        };
+        let mut machine = run(&entries);
+        let before = state(&machine);
+        machine.renumber_proxies(ClusterId(7));
+        prop_assert_eq!(state(&Machine::decode(&machine.encode()).unwrap()), before);
     }
 
     #[test]

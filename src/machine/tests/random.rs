@@ -4,6 +4,7 @@ use proptest::prelude::*;
 use proptest::sample::select;
 
 use super::model::Model;
+use super::random_filters::{FilterOp, filter_op};
 use super::{block, typed_block};
 use crate::machine::{Command, LaneTarget, Publish, ReplayTo, Settle, SettlePart, Target};
 use crate::types::{
@@ -127,6 +128,7 @@ pub enum Op {
         name: u8,
         value: u8,
     },
+    Filter(FilterOp),
     /// Every number of the command is one of these.
     Nonsense {
         kind: u8,
@@ -135,7 +137,7 @@ pub enum Op {
     },
 }
 
-fn ranges() -> impl Strategy<Value = Vec<(u8, u8)>> {
+pub fn ranges() -> impl Strategy<Value = Vec<(u8, u8)>> {
     prop::collection::vec((0u8..24, 0u8..8), 0..4)
 }
 
@@ -161,7 +163,13 @@ fn outcome() -> impl Strategy<Value = Outcome> {
     prop_oneof![4 => Just(Outcome::Acked), 1 => dead, 3 => select(&Outcome::ALL[..])]
 }
 
+/// Any command.
 pub fn op() -> impl Strategy<Value = Op> {
+    prop_oneof![4 => released_op(), 1 => filter_op().prop_map(Op::Filter)]
+}
+
+/// A command that a node of protocol version 12 can read.
+pub fn released_op() -> impl Strategy<Value = Op> {
     let extreme = prop_oneof![0u64..12, Just(u64::MAX), Just(u64::MAX - 1), Just(1 << 32)];
     prop_oneof![
         1 => Just(Op::BeginTenure),
@@ -217,12 +225,12 @@ pub fn op() -> impl Strategy<Value = Op> {
     ]
 }
 
-fn pick<K: Copy>(keys: impl ExactSizeIterator<Item = K>, pick: u8) -> Option<K> {
+pub fn pick<K: Copy>(keys: impl ExactSizeIterator<Item = K>, pick: u8) -> Option<K> {
     let len = keys.len();
     keys.into_iter().nth(usize::from(pick) % len.max(1))
 }
 
-fn name(i: u8) -> Name {
+pub fn name(i: u8) -> Name {
     let names = ["default", "a", "b", "a.dead"];
     Name::new(names[usize::from(i) % names.len()]).unwrap()
 }
@@ -248,7 +256,7 @@ pub fn unordered(ranges: &[(u64, u64)]) -> SeqRanges {
     postcard::from_bytes(&postcard::to_stdvec(&ranges).unwrap()).unwrap()
 }
 
-fn near(floor: u64, ranges: &[(u8, u8)]) -> SeqRanges {
+pub fn near(floor: u64, ranges: &[(u8, u8)]) -> SeqRanges {
     let around = |(first, len): &(u8, u8)| {
         let first = (floor + u64::from(*first)).saturating_sub(6);
         (first, first + u64::from(*len))
@@ -434,6 +442,7 @@ impl Op {
                 let (channel, sequences) = letters(model, *pick, ranges);
                 Command::DropLetters { channel, sequences }
             }
+            Op::Filter(op) => op.command(model),
             Op::Nonsense { kind, a, b } => nonsense(model, *kind, *a, *b),
         }
     }

@@ -12,13 +12,14 @@ use std::sync::Arc;
 use super::{batch, block};
 use crate::machine::{
     Channel, ClusterReportRecord, Command, DeadLetterCounts, DeadLetterEffect, DeadLetterRun,
-    DeliveryAttributes, LaneTarget, Machine, Proxy, Publish, Published, ReplayTo, Reply,
-    ReporterId, Settle, SettlePart, Settled, Target,
+    DeliveryAttributes, FilterResults, LaneTarget, Machine, Proxy, Publish, Published,
+    RecordedOutcome, ReplayTo, Reply, ReporterId, Settle, SettlePart, Settled, Target,
 };
 use crate::types::{
-    ChannelId, ClusterId, ConsumerIdentity, DedupKey, Event, Interest, LaneId, MemberCluster, Name,
-    NodeId, Opener, Outcome, Property, ProxyId, ProxyQos, Qos, QosChange, Route, SeqRange,
-    SeqRanges, Side, Start, Tenure, Timestamp, TokenDigest, TypePattern,
+    ChannelId, ClusterId, ConsumerIdentity, DedupKey, Event, FilterError, Interest, LaneId,
+    MemberCluster, Name, NodeId, Opener, Outcome, Property, ProxyId, ProxyQos, Qos, QosKey,
+    QosSetting, Route, SeqRange, SeqRanges, Side, Start, Subscription, Tenure, Timestamp,
+    TokenDigest, TypePattern,
 };
 use bytes::Bytes;
 
@@ -52,6 +53,8 @@ enum Line {
         qos: Option<String>,
         #[arg(key)]
         types: Option<String>,
+        #[arg(key)]
+        filter: Option<String>,
     },
     /// Creates a consumer admin `CHANNEL/NAME`.
     Admin {
@@ -59,6 +62,8 @@ enum Line {
         changes: Vec<String>,
         #[arg(key)]
         types: Option<String>,
+        #[arg(key)]
+        filter: Option<String>,
     },
     /// Changes what `admin CHANNEL/NAME` or `proxy CHANNEL/NAME` wants, by patterns with commas between
     /// them.
@@ -70,6 +75,34 @@ enum Line {
         #[arg(key)]
         remove: Option<String>,
     },
+    /// Sets the filter of a target, named as for `qos`; without an expression, removes it.
+    Filter { level: String, path: String, expression: Option<String> },
+    /// The results of evaluating the filters of `CHANNEL/PROXY`, by default under its current filter
+    /// revision. Sets of events are ranges with commas between them.
+    Evaluated {
+        path: String,
+        #[arg(key)]
+        revision: Option<u64>,
+        #[arg(key)]
+        filtered: Option<String>,
+        #[arg(key)]
+        errors: Option<String>,
+        #[arg(key)]
+        letters: Option<String>,
+        /// The new value of both marks.
+        #[arg(key)]
+        to: Option<u64>,
+    },
+    /// The filters of a proxy and its admin, their state and their errors.
+    Filters(String),
+    /// The filter that the events of a lane must pass.
+    LaneFilter(String),
+    /// Skips the pending events in these ranges.
+    Purge { path: String, ranges: Vec<String> },
+    /// Replaces a proxy by one that starts elsewhere.
+    Seek { path: String, start: String },
+    /// The recorded outcome of each event of a proxy's channel.
+    Outcomes(String),
     /// The types of what is retained.
     Types(String),
     /// What a proxy and its admin want.
@@ -82,6 +115,8 @@ enum Line {
         changes: Vec<String>,
         #[arg(key)]
         types: Option<String>,
+        #[arg(key)]
+        filter: Option<String>,
     },
     /// Deletes a supplier admin.
     RmSupplierAdmin(String),
@@ -226,6 +261,15 @@ impl goldenscript::Runner for Runner {
                 let Interest { own, admin } = self.machine.interest(self.proxy(path)?);
                 return Ok(format!("{own}; its admin: {admin}"));
             }
+            Line::Filters(path) => return Ok(say_filters(&self.machine, self.proxy(path)?)),
+            Line::Outcomes(path) => return Ok(say_outcomes(&self.machine, self.proxy(path)?)),
+            Line::LaneFilter(alias) => {
+                return Ok(self
+                    .machine
+                    .supplier_filter(self.lane(alias)?)
+                    .unwrap_or("none")
+                    .into());
+            }
             Line::Service(path) => return Ok(say_service(self.proxy(path)?.service())),
             line => {
                 let command = self.command(line)?;
@@ -339,27 +383,30 @@ impl Runner {
                 Command::CreateChannel { name: Name::new(name)?, qos }
             }
             Line::RmChannel(name) => Command::DeleteChannel { channel: self.channel(name)?.id() },
-            Line::Proxy { path, start, max_deliveries, admin, qos, types } => {
+            Line::Proxy { path, start, max_deliveries, admin, qos, types, filter } => {
                 let (channel, name) = path.split_once('/').ok_or("not CHANNEL/PROXY")?;
                 let channel = self.channel(channel).map_or(ChannelId(99), Channel::id);
                 let start = parse_start(start.as_deref())?;
                 let admin = admin.as_deref().map(Name::new).transpose()?;
                 let mut set = Qos::default();
-                set.change(&parse_changes(qos.as_slice())?);
+                set.apply(&parse_changes(qos.as_slice())?);
                 set.set(Property::MaxDeliveries, max_deliveries.map(i64::from));
                 let name = Name::new(name)?;
-                let types = parse_patterns(types)?.into_iter().collect();
+                let types =
+                    Subscription::from_iter(parse_patterns(types)?).with_filter(filter.as_deref());
                 Command::CreateProxy { channel, name, start, admin, qos: set, types }
             }
-            Line::Admin { path, changes, types } | Line::SupplierAdmin { path, changes, types } => {
+            Line::Admin { path, changes, types, filter }
+            | Line::SupplierAdmin { path, changes, types, filter } => {
                 let (channel, name) = self.admin(path)?;
                 let side = match line {
                     Line::Admin { .. } => Side::Consumer,
                     _ => Side::Supplier,
                 };
                 let mut qos = Qos::default();
-                qos.change(&parse_changes(changes)?);
-                let types = parse_patterns(types)?.into_iter().collect();
+                qos.apply(&parse_changes(changes)?);
+                let types =
+                    Subscription::from_iter(parse_patterns(types)?).with_filter(filter.as_deref());
                 Command::CreateAdmin { channel, side, name, qos, types }
             }
             Line::Subscribe { level, path, add, remove } => Command::Subscribe {
@@ -375,10 +422,41 @@ impl Runner {
                 let (channel, name) = self.admin(path)?;
                 Command::DeleteAdmin { channel, side: Side::Supplier, name }
             }
-            Line::Qos { level, path, changes } => Command::SetQos {
-                target: self.target(level, path)?,
-                changes: parse_changes(changes)?,
-            },
+            Line::Qos { level, path, changes } => {
+                let (target, settings) = (self.target(level, path)?, parse_changes(changes)?);
+                let released = |(key, value): &QosSetting| Some((key.property()?, *value));
+                match settings.iter().map(released).collect() {
+                    Some(changes) => Command::SetQos { target, changes },
+                    None => Command::ChangeQos { target, settings },
+                }
+            }
+            Line::Filter { level, path, expression } => {
+                Command::SetFilter { target: self.target(level, path)?, filter: expression.clone() }
+            }
+            Line::Evaluated { path, revision, filtered, errors, letters, to } => {
+                let (proxy, errors) = (self.proxy(path)?, parse_set(errors)?);
+                let current = proxy.content_filter().map_or(0, |filter| filter.revision);
+                let reason = |seq| format!("event {seq} has no region");
+                let error = |seq| FilterError { seq, kind: "missing".into(), message: reason(seq) };
+                let letters = parse_set(letters)?;
+                let letters = letters.iter().flat_map(|range| range.first..=range.last);
+                Command::SettleFiltered(FilterResults {
+                    proxy: proxy.id(),
+                    revision: revision.unwrap_or(current),
+                    filtered: parse_set(filtered)?,
+                    dead_letters: letters.map(|seq| (seq, reason(seq))).collect(),
+                    latest_error: errors.last_upto(u64::MAX).map(error),
+                    errors,
+                    evaluated: to.unwrap_or(0),
+                    watermark: to.unwrap_or(0),
+                })
+            }
+            Line::Purge { path, ranges } => {
+                Command::Purge { proxy: self.proxy(path)?.id(), sequences: parse_ranges(ranges)? }
+            }
+            Line::Seek { path, start } => {
+                Command::Seek { proxy: self.proxy(path)?.id(), start: parse_start(Some(start))? }
+            }
             Line::Suspend { level, path, suspended } => {
                 let target = self.target(level, path)?;
                 Command::Suspend { target, suspended: *suspended }
@@ -520,6 +598,9 @@ impl Runner {
             | Line::Service(_)
             | Line::Types(_)
             | Line::Clusters
+            | Line::Filters(_)
+            | Line::LaneFilter(_)
+            | Line::Outcomes(_)
             | Line::Wants(_) => return Err("not a command".into()),
         })
     }
@@ -609,14 +690,14 @@ fn parse_start(text: Option<&str>) -> Result<Start, Failure> {
     })
 }
 
-fn parse_changes(texts: &[String]) -> Result<Vec<QosChange>, Failure> {
+fn parse_changes(texts: &[String]) -> Result<Vec<QosSetting>, Failure> {
     let parse = |text: &String| {
         let (property, value) = text.split_once('.').ok_or("not PROPERTY.VALUE")?;
-        let property: Property = property.parse()?;
+        let property: QosKey = property.parse()?;
         // A number is passed on as it is: the machine is to refuse it.
         let value = match value.parse() {
             Ok(number) => Some(number),
-            Err(_) => Qos::parse(property, value)?,
+            Err(_) => property.parse_value(value)?,
         };
         Ok((property, value))
     };
@@ -657,6 +738,35 @@ fn parse_ranges(texts: &[String]) -> Result<SeqRanges, Failure> {
         Ok(SeqRange { first: first.parse()?, last: last.parse()? })
     };
     texts.iter().map(parse).collect()
+}
+
+fn parse_set(text: &Option<String>) -> Result<SeqRanges, Failure> {
+    parse_ranges(
+        &text.iter().flat_map(|text| text.split(',')).map(String::from).collect::<Vec<_>>(),
+    )
+}
+
+fn say_filters(machine: &Machine, proxy: &Proxy) -> String {
+    let Interest { own, admin } = machine.interest(proxy);
+    let [own, admin] = [&own, &admin].map(|types| types.filter().unwrap_or("none"));
+    let mut said = format!("{own}; its admin: {admin}");
+    if let Some(filter) = proxy.content_filter() {
+        let (revision, watermark) = (filter.revision, filter.watermark);
+        said += &format!("; revision {revision}, watermark {watermark}, {:?}", filter.on_error);
+    }
+    if let Some(latest) = &proxy.filter_errors().latest {
+        said += &format!("; {} errors, latest: {}", proxy.filter_errors().count, latest.message);
+    }
+    said
+}
+
+fn say_outcomes(machine: &Machine, proxy: &Proxy) -> String {
+    let say = |seq| match machine.recorded_outcome(proxy, seq) {
+        RecordedOutcome::Known(outcome) => format!("{seq} {outcome}"),
+        _ if machine.is_pending(proxy.id(), seq) => format!("{seq} pending"),
+        other => format!("{seq} {other:?}"),
+    };
+    (1..proxy.start_seq() + machine.offered(proxy)).map(say).collect::<Vec<_>>().join(", ")
 }
 
 fn text(range: SeqRange) -> String {
@@ -759,7 +869,7 @@ fn say_settled(settled: &Settled) -> String {
 
 #[test]
 fn every_script_has_its_trace() {
-    let scripts = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/machine");
+    let scripts = Path::new("tests/machine");
     let mut paths: Vec<_> =
         std::fs::read_dir(scripts).unwrap().map(|entry| entry.unwrap().path()).collect();
     paths.sort();

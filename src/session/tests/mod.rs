@@ -1,5 +1,6 @@
 mod authz;
 mod client;
+mod filters;
 mod protocol;
 mod replicated;
 mod serving;

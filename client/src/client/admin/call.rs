@@ -59,11 +59,20 @@ pub(super) struct Completed {
 
 #[derive(Debug, Default)]
 pub(super) struct Link {
-    service: Option<AdminServiceClient>,
+    connection: Option<Connection>,
     /// Counts through the servers, to pick the next one.
     turn: usize,
     /// Consecutive failed attempts to connect.
     failures: usize,
+}
+
+#[derive(Debug, Clone)]
+struct Connection {
+    service: AdminServiceClient,
+    /// The server's address.
+    addr: String,
+    /// The negotiated protocol version.
+    version: u16,
 }
 
 /// Why one attempt failed.
@@ -95,7 +104,7 @@ impl<N: Net> AdminClient<N> {
         let reserve = if kind.changes() { CHANGE_TIME_MIN } else { Duration::ZERO };
         let (mut attempt, mut leaderless, mut lost) = (0, None, None);
         let error = loop {
-            let failed = match self.service(kind, deadline).await {
+            let failed = match self.service(&request, deadline).await {
                 Ok(service) => match service.send(context(deadline), request.clone()).await {
                     Ok(response) => match response.rejection().cloned() {
                         Some(rejection) => self.refused(kind, rejection),
@@ -134,24 +143,38 @@ impl<N: Net> AdminClient<N> {
         })
     }
 
+    /// Returns the service to send `request` to. Fails if its server is too old for the request.
+    async fn service(
+        &self,
+        request: &AdminServiceRequest,
+        deadline: Instant,
+    ) -> Result<AdminServiceClient, Failed> {
+        let Connection { service, addr, version } = self.connect(request.kind(), deadline).await?;
+        request.check_version(&addr, version).map(|()| service).map_err(|rejection| {
+            // The next request connects again, and finds the server once it has been upgraded.
+            self.lock().connection = None;
+            Failed::Final(AdminError::Refused(rejection))
+        })
+    }
+
     /// Returns the current connection, or a new one to the next server that answers.
-    async fn service(&self, kind: Kind, deadline: Instant) -> Result<AdminServiceClient, Failed> {
-        let present = self.lock().service.clone();
-        if let Some(service) = present {
+    async fn connect(&self, kind: Kind, deadline: Instant) -> Result<Connection, Failed> {
+        let present = self.lock().connection.clone();
+        if let Some(connection) = present {
             // tarpc gives the same error whether a connection closed before or after a request was
             // sent, so a read probes the connection before a change. Any answer will do.
             let left = deadline.saturating_duration_since(Instant::now());
             let probe = context(Instant::now() + DIAL_MAX.min(left / 2));
             let read = AdminServiceRequest::ClusterInfo {};
-            if !kind.changes() || service.send(probe, read).await.is_ok() {
-                return Ok(service);
+            if !kind.changes() || connection.service.send(probe, read).await.is_ok() {
+                return Ok(connection);
             }
-            self.lock().service = None;
+            self.lock().connection = None;
         }
         self.dial(deadline).await
     }
 
-    async fn dial(&self, deadline: Instant) -> Result<AdminServiceClient, Failed> {
+    async fn dial(&self, deadline: Instant) -> Result<Connection, Failed> {
         let servers = &self.options.servers;
         let hello = Hello {
             version_max: self.version_max.unwrap_or_else(newest_version),
@@ -172,10 +195,12 @@ impl<N: Net> AdminClient<N> {
             let left = deadline.saturating_duration_since(Instant::now());
             let patience = left.min(most).min(DIAL_MAX);
             match dial_admin(&self.net, addr, &hello, patience).await {
-                Ok((service, _)) => {
+                Ok((service, welcome)) => {
+                    let connection =
+                        Connection { service, addr: addr.clone(), version: welcome.version };
                     let mut link = self.lock();
-                    (link.service, link.failures) = (Some(service.clone()), 0);
-                    return Ok(service);
+                    (link.connection, link.failures) = (Some(connection.clone()), 0);
+                    return Ok(connection);
                 }
                 // All servers use the same token, so trying another is pointless.
                 Err(DialError::Refused { rejection, .. })
@@ -206,7 +231,7 @@ impl<N: Net> AdminClient<N> {
         if !try_another {
             return Failed::Final(AdminError::Refused(rejection));
         }
-        self.lock().service = None;
+        self.lock().connection = None;
         match rejection.code {
             Code::TenureLost => Failed::Lost(rejection.to_string()),
             _ => Failed::Transient(AdminError::Refused(rejection)),
@@ -214,7 +239,7 @@ impl<N: Net> AdminClient<N> {
     }
 
     fn broken(&self, error: RpcError) -> Failed {
-        self.lock().service = None;
+        self.lock().connection = None;
         match error {
             // It could not be encoded, so it was never sent.
             RpcError::Send(_) => Failed::Transient(self.unreachable(chain(&error))),

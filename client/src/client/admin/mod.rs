@@ -26,7 +26,10 @@ mod call;
 mod clusters;
 mod dead_letters;
 mod dial;
+mod events;
+mod filters;
 mod qos;
+mod repair;
 
 use std::time::Duration;
 

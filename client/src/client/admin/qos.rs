@@ -3,12 +3,93 @@
 use super::call::request;
 use super::{AdminClient, AdminError};
 use crate::transport::Net;
-use crate::types::{Name, QosChange, Side, Subscription, TypePattern};
+use crate::types::{
+    Level, Name, Qos, QosChange, QosKey, QosSetting, QosSource, QosValues, Side, Subscription,
+    TypePattern,
+};
 use crate::wire::admin::{
-    AdminChanged, AdminList, Answer, ChannelReport, OfferedTypes, ProxyCreated, ProxySpec,
+    AdminChanged, AdminList, Answer, ChannelReport, Cut, OfferedTypes, ProxyCreated, ProxySpec,
     QosReport, QosSet, QosSpec, QosValidation, Subscribed, Suspension, Target, qos_spec,
 };
 
+/// The operations that take and report every QoS property, by its [`QosKey`].
+impl<N: Net> AdminClient<N> {
+    /// Creates a channel with the given QoS properties.
+    pub async fn create_channel_with(
+        &self,
+        name: &Name,
+        qos: &Qos,
+    ) -> Result<Answer<ChannelReport>, AdminError> {
+        request!(self, CreateChannel { name: name.clone(), qos: qos.to_spec() })
+    }
+
+    /// Creates a consumer or supplier admin. The patterns of `subscription` limit the event types
+    /// that a consumer admin's proxies receive; its filter applies on either side.
+    pub async fn create_admin_with(
+        &self,
+        channel: &Name,
+        side: Side,
+        name: &Name,
+        qos: &Qos,
+        subscription: &Subscription,
+    ) -> Result<Answer<AdminChanged>, AdminError> {
+        let (channel, name, types) = (channel.clone(), name.clone(), subscription.clone());
+        request!(self, CreateAdmin { channel, side, name, qos: qos.to_spec(), types })
+    }
+
+    /// Reports the own and inherited values of all properties of a channel, an admin, a proxy or a
+    /// lane. It may take one request for each level.
+    pub async fn qos_values(&self, target: &Target) -> Result<Answer<QosValues>, AdminError> {
+        let answer = self.qos(target).await?;
+        let above = self.levels_above(&answer.value).await?;
+        Ok(map(answer, |report| report.into_values(&above)))
+    }
+
+    /// Sets QoS properties, and returns the new values and when they took effect. A setting without
+    /// a value unsets its property. If one setting is invalid, none is applied.
+    pub async fn change_qos(
+        &self,
+        target: &Target,
+        settings: &[QosSetting],
+    ) -> Result<(Answer<QosValues>, Cut), AdminError> {
+        // Read first, so that no request can fail after the change was made.
+        let above = self.levels_above(&self.qos(target).await?.value).await?;
+        let wish = settings.iter().map(|(key, value)| (key.to_string(), key.show(*value)));
+        let wish: QosSpec = wish.collect();
+        let answer = request!(self, SetQos { target: target.clone(), wish })?;
+        let cut = answer.value.cut;
+        Ok((map(answer, |set| set.report.into_values(&above)), cut))
+    }
+
+    /// What is set at the levels above the target of `report`. Empty if the report already has
+    /// every property of its level.
+    async fn levels_above(&self, report: &QosReport) -> Result<Vec<(QosSource, Qos)>, AdminError> {
+        let is_complete = QosKey::at(report.level).all(|key| key.property().is_some());
+        if is_complete || report.level == Level::Channel {
+            return Ok(Vec::new());
+        }
+        let channel = || report.channel.clone();
+        let side = match report.level {
+            Level::Proxy => Some(Side::Consumer),
+            Level::Lane => Some(Side::Supplier),
+            _ => None,
+        };
+        let admin = side.zip(report.admin.clone());
+        let admin = admin.map(|(side, admin)| Target::Admin { channel: channel(), side, admin });
+        let mut levels = Vec::new();
+        for target in admin.into_iter().chain([Target::Channel { channel: channel() }]) {
+            levels.push((QosSource::of(target.level()), self.qos(&target).await?.value.qos));
+        }
+        Ok(levels)
+    }
+}
+
+fn map<T, U>(answer: Answer<T>, convert: impl FnOnce(T) -> U) -> Answer<U> {
+    let Answer { answered_by, role, tenure, applied, linearizable, stale_ms, value } = answer;
+    Answer { answered_by, role, tenure, applied, linearizable, stale_ms, value: convert(value) }
+}
+
+/// Admins and proxies, and the QoS properties that [`Property`](crate::types::Property) names.
 impl<N: Net> AdminClient<N> {
     /// Creates a channel with the given QoS properties.
     pub async fn create_channel(

@@ -1,7 +1,11 @@
 //! The state of one consumer: its attachment, its credit, and its buffered deliveries.
 
+mod moves;
+
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
+
+use moves::Moves;
 
 use super::fetch::Fetch;
 use super::position::ResumePosition;
@@ -9,10 +13,12 @@ use super::renewal::Renewals;
 use super::settling::{Settling, Verdict};
 use crate::client::SubscribeOptions;
 use crate::types::{
-    Code, Name, ProxyId, Qos, Rejection, Seq, SeqRange, SeqRanges, Start, Subscription, Timestamp,
-    limits,
+    Code, FilterErrors, Name, ProxyId, Qos, Rejection, Seq, SeqRange, SeqRanges, Start,
+    Subscription, Timestamp, limits, needs_filters,
 };
-use crate::wire::{AttachTarget, Attached, Backlog, Credit, Delivery, FlowMode, Pull};
+use crate::wire::{
+    AttachTarget, Attached, Backlog, Credit, Delivery, FlowMode, Pull, SettleConfirmed,
+};
 
 /// How a consumer gets its events.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -44,13 +50,17 @@ pub struct Consumer {
     attempts: u32,
     /// The latest retryable rejection.
     refusal: Option<Rejection>,
-    /// Whether to attach without QoS and types, because the existing proxy differs.
+    /// Whether to attach without QoS, types and filter, because the existing proxy differs.
     as_is: bool,
     ever_attached: bool,
     /// Whether the channel is best-effort.
     best_effort: bool,
     /// The position of a plain subscriber.
     position: ResumePosition,
+    /// The errors of a plain subscriber's filter, and how many came before this attachment.
+    filter_errors: FilterErrors,
+    earlier_filter_errors: u64,
+    moves: Moves,
     received: VecDeque<Delivery>,
     /// The proxy's latest reported progress.
     backlog: Option<Backlog>,
@@ -100,6 +110,9 @@ impl Consumer {
             ever_attached: false,
             best_effort: false,
             position: ResumePosition::default(),
+            filter_errors: FilterErrors::default(),
+            earlier_filter_errors: 0,
+            moves: Moves::default(),
             received: VecDeque::new(),
             backlog: None,
             clock: (Timestamp(0), Duration::ZERO),
@@ -151,6 +164,25 @@ impl Consumer {
         (self.settling.totals().unconfirmed() as usize) < self.options.unconfirmed_max
     }
 
+    /// Whether an attach request is still to be sent that an older server could not decode.
+    pub(super) fn needs_filters(&self) -> bool {
+        matches!(self.attach_state, AttachState::Absent(_))
+            && self.failed.is_none()
+            && needs_filters(&self.options.qos, &self.options.types)
+    }
+
+    /// Handles `FilterFailed`, which has the totals of the current attachment.
+    pub(super) fn filter_failed(&mut self, errors: FilterErrors) {
+        let count = self.earlier_filter_errors.saturating_add(errors.count);
+        let latest = errors.latest.or(self.filter_errors.latest.take());
+        self.filter_errors = FilterErrors { count, latest };
+    }
+
+    /// The errors of a plain subscriber's filter, over all its attachments.
+    pub fn filter_errors(&self) -> &FilterErrors {
+        &self.filter_errors
+    }
+
     /// Returns the attach request if one is due, and marks it as sent.
     pub fn attach(&mut self, now: Duration) -> Option<(Name, AttachTarget, FlowMode)> {
         match self.attach_state {
@@ -193,7 +225,7 @@ impl Consumer {
         if self.attach_state == AttachState::Leaving {
             return true;
         }
-        if self.proxy().is_some_and(|before| answer.proxy != Some(before)) {
+        if !self.follow_proxy(answer) {
             self.fail(self.replaced());
             return false;
         }
@@ -208,6 +240,7 @@ impl Consumer {
         self.attempts = 0;
         self.best_effort = answer.best_effort;
         self.backlog = None;
+        self.earlier_filter_errors = self.filter_errors.count;
         self.settling.attach(answer.proxy);
         if self.options.name.is_none() && self.options.from == Start::New {
             self.position.begin(answer.next_seq);
@@ -268,6 +301,7 @@ impl Consumer {
         if self.attach_state != AttachState::Leaving {
             self.attach_state = AttachState::Absent(Duration::MAX);
         }
+        self.settling.refuse_orphans();
         self.failed = Some(rejection);
     }
 
@@ -275,6 +309,7 @@ impl Consumer {
     pub fn disconnected(&mut self) {
         // If the proxy was deleted meanwhile, recreate it with the requested settings.
         self.as_is = false;
+        self.moves.disconnected();
         if self.attach_state != AttachState::Leaving {
             self.attach_state = AttachState::Absent(Duration::ZERO);
         }
@@ -294,6 +329,7 @@ impl Consumer {
             return;
         }
         self.settling.settled_below(backlog.settled_below);
+        self.moves.settled_below(backlog.settled_below);
         self.renewals.set_lease(Duration::from_millis(backlog.ack_wait_ms), now);
         (self.backlog, self.clock) = (Some(backlog), (backlog.now, now));
     }
@@ -306,7 +342,7 @@ impl Consumer {
         }
     }
 
-    /// For bridges: the reported bytes of events that the type filter kept from being sent.
+    /// For bridges: the reported bytes of events that the subscription kept from being sent.
     pub fn spared_bytes(&self) -> u64 {
         self.backlog.map_or(0, |backlog| backlog.spared_bytes)
     }
@@ -320,8 +356,30 @@ impl Consumer {
                 self.stale.remove(seq);
             }
         }
-        self.settling.settle(seqs, verdict, batch);
+        let current = self.moves.current(seqs);
+        let current = current.as_deref().unwrap_or(seqs);
+        if verdict != Verdict::Touch {
+            self.settling.count_late((seqs.len() - current.len()) as u64);
+        }
+        self.settling.settle(current, verdict, batch);
         self.rouse();
+    }
+
+    /// Handles `SettleConfirmed`. If the proxy's id is unknown, the next `Closed` or `Attached`
+    /// will tell whether the proxy was deleted or moved, and the batch waits for that.
+    pub(super) fn confirmed(
+        &mut self,
+        answer: SettleConfirmed,
+        now: Duration,
+        pause: impl FnMut(u32) -> Duration,
+    ) {
+        let will_learn = self.failed.is_none() && self.attach_state != AttachState::Leaving;
+        match answer.refused {
+            Some(why) if why.code == Code::UnknownProxy && will_learn => {
+                self.settling.orphan(answer.batch, why);
+            }
+            _ => self.settling.confirmed(answer, now, pause),
+        }
     }
 
     /// Records that the application is making progress.
@@ -359,7 +417,7 @@ impl Consumer {
     /// Releases these deliveries and the untaken ones, without counting a failed attempt.
     pub(super) fn release(&mut self, unprocessed: &[Seq], batch: &mut u64) {
         let mut seqs = std::mem::take(&mut self.untaken);
-        seqs.extend(unprocessed);
+        seqs.extend(unprocessed.iter().filter(|seq| self.moves.former_id(**seq).is_none()));
         self.settling.release(&seqs, batch);
     }
 
@@ -453,6 +511,7 @@ impl Consumer {
             false => std::mem::take(&mut self.received),
         };
         taken.iter().for_each(|delivery| self.return_credit(delivery));
+        self.moves.taken(taken.iter().map(|delivery| delivery.seq));
         self.rouse();
         if self.received.is_empty() {
             self.stale.clear();
@@ -564,6 +623,7 @@ impl Consumer {
     pub fn leave(&mut self) -> bool {
         let known = matches!(self.attach_state, AttachState::Attached | AttachState::Asked);
         self.attach_state = AttachState::Leaving;
+        self.settling.refuse_orphans();
         if self.mode == Mode::Pull {
             self.untaken.extend(self.received.iter().map(|delivery| delivery.seq));
         }

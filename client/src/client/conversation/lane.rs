@@ -243,7 +243,7 @@ impl Lane {
     /// subtracted from its timeout.
     fn take_frame(&self, first: u64, now: Duration) -> EventsBlock {
         let start = first.saturating_sub(self.base) as usize;
-        let most = if self.flow.is_suspect(first) { 1 } else { usize::MAX };
+        let most = self.flow.frame_room(first);
         let waiting = self.queue.range(start.min(self.queue.len())..).take(most);
         let mut block = EventsBlockBuilder::sized_for(waiting.clone().map(|next| &next.event));
         for pending in waiting {
@@ -338,6 +338,9 @@ impl Lane {
                 self.flow.refused(rest.first_sequence, rejection, now, &mut pause);
             }
             Code::EventTooLarge | Code::BadRequest | Code::Echo => {
+                // A filter's rejection names the event; others may concern any of the publish.
+                let is_first = rejection.expected == Some(rest.first_sequence);
+                let rest = if is_first { Sent { count: 1, ..rest } } else { rest };
                 self.flow.refused_for_good(rest, rejection)
             }
             _ => self.flow.fatal(rejection),

@@ -3,6 +3,9 @@
 //! A rejection does not consume a sequence: the server expects the refused one again, and answers
 //! all later publishes with `out_of_sequence`. After the first rejection the flow therefore waits
 //! until all publishes in flight are answered, pauses, and resends from the refused sequence.
+//!
+//! A permanent rejection also narrows the *window* of events in flight, which then grows with every
+//! accepted event. So a batch with many refused events is not resent in full after each of them.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -43,6 +46,8 @@ pub struct Flow {
     paused_until: Option<Duration>,
     /// Events up to this sequence are sent singly, because one of them was refused permanently.
     one_by_one_through: u64,
+    /// The limit on events in flight since the latest permanent rejection, if there was one.
+    window: Option<u64>,
     /// Refusals in a row without an accepted event between them.
     refusals: u32,
     last_refusal: Option<Rejection>,
@@ -50,6 +55,9 @@ pub struct Flow {
 
 /// Consecutive rejections after which a lane counts as blocked. Their pauses total a second or two.
 const REFUSALS_PASSING: u32 = 8;
+
+/// The window right after a permanent rejection.
+const WINDOW_MIN: u64 = 4;
 
 impl Flow {
     /// The lane was opened: sending begins at `base`, and the server expects `expected`.
@@ -122,6 +130,7 @@ impl Flow {
                 self.in_flight.pop_front();
             }
         }
+        self.window = self.window.map(|window| window.saturating_add(u64::from(run.count)));
         if next > self.expected {
             self.expected = next;
             self.refusals = 0;
@@ -180,7 +189,7 @@ impl Flow {
         if self.draining.is_some() {
             return;
         }
-        self.cursor = rest.first_sequence;
+        (self.cursor, self.window) = (rest.first_sequence, Some(WINDOW_MIN));
         let alone = rest.count == 1;
         if !alone {
             self.one_by_one_through = rest.first_sequence + u64::from(rest.count) - 1;
@@ -189,9 +198,13 @@ impl Flow {
         self.draining = Some(Drained { certain: true, refused_event, fatal: None });
     }
 
-    /// Whether this event must be sent in a frame of its own.
-    pub fn is_suspect(&self, sequence: u64) -> bool {
-        sequence <= self.one_by_one_through
+    /// The most events that a frame beginning at `first` may have.
+    pub fn frame_room(&self, first: u64) -> usize {
+        let in_flight =
+            self.in_flight.front().map_or(0, |s| first.saturating_sub(s.first_sequence));
+        let room = self.window.map_or(u64::MAX, |window| window.saturating_sub(in_flight));
+        let room = if first <= self.one_by_one_through { room.min(1) } else { room };
+        usize::try_from(room).unwrap_or(usize::MAX)
     }
 
     /// Handles a rejection that fails the lane.

@@ -9,9 +9,9 @@ use super::{Conversation, Key, LaneIdentity, RequestPurpose};
 use crate::client::ConnectionEvent;
 use crate::types::{Code, Rejection, limits};
 use crate::wire::{
-    Attach, Attached, ClientMessage, Closed, Deliver, Detach, Failed, Gap, LEASES_SINCE,
-    LaneOpened, LaneTarget, OpenLane, Poll, Polled, Publish, PublishAck, PullDone, REOPENED_SINCE,
-    ROUTES_SINCE, Serve, ServerMessage, SettleConfirmed, SettleDelivery, Skip,
+    Attach, Attached, ClientMessage, Closed, Deliver, Detach, FILTERS_SINCE, Failed, Gap,
+    LEASES_SINCE, LaneOpened, LaneTarget, OpenLane, Poll, Polled, Publish, PublishAck, PullDone,
+    REOPENED_SINCE, ROUTES_SINCE, Serve, ServerMessage, SettleConfirmed, SettleDelivery, Skip,
 };
 
 /// The description of a message that violates the protocol.
@@ -87,7 +87,17 @@ impl Conversation {
         event_bytes_max: u64,
     ) -> Option<ClientMessage> {
         let request = self.last_request.wrapping_add(1);
+        let version = self.link.welcome().map_or(0, |welcome| welcome.version);
         for (&key, consumer) in &mut self.consumers {
+            if version < FILTERS_SINCE && consumer.needs_filters() {
+                consumer.fail(too_old(
+                    version,
+                    "it has filters and on_filter_error",
+                    FILTERS_SINCE,
+                ));
+                self.openings.remove(&key);
+                self.news.insert(key);
+            }
             if let Some((channel, target, mode)) = consumer.attach(now) {
                 self.request(RequestPurpose::Attach(key));
                 let (consumer, client) = (key.0, self.opener.client);
@@ -179,6 +189,18 @@ impl Conversation {
                 Ok(())
             }
             ServerMessage::Pong(_) => Ok(()),
+            ServerMessage::FilterFailed(failed) => {
+                if let Some(consumer) = self.consumers.get_mut(&Key(failed.consumer)) {
+                    consumer.filter_failed(failed.errors);
+                }
+                Ok(())
+            }
+            ServerMessage::Moved(moved) => {
+                if let Some(consumer) = self.consumers.get_mut(&Key(moved.consumer)) {
+                    consumer.moved(moved.first_id);
+                }
+                Ok(())
+            }
         };
         if let Err(violation) = heard {
             self.leave = Some(format!("the server violated the protocol: {violation}"));
@@ -248,6 +270,7 @@ impl Conversation {
             RequestPurpose::Lane(key) => self.lane_refused(key, rejection, now),
             // The publishes after a failed skip are refused too, with the expected sequence.
             RequestPurpose::Skip(_) => {}
+            RequestPurpose::AbandonedPull => {}
             // The lane was removed or taken over.
             RequestPurpose::Serve(key) => self.fail_lane(key, rejection),
             RequestPurpose::Attach(key) => {
@@ -335,8 +358,10 @@ impl Conversation {
 
     fn pull_done(&mut self, answer: PullDone, now: Duration) -> Result<(), ProtocolViolation> {
         let asked = self.asked.remove(&answer.request);
-        let Some(RequestPurpose::Pull(key)) = asked else {
-            return Err("a pull ended that was never requested");
+        let key = match asked {
+            Some(RequestPurpose::Pull(key)) => key,
+            Some(RequestPurpose::AbandonedPull) => return Ok(()),
+            _ => return Err("a pull ended that was never requested"),
         };
         if let Some(consumer) = self.consumers.get_mut(&key) {
             consumer.pull_done(now);
@@ -359,14 +384,15 @@ impl Conversation {
             }
         });
         let link = &mut self.link;
-        let consumers = self.consumers.iter_mut().map(|(key, c)| (*key, &mut c.settling));
-        let tokens = self.tokens.iter_mut().map(|(key, settling)| (*key, settling));
+        let pause = |attempt| link.pause(attempt);
         // No owner is found for a batch confirmed twice, or for an abandoned token.
-        if let Some((key, settling)) =
-            consumers.chain(tokens).find(|(_, settling)| settling.owns(batch))
+        if let Some((key, owner)) = self.consumers.iter_mut().find(|(_, c)| c.settling.owns(batch))
         {
-            settling.confirmed(answer, now, |attempt| link.pause(attempt));
-            self.news.insert(key);
+            owner.confirmed(answer, now, pause);
+            self.news.insert(*key);
+        } else if let Some((key, owner)) = self.tokens.iter_mut().find(|(_, s)| s.owns(batch)) {
+            owner.confirmed(answer, now, pause);
+            self.news.insert(*key);
         }
         self.leave_if_unavailable(code);
         Ok(())
@@ -382,11 +408,17 @@ impl Conversation {
         let (Some(consumer), Some(reason)) = (self.consumers.get_mut(&key), closed.reason) else {
             return Ok(());
         };
+        self.news.insert(key);
+        if consumer.closed_by_move(now) {
+            let pulls =
+                self.asked.values_mut().filter(|asked| **asked == RequestPurpose::Pull(key));
+            pulls.for_each(|pull| *pull = RequestPurpose::AbandonedPull);
+            return Ok(());
+        }
         let code = reason.code;
         let link = &mut self.link;
         let reason = subject::of_consumer(consumer, reason);
         consumer.refused(reason, now, |attempt| link.pause(attempt));
-        self.news.insert(key);
         self.leave_if_unavailable(Some(code));
         Ok(())
     }

@@ -65,6 +65,8 @@ enum RequestPurpose {
     Serve(Key),
     Attach(Key),
     Pull(Key),
+    /// A pull from before its consumer's proxy was moved. It may never be answered.
+    AbandonedPull,
 }
 
 /// The protocol state of one client.
@@ -213,13 +215,21 @@ impl Conversation {
     /// Queues a verdict on a consumer's deliveries. The caller has checked for space.
     pub fn settle(&mut self, key: Key, seqs: &[Seq], verdict: Verdict) {
         if let Some(consumer) = self.consumers.get_mut(&key) {
+            let confirmed = consumer.settling.totals().confirmed;
             consumer.settle(seqs, verdict, &mut self.last_batch);
+            // Verdicts on deliveries from before a move are confirmed at once.
+            if consumer.settling.totals().confirmed > confirmed {
+                self.news.insert(key);
+            }
         }
     }
 
     /// Detaches a consumer. Its verdicts are still sent until they are confirmed.
     pub fn leave_consumer(&mut self, key: Key) {
         let up = self.link.welcome().is_some();
+        if self.consumers.get(&key).is_some_and(|consumer| consumer.settling.has_orphans()) {
+            self.news.insert(key);
+        }
         if let Some(consumer) = self.consumers.get_mut(&key)
             && consumer.leave()
             && up
@@ -476,10 +486,8 @@ impl Conversation {
 
     /// Whether the server owes any answer.
     fn awaits_answer(&self) -> bool {
-        !self
-            .asked
-            .values()
-            .all(|asked| matches!(asked, RequestPurpose::Pull(_) | RequestPurpose::Serve(_)))
+        use RequestPurpose::{AbandonedPull, Pull, Serve};
+        !self.asked.values().all(|asked| matches!(asked, Pull(_) | AbandonedPull | Serve(_)))
             || self.lanes.values().any(Lane::awaits)
             || self.consumers.values().any(Consumer::awaits)
             || self.tokens.values().any(Settling::awaits)

@@ -53,6 +53,11 @@ impl Renewals {
         self.guarded.remove(&guard);
     }
 
+    /// Stops renewing the deliveries of all existing guards.
+    pub fn unguard_all(&mut self) {
+        self.guarded.clear();
+    }
+
     pub fn guarded(&self) -> impl Iterator<Item = Seq> + '_ {
         self.guarded.values().flatten().copied()
     }

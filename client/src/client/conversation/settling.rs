@@ -33,8 +33,8 @@ pub struct Settlements {
     pub confirmed: u64,
     /// Events that the committed verdicts settled.
     pub settled: u64,
-    /// Verdicts that came too late: the event was already settled or, for a termination, another
-    /// consumer now holds it.
+    /// Verdicts that came too late: the event was already settled, the proxy was moved since the
+    /// delivery or, for a termination, another consumer now holds the event.
     pub already: u64,
     /// The latest events counted in `already`, with their outcome if it is still known.
     pub last_already: Option<(SeqRange, Option<Outcome>)>,
@@ -83,6 +83,9 @@ pub struct Settling {
     verdicts: u64,
     /// Unconfirmed batches, by id.
     batches: BTreeMap<u64, Batch>,
+    /// The number of verdicts whose proxy the server does not know, and its rejection. They are
+    /// late if the proxy was moved, and refused if it was deleted.
+    orphans: Option<(u64, Rejection)>,
     totals: Settlements,
 }
 
@@ -308,6 +311,41 @@ impl Settling {
         *self = Settling { proxy: self.proxy, totals, ..Settling::default() };
     }
 
+    /// Sets aside a batch whose proxy the server does not know.
+    pub(super) fn orphan(&mut self, batch: u64, why: Rejection) {
+        let verdicts = self.batches.remove(&batch).map_or(0, |batch| batch.verdicts);
+        let before = self.orphans.take().map_or(0, |(verdicts, _)| verdicts);
+        self.orphans = Some((before + verdicts, why));
+    }
+
+    /// Whether verdicts were set aside.
+    pub(super) fn has_orphans(&self) -> bool {
+        self.orphans.is_some()
+    }
+
+    /// Counts the verdicts that were set aside as refused.
+    pub(super) fn refuse_orphans(&mut self) {
+        if let Some((verdicts, why)) = self.orphans.take() {
+            self.totals.refused += verdicts;
+            self.totals.last_refusal = Some(why);
+        }
+    }
+
+    /// Starts afresh after the proxy was moved. All unconfirmed verdicts came too late.
+    pub(super) fn proxy_moved(&mut self) {
+        let mut totals = std::mem::take(&mut self.totals);
+        let late = totals.unconfirmed();
+        (totals.confirmed, totals.already) = (totals.confirmed + late, totals.already + late);
+        *self = Settling { totals, ..Settling::default() };
+    }
+
+    /// Counts verdicts on deliveries from before a move, which are not sent.
+    pub(super) fn count_late(&mut self, verdicts: u64) {
+        self.totals.given += verdicts;
+        self.totals.confirmed += verdicts;
+        self.totals.already += verdicts;
+    }
+
     /// Whether this batch is one of ours.
     pub fn owns(&self, batch: u64) -> bool {
         self.batches.contains_key(&batch)
@@ -364,7 +402,7 @@ impl Settling {
 
     /// Whether everything given is confirmed or refused, and every touch sent.
     pub fn is_idle(&self) -> bool {
-        self.batches.is_empty() && self.ranges() == 0
+        self.batches.is_empty() && self.ranges() == 0 && self.orphans.is_none()
     }
 
     /// Whether the server owes a confirmation.

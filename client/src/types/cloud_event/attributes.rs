@@ -206,6 +206,14 @@ fn identity(header: &Header) -> Option<DedupKey> {
     Some(DedupKey::of(header_text(header, "source")?, header_text(header, "id")?))
 }
 
+impl Header {
+    /// Whether a text has the syntax that CloudEvents requires of the attribute `name`.
+    #[doc(hidden)]
+    pub fn is_valid_attribute(name: &str, text: &str) -> bool {
+        check_syntax(name, text).is_ok()
+    }
+}
+
 fn check_syntax(name: &str, text: &str) -> Result<(), CloudEventError> {
     let why = match name {
         "time" if !syntax::is_timestamp(text) => {

@@ -13,13 +13,18 @@
 mod bridges;
 mod clusters;
 mod dead_letters;
+mod events;
+mod explain;
+mod filters;
 mod operation;
 mod qos;
+mod repair;
 mod server;
 #[allow(dead_code, reason = "tarpc also generates a stub trait, which is not used")]
 mod service;
 mod transport;
 mod values;
+mod version;
 
 pub use bridges::{BridgeChange, BridgeList, BridgeRemoved, BridgeReport, LegReport};
 pub use clusters::{
@@ -29,12 +34,20 @@ pub use dead_letters::{
     DeadLetterDetail, DeadLetterLedger, DeadLetterList, DeadLetterOutcome, DeadLetterReport,
     DeadLetterResult, DeadLettersDone,
 };
+pub use events::{EventPage, EventQuery, RetainedEvent, UnreadableEvent};
+pub use explain::{
+    DeadLetterPlace, EventState, ExplainDetails, ExplainReport, MismatchReport, ProxyExplanation,
+};
+pub use filters::{
+    AdminFilter, BridgeFilters, ChannelFilters, FilterChanged, LegFilter, ProxyFilter,
+};
 pub(crate) use operation::Kind;
 pub use qos::{
     AdminChanged, AdminList, AdminReport, Cut, OfferedType, OfferedTypes, PropertyRange,
     PropertyReport, PropertyValue, ProxyCreated, ProxySpec, QosFault, QosReport, QosSet, QosSource,
     QosSpec, QosValidation, Subscribed, Suspension, Target, parse_qos_spec, qos_spec, unit,
 };
+pub use repair::{ProxyMoved, PurgeCursor, Purged};
 #[doc(hidden)]
 pub use server::{AdminStream, RequestHandler, mismatched_response, serve_requests};
 pub use service::{AdminService, AdminServiceClient, AdminServiceRequest, AdminServiceResponse};

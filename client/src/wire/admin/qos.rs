@@ -1,5 +1,7 @@
 //! Admin values that describe QoS properties, admins and proxies.
 
+mod older_clients;
+
 use std::collections::BTreeMap;
 use std::fmt;
 
@@ -7,9 +9,10 @@ use serde::{Deserialize, Serialize};
 
 use super::ProxyReport;
 use crate::types::{
-    Domain, EventType, Level, Name, Property, Qos, QosChange, QosError, Rejection, Seq, Side,
-    Start, Subscription,
+    EventType, Level, Name, Property, PropertyValues, Qos, QosChange, QosKey, QosSetting,
+    QosValues, Rejection, Seq, SettingError, Side, Start, Subscription,
 };
+pub use crate::types::{PropertyValue, QosSource};
 
 /// The channel, admin, proxy or lane that a request refers to.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -87,32 +90,37 @@ pub type QosSpec = BTreeMap<String, String>;
 
 /// Formats changes as a [`QosSpec`].
 pub fn qos_spec(changes: &[QosChange]) -> QosSpec {
-    let text = |(property, value): &QosChange| {
-        let spec = property.spec();
-        let value = value.map_or_else(|| "inherit".to_string(), |value| spec.domain.show(value));
-        (spec.name.to_string(), value)
-    };
+    let text =
+        |&(property, value): &QosChange| (property.to_string(), QosKey::from(property).show(value));
     changes.iter().map(text).collect()
 }
 
-/// Parses a [`QosSpec`] for the given level. The error lists every invalid entry.
+/// Parses a [`QosSpec`] of [`Property`] names for the given level. The error lists every invalid
+/// entry. [`QosValidation::settings`] takes every property.
 pub fn parse_qos_spec(level: Level, requested: &QosSpec) -> Result<Vec<QosChange>, Vec<QosFault>> {
-    let (mut changes, mut faults) = (Vec::new(), Vec::new());
+    parse_entries(requested, |name, value| {
+        let property: Property = name.parse()?;
+        Ok((property, parse_value(property.into(), level, value)?))
+    })
+}
+
+fn parse_entries<T>(
+    requested: &QosSpec,
+    parse: impl Fn(&str, &str) -> Result<T, SettingError>,
+) -> Result<Vec<T>, Vec<QosFault>> {
+    let (mut parsed, mut faults) = (Vec::new(), Vec::new());
     for (name, value) in requested {
-        match read_property(level, name, value) {
-            Ok(change) => changes.push(change),
+        match parse(name, value) {
+            Ok(entry) => parsed.push(entry),
             Err(error) => faults.push(QosFault::new(&error, name, value)),
         }
     }
-    if faults.is_empty() { Ok(changes) } else { Err(faults) }
+    if faults.is_empty() { Ok(parsed) } else { Err(faults) }
 }
 
-fn read_property(level: Level, name: &str, value: &str) -> Result<QosChange, QosError> {
-    let property: Property = name.parse()?;
-    if !property.spec().levels.contains(&level) {
-        return Err(QosError::Unavailable { property, level });
-    }
-    Ok((property, Qos::parse(property, value)?))
+fn parse_value(key: QosKey, level: Level, value: &str) -> Result<Option<i64>, SettingError> {
+    key.check(level, None)?;
+    key.parse_value(value)
 }
 
 /// Why a property cannot be set to the requested value.
@@ -143,16 +151,14 @@ impl QosFault {
         }
     }
 
-    fn new(error: &QosError, property: &str, value: &str) -> QosFault {
-        let (code, allowed) = match error {
-            QosError::BadProperty(_) => ("bad_property", "what `qos properties` lists".into()),
-            QosError::BadValue { property, .. } => {
-                ("bad_value", property.spec().domain.to_string())
-            }
-            QosError::Unavailable { property, .. } => ("unavailable_property", levels(*property)),
+    fn new(error: &SettingError, property: &str, value: &str) -> QosFault {
+        let allowed = match error {
+            SettingError::BadProperty(_) => "what `qos properties` lists".into(),
+            SettingError::BadValue { key, .. } => key.definition().domain.to_string(),
+            SettingError::Unavailable { key, .. } => levels(*key),
         };
         QosFault {
-            code: code.into(),
+            code: error.code().into(),
             property: property.into(),
             value: value.into(),
             allowed,
@@ -161,66 +167,9 @@ impl QosFault {
     }
 }
 
-fn levels(property: Property) -> String {
-    let levels: Vec<String> = property.spec().levels.iter().map(ToString::to_string).collect();
+fn levels(key: QosKey) -> String {
+    let levels: Vec<String> = key.definition().levels.iter().map(ToString::to_string).collect();
     format!("on {}", levels.join(", "))
-}
-
-/// A property's value in JSON: a flag, a number or a word.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(untagged)]
-pub enum PropertyValue {
-    Flag(bool),
-    Number(i64),
-    Word(String),
-}
-
-impl PropertyValue {
-    /// Converts a raw value according to the property's domain.
-    pub fn new(property: Property, value: i64) -> PropertyValue {
-        match property.spec().domain {
-            Domain::Flag => PropertyValue::Flag(value != 0),
-            Domain::Number { .. } => PropertyValue::Number(value),
-            word => PropertyValue::Word(word.show(value)),
-        }
-    }
-}
-
-impl fmt::Display for PropertyValue {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            PropertyValue::Flag(flag) => flag.fmt(f),
-            PropertyValue::Number(number) => number.fmt(f),
-            PropertyValue::Word(word) => word.fmt(f),
-        }
-    }
-}
-
-/// The level that a property's value comes from.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum QosSource {
-    /// The property is not set at any level.
-    Default,
-    Channel,
-    Admin,
-    Proxy,
-    SupplierAdmin,
-    Lane,
-}
-
-impl QosSource {
-    /// The stable name used in JSON and tables.
-    pub fn as_str(self) -> &'static str {
-        match self {
-            QosSource::Default => "default",
-            QosSource::Channel => "channel",
-            QosSource::Admin => "admin",
-            QosSource::Proxy => "proxy",
-            QosSource::SupplierAdmin => "supplier admin",
-            QosSource::Lane => "lane",
-        }
-    }
 }
 
 /// One QoS property of a target, with its own, inherited and effective value.
@@ -247,6 +196,42 @@ pub struct PropertyReport {
     pub meaning: String,
 }
 
+impl PropertyReport {
+    /// Resolves a property as [`PropertyValues::new`] does.
+    pub fn new(property: Property, levels: &[(QosSource, &Qos)]) -> PropertyReport {
+        let values = PropertyValues::new(property.into(), levels);
+        PropertyReport {
+            property,
+            own: values.own,
+            inherited: values.inherited,
+            inherited_from: values.inherited_from,
+            default: values.default,
+            effective: values.effective,
+            effective_from: values.effective_from,
+            allowed: values.allowed,
+            unit: values.unit,
+            meaning: values.meaning,
+        }
+    }
+}
+
+impl From<PropertyReport> for PropertyValues {
+    fn from(report: PropertyReport) -> PropertyValues {
+        PropertyValues {
+            property: report.property.into(),
+            own: report.own,
+            inherited: report.inherited,
+            inherited_from: report.inherited_from,
+            default: report.default,
+            effective: report.effective,
+            effective_from: report.effective_from,
+            allowed: report.allowed,
+            unit: report.unit,
+            meaning: report.meaning,
+        }
+    }
+}
+
 /// The QoS properties of a channel, an admin, a proxy or a lane.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct QosReport {
@@ -263,8 +248,22 @@ pub struct QosReport {
     pub best_effort: bool,
     /// The properties set on the target itself.
     pub qos: Qos,
-    /// All properties that can be set at this level.
+    /// Each [`Property`] that can be set at this level. [`QosValues`] has every property.
     pub properties: Vec<PropertyReport>,
+}
+
+impl QosReport {
+    /// Adds the properties that [`Property`] lacks. `above` has what is set at the levels above the
+    /// target, the channel last.
+    pub fn into_values(self, above: &[(QosSource, Qos)]) -> QosValues {
+        let QosReport { channel, level, admin, proxy, lane, best_effort, qos, properties } = self;
+        let mut levels = vec![(QosSource::of(level), &qos)];
+        levels.extend(above.iter().map(|(source, qos)| (*source, qos)));
+        let added = QosKey::at(level).filter(|key| key.property().is_none());
+        let added = added.map(|key| PropertyValues::new(key, &levels));
+        let properties = properties.into_iter().map(Into::into).chain(added).collect();
+        QosValues { channel, level, admin, proxy, lane, best_effort, qos, properties }
+    }
 }
 
 /// The point at which a change took effect. Every decision made after the log entry at `index`
@@ -304,14 +303,14 @@ pub struct QosValidation {
     pub ok: bool,
     pub level: Level,
     pub errors: Vec<QosFault>,
-    /// All properties that can be set at this level.
+    /// Each [`Property`] that can be set at this level.
     pub possible: Vec<PropertyRange>,
 }
 
 impl QosValidation {
     /// Validates names, levels and ranges, without regard to the target's current state.
     pub fn new(level: Level, requested: &QosSpec) -> QosValidation {
-        let errors = parse_qos_spec(level, requested).err().unwrap_or_default();
+        let errors = QosValidation::settings(level, requested).err().unwrap_or_default();
         let settable = Property::all().iter().filter(|spec| spec.levels.contains(&level));
         let range = |property: Property| PropertyRange {
             property,
@@ -322,15 +321,19 @@ impl QosValidation {
         let possible = settable.map(|spec| range(spec.property)).collect();
         QosValidation { ok: errors.is_empty(), level, errors, possible }
     }
+
+    /// Parses a [`QosSpec`] for the given level, in its order. The error lists every invalid entry.
+    pub fn settings(level: Level, requested: &QosSpec) -> Result<Vec<QosSetting>, Vec<QosFault>> {
+        parse_entries(requested, |name, value| {
+            let key = name.parse()?;
+            Ok((key, parse_value(key, level, value)?))
+        })
+    }
 }
 
 /// The unit of a numeric property; may be empty.
 pub fn unit(property: Property) -> &'static str {
-    match property.spec().domain {
-        Domain::Number { unit, .. } => unit,
-        Domain::Backoff => "ms",
-        Domain::Flag | Domain::Word(_) => "",
-    }
+    property.spec().domain.unit()
 }
 
 /// An admin: a group of proxies or lanes that inherit its QoS properties.

@@ -1,7 +1,8 @@
 //! The table of admin operations: name, arguments, result, retry rule and executing node.
 //!
-//! A new operation needs an entry here, an arm in the server's `AdminHandler::execute`, and a method
-//! of `AdminClient`. Operation and argument names are part of the wire format.
+//! A new operation needs an entry here, an arm in the server's `AdminHandler::execute`, a method
+//! of `AdminClient`, and an arm in `version.rs`. Operation and argument names are part of the wire
+//! format.
 
 use futures::future::BoxFuture;
 use tarpc::client::{Config, RpcError};
@@ -10,11 +11,15 @@ use tarpc::context::Context;
 use super::bridges::{BridgeChange, BridgeList, BridgeRemoved, BridgeReport};
 use super::clusters::{ClusterChange, ClusterList, ClusterReport};
 use super::dead_letters::{DeadLetterDetail, DeadLetterList, DeadLettersDone};
+use super::events::{EventPage, EventQuery, RetainedEvent};
+use super::explain::ExplainReport;
+use super::filters::{BridgeFilters, ChannelFilters, FilterChanged};
 use super::operation::{Kind, RunsOn, operations};
 use super::qos::{
     AdminChanged, AdminList, OfferedTypes, ProxyCreated, ProxySpec, QosReport, QosSet, QosSpec,
     QosValidation, Subscribed, Suspension, Target,
 };
+use super::repair::{ProxyMoved, PurgeCursor, Purged};
 use super::server::{AdminStream, RequestHandler, mismatched_response};
 use super::transport::client_transport;
 use super::values::{
@@ -22,7 +27,7 @@ use super::values::{
     ClusterStatus, Joined, Member, Members, NodeAudit, NodeReport, Transferred,
 };
 use crate::types::{
-    BridgeSpec, Name, NodeId, Rejection, Seq, SeqRanges, Side, Subscription, TokenDigest,
+    BridgeSpec, Name, NodeId, Rejection, Seq, SeqRanges, Side, Start, Subscription, TokenDigest,
     TypePattern,
 };
 
@@ -179,6 +184,35 @@ operations! {
     /// that another node forwards; otherwise the connection's token identifies the caller.
     fn report_cluster(report: ClusterReport, member: Option<TokenDigest>) -> ()
         = ReportCluster(Read, Leader);
+
+    /// Replaces or removes the filter of a proxy, a consumer admin or a supplier admin.
+    fn set_filter(target: Target, filter: Option<String>) -> Answer<FilterChanged>
+        = SetFilter(Idempotent, Leader);
+
+    /// Reports the filters of a channel's admins and proxies, with their errors.
+    fn filters(channel: Name) -> Answer<ChannelFilters> = Filters(Read, Leader);
+
+    /// Reports the filters of the legs of all bridges.
+    fn bridge_filters() -> Answer<BridgeFilters> = BridgeFilters(Read, Leader);
+
+    /// Says for each durable proxy, or for one, what became of the event `seq`, or without `seq`
+    /// why the proxy is idle or behind.
+    fn explain(channel: Name, seq: Option<Seq>, proxy: Option<Name>) -> Answer<ExplainReport>
+        = Explain(Read, Leader);
+
+    /// Returns one page of a channel's retained events, without consuming them.
+    fn events(channel: Name, query: EventQuery) -> Answer<EventPage> = Events(Read, Leader);
+
+    /// Returns one retained event.
+    fn event(channel: Name, seq: Seq) -> Answer<RetainedEvent> = Event(Read, Leader);
+
+    /// Settles pending events of a proxy as `skipped`: all, or those that pass `filter`. The work of
+    /// one request is bounded, and the answer has the `cursor` for the next one.
+    fn purge(channel: Name, proxy: Name, filter: Option<String>, cursor: Option<PurgeCursor>)
+        -> Answer<Purged> = Purge(Change, Leader);
+
+    /// Moves a proxy to `start`, by replacing it with one of the same name and settings.
+    fn seek(channel: Name, proxy: Name, start: Start) -> Answer<ProxyMoved> = Seek(Change, Leader);
 }
 
 impl AdminServiceRequest {

@@ -3,11 +3,15 @@
 //! If a request has `"pages": true`, a long answer is sent as consecutive pages, which the client's
 //! transport joins. Paging is thus the same for every operation, and all pages of an answer show
 //! the same state.
+//!
+//! A request also names the newest protocol version that its client knows. The answer leaves out
+//! the QoS properties of later versions, which that client could not parse.
 
 use std::collections::BTreeSet;
 use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU16, Ordering};
 use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
@@ -21,6 +25,7 @@ use tokio_util::codec::{Encoder, FramedRead, FramedWrite, LengthDelimitedCodec};
 
 use super::{AdminServiceRequest, AdminServiceResponse};
 use crate::types::{Code, Rejection, limits};
+use crate::wire::PROTOCOL_VERSION;
 
 type ClientRequest = ClientMessage<AdminServiceRequest>;
 type Reply = Response<AdminServiceResponse>;
@@ -54,10 +59,15 @@ where
 {
     let (reader, writer) = tokio::io::split(stream);
     let paged = PagedRequests::default();
-    let noted = paged.clone();
+    let protocol = Arc::new(AtomicU16::new(0));
+    let noted = (paged.clone(), protocol.clone());
     let requests = FramedRead::new(reader, frames())
-        .and_then(move |frame| future::ready(decode_request(&frame, &noted)));
-    let replies = sink::unfold(FramedWrite::new(writer, frames()), move |mut out, reply: Reply| {
+        .and_then(move |frame| future::ready(decode_request(&frame, &noted.0, &noted.1)));
+    let out = FramedWrite::new(writer, frames());
+    let replies = sink::unfold(out, move |mut out, mut reply: Reply| {
+        if let Ok(response) = &mut reply.message {
+            response.retain_known_properties(protocol.load(Ordering::Relaxed));
+        }
         let pages = paged.lock().remove(&reply.request_id);
         async move { write_reply(&mut out, reply, pages).await.map(|()| out) }
     });
@@ -68,7 +78,7 @@ fn frames() -> LengthDelimitedCodec {
     LengthDelimitedCodec::builder().max_frame_length(limits::ADMIN_BYTES_MAX).new_codec()
 }
 
-/// The JSON of tarpc's `ClientMessage`, with `pages` added. Older nodes ignore that field.
+/// The JSON of tarpc's `ClientMessage`, with `pages` and `protocol` added. Older nodes ignore them.
 #[derive(Serialize, Deserialize)]
 enum WireRequest {
     Request {
@@ -77,6 +87,8 @@ enum WireRequest {
         message: Box<AdminServiceRequest>,
         #[serde(default)]
         pages: bool,
+        #[serde(default)]
+        protocol: u16,
     },
     Cancel {
         #[serde(default)]
@@ -107,7 +119,8 @@ impl Encoder<ClientRequest> for RequestEncoder {
             ClientMessage::Request(Request { context, id, message }) => {
                 let deadline = context.deadline.saturating_duration_since(Instant::now());
                 let context = WireContext { deadline, trace_context: context.trace_context };
-                WireRequest::Request { context, id, message: Box::new(message), pages: true }
+                let (message, protocol) = (Box::new(message), PROTOCOL_VERSION);
+                WireRequest::Request { context, id, message, pages: true, protocol }
             }
             ClientMessage::Cancel { trace_context, request_id } => {
                 WireRequest::Cancel { trace_context, request_id }
@@ -128,10 +141,15 @@ impl PagedRequests {
     }
 }
 
-fn decode_request(frame: &[u8], paged: &PagedRequests) -> io::Result<ClientRequest> {
+fn decode_request(
+    frame: &[u8],
+    paged: &PagedRequests,
+    client_protocol: &AtomicU16,
+) -> io::Result<ClientRequest> {
     let mut paged = paged.lock();
     Ok(match serde_json::from_slice(frame)? {
-        WireRequest::Request { context: sent, id, message, pages } => {
+        WireRequest::Request { context: sent, id, message, pages, protocol } => {
+            client_protocol.store(protocol, Ordering::Relaxed);
             if pages {
                 paged.insert(id);
             }

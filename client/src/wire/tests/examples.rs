@@ -3,8 +3,9 @@
 use bytes::Bytes;
 
 use crate::types::{
-    ClusterId, Code, Event, EventBytes, LaneId, Lease, Name, NodeId, Opener, Outcome, Property,
-    ProxyId, Qos, Rejection, SeqRange, SeqRanges, Start, Subscription, Tenure, Timestamp,
+    ClusterId, Code, Event, EventBytes, FilterError, FilterErrors, LaneId, Lease, Name, NodeId,
+    Opener, Outcome, Property, ProxyId, Qos, Rejection, SeqRange, SeqRanges, Start, Subscription,
+    Tenure, Timestamp,
 };
 use crate::wire::*;
 
@@ -198,6 +199,11 @@ pub fn server() -> Vec<(&'static str, ServerMessage)> {
         ("gap", Gap { consumer: 9, missed: SeqRange { first: 3, last: 8 } }.into()),
         ("goodbye", Goodbye { reason: busy }.into()),
         ("pong", Pong { nonce: 7 }.into()),
+        ("filter failed", {
+            let latest = Some(FilterError { seq: 8, kind: "cast".into(), message: "no".into() });
+            FilterFailed { consumer: 9, errors: FilterErrors { count: 3, latest } }.into()
+        }),
+        ("moved", Moved { consumer: 9, first_id: ProxyId(77) }.into()),
     ]
 }
 

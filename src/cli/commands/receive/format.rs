@@ -8,7 +8,7 @@ use crate::cli::commands::publish::body_base64;
 use crate::cli::support::exit::Failure;
 use crate::cli::support::output::escape;
 use crate::client::Delivery;
-use crate::types::{self, CloudDefaults, EventBytes, EventQos, Name, Route};
+use crate::types::{self, ChannelId, CloudDefaults, ClusterId, EventBytes, EventQos, Name, Route};
 
 /// How events are printed.
 #[derive(Debug)]
@@ -48,6 +48,12 @@ impl OutputFormat {
         }
         Ok(bytes)
     }
+}
+
+/// The default CloudEvents `source`. Together with the sequence as `id` it is unique for all time,
+/// because a re-created channel and a restored cluster get new ids.
+pub fn cloud_source(cluster: ClusterId, channel: &Name, id: ChannelId) -> String {
+    format!("/clusters/{cluster}/channels/{channel}/{id}")
 }
 
 /// The body as text, or else a placeholder with its size.

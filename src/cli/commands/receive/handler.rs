@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::exec;
-use super::format::OutputFormat;
+use super::format::{OutputFormat, cloud_source};
 use super::notes;
 use super::stdout::Stdout;
 use crate::cli::args::{Common, Format, Handling, SubAck};
@@ -146,8 +146,7 @@ fn failure(what: &str, error: &std::io::Error) -> Failure {
     anyhow::anyhow!("{what}: {error}").into()
 }
 
-/// The default CloudEvents `source`. Together with the sequence as `id` it is unique for all time,
-/// because a re-created channel and a restored cluster get new ids.
+/// Looks up the channel's [`cloud_source`].
 async fn default_source(
     common: &Common,
     client: &Client,
@@ -155,5 +154,5 @@ async fn default_source(
 ) -> Result<String, Failure> {
     let id = connect::admin(common)?.channel(channel).await?.value.id;
     let cluster = client.cluster().ok_or_else(|| Failure::unreachable("no server has answered"))?;
-    Ok(format!("/clusters/{cluster}/channels/{channel}/{id}"))
+    Ok(cloud_source(cluster, channel, id))
 }

@@ -11,7 +11,7 @@ use crate::client::SubscribeOptions;
 use crate::types::{Name, Start};
 
 /// Time limit for a lookup that only serves a note.
-const LOOKUP_MAX: Duration = Duration::from_secs(1);
+pub const LOOKUP_MAX: Duration = Duration::from_secs(1);
 
 /// Writes a line to stderr. `eprintln!` would panic on a closed stderr, before events are released.
 pub fn say(line: impl Display) {

@@ -2,13 +2,14 @@
 
 use std::time::Duration;
 
+use super::filter_notes::{EarlierErrors, FilterNotes};
 use super::handler::{Handler, Plan};
 use super::notes::{self, NewConsumerNote, explain_empty_fetch};
 use super::source::{Source, consumer_qos};
 use crate::cli::args::{Common, Pull, PullAck, SubAck};
-use crate::cli::support::connect;
 use crate::cli::support::exit::{Exit, Failure};
 use crate::cli::support::interrupt::Shutdown;
+use crate::cli::support::{connect, expression};
 use crate::client::SubscribeOptions;
 use crate::types::Start;
 
@@ -19,7 +20,7 @@ pub async fn pull(common: &Common, flags: &Pull) -> Result<Exit, Failure> {
         from: flags.from.unwrap_or(Start::All),
         admin: flags.settings.admin.clone(),
         qos: consumer_qos(&flags.settings)?,
-        types: flags.types.iter().cloned().collect(),
+        types: expression::subscription(&flags.types, flags.filter.as_deref())?,
         ..SubscribeOptions::default()
     };
     let wait = connect::seconds("--wait", flags.wait)?;
@@ -38,10 +39,14 @@ pub async fn pull(common: &Common, flags: &Pull) -> Result<Exit, Failure> {
     plan.check()?;
     let client = connect::client(common).await?;
     let mut handler = Handler::new(common, &client, plan).await?;
-    let note = NewConsumerNote::prepare(common, channel, &options, flags.from).await;
+    let (note, earlier) = tokio::join!(
+        NewConsumerNote::prepare(common, channel, &options, flags.from),
+        EarlierErrors::lookup(common, channel, Some(&flags.name)),
+    );
     let mut puller = client.puller(channel.clone(), options).await?;
     let settler = puller.settler();
     note.print(channel, settler.is_best_effort());
+    let filter_notes = FilterNotes::start(common, channel, Some(&flags.name), &settler, earlier);
     handler.check_channel(common, &client).await?;
 
     let mut shutdown = Shutdown::catch()?;
@@ -56,6 +61,7 @@ pub async fn pull(common: &Common, flags: &Pull) -> Result<Exit, Failure> {
         Some(Ok(batch)) => handler.handle(batch, &settler, &mut shutdown).await,
     };
     let closed = Source::Pull(puller).close(common, &handler.unhandled, &mut shutdown).await;
+    filter_notes.finish().await;
     handled.and(closed)?;
     if fetched.is_none() || !handler.unhandled.is_empty() {
         // Not a `Failure`: in JSON that goes to stdout, which may be full.

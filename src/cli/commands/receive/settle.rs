@@ -16,6 +16,7 @@ pub fn unconfirmed() -> Failure {
         code: "unconfirmed".into(),
         message: "the cluster did not confirm the acknowledgements in time".into(),
         hint: "whether they took effect is unknown; events may be delivered again".into(),
+        pointer: None,
         retryable: true,
     }
 }

@@ -2,13 +2,14 @@
 
 use std::time::Duration;
 
+use super::filter_notes::{EarlierErrors, FilterNotes};
 use super::handler::{Handler, Plan};
 use super::notes::{self, NewConsumerNote};
 use super::source::{DETACH_TIMEOUT, Source, consumer_qos};
 use crate::cli::args::{Common, SubAck, Subscribe};
-use crate::cli::support::connect;
 use crate::cli::support::exit::{Exit, Failure};
 use crate::cli::support::interrupt::Shutdown;
+use crate::cli::support::{connect, expression};
 use crate::client::{AdminError, Client, SubscribeOptions};
 use crate::types::{Name, SeqRange, Start};
 
@@ -25,7 +26,7 @@ pub async fn subscribe(common: &Common, flags: &Subscribe) -> Result<Exit, Failu
         from: flags.from.unwrap_or(Start::New),
         admin: flags.settings.admin.clone(),
         qos: consumer_qos(&flags.settings)?,
-        types: flags.types.iter().cloned().collect(),
+        types: expression::subscription(&flags.types, flags.filter.as_deref())?,
         ..SubscribeOptions::default()
     };
     // Do not take more than --max events away from other clients of the consumer.
@@ -48,7 +49,10 @@ pub async fn subscribe(common: &Common, flags: &Subscribe) -> Result<Exit, Failu
     let client = connect::client(common).await?;
     connect::note_reconnects(&client);
     let mut handler = Handler::new(common, &client, plan).await?;
-    let note = NewConsumerNote::prepare(common, channel, &options, flags.from).await;
+    let (note, earlier) = tokio::join!(
+        NewConsumerNote::prepare(common, channel, &options, flags.from),
+        EarlierErrors::lookup(common, channel, flags.name.as_ref()),
+    );
     let mut shutdown = Shutdown::catch()?;
     let attach = async {
         match flags.ack {
@@ -61,10 +65,12 @@ pub async fn subscribe(common: &Common, flags: &Subscribe) -> Result<Exit, Failu
     let mut source = source?;
     let settler = source.settler();
     note.print(channel, settler.is_best_effort());
+    let filter_notes = FilterNotes::start(common, channel, flags.name.as_ref(), &settler, earlier);
 
     let run = Run { common, flags, client: &client, idle };
     let received = run.receive(&mut source, &mut handler, &mut shutdown).await;
     let closed = source.close(common, &handler.unhandled, &mut shutdown).await;
+    filter_notes.finish().await;
     if let (Some(own), Ok(admin)) = (settler.own_proxy(), connect::admin(common)) {
         // If this fails, the private proxy expires later.
         let _ = tokio::time::timeout(DETACH_TIMEOUT, admin.remove_proxy(channel, &own)).await;

@@ -150,7 +150,7 @@ fn copies_of_what_is_held_are_dropped() {
     assert_eq!(held.iter().map(|d| d.seq).collect::<Vec<_>>(), [1, 2, 3, 4, 5, 6]);
 }
 
-fn delivery(seq: Seq, n: u32) -> crate::wire::Delivery {
+pub(super) fn delivery(seq: Seq, n: u32) -> crate::wire::Delivery {
     crate::wire::Delivery {
         seq,
         tenure: crate::types::Tenure(1),
@@ -168,7 +168,7 @@ fn delivery(seq: Seq, n: u32) -> crate::wire::Delivery {
     }
 }
 
-fn attached() -> crate::wire::Attached {
+pub(super) fn attached() -> crate::wire::Attached {
     crate::wire::Attached {
         request: 1,
         consumer: 1,

@@ -10,6 +10,7 @@
 
 mod consumers;
 mod faults;
+mod filters;
 mod lanes;
 
 use std::collections::VecDeque;

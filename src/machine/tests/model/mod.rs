@@ -1,7 +1,10 @@
 //! A naive reference model of the machine, written without regard to cost.
 
+mod filters;
+
 use std::collections::{BTreeMap, BTreeSet};
 
+use self::filters::FilterModel;
 use crate::machine::block::publishes;
 use crate::machine::{
     Batch, Command, DeadLetter, DeadLetterCounts, DeadLetterEffect, DeadLetterRun, LaneTarget,
@@ -9,9 +12,9 @@ use crate::machine::{
 };
 use crate::types::{
     ChannelId, ClusterId, Code, ConsumerIdentity, DedupKey, Delay, EventType, LaneId, Level,
-    MemberCluster, Name, Opener, Outcome, PayloadKey, Property, ProxyId, Qos, QosChange, Rejection,
-    Route, Seq, SeqRange, SeqRanges, Side, Start, Subscription, Tenure, Timestamp, TokenDigest,
-    TypePattern, TypeRef, limits,
+    MemberCluster, Name, Opener, Outcome, PayloadKey, Property, ProxyId, Qos, QosKey, QosSetting,
+    Rejection, Route, Seq, SeqRange, SeqRanges, Side, Start, Subscription, Tenure, Timestamp,
+    TokenDigest, TypePattern, TypeRef, limits,
 };
 
 #[derive(Debug, Default)]
@@ -32,8 +35,8 @@ pub struct ChannelModel {
     pub name: Name,
     pub qos: Qos,
     pub admins: BTreeMap<(Side, Name), (Qos, bool)>,
-    /// What each consumer admin wants for its proxies.
-    pub admin_types: BTreeMap<Name, Subscription>,
+    /// What each admin wants for its proxies or lanes.
+    pub admin_types: BTreeMap<(Side, Name), Subscription>,
     /// Event `seq` is at `seq - 1`.
     pub events: Vec<(PayloadKey, u32)>,
     /// Of published events: priority, and when they expire.
@@ -137,6 +140,8 @@ pub struct ProxyModel {
     pub attempts: BTreeMap<Seq, u32>,
     /// Also of events that are settled by now.
     pub delays: BTreeMap<Seq, Delay>,
+    pub first_id: Option<ProxyId>,
+    pub filter: FilterModel,
 }
 
 #[derive(Debug)]
@@ -399,6 +404,7 @@ impl Model {
                 (LaneId { index, position: i as u32 }, PayloadKey { index, position: base });
             replies.push(self.step(place, command).unwrap_or_else(Reply::Rejected));
             self.forget();
+            self.revise_filters();
         }
         replies
     }
@@ -421,7 +427,15 @@ impl Model {
             Command::DeleteAdmin { channel, side, name } => {
                 self.delete_admin(*channel, (*side, name.clone()))
             }
-            Command::SetQos { target, changes } => self.set_qos(target, changes),
+            Command::SetQos { target, changes } => {
+                let settings = changes.iter().map(|(property, value)| ((*property).into(), *value));
+                self.set_qos(target, &settings.collect::<Vec<_>>())
+            }
+            Command::ChangeQos { target, settings } => self.set_qos(target, settings),
+            Command::SetFilter { target, filter } => self.set_filter(target, filter.as_deref()),
+            Command::SettleFiltered(results) => self.settle_filtered(results),
+            Command::Purge { proxy, sequences } => self.purge(*proxy, sequences),
+            Command::Seek { proxy, start } => self.seek(*proxy, *start),
             Command::Suspend { target, suspended } => self.suspend(target, *suspended),
             Command::DeleteProxy { proxy } => match self.proxies.remove(proxy) {
                 Some(_) => Ok(Reply::Done),
@@ -505,7 +519,7 @@ impl Model {
     }
 
     fn create_channel(&mut self, name: &Name, qos: &Qos) -> Answer {
-        if !qos.check(Level::Channel).is_empty() {
+        if !qos.errors(Level::Channel).is_empty() {
             return Err(refuse(Code::InvalidQos));
         }
         if name.as_str().ends_with(".dead") {
@@ -534,7 +548,7 @@ impl Model {
         admin: Option<&Name>,
         (qos, types): (&Qos, &Subscription),
     ) -> Answer {
-        if !qos.check(Level::Proxy).is_empty() {
+        if !qos.errors(Level::Proxy).is_empty() {
             return Err(refuse(Code::InvalidQos));
         }
         if types.len() > 256 {
@@ -547,10 +561,11 @@ impl Model {
             let host = &self.channels[&channel];
             let (set, _) = &host.admins[&(Side::Consumer, proxy.admin.clone())];
             let levels = [&proxy.qos, set, &host.qos];
-            let unlike = |(property, value)| Qos::resolve(&levels, property) != value;
+            let unlike = |(key, value): (QosKey, i64)| key.resolve(&levels) != value;
             if admin.is_some_and(|admin| *admin != proxy.admin)
-                || qos.iter().any(unlike)
-                || !types.is_empty() && *types != proxy.types
+                || qos.entries().any(unlike)
+                || types.has_patterns() && types.without_filter() != proxy.types.without_filter()
+                || types.filter().is_some() && types.filter() != proxy.types.filter()
             {
                 return Err(refuse(Code::ProxyExists));
             }
@@ -590,6 +605,8 @@ impl Model {
             outcomes: holes.map(|seq| (seq, Outcome::Skipped)).collect(),
             attempts: BTreeMap::new(),
             delays: BTreeMap::new(),
+            first_id: None,
+            filter: FilterModel::default(),
         };
         let id = ProxyId(self.next_id());
         self.proxies.insert(id, proxy);
@@ -604,10 +621,10 @@ impl Model {
         types: &Subscription,
     ) -> Answer {
         let level = if key.0 == Side::Consumer { Level::Admin } else { Level::SupplierAdmin };
-        if !qos.check(level).is_empty() {
+        if !qos.errors(level).is_empty() {
             return Err(refuse(Code::InvalidQos));
         }
-        if key.0 == Side::Supplier && !types.is_empty() {
+        if key.0 == Side::Supplier && types.has_patterns() {
             return Err(refuse(Code::NotAllowed));
         }
         let channel = self.channel(id)?;
@@ -615,9 +632,7 @@ impl Model {
             return Err(refuse(Code::AdminExists));
         }
         let side = key.0;
-        if side == Side::Consumer {
-            channel.admin_types.insert(key.1.clone(), types.clone());
-        }
+        channel.admin_types.insert(key.clone(), types.clone());
         channel.admins.insert(key, (qos.clone(), false));
         Ok(self.changed(id, side))
     }
@@ -628,44 +643,44 @@ impl Model {
             return Err(refuse(Code::NotAllowed));
         }
         channel.admins.remove(&key).ok_or(refuse(Code::UnknownAdmin))?;
+        channel.admin_types.remove(&key);
         let (side, name) = key;
         match side {
-            Side::Consumer => {
-                channel.admin_types.remove(&name);
-                self.proxies.retain(|_, p| p.channel != id || p.admin != name);
-            }
+            Side::Consumer => self.proxies.retain(|_, p| p.channel != id || p.admin != name),
             Side::Supplier => self.lanes.retain(|_, l| l.channel != id || l.admin != name),
         }
         Ok(self.changed(id, side))
     }
 
-    fn set_qos(&mut self, target: &Target, changes: &[QosChange]) -> Answer {
+    fn set_qos(&mut self, target: &Target, changes: &[QosSetting]) -> Answer {
         let (id, side, level) = self.find(target)?;
         let mut asked = Qos::default();
-        asked.change(changes);
-        if !asked.check(level).is_empty() {
+        asked.apply(changes);
+        if !asked.errors(level).is_empty() {
             return Err(refuse(Code::InvalidQos));
         }
         let before = self.inactivities(id);
         let channel = self.channels.get_mut(&id).unwrap();
         use Property::*;
-        let of_suppliers = |(property, _): &QosChange| {
+        let of_suppliers = |(key, _): &QosSetting| {
             matches!(
-                property,
-                HistoryEvents
-                    | HistoryBytes
-                    | HistoryAge
-                    | Priority
-                    | Timeout
-                    | MaxQueueLength
-                    | MaxQueueBytes
-                    | RejectNewEvents
-                    | MaxSuppliers
-                    | PollInterval
-                    | DedupWindow
-                    | SupplierSchedulingPolicy
-                    | SupplierSchedulingAging
-                    | EventReliability
+                key.property(),
+                Some(
+                    HistoryEvents
+                        | HistoryBytes
+                        | HistoryAge
+                        | Priority
+                        | Timeout
+                        | MaxQueueLength
+                        | MaxQueueBytes
+                        | RejectNewEvents
+                        | MaxSuppliers
+                        | PollInterval
+                        | DedupWindow
+                        | SupplierSchedulingPolicy
+                        | SupplierSchedulingAging
+                        | EventReliability
+                )
             )
         };
         let touches = changes.iter().any(of_suppliers);
@@ -674,7 +689,7 @@ impl Model {
         }
         if level == Level::Channel {
             let (mut wanted, is) = (channel.qos.clone(), channel.is_best_effort());
-            wanted.change(changes);
+            wanted.apply(changes);
             let proxies = self.proxies.values().any(|proxy| proxy.channel == id);
             let lanes = self.lanes.values().any(|lane| lane.channel == id);
             let will = Qos::resolve(&[&wanted], Property::EventReliability) == 1;
@@ -691,7 +706,7 @@ impl Model {
             Target::Proxy(id) => &mut self.proxies.get_mut(id).unwrap().qos,
             Target::Lane(id) => &mut self.lanes.get_mut(id).unwrap().qos,
         };
-        changes.iter().for_each(|(property, value)| qos.set(*property, *value));
+        qos.apply(changes);
         for (proxy, patience) in self.inactivities(id) {
             if patience > 0 && before[&proxy] == 0 {
                 self.proxies.get_mut(&proxy).unwrap().last_active = self.stamp;
@@ -713,7 +728,7 @@ impl Model {
             }
             Target::Admin(id, Side::Consumer, name) => {
                 let channel = self.channels.get_mut(id).unwrap();
-                channel.admin_types.entry(name.clone()).or_default()
+                channel.admin_types.entry((Side::Consumer, name.clone())).or_default()
             }
             Target::Proxy(id) => &mut self.proxies.get_mut(id).unwrap().types,
         };
@@ -722,7 +737,7 @@ impl Model {
         if changed.len() > 256 {
             return Err(refuse(Code::BadRequest));
         }
-        *types = changed;
+        *types = changed.with_filter(types.filter());
         Ok(self.changed(id, Side::Consumer))
     }
 

@@ -2,16 +2,19 @@
 //!
 //! ```text
 //! 0  4    magic "AQMS"
-//! 4  u8   version: 5, or 7, 8 or 9 if the state needs their sections
+//! 4  u8   version: 5, or 7 to 10 if the state needs their sections
 //! 5  u64  state hash, little endian
 //! 13 ..   postcard: globals; then count and items of channels, proxies and lanes;
 //!         from version 7: bridges, member clusters, reports and hop dedup;
 //!         from version 8: sender histories and origin dedup;
-//!         from version 9: delays and import bindings
+//!         from version 9: delays and import bindings;
+//!         from version 10: the state of protocol version 13, see `extension`
 //! ```
 //!
 //! Derived state is not written. Decoding recomputes it and the state hash, and refuses a snapshot
 //! whose contents do not match the stored hash.
+
+mod extension;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,6 +22,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use thiserror::Error;
 
+use self::extension::Extension;
 use super::federation::hop_dedup::{Dated, HopDedup};
 use super::{
     Bridge, Channel, ClusterReportRecord, ImportBinding, Lane, Machine, Proxy, ReporterId,
@@ -33,7 +37,9 @@ const PLAIN: u8 = 5;
 const BRIDGED: u8 = 7;
 /// The latest version that builds before protocol version 12 can read.
 const DATED: u8 = 8;
+/// The latest version that builds before protocol version 13 can read.
 const RETRIED: u8 = 9;
+const EXTENDED: u8 = 10;
 
 /// Why bytes cannot be decoded as a machine.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
@@ -41,7 +47,7 @@ pub enum SnapshotError {
     #[error("the snapshot state is cut short or does not begin with its magic bytes")]
     Magic,
     #[error(
-        "the snapshot state has version {0}, this build reads versions {PLAIN} and {BRIDGED} to {RETRIED}: \
+        "the snapshot state has version {0}, this build reads versions {PLAIN} and {BRIDGED} to {EXTENDED}: \
          another build wrote it; use that build"
     )]
     Version(u8),
@@ -101,7 +107,7 @@ impl BridgeSection {
 }
 
 /// The section of version 9: delays by proxy, and import bindings by bridge.
-#[derive(Serialize, Deserialize)]
+#[derive(Default, Serialize, Deserialize)]
 struct RetrySection {
     delays: BTreeMap<ProxyId, BTreeMap<Seq, Delay>>,
     moorings: BTreeMap<Name, BTreeMap<Name, ImportBinding>>,
@@ -143,6 +149,7 @@ impl Machine {
         let dated: BTreeMap<ChannelId, &Dated> = dated.filter(|(_, of)| !of.is_empty()).collect();
         let retried = RetrySection::of(self);
         let version = match bridged {
+            _ if self.extended => EXTENDED,
             _ if retried.is_some() => RETRIED,
             None => PLAIN,
             Some(_) if dated.is_empty() => BRIDGED,
@@ -164,7 +171,12 @@ impl Machine {
         if version >= DATED {
             put(&mut out, &dated);
         }
-        retried.iter().for_each(|retried| put(&mut out, retried));
+        if version >= RETRIED {
+            put(&mut out, &retried.unwrap_or_default());
+        }
+        if version >= EXTENDED {
+            put(&mut out, &Extension::of(self));
+        }
         out
     }
 
@@ -172,7 +184,7 @@ impl Machine {
     pub fn decode(bytes: &[u8]) -> Result<Machine, SnapshotError> {
         let rest = bytes.strip_prefix(MAGIC).ok_or(SnapshotError::Magic)?;
         let (version, rest) = rest.split_first().ok_or(SnapshotError::Magic)?;
-        if ![PLAIN, BRIDGED, DATED, RETRIED].contains(version) {
+        if ![PLAIN, BRIDGED, DATED, RETRIED, EXTENDED].contains(version) {
             return Err(SnapshotError::Version(*version));
         }
         let (stored, mut rest) = rest.split_first_chunk().ok_or(SnapshotError::Magic)?;
@@ -188,6 +200,9 @@ impl Machine {
         }
         if *version >= RETRIED {
             take::<RetrySection>(&mut rest)?.restore(&mut machine);
+        }
+        if *version >= EXTENDED {
+            take::<Extension>(&mut rest)?.restore(&mut machine)?;
         }
         if !rest.is_empty() {
             return Err(SnapshotError::Parse(format!("{} bytes follow its end", rest.len())));
@@ -223,10 +238,11 @@ impl Machine {
             machine.channels.insert(channel.id(), Arc::new(channel));
         }
         for _ in 0..take::<usize>(rest)? {
-            let proxy: Proxy = take(rest)?;
+            let mut proxy: Proxy = take(rest)?;
             if !proxy.is_sound() {
                 return Err(SnapshotError::Parse(format!("proxy {} is malformed", proxy.id())));
             }
+            proxy.begin_record(machine.channel(proxy.channel()).map_or(0, Channel::next_seq));
             machine.proxies.insert(proxy.id(), Arc::new(proxy));
         }
         for _ in 0..take::<usize>(rest)? {

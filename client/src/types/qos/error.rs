@@ -1,0 +1,88 @@
+//! Why a QoS property cannot be set. The codes follow OMG's `QoSError_code`.
+
+use thiserror::Error;
+
+use super::{Level, Property, QosKey};
+
+/// The error for an invalid setting of any property. Its message starts with its
+/// [code](SettingError::code).
+#[derive(Debug, Clone, PartialEq, Eq, Error)]
+#[non_exhaustive]
+pub enum SettingError {
+    /// No property has this name.
+    #[error("bad_property: there is no property '{0}'; `qos properties` lists them")]
+    BadProperty(String),
+    /// `value` is outside the domain of the property.
+    #[error("bad_value: {key} cannot be '{value}'; allowed: {}", key.definition().domain)]
+    BadValue { key: QosKey, value: String },
+    /// The property cannot be set at `level`.
+    #[error(
+        "unavailable_property: {key} is not set on {}; set it on {}",
+        article(*level), levels(*key)
+    )]
+    Unavailable { key: QosKey, level: Level },
+}
+
+impl SettingError {
+    /// One of [`QosError::CODES`].
+    pub fn code(&self) -> &'static str {
+        match self {
+            SettingError::BadProperty(_) => "bad_property",
+            SettingError::BadValue { .. } => "bad_value",
+            SettingError::Unavailable { .. } => "unavailable_property",
+        }
+    }
+
+    pub(super) fn into_qos_error(self) -> Option<QosError> {
+        Some(match self {
+            SettingError::BadProperty(name) => QosError::BadProperty(name),
+            SettingError::BadValue { key, value } => {
+                QosError::BadValue { property: key.property()?, value }
+            }
+            SettingError::Unavailable { key, level } => {
+                QosError::Unavailable { property: key.property()?, level }
+            }
+        })
+    }
+}
+
+/// The error for an invalid setting of a [`Property`]. It has the messages of [`SettingError`].
+#[derive(Debug, Clone, PartialEq, Eq, Error)]
+#[error("{}", SettingError::from(self.clone()))]
+pub enum QosError {
+    /// No property has this name.
+    BadProperty(String),
+    /// `value` is outside the domain of `property`.
+    BadValue { property: Property, value: String },
+    /// `property` cannot be set at `level`.
+    Unavailable { property: Property, level: Level },
+}
+
+impl QosError {
+    /// The codes that the error messages start with.
+    pub const CODES: [&str; 3] = ["bad_property", "bad_value", "unavailable_property"];
+}
+
+impl From<QosError> for SettingError {
+    fn from(error: QosError) -> SettingError {
+        match error {
+            QosError::BadProperty(name) => SettingError::BadProperty(name),
+            QosError::BadValue { property, value } => {
+                SettingError::BadValue { key: property.into(), value }
+            }
+            QosError::Unavailable { property, level } => {
+                SettingError::Unavailable { key: property.into(), level }
+            }
+        }
+    }
+}
+
+fn article(level: Level) -> String {
+    let article = if matches!(level, Level::Admin | Level::Event) { "an" } else { "a" };
+    format!("{article} {level}")
+}
+
+fn levels(key: QosKey) -> String {
+    let levels: Vec<String> = key.definition().levels.iter().map(|l| article(*l)).collect();
+    levels.join(", ")
+}

@@ -1,0 +1,261 @@
+//! The key that names any QoS property, and the table of the properties added since release 0.1.0.
+
+use std::fmt;
+use std::str::FromStr;
+
+use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
+
+use super::property::ABOVE_EVENT;
+use super::{Domain, Level, Property, Qos, SettingError};
+use crate::types::parse;
+
+/// Any QoS property: a [`Property`], which converts with `into()`, or one of the constants here.
+///
+/// ```
+/// use aqueduct_client::types::{Property, Qos, QosKey};
+///
+/// let key = QosKey::ON_FILTER_ERROR;
+/// let settings = [(key, key.parse_value("dead_letter")?), (Property::AckWait.into(), Some(500))];
+/// assert_eq!(Qos::from_iter(settings).to_spec()["on_filter_error"], "dead_letter");
+/// # Ok::<(), aqueduct_client::types::SettingError>(())
+/// ```
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct QosKey(u8);
+
+/// The definition of any QoS property.
+#[derive(Debug, Clone, Copy)]
+#[non_exhaustive]
+pub struct Definition {
+    /// The name in JSON and on the command line.
+    pub name: &'static str,
+    /// The name in the style of the OMG specification.
+    pub omg: &'static str,
+    /// The accepted values.
+    pub domain: Domain,
+    /// The value that applies when no level sets one.
+    pub default: i64,
+    /// The levels at which the property can be set.
+    pub levels: &'static [Level],
+    /// A one-sentence description.
+    pub meaning: &'static str,
+    /// The protocol version that brought the property; 0 for a [`Property`].
+    pub since: u16,
+}
+
+macro_rules! added {
+    ($($key:ident = $number:literal, since $since:literal, $name:literal $omg:literal, $domain:expr, default $default:expr, $levels:expr, $meaning:literal;)*) => {
+        impl QosKey {
+            $(
+                #[doc = concat!("`", $name, "`: ", $meaning, ".")]
+                pub const $key: QosKey = QosKey($number);
+            )*
+        }
+
+        const ADDED: &[(QosKey, Definition)] = &[$((QosKey::$key, Definition {
+            name: $name,
+            omg: $omg,
+            domain: $domain,
+            default: $default,
+            levels: $levels,
+            meaning: $meaning,
+            since: $since,
+        })),*];
+    };
+}
+
+// The numbers continue those of `Property`. They are stored on disk and must never change.
+added! {
+    ON_FILTER_ERROR = 37, since 13, "on_filter_error" "OnFilterError", Domain::Word(&["skip", "deliver", "dead_letter"]), default 0, ABOVE_EVENT,
+        "what becomes of an event that a filter fails to evaluate; skip: it is settled as filtered";
+}
+
+impl QosKey {
+    /// All properties, in numeric order.
+    pub fn all() -> impl Iterator<Item = QosKey> {
+        let released = Property::all().iter().map(|spec| spec.property.into());
+        released.chain(ADDED.iter().map(|(key, _)| *key))
+    }
+
+    /// The properties that can be set at `level`, in numeric order.
+    pub fn at(level: Level) -> impl Iterator<Item = QosKey> {
+        QosKey::all().filter(move |key| key.definition().levels.contains(&level))
+    }
+
+    /// The definition of this property.
+    pub fn definition(self) -> Definition {
+        match self.property().map(Property::spec) {
+            Some(&super::Spec { name, omg, domain, default, levels, meaning, .. }) => {
+                Definition { name, omg, domain, default, levels, meaning, since: 0 }
+            }
+            // A key is made only from a row of either table.
+            None => ADDED[usize::from(self.0) - Property::all().len()].1,
+        }
+    }
+
+    /// The same property as a [`Property`], if release 0.1.0 has it.
+    pub fn property(self) -> Option<Property> {
+        Property::all().get(usize::from(self.0)).map(|spec| spec.property)
+    }
+
+    /// The protocol version that a node must speak to know this property; 0 if any will do.
+    pub fn since(self) -> u16 {
+        self.definition().since
+    }
+
+    /// The greatest [`since`](QosKey::since) of the named properties. Unknown names count as 0.
+    pub fn since_of<'a>(names: impl IntoIterator<Item = &'a String>) -> u16 {
+        let keys = names.into_iter().filter_map(|name| name.parse().ok());
+        keys.map(QosKey::since).max().unwrap_or(0)
+    }
+
+    /// Parses and validates a value. The word `inherit` yields `None`.
+    pub fn parse_value(self, text: &str) -> Result<Option<i64>, SettingError> {
+        if parse::spells(text, "inherit") {
+            return Ok(None);
+        }
+        let bad = || SettingError::BadValue { key: self, value: text.to_string() };
+        let domain = self.definition().domain;
+        domain.read(text).filter(|value| domain.holds(*value)).map(Some).ok_or_else(bad)
+    }
+
+    /// Formats a value in the syntax that [`QosKey::parse_value`] accepts.
+    pub fn show(self, value: Option<i64>) -> String {
+        value.map_or_else(|| "inherit".to_string(), |value| self.definition().domain.show(value))
+    }
+
+    /// Checks that the property can be set to `value`, or unset, at `level`.
+    pub fn check(self, level: Level, value: Option<i64>) -> Result<(), SettingError> {
+        let Definition { levels, domain, .. } = self.definition();
+        if !levels.contains(&level) {
+            return Err(SettingError::Unavailable { key: self, level });
+        }
+        match value.filter(|value| !domain.holds(*value)) {
+            Some(value) => Err(SettingError::BadValue { key: self, value: value.to_string() }),
+            None => Ok(()),
+        }
+    }
+
+    /// The effective value: the first one set in `levels`, which lists the lowest level first, or
+    /// else the default.
+    pub fn resolve(self, levels: &[&Qos]) -> i64 {
+        let set = levels.iter().find_map(|qos| qos.value(self));
+        set.unwrap_or_else(|| self.definition().default)
+    }
+}
+
+impl From<Property> for QosKey {
+    fn from(property: Property) -> QosKey {
+        QosKey(property as u8)
+    }
+}
+
+impl fmt::Debug for QosKey {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.definition().omg)
+    }
+}
+
+impl fmt::Display for QosKey {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(self.definition().name)
+    }
+}
+
+/// Parses the property's name or its OMG name, ignoring letter case and separators.
+impl FromStr for QosKey {
+    type Err = SettingError;
+
+    fn from_str(text: &str) -> Result<QosKey, SettingError> {
+        let found = QosKey::all().find(|key| parse::spells(text, key.definition().omg));
+        found.ok_or_else(|| SettingError::BadProperty(text.to_string()))
+    }
+}
+
+/// Human-readable formats use the name. Binary formats, as on disk, use the number.
+impl Serialize for QosKey {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        match serializer.is_human_readable() {
+            true => serializer.serialize_str(self.definition().name),
+            false => serializer.serialize_u8(self.0),
+        }
+    }
+}
+
+impl<'de> Deserialize<'de> for QosKey {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<QosKey, D::Error> {
+        if deserializer.is_human_readable() {
+            return String::deserialize(deserializer)?.parse().map_err(de::Error::custom);
+        }
+        let number = u8::deserialize(deserializer)?;
+        let found = QosKey::all().find(|key| key.0 == number);
+        found.ok_or_else(|| de::Error::custom("a QoS property that this build does not know"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::types::OnFilterError;
+
+    const KEY: QosKey = QosKey::ON_FILTER_ERROR;
+
+    #[test]
+    fn every_key_has_its_number_its_names_and_an_allowed_default() {
+        for (number, key) in QosKey::all().enumerate() {
+            let Definition { name, omg, domain, default, since, .. } = key.definition();
+            assert_eq!(postcard::to_stdvec(&key).unwrap(), [number as u8], "{name}");
+            assert_eq!([name.parse(), omg.parse()], [Ok(key), Ok(key)]);
+            assert!(domain.holds(default), "{name}");
+            assert_eq!(key.parse_value(&key.show(Some(default))), Ok(Some(default)));
+            assert_eq!(since == 0, key.property().is_some(), "{name}");
+        }
+    }
+
+    #[test]
+    fn on_filter_error_is_read_as_people_write_it() {
+        for (text, expected) in [
+            ("skip", OnFilterError::Skip),
+            ("Deliver", OnFilterError::Deliver),
+            ("dead_letter", OnFilterError::DeadLetter),
+            ("dead-letter", OnFilterError::DeadLetter),
+            ("DeadLetter", OnFilterError::DeadLetter),
+        ] {
+            assert_eq!((KEY, KEY.parse_value(text).unwrap()), expected.setting(), "{text}");
+            assert_eq!(OnFilterError::resolve(&[&Qos::from_iter([expected.setting()])]), expected);
+        }
+    }
+
+    #[test]
+    fn errors_name_what_would_be_right() {
+        for (error, expected) in [
+            (KEY.parse_value("drop").unwrap_err(), "allowed: skip, deliver, dead_letter"),
+            (KEY.check(Level::Proxy, Some(3)).unwrap_err(), "on_filter_error cannot be '3'"),
+            (KEY.check(Level::Lane, None).unwrap_err(), "set it on a channel, an admin, a proxy"),
+            ("on_error".parse::<QosKey>().unwrap_err(), "there is no property 'on_error'"),
+        ] {
+            let message = error.to_string();
+            assert!(message.starts_with(error.code()) && message.contains(expected), "{message}");
+        }
+    }
+
+    #[test]
+    fn an_added_property_is_encoded_like_the_others_and_hidden_from_property_methods() {
+        let mut qos = Qos::from([(Property::OrderPolicy, 2)]);
+        let released = qos.clone();
+        qos.apply(&[OnFilterError::DeadLetter.setting()]);
+        let json = r#"{"order_policy":"priority","on_filter_error":"dead_letter"}"#;
+        assert_eq!(serde_json::to_string(&qos).unwrap(), json);
+        assert_eq!(serde_json::from_str::<Qos>(json).unwrap(), qos);
+        let bytes = [2, 9, 4, 37, 4];
+        assert_eq!(postcard::to_stdvec(&qos).unwrap(), bytes);
+        assert_eq!(postcard::from_bytes::<Qos>(&bytes).unwrap(), qos);
+
+        assert!(qos.iter().eq(released.iter()));
+        assert_eq!((released.since(), qos.since()), (0, 13));
+        assert_eq!(QosKey::since_of(qos.to_spec().keys()), 13);
+        qos.retain_known(13);
+        assert_ne!(qos, released);
+        qos.retain_known(12);
+        assert_eq!(qos, released);
+    }
+}

@@ -1,0 +1,163 @@
+//! Admin values for reading retained events without consuming them.
+
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
+use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
+
+use crate::types::{
+    ChannelId, ClusterId, EventBytes, FilterErrors, LaneId, Name, Payload, Seq, Start, Tenure,
+    Timestamp, TypePattern, limits,
+};
+use crate::wire::{DeadLetter, Delivery};
+
+/// Selects retained events of a channel. The default selects all of them.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct EventQuery {
+    /// The position or time at which to begin.
+    pub from: Start,
+    /// Only events below this sequence. `None` means those that exist when the query arrives.
+    pub end: Option<Seq>,
+    /// The most events to return. `None` means no limit but that of a page.
+    pub max: Option<u64>,
+    /// Only events whose type matches one of these patterns; empty means all.
+    pub types: Vec<TypePattern>,
+    /// Only events that pass this filter.
+    pub filter: Option<String>,
+    /// Only events that are pending for this durable proxy and match its subscription.
+    pub proxy: Option<Name>,
+}
+
+impl Default for EventQuery {
+    fn default() -> EventQuery {
+        let types = Vec::new();
+        EventQuery { from: Start::All, end: None, max: None, types, filter: None, proxy: None }
+    }
+}
+
+impl EventQuery {
+    /// The query for the page after `page`, or `None` if that was the last one.
+    pub fn after(&self, page: &EventPage) -> Option<EventQuery> {
+        let max = self.max.map(|max| max.saturating_sub(page.events.len() as u64));
+        let (from, end) = (Start::Seq(page.next), Some(page.end));
+        (page.next < page.end && max != Some(0)).then(|| EventQuery {
+            from,
+            end,
+            max,
+            ..self.clone()
+        })
+    }
+}
+
+/// The result of `events`. The work of one request is bounded, so a page may be empty although
+/// later events match: continue with [`EventQuery::after`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct EventPage {
+    pub channel: Name,
+    /// With `cluster_id`, the default `source` of the events as CloudEvents.
+    pub channel_id: ChannelId,
+    pub cluster_id: ClusterId,
+    /// The matching events, ascending.
+    pub events: Vec<RetainedEvent>,
+    /// Events that may match, but cannot be read.
+    pub unreadable: Vec<UnreadableEvent>,
+    /// The events for which the query's filter failed. They are not in `events`.
+    pub filter_errors: FilterErrors,
+    /// The sequence of the oldest retained event.
+    pub first_retained: Seq,
+    /// The sequence at which the next page begins.
+    pub next: Seq,
+    /// The query covers the events below this sequence.
+    pub end: Seq,
+}
+
+impl EventPage {
+    /// An empty last page.
+    pub fn new(cluster_id: ClusterId, channel: Name, channel_id: ChannelId) -> EventPage {
+        EventPage {
+            channel,
+            channel_id,
+            cluster_id,
+            events: Vec::new(),
+            unreadable: Vec::new(),
+            filter_errors: FilterErrors::default(),
+            first_retained: 0,
+            next: 0,
+            end: 0,
+        }
+    }
+}
+
+/// An event that a channel retains.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct RetainedEvent {
+    /// The event's sequence in the channel.
+    pub seq: Seq,
+    /// The lane that the event was published on.
+    pub lane: LaneId,
+    /// The event's sequence on that lane.
+    pub sequence: u64,
+    /// When the channel accepted the event, in microseconds since the Unix epoch.
+    pub accepted_us: u64,
+    /// The event's origin, if this is a dead-letter channel.
+    pub dead_letter: Option<DeadLetter>,
+    /// The encoded event; Base64 in JSON.
+    #[serde(rename = "event_base64", serialize_with = "encode", deserialize_with = "decode")]
+    pub event: EventBytes,
+}
+
+impl RetainedEvent {
+    /// The event `seq` with this payload.
+    pub fn new(seq: Seq, payload: Payload) -> RetainedEvent {
+        let Payload { lane, sequence, accepted, event } = payload;
+        RetainedEvent { seq, lane, sequence, accepted_us: accepted.0, dead_letter: None, event }
+    }
+
+    /// The event as a first delivery, for code that handles deliveries. It cannot be settled.
+    pub fn into_delivery(self) -> Delivery {
+        Delivery {
+            seq: self.seq,
+            tenure: Tenure(0),
+            lane: self.lane,
+            sequence: self.sequence,
+            delivery: 1,
+            maybe_redelivered: false,
+            fencing: 0,
+            accepted: Timestamp(self.accepted_us),
+            dead_letter: self.dead_letter.map(Box::new),
+            settled_below: 0,
+            pending: 0,
+            now: Timestamp(0),
+            event: self.event,
+        }
+    }
+}
+
+fn encode<S: Serializer>(event: &EventBytes, serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.serialize_str(&BASE64_STANDARD.encode(event.as_bytes()))
+}
+
+fn decode<'de, D: Deserializer<'de>>(deserializer: D) -> Result<EventBytes, D::Error> {
+    let bytes = BASE64_STANDARD.decode(String::deserialize(deserializer)?);
+    let bytes = bytes.map_err(de::Error::custom)?;
+    EventBytes::check(bytes.into(), limits::FRAME_BYTES_MAX).map_err(de::Error::custom)
+}
+
+/// A retained event whose payload cannot be read.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct UnreadableEvent {
+    pub seq: Seq,
+    /// Why it cannot be read.
+    pub reason: String,
+}
+
+impl UnreadableEvent {
+    /// The event `seq`, which cannot be read for this reason.
+    pub fn new(seq: Seq, reason: String) -> UnreadableEvent {
+        UnreadableEvent { seq, reason }
+    }
+}

@@ -1,0 +1,161 @@
+//! Admin values that describe filters. The other reports omit filters, because clients of protocol
+//! version 12 cannot decode them.
+
+use serde::{Deserialize, Serialize};
+
+use super::{Cut, Target};
+use crate::types::{Direction, FilterErrors, Leg, Level, Name, OnFilterError, Seq, Side};
+
+/// The result of `set_filter`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct FilterChanged {
+    pub channel: Name,
+    pub level: Level,
+    /// The name of the admin or proxy.
+    pub name: Name,
+    /// The filter when the request arrived.
+    pub old_filter: Option<String>,
+    /// The new filter, or `None` if it was removed.
+    pub filter: Option<String>,
+    /// The place of the change in the log.
+    pub cut: Cut,
+}
+
+impl FilterChanged {
+    /// A change of `target` from `old_filter` to `filter`.
+    pub fn new(
+        target: &Target,
+        old_filter: Option<String>,
+        filter: Option<String>,
+        cut: Cut,
+    ) -> FilterChanged {
+        let (channel, name) = (target.channel().clone(), target.name().clone());
+        FilterChanged { channel, level: target.level(), name, old_filter, filter, cut }
+    }
+}
+
+/// The result of `filters`: the filters in one channel, and their errors.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct ChannelFilters {
+    pub channel: Name,
+    /// All consumer admins, then all supplier admins.
+    pub admins: Vec<AdminFilter>,
+    /// All durable proxies, sorted by name.
+    pub proxies: Vec<ProxyFilter>,
+    /// The errors in the filters of plain subscribers, under the current leader.
+    pub subscriber_errors: FilterErrors,
+}
+
+impl ChannelFilters {
+    /// A report without admins and proxies.
+    pub fn new(channel: Name) -> ChannelFilters {
+        let subscriber_errors = FilterErrors::default();
+        ChannelFilters { channel, admins: Vec::new(), proxies: Vec::new(), subscriber_errors }
+    }
+
+    /// Finds an admin by side and name.
+    pub fn admin(&self, side: Side, name: &Name) -> Option<&AdminFilter> {
+        self.admins.iter().find(|admin| admin.side == side && admin.name == *name)
+    }
+
+    /// Finds a proxy by name.
+    pub fn proxy(&self, name: &Name) -> Option<&ProxyFilter> {
+        self.proxies.iter().find(|proxy| proxy.name == *name)
+    }
+}
+
+/// The filter of a consumer or supplier admin.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct AdminFilter {
+    pub name: Name,
+    pub side: Side,
+    pub filter: Option<String>,
+}
+
+impl AdminFilter {
+    /// The report of one admin.
+    pub fn new(side: Side, name: Name, filter: Option<String>) -> AdminFilter {
+        AdminFilter { name, side, filter }
+    }
+}
+
+/// The filters that apply to a durable proxy, and how far they have been evaluated.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct ProxyFilter {
+    pub name: Name,
+    /// The consumer admin that the proxy belongs to.
+    pub admin: Name,
+    /// The proxy's own filter.
+    pub filter: Option<String>,
+    /// The filter of its admin, which an event must pass as well.
+    pub admin_filter: Option<String>,
+    /// The effective value of the QoS property.
+    pub on_filter_error: OnFilterError,
+    /// The failed evaluations since the proxy was created.
+    pub errors: FilterErrors,
+    /// Pending events below this sequence have passed. `None` if no filter applies.
+    pub watermark: Option<Seq>,
+    /// Pending events at or above the watermark: no evaluation of them is on record yet.
+    pub unevaluated: u64,
+}
+
+impl ProxyFilter {
+    /// The report of a proxy without filters and errors.
+    pub fn new(name: Name, admin: Name) -> ProxyFilter {
+        ProxyFilter {
+            name,
+            admin,
+            filter: None,
+            admin_filter: None,
+            on_filter_error: OnFilterError::default(),
+            errors: FilterErrors::default(),
+            watermark: None,
+            unevaluated: 0,
+        }
+    }
+}
+
+/// The result of `bridge_filters`.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct BridgeFilters {
+    /// The legs that have a filter, sorted by bridge.
+    pub legs: Vec<LegFilter>,
+}
+
+impl BridgeFilters {
+    /// The filter of the leg of `bridge` that `report` describes.
+    pub fn of(&self, bridge: &Name, report: &super::LegReport) -> Option<&str> {
+        let wanted = (bridge, report.way, &report.local, &report.remote);
+        let mut legs = self.legs.iter();
+        let found = legs.find(|leg| (&leg.bridge, leg.way, &leg.local, &leg.remote) == wanted);
+        found.map(|leg| leg.filter.as_str())
+    }
+}
+
+/// The filter of one leg of a bridge.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct LegFilter {
+    pub bridge: Name,
+    /// Whether the leg exports or imports.
+    pub way: Direction,
+    /// The channel in this cluster.
+    pub local: Name,
+    /// The channel at the peer.
+    pub remote: Name,
+    pub filter: String,
+}
+
+impl LegFilter {
+    /// The report of a leg, or `None` if it has no filter.
+    pub fn new(bridge: &Name, leg: &Leg) -> Option<LegFilter> {
+        let filter = leg.types.filter()?.to_string();
+        let (local, remote) = (leg.local.clone(), leg.remote.clone());
+        Some(LegFilter { bridge: bridge.clone(), way: leg.way, local, remote, filter })
+    }
+}

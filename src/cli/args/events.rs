@@ -1,0 +1,155 @@
+//! Arguments of `events`, `explain`, `proxy purge` and `proxy seek`.
+
+use clap::{Args, Subcommand};
+
+use super::ProxyName;
+use crate::cli::support::values::{start, type_pattern};
+use crate::types::{Name, Seq, Start, TypePattern};
+
+/// A channel retains the events that are pending for a consumer, and its history.
+#[derive(Debug, Subcommand)]
+pub enum Events {
+    /// List retained events, oldest first
+    #[command(after_help = "Examples:
+  aqueduct events ls orders --from -10m
+  aqueduct events ls orders --filter \"customer = 'c-17'\" --output jsonl
+  aqueduct events ls orders --proxy billing --max 5")]
+    Ls(EventsLs),
+    /// Show one retained event
+    #[command(after_help = "Example:
+  aqueduct events show orders 4211 --raw > order.json")]
+    Show(EventsShow),
+}
+
+#[derive(Debug, Args)]
+pub struct EventsLs {
+    /// Name of the channel.
+    pub channel: Name,
+    /// First event: a sequence, or a time such as -10m or 2027-01-31T12:00:00Z; also all, seq:N and
+    /// time:T.
+    #[arg(long, default_value = "all", value_name = "POSITION", allow_hyphen_values = true, value_parser = position)]
+    pub from: Start,
+    /// Maximum number of events to list.
+    #[arg(long, value_name = "N", default_value_t = 100, value_parser = clap::value_parser!(u64).range(1..))]
+    pub max: u64,
+    #[command(flatten)]
+    pub selection: EventSelection,
+    #[command(flatten)]
+    pub format: EventOutput,
+}
+
+#[derive(Debug, Args)]
+pub struct EventsShow {
+    /// Name of the channel.
+    pub channel: Name,
+    /// Sequence of the event in the channel.
+    pub seq: Seq,
+    #[command(flatten)]
+    pub selection: EventSelection,
+    #[command(flatten)]
+    pub format: EventOutput,
+}
+
+/// The conditions that an event must meet to be shown.
+#[derive(Debug, Default, Args)]
+pub struct EventSelection {
+    /// Only events that are pending for this proxy.
+    #[arg(long, value_name = "NAME")]
+    pub proxy: Option<Name>,
+    /// Only events of these types, such as 'telecom::*'; repeatable [default: all].
+    #[arg(long = "type", value_name = "PATTERN", value_parser = type_pattern)]
+    pub types: Vec<TypePattern>,
+    /// Only events that pass this filter, such as "region = 'eu'".
+    #[arg(long, value_name = "EXPR", allow_hyphen_values = true)]
+    pub filter: Option<String>,
+}
+
+/// Alternatives to printing a line per event.
+#[derive(Debug, Args)]
+pub struct EventOutput {
+    /// Print each event as CloudEvents 1.0 JSON.
+    #[arg(long)]
+    pub cloud_events: bool,
+    /// Print only the bodies, byte for byte, each followed by a line feed. With `show` or --max 1
+    /// there is no line feed.
+    #[arg(long, conflicts_with = "cloud_events")]
+    pub raw: bool,
+}
+
+#[derive(Debug, Args)]
+pub struct Explain {
+    /// Name of the channel.
+    pub channel: Name,
+    /// Sequence of the event. Without it, explain why each proxy is idle or behind.
+    pub seq: Option<Seq>,
+    /// Explain for this proxy only.
+    #[arg(long, value_name = "NAME")]
+    pub proxy: Option<Name>,
+}
+
+#[derive(Debug, Args)]
+pub struct ProxyPurge {
+    #[command(flatten)]
+    pub of: ProxyName,
+    /// Purge only the events that pass this filter, such as "region = 'test'" [default: all].
+    #[arg(long, value_name = "EXPR", allow_hyphen_values = true)]
+    pub filter: Option<String>,
+    /// Do not ask for confirmation.
+    #[arg(long, short)]
+    pub yes: bool,
+}
+
+#[derive(Debug, Args)]
+pub struct ProxySeek {
+    #[command(flatten)]
+    pub of: ProxyName,
+    /// New position: a sequence, a time such as -10m or 2027-01-31T12:00:00Z, all (the oldest
+    /// retained event) or new (after the last event); also seq:N and time:T.
+    #[arg(long, value_name = "POSITION", allow_hyphen_values = true, value_parser = position)]
+    pub from: Start,
+    /// Do not ask for confirmation.
+    #[arg(long, short)]
+    pub yes: bool,
+}
+
+/// Parses a start position. `seq:` may be left out before a number, and `time:` before any other
+/// time.
+pub(super) fn position(text: &str) -> Result<Start, String> {
+    let text = text.trim();
+    if let Ok(seq) = text.parse() {
+        return Ok(Start::Seq(seq));
+    }
+    let kind = text.split(':').next().unwrap_or_default().trim().to_ascii_lowercase();
+    match kind.as_str() {
+        "new" | "all" | "seq" | "time" => start(text),
+        _ => start(&format!("time:{text}")).map_err(|_| {
+            format!(
+                "'{text}' is not a position: use a sequence (17), a time (-10m, \
+                 2027-01-31T12:00:00Z), all or new"
+            )
+        }),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_position_needs_no_prefix() {
+        let noon = Start::Time(1_801_396_800_000);
+        for (text, expected) in [
+            ("17", Start::Seq(17)),
+            ("seq:17", Start::Seq(17)),
+            (" All", Start::All),
+            ("2027-01-31T12:00:00Z", noon),
+            ("time:1801396800000", noon),
+        ] {
+            assert_eq!(position(text), Ok(expected), "{text}");
+        }
+        assert!(matches!(position("-10m"), Ok(Start::Time(_))));
+        for text in ["", "-5", "oldest"] {
+            assert!(position(text).unwrap_err().contains("not a position"), "{text}");
+        }
+    }
+}

@@ -1,0 +1,52 @@
+//! Reads a channel's retained events page by page, and notes on stderr what is left out.
+
+use crate::cli::args::Common;
+use crate::cli::commands::receive::say;
+use crate::cli::support::exit::Failure;
+use crate::cli::support::{connect, output};
+use crate::client::AdminClient;
+use crate::types::{FilterErrors, Name, Start};
+use crate::wire::admin::{EventPage, EventQuery, UnreadableEvent};
+
+/// The pages of one query. It covers the events that exist at its first page.
+pub struct Pages {
+    admin: AdminClient,
+    channel: Name,
+    /// The query for the next page.
+    query: Option<EventQuery>,
+    /// The errors of the query's filter on all pages so far.
+    pub filter_errors: FilterErrors,
+}
+
+impl Pages {
+    /// Prepares the query; nothing is requested yet.
+    pub fn new(common: &Common, channel: &Name, query: EventQuery) -> Result<Pages, Failure> {
+        let (admin, filter_errors) = (connect::admin(common)?, FilterErrors::default());
+        Ok(Pages { admin, channel: channel.clone(), query: Some(query), filter_errors })
+    }
+
+    /// The next page, which may be empty; `None` after the last one.
+    pub async fn next(&mut self) -> Result<Option<EventPage>, Failure> {
+        let Some(query) = self.query.take() else { return Ok(None) };
+        let page = self.admin.events(&self.channel, &query).await?.value;
+        // What a proxy has pending is always retained.
+        if let (Start::Seq(from), None) = (query.from, &query.proxy)
+            && from.max(1) < page.first_retained
+        {
+            let first = page.first_retained;
+            say(format_args!("note: the events before sequence {first} are no longer retained"));
+        }
+        page.unreadable.iter().for_each(warn_unreadable);
+        let errors = &mut self.filter_errors;
+        errors.count = errors.count.saturating_add(page.filter_errors.count);
+        errors.latest = page.filter_errors.latest.clone().or(errors.latest.take());
+        self.query = query.after(&page);
+        Ok(Some(page))
+    }
+}
+
+/// Warns that an event was left out because it cannot be read.
+pub fn warn_unreadable(event: &UnreadableEvent) {
+    let (seq, reason) = (event.seq, output::escape(&event.reason));
+    say(format_args!("warning: event {seq} is left out, because it cannot be read: {reason}"));
+}

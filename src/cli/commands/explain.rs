@@ -1,0 +1,24 @@
+//! `explain`: says what became of an event for each proxy, or why a proxy is idle or behind.
+
+use crate::cli::args::{Common, Explain};
+use crate::cli::support::exit::{Exit, Failure};
+use crate::cli::support::{connect, output};
+use crate::wire::admin::ExplainReport;
+
+/// Runs `explain`.
+pub async fn run(common: &Common, flags: &Explain) -> Result<Exit, Failure> {
+    let Explain { channel, seq, proxy } = flags;
+    let answer = connect::admin(common)?.explain(channel, *seq, proxy.as_ref()).await?;
+    output::result(common.output, &answer, |answer| to_text(&answer.value));
+    Ok(Exit::Ok)
+}
+
+/// The summary, and a paragraph for each proxy: sentences are too long for a table's cell.
+fn to_text(report: &ExplainReport) -> String {
+    let mut text = output::escape(&report.summary).into_owned();
+    for proxy in &report.proxies {
+        let reason = output::escape(&proxy.reason);
+        text.push_str(&format!("\n\n{}: {}\n  {reason}", proxy.name, proxy.state));
+    }
+    text
+}

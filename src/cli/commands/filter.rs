@@ -1,0 +1,94 @@
+//! `filter`: sets, clears, lists and tests filters.
+
+pub mod report;
+mod test;
+
+use self::report::{error_text, errors_text};
+use crate::cli::args::{Common, Filter, FilterTarget};
+use crate::cli::support::exit::{Exit, Failure};
+use crate::cli::support::{connect, expression, output};
+use crate::types::{Level, Side};
+use crate::wire::admin::{ChannelFilters, FilterChanged};
+
+/// Runs a `filter` command.
+pub async fn run(common: &Common, command: &Filter) -> Result<Exit, Failure> {
+    match command {
+        Filter::Set { target, expression } => change(common, target, Some(expression)).await?,
+        Filter::Clear { target } => change(common, target, None).await?,
+        Filter::Ls { channel } => {
+            let filters = report::lookup(&connect::admin(common)?, channel).await?;
+            output::result(common.output, &filters, list);
+        }
+        Filter::Test(flags) => test::run(common, flags).await?,
+    }
+    Ok(Exit::Ok)
+}
+
+async fn change(common: &Common, of: &FilterTarget, filter: Option<&str>) -> Result<(), Failure> {
+    expression::check(filter)?;
+    let target = of.target().ok_or_else(|| {
+        Failure::usage("a filter belongs to a proxy or an admin, and none is named")
+            .hint("add --proxy NAME, --admin NAME or --supplier-admin NAME")
+    })?;
+    let answer = connect::admin(common)?.set_filter(&target, filter).await?;
+    output::result(common.output, &answer, |answer| changed(&answer.value));
+    Ok(())
+}
+
+fn changed(change: &FilterChanged) -> String {
+    let FilterChanged { channel, level, name, old_filter, filter, cut, .. } = change;
+    let applies_to = match level {
+        Level::SupplierAdmin => "events that are published from then on",
+        _ => "all events that are not settled",
+    };
+    format!(
+        "{level} {name} of channel {channel}\nfilter     {}\nbefore     {}\n\n\
+         holds from log index {} on, for {applies_to}; the next event has sequence {}",
+        output::escape(filter.as_deref().unwrap_or("none")),
+        output::escape(old_filter.as_deref().unwrap_or("none")),
+        cut.index,
+        cut.next_seq
+    )
+}
+
+/// The admins with a filter, and the proxies that a filter applies to or has failed for.
+fn list(filters: &ChannelFilters) -> String {
+    let mut rows = Vec::new();
+    let none = || "-".to_string();
+    for admin in &filters.admins {
+        let Some(filter) = admin.filter.clone() else { continue };
+        let kind = if admin.side == Side::Supplier { "supplier admin" } else { "admin" };
+        rows.push([kind.into(), admin.name.to_string(), filter, none(), none(), none()]);
+    }
+    for proxy in &filters.proxies {
+        let filter = match (&proxy.filter, &proxy.admin_filter) {
+            (Some(own), None) => own.clone(),
+            (Some(own), Some(_)) => format!("{own} (and that of admin {})", proxy.admin),
+            (None, Some(_)) => format!("(that of admin {})", proxy.admin),
+            (None, None) if proxy.errors.count > 0 => none(),
+            (None, None) => continue,
+        };
+        rows.push([
+            "proxy".into(),
+            proxy.name.to_string(),
+            filter,
+            report::on_error_word(proxy.on_filter_error).into(),
+            output::count(proxy.errors.count),
+            proxy.errors.latest.as_ref().map_or_else(none, error_text),
+        ]);
+    }
+    let mut text = format!("no proxy or admin of channel {} has a filter", filters.channel);
+    if !rows.is_empty() {
+        let mut table =
+            output::table(&["kind", "name", "filter", "on error", "errors", "latest error"]);
+        rows.into_iter().for_each(|row| table.add_row(row));
+        text = table.to_string();
+    }
+    if filters.subscriber_errors.count > 0 {
+        let errors = errors_text(&filters.subscriber_errors);
+        text.push_str(&format!(
+            "\n\nthe filters of subscribers without a name failed for {errors}"
+        ));
+    }
+    text
+}

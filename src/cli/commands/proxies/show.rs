@@ -1,0 +1,117 @@
+//! `proxy show`: a proxy's settings, filters and ledger.
+
+use serde::Serialize;
+
+use super::{duration_text, state, target};
+use crate::cli::args::{Common, ProxyName};
+use crate::cli::commands::filter::report::{FilterFields, lookup};
+use crate::cli::commands::qos::values;
+use crate::cli::support::exit::Failure;
+use crate::cli::support::{connect, output};
+use crate::types::{Code, Name, PropertyValues, Rejection, Subscription};
+use crate::wire::admin::ProxyReport;
+
+/// The output of `proxy show`: the proxy and its effective QoS.
+#[derive(Serialize)]
+struct ProxyDetail {
+    channel: Name,
+    /// Whether the channel's events are only in the leader's memory.
+    best_effort: bool,
+    #[serde(flatten)]
+    proxy: ProxyReport,
+    /// Active, suspended, or suspended by its admin.
+    state: &'static str,
+    /// The subscription of the proxy's admin.
+    admin_types: Subscription,
+    #[serde(flatten)]
+    filters: FilterFields,
+    properties: Vec<PropertyValues>,
+}
+
+/// Runs `proxy show`.
+pub async fn show(common: &Common, of: &ProxyName) -> Result<(), Failure> {
+    let admin_client = connect::admin(common)?;
+    let properties = admin_client.qos_values(&target(of)).await?.value.properties;
+    let channel = admin_client.channel(&of.channel).await?.value;
+    let Some(proxy) = channel.proxies.iter().find(|proxy| proxy.name == of.name).cloned() else {
+        let message = format!("channel '{}' has no proxy '{}' any more", of.channel, of.name);
+        return Err(Rejection::new(Code::UnknownProxy, message).into());
+    };
+    let state = state(&channel, &proxy);
+    let admin = channel.admins.iter().find(|admin| admin.name == proxy.admin);
+    let admin_types = admin.map(|admin| admin.types.clone()).unwrap_or_default();
+    let (name, best_effort) = (of.channel.clone(), channel.best_effort);
+    let filters = FilterFields::of(&lookup(&admin_client, &of.channel).await?, &of.name);
+    let shown =
+        ProxyDetail { channel: name, best_effort, proxy, state, admin_types, filters, properties };
+    output::result(common.output, &shown, detail_text);
+    Ok(())
+}
+
+/// The line about an exclusive proxy's holder and standby clients.
+fn holder_text(proxy: &ProxyReport) -> String {
+    if !proxy.exclusive {
+        return String::new();
+    }
+    let holder =
+        proxy.holder.as_ref().map_or("nobody".to_string(), |holder| format!("client {holder}"));
+    let token = proxy.fencing_token.map_or("none".to_string(), |token| token.to_string());
+    let standby = match proxy.standby.as_slice() {
+        [] => "nobody stands by".to_string(),
+        clients => format!("{} stand by: {}", clients.len(), clients.join(" ")),
+    };
+    format!("held by    {holder}, fencing token {token}; {standby}\n")
+}
+
+/// The proxy's delivery settings on one line.
+fn delivery(proxy: &ProxyReport) -> String {
+    let ProxyReport { ack_wait_ms, max_in_flight, max_deliveries, .. } = proxy;
+    let limit = match max_deliveries {
+        0 => "deliveries without limit".to_string(),
+        most => format!("{most} deliveries"),
+    };
+    let end = match proxy.inactivity_expiry_ms {
+        0 => String::new(),
+        idle => format!(", deleted after {} without a client", duration_text(idle)),
+    };
+    format!("ack wait {ack_wait_ms} ms, {max_in_flight} in flight, {limit}{end}")
+}
+
+fn detail_text(shown: &ProxyDetail) -> String {
+    let proxy = &shown.proxy;
+    let count = output::count;
+    format!(
+        "proxy      {} of channel {}{}, admin {}, {}\ndelivery   {}\ntypes      {}{}\n{}{}\
+         events     {} offered, {} acked, {} pending, {} in flight\n\
+         otherwise  {} filtered, {} expired, {} discarded, {} dead-lettered, {} skipped\n\
+         clients    {}\n{}\n{}",
+        proxy.name,
+        shown.channel,
+        output::best_effort_note(shown.best_effort),
+        proxy.admin,
+        shown.state,
+        delivery(proxy),
+        output::escape(&proxy.types.to_string()),
+        match shown.admin_types.is_empty() {
+            true => String::new(),
+            false => format!(
+                "; of these what its admin wants: {}",
+                output::escape(&shown.admin_types.to_string())
+            ),
+        },
+        shown.filters.filter_lines(),
+        shown.filters.error_line(),
+        count(proxy.offered),
+        count(proxy.acked),
+        count(proxy.pending),
+        count(proxy.in_flight),
+        count(proxy.filtered),
+        count(proxy.expired),
+        count(proxy.discarded),
+        count(proxy.dead_lettered),
+        count(proxy.skipped),
+        count(proxy.clients),
+        holder_text(proxy),
+        values(&shown.properties),
+    )
+}

@@ -1,0 +1,88 @@
+//! Questions about the driver's consumers and proxies.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::{AttachedConsumer, Driver};
+use crate::delivery::handle::ProxyStats;
+use crate::delivery::request::SessionId;
+use crate::dispatch::{Attachment, Explanation, StateView, TurnStats};
+use crate::types::{ChannelId, ProxyId, Seq, Timestamp};
+
+impl Driver {
+    /// Explains a proxy and one of its events, with each consumer identified by its session.
+    pub fn explain(
+        &mut self,
+        state: &impl StateView,
+        proxy: ProxyId,
+        seq: Option<Seq>,
+        now: Timestamp,
+    ) -> Option<Explanation<SessionId>> {
+        let explanation = self.dispatcher.explain(state, proxy, seq, now)?;
+        Some(explanation.named(|key| self.consumers.get(key).map(|bound| bound.id.session)))
+    }
+
+    /// Statistics of these durable proxies.
+    pub fn stats(&self, proxies: &[ProxyId], now: Timestamp) -> BTreeMap<ProxyId, ProxyStats> {
+        let of = |id: &ProxyId| {
+            let TurnStats { turns, longest_wait_ms, waiting_since } =
+                self.dispatcher.turn_stats(*id);
+            let waiting_ms = waiting_since.map_or(0, |since| now.millis_since(since));
+            let in_flight = self.dispatcher.in_flight(*id);
+            let standby = self.dispatcher.standby(*id);
+            let stats =
+                ProxyStats { in_flight, turns, waiting_ms, longest_wait_ms, standby, clients: 0 };
+            (*id, stats)
+        };
+        let mut stats: BTreeMap<_, _> = proxies.iter().map(of).collect();
+        for bound in self.consumers.values() {
+            if let Attachment::Durable(proxy) = bound.attachment
+                && let Some(stats) = stats.get_mut(&proxy)
+            {
+                stats.clients += 1;
+            }
+        }
+        stats
+    }
+
+    /// Statistics of the plain subscribers, summed by channel.
+    pub fn subscriber_stats(&self, now: Timestamp) -> BTreeMap<ChannelId, ProxyStats> {
+        let mut all = BTreeMap::<ChannelId, ProxyStats>::new();
+        for (key, bound) in &self.consumers {
+            let Attachment::Volatile { channel, .. } = bound.attachment else { continue };
+            let turn_stats = self.dispatcher.subscriber_turns(channel, *key);
+            let waiting_ms = turn_stats.waiting_since.map_or(0, |since| now.millis_since(since));
+            let stats = all.entry(channel).or_default();
+            stats.clients += 1;
+            stats.turns += turn_stats.turns;
+            stats.waiting_ms = stats.waiting_ms.max(waiting_ms);
+            stats.longest_wait_ms = stats.longest_wait_ms.max(turn_stats.longest_wait_ms);
+        }
+        all
+    }
+
+    /// The durable proxies that have clients, or had since the last call.
+    pub fn take_active(&mut self) -> BTreeSet<ProxyId> {
+        let durable = |bound: &AttachedConsumer| match bound.attachment {
+            Attachment::Durable(proxy) => Some(proxy),
+            Attachment::Volatile { .. } => None,
+        };
+        let here = self.consumers.values().filter_map(durable);
+        std::mem::take(&mut self.visited).into_iter().chain(here).collect()
+    }
+
+    /// Number of plain subscribers, by channel.
+    pub fn subscribers(&self) -> BTreeMap<ChannelId, usize> {
+        let mut subscribers = BTreeMap::new();
+        for bound in self.consumers.values() {
+            if let Attachment::Volatile { channel, .. } = bound.attachment {
+                *subscribers.entry(channel).or_insert(0) += 1;
+            }
+        }
+        subscribers
+    }
+
+    /// Number of consumers attached.
+    pub fn consumers(&self) -> usize {
+        self.consumers.len()
+    }
+}

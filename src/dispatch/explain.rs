@@ -1,0 +1,213 @@
+//! Answers why a proxy has not delivered an event, from the soft state.
+
+use super::owner::Owner;
+use super::proxy::queue::Queue;
+use super::proxy::window::State;
+use super::{ConsumerKey, Dispatcher, ProxyView, StateView};
+use crate::types::{ProxyId, Seq, Timestamp};
+
+/// What an event, or a whole proxy, waits for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Wait {
+    /// The proxy's filter has not evaluated it yet.
+    Evaluation,
+    /// The filter cannot get past this event, because its payload cannot be read.
+    Unreadable(Seq),
+    /// Its start time.
+    Start(Timestamp),
+    /// The settlement of this earlier event of its key.
+    Key(Seq),
+    /// The end of a redelivery delay.
+    Delay(Timestamp),
+    /// The proxy or its admin is suspended.
+    Resume,
+    /// No consumer is attached.
+    Consumer,
+    /// The holder of the exclusive proxy is not attached, or is being replaced.
+    Holder,
+    /// The proxy has as many unsettled deliveries as its `max_in_flight`.
+    InFlightLimit(u32),
+    /// Consumers are attached, but none has credit or a waiting pull.
+    Demand,
+    /// The proxy's `rate_limit`, in events per second.
+    RateLimit(u64),
+    /// Its batch is full or the `pacing_interval` ends, at this time.
+    Pacing(Timestamp),
+    /// The events before it in the proxy's order; nothing holds the proxy up.
+    Turn,
+}
+
+/// The state of a pending event. `C` identifies a consumer.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum EventState<C> {
+    /// A consumer has it. `consumer` is `None` if that has detached and left its lease behind.
+    InFlight {
+        consumer: Option<C>,
+        since: Timestamp,
+        lease_ends: Timestamp,
+        delivery: u32,
+    },
+    /// Its settlement is being committed.
+    Settling,
+    /// It does not match the proxy's subscription, and will be settled accordingly.
+    Excluded,
+    Waiting(Wait),
+}
+
+/// The delivery state of a durable proxy. `C` identifies a consumer.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Explanation<C = String> {
+    /// The event asked about, or else the oldest pending one. `None` if it is not pending.
+    pub event: Option<(Seq, EventState<C>)>,
+    /// Why the proxy would not deliver a new event now. `None` if it would.
+    pub blocked: Option<Wait>,
+    /// The attached consumers.
+    pub consumers: Vec<C>,
+    pub pending: u64,
+    /// Of the pending events: those at a consumer.
+    pub in_flight: u64,
+    /// Those that wait for a redelivery delay.
+    pub delayed: u64,
+    /// Those known to wait for an earlier event of their key.
+    pub waiting_for_key: u64,
+    /// Those whose start time has not come.
+    pub unstarted: u64,
+    /// The number of sequences that the filter has still to evaluate.
+    pub unevaluated: u64,
+}
+
+impl<C> Explanation<C> {
+    /// The same with consumers identified by `name`. Those without a name have detached.
+    pub fn named<D>(self, name: impl Fn(&C) -> Option<D>) -> Explanation<D> {
+        let state = |state| match state {
+            EventState::InFlight { consumer, since, lease_ends, delivery } => {
+                let consumer = consumer.as_ref().and_then(&name);
+                EventState::InFlight { consumer, since, lease_ends, delivery }
+            }
+            EventState::Settling => EventState::Settling,
+            EventState::Excluded => EventState::Excluded,
+            EventState::Waiting(wait) => EventState::Waiting(wait),
+        };
+        Explanation {
+            event: self.event.map(|(seq, found)| (seq, state(found))),
+            blocked: self.blocked,
+            consumers: self.consumers.iter().filter_map(&name).collect(),
+            pending: self.pending,
+            in_flight: self.in_flight,
+            delayed: self.delayed,
+            waiting_for_key: self.waiting_for_key,
+            unstarted: self.unstarted,
+            unevaluated: self.unevaluated,
+        }
+    }
+}
+
+impl Dispatcher {
+    /// Explains a proxy and one of its events. `None` if there is no such proxy.
+    pub fn explain(
+        &mut self,
+        view: &impl StateView,
+        proxy: ProxyId,
+        seq: Option<Seq>,
+        now: Timestamp,
+    ) -> Option<Explanation<ConsumerKey>> {
+        let definition = view.proxy(proxy)?;
+        let ProxyView { channel, service, .. } = definition;
+        self.refresh_if_stale(view, channel, now);
+        let index = self.indexes.get_mut(&channel)?;
+        if let Some(queue) = self.queues.get_mut(&proxy).filter(|queue| queue.filter.is_some()) {
+            queue.take_filter_results(view, index);
+            self.run_queue.wake(Owner::Proxy(proxy));
+        }
+        let idle = Queue::new(proxy, definition, self.tenure, true);
+        let queue = self.queues.get(&proxy).unwrap_or(&idle);
+        let has_demand = queue.receivers().any(|consumer| self.consumers.wants(consumer));
+        let blocked = queue.blocked(has_demand);
+        let seq = seq.or_else(|| view.next_unsettled(proxy, 0));
+        let event = seq.filter(|seq| view.is_pending(proxy, *seq)).map(|seq| {
+            let is_wanted = view.slot(channel, seq).is_none_or(|slot| queue.wants(index, &slot));
+            (seq, queue.state_of(view, (seq, is_wanted), blocked, now))
+        });
+        let count = |is: fn(&State) -> bool| queue.window.iter().filter(|s| is(&s.state)).count();
+        let unstarted = view.unsettled_among(proxy, index.unstarted()).count();
+        let unevaluated = view.next_unsettled(proxy, queue.watermark());
+        Some(Explanation {
+            event,
+            blocked,
+            consumers: queue.attached().collect(),
+            pending: view.pending(proxy),
+            in_flight: count(|state| matches!(state, State::InFlight { .. })) as u64,
+            delayed: count(|state| matches!(state, State::Delayed { .. })) as u64,
+            waiting_for_key: queue.key_order.waiting() as u64,
+            unstarted: if service.start_time_supported { unstarted } else { 0 },
+            unevaluated: unevaluated.zip(view.next_seq(channel)).map_or(0, |(from, to)| to - from),
+        })
+    }
+}
+
+impl Queue {
+    /// The first obstacle to a new delivery.
+    fn blocked(&self, has_demand: bool) -> Option<Wait> {
+        let service = &self.definition.service;
+        let stalled = self.filter.as_ref().filter(|filter| filter.is_stalled);
+        let is_full = self.window.len() >= service.max_in_flight as usize;
+        let obstacles = [
+            self.definition.rests.then_some(Wait::Resume),
+            stalled.map(|filter| Wait::Unreadable(filter.watermark)),
+            is_full.then_some(Wait::InFlightLimit(service.max_in_flight)),
+            self.attached.is_empty().then_some(Wait::Consumer),
+            (self.is_halted() || self.receivers().next().is_none()).then_some(Wait::Holder),
+            (!has_demand).then_some(Wait::Demand),
+            self.rate.next_due().map(|_| Wait::RateLimit(service.rate)),
+            self.pacing.next_due().map(Wait::Pacing),
+        ];
+        obstacles.into_iter().flatten().next()
+    }
+
+    /// The state of a pending event. Its own obstacles come before those of the proxy.
+    fn state_of(
+        &self,
+        view: &impl StateView,
+        (seq, is_wanted): (Seq, bool),
+        blocked: Option<Wait>,
+        now: Timestamp,
+    ) -> EventState<ConsumerKey> {
+        let (service, entry) = (&self.definition.service, self.window.get(seq));
+        let delay = match entry.map(|entry| (entry.state, entry.delivery)) {
+            Some((State::InFlight { consumer, since, due }, delivery)) => {
+                let consumer = Some(consumer);
+                return EventState::InFlight { consumer, since, lease_ends: due, delivery };
+            }
+            Some((State::Delayed { until }, _)) => Some(until),
+            Some(_) => None,
+            None => view.delay(self.id, seq).map(|delay| delay.until),
+        };
+        if !is_wanted || self.is_excluded(seq) {
+            return EventState::Excluded;
+        }
+        if self.settling.contains(seq) {
+            return EventState::Settling;
+        }
+        let slot = view.slot(self.definition.channel, seq);
+        let start = slot.map(|slot| slot.start).filter(|_| service.start_time_supported);
+        let key = slot.map(|slot| slot.order_key).filter(|_| service.by_key);
+        let filter = self.filter.as_ref().filter(|filter| seq >= filter.watermark);
+        let blocked = match blocked {
+            // Neither stops an event that is evaluated, or that is already in the window.
+            Some(Wait::Unreadable(_)) => self.attached.is_empty().then_some(Wait::Consumer),
+            Some(Wait::InFlightLimit(_)) if entry.is_some() => {
+                Some(if self.attached.is_empty() { Wait::Consumer } else { Wait::Demand })
+            }
+            other => other,
+        };
+        let obstacles = [
+            filter.filter(|f| f.is_stalled).map(|filter| Wait::Unreadable(filter.watermark)),
+            filter.map(|_| Wait::Evaluation),
+            start.filter(|start| *start > now).map(Wait::Start),
+            delay.filter(|until| *until > now).map(Wait::Delay),
+            key.and_then(|key| self.key_order.outstanding(key, seq)).map(Wait::Key),
+            blocked,
+        ];
+        EventState::Waiting(obstacles.into_iter().flatten().next().unwrap_or(Wait::Turn))
+    }
+}

@@ -1,0 +1,207 @@
+//! What expressions mean, beyond the test kit.
+
+use super::*;
+use crate::types::Value::{Bool, Float, Int};
+
+#[test]
+fn plain_expressions_follow_the_specification() {
+    check_results(
+        &event(&[("2fa", Bool(true)), ("header", Int(1))], ""),
+        r#"
+        TRUE OR TRUE AND FALSE → false
+        FALSE AND TRUE OR TRUE
+        TRUE XOR TRUE XOR TRUE
+        missing OR TRUE → missingAttribute
+        10 - 2 - 3 → 5
+        4 -1 → 3
+        +5 → 5
+        -7 / 2 → -3
+        -7 % 2 → -1
+        1 + 1 IN (1) → 2
+        10 AND 'TRUE'
+        2 = TRUE
+        2fa AND HEADER = 1
+        '1.5' > 1 → cast
+        'a' < 'b' → cast
+        1 IN (2, 'x', 1) → cast
+        1 IN (1, 'x')
+        INT('2147483648') → cast
+        INT('1.5') → cast
+        INT('+007') → 7
+        'it''s' = 'it\'s'
+        LENGTH('C:\') → 3
+        LENGTH('añ😀') → 3
+        UPPER('straße') → 'STRASSE'
+        TRIM('  ') → ''
+        LEFT('añ😀', 2) → 'añ'
+        RIGHT('añ😀', 2) → 'ñ😀'
+        RIGHT('abc', 0) → ''
+        SUBSTRING('añ😀', 3) → '😀'
+        SUBSTRING('añ😀', -3, 2) → 'añ'
+        SUBSTRING('abc', 4) → functionEvaluation
+        SUBSTRING('abc', 1, -1) → functionEvaluation
+        SUBSTRING('abc', -99999999999999999999) → functionEvaluation
+        CONCAT_WS(1, TRUE, '', 2) → 'true112'
+        '😀' LIKE '_'
+        "#,
+    );
+}
+
+#[test]
+fn numbers_compare_and_compute_by_value() {
+    check_results(
+        &event(&[], ""),
+        "
+        0.1 + 0.2 = 0.3
+        2 = 2.0 AND 2.0 IN (1, 2) AND .5 = 0.50 AND 1.5e3 = 1500
+        9007199254740993 > 9007199254740992.0
+        2147483647 + 1 → 2147483648
+        -2147483648 / -1 → 2147483648
+        9223372036854775807 * 10 → 92233720368547758070
+        999999999999999999999999999999999999 + 1 → math
+        9223372036854775807 * 9223372036854775807 * 4 → math
+        1.0e9000 * 1.0e9000 → math
+        1.0e9000 + 1 > 1.0e8999
+        1.0e-9000 > 0 AND -1.0e9000 < -1
+        7.0 / 2 → 3.5
+        1 / 3.0 → 0.333333333333333333333333333333333333
+        1 / 3.0 * (1 / 3.0) < 0.1112
+        1.0 / 0.0 → math
+        -7.5 % 2 → -1.5
+        19.99 * 3 → 59.97
+        ABS(-0.05) → 0.05
+        INT(-2.9) → -2
+        INT(1.0e40) → cast
+        STRING(2.50) → '2.50'
+        BOOL(0.0) → false
+        ",
+    );
+}
+
+#[test]
+fn fields_work_as_the_command_line_stores_them() {
+    let fields = [
+        ("total", Float(99.5)),
+        ("price", text("120.50")),
+        ("tenth", Float(0.1)),
+        ("version", Float(2.0)),
+        ("zip", text("01067")),
+        ("big", Int(9_007_199_254_740_993)),
+        ("Region", text("eu")),
+        ("customer_id", Int(5)),
+        ("Any Name", Bool(true)),
+        ("größe", Int(3)),
+        ("type", text("mine")),
+        ("nan", Float(f64::NAN)),
+    ];
+    let variable = entries(&[("key", text("k1")), ("trace-id", Int(9))]);
+    let header = Header { fields: entries(&fields), variable, ..Header::default() };
+    check_results(
+        &Event { header, priority: -4, ..Event::of_body("hello") }.encode().unwrap(),
+        r#"
+        total > 99 AND total = 99.5 AND total = '99.5' AND total IN (1, 99.50)
+        price > 100 AND price > 99.5 AND price = 120.5
+        tenth * 3 = 0.3
+        version = 2 AND version = '2.0'
+        zip = '01067' AND zip = 1067
+        big = 9007199254740993 AND big != 9007199254740992
+        region = 'eu' AND Region = 'eu' AND fields.Region = 'eu'
+        fields['region'] → missingAttribute
+        customer_id = 5 AND größe = 3 AND fields["Any Name"]
+        type = 'event' AND fields['type'] = 'mine'
+        nan > 0 → cast
+        header['key'] = partitionkey AND header['trace-id'] = 9
+        EXISTS header['none'] OR EXISTS (none) → false
+        event.priority → -4
+        event.size → 5
+        id → '7'
+        source → '/clusters/00000000000000ab/channels/orders/3'
+        "#,
+    );
+}
+
+#[test]
+fn paths_reach_into_json() {
+    let body = r#" {"items": [{"sku": "a"}, [], {"sku": "b"}], "unit price": 1.50, "in": true,
+        "twice": 1, "twice": 2, "none": null, "caf\u00e9": "\ud83d\ude00\n\ud800", "q\"": {},
+        "id": 18446744073709551617, "e": 1E+2, "far": 1e999999999999, "tags": ["new", "vip"],
+        "long": 1.00000000000000000000000000000000000000000000000001 } "#;
+    let table = r#"
+        data.items[0].sku → 'a'
+        DATA['items'][-1]["sku"] → 'b'
+        data.items[3] → missingAttribute
+        data.items[-4] → missingAttribute
+        data.items[99999999999999999999999] → missingAttribute
+        data.items[-99999999999999999999999] → missingAttribute
+        data.items.sku → missingAttribute
+        data[0] → missingAttribute
+        data.Items → missingAttribute
+        data['unit price'] → 1.50
+        data.in
+        data.twice → 2
+        data.none → missingAttribute
+        EXISTS data.none OR EXISTS data.x.y → false
+        EXISTS data AND EXISTS data.items[1] AND EXISTS data['q"']
+        data.café LIKE '😀_�'
+        data.id > 18446744073709551616 AND data.id = '18446744073709551617'
+        data.e = 100
+        data.far > 1.0e9000
+        data.far + 1 → math
+        data.long > 1 AND data.long < 1.00000000000000000000000000000000001
+        LENGTH(data.items) → 3
+        data.tags LIKE '%"vip"%' AND data LIKE '{%}'
+        data.tags > 1 → cast
+    "#;
+    check_results(&event(&[], body), table);
+    check_results(&event(&[], format!("\u{feff}{body}")), table);
+}
+
+#[test]
+fn bare_data_is_the_body() {
+    let cases: [(&[u8], _, _); 7] = [
+        (b"disk full", "'disk full'", "true"),
+        (b"{\"a\":1", "'{\"a\":1'", "true"),
+        (b" 42\n", "42", "true"),
+        (b"\"hi\"", "'hi'", "true"),
+        (b"null", "missingAttribute", "false"),
+        (b"", "missingAttribute", "false"),
+        (b"\xff", "cast", "true"),
+    ];
+    for (body, value, exists) in cases {
+        let results = ["data", "EXISTS data", "data.a"].map(|e| result(e, &event(&[], body)));
+        assert_eq!(results, [value, exists, "missingAttribute"]);
+    }
+}
+
+#[test]
+fn values_serialize_as_json() {
+    let json = |expression| {
+        let value = filter(expression).evaluate(&Subject::new(&event(&[], ""), &origin(), 1)).value;
+        serde_json::to_value(value).unwrap().to_string()
+    };
+    assert_eq!(["TRUE", "-3", "2.50", "'a'"].map(json), ["true", "-3", "2.5", "\"a\""]);
+    assert_eq!(json("18446744073709551615"), "18446744073709551615");
+    assert_eq!(json("18446744073709551616"), "\"18446744073709551616\"");
+    assert_eq!(json("1.0e999"), "\"10.0e998\"");
+}
+
+#[test]
+fn a_mismatch_names_the_deciding_part_and_its_values() {
+    let event = event(&[("region", text("us")), ("n", Int(5))], r#"{"total": 12.5}"#);
+    let table = "
+        n = 5 AND (TRUE AND region IN ('eu')) AND x → `region IN ('eu')` is not true: region is 'us'
+        n = 4 OR EXISTS x OR n > 7 → `n = 4 OR EXISTS x OR n > 7` is not true: n is 5, x is missing
+        n = 5 AND data.total > 99.5 → `data.total > 99.5` is not true: data.total is 12.5
+        region → `region` is not true: region is 'us'
+        n = 4 OR region > 1 → `region > 1` failed: region is 'us', which is not a number
+        total > 1 → `total > 1` failed: the event has no attribute 'total', but it has data.total
+        data.x = 1 → `data.x = 1` failed: the event has no data.x
+        1 / (n - 5) = 1 → `1 / (n - 5) = 1` failed: 1 / (n - 5) divides by zero
+    ";
+    let origin = origin();
+    let subject = Subject::new(&event, &origin, 1);
+    for row in rows(table) {
+        assert_eq!(filter(row[0]).explain(&subject).unwrap().to_string(), row[1]);
+    }
+    assert_eq!(filter("n = 5").explain(&subject), None);
+}

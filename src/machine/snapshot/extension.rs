@@ -1,0 +1,110 @@
+//! The section of snapshot version 10: the state that came with protocol version 13.
+//!
+//! It has one part for each feature. Until a release writes this version, a new feature adds its
+//! part as a field of [`Extension`], makes its commands set `Machine::extended`, and writes the
+//! stored sample again (`machine/tests/stored.rs`).
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+use xxhash_rust::xxh3::xxh3_64;
+
+use super::{SnapshotError, put};
+use crate::machine::Machine;
+use crate::machine::proxy::filter::FilterState;
+use crate::machine::proxy::outcomes::OutcomeRecord;
+use crate::types::ProxyId;
+
+#[derive(Serialize, Deserialize)]
+pub(super) struct Extension {
+    filters: Filters,
+    seeks: Seeks,
+    outcomes: Outcomes,
+}
+
+impl Extension {
+    pub fn of(machine: &Machine) -> Extension {
+        Extension {
+            filters: Filters::of(machine),
+            seeks: Seeks::of(machine),
+            outcomes: Outcomes::of(machine),
+        }
+    }
+
+    pub fn restore(self, machine: &mut Machine) -> Result<(), SnapshotError> {
+        machine.extended = true;
+        self.filters.restore(machine);
+        self.seeks.restore(machine);
+        self.outcomes.restore(machine)
+    }
+}
+
+/// The marks and errors of the proxies that have any.
+#[derive(Serialize, Deserialize)]
+struct Filters(BTreeMap<ProxyId, FilterState>);
+
+impl Filters {
+    fn of(machine: &Machine) -> Filters {
+        let filtered = machine.all_proxies().filter(|proxy| !proxy.filter.is_empty());
+        Filters(filtered.map(|proxy| (proxy.id(), proxy.filter.clone())).collect())
+    }
+
+    /// Entries without an owner are dropped, which the hash check then detects.
+    fn restore(mut self, machine: &mut Machine) {
+        for (id, proxy) in &mut machine.proxies {
+            Arc::make_mut(proxy).filter = self.0.remove(id).unwrap_or_default();
+        }
+    }
+}
+
+/// The first id of each proxy that a seek has made.
+#[derive(Serialize, Deserialize)]
+struct Seeks(BTreeMap<ProxyId, ProxyId>);
+
+impl Seeks {
+    fn of(machine: &Machine) -> Seeks {
+        Seeks(
+            machine.all_proxies().filter_map(|proxy| Some((proxy.id(), proxy.first_id?))).collect(),
+        )
+    }
+
+    fn restore(mut self, machine: &mut Machine) {
+        for (id, proxy) in &mut machine.proxies {
+            Arc::make_mut(proxy).first_id = self.0.remove(id);
+        }
+    }
+}
+
+/// The outcome records. The state hash does not cover them, so they have a checksum.
+#[derive(Serialize, Deserialize)]
+struct Outcomes {
+    records: BTreeMap<ProxyId, OutcomeRecord>,
+    checksum: u64,
+}
+
+impl Outcomes {
+    fn of(machine: &Machine) -> Outcomes {
+        let records = machine.all_proxies().map(|proxy| (proxy.id(), proxy.settled.record.clone()));
+        let records = records.collect();
+        Outcomes { checksum: checksum(&records), records }
+    }
+
+    fn restore(self, machine: &mut Machine) -> Result<(), SnapshotError> {
+        if self.checksum != checksum(&self.records) {
+            return Err(SnapshotError::Parse("the outcome records have a wrong checksum".into()));
+        }
+        for (id, record) in self.records {
+            if let Some(proxy) = machine.proxies.get_mut(&id) {
+                Arc::make_mut(proxy).settled.record = record;
+            }
+        }
+        Ok(())
+    }
+}
+
+fn checksum(records: &BTreeMap<ProxyId, OutcomeRecord>) -> u64 {
+    let mut bytes = Vec::new();
+    put(&mut bytes, records);
+    xxh3_64(&bytes)
+}

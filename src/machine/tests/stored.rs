@@ -1,0 +1,93 @@
+//! The stored samples of snapshot version 10, and of a log entry with the commands of protocol
+//! version 13.
+//!
+//! Until a release writes these formats, `UPDATE_GOLDENFILES=1 cargo test machine::tests::stored`
+//! writes the samples again. After that they never change.
+
+use std::path::Path;
+
+use super::batch;
+use super::filters::{PROXY, World};
+use crate::machine::{Batch, Command, FilterResults, Machine, RecordedOutcome, Reply, Target};
+use crate::types::{
+    ChannelId, FilterError, Name, OnFilterError, Outcome, ProxyId, Qos, SeqRanges, Side, Start,
+    Subscription, Tenure, Timestamp,
+};
+
+/// The id of the proxy after its seek.
+const MOVED: ProxyId = ProxyId(4);
+
+fn entry() -> Batch {
+    let error = FilterError { seq: 5, kind: "cast".into(), message: "not a number".into() };
+    let commands = vec![
+        Command::CreateAdmin {
+            channel: ChannelId(2),
+            side: Side::Supplier,
+            name: Name::new("shop").unwrap(),
+            qos: Qos::default(),
+            types: Subscription::default().with_filter(Some("EXISTS region")),
+        },
+        Command::Seek { proxy: PROXY, start: Start::Seq(2) },
+        Command::SetFilter { target: Target::Proxy(MOVED), filter: Some("total > 9".into()) },
+        Command::ChangeQos {
+            target: Target::Proxy(MOVED),
+            settings: vec![OnFilterError::DeadLetter.setting()],
+        },
+        Command::SettleFiltered(FilterResults {
+            proxy: MOVED,
+            revision: 3,
+            filtered: SeqRanges::from_iter([2, 6]),
+            dead_letters: vec![(5, error.message.clone())],
+            errors: SeqRanges::from_iter([5]),
+            latest_error: Some(error),
+            evaluated: 8,
+            watermark: 7,
+        }),
+        Command::Purge { proxy: MOVED, sequences: SeqRanges::from_iter([3]) },
+    ];
+    batch(Tenure(0), Timestamp(7), commands)
+}
+
+/// A machine with state in every part of the section of version 10.
+pub fn machine() -> Machine {
+    let mut world = World::new(None);
+    world.publish(8);
+    let replies = world.machine.apply(5, &entry());
+    assert!(!replies.iter().any(|reply| matches!(reply, Reply::Rejected(_))), "{replies:?}");
+    world.machine
+}
+
+/// The stored bytes of a sample, which must be what this build writes.
+#[allow(clippy::disallowed_methods, reason = "samples are files")]
+fn sample(name: &str, written: &[u8]) -> Vec<u8> {
+    let path = Path::new("tests/samples").join(name);
+    if std::env::var_os("UPDATE_GOLDENFILES").is_some() {
+        std::fs::write(&path, written).unwrap();
+    }
+    let stored = std::fs::read(path).unwrap();
+    assert_eq!(stored, written, "the format of {name} has changed");
+    stored
+}
+
+#[test]
+fn the_stored_entry_is_read() {
+    let stored = sample("entry-protocol-13", &entry().encode());
+    assert_eq!(Batch::decode(stored.into()), Ok(entry()));
+}
+
+#[test]
+fn the_stored_snapshot_is_read() {
+    let stored = sample("machine-version-10", &machine().encode());
+    let machine = Machine::decode(&stored).unwrap();
+    let proxy = machine.proxy(MOVED).unwrap();
+    let filter = proxy.content_filter().unwrap();
+    assert_eq!((stored[4], proxy.first_id()), (10, PROXY));
+    assert_eq!((proxy.types().filter(), proxy.filter_errors().count), (Some("total > 9"), 1));
+    assert_eq!(
+        (filter.revision, filter.watermark, filter.on_error),
+        (3, 7, OnFilterError::DeadLetter)
+    );
+    let outcomes = [Outcome::Skipped, Outcome::Filtered, Outcome::Skipped];
+    let recorded = [1, 2, 3].map(|seq| machine.recorded_outcome(proxy, seq));
+    assert_eq!(recorded, outcomes.map(RecordedOutcome::Known));
+}
