@@ -116,18 +116,18 @@ pub struct ProxySeek {
 /// time.
 pub(super) fn position(text: &str) -> Result<Start, String> {
     let text = text.trim();
-    if let Ok(seq) = text.parse() {
-        return Ok(Start::Seq(seq));
-    }
+    let invalid = || {
+        format!(
+            "'{text}' is not a position: use a sequence (17), a time (-10m, \
+             2027-01-31T12:00:00Z), all or new"
+        )
+    };
     let kind = text.split(':').next().unwrap_or_default().trim().to_ascii_lowercase();
     match kind.as_str() {
         "new" | "all" | "seq" | "time" => start(text),
-        _ => start(&format!("time:{text}")).map_err(|_| {
-            format!(
-                "'{text}' is not a position: use a sequence (17), a time (-10m, \
-                 2027-01-31T12:00:00Z), all or new"
-            )
-        }),
+        // `-5` is refused: it may mean the last five events, and as a time would be 5 ms ago.
+        _ if text.parse::<i128>().is_ok() => text.parse().map(Start::Seq).map_err(|_| invalid()),
+        _ => start(&format!("time:{text}")).map_err(|_| invalid()),
     }
 }
 
