@@ -21,7 +21,7 @@ use aqueduct::session;
 use aqueduct::storage::{self, Identity, LogStore, Opened, Owner, WriterMode};
 use aqueduct::transport::{Listener, Net, Reader, Writer, split};
 use aqueduct::types::{Code, NodeId, Rejection, limits};
-use aqueduct::wire::{Greeting, Hello, Service, Welcome};
+use aqueduct::wire::{Greeting, Hello, PROTOCOL_VERSION, Service, Welcome};
 
 use super::env::SimEnv;
 use super::net::SimNet;
@@ -281,7 +281,7 @@ impl ConnectionHandler {
             leader: self.0.replica.leadership().peek().tenure.is_some(),
             event_bytes_max: self.0.sessions.event_bytes_max as u32,
             lane_in_flight_max: limits::LANE_IN_FLIGHT_MAX as u32,
-            newest: 1,
+            newest: PROTOCOL_VERSION,
         };
         connection.writer.write([Greeting::Welcome(welcome).encode().into()]).await.ok()?;
         Some(connection)
