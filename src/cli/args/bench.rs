@@ -3,7 +3,7 @@
 use clap::{Args, Subcommand, ValueEnum};
 
 use crate::cli::support::values;
-use crate::types::{Name, QosChange};
+use crate::types::{Name, QosSetting};
 
 #[derive(Debug, Subcommand)]
 pub enum Bench {
@@ -23,6 +23,62 @@ pub enum Bench {
     Fanout(BenchFanout),
     /// Measure the creation time, memory and CPU use of many idle channels
     Channels(BenchChannels),
+    /// Measure what filters cost, as ratios to the same work without them
+    Filters(BenchFilters),
+}
+
+/// What the events of a benchmark contain, and the filter that selects them.
+#[derive(Debug, Clone, Default, Args)]
+pub struct BenchContent {
+    /// Select events by this filter, such as "region = 'eu'"; implies --attributes. With `publish`
+    /// each of the --proxies has it (there is at least one), and {n} in it is the proxy's number.
+    #[arg(long, value_name = "EXPR", allow_hyphen_values = true)]
+    pub filter: Option<String>,
+    /// Give events these attributes, whose values repeat in order: region ('eu', 'uk', 'us', 'jp'),
+    /// tier (always 'gold'), customer ('c0' to 'c999') and number (0 to 999). The time then includes
+    /// the filtering, so use this flag for the run to compare a --filter with.
+    #[arg(long)]
+    pub attributes: bool,
+    /// Make the bodies JSON, with data.region, data.customer, data.items[N].sku (as many items as
+    /// fit in --size) and, at the end, data.total (0.5 to 999.5); implies --attributes.
+    #[arg(long)]
+    pub json: bool,
+}
+
+#[derive(Debug, Args)]
+pub struct BenchFilters {
+    /// Number of nodes of the temporary local clusters [default: 3].
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=9))]
+    pub spawn: Option<u64>,
+    /// Comparisons to run [default: all].
+    #[arg(long, value_enum, ignore_case = true, value_name = "ROW,...", value_delimiter = ',')]
+    pub rows: Vec<FilterRow>,
+    /// How often to measure each side. The sides take turns, and the ratio is that of their medians.
+    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=1000))]
+    pub rounds: u32,
+    /// Multiply the numbers of events by this factor, from 0.0001 to 10.
+    #[arg(long, default_value_t = 1.0, value_name = "FACTOR", value_parser = scale)]
+    pub scale: f64,
+}
+
+fn scale(text: &str) -> Result<f64, String> {
+    let factor = text.trim().parse().ok().filter(|factor| (0.0001..=10.0).contains(factor));
+    factor.ok_or_else(|| "write a number from 0.0001 to 10, such as 0.1".into())
+}
+
+/// A comparison of `bench filters`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub enum FilterRow {
+    /// Consume 500,000 events through a filter of two attributes that all pass.
+    Attributes,
+    /// Consume 200,000 events through a filter that reads the end of a JSON body of 1 KiB.
+    Json,
+    /// Publish 200,000 events to 1,000 proxies that select by customer, or else by type.
+    Proxies,
+    /// Time the first delivery after a leader kill, with 1,000,000 events pending.
+    Failover,
+    /// Apply a new filter that every fourth event passes to 200,000 and to 2,000,000 events.
+    Backlog,
 }
 
 /// The cluster, channel and event size of a benchmark.
@@ -41,7 +97,7 @@ pub struct BenchTarget {
 }
 
 /// When a benchmark stops.
-#[derive(Debug, Clone, Args)]
+#[derive(Debug, Clone, Default, Args)]
 pub struct BenchLength {
     /// Stop after N events instead of after --seconds.
     #[arg(long, value_name = "N", conflicts_with = "seconds")]
@@ -72,6 +128,8 @@ pub struct BenchPublish {
     /// Subscribe each proxy to one of the types instead of to all.
     #[arg(long, requires = "types", requires = "proxies")]
     pub pick: bool,
+    #[command(flatten)]
+    pub content: BenchContent,
 }
 
 #[derive(Debug, Args)]
@@ -103,6 +161,8 @@ pub struct BenchConsume {
     pub batch: u32,
     #[command(flatten)]
     pub order: BenchOrder,
+    #[command(flatten)]
+    pub content: BenchContent,
 }
 
 /// Event priorities and timeouts, and the consumer's QoS, which may order by them.
@@ -116,7 +176,7 @@ pub struct BenchOrder {
     pub timeouts: u16,
     /// Set a QoS property of the consumer, such as order_policy=priority; repeatable.
     #[arg(long = "qos", value_name = "PROPERTY=VALUE", value_delimiter = ',', value_parser = values::property_value)]
-    pub qos: Vec<QosChange>,
+    pub qos: Vec<QosSetting>,
 }
 
 /// How events reach a consumer.
@@ -151,6 +211,8 @@ pub struct BenchLatency {
     /// Consume from these nodes of another cluster, to which a bridge forwards the channel.
     #[arg(long, value_name = "ADDR,...", value_delimiter = ',', value_parser = values::server)]
     pub across: Vec<String>,
+    #[command(flatten)]
+    pub content: BenchContent,
 }
 
 #[derive(Debug, Args)]

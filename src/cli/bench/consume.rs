@@ -7,42 +7,99 @@ use indicatif::ProgressBar;
 
 use super::figures::Figures;
 use super::harness::{BenchCluster, consumer, mixed, progress};
-use super::publish::open;
+use super::publish::{create_proxy, open};
+use super::selection::{Selection, until_settled};
 use crate::cli::args::{BenchConsume, BenchMode, BenchOrder, BenchTarget, Common};
 use crate::cli::support::exit::Failure;
 use crate::cli::support::{connect, values};
 use crate::client::{Client, Settler, SubscribeOptions, Subscriber};
-use crate::types::{Level, Name, Property, Rejection, Start, limits};
+use crate::types::{EventBytes, Level, Name, Property, Rejection, Start, Subscription, limits};
 
 /// How long one fetch waits for events.
 const PULL_WAIT: Duration = Duration::from_millis(500);
 
 /// Measures consuming.
 pub async fn run(common: &Common, flags: &BenchConsume) -> Result<Figures, Failure> {
+    flags.content.check()?;
     let bench = BenchCluster::new(common, &flags.target).await?;
-    let in_flight = flags.inflight.map(|most| u64::from(most.clamp(1, limits::CREDIT_EVENTS_MAX)));
-    let changes = values::with_flags(&flags.order.qos, [(Property::MaxInFlight, in_flight)]);
+    let (channel, mut options) = (&flags.target.channel, options(flags)?);
     let time_limit = match flags.seconds {
         Some(value) => connect::seconds("--seconds", value)?,
         None => Duration::MAX,
     };
-    let options = SubscribeOptions {
-        from: Start::New,
-        credit_events: limits::CREDIT_EVENTS_MAX,
-        credit_bytes: limits::CREDIT_BYTES_MAX,
-        ..consumer(values::qos(Level::Proxy, &changes)?)?
-    };
-    let client = bench.client().await?;
-    // Created before the events, so that it is offered each of them.
-    drop(client.puller(flags.target.channel.clone(), options.clone()).await?);
-    let fill = || fill_with(&client, &flags.target, flags.count, &flags.order);
+    let events = flags.content.events(mixed(flags.target.size, &flags.order)?)?;
+    let subscriptions = std::slice::from_ref(&options.types);
+    let selection = Selection::of(&bench, channel, (&events, flags.count), subscriptions).await?;
+    let (client, admin) = (bench.client().await?, connect::admin(&bench.common)?);
+    // A proxy filters events as they arrive, which must not happen before the timing starts. So
+    // another proxy keeps the backlog until the consumer's is created.
+    let mut keeper = None;
+    if flags.content.has_attributes() && !flags.live {
+        keeper = Some(create_proxy(&admin, channel, Start::New, Subscription::default()).await?);
+        options.from = Start::Seq(admin.channel(channel).await?.value.last_seq + 1);
+    } else {
+        // Created before the events, so that it is offered each of them.
+        drop(client.puller(channel.clone(), options.clone()).await?);
+    }
+    let fill = || fill_from(&client, channel, &events, flags.count);
     if !flags.live {
         fill().await?;
     }
 
-    let bar = progress(Some(flags.count));
+    let expected = selection.among(flags.count);
+    let bar = progress(Some(expected));
     let meter = bench.meter();
     let started = Instant::now();
+    if keeper.is_some() {
+        drop(client.puller(channel.clone(), options.clone()).await?);
+    }
+    let tasks = start_consumers(&bench, flags, &options, &bar).await?;
+    let drained = async {
+        let filled = async { if flags.live { fill().await } else { Ok(()) } };
+        let consumed = async { Ok(until_confirmed(&bar, expected, &tasks).await) };
+        let ((), confirmed) = tokio::try_join!(filled, consumed)?;
+        if confirmed == expected && expected < flags.count {
+            until_settled(&admin, (channel, options.name.as_slice()), 0, &mut || ()).await?;
+        }
+        Ok::<u64, Failure>(expected - confirmed)
+    };
+    let missing = tokio::time::timeout(time_limit, drained).await.unwrap_or(Ok(0))?;
+    let (elapsed, confirmed) = (started.elapsed(), bar.position().min(flags.count));
+    tasks.iter().for_each(|task| task.abort());
+    bar.finish_and_clear();
+    let used = meter.map(|meter| meter.stop());
+    let (mut settled, mut passed) = (confirmed, None);
+    if flags.content.filter.is_some() {
+        let proxies = admin.channel(channel).await?.value.proxies;
+        let ours = proxies.iter().find(|proxy| Some(&proxy.name) == options.name.as_ref());
+        (settled, passed) = (confirmed + ours.map_or(0, |proxy| proxy.filtered), Some(confirmed));
+    }
+    if let Some(keeper) = keeper {
+        admin.remove_proxy(channel, &keeper).await?;
+    }
+    Ok(Figures { errors: missing, passed, ..Figures::of("consume", settled, elapsed).costs(used) })
+}
+
+/// The options of the consumer.
+fn options(flags: &BenchConsume) -> Result<SubscribeOptions, Failure> {
+    let in_flight = flags.inflight.map(|most| u64::from(most.clamp(1, limits::CREDIT_EVENTS_MAX)));
+    let changes = values::with_flags(&flags.order.qos, [(Property::MaxInFlight, in_flight)]);
+    Ok(SubscribeOptions {
+        from: Start::New,
+        types: flags.content.subscription(Subscription::default(), 0),
+        credit_events: limits::CREDIT_EVENTS_MAX,
+        credit_bytes: limits::CREDIT_BYTES_MAX,
+        ..consumer(values::qos(Level::Proxy, &changes)?)?
+    })
+}
+
+/// Starts a task for each connection.
+async fn start_consumers(
+    bench: &BenchCluster,
+    flags: &BenchConsume,
+    options: &SubscribeOptions,
+    bar: &ProgressBar,
+) -> Result<Vec<tokio::task::JoinHandle<Result<(), Rejection>>>, Failure> {
     let mut tasks = Vec::new();
     for _ in 0..flags.connections.max(1) {
         let (client, channel) = (bench.client().await?, flags.target.channel.clone());
@@ -55,18 +112,7 @@ pub async fn run(common: &Common, flags: &BenchConsume) -> Result<Figures, Failu
             }
         }));
     }
-    let filled = async { if flags.live { fill().await } else { Ok(()) } };
-    let consumed = async { Ok(until_confirmed(&bar, flags.count, &tasks).await) };
-    let drained = async { tokio::try_join!(filled, consumed).map(|((), confirmed)| confirmed) };
-    let drained = tokio::time::timeout(time_limit, drained).await;
-    let in_time = drained.is_ok();
-    let confirmed = drained.unwrap_or_else(|_| Ok(bar.position().min(flags.count)))?;
-    let elapsed = started.elapsed();
-    tasks.iter().for_each(|task| task.abort());
-    bar.finish_and_clear();
-    let mut figures = Figures::of("consume", confirmed, elapsed).costs(meter.map(|m| m.stop()));
-    figures.errors = if in_time { flags.count - confirmed } else { 0 };
-    Ok(figures)
+    Ok(tasks)
 }
 
 /// Puts `count` events into the channel.
@@ -81,9 +127,18 @@ pub async fn fill_with(
     count: u64,
     order: &BenchOrder,
 ) -> Result<(), Failure> {
-    let lane = open(client, &target.channel, limits::LANE_IN_FLIGHT_MAX).await?;
-    let supply =
-        lane.publish_many(mixed(target.size, order)?.into_iter().cycle().take(count as usize));
+    fill_from(client, &target.channel, &mixed(target.size, order)?, count).await
+}
+
+/// Puts `count` events into the channel, cycling through `events`.
+pub async fn fill_from(
+    client: &Client,
+    channel: &Name,
+    events: &[EventBytes],
+    count: u64,
+) -> Result<(), Failure> {
+    let lane = open(client, channel, limits::LANE_IN_FLIGHT_MAX).await?;
+    let supply = lane.publish_many(events.iter().cycle().take(count as usize).cloned());
     let answers = async {
         let mut answered = 0;
         while answered < count {

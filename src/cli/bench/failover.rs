@@ -81,7 +81,7 @@ pub async fn run(common: &Common, flags: &BenchFailover) -> Result<Figures, Fail
 }
 
 /// Kills or freezes the leader. Returns the time of the signal.
-async fn disable_leader(
+pub async fn disable_leader(
     bench: &mut BenchCluster,
     leader: u64,
     by: LossBy,
@@ -130,7 +130,7 @@ async fn publish(lane: &Publisher, event: &EventBytes) -> Result<(), Failure> {
 }
 
 /// Restarts or continues the former leader.
-async fn restore_node(bench: &mut BenchCluster, node: u64, by: LossBy) -> Result<(), Failure> {
+pub async fn restore_node(bench: &mut BenchCluster, node: u64, by: LossBy) -> Result<(), Failure> {
     match by {
         LossBy::Kill => self::node(bench, node)?.restart().await?,
         LossBy::Pause => self::node(bench, node)?.signal(Signal::CONT)?,

@@ -40,6 +40,9 @@ pub struct Figures {
     pub delivery_ms: Vec<u64>,
     /// From the first attach until each waiting consumer had its first event.
     pub attach_ms: Option<u64>,
+    /// With --filter: the events that passed, summed over the consumers.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub passed: Option<u64>,
     #[serde(flatten)]
     pub backlog: Option<Backlog>,
     #[serde(flatten)]
@@ -110,6 +113,9 @@ impl Figures {
         )];
         if let (Some(p50), Some(p99), Some(max)) = (self.p50_ms, self.p99_ms, self.max_ms) {
             lines.push(format!("latency   p50 {p50:.2} ms   p99 {p99:.2} ms   max {max:.2} ms"));
+        }
+        if let Some(passed) = self.passed {
+            lines.push(format!("filter    {} passed", output::count(passed)));
         }
         if !self.failover_ms.is_empty() {
             lines.push(format!("failover  {}", output::millis(&self.failover_ms)));

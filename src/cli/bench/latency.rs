@@ -5,32 +5,39 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
+use super::content::STAMP_BYTES;
 use super::figures::{Figures, histogram, record};
-use super::harness::{BenchCluster, consumer, progress};
+use super::harness::{BenchCluster, consumer, event, progress};
 use super::publish::open;
-use crate::cli::args::{BenchLatency, Common};
+use super::selection::Selection;
+use crate::cli::args::{BenchContent, BenchLatency, Common};
 use crate::cli::support::connect;
 use crate::cli::support::exit::Failure;
-use crate::client::{Publisher, Subscriber};
-use crate::types::{Event, Qos, limits};
+use crate::client::{Publisher, SubscribeOptions, Subscriber};
+use crate::types::{Event, EventBytes, Qos, Subscription, limits};
 
 /// How long an event may take to arrive.
 const TAIL: Duration = Duration::from_secs(10);
 /// How often the consumer checks whether more events are to come.
 const POLL_EVERY: Duration = Duration::from_millis(100);
 const FOR_EVER: Duration = Duration::from_secs(86_400);
-/// Length of the publish timestamp at the start of each body.
-const STAMP_BYTES: usize = 8;
 
 /// Measures latency.
 pub async fn run(common: &Common, flags: &BenchLatency) -> Result<Figures, Failure> {
+    flags.content.check()?;
+    let rate = flags.rate.max(1);
+    let seconds = flags.count.map_or(flags.seconds, |count| count as f64 / rate as f64);
+    let seconds = seconds.clamp(0.1, 86_400.0);
+    let total = flags.count.unwrap_or((seconds * rate as f64) as u64).max(1);
     let bench = BenchCluster::new(common, &flags.target).await?;
+    let types = flags.content.subscription(Subscription::default(), 0);
+    let supply = Arc::new(Supply::new(&bench, flags, &types, total).await?);
     let sender = bench.client().await?;
     let receiver = match &flags.across[..] {
         [] => bench.client().await?,
         far => connect::client(&Common { servers: far.to_vec(), ..common.clone() }).await?,
     };
-    let options = consumer(Qos::default())?;
+    let options = SubscribeOptions { types, ..consumer(Qos::default())? };
     let subscriber = receiver.subscribe(flags.target.channel.clone(), options).await?;
     let window = (flags.inflight / flags.connections as usize).clamp(1, limits::LANE_IN_FLIGHT_MAX);
     let mut lanes = vec![open(&sender, &flags.target.channel, window).await?];
@@ -38,24 +45,17 @@ pub async fn run(common: &Common, flags: &BenchLatency) -> Result<Figures, Failu
         lanes.push(open(&bench.client().await?, &flags.target.channel, window).await?);
     }
 
-    let rate = flags.rate.max(1);
-    let seconds = flags.count.map_or(flags.seconds, |count| count as f64 / rate as f64);
-    let seconds = seconds.clamp(0.1, 86_400.0);
-    let total = flags.count.unwrap_or((seconds * rate as f64) as u64).max(1);
-    let bar = progress(Some(total));
+    let bar = progress(Some(supply.selection.among(total)));
     let meter = bench.meter();
     let base = Instant::now();
-    let size = flags.target.size.max(STAMP_BYTES);
-    let supply =
-        Arc::new(Supply { given: AtomicU64::new(0), open: AtomicU64::new(flags.connections) });
     // With too small a window, events are late, and those still unsent at the end are skipped.
     let until = base + flags.count.map_or(Duration::from_secs_f64(seconds), |_| FOR_EVER);
     let supplies: Vec<_> = (0..)
         .zip(lanes)
         .map(|(first, lane)| {
-            let due = move |n| base + Duration::from_nanos(n * 1_000_000_000 / rate);
+            let due = move |n| (n, base + Duration::from_nanos(n * 1_000_000_000 / rate));
             let mine = (first..total).step_by(flags.connections as usize).map(due);
-            tokio::spawn(supply.clone().run(lane, (base, until), mine, size))
+            tokio::spawn(supply.clone().run(lane, (base, until), mine))
         })
         .collect();
     let latencies = arrivals(subscriber, base, &supply, &bar).await;
@@ -67,37 +67,59 @@ pub async fn run(common: &Common, flags: &BenchLatency) -> Result<Figures, Failu
         .latencies(&latencies)
         .costs(meter.map(|m| m.stop()));
     figures.errors = supply.given.load(Relaxed).saturating_sub(latencies.len());
+    figures.passed = flags.content.filter.as_ref().map(|_| latencies.len());
     Ok(figures)
 }
 
-/// Publishing progress over all connections.
+/// The events to publish, and the progress over all connections.
 struct Supply {
+    content: BenchContent,
+    cycle: Vec<Event>,
+    selection: Selection,
+    /// Published events that pass the filter.
     given: AtomicU64,
     /// Connections that are still publishing.
     open: AtomicU64,
 }
 
 impl Supply {
-    /// Publishes an event at each of `times`, but none after `until`. Each carries its send time.
+    async fn new(
+        bench: &BenchCluster,
+        flags: &BenchLatency,
+        types: &Subscription,
+        total: u64,
+    ) -> Result<Supply, Failure> {
+        let events = flags.content.events(vec![event(flags.target.size.max(STAMP_BYTES))?])?;
+        let (channel, types) = (&flags.target.channel, std::slice::from_ref(types));
+        let cycle: Result<_, _> = events.iter().map(EventBytes::decode).collect();
+        Ok(Supply {
+            content: flags.content.clone(),
+            cycle: cycle.map_err(anyhow::Error::from)?,
+            selection: Selection::of(bench, channel, (&events, total), types).await?,
+            given: AtomicU64::new(0),
+            open: AtomicU64::new(flags.connections),
+        })
+    }
+
+    /// Publishes each numbered event at its time, but none after `until`. Each carries its send time.
     async fn run(
         self: Arc<Supply>,
         lane: Publisher,
         (base, until): (Instant, Instant),
-        times: impl Iterator<Item = Instant>,
-        size: usize,
+        times: impl Iterator<Item = (u64, Instant)>,
     ) {
         let answers = async { while lane.acks().await.is_some() {} };
         let events = async {
-            for due in times {
+            for (n, due) in times {
+                let event = self.cycle[n as usize % self.cycle.len()].clone();
+                let mut body = event.body.to_vec();
                 tokio::time::sleep_until(due.into()).await;
-                let mut body = vec![0u8; size];
-                let now = base.elapsed().as_nanos() as u64;
-                body[..STAMP_BYTES].copy_from_slice(&now.to_le_bytes());
-                let Ok(event) = Event::of_body(body).encode() else { break };
+                self.content.stamp(&mut body, base.elapsed().as_nanos() as u64);
+                let Ok(event) = (Event { body: body.into(), ..event }).encode() else { break };
                 if Instant::now() > until || lane.publish_many([event]).await.is_err() {
                     break;
                 }
-                self.given.fetch_add(1, Relaxed);
+                self.given.fetch_add(self.selection.at(n), Relaxed);
             }
             self.open.fetch_sub(1, Relaxed);
         };
@@ -120,13 +142,17 @@ async fn arrivals(
     let (mut latencies, mut last) = (histogram(), Instant::now());
     while !supply.is_over(latencies.len()) && last.elapsed() < TAIL {
         let batch = tokio::time::timeout(POLL_EVERY, subscriber.next_batch()).await;
-        let Ok(batch) = batch else { continue };
+        let Ok(batch) = batch else {
+            // A filter may pass nothing for longer than the tail.
+            if supply.content.filter.is_some() && latencies.len() >= supply.given.load(Relaxed) {
+                last = Instant::now();
+            }
+            continue;
+        };
         let (batch, now) = (batch?, base.elapsed().as_nanos() as u64);
         for delivery in batch.iter().filter(|d| d.delivery == 1) {
-            let body = delivery.event.body();
-            let Some(stamp) = body.first_chunk::<STAMP_BYTES>() else { continue };
-            let took = now.saturating_sub(u64::from_le_bytes(*stamp));
-            record(&mut latencies, Duration::from_nanos(took), 1);
+            let Some(stamp) = supply.content.stamp_of(&delivery.event.body()) else { continue };
+            record(&mut latencies, Duration::from_nanos(now.saturating_sub(stamp)), 1);
         }
         last = Instant::now();
         bar.set_position(latencies.len());

@@ -7,14 +7,17 @@ mod backlog;
 mod catch_up;
 mod channels;
 mod consume;
+mod content;
 mod details;
 mod failover;
 mod fanout;
 mod figures;
+mod filters;
 mod harness;
 mod latency;
 mod meter;
 mod publish;
+mod selection;
 mod waiting;
 
 use futures::FutureExt;
@@ -36,6 +39,7 @@ pub async fn run(common: &Common, command: &Bench) -> Result<Exit, Failure> {
         Bench::CatchUp(flags) => catch_up::run(common, flags).boxed_local(),
         Bench::Fanout(flags) => fanout::run(common, flags).boxed_local(),
         Bench::Channels(flags) => channels::run(common, flags).boxed_local(),
+        Bench::Filters(flags) => return filters::run(common, flags).boxed_local().await,
     };
     let figures = running.await?;
     output::result(common.output, &figures, Figures::table);

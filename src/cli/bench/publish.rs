@@ -6,24 +6,30 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
+use futures::future::try_join_all;
 use hdrhistogram::Histogram;
 use indicatif::ProgressBar;
 
 use super::figures::{Figures, histogram, record};
 use super::harness::{BenchCluster, CONSUMER_EXPIRY_MS, event, progress};
+use super::selection::{Selection, until_settled};
 use crate::cli::args::{BenchPublish, BenchTarget, Common};
 use crate::cli::support::connect;
 use crate::cli::support::exit::Failure;
 use crate::client::{
     AckRange, AdminClient, Client, LaneChoice, PublishOptions, PublishOutcome, Publisher,
 };
-use crate::types::{Event, EventBytes, Header, Name, Property, Start, TypePattern, limits};
+use crate::types::{
+    Event, EventBytes, Header, Name, Property, Start, Subscription, TypePattern, limits,
+};
 use crate::wire::admin::{ProxySpec, qos_spec};
 
 /// The domain of typed events.
 const DOMAIN: &str = "bench";
 /// The default duration.
 const SECONDS: f64 = 10.0;
+/// Proxies that are created concurrently.
+const CREATED_AT_ONCE: usize = 16;
 
 /// When to stop.
 struct Goal {
@@ -50,17 +56,40 @@ const RUN_SECONDS_MAX: f64 = 86_400.0;
 
 /// Measures publishing.
 pub async fn run(common: &Common, flags: &BenchPublish) -> Result<Figures, Failure> {
+    flags.content.check()?;
     let bench = BenchCluster::new(common, &flags.target).await?;
+    let (figures, proxies) = measure(&bench, flags).await?;
+    let admin = connect::admin(&bench.common)?;
+    for proxy in &proxies {
+        admin.remove_proxy(&flags.target.channel, proxy).await?;
+    }
+    Ok(figures)
+}
+
+/// Measures publishing to an existing channel. If events have attributes, the time runs until the
+/// proxies have settled the events that they do not select. Also returns the proxies, which the
+/// caller removes.
+pub async fn measure(
+    bench: &BenchCluster,
+    flags: &BenchPublish,
+) -> Result<(Figures, Vec<Name>), Failure> {
+    let channel = &flags.target.channel;
     let connections = flags.connections.max(1);
     let window = (flags.inflight / connections).clamp(1, limits::LANE_IN_FLIGHT_MAX);
     let mut lanes = Vec::new();
     for _ in 0..connections {
-        lanes.push(open(&bench.client().await?, &flags.target.channel, window).await?);
+        lanes.push(open(&bench.client().await?, channel, window).await?);
     }
-    let events = events(flags)?;
+    let events: Arc<[EventBytes]> = flags.content.events(events(flags)?)?.into();
+    let subscriptions = subscriptions(flags)?;
+    let cycle = (&*events, flags.length.count.unwrap_or(u64::MAX));
+    let selection = match flags.content.has_attributes() {
+        true => Some(Selection::of(bench, channel, cycle, &subscriptions).await?),
+        false => None,
+    };
     let seconds = flags.length.seconds.or(flags.length.count.is_none().then_some(SECONDS));
     let admin = connect::admin(&bench.common)?;
-    let proxies = create_proxies(&admin, flags).await?;
+    let proxies = create_proxies(&admin, channel, &subscriptions).await?;
     let bar = progress(flags.length.count);
     let meter = bench.meter();
     let started = Instant::now();
@@ -74,26 +103,30 @@ pub async fn run(common: &Common, flags: &BenchPublish) -> Result<Figures, Failu
             tokio::spawn(closed_loop(lane, events.clone(), window, goal.clone(), bar.clone()))
         })
         .collect();
-    let (mut latencies, mut errors) = (histogram(), 0);
+    let (mut latencies, mut errors, mut selected) = (histogram(), 0, 0);
     for task in tasks {
         let outcome = task.await.map_err(anyhow::Error::from)?;
         errors += outcome.errors;
+        selected += selection.as_ref().map_or(0, |s| s.among(outcome.latencies.len()));
         latencies.add(&outcome.latencies).map_err(anyhow::Error::from)?;
+    }
+    // After an error it is not known which events were accepted.
+    if selection.is_some() && errors == 0 {
+        let reports = until_settled(&admin, (channel, &proxies), selected, &mut || ()).await?;
+        selected = reports.iter().map(|report| report.pending).sum();
     }
     let elapsed = started.elapsed();
     bar.finish_and_clear();
     let costs = meter.map(|meter| meter.stop());
-    for proxy in &proxies {
-        admin.remove_proxy(&flags.target.channel, proxy).await?;
-    }
     let mut figures =
         Figures::of("publish", latencies.len(), elapsed).latencies(&latencies).costs(costs);
     figures.errors = errors;
-    Ok(figures)
+    figures.passed = flags.content.filter.as_ref().map(|_| selected);
+    Ok((figures, proxies))
 }
 
-/// The events to cycle through.
-fn events(flags: &BenchPublish) -> Result<Arc<[EventBytes]>, Failure> {
+/// An event of each type.
+fn events(flags: &BenchPublish) -> Result<Vec<EventBytes>, Failure> {
     let plain = event(flags.target.size)?;
     if flags.types == 0 {
         return Ok([plain].into());
@@ -104,30 +137,50 @@ fn events(flags: &BenchPublish) -> Result<Arc<[EventBytes]>, Failure> {
         Event { header, ..Event::of_body(plain.body()) }.encode()
     };
     let events: Result<Vec<EventBytes>, _> = (0..flags.types).map(typed).collect();
-    Ok(events.map_err(anyhow::Error::from)?.into())
+    Ok(events.map_err(anyhow::Error::from)?)
 }
 
-/// Creates the `--proxies` durable proxies, without clients.
-async fn create_proxies(admin: &AdminClient, flags: &BenchPublish) -> Result<Vec<Name>, Failure> {
-    let (run, mut names) = (fastrand::u32(..), Vec::new());
-    // The proxies expire by themselves if this run is interrupted.
-    let expiry = CONSUMER_EXPIRY_MS + RUN_SECONDS_MAX as i64 * 1000;
-    for number in 0..flags.proxies {
-        let name = Name::new(format!("bench-{run:08x}-{number}")).map_err(anyhow::Error::from)?;
+/// The subscription of each proxy.
+fn subscriptions(flags: &BenchPublish) -> Result<Vec<Subscription>, Failure> {
+    let subscription = |number: u64| {
         let pattern = format!("{DOMAIN}::type-{}", number % flags.types.max(1));
         let wanted: Option<TypePattern> =
             flags.pick.then(|| pattern.parse()).transpose().map_err(anyhow::Error::from)?;
-        let spec = ProxySpec {
-            name: name.clone(),
-            start: Start::New,
-            admin: None,
-            qos: qos_spec(&[(Property::InactivityExpiry, Some(expiry))]),
-            types: wanted.into_iter().collect(),
-        };
-        admin.create_proxy(&flags.target.channel, &spec).await?;
-        names.push(name);
+        Ok(flags.content.subscription(wanted.into_iter().collect(), number))
+    };
+    (0..flags.proxies.max(flags.content.filter.is_some().into())).map(subscription).collect()
+}
+
+/// Creates a durable proxy for each subscription, without clients.
+async fn create_proxies(
+    admin: &AdminClient,
+    channel: &Name,
+    subscriptions: &[Subscription],
+) -> Result<Vec<Name>, Failure> {
+    let mut names = Vec::new();
+    for some in subscriptions.chunks(CREATED_AT_ONCE) {
+        let each = some.iter().map(|types| create_proxy(admin, channel, Start::New, types.clone()));
+        names.extend(try_join_all(each).await?);
     }
     Ok(names)
+}
+
+/// Creates a durable proxy with a unique name.
+pub async fn create_proxy(
+    admin: &AdminClient,
+    channel: &Name,
+    start: Start,
+    types: Subscription,
+) -> Result<Name, Failure> {
+    let name = Name::new(format!("bench-{:016x}", fastrand::u64(..)));
+    let name = name.map_err(anyhow::Error::from)?;
+    // The proxy expires by itself if this run is interrupted.
+    let expiry = CONSUMER_EXPIRY_MS + RUN_SECONDS_MAX as i64 * 1000;
+    let qos = qos_spec(&[(Property::InactivityExpiry, Some(expiry))]);
+    admin
+        .create_proxy(channel, &ProxySpec { name: name.clone(), start, admin: None, qos, types })
+        .await?;
+    Ok(name)
 }
 
 /// Opens a lane for bulk publishing.
