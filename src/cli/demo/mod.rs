@@ -1,9 +1,10 @@
 //! `demo`: publishes and consumes on a local cluster while its leader is killed.
 //!
-//! By default it runs three node processes, a supplier at a steady rate, and two durable consumers,
-//! one push and one pull. Leaders are killed with SIGKILL and restarted. At the end, every
-//! acknowledged event must have reached both consumers and the nodes' states must be equal. A
-//! second channel shows priority order and dead letters (`alerts`).
+//! By default it runs three node processes, a supplier at a steady rate, and three durable
+//! consumers: one push, one pull, and one with a filter. Leaders are killed with SIGKILL and
+//! restarted. At the end, every acknowledged event must have reached the first two, exactly the
+//! matching ones the third, and the nodes' states must be equal. A second channel shows priority
+//! order and dead letters (`alerts`).
 
 mod alerts;
 mod global;
@@ -16,8 +17,8 @@ use std::time::{Duration, Instant};
 use tokio::sync::watch;
 
 use self::alerts::AlertReport;
-use self::tally::Report;
-use self::traffic::{Outage, PULL, PUSH, Plan, SharedTally};
+use self::tally::{FilterReport, Report};
+use self::traffic::{FILTERED, Outage, PULL, PUSH, Plan, SharedTally};
 use self::view::{View, ViewState};
 use super::args::{Common, Demo};
 use super::local::{LocalCluster, Outlives};
@@ -25,7 +26,7 @@ use super::support::connect;
 use super::support::exit::{Exit, Failure};
 use super::support::output;
 use crate::client::{Client, LaneChoice, Options, SubscribeOptions};
-use crate::types::{Name, Start};
+use crate::types::{Name, Start, Subscription};
 
 /// Refresh interval of the view.
 const REFRESH_EVERY: Duration = Duration::from_secs(1);
@@ -75,11 +76,15 @@ async fn run_scenario(
     };
     let subscriber = client.subscribe(channel.clone(), consumer(PUSH)?).await?;
     let puller = client.puller(channel.clone(), consumer(PULL)?).await?;
+    let types = Subscription::default().with_filter(Some(&traffic::filter()));
+    let options = SubscribeOptions { types, ..consumer(FILTERED)? };
+    let reviewer = client.subscribe(channel.clone(), options).await?;
     let lane = client.publisher(channel, LaneChoice::Fresh).await?;
     alerts::publish(common, &client).await?;
 
     let (stop, stopped) = watch::channel(false);
-    let pushed = tokio::spawn(traffic::consume_pushed(subscriber, tally.clone()));
+    let pushed = tokio::spawn(traffic::consume_pushed(subscriber, PUSH, tally.clone()));
+    let reviewed = tokio::spawn(traffic::consume_pushed(reviewer, FILTERED, tally.clone()));
     let pulled = tokio::spawn(traffic::consume_pulled(puller, tally.clone()));
     let plan = Plan { rate: flags.rate, side: None };
     let supply = traffic::supply(lane, plan, tally.clone(), outage.clone(), stopped);
@@ -100,6 +105,7 @@ async fn run_scenario(
     let audit_equal = context.drain_and_audit().await;
     pushed.abort();
     pulled.abort();
+    reviewed.abort();
     let alerts = alerts::consume(&client).await?;
     let report = tally.lock().report(audit_equal, alerts, cluster.servers());
     Ok(report)
@@ -225,12 +231,14 @@ fn print(common: &Common, report: &Report, passed: bool) {
         times => format!(", next ack after {}", output::millis(times)),
     };
     output::say(format_args!(
-        "\nacknowledged        {}\ndelivered           {}\nlost                {}\n\
+        "\nacknowledged        {}\ndelivered           {}\nwith a filter       {}\n\
+         lost                {}\n\
          duplicates          {} ({} of them unmarked)\nrefused, unknown    {}, {}\n\
          leaders killed      {}{}\nnodes' states       {}\n\
          alerts by priority  {}\ndead letter         {}\n\n{}",
         output::count(report.acked),
         delivered.join(", "),
+        filtered(&report.filtered),
         report.lost,
         report.duplicates,
         report.unmarked_duplicates,
@@ -243,6 +251,16 @@ fn print(common: &Common, report: &Report, passed: bool) {
         report.alerts.dead_letter.as_deref().unwrap_or("NONE"),
         if passed { "PASSED: nothing acknowledged was lost" } else { "FAILED" },
     ));
+}
+
+/// What the consumer with the filter received, and whether that is right.
+fn filtered(report: &FilterReport) -> String {
+    let (delivered, filter) = (output::count(report.delivered), traffic::filter());
+    if report.is_exact() {
+        return format!("{FILTERED} {delivered}: exactly those with {filter}");
+    }
+    let (missing, unexpected) = (report.missing, report.unexpected);
+    format!("{FILTERED} {delivered}: {missing} MISSING and {unexpected} UNEXPECTED for {filter}")
 }
 
 /// How many alerts of each priority came, in the order in which they came.
@@ -269,6 +287,7 @@ fn say_what_to_try(cluster: &LocalCluster) {
          \n  aqueduct status\
          \n  aqueduct sub default --name me --from all --max 3\
          \n  aqueduct pub default 'hello'\
+         \n  aqueduct explain default 1\
          \n  aqueduct channel show alerts\
          \n  aqueduct audit\
          \n\nStop it with: kill {pids}   and remove {dir}",

@@ -49,6 +49,10 @@ pub struct Tally {
     pub unknown: u64,
     pub refused: u64,
     pub received: BTreeMap<String, Received>,
+    /// The acknowledged events that should pass the filter, by the supplier's own arithmetic.
+    pub matching: RoaringTreemap,
+    /// What the consumer with the filter received.
+    pub filtered: Received,
     pub kills: u64,
     pub failover_ms: Vec<u64>,
 }
@@ -71,7 +75,26 @@ pub struct Report {
     /// Whether all nodes have equal state and their ledgers add up.
     pub audit_equal: bool,
     pub alerts: AlertReport,
+    pub filtered: FilterReport,
     pub servers: Vec<String>,
+}
+
+/// What the consumer with the filter received; part of the closing report.
+#[derive(Debug, Serialize)]
+pub struct FilterReport {
+    /// Different events that it received.
+    pub delivered: u64,
+    /// Acknowledged events that match, and that it did not receive.
+    pub missing: u64,
+    /// Acknowledged events that do not match, and that it received.
+    pub unexpected: u64,
+}
+
+impl FilterReport {
+    /// Whether it received exactly the matching events.
+    pub fn is_exact(&self) -> bool {
+        self.missing == 0 && self.unexpected == 0
+    }
 }
 
 impl Tally {
@@ -86,23 +109,35 @@ impl Tally {
 
     /// Acknowledged events that have not reached a consumer yet, summed over consumers.
     pub fn missing(&self) -> u64 {
-        self.received.values().map(|r| (&self.acked - &r.seen).len()).sum()
+        let unfiltered: u64 = self.received.values().map(|r| (&self.acked - &r.seen).len()).sum();
+        unfiltered + self.filter_report().missing
+    }
+
+    fn filter_report(&self) -> FilterReport {
+        let seen = &self.filtered.seen;
+        FilterReport {
+            delivered: seen.len(),
+            missing: (&self.matching - seen).len(),
+            unexpected: ((seen & &self.acked) - &self.matching).len(),
+        }
     }
 
     /// The report on what happened so far.
     pub fn report(&self, audit_equal: bool, alerts: AlertReport, servers: Vec<String>) -> Report {
+        let consumers = || self.received.values().chain([&self.filtered]);
         Report {
             acked: self.acked(),
             unknown: self.unknown,
             refused: self.refused,
             delivered: self.received.iter().map(|(n, r)| (n.clone(), r.distinct())).collect(),
             lost: self.missing(),
-            duplicates: self.received.values().map(|r| r.duplicates).sum(),
-            unmarked_duplicates: self.received.values().map(|r| r.unmarked_duplicates).sum(),
+            duplicates: consumers().map(|r| r.duplicates).sum(),
+            unmarked_duplicates: consumers().map(|r| r.unmarked_duplicates).sum(),
             kills: self.kills,
             failover_ms: self.failover_ms.clone(),
             audit_equal,
             alerts,
+            filtered: self.filter_report(),
             servers,
         }
     }
@@ -110,7 +145,7 @@ impl Tally {
 
 impl Report {
     /// Whether nothing was lost, all requested kills happened, duplicates were marked, the nodes
-    /// agree and the alerts passed.
+    /// agree, and the alerts and the filter passed their checks.
     pub fn passed(&self, kills_asked: u64) -> bool {
         self.lost == 0
             && self.acked > 0
@@ -118,6 +153,7 @@ impl Report {
             && self.unmarked_duplicates == 0
             && self.audit_equal
             && self.alerts.passed()
+            && self.filtered.is_exact()
     }
 }
 
@@ -156,6 +192,17 @@ mod tests {
         tally.received.get_mut("b").unwrap().note(1, false);
         assert!(tally.report(true, alerts(), vec![]).passed(0));
         assert!(!tally.report(true, alerts(), vec![]).passed(1), "a kill that did not happen");
+    }
+
+    #[test]
+    fn the_filtered_consumer_must_get_exactly_the_matching_events() {
+        for (received, exact) in [(&[2][..], true), (&[], false), (&[2, 3], false)] {
+            let mut tally = Tally::default();
+            (1..=3).for_each(|seq| tally.ack(seq));
+            tally.matching.insert(2);
+            received.iter().for_each(|seq| tally.filtered.note(*seq, false));
+            assert_eq!(tally.report(true, alerts(), vec![]).passed(0), exact, "{received:?}");
+        }
     }
 
     #[test]

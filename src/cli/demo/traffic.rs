@@ -1,4 +1,4 @@
-//! The demo's supplier and its two durable consumers.
+//! The demo's supplier and its durable consumers.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -14,6 +14,15 @@ use crate::types::Event;
 pub const PUSH: &str = "billing";
 /// Name of the pull consumer.
 pub const PULL: &str = "archive";
+/// Name of the push consumer with a filter.
+pub const FILTERED: &str = "review";
+/// It receives the orders of a greater amount.
+const LARGE_AMOUNT: u64 = 900;
+
+/// The filter of [`FILTERED`].
+pub fn filter() -> String {
+    format!("data.amount > {LARGE_AMOUNT}")
+}
 
 /// Events per fetch, and the longest wait for the first.
 const FETCH: u32 = 256;
@@ -76,13 +85,16 @@ pub async fn supply(
             break;
         }
         let order = plan.order(n);
-        let body = format!("{{\"order\":{order},\"amount\":{}}}", n % 977);
+        let amount = n * 97 % 977;
+        let body = format!("{{\"order\":{order},\"amount\":{amount}}}");
         let Ok(event) = Event::of_body(body).encode() else { break };
         let sent = Instant::now();
         match lane.send(event).await {
             Ok(receipt) => {
                 let known = plan.side.map(|_| order);
-                answers.spawn(answer(receipt, known, sent, tally.clone(), outage.clone()));
+                // The global demo has no filtered consumer.
+                let matches = plan.side.is_none() && amount > LARGE_AMOUNT;
+                answers.spawn(answer(receipt, known, matches, sent, tally.clone(), outage.clone()));
             }
             Err(error) => count_error(&tally, &error),
         }
@@ -94,6 +106,7 @@ pub async fn supply(
 async fn answer(
     receipt: Receipt,
     order: Option<u64>,
+    matches: bool,
     sent: Instant,
     tally: SharedTally,
     outage: Outage,
@@ -101,6 +114,9 @@ async fn answer(
     match receipt.await {
         Ok(ack) => {
             tally.lock().ack(order.unwrap_or(ack.seq));
+            if matches {
+                tally.lock().matching.insert(ack.seq);
+            }
             recovered(sent, &tally, &outage);
         }
         Err(error) => count_error(&tally, &error),
@@ -124,7 +140,8 @@ fn count_error(tally: &SharedTally, error: &PublishError) {
 }
 
 fn note(tally: &SharedTally, name: &str, batch: &[Delivery]) {
-    if let Some(received) = tally.lock().received.get_mut(name) {
+    let Tally { received, filtered, .. } = &mut *tally.lock();
+    if let Some(received) = if name == FILTERED { Some(filtered) } else { received.get_mut(name) } {
         for delivery in batch {
             received.note(delivery.seq, delivery.delivery > 1 || delivery.maybe_redelivered);
         }
@@ -132,9 +149,9 @@ fn note(tally: &SharedTally, name: &str, batch: &[Delivery]) {
 }
 
 /// Receives pushed events for ever.
-pub async fn consume_pushed(mut subscriber: Subscriber, tally: SharedTally) {
+pub async fn consume_pushed(mut subscriber: Subscriber, name: &str, tally: SharedTally) {
     while let Ok(batch) = subscriber.next_batch().await {
-        note(&tally, PUSH, &batch);
+        note(&tally, name, &batch);
         let seqs: Vec<_> = batch.iter().map(|d| d.seq).collect();
         if subscriber.ack(&seqs).await.is_err() {
             return;
