@@ -94,8 +94,14 @@ fn imports_point_downwards() {
 
 #[test]
 fn pure_modules_arm_the_bans() {
-    for module in ["client/src/types", "src/schedule", "src/machine", "src/dispatch", "src/intake"]
-    {
+    for module in [
+        "client/src/types",
+        "src/schedule",
+        "src/filter",
+        "src/machine",
+        "src/dispatch",
+        "src/intake",
+    ] {
         let head = std::fs::read_to_string(repository().join(module).join("mod.rs")).unwrap();
         assert!(
             head.contains("#![deny(clippy::disallowed_types, clippy::disallowed_methods)]"),

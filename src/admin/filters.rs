@@ -3,9 +3,9 @@
 use super::context::AdminContext;
 use super::qos::{ResolvedTarget, cut, find_channel};
 use crate::filter;
-use crate::machine::{Channel, Command, Machine, Proxy};
+use crate::machine::{Bridge, Channel, Command, Machine, Proxy};
 use crate::transport::Net;
-use crate::types::{Name, Rejection, Side, Subscription};
+use crate::types::{Direction, Leg, Name, Rejection, Side, Subscription};
 use crate::wire::FILTERS_SINCE;
 use crate::wire::admin::{
     AdminFilter, BridgeFilters, ChannelFilters, FilterChanged, LegFilter, ProxyFilter, Target,
@@ -54,10 +54,13 @@ impl<N: Net> AdminContext<N> {
     /// Reports the filters of the legs of all bridges.
     pub fn bridge_filters(&self) -> BridgeFilters {
         let mut report = BridgeFilters::default();
-        self.replica().read(|machine| {
-            for bridge in machine.bridges() {
-                let legs = bridge.spec().legs.iter();
-                report.legs.extend(legs.filter_map(|leg| LegFilter::new(bridge.name(), leg)));
+        self.read_state(|machines| {
+            for bridge in machines.facts.bridges() {
+                for leg in &bridge.spec().legs {
+                    let channel = machines.facts.channel_by_name(&leg.local);
+                    let machine = channel.map_or(machines.facts, |found| machines.of(found.id()));
+                    report.legs.push(leg_filter(machine, bridge, leg));
+                }
             }
         });
         report
@@ -66,6 +69,20 @@ impl<N: Net> AdminContext<N> {
 
 fn text(subscription: &Subscription) -> Option<String> {
     subscription.filter().map(str::to_string)
+}
+
+/// An export's filter is that of its proxy, which `filter set` may have changed.
+fn leg_filter(machine: &Machine, bridge: &Bridge, leg: &Leg) -> LegFilter {
+    let mut report = LegFilter::new(bridge.name(), leg);
+    if leg.way == Direction::Export
+        && let Some(channel) = machine.channel_by_name(&leg.local)
+        && let Some(proxy) = channel.proxy(&bridge.proxy_name(leg)).and_then(|id| machine.proxy(id))
+    {
+        let interest = machine.interest(proxy);
+        (report.filter, report.admin_filter) = (text(&interest.own), text(&interest.admin));
+        report.errors = Some(proxy.filter_errors().clone());
+    }
+    report
 }
 
 fn admin_filters(channel: &Channel) -> Vec<AdminFilter> {

@@ -141,6 +141,11 @@ impl<N: Net> AdminContext<N> {
                 .read_state(|machines| machines.of(id).channel(id).map_or(1, Channel::next_seq));
             start.check(channel, next_seq, self.replica().now())?;
         }
+        let existing = self.replica().read(|machine| {
+            let proxy = machine.proxy(machine.channel(id)?.proxy(&name)?)?;
+            proxy.types().filter().map(str::to_string)
+        });
+        let types = filter::with_existing_text(types, existing.as_deref());
         let (qos, known) = (Qos::from_iter(settings), name.clone());
         let command = Command::CreateProxy { channel: id, name, start, admin, qos, types };
         match self.propose(command).await? {

@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use serde::{Serialize, Serializer};
+
 use super::eval::{Evaluator, Fault, Problem};
 use super::limits::EVALUATION_STEPS_MAX;
 use super::subject::Subject;
@@ -34,6 +36,46 @@ impl EvalError {
     }
 }
 
+/// A value for a message. `Display` gives a number of the body as it is written there. `Serialize`
+/// gives the JSON value, or that text if the number has too many digits or too large an exponent.
+#[derive(Debug, Clone, PartialEq)]
+pub struct ShownValue {
+    value: Value,
+    written: Option<String>,
+}
+
+impl ShownValue {
+    fn new(value: &Scalar, of: &Expr, subject: &Subject) -> ShownValue {
+        let written = match (value, &of.kind) {
+            (Scalar::Number(_), Kind::Read(Reference { place: Place::Data(path), .. })) => {
+                subject.find(path, &mut 0).map(|json| shorten(json.text(), 80).into_owned())
+            }
+            _ => None,
+        };
+        ShownValue { value: value.shortened(), written }
+    }
+}
+
+impl fmt::Display for ShownValue {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.written {
+            Some(written) => written.fmt(f),
+            None => self.value.fmt(f),
+        }
+    }
+}
+
+impl Serialize for ShownValue {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        match (&self.value, &self.written) {
+            (Value::Number(number), Some(written)) if !number.is_exact() => {
+                written.serialize(serializer)
+            }
+            (value, _) => value.serialize(serializer),
+        }
+    }
+}
+
 /// The reason why an event does not pass a filter. `Display` gives it as a clause.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Mismatch {
@@ -41,7 +83,7 @@ pub struct Mismatch {
     pub part: String,
     /// The first few names in that part, with their values; `None` if the event lacks one. Long
     /// texts are cut.
-    pub values: Vec<(String, Option<Value>)>,
+    pub values: Vec<(String, Option<ShownValue>)>,
     /// The error, if that part failed.
     pub error: Option<EvalError>,
 }
@@ -80,8 +122,8 @@ impl Filter {
         Some(Mismatch { part: one_line(part.span.of(&self.text), PART_BYTES_MAX), values, error })
     }
 
-    fn values(&self, part: &Expr, subject: &Subject) -> Vec<(String, Option<Value>)> {
-        let mut values: Vec<(String, Option<Value>)> = Vec::new();
+    fn values(&self, part: &Expr, subject: &Subject) -> Vec<(String, Option<ShownValue>)> {
+        let mut values: Vec<(String, Option<ShownValue>)> = Vec::new();
         part.walk(&mut |expr| {
             let (Kind::Read(read) | Kind::Exists(read)) = &expr.kind else { return };
             let name = one_line(read.span.of(&self.text), QUOTE_BYTES_MAX);
@@ -89,7 +131,7 @@ impl Filter {
                 return;
             }
             match subject.read(&read.place, &mut 0) {
-                Ok(value) => values.push((name, Some(value.shortened()))),
+                Ok(value) => values.push((name, Some(ShownValue::new(&value, expr, subject)))),
                 Err(Problem::Missing) => values.push((name, None)),
                 // It is there, but has no value to show.
                 Err(_) => {}
@@ -102,12 +144,15 @@ impl Filter {
         let quote = one_line(fault.at.span.of(&self.text), QUOTE_BYTES_MAX);
         let is_not = |what: &str| match Evaluator::new(subject).value(fault.at) {
             Ok(value) if fault.at.literal().is_none() => {
-                ("cast", format!("{quote} is {}, which is not {what}", value.shortened()))
+                let value = ShownValue::new(&value, fault.at, subject);
+                ("cast", format!("{quote} is {value}, which is not {what}"))
             }
             _ => ("cast", format!("{quote} is not {what}")),
         };
         let (kind, message) = match fault.problem {
-            Problem::Missing => ("missingAttribute", missing(&quote, fault.at, subject)),
+            Problem::Missing => {
+                ("missingAttribute", missing(&quote, fault.at, &self.root, subject))
+            }
             Problem::NotBoolean => is_not("true or false"),
             Problem::NotNumber => is_not("a number"),
             Problem::NotInteger => is_not("an integer of 32 bits"),
@@ -143,7 +188,7 @@ fn condition<'f>(expr: &'f Expr, failed: &Expr) -> &'f Expr {
     operand.map_or(expr, |operand| condition(operand, failed))
 }
 
-fn missing(quote: &str, read: &Expr, subject: &Subject) -> String {
+fn missing(quote: &str, read: &Expr, root: &Expr, subject: &Subject) -> String {
     let Kind::Read(Reference { place, .. }) = &read.kind else {
         return format!("the event has no {quote}");
     };
@@ -158,6 +203,8 @@ fn missing(quote: &str, read: &Expr, subject: &Subject) -> String {
                 format!(", but it has header['{name}']")
             } else if subject.body().len() <= SUGGESTION_BODY_BYTES_MAX && exists(in_body()) {
                 format!(", but it has data.{name}")
+            } else if stands_for_a_literal(root, read) {
+                format!("; if you mean a text, put it in quotes: '{name}'")
             } else {
                 String::new()
             };
@@ -165,6 +212,22 @@ fn missing(quote: &str, read: &Expr, subject: &Subject) -> String {
         }
         _ => format!("the event has no {quote}"),
     }
+}
+
+/// Whether `read` is where a literal usually is, as `eu` in `region = eu` and `region IN (eu)`.
+fn stands_for_a_literal(expr: &Expr, read: &Expr) -> bool {
+    let operands = expr.operands();
+    let Some(at) = operands.iter().position(|operand| operand.span.contains(read.span)) else {
+        return false;
+    };
+    if operands[at].span != read.span {
+        return stands_for_a_literal(operands[at], read);
+    }
+    let tests_equality = match &expr.kind {
+        Kind::Compare(_, comparison, _) => !comparison.is_ordering(),
+        kind => matches!(kind, Kind::In { .. }),
+    };
+    tests_equality && at > 0 && operands[0].literal().is_none()
 }
 
 /// Joins the lines of a part of an expression, and cuts it to `max` bytes.

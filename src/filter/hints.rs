@@ -92,10 +92,27 @@ pub(super) fn unexpected(
         _ if expected == "a value" && found.starts_with(char::is_alphabetic) => {
             format!("write a value before it; a name with the keyword {found} is fields['…']")
         }
+        "," => decimal_comma(text, span, previous).unwrap_or_else(|| hint.to_owned()),
         ")" if expected == "an operator" => "remove it, or add the '(' that it closes".into(),
         _ => look_up(&FOREIGN, found).unwrap_or(hint).to_owned(),
     };
     ParseError::new(text, span, &cause, &hint)
+}
+
+/// The hint for a comma between the digits of a number, as in `99,5`.
+fn decimal_comma(text: &str, comma: Span, whole: &str) -> Option<String> {
+    let is_digits = |part: &str| !part.is_empty() && part.bytes().all(|b| b.is_ascii_digit());
+    let fraction = text[comma.end..].split(|c| !is_word_char(c)).next()?;
+    if !is_digits(whole) || !is_digits(fraction) || !text[..comma.start].ends_with(whole) {
+        return None;
+    }
+    let (whole, fraction) = (brief(whole), brief(fraction));
+    Some(match fraction.len() {
+        3 => {
+            format!("leave out commas between thousands, or write {whole}.{fraction} for a decimal")
+        }
+        _ => format!("write {whole}.{fraction}"),
+    })
 }
 
 /// The error for a path that begins with `name` and leads nowhere.

@@ -132,7 +132,7 @@ impl<'d> Json<'d> {
         self.document.nodes[self.at]
     }
 
-    fn text(self) -> &'d str {
+    pub fn text(self) -> &'d str {
         &self.document.text[self.node().start as usize..self.node().end as usize]
     }
 

@@ -10,7 +10,7 @@ use super::limits::WILDCARD_RUN_MAX;
 /// The characters of a run; `None` is the wildcard `_`.
 type Run = Vec<Option<char>>;
 
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, PartialEq)]
 pub(super) struct Pattern {
     first: Run,
     middle: Vec<Search>,
@@ -19,7 +19,7 @@ pub(super) struct Pattern {
 }
 
 /// A run that may match anywhere.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, PartialEq)]
 enum Search {
     Literal(String),
     /// The shift-and algorithm: bit `i` of a mask says that a character can be the run's `i`th.

@@ -7,7 +7,7 @@ use super::hints::{self, brief};
 use super::lexer::is_word_char;
 use super::number::Number;
 use super::parse_error::ParseError;
-use super::syntax::{Arithmetic, Expr, Kind, Logic, Place, Reference, Span};
+use super::syntax::{Arithmetic, Comparison, Expr, Kind, Logic, Place, Reference, Span};
 use super::value::{Type, Value, shorten};
 
 /// The findings that are kept. Fatal ones come first.
@@ -42,7 +42,10 @@ impl Lint<'_> {
             }
             Kind::Read(read) => self.check_name(read),
             Kind::Exists(read) => self.check_hyphen(read),
-            Kind::Logic(_, rest) => self.check_mixed_logic(expr, rest),
+            Kind::Logic(_, rest) => {
+                self.check_conditions(&expr.operands());
+                self.check_mixed_logic(expr, rest);
+            }
             Kind::Arithmetic(first, rest) => self.check_arithmetic(first, rest),
             Kind::Compare(left, comparison, right) => {
                 if let Some(literal) = right.literal() {
@@ -60,6 +63,7 @@ impl Lint<'_> {
             Kind::Like { operand, .. } | Kind::In { operand, .. } => {
                 self.check_quoted_name(operand);
                 self.check_left_of_test(operand, expr);
+                self.check_wildcard(operand, expr);
             }
             _ => {}
         }
@@ -171,10 +175,52 @@ impl Lint<'_> {
     /// is only a warning.
     fn check_mixed_logic(&mut self, chain: &Expr, rest: &[(Logic, Expr)]) {
         let is_mixed = rest.windows(2).any(|w| w[0].0 != Logic::And && w[1].0 == Logic::And);
-        if is_mixed && self.found.len() < WARNINGS_MAX / 2 {
+        if is_mixed {
             let cause = "AND, OR and XOR apply from left to right: a OR b AND c is (a OR b) AND c";
-            let hint = "add parentheses to say which is meant";
-            self.found.push(ParseError::new(self.text, chain.span, cause, hint).tolerated());
+            self.warn(chain.span, cause, "add parentheses to say which is meant");
+        }
+    }
+
+    /// In `region = 'uk' OR 'eu'`, nothing is compared with `'eu'`.
+    fn check_conditions(&mut self, operands: &[&Expr]) {
+        for (at, operand) in operands.iter().enumerate() {
+            let is_value = |v: &&Value| v.type_of() == Type::Number || v.to_bool().is_none();
+            let Some(value) = operand.literal().filter(is_value) else { continue };
+            let written = |expr: &Expr| brief(expr.span.of(self.text));
+            let example = match operands[..at].last().map(|previous| &previous.kind) {
+                Some(Kind::Compare(left, test, right)) if !test.is_ordering() => {
+                    let not = if *test == Comparison::NotEqual { "NOT " } else { "" };
+                    format!("{} {not}IN ({}, {})", written(left), written(right), written(operand))
+                }
+                _ => "region IN ('uk', 'eu')".into(),
+            };
+            let cause = format!("{} is a value, not a condition", value.shortened());
+            return self.refuse(
+                operand.span,
+                &cause,
+                &format!("use IN for several values: {example}"),
+            );
+        }
+    }
+
+    /// In `type LIKE 'shop.*'`, the `*` is an ordinary character.
+    fn check_wildcard(&mut self, operand: &Expr, test: &Expr) {
+        let Kind::Like { .. } = test.kind else { return };
+        let (from, quotes) = (operand.span.end, ['\'', '"']);
+        let rest = &self.text[from..test.span.end];
+        let (Some(first), Some(last)) = (rest.find(quotes), rest.rfind(quotes)) else { return };
+        let span = Span { start: from + first, end: from + last + 1 };
+        let pattern = span.of(self.text);
+        if pattern.contains('*') && !pattern.contains('%') {
+            let hint = format!("write % for any text: {}", brief(&pattern.replace('*', "%")));
+            self.warn(span, "in a pattern of LIKE, * matches only itself", &hint);
+        }
+    }
+
+    /// Warnings leave room for fatal findings.
+    fn warn(&mut self, span: Span, cause: &str, hint: &str) {
+        if self.found.len() < WARNINGS_MAX / 2 {
+            self.found.push(ParseError::new(self.text, span, cause, hint).tolerated());
         }
     }
 

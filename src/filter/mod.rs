@@ -45,11 +45,11 @@ use std::fmt;
 use std::str::FromStr;
 
 use self::eval::Evaluator;
-pub use self::explain::{EvalError, Mismatch};
+pub use self::explain::{EvalError, Mismatch, ShownValue};
 pub use self::number::Number;
 pub use self::parse_error::ParseError;
 pub use self::selector::{Cause, Exclusion, Selector};
-pub use self::set::{Matches, Members, SelectorSet};
+pub use self::set::{Matches, Members, SelectorSet, is_error_reason};
 pub use self::subject::{Origin, Subject};
 use self::syntax::Expr;
 pub use self::value::{Scalar, Value};
@@ -129,4 +129,14 @@ impl fmt::Display for Filter {
 pub fn check(subscription: &Subscription) -> Result<(), Rejection> {
     subscription.filter().map(Filter::from_str).transpose()?;
     Ok(())
+}
+
+/// Gives `asked` the text of an `existing` filter if both parse to the same tree. The state machine
+/// compares only texts.
+pub fn with_existing_text(asked: Subscription, existing: Option<&str>) -> Subscription {
+    let is_respelled = asked.filter().zip(existing).is_some_and(|(one, other)| {
+        let tree = |text| parser::parse(text).ok();
+        one != other && tree(one).zip(tree(other)).is_some_and(|(one, other)| one.is_same(&other))
+    });
+    if is_respelled { asked.with_filter(existing) } else { asked }
 }

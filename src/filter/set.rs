@@ -193,8 +193,15 @@ impl Batch<'_> {
     }
 }
 
+const REASON_PREFIX: &str = "filter error (";
+
+/// Whether a dead letter with this reason was made by `on_filter_error`.
+pub fn is_error_reason(reason: &str) -> bool {
+    reason.starts_with(REASON_PREFIX)
+}
+
 /// The reason that is stored with a dead letter.
 fn reason(error: &FilterError) -> String {
-    let reason = format!("filter error ({}): {}", error.kind, error.message);
+    let reason = format!("{REASON_PREFIX}{}): {}", error.kind, error.message);
     shorten(&reason, limits::DEAD_LETTER_REASON_BYTES_MAX).into_owned()
 }

@@ -67,6 +67,37 @@ pub(super) enum Kind {
     },
 }
 
+impl Kind {
+    /// Compares all but the operands.
+    fn has_same_operator(&self, other: &Kind) -> bool {
+        fn same_chain<T: PartialEq>(one: &[(T, Expr)], other: &[(T, Expr)]) -> bool {
+            one.iter().map(|link| &link.0).eq(other.iter().map(|link| &link.0))
+        }
+        match (self, other) {
+            // 2 and 2.0 are equal, but divide and print differently.
+            (Kind::Literal(Value::Number(a)), Kind::Literal(Value::Number(b))) => {
+                a.is_integer() == b.is_integer() && a.to_string() == b.to_string()
+            }
+            (Kind::Literal(a), Kind::Literal(b)) => a == b,
+            (Kind::Read(a), Kind::Read(b)) | (Kind::Exists(a), Kind::Exists(b)) => {
+                a.place == b.place
+            }
+            (Kind::Not(_), Kind::Not(_)) | (Kind::Negate(_), Kind::Negate(_)) => true,
+            (Kind::Logic(_, a), Kind::Logic(_, b)) => same_chain(a, b),
+            (Kind::Arithmetic(_, a), Kind::Arithmetic(_, b)) => same_chain(a, b),
+            (Kind::Compare(_, a, _), Kind::Compare(_, b, _)) => a == b,
+            (Kind::Like { pattern: a, negated, .. }, Kind::Like { pattern: b, negated: n, .. }) => {
+                a == b && negated == n
+            }
+            (Kind::In { negated: a, .. }, Kind::In { negated: b, .. }) => a == b,
+            (Kind::Call { function: a, .. }, Kind::Call { function: b, .. }) => {
+                a.is_some() && a == b
+            }
+            _ => false,
+        }
+    }
+}
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Logic {
     And,
@@ -138,7 +169,7 @@ pub(super) struct Reference {
     pub span: Span,
 }
 
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, PartialEq)]
 pub(super) enum Place {
     /// A bare identifier, as written and in lower case.
     Attribute {
@@ -203,7 +234,7 @@ impl Place {
 }
 
 /// A part of a path into JSON.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, PartialEq)]
 pub(super) enum Segment {
     Key(Box<str>),
     /// From 0, or from -1 for the last element.
@@ -245,6 +276,14 @@ impl Expr {
     pub fn walk<'a>(&'a self, visit: &mut dyn FnMut(&'a Expr)) {
         visit(self);
         self.operands().into_iter().for_each(|operand| operand.walk(visit));
+    }
+
+    /// Whether the two trees are equal, apart from their spans and parentheses.
+    pub fn is_same(&self, other: &Expr) -> bool {
+        let (ours, theirs) = (self.operands(), other.operands());
+        self.kind.has_same_operator(&other.kind)
+            && ours.len() == theirs.len()
+            && ours.iter().zip(theirs).all(|(one, other)| one.is_same(other))
     }
 
     /// The parts that `AND` joins, in the order of their evaluation; or else the whole expression.

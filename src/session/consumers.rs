@@ -172,6 +172,8 @@ impl Session {
         }
         // If the proxy exists, the machine checks that its settings match the request.
         let channel_id = channel.id;
+        let types =
+            filter::with_existing_text(types, view.proxy_filter(channel_id, &name).as_deref());
         let command = Command::CreateProxy { channel: channel_id, name, start, admin, qos, types };
         self.propose(command, Pending::Attach { attach: Box::new(attach), channel: channel.id });
     }

@@ -378,6 +378,10 @@ impl<C: Cluster> View for LazyView<'_, C> {
         self.cluster.read(|machine| View::proxy(machine, channel, name))
     }
 
+    fn proxy_filter(&self, channel: ChannelId, name: &Name) -> Option<String> {
+        self.cluster.read(|machine| View::proxy_filter(machine, channel, name))
+    }
+
     fn place_of(&self, proxy: ProxyId) -> Option<(Name, Name)> {
         self.cluster.read(|machine| View::place_of(machine, proxy))
     }

@@ -66,6 +66,11 @@ pub trait View {
         self.proxy(channel, name).map(|proxy| proxy.id)
     }
 
+    /// The own filter of the durable proxy of this name, if it has one.
+    fn proxy_filter(&self, _channel: ChannelId, _name: &Name) -> Option<String> {
+        None
+    }
+
     /// The filter of the lane's supplier admin, if it has one.
     fn supplier_filter(&self, _lane: LaneId) -> Option<SupplierFilterView> {
         None
@@ -171,6 +176,11 @@ impl View for Machine {
         let id = Machine::channel(self, channel)?.proxy(name)?;
         let proxy = Machine::proxy(self, id)?;
         Some(ProxyView { id, revision: proxy.revision(), qos: proxy.qos().clone() })
+    }
+
+    fn proxy_filter(&self, channel: ChannelId, name: &Name) -> Option<String> {
+        let id = Machine::channel(self, channel)?.proxy(name)?;
+        Machine::proxy(self, id)?.types().filter().map(str::to_string)
     }
 
     fn place_of(&self, proxy: ProxyId) -> Option<(Name, Name)> {

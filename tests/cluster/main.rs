@@ -18,6 +18,7 @@ mod dump;
 mod exclusive;
 mod explain;
 mod failover;
+mod filter_edits;
 mod filtered_client;
 mod filters;
 mod full_disk;

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use super::facts::ProxyFacts;
 use crate::admin::scan::is_delivered;
-use crate::filter::{Cause, Exclusion, Origin, Selector, Subject, Value};
+use crate::filter::{Cause, Exclusion, Origin, Selector, ShownValue, Subject};
 use crate::types::{EventBytes, Seq};
 use crate::wire::admin::MismatchReport;
 
@@ -96,7 +96,7 @@ pub(super) fn describe(proxy: &ProxyFacts, exclusion: &Exclusion) -> (String, Mi
 }
 
 /// A value as JSON: `null` if it is missing, and a text if JSON cannot express it.
-fn json(value: &Option<Value>) -> serde_json::Value {
-    let as_text = |_| value.as_ref().map(Value::to_string).into();
+fn json(value: &Option<ShownValue>) -> serde_json::Value {
+    let as_text = |_| value.as_ref().map(ShownValue::to_string).into();
     serde_json::to_value(value).unwrap_or_else(as_text)
 }

@@ -2,7 +2,7 @@
 
 use super::selection::{self, Selection};
 use super::{Case, duration, time};
-use crate::filter::Exclusion;
+use crate::filter::{Exclusion, is_error_reason};
 use crate::machine::{RecordedOutcome, is_of_bridge};
 use crate::types::{OnFilterError, Outcome, Seq, Timestamp};
 use crate::wire::admin::{DeadLetterPlace, EventState, ProxyExplanation};
@@ -143,11 +143,20 @@ impl Case<'_> {
 
     fn dead_lettered(&self) -> ProxyExplanation {
         let reason = match &self.proxy.dead_letter {
-            Some(DeadLetterPlace { channel, seq, reason, .. }) => format!(
-                "The event became dead letter {seq} in '{channel}', with the reason \"{reason}\". \
-                 Once the cause is fixed, run `aqueduct dead replay {} {seq}`.",
-                self.channel.name
-            ),
+            Some(DeadLetterPlace { channel, seq, reason, .. }) => {
+                let first = match is_error_reason(reason) {
+                    true => {
+                        "A replay fails again under the same filter. First change the filter \
+                         (`filter set`), or set on_filter_error to deliver (`qos set`); then"
+                    }
+                    false => "Once the cause is fixed,",
+                };
+                format!(
+                    "The event became dead letter {seq} in '{channel}', with the reason \
+                     \"{reason}\". {first} run `aqueduct dead replay {} {seq}`.",
+                    self.channel.name
+                )
+            }
             None => "The event became a dead letter, which has since been replayed, dropped or \
                      pushed out. A replayed event has a new sequence."
                 .into(),

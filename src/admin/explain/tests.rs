@@ -288,6 +288,13 @@ fn rare_outcomes_give_their_cause_where_it_is_known() {
                 },
                 "dead_lettered/dead_lettered: dead letter 2 in 'c.dead', with the reason \"bad\"",
             ),
+            (
+                |f| {
+                    let reason = "filter error (cast): n is not a number".into();
+                    f.proxy.dead_letter = Some(DeadLetterPlace::new(name("c.dead"), 2, reason))
+                },
+                "dead_lettered/dead_lettered: First change the filter",
+            ),
             (|_| (), "dead_lettered/dead_lettered: replayed, dropped or pushed out"),
         ],
     );

@@ -225,8 +225,8 @@ pub struct ProxyCreate {
     /// [default: none].
     #[arg(long, value_name = "EXPR", allow_hyphen_values = true)]
     pub filter: Option<String>,
-    /// Start position: new, all, seq:N or time:T, where T is -DURATION (ago), 2027-01-31T12:00:00Z
-    /// or Unix milliseconds.
+    /// Start position: new, all, N or seq:N, or time:T, where T is -DURATION (ago),
+    /// 2027-01-31T12:00:00Z or Unix milliseconds.
     #[arg(long, default_value = "new", value_parser = start)]
     pub from: Start,
     /// Redeliver an event that is not settled within this time, in milliseconds or with a unit

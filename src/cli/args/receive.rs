@@ -14,8 +14,8 @@ pub struct Subscribe {
     /// clients with the same name share its events.
     #[arg(long)]
     pub name: Option<Name>,
-    /// Start position of a new consumer: new, all, seq:N or time:T, where T is -DURATION (ago),
-    /// 2027-01-31T12:00:00Z or Unix milliseconds [default: new].
+    /// Start position of a new consumer: new, all, N or seq:N, or time:T, where T is -DURATION
+    /// (ago), 2027-01-31T12:00:00Z or Unix milliseconds [default: new].
     #[arg(long, value_parser = start)]
     pub from: Option<Start>,
     /// Exit after N events [default: no limit].
@@ -117,8 +117,8 @@ pub struct Pull {
     /// Durable consumer to fetch for; created if it does not exist.
     #[arg(long, default_value = "puller")]
     pub name: Name,
-    /// Start position of a new consumer: new, all, seq:N or time:T, where T is -DURATION (ago),
-    /// 2027-01-31T12:00:00Z or Unix milliseconds [default: all].
+    /// Start position of a new consumer: new, all, N or seq:N, or time:T, where T is -DURATION
+    /// (ago), 2027-01-31T12:00:00Z or Unix milliseconds [default: all].
     #[arg(long, value_parser = start)]
     pub from: Option<Start>,
     /// Maximum number of events to fetch.

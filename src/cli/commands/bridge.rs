@@ -5,7 +5,7 @@ use std::path::Path;
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use super::filter::report::lookup_bridges;
+use super::filter::report::{errors_text, lookup_bridges};
 use crate::cli::args::{Bridge, BridgeAdd, Common};
 use crate::cli::support::exit::{Exit, Failure};
 use crate::cli::support::{connect, expression, output, values};
@@ -27,7 +27,7 @@ pub async fn run(common: &Common, command: &Bridge) -> Result<Exit, Failure> {
             let (name, spec) = (&flags.name, bridge_spec(flags)?);
             let answer = admin.define_bridge(name, &spec).await?;
             let mut filters = BridgeFilters::default();
-            filters.legs.extend(spec.legs.iter().filter_map(|leg| LegFilter::new(name, leg)));
+            filters.legs.extend(spec.legs.iter().map(|leg| LegFilter::new(name, leg)));
             let mut document = json!(answer);
             add_leg_filters(&mut document, &answer.value, &filters);
             output::result(common.output, &document, |_| {
@@ -73,10 +73,15 @@ pub async fn run(common: &Common, command: &Bridge) -> Result<Exit, Failure> {
     Ok(Exit::Ok)
 }
 
-/// Adds the field `filter` to each leg in the JSON of `bridge`.
+/// Adds the fields about filters to each leg in the JSON of `bridge`.
 fn add_leg_filters(document: &mut Value, bridge: &BridgeReport, filters: &BridgeFilters) {
     for (index, leg) in bridge.legs.iter().enumerate() {
-        document["legs"][index]["filter"] = json!(filters.of(&bridge.name, leg));
+        let (fields, leg) = (&mut document["legs"][index], filters.of(&bridge.name, leg));
+        let errors = leg.and_then(|leg| leg.errors.as_ref());
+        fields["filter"] = json!(leg.map(|leg| &leg.filter));
+        fields["admin_filter"] = json!(leg.map(|leg| &leg.admin_filter));
+        fields["filter_errors"] = json!(errors.map(|errors| errors.count));
+        fields["last_filter_error"] = json!(errors.map(|errors| &errors.latest));
     }
 }
 
@@ -226,8 +231,12 @@ fn show(bridge: &BridgeReport, filters: &BridgeFilters) -> String {
             leg.blocked.clone().unwrap_or_default(),
         ]);
     }
-    let column: Vec<_> = bridge.legs.iter().map(|leg| filters.of(&bridge.name, leg)).collect();
-    legs.add_optional_column("filter", &column);
+    let filters: Vec<_> = bridge.legs.iter().map(|leg| filters.of(&bridge.name, leg)).collect();
+    let own: Vec<_> = filters.iter().map(|&leg| leg?.filter.as_deref()).collect();
+    legs.add_optional_column("filter", &own);
+    let inherited: Vec<_> = filters.iter().map(|&leg| leg?.admin_filter.as_deref()).collect();
+    legs.add_optional_column("admin's filter", &inherited);
+    let errors: String = filters.into_iter().flatten().filter_map(filter_error_line).collect();
     let lost = match bridge.proxies_lost {
         0 => String::new(),
         n => format!("proxies lost {n} at the peer: what it did not retain meanwhile is missing\n"),
@@ -237,7 +246,7 @@ fn show(bridge: &BridgeReport, filters: &BridgeFilters) -> String {
          sent         {}, of which {} are settled ({} were there before)\n\
          not sent     {} that had been there, {} addressed elsewhere, {} that had passed too many clusters\n\
          given up     {} refused for good, dead letters at their source\n\
-         saved        {} of events that were not selected\n{lost}last error   {}\n\n{legs}",
+         saved        {} of events that were not selected\n{lost}last error   {}\n\n{legs}{errors}",
         bridge.name,
         bridge.state,
         bridge.leader_node.map_or(String::new(), |node| format!(", run by node {node}")),
@@ -253,6 +262,17 @@ fn show(bridge: &BridgeReport, filters: &BridgeFilters) -> String {
         output::bytes(bridge.bytes_saved),
         output::escape(bridge.last_error.as_deref().unwrap_or("none")),
     )
+}
+
+/// A line about a leg's filter errors, after a line end; `None` without filters and errors.
+fn filter_error_line(leg: &LegFilter) -> Option<String> {
+    let errors = match &leg.errors {
+        Some(errors) if errors.count > 0 => errors_text(errors),
+        _ if leg.filter.is_none() && leg.admin_filter.is_none() => return None,
+        Some(_) => "none".into(),
+        None => format!("run `aqueduct filter ls {}` at the other cluster", leg.remote),
+    };
+    Some(format!("\nfilter errors of the {} '{}': {errors}", leg.way, leg.local))
 }
 
 /// The output of `bridge rm`: the bridge's last report.

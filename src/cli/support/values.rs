@@ -138,14 +138,14 @@ pub fn moment(text: &str) -> Result<u64, ParseError> {
     Ok(moment.millis)
 }
 
-/// Parses a consumer's start position: `new`, `all`, `seq:N` or `time:T`.
+/// Parses a consumer's start position: `new`, `all`, `N`, `seq:N` or `time:T`.
 pub fn start(text: &str) -> Result<Start, String> {
     let invalid = || format!("'{text}' is not a start position: use new, all, seq:N or time:T");
     let (kind, value) = text.split_once(':').map_or((text, None), |(k, v)| (k, Some(v.trim())));
     match (kind.trim().to_ascii_lowercase().as_str(), value) {
         ("new", None) => Ok(Start::New),
         ("all", None) => Ok(Start::All),
-        ("seq", Some(seq)) => seq.parse().map(Start::Seq).map_err(|_| invalid()),
+        (seq, None) | ("seq", Some(seq)) => seq.parse().map(Start::Seq).map_err(|_| invalid()),
         ("time", Some(time)) => {
             // Ten digits are a current date in seconds, but early 1970 in milliseconds.
             if time.len() == 10 && time.bytes().all(|byte| byte.is_ascii_digit()) {
@@ -243,6 +243,14 @@ mod tests {
         let late = start_time("253402300800000").unwrap_err();
         assert!(late.contains("start_time") && late.contains("253402300799999"), "{late}");
         assert!(stop_time("never").unwrap_err().contains("stop_time: 'never' is not a time"));
+    }
+
+    #[test]
+    fn a_bare_number_is_a_sequence() {
+        assert_eq!(["3", " 3 ", "seq:3"].map(start), [const { Ok(Start::Seq(3)) }; 3]);
+        for text in ["-3", "3.5", "seq", ""] {
+            assert!(start(text).unwrap_err().contains("not a start position"), "{text}");
+        }
     }
 
     #[test]

@@ -55,6 +55,9 @@ fn a_syntax_error_points_at_the_place_and_suggests_the_fix() {
         a = 1) → ) → remove it
         a = 1 AND →  → write a name
         opt-in = TRUE → in → fields[
+        data.total > 99,5 → , → write 99.5
+        (n > 1,000) → , → thousands
+        n = 1, 2 → , → AND or OR
         n = 1.0e99999 → 1.0e99999 → digits
     "#;
     check_errors(table, false);
@@ -84,6 +87,9 @@ fn a_valid_expression_that_cannot_work_as_meant_is_refused() {
         n > 1e3 → 1e3 → 1.0e3
         n > '99.5' → '99.5' → without quotes: 99.5
         time > '2027-01-01' → '2027-01-01' → LIKE
+        region = 'uk' OR 'eu' → 'eu' → region IN ('uk', 'eu')
+        n != 1 AND 2 → 2 → n NOT IN (1, 2)
+        'uk' OR region = 'eu' → 'uk' → use IN
         n + 1 → n + 1 → compare
     "#;
     check_errors(table, true);
@@ -99,6 +105,8 @@ fn expressions_that_resemble_mistakes_are_taken_without_a_warning() {
         a OR (b AND c)
         (n % 2) IN (0) AND n > '5'
         urgent
+        urgent OR TRUE OR 'false'
+        note LIKE '%*%' AND note IN ('*') AND CONCAT(a, '*') LIKE 'b'
     "#;
     for row in rows(table) {
         assert_eq!(row[0].parse::<Filter>().expect(row[0]).warnings(), []);
@@ -109,6 +117,16 @@ fn expressions_that_resemble_mistakes_are_taken_without_a_warning() {
 fn an_order_that_differs_from_sql_is_a_warning() {
     let filter: Filter = "a OR b AND c".parse().unwrap();
     assert!(filter.warnings()[0].to_string().contains("(a OR b) AND c"));
+}
+
+#[test]
+fn a_star_in_a_pattern_is_a_warning() {
+    for expression in ["type LIKE 'shop.*'", "(type NOT LIKE 'shop.*') AND a"] {
+        let filter: Filter = expression.parse().unwrap();
+        let [warning] = filter.warnings() else { panic!("{expression}") };
+        assert_eq!(marked(warning), "'shop.*'");
+        assert!(warning.hint().ends_with("'shop.%'"), "{}", warning.hint());
+    }
 }
 
 #[test]

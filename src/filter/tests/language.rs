@@ -195,6 +195,10 @@ fn a_mismatch_names_the_deciding_part_and_its_values() {
         region → `region` is not true: region is 'us'
         n = 4 OR region > 1 → `region > 1` failed: region is 'us', which is not a number
         total > 1 → `total > 1` failed: the event has no attribute 'total', but it has data.total
+        region = eu → `region = eu` failed: the event has no attribute 'eu'; if you mean a text, put it in quotes: 'eu'
+        n = 5 AND region IN (eu) → `region IN (eu)` failed: the event has no attribute 'eu'; if you mean a text, put it in quotes: 'eu'
+        'eu' = zone → `'eu' = zone` failed: the event has no attribute 'zone'
+        zone = 'eu' → `zone = 'eu'` failed: the event has no attribute 'zone'
         data.x = 1 → `data.x = 1` failed: the event has no data.x
         1 / (n - 5) = 1 → `1 / (n - 5) = 1` failed: 1 / (n - 5) divides by zero
     ";
@@ -204,4 +208,48 @@ fn a_mismatch_names_the_deciding_part_and_its_values() {
         assert_eq!(filter(row[0]).explain(&subject).unwrap().to_string(), row[1]);
     }
     assert_eq!(filter("n = 5").explain(&subject), None);
+}
+
+#[test]
+fn a_mismatch_shows_a_number_of_the_body_as_it_is_written() {
+    let long = "1234567890".repeat(4);
+    for (number, is_exact) in [("1e999999999", false), (long.as_str(), false), ("1.5E3", true)] {
+        let (event, origin) = (event(&[], format!(r#"{{"n": {number}}}"#)), origin());
+        let subject = Subject::new(&event, &origin, 1);
+        let mismatch = filter("data.n < 0").explain(&subject).unwrap();
+        assert_eq!(mismatch.to_string(), format!("`data.n < 0` is not true: data.n is {number}"));
+        let json = serde_json::to_value(&mismatch.values[0].1).unwrap();
+        assert_eq!(json.as_str(), (!is_exact).then_some(number));
+        let failed = filter("NOT data.n").explain(&subject).unwrap().to_string();
+        assert!(failed.contains(&format!("data.n is {number},")), "{failed}");
+    }
+}
+
+#[test]
+fn an_expression_with_the_same_tree_takes_the_existing_text() {
+    let table = r#"
+        region='eu' and data.total>99.5 → region = 'eu' AND data.total > 99.5 → same
+        (lower(a) <> "x") → LOWER(a) != 'x' → same
+        data['a'][0] not in (1,2) or b like 'c%' → data.a[0] NOT IN (1, 2) OR b LIKE 'c%' → same
+        a = 'x y' → a = 'x  y' → other
+        a = 'eu' → a = 'EU' → other
+        a = 1 → a = '1' → other
+        a / 2 = 1 → a / 2.0 = 1 → other
+        a + 1 > 0 → a - 1 > 0 → other
+        a < 1 → a <= 1 → other
+        a AND b → a OR b → other
+        a AND (b OR c) → a AND b OR c → other
+        a IN (1) → a IN (1, 2) → other
+        a IN (1) → a NOT IN (1) → other
+        a LIKE 'b%' → a LIKE 'b_' → other
+        data.a → data.A → other
+        EXISTS a → a → other
+        LOWER(a) = b → UPPER(a) = b → other
+    "#;
+    for row in rows(table) {
+        let asked = Subscription::default().with_filter(Some(row[0]));
+        let expected = if row[2] == "same" { row[1] } else { row[0] };
+        assert_eq!(with_existing_text(asked, Some(row[1])).filter(), Some(expected));
+    }
+    assert_eq!(with_existing_text(Subscription::default(), Some("a")).filter(), None);
 }

@@ -1,8 +1,8 @@
 //! The *outcome record*: the outcomes of the latest events below a proxy's floor.
 //!
-//! The floor only rises, so the record grows at its end and forgets at its beginning. It lists runs
-//! of events that were not acked. `filtered` runs have a limit of their own, so that they do not
-//! push out the rare outcomes.
+//! The floor only rises, so the record grows at its end and forgets at its beginning. It has the
+//! events that were not acked: a compressed set of the `filtered` ones, which may alternate with
+//! acked ones, and runs of the rare outcomes.
 //!
 //! The record is not part of the state hash, and no command reads it: a node that loads a snapshot
 //! without records knows less than the others.
@@ -12,11 +12,13 @@ use std::collections::VecDeque;
 use serde::{Deserialize, Serialize};
 
 use super::Proxy;
+use super::sequences::SeqSet;
 use crate::machine::Machine;
 use crate::types::{Counts, Outcome, Seq, SeqRange};
 
-/// The most runs of `filtered` events in one record. Few in tests, so that they get there.
-const FILTERED_RUNS_MAX: usize = if cfg!(test) { 3 } else { 256 };
+/// The latest sequences for which a record knows whether they were `filtered`. Few in tests, so
+/// that they get there.
+const FILTERED_WINDOW: u64 = if cfg!(test) { 6 } else { 65_536 };
 /// The most runs of expired, discarded, dead-lettered and skipped events in one record.
 const RARE_RUNS_MAX: usize = if cfg!(test) { 4 } else { 1024 };
 
@@ -36,10 +38,39 @@ pub enum RecordedOutcome {
 /// The outcome record of one proxy.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct OutcomeRecord {
-    filtered: Runs,
+    filtered: FilteredSet,
     rare: Runs,
     /// Events from this sequence on were accepted under the proxy's current selection.
     pub selection_since: Seq,
+}
+
+/// The `filtered` events among the latest sequences.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+struct FilteredSet {
+    /// No event is missing from this sequence on.
+    complete_from: Seq,
+    /// The sequence at which the set is next trimmed.
+    trim_at: Seq,
+    events: SeqSet,
+}
+
+impl FilteredSet {
+    /// Adds a range after all others, and keeps at least `window` sequences up to its end. The set
+    /// is trimmed and compressed only once per sixteenth of the window, so most calls just insert.
+    fn push(&mut self, range: SeqRange, window: u64) {
+        let step = window.div_ceil(16);
+        let oldest = range.last.saturating_sub(window - 1) / step * step;
+        self.events.insert(SeqRange { first: range.first.max(oldest), last: range.last });
+        if range.last < self.trim_at && range.first >= oldest {
+            return;
+        }
+        self.trim_at = range.last.saturating_add(step);
+        if oldest > self.complete_from {
+            self.complete_from = oldest;
+            self.events.remove(SeqRange { first: 0, last: oldest - 1 });
+        }
+        self.events.compress();
+    }
 }
 
 /// Ascending runs of events with one outcome each.
@@ -51,7 +82,7 @@ struct Runs {
 }
 
 impl Runs {
-    fn push(&mut self, range: SeqRange, outcome: Outcome, max: usize) {
+    fn push(&mut self, range: SeqRange, outcome: Outcome) {
         if let Some((last, same)) = self.runs.back_mut()
             && *same == outcome
             && last.last.checked_add(1) == Some(range.first)
@@ -59,7 +90,7 @@ impl Runs {
             last.last = range.last;
             return;
         }
-        if self.runs.len() >= max
+        if self.runs.len() >= RARE_RUNS_MAX
             && let Some((oldest, _)) = self.runs.pop_front()
         {
             self.complete_from = oldest.last.saturating_add(1);
@@ -81,8 +112,9 @@ impl Runs {
 impl OutcomeRecord {
     /// A record that knows nothing below `floor`.
     pub fn new(floor: Seq) -> OutcomeRecord {
-        let runs = Runs { complete_from: floor, runs: VecDeque::new() };
-        OutcomeRecord { filtered: runs.clone(), rare: runs, selection_since: 0 }
+        let filtered = FilteredSet { complete_from: floor, ..FilteredSet::default() };
+        let rare = Runs { complete_from: floor, runs: VecDeque::new() };
+        OutcomeRecord { filtered, rare, selection_since: 0 }
     }
 
     /// Records events that the floor has passed. The calls for `filtered` must ascend, and so must
@@ -90,23 +122,24 @@ impl OutcomeRecord {
     pub fn push(&mut self, range: SeqRange, outcome: Outcome) {
         match outcome {
             Outcome::Acked => {}
-            Outcome::Filtered => self.filtered.push(range, outcome, FILTERED_RUNS_MAX),
-            _ => self.rare.push(range, outcome, RARE_RUNS_MAX),
+            Outcome::Filtered => self.filtered.push(range, FILTERED_WINDOW),
+            _ => self.rare.push(range, outcome),
         }
     }
 
     /// The outcome of an event below the floor. `counts` are those of all events below the floor.
     fn outcome(&self, seq: Seq, counts: &Counts) -> RecordedOutcome {
-        if let Some(outcome) = self.filtered.get(seq).or_else(|| self.rare.get(seq)) {
+        let filtered = self.filtered.events.contains(seq).then_some(Outcome::Filtered);
+        if let Some(outcome) = filtered.or_else(|| self.rare.get(seq)) {
             return RecordedOutcome::Known(outcome);
         }
         let is_possible = |outcome: &Outcome| {
-            let runs = match outcome {
+            let (complete_from, recorded) = match outcome {
                 Outcome::Acked => return counts.get(Outcome::Acked) > 0,
-                Outcome::Filtered => &self.filtered,
-                _ => &self.rare,
+                Outcome::Filtered => (self.filtered.complete_from, self.filtered.events.len()),
+                _ => (self.rare.complete_from, self.rare.count(*outcome)),
             };
-            seq < runs.complete_from && counts.get(*outcome) > runs.count(*outcome)
+            seq < complete_from && counts.get(*outcome) > recorded
         };
         let possible: Vec<Outcome> = Outcome::ALL.into_iter().filter(is_possible).collect();
         match possible[..] {
@@ -138,6 +171,32 @@ impl Machine {
         match settled.winners(SeqRange::one(seq)).pop() {
             Some((_, Some(outcome))) => RecordedOutcome::Known(outcome),
             _ => settled.record.outcome(seq, &settled.counts_below_floor()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_full_window_of_filtered_events_is_known_and_small() {
+        const WINDOW: u64 = 65_536;
+        // The length of the filtered runs, their distance, and the most bytes.
+        for (length, period, bytes) in
+            [(1, 2, 20_000), (3, 4, 20_000), (999, 1000, 500), (1 << 40, 1 << 41, 100)]
+        {
+            let (mut set, mut last) = (FilteredSet::default(), 0);
+            for run in 0..(200_000 / period).max(2) {
+                last = run * period + length;
+                set.push(SeqRange { first: run * period + 1, last }, WINDOW);
+            }
+            assert!(set.complete_from <= last + 1 - WINDOW);
+            for seq in set.complete_from..=last {
+                assert_eq!(set.events.contains(seq), (seq - 1) % period < length, "{seq}");
+            }
+            let size = postcard::to_stdvec(&set).unwrap().len();
+            assert!(size < bytes, "{size} bytes for runs of {length}");
         }
     }
 }

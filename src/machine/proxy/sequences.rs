@@ -44,6 +44,11 @@ impl SeqSet {
         }
     }
 
+    /// Stores each part of the set in its smallest form.
+    pub fn compress(&mut self) {
+        self.0.optimize();
+    }
+
     /// Whether a member is in `range`.
     pub fn intersects(&self, range: SeqRange) -> bool {
         let before = range.first.checked_sub(1).map_or(0, |before| self.0.rank(before));

@@ -7,6 +7,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -79,32 +80,30 @@ impl Seeks {
 /// The outcome records. The state hash does not cover them, so they have a checksum.
 #[derive(Serialize, Deserialize)]
 struct Outcomes {
-    records: BTreeMap<ProxyId, OutcomeRecord>,
+    /// The encoded records by proxy. One set has several encodings, so these bytes are checked.
+    records: Bytes,
     checksum: u64,
 }
 
 impl Outcomes {
     fn of(machine: &Machine) -> Outcomes {
-        let records = machine.all_proxies().map(|proxy| (proxy.id(), proxy.settled.record.clone()));
-        let records = records.collect();
-        Outcomes { checksum: checksum(&records), records }
+        let records = machine.all_proxies().map(|proxy| (proxy.id(), &proxy.settled.record));
+        let mut bytes = Vec::new();
+        put(&mut bytes, &records.collect::<BTreeMap<_, _>>());
+        Outcomes { checksum: xxh3_64(&bytes), records: bytes.into() }
     }
 
     fn restore(self, machine: &mut Machine) -> Result<(), SnapshotError> {
-        if self.checksum != checksum(&self.records) {
+        if self.checksum != xxh3_64(&self.records) {
             return Err(SnapshotError::Parse("the outcome records have a wrong checksum".into()));
         }
-        for (id, record) in self.records {
+        let records: BTreeMap<ProxyId, OutcomeRecord> = postcard::from_bytes(&self.records)
+            .map_err(|error| SnapshotError::Parse(format!("the outcome records: {error}")))?;
+        for (id, record) in records {
             if let Some(proxy) = machine.proxies.get_mut(&id) {
                 Arc::make_mut(proxy).settled.record = record;
             }
         }
         Ok(())
     }
-}
-
-fn checksum(records: &BTreeMap<ProxyId, OutcomeRecord>) -> u64 {
-    let mut bytes = Vec::new();
-    put(&mut bytes, records);
-    xxh3_64(&bytes)
 }

@@ -46,7 +46,7 @@ fn restarted(world: &World) -> Machine {
     Machine::decode(&world.machine.encode()).unwrap()
 }
 
-/// In tests a record has room for three runs of `filtered` and four of other outcomes.
+/// In tests a record has `filtered` events among six sequences, and four runs of other outcomes.
 #[test]
 fn the_record_and_the_counts_decide() {
     let outcome = |initial| Outcome::ALL.into_iter().find(|o| o.as_str().starts_with(initial));

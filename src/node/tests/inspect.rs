@@ -282,7 +282,8 @@ async fn filters_are_set_and_appear_only_in_their_own_reports() {
     assert_eq!(refusal(invalid).code, Code::BadRequest);
     let defined = admin.define_bridge(&name("b"), &bridge("d = 1")).await.unwrap().value;
     let filters = admin.bridge_filters().await.unwrap().value;
-    assert_eq!(filters.of(&name("b"), &defined.legs[0]), Some("d = 1"));
+    let leg = filters.of(&name("b"), &defined.legs[0]).unwrap();
+    assert_eq!(leg.filter.as_deref(), Some("d = 1"));
 
     let status = serde_json::to_string(&admin.status(false).await.unwrap()).unwrap();
     assert!(!status.contains(" = "), "{status}");

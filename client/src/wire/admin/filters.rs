@@ -123,17 +123,15 @@ impl ProxyFilter {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct BridgeFilters {
-    /// The legs that have a filter, sorted by bridge.
+    /// All legs, sorted by bridge.
     pub legs: Vec<LegFilter>,
 }
 
 impl BridgeFilters {
     /// The filter of the leg of `bridge` that `report` describes.
-    pub fn of(&self, bridge: &Name, report: &super::LegReport) -> Option<&str> {
+    pub fn of(&self, bridge: &Name, report: &super::LegReport) -> Option<&LegFilter> {
         let wanted = (bridge, report.way, &report.local, &report.remote);
-        let mut legs = self.legs.iter();
-        let found = legs.find(|leg| (&leg.bridge, leg.way, &leg.local, &leg.remote) == wanted);
-        found.map(|leg| leg.filter.as_str())
+        self.legs.iter().find(|leg| (&leg.bridge, leg.way, &leg.local, &leg.remote) == wanted)
     }
 }
 
@@ -148,14 +146,25 @@ pub struct LegFilter {
     pub local: Name,
     /// The channel at the peer.
     pub remote: Name,
-    pub filter: String,
+    /// For an export, the current filter of its proxy; for an import, the one it was defined with.
+    pub filter: Option<String>,
+    /// For an export, the filter of its proxy's admin, which an event must pass as well.
+    pub admin_filter: Option<String>,
+    /// The failed evaluations of an export. `None` for an import: the peer counts them.
+    pub errors: Option<FilterErrors>,
 }
 
 impl LegFilter {
-    /// The report of a leg, or `None` if it has no filter.
-    pub fn new(bridge: &Name, leg: &Leg) -> Option<LegFilter> {
-        let filter = leg.types.filter()?.to_string();
-        let (local, remote) = (leg.local.clone(), leg.remote.clone());
-        Some(LegFilter { bridge: bridge.clone(), way: leg.way, local, remote, filter })
+    /// The report of a leg as it was defined.
+    pub fn new(bridge: &Name, leg: &Leg) -> LegFilter {
+        LegFilter {
+            bridge: bridge.clone(),
+            way: leg.way,
+            local: leg.local.clone(),
+            remote: leg.remote.clone(),
+            filter: leg.types.filter().map(str::to_string),
+            admin_filter: None,
+            errors: (leg.way == Direction::Export).then(FilterErrors::default),
+        }
     }
 }
