@@ -267,6 +267,22 @@ fn priority_order_holds_over_a_backlog_of_several_jobs() {
 }
 
 #[test]
+fn a_proxy_that_waits_for_its_filter_has_no_timer_due() {
+    let mut rig = Filtering::new();
+    let qos = Qos::from([(Property::OrderPolicy, 2), (Property::RateLimit, 1)]);
+    let proxy = rig.proxy("p", "n = 1", qos);
+    rig.rig.attach(1, Attachment::Durable(proxy), PUSH);
+    rig.publish(&numbered([1, 1]));
+    rig.run();
+    rig.publish(&numbered([1]));
+    rig.rig.cluster.time().advance(1000);
+    rig.poll();
+    assert_eq!(rig.take_delivered(), [1]);
+    rig.run();
+    assert_eq!(rig.take_delivered(), [2]);
+}
+
+#[test]
 fn limits_and_stop_times_apply_only_to_events_that_pass() {
     let mut rig = Filtering::new();
     let proxy = rig.proxy("p", "n = 1", Qos::from([(Property::MaxEventsPerConsumer, 2)]));

@@ -508,7 +508,8 @@ impl Queue {
         let own = [self.lease_check, delay, pause, self.timeout_due, holder_state, report];
         // These timers are moot while delivery is stopped; serving sets them again.
         let limits = [self.pacing.next_due(), self.rate.next_due()];
-        let limits = limits.into_iter().filter(|_| !self.is_halted());
+        let awaits_filter = self.filter.as_ref().is_some_and(|filter| filter.awaits_barrier());
+        let limits = limits.into_iter().filter(|_| !self.is_halted() && !awaits_filter);
         own.into_iter().chain(limits).flatten().min()
     }
 
