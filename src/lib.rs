@@ -10,6 +10,8 @@
 pub use aqueduct_client::{client, transport, types, wire};
 
 #[doc(hidden)]
+pub mod access;
+#[doc(hidden)]
 pub mod admin;
 #[doc(hidden)]
 pub mod bridge;
@@ -40,3 +42,5 @@ pub mod schedule;
 pub mod session;
 #[doc(hidden)]
 pub mod storage;
+#[doc(hidden)]
+pub mod tls;

@@ -9,7 +9,7 @@ const LAYERS: &[&[&str]] = &[
     &["types"],
     &["schedule", "env", "filter"],
     &["machine", "dispatch", "intake", "wire", "transport", "storage"],
-    &["consensus", "client"],
+    &["consensus", "client", "access", "tls"],
     &["delivery"],
     &["session"],
     &["relay", "bridge"],

@@ -1,7 +1,7 @@
-//! A short scenario on real processes, run as `aqueduct-chaos run` does. Needs no root.
+//! Short scenarios on real processes, run as `aqueduct-chaos run` does. They need no root.
 
-use aqueduct_chaos::scenarios::{self, Options, StartError};
-use aqueduct_chaos::testbed::binary;
+use aqueduct_chaos::scenarios::{self, Options, Scenario, StartError, TestbedNeeds};
+use aqueduct_chaos::testbed::{NetworkKind, binary};
 use aqueduct_chaos::verdict::RunResult;
 
 /// A second run in its directory is refused, and does not disturb the first, which is then told to
@@ -53,4 +53,18 @@ async fn leaders_die_and_nothing_acknowledged_is_lost() {
     std::fs::write(&path, forged).unwrap();
     let forged = scenarios::judge_again(dir.path()).unwrap();
     assert_eq!((forged.verdict, forged.lost), (RunResult::Fail, 1), "{forged:#?}");
+}
+
+/// Each round is played once, however short the run.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn certificates_and_their_ca_change_under_load() {
+    let dir = tempfile::tempdir().unwrap();
+    let binary = tokio::task::spawn_blocking(binary::find_or_build).await.unwrap().unwrap();
+    let options = Options { seconds: Some(1), binary: Some(binary), ..Options::new(3, dir.path()) };
+    let listed = scenarios::find("certificate-rotation").unwrap();
+    let testbed = TestbedNeeds { network: NetworkKind::Proxies, ..listed.testbed.clone() };
+    let scenario = Scenario { testbed, ..*listed };
+    let verdict = scenarios::run(&scenario, &options, std::future::pending()).await.unwrap();
+    assert_eq!((verdict.verdict, verdict.lost), (RunResult::Pass, 0), "{verdict:#?}");
+    assert!(!verdict.nothing_to_judge.iter().any(|name| name.starts_with("reload-")));
 }

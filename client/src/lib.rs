@@ -6,7 +6,8 @@
 //! [`runtime`]. The repository has a longer guide in `docs/CLIENT.md`.
 //!
 //! The default feature `admin` adds `AdminClient`, which manages channels and the cluster over
-//! tarpc. A program that only publishes and consumes builds faster without it.
+//! tarpc. A program that only publishes and consumes builds faster without it. The default feature
+//! `tls` adds `tls://` addresses, over rustls; see [`transport::Network`].
 
 pub mod client;
 pub mod runtime;
@@ -18,6 +19,6 @@ pub mod wire;
 pub use client::*;
 
 // Compiles the examples of the guide.
-#[cfg(all(doctest, feature = "admin"))]
+#[cfg(all(doctest, feature = "admin", feature = "tls"))]
 #[doc = include_str!("../../docs/CLIENT.md")]
 struct Guide;

@@ -100,22 +100,13 @@ impl<N: Net> AdminContext<N> {
         })
     }
 
-    /// Removes the proxies at the peer first and the definition last. If this leader dies in
-    /// between, the definition still names those proxies.
-    async fn tear_down(&self, name: &Name) -> Result<BridgeRemoved, Rejection> {
-        let (bridge, defined) = self.defined(name)?;
-        if self.replica().read(|facts| facts.bridges().any(|other| other.stands_by_for(name))) {
-            // The state machine rejects this while a standby exists, and gives the reason.
-            self.propose(Command::DeleteBridge { bridge }).await?;
-        }
-        self.propose(Command::PauseBridge { bridge, paused: true }).await?;
-        self.bridge_handle().notify_changed();
+    /// Removes the proxies of a bridge's imports, and returns those that may be left.
+    async fn remove_proxies_at_peer(&self, net: impl Net, defined: &Bridge) -> Vec<String> {
         let spec = defined.spec();
         let mut options = AdminOptions::new(spec.servers.clone());
         (options.token, options.patience) = (spec.token.clone(), PEER_WAIT);
         options.cluster = defined.pinned_clusters().map(|bond| bond.peer);
-        let peer =
-            AdminClient::over(self.net(), options).at_most(self.replica().protocol_version());
+        let peer = AdminClient::over(net, options).at_most(self.replica().protocol_version());
         // If this cluster is a copy of the one that defined the bridge, the proxies belong to the
         // original.
         let is_ours = defined.pinned_clusters().is_none_or(|bond| bond.home == self.cluster());
@@ -133,7 +124,23 @@ impl<N: Net> AdminContext<N> {
                 _ => Some(format!("{}/{proxy}", leg.remote)),
             }
         });
-        let left_at_peer = join_all(removals).await.into_iter().flatten().collect();
+        join_all(removals).await.into_iter().flatten().collect()
+    }
+
+    /// Removes the proxies at the peer first and the definition last. If this leader dies in
+    /// between, the definition still names those proxies.
+    async fn tear_down(&self, name: &Name) -> Result<BridgeRemoved, Rejection> {
+        let (bridge, defined) = self.defined(name)?;
+        if self.replica().read(|facts| facts.bridges().any(|other| other.stands_by_for(name))) {
+            // The state machine rejects this while a standby exists, and gives the reason.
+            self.propose(Command::DeleteBridge { bridge }).await?;
+        }
+        self.propose(Command::PauseBridge { bridge, paused: true }).await?;
+        self.bridge_handle().notify_changed();
+        let left_at_peer = match self.bridge_handle().network() {
+            Some(network) => self.remove_proxies_at_peer(network, &defined).await,
+            None => self.remove_proxies_at_peer(self.net(), &defined).await,
+        };
         self.propose(Command::DeleteBridge { bridge }).await.map_err(|rejection| {
             let message = format!(
                 "bridge '{name}' was paused, and its removal was not confirmed: {}",

@@ -14,8 +14,9 @@ use super::backups::Backups;
 use super::clusters::Reports;
 use super::rejections::unknown_channel;
 use super::report;
+use crate::access::{Access, Client, Principal, unknown_user};
 use crate::bridge;
-use crate::client::admin::{DialError, dial_admin};
+use crate::client::admin::{DialError, dial_admin_with};
 use crate::consensus::{
     ClientRoute, LEADER_WAIT, Leadership, Member, MemberInfo, ProposeError, Replica, Timing, route,
 };
@@ -24,12 +25,12 @@ use crate::env::{Runtime, TokioRuntime, Watch};
 use crate::machine::{Command, Reply};
 use crate::session;
 use crate::transport::Net;
-use crate::types::{ClusterId, Code, Name, NodeId, Rejection};
+use crate::types::{ClusterId, Code, Name, NodeId, Rejection, Timestamp, TokenDigest};
 use crate::wire::admin::{
     AdminServiceClient, AdminServiceRequest, AdminServiceResponse, Answer, ChannelReport,
     ClusterStatus, NodeReport, Role, SnapshotReport,
 };
-use crate::wire::{Hello, Service};
+use crate::wire::{ClientOrigin, Hello, Service};
 
 /// The intake's source id for all admin commands. The intake is fair between sources, and this id
 /// differs from those of sessions (highest bit set, plus a number) and proxies (small numbers).
@@ -81,6 +82,7 @@ pub struct AdminContext<N>(Arc<Inner<N>>);
 
 struct Inner<N> {
     options: Options<N>,
+    access: Access,
     leadership: Watch<Leadership>,
     /// When a leader was last known, on the runtime's clock. `None` if none was since the node
     /// started.
@@ -100,10 +102,16 @@ impl<N> Clone for AdminContext<N> {
 impl<N: Net> AdminContext<N> {
     /// Creates the context and starts the task that follows leadership.
     pub fn new(options: Options<N>) -> AdminContext<N> {
+        AdminContext::with_access(options, Access::default())
+    }
+
+    /// Like [`AdminContext::new`], with the node's connections and access log.
+    pub fn with_access(options: Options<N>, access: Access) -> AdminContext<N> {
         let leadership = options.replica.leadership();
         let leader_seen_at = parking_lot::Mutex::default();
         let admin = AdminContext(Arc::new(Inner {
             options,
+            access,
             leadership,
             leader_seen_at,
             unserved_since: parking_lot::Mutex::default(),
@@ -142,6 +150,27 @@ impl<N: Net> AdminContext<N> {
 
     pub fn replica(&self) -> &Replica<TokioRuntime> {
         &self.0.options.replica
+    }
+
+    pub(super) fn access(&self) -> &Access {
+        &self.0.access
+    }
+
+    pub(super) fn incarnation(&self) -> u64 {
+        self.0.options.incarnation
+    }
+
+    pub(super) fn suppliers(&self) -> &session::Suppliers {
+        &self.0.options.suppliers
+    }
+
+    /// The user or member cluster that has this token now, by this node's state.
+    pub fn principal(&self, token: &TokenDigest) -> Option<Principal> {
+        let now = match self.leadership().tenure {
+            Some(_) => self.replica().now(),
+            None => Timestamp(self.env().wall().as_micros() as u64),
+        };
+        self.replica().read(|machine| Principal::of_token(machine, token, now))
     }
 
     pub fn cluster(&self) -> ClusterId {
@@ -294,36 +323,56 @@ impl<N: Net> AdminContext<N> {
     where
         Asked: Future<Output = Result<Result<T, Rejection>, RpcError>>,
     {
-        let (service, _) = self.dial(member).await?;
+        let (service, _) = self.dial(member, None).await?;
         ask(service, context_until(deadline)).await.map_err(|error| answer_lost(member, &error))?
     }
 
-    /// Forwards a request to the leader, unless that is too old to understand it.
+    /// Forwards a client's request to the leader, unless that is too old to understand it.
     pub(super) async fn forward(
         &self,
         leader: &Member,
+        client: &Client,
         deadline: Instant,
         request: AdminServiceRequest,
     ) -> Result<AdminServiceResponse, Rejection> {
-        let (service, version) = self.dial(leader).await?;
+        let client = Some(client).filter(|client| client.principal != Principal::Node);
+        let (service, version) = self.dial(leader, client).await?;
+        if client.is_some_and(|client| matches!(client.principal, Principal::User(_))) {
+            // An older leader would execute the request without knowing whose it is.
+            AdminServiceRequest::Whoami {}.check_version("the leader", version)?;
+        }
         request.check_version(&format!("the leader, node {},", leader.id), version)?;
         let response = service.send(context_until(deadline), request).await;
         response.map_err(|error| answer_lost(leader, &error))
     }
 
-    /// Connects to a member's peer port. Also returns the negotiated protocol version.
-    async fn dial(&self, member: &Member) -> Result<(AdminServiceClient, u16), Rejection> {
+    /// Connects to a member's peer port, as this node or for a client. Also returns the negotiated
+    /// protocol version.
+    async fn dial(
+        &self,
+        member: &Member,
+        client: Option<&Client>,
+    ) -> Result<(AdminServiceClient, u16), Rejection> {
         let options = &self.0.options;
         let hello = Hello {
             version_max: options.replica.protocol_version(),
             cluster: Some(options.cluster),
             node: Some(options.replica.me()),
             incarnation: options.incarnation,
-            token: options.token.clone(),
+            token: options.replica.token(),
+            member: client.and_then(|client| client.token),
             ..Hello::new(Service::RelayAdmin, format!("node {}", options.replica.me()))
         };
-        let dialled = dial_admin(&options.net, &member.peer_addr, &hello, DIAL_WAIT).await;
+        let origin = client.map(|client| ClientOrigin::new(&client.addr, &client.adapter));
+        let hello = hello.encode_with_origin(origin.as_ref());
+        let dialled = dial_admin_with(&options.net, &member.peer_addr, hello, DIAL_WAIT).await;
         let (service, welcome) = dialled.map_err(|error| match error {
+            DialError::Refused { rejection, .. } if rejection.code == Code::UnknownCluster => {
+                match client.map(|client| &client.principal) {
+                    Some(Principal::User(_)) => unknown_user(),
+                    _ => rejection,
+                }
+            }
             DialError::Refused { rejection, .. } if rejection.code.retryable() => rejection,
             other => unreachable_member(other.to_string()),
         })?;

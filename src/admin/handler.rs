@@ -4,25 +4,27 @@
 use std::future::Future;
 use std::time::Instant;
 
-use futures::future::{self, BoxFuture};
+use futures::future::BoxFuture;
 use tarpc::context::Context;
 
 use super::context::{AdminContext, after_change};
 use super::rejections::unknown_proxy;
 use super::report;
+use crate::access::{self, Client, Need, Principal, Visibility};
 use crate::consensus::ClientRoute;
 use crate::machine::Command;
+use crate::session;
 use crate::transport::Net;
 use crate::types::{Code, Name, Rejection, TokenDigest};
 use crate::wire::admin::{
     AdminServiceRequest as Request, AdminServiceResponse as Response, Answer, BackupBegun,
-    ChannelList, ChannelReport, Members, RequestHandler, mismatched_response,
+    CallerReport, ChannelList, ChannelReport, Members, RequestHandler, mismatched_response,
 };
 
 /// Who is at the other end of an admin connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Caller {
-    /// An administrator with the client token.
+    /// A client of this node.
     Client,
     /// A node with the cluster token that wants to join.
     Node,
@@ -36,11 +38,12 @@ pub enum Caller {
 pub struct AdminHandler<N> {
     admin: AdminContext<N>,
     caller: Caller,
+    client: Client,
 }
 
 impl<N> Clone for AdminHandler<N> {
     fn clone(&self) -> Self {
-        AdminHandler { admin: self.admin.clone(), caller: self.caller }
+        AdminHandler { admin: self.admin.clone(), caller: self.caller, client: self.client.clone() }
     }
 }
 
@@ -53,20 +56,29 @@ impl<N: Net> RequestHandler for AdminHandler<N> {
         mut request: Request,
     ) -> BoxFuture<'_, Result<Response, Rejection>> {
         Box::pin(async move {
-            self.prepare(&mut request).await?;
+            let principal = self.principal()?;
+            let runs_here = self.caller == Caller::Member || !request.needs_leader();
+            // A follower may not know yet of a right that was just granted, so it leaves a user's
+            // refusal to the leader.
+            if runs_here || !matches!(principal, Principal::User(_)) {
+                self.authorize(&principal, &request)?;
+            }
+            if principal.meets(Need::of_request(&request)) {
+                self.prepare(&principal, &mut request).await?;
+            }
             if !request.needs_leader() {
-                return Ok(self.execute(context, request).await);
+                return self.serve(context, request).await;
             }
             // The caller must learn that there is no leader before its deadline.
             let left = context.deadline.saturating_duration_since(Instant::now());
             match self.admin.route_within(left / 2).await? {
-                ClientRoute::Here => Ok(self.execute(context, request).await),
+                ClientRoute::Here => self.serve(context, request).await,
                 ClientRoute::Elsewhere(leader) if self.caller == Caller::Member => {
                     let message = format!("this node does not lead, {leader} does");
                     Err(Rejection::new(Code::NoLeader, message).hint("try again"))
                 }
                 ClientRoute::Elsewhere(leader) => {
-                    self.admin.forward(&leader, context.deadline, request).await
+                    self.admin.forward(&leader, &self.client, context.deadline, request).await
                 }
             }
         })
@@ -74,20 +86,70 @@ impl<N: Net> RequestHandler for AdminHandler<N> {
 }
 
 impl<N: Net> AdminHandler<N> {
-    /// Creates the handler for one caller.
+    /// Creates the handler for a caller of which only the kind is known.
     pub fn new(admin: AdminContext<N>, caller: Caller) -> AdminHandler<N> {
-        AdminHandler { admin, caller }
+        let (principal, token) = match caller {
+            Caller::Client => (Principal::Root, None),
+            Caller::Node | Caller::Member => (Principal::Node, None),
+            // With a token, the principal is looked up for each request.
+            Caller::Cluster(token) => (Principal::Root, Some(token)),
+        };
+        let (name, addr, adapter) = Default::default();
+        let client = Client { principal, token, name, addr, adapter, via: None };
+        AdminHandler { admin, caller, client }
+    }
+
+    /// Creates the handler for an authenticated client.
+    pub fn for_client(admin: AdminContext<N>, caller: Caller, client: Client) -> AdminHandler<N> {
+        AdminHandler { admin, caller, client }
+    }
+
+    /// The client's principal as of now.
+    fn principal(&self) -> Result<Principal, Rejection> {
+        let Some(token) = &self.client.token else { return Ok(self.client.principal.clone()) };
+        self.admin.principal(token).ok_or_else(|| match self.client.principal {
+            Principal::User(_) => access::unknown_user(),
+            _ => session::unknown_member_cluster(),
+        })
+    }
+
+    /// Decides whether the principal may make this request, and logs a refusal.
+    fn authorize(&self, principal: &Principal, request: &Request) -> Result<(), Rejection> {
+        principal.decide(Need::of_request(request)).inspect_err(|refusal| {
+            let (user, what) = (principal.name(), access::summary(request));
+            self.admin.access().log.refused(Some(user.as_str()), &self.client.addr, &what, refusal);
+        })
+    }
+
+    /// Executes a request on this node if the client may make it, and logs a change.
+    async fn serve(&self, context: Context, request: Request) -> Result<Response, Rejection> {
+        let principal = self.principal()?;
+        self.authorize(&principal, &request)?;
+        let is_logged = match request {
+            // Nodes register themselves at every start, and close connections for the leader.
+            Request::Join { .. }
+            | Request::Promote { .. }
+            | Request::CloseNodeConnection { .. } => principal != Principal::Node,
+            // A backup has all events.
+            Request::BackupBegin {} => true,
+            _ => request.is_change(),
+        };
+        let what = is_logged.then(|| access::summary(&request));
+        let visibility = Visibility::of(&principal, &request);
+        let mut response = self.execute(context, &principal, request).await;
+        if let Some(what) = what {
+            let (user, log) = (principal.name(), &self.admin.access().log);
+            log.changed(user.as_str(), &self.client.addr, &what, response.rejection());
+        }
+        visibility.reduce(&mut response);
+        Ok(response)
     }
 
     /// The steps that the receiving node takes before it executes or forwards a request.
-    async fn prepare(&self, request: &mut Request) -> Result<(), Rejection> {
+    async fn prepare(&self, principal: &Principal, request: &mut Request) -> Result<(), Rejection> {
         let admin = &self.admin;
         match request {
-            Request::Join { member } => {
-                self.require_cluster_token()?;
-                admin.note_addresses(member);
-            }
-            Request::Promote { .. } => self.require_cluster_token()?,
+            Request::Join { member } => admin.note_addresses(member),
             // A leader does not remove itself: it transfers leadership first, so that the node
             // that commits the removal is still there to confirm it. If the transfer fails, nothing
             // was removed.
@@ -96,10 +158,11 @@ impl<N: Net> AdminHandler<N> {
             {
                 admin.replica().transfer(None).await?;
             }
-            Request::ReportCluster { member, .. } => match self.caller {
-                Caller::Member => {}
-                Caller::Cluster(token) => *member = Some(token),
-                Caller::Client | Caller::Node => *member = None,
+            Request::ReportCluster { member, .. } => match principal {
+                Principal::Cluster(cluster) => *member = Some(cluster.token),
+                // An older node forwards a member's report without saying who the client is.
+                Principal::Node if self.caller == Caller::Member => {}
+                _ => *member = None,
             },
             _ => {}
         }
@@ -107,7 +170,7 @@ impl<N: Net> AdminHandler<N> {
     }
 
     /// Executes a request on this node, which is the leader if the request needs one.
-    async fn execute(&self, context: Context, request: Request) -> Response {
+    async fn execute(&self, context: Context, principal: &Principal, request: Request) -> Response {
         let admin = &self.admin;
         match request {
             Request::Status { stale } => Response::Status(match stale {
@@ -245,6 +308,38 @@ impl<N: Net> AdminHandler<N> {
             Request::ReportCluster { report, member } => {
                 Response::ReportCluster(admin.record_cluster_report(report, member).await)
             }
+
+            Request::AddUser { name, rights, token } => {
+                Response::AddUser(self.changed(admin.add_user(name, rights, token).await))
+            }
+            Request::ChangeUser { name, change } => {
+                Response::ChangeUser(self.changed(admin.change_user(name, change).await))
+            }
+            Request::RotateUser { name, token, overlap_ms } => {
+                Response::RotateUser(self.changed(admin.rotate_user(name, token, overlap_ms).await))
+            }
+            Request::RemoveUser { name } => {
+                Response::RemoveUser(self.changed(admin.remove_user(name).await))
+            }
+            Request::Users {} => Response::Users(self.read(async { Ok(admin.users()) }).await),
+            Request::Whoami {} => {
+                let (name, kind) = (principal.name().to_string(), principal.kind().to_string());
+                Response::Whoami(Ok(CallerReport::new(name, kind, principal.rights())))
+            }
+
+            Request::Connections {} => {
+                Response::Connections(self.read(admin.connections(context.deadline)).await)
+            }
+            Request::NodeConnections {} => {
+                Response::NodeConnections(admin.node_connections().await)
+            }
+            Request::CloseConnection { id } => {
+                let closed = admin.close_connection(id, context.deadline).await;
+                Response::CloseConnection(self.changed(closed))
+            }
+            Request::CloseNodeConnection { id } => {
+                Response::CloseNodeConnection(admin.close_node_connection(id).await)
+            }
         }
     }
 
@@ -258,16 +353,6 @@ impl<N: Net> AdminHandler<N> {
     fn changed<T>(&self, result: Result<T, Rejection>) -> Answered<T> {
         let value = result?;
         Ok(self.admin.answer(Some(self.admin.replica().status().applied), value))
-    }
-
-    fn require_cluster_token(&self) -> Result<(), Rejection> {
-        match self.caller {
-            Caller::Node | Caller::Member => Ok(()),
-            Caller::Client | Caller::Cluster(_) => {
-                Err(Rejection::new(Code::Unauthorized, "only nodes may do this")
-                    .hint("use the peer port, with the cluster token"))
-            }
-        }
     }
 
     /// Has the leader remove this node, then lets the node stop.
@@ -302,24 +387,5 @@ impl<N: Net> AdminHandler<N> {
         };
         self.admin.propose(Command::DeleteProxy { proxy: found.id }).await?;
         self.admin.channel(channel).await.map_err(after_change)
-    }
-}
-
-/// The handler of a member cluster's connection: accepts its reports and rejects everything else.
-pub(super) struct MemberHandler<N>(pub AdminHandler<N>);
-
-impl<N: Net> RequestHandler for MemberHandler<N> {
-    fn handle(
-        &self,
-        context: Context,
-        request: Request,
-    ) -> BoxFuture<'_, Result<Response, Rejection>> {
-        if matches!(request, Request::ReportCluster { .. }) {
-            return self.0.handle(context, request);
-        }
-        let message = "a member cluster's token allows no administration here";
-        let rejection = Rejection::new(Code::Unauthorized, message)
-            .hint("it may report its own cluster; use the client token for anything else");
-        Box::pin(future::ready(Err(rejection)))
     }
 }

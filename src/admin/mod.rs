@@ -19,6 +19,7 @@ mod audit;
 mod backups;
 mod bridges;
 mod clusters;
+mod connections;
 mod context;
 mod dead_letters;
 mod events;
@@ -33,6 +34,7 @@ mod repair;
 mod report;
 mod scan;
 mod unavailable;
+mod users;
 
 use std::sync::Arc;
 
@@ -44,7 +46,6 @@ pub(crate) use filters::unevaluated;
 pub use handler::{AdminHandler, Caller};
 pub use unavailable::UnavailableHandler;
 
-use self::handler::MemberHandler;
 use crate::transport::{ByteStream, Net};
 use crate::types::{TokenDigest, limits};
 use crate::wire::admin::{AdminService, server_transport};
@@ -72,6 +73,6 @@ pub async fn serve_member_cluster<S: ByteStream, N: Net>(
     admin: AdminContext<N>,
     token: TokenDigest,
 ) {
-    let handler = Arc::new(MemberHandler(AdminHandler::new(admin, Caller::Cluster(token))));
+    let handler = Arc::new(AdminHandler::new(admin, Caller::Cluster(token)));
     serve_requests(Box::new(stream), handler).await;
 }

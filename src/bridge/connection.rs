@@ -45,6 +45,8 @@ const STANDBY_AFTER: Duration = Duration::from_millis(limits::STANDBY_AFTER_MS);
 /// A running bridge.
 pub struct BridgeConnection<N, E, C> {
     pub home: HomeCluster<N, E, C>,
+    /// Reaches the bridge's own cluster. Its peer is reached over `home.net`.
+    pub local_net: N,
     pub bridge: Bridge,
     pub pair: Option<StandbyPair>,
     pub status: StatusWriter,
@@ -101,11 +103,11 @@ impl<N: Net, E: Runtime, C: Cluster> BridgeConnection<N, E, C> {
         let mut options = Options::new(spec.servers.clone()).token(spec.token.clone());
         options.name = format!("bridge {} of cluster {}", self.bridge.name(), self.home.cluster);
         (options.cluster, options.connect_timeout) = (cluster, patience);
-        self.connect(options).await
+        self.connect(&self.home.net, options).await
     }
 
-    async fn connect(&self, options: Options) -> Result<Client, Rejection> {
-        let (net, env) = (self.home.net.clone(), self.home.env.clone());
+    async fn connect(&self, net: &N, options: Options) -> Result<Client, Rejection> {
+        let (net, env) = (net.clone(), self.home.env.clone());
         Client::connect_at_most(net, env, options, self.version_max).await
     }
 
@@ -143,7 +145,7 @@ impl<N: Net, E: Runtime, C: Cluster> BridgeConnection<N, E, C> {
             return Rejection::new(Code::WrongCluster, message).hint(RESEED_HINT);
         }
         let connected = async {
-            let local_client = self.connect(self.home.local.clone());
+            let local_client = self.connect(&self.local_net, self.home.local.clone());
             Ok::<_, Rejection>((local_client.await?, self.peer(Some(peer), patience).await?))
         };
         let (local_client, peer_client) = match connected.await {

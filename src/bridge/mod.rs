@@ -30,6 +30,7 @@ mod transform;
 mod window;
 
 pub use status::{BridgeCounts, BridgeState, BridgeStatus, LegBacklog, LegState, StatusTable};
+pub(crate) use supervisor::supervise_with_local_net;
 pub use supervisor::{Describe, Handle, HomeCluster, supervise, supervise_with_protocol};
 
 // Former names, for programs that use them.

@@ -15,7 +15,7 @@ use crate::delivery::Cluster;
 use crate::env::{Runtime, WatchSender, watch};
 use crate::machine::{Bridge, Command, Reply};
 use crate::session::Suppliers;
-use crate::transport::Net;
+use crate::transport::{Net, Network};
 use crate::types::{BridgeId, BridgeSpec, ClusterId, Code, PinnedClusters, Rejection, Tenure};
 use crate::wire::PROTOCOL_VERSION;
 use crate::wire::admin::ClusterReport;
@@ -51,9 +51,20 @@ pub type Describe = Arc<dyn Fn() -> BoxFuture<'static, ClusterReport> + Send + S
 pub struct Handle {
     pub board: StatusTable,
     changed: Arc<Notify>,
+    network: Option<Network>,
 }
 
 impl Handle {
+    /// A handle for a node whose bridges dial their peers over another network than its members.
+    pub(crate) fn over(network: Network) -> Handle {
+        Handle { network: Some(network), ..Handle::default() }
+    }
+
+    /// The network of [`Handle::over`].
+    pub(crate) fn network(&self) -> Option<Network> {
+        self.network.clone()
+    }
+
     /// Tells the supervisor that a bridge's definition has changed.
     pub fn notify_changed(&self) {
         self.changed.notify_one();
@@ -135,11 +146,20 @@ pub async fn supervise_with_protocol<N: Net, E: Runtime, C: Cluster>(
     home: HomeCluster<N, E, C>,
     version_max: u16,
 ) {
+    supervise_with_local_net(home.net.clone(), home, version_max).await
+}
+
+/// Like [`supervise_with_protocol`], but bridges reach their own cluster over `local_net`.
+pub(crate) async fn supervise_with_local_net<N: Net, E: Runtime, C: Cluster>(
+    local_net: N,
+    home: HomeCluster<N, E, C>,
+    version_max: u16,
+) {
     let mut tenure = None;
     loop {
         tenure = home.facts.tenure_after(tenure).await;
         if tenure.is_some() {
-            lead(&home, tenure, version_max).await;
+            lead(&home, &local_net, tenure, version_max).await;
         }
         home.handle.board.retain(|_| false);
     }
@@ -148,6 +168,7 @@ pub async fn supervise_with_protocol<N: Net, E: Runtime, C: Cluster>(
 /// Keeps the running bridges in line with their definitions until the tenure ends.
 async fn lead<N: Net, E: Runtime, C: Cluster>(
     home: &HomeCluster<N, E, C>,
+    local_net: &N,
     tenure: Option<Tenure>,
     version_max: u16,
 ) {
@@ -163,7 +184,7 @@ async fn lead<N: Net, E: Runtime, C: Cluster>(
             let definition = || Definition::of(bridge, &defined);
             running
                 .entry(bridge.id())
-                .or_insert_with(|| start(home, bridge, definition(), version_max));
+                .or_insert_with(|| start(home, local_net, bridge, definition(), version_max));
         }
         tokio::select! { biased;
             _ = home.facts.tenure_after(tenure) => return,
@@ -175,14 +196,15 @@ async fn lead<N: Net, E: Runtime, C: Cluster>(
 
 fn start<N: Net, E: Runtime, C: Cluster>(
     home: &HomeCluster<N, E, C>,
+    local_net: &N,
     bridge: &Bridge,
     definition: Definition,
     version_max: u16,
 ) -> Running {
     let status = home.handle.board.open(bridge.id());
     let (home, bridge, pair) = (home.clone(), bridge.clone(), definition.pair);
-    let env = home.env.clone();
-    let connection = BridgeConnection { home, bridge, pair, status, version_max };
+    let (env, local_net) = (home.env.clone(), local_net.clone());
+    let connection = BridgeConnection { home, local_net, bridge, pair, status, version_max };
     let (stop, mut stopped) = watch(());
     env.spawn(async move {
         tokio::select! { biased;

@@ -13,16 +13,13 @@ mod offline;
 mod publish;
 mod qos;
 mod receive;
+mod users;
 
 use std::path::PathBuf;
 
 use clap::{Args, Parser, Subcommand};
 
-pub use self::bench::{
-    Bench, BenchBacklog, BenchCatchUp, BenchChannels, BenchConsume, BenchContent, BenchFailover,
-    BenchFanout, BenchFilters, BenchLatency, BenchLength, BenchMode, BenchOrder, BenchPublish,
-    BenchTarget, FilterRow, LossBy,
-};
+pub use self::bench::*;
 pub use self::bridge::{Bridge, BridgeAdd};
 pub use self::clusters::{ClusterAdd, Clusters};
 #[doc(hidden)]
@@ -35,6 +32,7 @@ pub use self::filter::{Filter, FilterTarget, FilterTest};
 pub use self::offline::{Backup, Log, LogDump, Recover, Restore, Snapshot, SnapshotDump};
 pub use self::publish::*;
 pub use self::receive::*;
+pub use self::users::{Cert, CertInit, ConnectionLimit, Connections, RoleChoice, User, UserRights};
 pub use super::support::options::Common;
 pub use super::support::output::Format;
 use super::support::values::{property_value, seconds};
@@ -63,7 +61,7 @@ pub struct Cli {
     pub command: Command,
 }
 
-/// The commands, in the order of `--help`: events, channels, federation, operations, tools.
+/// The commands, in the order of `--help`: events, channels, federation, access, operations, tools.
 #[derive(Debug, Subcommand)]
 pub enum Command {
     /// Publish events from an argument, a file or stdin
@@ -125,6 +123,19 @@ full batch. With --file and --lane, a later run resumes after the last accepted 
         #[command(subcommand)]
         command: Option<Clusters>,
     },
+    /// Manage users: their tokens, and their rights on channels
+    User {
+        #[command(subcommand)]
+        command: Option<User>,
+    },
+    /// List and close the connections of clients
+    Connections {
+        #[command(subcommand)]
+        command: Option<Connections>,
+    },
+    /// Create certificates for TLS
+    #[command(subcommand)]
+    Cert(Cert),
     /// Run a node
     Node(Node),
     /// Check a node's configuration file
@@ -219,9 +230,38 @@ pub struct NodeOverrides {
     /// File with the token that nodes authenticate each other with.
     #[arg(long, value_name = "FILE")]
     pub cluster_token_file: Option<PathBuf>,
-    /// File with the token that clients must present.
+    /// File with a second cluster token that is accepted, while the token is changed node by node.
+    #[arg(long, value_name = "FILE")]
+    pub cluster_token_also_file: Option<PathBuf>,
+    /// File with the token of the user `root`. With it, every client must present a token.
     #[arg(long, value_name = "FILE")]
     pub client_token_file: Option<PathBuf>,
+    /// File with a second token of `root` that is accepted, while the token is changed.
+    #[arg(long, value_name = "FILE")]
+    pub client_token_also_file: Option<PathBuf>,
+    /// File with this node's certificate (PEM), followed by any intermediate ones; turns on TLS.
+    #[arg(long, value_name = "FILE")]
+    pub tls_cert_file: Option<PathBuf>,
+    /// File with the private key (PEM) of that certificate.
+    #[arg(long, value_name = "FILE")]
+    pub tls_key_file: Option<PathBuf>,
+    /// File with the CA certificates (PEM) that other nodes are verified against.
+    #[arg(long, value_name = "FILE")]
+    pub tls_ca_file: Option<PathBuf>,
+    /// `required` refuses plain connections, `optional` takes both, `off` takes only plain ones
+    /// [default with a certificate: required].
+    #[arg(long, value_name = "MODE")]
+    pub tls_mode: Option<String>,
+    /// File with the certificate for connections between nodes [default: --tls-cert-file].
+    #[arg(long, value_name = "FILE")]
+    pub tls_peer_cert_file: Option<PathBuf>,
+    /// File with the private key of that certificate [default: --tls-key-file].
+    #[arg(long, value_name = "FILE")]
+    pub tls_peer_key_file: Option<PathBuf>,
+    /// File with the CA certificates that the remote clusters of bridges are verified against
+    /// [default: --tls-ca-file and the system's].
+    #[arg(long, value_name = "FILE")]
+    pub tls_bridge_ca_file: Option<PathBuf>,
     /// Allow non-loopback addresses without tokens. Anyone who can connect is then trusted.
     #[arg(long)]
     pub insecure_bind: bool,

@@ -1,5 +1,7 @@
 //! A cluster of node processes on this machine, for `demo`, `bench --spawn` and the cluster tests.
 
+use std::io::Write;
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::{Duration, Instant};
@@ -10,6 +12,7 @@ use serde::Deserialize;
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::{Child, Command};
 
+use super::support::options::Common;
 use crate::node::config;
 
 /// The only setting that the nodes inherit from the environment.
@@ -89,6 +92,25 @@ impl LocalCluster {
         LocalCluster::start(&binary, &dir, count, extra).await
     }
 
+    /// Gives this configuration (TOML) to the nodes that are added from now on.
+    pub fn configure(&mut self, settings: &str) -> Result<()> {
+        let path = self.write_private("node.toml", settings)?;
+        let path = path.to_str().with_context(|| format!("{} is not UTF-8", path.display()))?;
+        self.extra.extend(["--config".into(), path.into()]);
+        Ok(())
+    }
+
+    /// Creates a file in the cluster's directory that only its owner can read. Returns its path.
+    pub fn write_private(&self, name: &str, text: &str) -> Result<PathBuf> {
+        let path = self.dir.join(name);
+        let mut options = std::fs::OpenOptions::new();
+        options.write(true).create_new(true).mode(0o600);
+        std::fs::create_dir_all(&self.dir)
+            .and_then(|()| options.open(&path)?.write_all(text.as_bytes()))
+            .with_context(|| format!("write {}", path.display()))?;
+        Ok(path)
+    }
+
     /// Adds a node: bootstrapped if it is the first, joined to the others otherwise.
     pub async fn grow(&mut self) -> Result<&mut LocalNode> {
         // Skip directories that removed nodes left behind.
@@ -118,6 +140,11 @@ impl LocalCluster {
     /// Client addresses of all nodes, running or not.
     pub fn servers(&self) -> Vec<String> {
         self.nodes.iter().map(|n| n.ready.client_addr.clone()).collect()
+    }
+
+    /// The global options for this cluster: its servers, and no token or CA of another cluster.
+    pub(super) fn options(&self, common: &Common) -> Common {
+        Common { servers: self.servers(), token_file: None, ca_file: None, ..common.clone() }
     }
 
     /// The node with this id.

@@ -24,13 +24,15 @@ use tokio::runtime::Runtime;
 
 use self::args::{Cli, Command, Common, Format};
 use self::commands::{
-    admins, backup, bridge, channel, cluster, clusters, dead, dump, events, explain, filter, node,
-    proxies, publish, qos, receive, recover, scheduler, serve, status,
+    admins, backup, bridge, cert, channel, cluster, clusters, connections, dead, dump, events,
+    explain, filter, node, proxies, publish, qos, receive, recover, scheduler, serve, status,
+    users,
 };
 use self::support::exit::{Exit, Failure};
 use self::support::expression::QUOTING_HINT;
 use self::support::interrupt::unless_interrupted;
 use self::support::output::escape;
+use self::support::patterns;
 
 /// Runs the program with these arguments, of which the first is its name.
 pub fn run(args: impl IntoIterator<Item = OsString>) -> ExitCode {
@@ -68,11 +70,11 @@ fn report_usage(error: &clap::Error, args: &[OsString]) -> Exit {
         let _ = error.print();
         return Exit::Ok;
     }
-    let (text, is_split) = (error.to_string(), is_split_expression(error, args));
-    if is_split {
+    let text = error.to_string();
+    if let Some(hint) = quoting_hint(error, args) {
         let cause = text.lines().next().unwrap_or_default().trim_start_matches("error: ");
         let format = if wants_json(args) { Format::Jsonl } else { Format::Table };
-        Failure::usage(cause).hint(QUOTING_HINT).print(format);
+        Failure::usage(cause).hint(hint).print(format);
     } else if wants_json(args) {
         Failure::usage(text.trim_end()).print(Format::Jsonl);
     } else {
@@ -80,6 +82,19 @@ fn report_usage(error: &clap::Error, args: &[OsString]) -> Exit {
         text.lines().for_each(|line| eprintln!("{}", escape(line)));
     }
     Exit::Usage
+}
+
+/// The advice for an error that missing quotes have probably caused.
+fn quoting_hint(error: &clap::Error, args: &[OsString]) -> Option<&'static str> {
+    if is_split_expression(error, args) {
+        return Some(QUOTING_HINT);
+    }
+    let Some(ContextValue::String(word)) =
+        error.get(ContextKind::InvalidValue).or(error.get(ContextKind::InvalidArg))
+    else {
+        return None;
+    };
+    patterns::is_expanded(args, word).then_some(patterns::QUOTING_HINT)
 }
 
 /// Whether the error is a surplus word after a filter expression, as when its quotes are missing.
@@ -139,6 +154,14 @@ async fn dispatch(common: &Common, command: &Command) -> Result<Exit, Failure> {
         Command::Clusters { command } => {
             clusters::run(common, command.as_ref().unwrap_or(&args::Clusters::Ls)).boxed_local()
         }
+        Command::User { command } => {
+            users::run(common, command.as_ref().unwrap_or(&args::User::Ls)).boxed_local()
+        }
+        Command::Connections { command } => {
+            let all = &args::Connections::Ls { user: None };
+            connections::run(common, command.as_ref().unwrap_or(all)).boxed_local()
+        }
+        Command::Cert(args::Cert::Init(flags)) => return cert::init(common, flags),
         Command::Status(flags) => status::status(common, flags).boxed_local(),
         Command::Audit => status::audit(common).boxed_local(),
         Command::Channel(command) => channel::run(common, command).boxed_local(),
@@ -202,7 +225,7 @@ mod tests {
                 .filter_map(|line| line.split_whitespace().find(|arg| arg.starts_with("--")));
             long.map(String::from).collect()
         };
-        let global = ["--servers", "--token-file", "--output", "--timeout", "--log"];
+        let global = ["--servers", "--token-file", "--ca-file", "--output", "--timeout", "--log"];
         visit(&Cli::command(), &[], &|_, path| {
             for args in [[&["help"], path].concat(), [path, &["--help"]].concat()] {
                 let text = help(&args);

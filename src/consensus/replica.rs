@@ -35,6 +35,7 @@ use super::payload::scrub::{Pace, Scrubber};
 use super::peer::addresses::Addresses;
 use super::peer::dial::{Dialer, PeerIdentity};
 use super::peer::network::Peers;
+use super::peer::token::SharedToken;
 use super::peer::versions::Versions;
 use super::propose::clock::LogClock;
 use super::propose::clock_sync::ClockSync;
@@ -110,6 +111,7 @@ struct Inner<E: RaftRuntime> {
     shared: Arc<SharedState>,
     addresses: Addresses,
     versions: Versions,
+    token: SharedToken,
     detector: FailureDetector,
     proposer: Proposer,
     clock: LogClock<E>,
@@ -167,7 +169,8 @@ pub async fn start_with_protocol<N: Net, E: RaftRuntime>(
     let payloads = Payloads::new(options.payload_cache_bytes, log.clone(), store);
     let shared = Arc::new(SharedState::new(payloads, options.snapshot_log_bytes));
     let clock = LogClock::new(env.clone());
-    let identity = PeerIdentity { node, cluster, token, incarnation };
+    let token = SharedToken::from(token.as_str());
+    let identity = PeerIdentity { node, cluster, token: token.clone(), incarnation };
     let addresses = Addresses::default();
     let versions = Versions::new(version_max.clamp(PROTOCOL_VERSION_MIN, PROTOCOL_VERSION));
     let dialer = Dialer { identity, addresses: addresses.clone(), versions: versions.clone(), net };
@@ -214,6 +217,7 @@ pub async fn start_with_protocol<N: Net, E: RaftRuntime>(
         shared: shared.clone(),
         addresses: addresses.clone(),
         versions,
+        token,
         detector: detector.clone(),
         proposer: proposer.clone(),
         clock: clock.clone(),
@@ -295,6 +299,16 @@ impl<E: RaftRuntime> Replica<E> {
             Some(full) => StartError::Full(full),
             None => StartError::Bootstrap(e.to_string()),
         })
+    }
+
+    /// The cluster token that this node presents; empty if the cluster has none.
+    pub fn token(&self) -> String {
+        self.0.token.get()
+    }
+
+    /// Replaces the cluster token for all later connections. Open connections stay.
+    pub fn set_token(&self, token: impl Into<String>) {
+        self.0.token.set(token.into());
     }
 
     /// Whether the disk knows a configuration: bootstrapped, or joined.

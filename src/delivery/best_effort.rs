@@ -93,6 +93,7 @@ impl<C: Cluster> Cluster for BestEffort<C> {
         let held = match &command {
             Command::OpenLane { .. }
             | Command::OpenSeatedLane { .. }
+            | Command::OpenOwnedLane { .. }
             | Command::CreateProxy { .. }
             | Command::Seek { .. } => None,
             Command::Hold { proxy, .. } => Some(*proxy),

@@ -16,7 +16,7 @@ pub(super) struct Waiter {
     pub sequences: SeqRanges,
     /// How many of them the proxy was ever offered.
     pub offered: u64,
-    /// Events that it could not terminate, because another consumer has them now.
+    /// Events that it could not settle, because another consumer or user has them now.
     pub late: SeqRanges,
 }
 

@@ -2,9 +2,12 @@
 
 mod filters;
 mod stats;
+mod users;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+pub(super) use self::users::SessionUser;
+use self::users::{Users, check_own, leave_alone};
 use super::confirmations::{Confirmations, ProposalInFlight, Waiter};
 use super::outbox::Heads;
 use super::request::{ConsumerId, Request, SessionId, has_verdict, is_ack};
@@ -40,6 +43,7 @@ pub struct Driver {
     bound: BTreeMap<ConsumerId, ConsumerKey>,
     consumers: BTreeMap<ConsumerKey, AttachedConsumer>,
     next_key: u64,
+    users: Users,
     confirmations: Confirmations,
     /// The proxies of `Hold` proposals in flight, by token.
     holds: BTreeMap<u64, ProxyId>,
@@ -59,7 +63,7 @@ struct SettleResult {
     offered: u64,
     /// The events that it settles.
     sequences: SeqRanges,
-    /// Events that it could not terminate, because another consumer has them now.
+    /// Events that it could not settle, because another consumer or user has them now.
     late: SeqRanges,
 }
 
@@ -86,6 +90,7 @@ impl Driver {
             bound: BTreeMap::new(),
             consumers: BTreeMap::new(),
             next_key: 1,
+            users: Users::new(),
             confirmations: Confirmations::default(),
             holds: BTreeMap::new(),
             filter_reports: BTreeMap::new(),
@@ -124,7 +129,7 @@ impl Driver {
                 self.pull(state, (consumer, request), pull, now);
             }
             Request::Settle { session, settle, lease } => {
-                self.settle(state, session, (&settle, lease), now);
+                self.settle(state, session, (settle, lease), now);
             }
             Request::Unreadable { consumer, proxy, sequences, bytes } => {
                 // A detached consumer has already returned its deliveries.
@@ -164,6 +169,7 @@ impl Driver {
         if let Attachment::Durable(proxy) = attachment {
             self.visited.insert(proxy);
         }
+        self.dispatcher.set_user(key, self.users.of(id.session));
         self.bound.insert(id, key);
         let pulls = matches!(mode, Mode::Pull);
         self.consumers.insert(key, AttachedConsumer { id, attachment, pulls, dead_letters });
@@ -192,21 +198,27 @@ impl Driver {
         &mut self,
         state: &impl StateView,
         session: SessionId,
-        (settle, lease): (&wire::Settle, Option<Lease>),
+        (mut settle, lease): (wire::Settle, Option<Lease>),
         now: Timestamp,
     ) {
         let proxy = settle.proxy;
         let batch = settle.batch;
         let confirm =
             |refused| SettleConfirmed { batch, proxy, settled: 0, already: Vec::new(), refused };
-        let answered = lease.is_some() || has_verdict(settle);
-        let fencing = self.dispatcher.check_fencing(state, proxy, settle.fencing);
-        if let Err(stale) = fencing.and_then(|()| self.check_lease(state, settle, lease)) {
+        let answered = lease.is_some() || has_verdict(&settle);
+        let foreign = self.foreign_events(session, &settle);
+        let allowed = lease
+            .map_or(Ok(()), |_| check_own(&foreign))
+            .and_then(|()| self.dispatcher.check_fencing(state, proxy, settle.fencing))
+            .and_then(|()| self.check_lease(state, &settle, lease));
+        if let Err(refusal) = allowed {
             if answered {
-                self.send(session, confirm(Some(stale)));
+                self.send(session, confirm(Some(refusal)));
             }
             return;
         }
+        let late = leave_alone(&mut settle, &foreign);
+        let settle = &settle;
         // A settlement by lease may come from a client other than the one that got the delivery.
         let holders = match lease {
             Some(_) => vec![None],
@@ -219,8 +231,8 @@ impl Driver {
         }
         let ends = !settle.acks.is_empty() || !settle.terms.is_empty();
         let concluded = match ends {
-            true => self.conclude(state, settle, &holders),
-            false => Ok(SettleResult::default()),
+            true => self.conclude(state, settle, &holders, late),
+            false => Ok(SettleResult { late, ..SettleResult::default() }),
         };
         // A refused batch is sent again whole, so skip its nacks: each must count once.
         for from in holders.into_iter().filter(|_| concluded.is_ok()) {
@@ -295,17 +307,19 @@ impl Driver {
     }
 
     /// Passes acks and terminations to the dispatcher. An ack counts no matter who has the event
-    /// now; a termination does not apply to an event that another consumer has.
+    /// now; a termination does not apply to an event that another consumer has. `late` has the events
+    /// that were left out already.
     fn conclude(
         &mut self,
         state: &impl StateView,
         settle: &wire::Settle,
         holders: &[Option<ConsumerKey>],
+        late: SeqRanges,
     ) -> Result<SettleResult, Rejection> {
         let proxy = settle.proxy;
         let offered = self.dispatcher.ack(state, proxy, &settle.acks)?;
         let sequences = settle.acks.clone();
-        let mut concluded = SettleResult { offered, sequences, late: SeqRanges::new() };
+        let mut concluded = SettleResult { offered, sequences, late };
         for term in &settle.terms {
             let late = self.dispatcher.out_elsewhere(proxy, &term.sequences, holders);
             let mut which = term.sequences.clone();
@@ -338,6 +352,7 @@ impl Driver {
         let gone: Vec<ConsumerId> = self.of_session(session).map(|(id, _)| id).collect();
         gone.into_iter().for_each(|consumer| self.detach(consumer, departure));
         self.confirmations.forget(session);
+        self.users.remove_session(session);
     }
 
     /// Notes that the state of these channels has changed.

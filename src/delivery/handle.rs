@@ -7,10 +7,12 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
 
+use super::consumers::{ConsumerSource, Page};
+use super::driver::SessionUser;
 use super::outbox::Outbox;
-use super::request::{Request, SessionId};
+use super::request::{ConsumerId, Request, SessionId};
 use crate::dispatch::{Departure, Explanation};
-use crate::types::{ChannelId, ConsumerIdentity, FilterErrors, ProxyId, Seq};
+use crate::types::{ChannelId, ConsumerIdentity, FilterErrors, Name, ProxyId, Seq};
 
 /// A handle on the delivery task; cheap to clone.
 #[derive(Clone)]
@@ -36,12 +38,15 @@ pub(super) enum QueuedInput {
     Explain(Vec<ProxyId>, Option<Seq>, oneshot::Sender<BTreeMap<ProxyId, Explanation>>),
     FilterErrors(oneshot::Sender<BTreeMap<ChannelId, FilterErrors>>),
     Purged(ProxyId),
+    Consumers(ConsumerId, oneshot::Sender<Page<ConsumerSource, ConsumerId>>),
+    InFlight(ProxyId, oneshot::Sender<Page<u64, ProxyId>>),
 }
 
 /// An input that bypasses the queue.
 pub(super) enum UrgentInput {
     Connect(SessionId, Outbox),
     Describe(SessionId, String),
+    User(SessionId, SessionUser),
     /// A session's task was dropped without calling [`Connection::leave`].
     Drop(SessionId),
 }
@@ -94,6 +99,11 @@ impl Handle {
     /// Passes a request on. Waits while delivery is behind.
     pub async fn ask(&self, request: Request) {
         let _ = self.queued.send(QueuedInput::Request(request)).await;
+    }
+
+    /// Queues an input. It is dropped if the delivery task is gone.
+    pub(super) async fn enqueue(&self, input: QueuedInput) {
+        let _ = self.queued.send(input).await;
     }
 
     /// Whether the channel has a plain subscriber: one without a durable proxy.
@@ -160,6 +170,19 @@ impl Connection {
     /// Sets the words by which explanations name the session's client.
     pub fn describe(&self, label: String) {
         let _ = self.handle.urgent.send(UrgentInput::Describe(self.session, label));
+    }
+
+    /// Sets the user that the session's deliveries go to. Call it before the first request.
+    pub fn set_user(&self, user: Name) {
+        let user = SessionUser { name: user, restricted: false };
+        let _ = self.handle.urgent.send(UrgentInput::User(self.session, user));
+    }
+
+    /// Like [`Connection::set_user`], and keeps the session from settling events whose latest
+    /// delivery went to another user.
+    pub fn restrict_to(&self, user: Name) {
+        let user = SessionUser { name: user, restricted: true };
+        let _ = self.handle.urgent.send(UrgentInput::User(self.session, user));
     }
 
     /// Detaches the session's consumers, after all of its earlier requests.

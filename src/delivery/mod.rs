@@ -20,6 +20,8 @@
 //!   its session ends first. While the proposal queue is full, it waits.
 //! - Events of best-effort channels exist only in the leader's memory ([`BestEffort`]), in a second
 //!   machine that lasts as long as the tenure.
+//! - A delivery belongs to the user who got it, until the event is settled or delivered again. A
+//!   restricted session ([`Connection::restrict_to`]) changes nothing about those of other users.
 //! - Order, leases and retries are decided by `dispatch`.
 //!
 //! Filters are evaluated in tasks of their own (`filter_job`). Loading the payloads of deliveries and
@@ -28,6 +30,7 @@
 mod best_effort;
 mod cluster;
 mod confirmations;
+mod consumers;
 mod driver;
 mod filter_job;
 mod handle;
@@ -46,6 +49,7 @@ mod tests;
 
 pub use best_effort::BestEffort;
 pub use cluster::{Changes, Cluster, Done};
+pub(crate) use consumers::{ConsumerSource, SessionConsumers};
 pub use driver::{Driver, Output};
 pub use handle::{Connection, Handle, ProxyStats, Stats};
 pub use outbox::{Heads, Outbox, Outgoing};

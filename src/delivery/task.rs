@@ -7,7 +7,8 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 
 use super::cluster::{Changes, Cluster};
-use super::driver::{Driver, Output};
+use super::consumers::PAGE_ITEMS;
+use super::driver::{Driver, Output, SessionUser};
 use super::filter_job;
 use super::handle::{Handle, QueuedInput, Shared, Stats, UrgentInput};
 use super::outbox::Outbox;
@@ -48,6 +49,7 @@ fn create<C: Cluster, E: Runtime>(cluster: C, env: E) -> (Task<C, E>, Handle) {
         shared: shared.clone(),
         outboxes: BTreeMap::new(),
         labels: BTreeMap::new(),
+        users: BTreeMap::new(),
         driver: None,
         overtaken: false,
         next_token: 1,
@@ -76,6 +78,8 @@ struct Task<C: Cluster, E> {
     outboxes: BTreeMap<SessionId, Outbox>,
     /// The words that name each session's client.
     labels: BTreeMap<SessionId, String>,
+    /// Kept for the next driver: a session may connect before the task has seen its tenure.
+    users: BTreeMap<SessionId, SessionUser>,
     /// Set while this node serves.
     driver: Option<Driver>,
     /// The machine has applied a later tenure, so another leader delivers now.
@@ -145,9 +149,7 @@ impl<C: Cluster, E: Runtime> Task<C, E> {
 
     /// Drains the queues into the current round.
     fn drain_inputs(&mut self) {
-        while let Ok(notice) = self.urgent.try_recv() {
-            self.notice(notice);
-        }
+        self.drain_urgent();
         while let Ok(completion) = self.completions.try_recv() {
             self.completed(completion);
         }
@@ -157,12 +159,21 @@ impl<C: Cluster, E: Runtime> Task<C, E> {
         }
     }
 
+    fn drain_urgent(&mut self) {
+        while let Ok(notice) = self.urgent.try_recv() {
+            self.notice(notice);
+        }
+    }
+
     fn set_tenure(&mut self, tenure: Option<Tenure>) {
         if let Some(old) = &self.driver {
             self.next_token = old.next_token();
         }
         let handed_over = self.cluster.was_handed_over();
         self.driver = tenure.map(|tenure| Driver::new(tenure, self.next_token, handed_over));
+        if let Some(driver) = &mut self.driver {
+            self.users.iter().for_each(|(session, user)| driver.set_user(*session, user));
+        }
         self.overtaken = false;
         // Reading the state drops the best-effort events of the previous tenure.
         self.cluster.see(|_| ());
@@ -180,6 +191,12 @@ impl<C: Cluster, E: Runtime> Task<C, E> {
                     self.labels.insert(session, label);
                 }
             }
+            UrgentInput::User(session, user) => {
+                if self.outboxes.contains_key(&session) {
+                    self.driver.iter_mut().for_each(|driver| driver.set_user(session, &user));
+                    self.users.insert(session, user);
+                }
+            }
             UrgentInput::Drop(session) => self.leave(session, Departure::Lost),
         }
     }
@@ -187,6 +204,7 @@ impl<C: Cluster, E: Runtime> Task<C, E> {
     fn leave(&mut self, session: SessionId, departure: Departure) {
         self.outboxes.remove(&session);
         self.labels.remove(&session);
+        self.users.remove(&session);
         if let Some(driver) = &mut self.driver {
             driver.disconnect(session, departure);
             self.shared.set_subscribers(driver.subscribers());
@@ -212,6 +230,8 @@ impl<C: Cluster, E: Runtime> Task<C, E> {
     }
 
     fn ask(&mut self, ask: QueuedInput) {
+        // A session's user must be known before its first request.
+        self.drain_urgent();
         // The sender may already be in a tenure that began after this round did.
         let tenure = self.cluster.tenure();
         if tenure != self.driver.as_ref().map(Driver::tenure) {
@@ -234,6 +254,16 @@ impl<C: Cluster, E: Runtime> Task<C, E> {
             QueuedInput::FilterErrors(answer) => {
                 let errors = self.driver.as_ref().map(Driver::subscriber_filter_errors);
                 let _ = answer.send(errors.unwrap_or_default());
+            }
+            QueuedInput::Consumers(first, answer) => {
+                if let Some(driver) = &self.driver {
+                    let _ = answer.send(driver.consumer_page(first, PAGE_ITEMS));
+                }
+            }
+            QueuedInput::InFlight(first, answer) => {
+                if let Some(driver) = &self.driver {
+                    let _ = answer.send(driver.in_flight_page(first, PAGE_ITEMS));
+                }
             }
             QueuedInput::Purged(proxy) => {
                 if let Some(driver) = &mut self.driver {
@@ -267,6 +297,8 @@ impl<C: Cluster, E: Runtime> Task<C, E> {
             Request::Attach { consumer, .. } if !self.outboxes.contains_key(&consumer.session) => {
                 return;
             }
+            // Its session was dropped, so it is no longer known whose deliveries it may settle.
+            Request::Settle { session, .. } if !self.outboxes.contains_key(session) => return,
             Request::Attach { .. } | Request::Detach { .. } => true,
             _ => false,
         };

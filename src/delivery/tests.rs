@@ -14,9 +14,11 @@ use crate::types::{
 use crate::wire::{Nack, ServerMessage, Settle, SettleConfirmed, Terminate};
 
 mod best_effort;
+mod consumers;
 mod filters;
 mod leases;
 mod refused;
+mod users;
 
 const SESSION: SessionId = SessionId(1);
 const PUSH: Mode = Mode::Push { events: 100, bytes: 1 << 20 };
@@ -42,8 +44,12 @@ impl Rig {
     }
 
     fn proxy(&mut self, qos: Qos) -> ProxyId {
+        self.named_proxy("p", qos)
+    }
+
+    fn named_proxy(&mut self, name: &str, qos: Qos) -> ProxyId {
         let channel = self.cluster.read(default_channel);
-        let name = Name::new("p").unwrap();
+        let name = Name::new(name).unwrap();
         let (start, types) = (Start::New, Default::default());
         let command = Command::CreateProxy { channel, name, start, admin: None, qos, types };
         match self.cluster.apply(command) {

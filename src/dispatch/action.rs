@@ -14,6 +14,19 @@ impl ConsumerKey {
     pub const NOBODY: ConsumerKey = ConsumerKey(0);
 }
 
+/// The user of a consumer, numbered by the driver; a number is not reused within a tenure.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(crate) struct UserKey(pub u32);
+
+impl UserKey {
+    /// The user of consumers for which none was set.
+    pub const UNNAMED: UserKey = UserKey(0);
+    /// Stands for the unknown user of a delivery in an earlier tenure.
+    pub const UNKNOWN: UserKey = UserKey(1);
+    /// The first key of a named user.
+    pub const FIRST: UserKey = UserKey(2);
+}
+
 /// What a consumer is attached to.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Attachment {

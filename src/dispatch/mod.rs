@@ -62,6 +62,7 @@ mod view;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use action::UserKey;
 pub use action::{Action, Attachment, ConsumerKey, Delivery, Departure, Mode, Pull, Settlement};
 pub use channel::run_queue::TurnStats;
 pub use content::job::{FilterAction, FilterJob, FilterJobResult, FilterReport, JobKind};

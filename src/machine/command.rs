@@ -3,12 +3,12 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use super::ReporterId;
+use super::{ReporterId, RightsChange};
 use crate::types::{
     BridgeId, BridgeSpec, ChannelId, ChannelSet, ClusterId, ConsumerIdentity, Delay, FilterError,
     LaneId, MemberCluster, Name, NodeId, Opener, Outcome, PinnedClusters, ProxyId, Qos, QosChange,
-    QosSetting, Rejection, Seq, SeqRange, SeqRanges, Side, Start, Subscription, Tenure, Timestamp,
-    TypePattern, needs_filters,
+    QosSetting, Rejection, Rights, Seq, SeqRange, SeqRanges, Side, Start, Subscription, Tenure,
+    Timestamp, TokenDigest, TypePattern, needs_filters,
 };
 
 /// The content of one log entry: commands of many sources under one stamp and tenure.
@@ -244,6 +244,41 @@ pub enum Command {
         target: Target,
         settings: Vec<QosSetting>,
     },
+    /// Adds a user. If it exists with this token, the command succeeds and changes nothing.
+    AddUser {
+        name: Name,
+        rights: Rights,
+        token: TokenDigest,
+    },
+    /// Changes a user's rights, all or nothing.
+    ChangeUser {
+        name: Name,
+        change: RightsChange,
+    },
+    /// Replaces a user's token. The replaced one works for `overlap_ms` more, and any earlier one
+    /// stops. If the user has this token already, the command succeeds and changes nothing.
+    RotateUser {
+        name: Name,
+        token: TokenDigest,
+        overlap_ms: u64,
+    },
+    /// Removes a user and revokes its tokens.
+    RemoveUser {
+        name: Name,
+    },
+    /// Like `OpenLane`, for a user. A new lane belongs to `owner`, and an existing one must. The
+    /// other commands open any lane and leave its owner.
+    OpenOwnedLane {
+        channel: ChannelId,
+        target: LaneTarget,
+        opener: Opener,
+        admin: Option<Name>,
+        owner: Name,
+        /// The leader has checked `max_suppliers`, as for `OpenSeatedLane`.
+        limit_checked: bool,
+        /// The user may open a lane that is not its own, and then becomes its owner.
+        takes_over: bool,
+    },
 }
 
 impl Command {
@@ -263,7 +298,12 @@ impl Command {
             | Command::SettleFiltered(_)
             | Command::Purge { .. }
             | Command::Seek { .. }
-            | Command::ChangeQos { .. } => true,
+            | Command::ChangeQos { .. }
+            | Command::AddUser { .. }
+            | Command::ChangeUser { .. }
+            | Command::RotateUser { .. }
+            | Command::RemoveUser { .. }
+            | Command::OpenOwnedLane { .. } => true,
             _ => false,
         }
     }

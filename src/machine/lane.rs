@@ -41,7 +41,7 @@ impl Run {
 
 /// A lane of a channel.
 ///
-/// - It has one user at a time: the last opener, under the epoch that it began.
+/// - It has one supplier at a time: the last opener, under the epoch that it began.
 /// - Sequences below `next_sequence` were accepted or skipped; later ones were not.
 /// - It remembers the channel sequences of the last [`limits::LANE_IN_FLIGHT_MAX`] accepted events,
 ///   in at most [`limits::LANE_RUNS_MAX`] runs, and the last [`limits::LANE_SKIPS_MAX`] skipped
@@ -62,6 +62,9 @@ pub struct Lane {
     pub(super) last_used: Timestamp,
     pub(super) next_sequence: u64,
     pub(super) runs: VecDeque<Run>,
+    /// Stored in the snapshot's extension.
+    #[serde(skip)]
+    pub(super) owner: Option<Name>,
     #[serde(skip)]
     pub(super) remembered: u64,
     /// Runs of accepted events.
@@ -93,6 +96,7 @@ impl Lane {
             last_used: now,
             next_sequence: 1,
             runs: VecDeque::new(),
+            owner: None,
             remembered: 0,
             places: 0,
             sum: HashSum::default(),
@@ -114,6 +118,11 @@ impl Lane {
     /// Its supplier admin, which never changes.
     pub fn admin(&self) -> &Name {
         &self.admin
+    }
+
+    /// The user who made it or last took it over. `None` for a lane of root or a member cluster.
+    pub fn owner(&self) -> Option<&Name> {
+        self.owner.as_ref()
     }
 
     /// The QoS set on the lane itself.
@@ -292,8 +301,10 @@ impl Lane {
             self.last_used.0,
             self.next_sequence,
         ];
+        let owner = |owner| state_hash::of_value(HashKind::LaneOwner, &(self.id, owner));
         self.sum
             .value()
+            .wrapping_add(self.owner().map_or(0, owner))
             .wrapping_add(state_hash::of_value(HashKind::LaneDefinition, &definition))
             .wrapping_add(state_hash::of_words(HashKind::LaneProgress, progress))
     }

@@ -4,8 +4,8 @@
 //! from the batch's stamp, and ids from the log. Replicas that applied the same entries have the
 //! same [`Machine::hash`].
 //!
-//! It holds channels, durable proxies and lanes; a *slot* for each retained event (payload key,
-//! size, number of waiting proxies); and each proxy's settlements. It holds no event bytes, and
+//! It holds users, channels, durable proxies and lanes; a *slot* for each retained event (payload
+//! key, size, number of waiting proxies); and each proxy's settlements. It holds no event bytes, and
 //! nothing that the leader alone can derive: delivery order, leases or credit. It stores filters as
 //! text and never evaluates them.
 //!
@@ -35,6 +35,8 @@
 //! - An event type has an id in its channel while events of it are retained. A publish beyond the
 //!   channel's limit on types is refused; dead letters keep their type regardless.
 //! - Settlements of sequences that were never offered to the proxy are ignored.
+//! - A token's digest belongs to one user or member cluster. Rights are stored here, but checked in
+//!   `access`. Only the owner of a lane is checked here, because two users may ask for one name at once.
 //!
 //! Handled elsewhere: payloads (`storage`), events in flight (`dispatch`) and connections
 //! (`session`).
@@ -62,6 +64,7 @@ mod state_hash;
 #[cfg(test)]
 mod tests;
 mod transient;
+mod users;
 
 pub use admin::{Admin, Admins};
 pub use batch::BatchError;
@@ -86,9 +89,11 @@ pub use lane::Lane;
 pub use proxy::Proxy;
 pub use proxy::filter::ContentFilter;
 pub use proxy::outcomes::RecordedOutcome;
+pub(crate) use rejections::unknown_user;
 pub use snapshot::SnapshotError;
 pub use state::Machine;
 pub use transient::SEQUENCE_BLOCK;
+pub use users::{RightsChange, TOKEN_OVERLAP_MS_MAX, USER_PATTERNS_MAX, USERS_MAX};
 
 // Former names, for programs that use them.
 #[doc(hidden)]

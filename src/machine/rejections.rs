@@ -23,6 +23,11 @@ pub(super) fn unknown_lane() -> Rejection {
         .hint("open a new lane; whether events not yet answered were accepted is unknown")
 }
 
+pub(crate) fn unknown_user(name: &Name) -> Rejection {
+    Rejection::new(Code::BadRequest, format!("there is no user '{name}'"))
+        .hint("look at `aqueduct user ls`")
+}
+
 /// The rejection of an event for which the channel has no room.
 pub(super) fn channel_full(channel: &Channel) -> Rejection {
     let (name, pending) = (channel.name(), channel.pending());

@@ -5,10 +5,11 @@ use std::sync::Arc;
 
 use super::rejections::{channel_full, unknown_lane};
 use super::state_hash::{self, HashKind};
+use super::users::Users;
 use super::{Bridge, Channel, ClusterReportRecord, Lane, Proxy, ReporterId};
 use crate::types::{
     ChannelId, Interest, LaneId, LaneQos, MemberCluster, Name, ProxyId, Qos, Rejection, Seq,
-    SeqRange, Side, Tenure, Timestamp, TokenDigest,
+    SeqRange, Side, Tenure, Timestamp, TokenDigest, User,
 };
 
 /// The replicated state machine. Clones are cheap, because they share data copy-on-write.
@@ -22,6 +23,7 @@ pub struct Machine {
     pub(super) channels: BTreeMap<ChannelId, Arc<Channel>>,
     pub(super) proxies: BTreeMap<ProxyId, Arc<Proxy>>,
     pub(super) lanes: BTreeMap<LaneId, Arc<Lane>>,
+    pub(super) users: Arc<Users>,
     /// Clusters that may connect with a token of their own.
     pub(super) member_clusters: BTreeMap<Name, Arc<MemberCluster>>,
     /// The latest report of each cluster, member or not.
@@ -61,6 +63,7 @@ impl Machine {
             channels: BTreeMap::new(),
             proxies: BTreeMap::new(),
             lanes: BTreeMap::new(),
+            users: Arc::default(),
             member_clusters: BTreeMap::new(),
             cluster_reports: BTreeMap::new(),
             bridges: BTreeMap::new(),
@@ -194,6 +197,22 @@ impl Machine {
         self.member_clusters().find(|member| member.token == *token)
     }
 
+    /// The user of this name.
+    pub fn user(&self, name: &Name) -> Option<&Arc<User>> {
+        self.users.get(name)
+    }
+
+    /// All users, by name.
+    pub fn users(&self) -> impl Iterator<Item = &Arc<User>> {
+        self.users.iter()
+    }
+
+    /// The user whose current or previous token has this digest. [`User::has_token`] tells whether
+    /// a previous token still works.
+    pub fn user_by_token(&self, token: &TokenDigest) -> Option<&Arc<User>> {
+        self.users.by_token(token)
+    }
+
     /// The bridge of this name.
     pub fn bridge(&self, name: &Name) -> Option<&Bridge> {
         self.bridges.get(name).map(|bridge| &**bridge)
@@ -260,6 +279,7 @@ impl Machine {
         let channels = self.channels().map(Channel::hash);
         let proxies = self.proxies.values().map(|proxy| proxy.hash());
         let lanes = self.lanes().map(Lane::hash);
+        let users = self.users().map(|user| state_hash::of_value(HashKind::User, &**user));
         let clusters = self
             .member_clusters()
             .map(|member| state_hash::of_value(HashKind::MemberCluster, &**member));
@@ -271,6 +291,7 @@ impl Machine {
         channels
             .chain(proxies)
             .chain(lanes)
+            .chain(users)
             .chain(clusters)
             .chain(cluster_reports)
             .chain(bridges)

@@ -43,6 +43,8 @@ pub(super) enum HashKind {
     Mooring = 36,
     Filter = 37,
     FirstId = 38,
+    User = 39,
+    LaneOwner = 40,
 }
 
 /// The most words in a numeric term.

@@ -1,4 +1,4 @@
-//! Process-wide state that outlives restarts of the node: settings, tokens, runtime, stop signal.
+//! Process-wide state that outlives restarts of the node: settings, credentials, runtime, stop signal.
 
 use std::time::Duration;
 
@@ -6,11 +6,12 @@ use rustix::process::{Resource, getrlimit};
 use tracing::warn;
 
 use super::bind::{BoundListeners, Listeners};
-use super::config::Config;
+use super::config::{Config, Settings};
+use super::credentials::Credentials;
 use super::error::NodeError;
-use super::listener::{self, ListenerConfig};
+use super::listener::{self, ListenerConfig, Requires};
+use super::ports::Ports;
 use super::router::UnavailableRouter;
-use super::token::Secret;
 use crate::env::{Runtime, TokioRuntime, Watch};
 use crate::types::limits;
 use crate::wire::Service;
@@ -18,7 +19,7 @@ use crate::wire::Service;
 /// File descriptors reserved for the data directory.
 const STORAGE_FILES: u64 = 512;
 /// File descriptors per unit of the connection limit, over all listeners. A relayed client takes
-/// two.
+/// two, and unfinished handshakes take up to five eighths.
 const FILES_PER_CONNECTION: u64 = 5;
 /// Lowest connection limit: a cluster cannot work with fewer.
 const CONNECTIONS_MIN: u64 = 16;
@@ -29,9 +30,9 @@ const REBIND_PAUSE: Duration = Duration::from_millis(20);
 
 /// State shared by all runs of a node in this process.
 pub struct NodeContext {
+    /// The settings at the start. Those that a reload changes are in `ports.credentials`.
     pub config: Config,
-    pub cluster_token: Secret,
-    pub client_token: Secret,
+    pub ports: Ports,
     pub env: TokioRuntime,
     /// Limit on concurrent connections, per listener.
     pub connections_max: usize,
@@ -50,17 +51,17 @@ pub enum RunOutcome {
 }
 
 impl NodeContext {
-    /// Reads the token files and derives the connection limit.
-    pub fn new(config: Config, stopping: Watch<bool>) -> Result<NodeContext, NodeError> {
-        Ok(NodeContext {
-            cluster_token: Secret::of(config.cluster_token_file.as_deref())?,
-            client_token: Secret::of(config.client_token_file.as_deref())?,
+    /// Derives the connection limit.
+    pub fn new(settings: Settings, credentials: Credentials, stopping: Watch<bool>) -> NodeContext {
+        let connections_max = connections_max();
+        NodeContext {
+            config: settings.config,
+            ports: Ports::new(credentials, connections_max),
             env: TokioRuntime::new(),
-            connections_max: connections_max(),
-            config,
+            connections_max,
             stopping,
             restarted: false,
-        })
+        }
     }
 
     /// Binds the listeners. After a restart they get the same ports as before.
@@ -89,8 +90,8 @@ impl NodeContext {
         ListenerConfig {
             name,
             services: &[Service::Data, Service::Admin],
-            token: self.client_token.clone(),
-            token_setting: "client_token_file",
+            requires: Requires::ClientToken,
+            ports: self.ports.clone(),
             version_max: self.config.protocol_version_max,
             connections_max: self.connections_max,
         }
@@ -101,8 +102,8 @@ impl NodeContext {
         ListenerConfig {
             name: listener::PEER,
             services: &[Service::Peer, Service::Admin, Service::RelayData, Service::RelayAdmin],
-            token: self.cluster_token.clone(),
-            token_setting: "cluster_token_file",
+            requires: Requires::ClusterToken,
+            ports: self.ports.clone(),
             version_max: self.config.protocol_version_max,
             // Relayed clients may take `connections_max` (see `Services::sessions_max`); the extra
             // quarter stays free for members.

@@ -18,7 +18,7 @@ use super::ready::Announcement;
 use super::router::unavailable_router;
 use crate::env::Runtime;
 use crate::storage::{self, Ballast, StorageError};
-use crate::transport::{Listener, TcpNet};
+use crate::transport::{Listener, Network};
 use crate::types::{Code, Rejection, limits};
 
 /// Interval between checks of the free space.
@@ -34,7 +34,7 @@ pub async fn serve(
     let state = format!("{DISK_FULL}: {full}");
     warn!("{state}; this node takes no part until there is room");
     let Listeners { client, peer, admin, http } = context.bind().await?;
-    let health = Health::<TcpNet>::starting();
+    let health = Health::<Network>::starting(context.ports.clone());
     health.set_unavailable(&state);
     announce(Announcement::DiskFull {
         reason: full.to_string(),
@@ -53,7 +53,7 @@ pub async fn serve(
     let outcome = tokio::select! { biased;
         _ = stopping.wait_for(|stop| *stop) => RunOutcome::Stopped,
         () = wait_for_space(context) => RunOutcome::Restart,
-        () = http::serve(http, Arc::new(health)) => RunOutcome::Stopped,
+        () = http::serve(http, context.ports.clone(), Arc::new(health)) => RunOutcome::Stopped,
         () = serving => RunOutcome::Stopped,
     };
     Ok(outcome)

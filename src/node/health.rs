@@ -10,6 +10,7 @@ use parking_lot::Mutex;
 
 use super::http::HealthSource;
 use super::metrics::Sample;
+use super::ports::Ports;
 use super::process;
 use super::router::Services;
 use crate::admin::LocalNode;
@@ -34,6 +35,7 @@ pub struct Health<N>(Arc<Inner<N>>);
 
 struct Inner<N> {
     phase: Mutex<Phase<N>>,
+    ports: Ports,
     stopping: AtomicBool,
     left: WatchSender<bool>,
     left_seen: Watch<bool>,
@@ -53,10 +55,10 @@ impl<N> Clone for Health<N> {
 
 impl<N> Health<N> {
     /// The health of a node that is starting.
-    pub fn starting() -> Health<N> {
+    pub fn starting(ports: Ports) -> Health<N> {
         let phase = Mutex::new(Phase::Unavailable("starting".into()));
         let (left, left_seen) = watch(false);
-        Health(Arc::new(Inner { phase, stopping: AtomicBool::new(false), left, left_seen }))
+        Health(Arc::new(Inner { phase, ports, stopping: AtomicBool::new(false), left, left_seen }))
     }
 
     /// Turns true when the node has left its cluster at its own request.
@@ -125,6 +127,7 @@ impl<N: Net> HealthSource for Health<N> {
         Box::pin(async move {
             let mut sample = Sample::default();
             process_metrics(&mut sample);
+            self.0.ports.metrics(&mut sample);
             sample.gauge("up", "Whether the node takes part.", self.services().is_ok().into());
             let short = match self.services() {
                 Ok(services) => services.replica.room().short,

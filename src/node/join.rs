@@ -18,15 +18,14 @@ use futures::future::join_all;
 use futures::stream::FuturesUnordered;
 use tracing::{debug, info, warn};
 
-use super::config::Config;
+use super::context::NodeContext;
 use super::error::NodeError;
-use super::token::Secret;
 use crate::admin::AdminContext;
 use crate::client::{AdminClient, AdminError, AdminOptions};
 use crate::consensus::Member;
-use crate::env::{Runtime, TokioRuntime};
+use crate::env::Runtime;
 use crate::storage::Owner;
-use crate::transport::{Net, TcpNet};
+use crate::transport::Network;
 use crate::types::{ClusterId, Code, NodeId, Rejection};
 use crate::wire::admin::{self, Joined};
 
@@ -56,11 +55,10 @@ pub struct Admission {
 
 /// Picks the id of a new cluster, or joins an existing one as a learner, as the settings say.
 pub async fn bootstrap_or_join(
-    config: &Config,
-    token: &Secret,
+    context: &NodeContext,
     member: &Member,
-    env: &TokioRuntime,
 ) -> Result<Admission, NodeError> {
+    let NodeContext { config, env, .. } = context;
     if config.bootstrap {
         // A cluster id of zero would read as "no cluster".
         let cluster = ClusterId(env.random().max(1));
@@ -73,7 +71,7 @@ pub async fn bootstrap_or_join(
     if config.join.is_empty() {
         return Err(NodeError::Nowhere { dir: config.data_dir.display().to_string() });
     }
-    let Joined { cluster_id, node_id, members } = join(config, token, member, env).await?;
+    let Joined { cluster_id, node_id, members } = join(context, member).await?;
     info!(cluster = %cluster_id, node = %node_id, "admitted as a learner");
     let seed_peers = members.into_iter().map(|member| member.peer_addr).collect();
     Ok(Admission { owner: Owner { cluster: cluster_id, node: node_id }, seed_peers })
@@ -81,16 +79,12 @@ pub async fn bootstrap_or_join(
 
 /// Checks that the `join` addresses belong to the same cluster as the data directory. Passes if
 /// none answers in time, because a restart must not depend on other nodes.
-pub async fn check_same_cluster(
-    config: &Config,
-    token: &Secret,
-    mine: ClusterId,
-) -> Result<(), NodeError> {
+pub async fn check_same_cluster(context: &NodeContext, mine: ClusterId) -> Result<(), NodeError> {
+    let config = &context.config;
     if config.join.is_empty() {
         return Ok(());
     }
-    let client =
-        peer_client(config.join.clone(), config, token, "a returning node", SAME_CLUSTER_MAX);
+    let client = peer_client(config.join.clone(), context, "a returning node", SAME_CLUSTER_MAX);
     match client.cluster_info().await {
         Ok(info) if info.cluster_id != mine => Err(NodeError::OtherCluster {
             dir: config.data_dir.display().to_string(),
@@ -103,14 +97,11 @@ pub async fn check_same_cluster(
 }
 
 /// Asks to join until a member admits this node or refuses it permanently.
-async fn join(
-    config: &Config,
-    token: &Secret,
-    member: &Member,
-    env: &TokioRuntime,
-) -> Result<Joined, NodeError> {
-    let client = peer_client(config.join.clone(), config, token, "a joining node", JOIN_ROUND);
+async fn join(context: &NodeContext, member: &Member) -> Result<Joined, NodeError> {
+    let NodeContext { config, env, .. } = context;
     loop {
+        // A reload may have changed the token since the last round.
+        let client = peer_client(config.join.clone(), context, "a joining node", JOIN_ROUND);
         let error = match client.join(to_wire(member)).await {
             Ok(joined) => return Ok(joined),
             Err(error) => error,
@@ -134,15 +125,15 @@ fn is_final(error: &AdminError) -> bool {
 ///
 /// # Errors
 /// [`NodeError::Removed`] if the cluster says that this node is not a member.
-pub async fn register<N: Net>(
-    admin_context: &AdminContext<N>,
+pub async fn register(
+    admin_context: &AdminContext<Network>,
     member: &Member,
     seed_peers: &[String],
-    token: &Secret,
+    net: &Network,
 ) -> Result<(), NodeError> {
     let mut seed_peers: BTreeSet<String> = seed_peers.iter().cloned().collect();
     loop {
-        let error = match try_register(admin_context, member, &mut seed_peers, token).await {
+        let error = match try_register(admin_context, member, &mut seed_peers, net).await {
             Ok(()) => return Ok(()),
             Err(AdminError::Refused(rejection)) if rejection.code == Code::NotAllowed => {
                 return Err(NodeError::Removed(member.id));
@@ -156,11 +147,11 @@ pub async fn register<N: Net>(
 
 /// One attempt to register. It ends early if it finds members at new addresses, and adds those to
 /// `seed_peers`.
-async fn try_register<N: Net>(
-    admin_context: &AdminContext<N>,
+async fn try_register(
+    admin_context: &AdminContext<Network>,
     member: &Member,
     seed_peers: &mut BTreeSet<String>,
-    token: &Secret,
+    net: &Network,
 ) -> Result<(), AdminError> {
     if admin_context.leadership().tenure.is_some() {
         admin_context.join(to_wire(member)).await.map_err(AdminError::Refused)?;
@@ -181,7 +172,7 @@ async fn try_register<N: Net>(
     // Tell every member separately: committing the new address may need the vote of a member that
     // has to learn that address first.
     let requests = servers.iter().map(|server| {
-        let client = member_client(admin_context, vec![server.clone()], token, JOIN_ROUND);
+        let client = member_client(admin_context, vec![server.clone()], net, JOIN_ROUND);
         async move { client.join(to_wire(member)).await }
     });
     let mut leadership = admin_context.replica().leadership();
@@ -190,12 +181,12 @@ async fn try_register<N: Net>(
         Some(_) = leadership.wait_for(|now| now.tenure.is_some()) => {
             return Err(retry("this node leads now"));
         }
-        found = find_moved_members(admin_context, member, &servers, token) => {
+        found = find_moved_members(admin_context, member, &servers, net) => {
             seed_peers.extend(found);
             return Err(retry("members have moved"));
         }
     }
-    member_client(admin_context, servers, token, PROMOTE_ROUND).promote(member.id).await?;
+    member_client(admin_context, servers, net, PROMOTE_ROUND).promote(member.id).await?;
     Ok(())
 }
 
@@ -204,19 +195,23 @@ fn retry(why: &str) -> AdminError {
 }
 
 /// Waits until this node or one of `servers` knows peer addresses that are not in `servers`, and
-/// returns them.
-async fn find_moved_members<N: Net>(
-    admin_context: &AdminContext<N>,
+/// returns them. Returns none if the cluster token changes, so that the caller begins again.
+async fn find_moved_members(
+    admin_context: &AdminContext<Network>,
     member: &Member,
     servers: &[String],
-    token: &Secret,
+    net: &Network,
 ) -> Vec<String> {
+    let token = admin_context.replica().token();
     let clients: Vec<_> = servers
         .iter()
-        .map(|server| member_client(admin_context, vec![server.clone()], token, SEARCH_ROUND))
+        .map(|server| member_client(admin_context, vec![server.clone()], net, SEARCH_ROUND))
         .collect();
     loop {
         admin_context.env().sleep(SEARCH_PAUSE).await;
+        if token != admin_context.replica().token() {
+            return Vec::new();
+        }
         let answers = join_all(clients.iter().map(|client| client.cluster_info())).await;
         let infos = answers.into_iter().flatten().chain([admin_context.cluster_info()]);
         let found: Vec<String> = infos
@@ -252,35 +247,39 @@ async fn first_accepted(
 /// cluster.
 pub fn peer_client(
     servers: Vec<String>,
-    config: &Config,
-    token: &Secret,
+    context: &NodeContext,
     name: &str,
     patience: Duration,
-) -> AdminClient {
+) -> AdminClient<Network> {
+    let credentials = &context.ports.credentials;
     let options = AdminOptions {
-        token: token.text().to_string(),
+        token: credentials.cluster_token(),
         name: name.to_string(),
         patience,
         ..AdminOptions::new(servers)
     };
-    AdminClient::over(TcpNet, options).at_most(config.protocol_version_max)
+    AdminClient::over(credentials.tls().peer_network(), options)
+        .at_most(context.config.protocol_version_max)
 }
 
 /// An admin client that talks to this node's cluster only: a member's old address may belong to
 /// another cluster by now.
-fn member_client<N: Net>(
-    admin_context: &AdminContext<N>,
+fn member_client(
+    admin_context: &AdminContext<Network>,
     servers: Vec<String>,
-    token: &Secret,
+    net: &Network,
     patience: Duration,
-) -> AdminClient {
-    AdminClient::new(AdminOptions {
-        servers,
-        token: token.text().to_string(),
-        name: format!("node {}", admin_context.replica().me()),
-        cluster: Some(admin_context.cluster()),
-        patience,
-    })
+) -> AdminClient<Network> {
+    AdminClient::over(
+        net.clone(),
+        AdminOptions {
+            servers,
+            token: admin_context.replica().token(),
+            name: format!("node {}", admin_context.replica().me()),
+            cluster: Some(admin_context.cluster()),
+            patience,
+        },
+    )
     .at_most(admin_context.replica().protocol_version())
 }
 

@@ -1,31 +1,43 @@
-//! The accept loop of the client, admin and peer ports. It limits the number of connections, reads
-//! each hello within a time and size limit, and checks its version, service, token and cluster id.
-//! Accepted connections go to a [`ConnectionHandler`]. The others, including those over the limit,
-//! get a refusal with the reason and are closed; none is queued.
+//! The accept loop of the client, admin and peer ports.
+//!
+//! ```text
+//! accept ─► TLS handshake ─► hello ─► checks ─► a place among `connections_max` ─► handler
+//!           └───────── a place among `Handshakes`, for a few seconds ──────────┘
+//! ```
+//!
+//! A connection that fails a check or is over the limit gets a refusal with the reason and is closed;
+//! none is queued.
+
+mod admit;
+#[cfg(test)]
+mod tests;
 
 use std::future::Future;
+use std::net::Shutdown;
+use std::os::fd::AsFd;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::sync::Semaphore;
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::time::{Instant, timeout_at};
 use tracing::{debug, warn};
 
-use super::token::Secret;
+pub use self::admit::Requires;
+use self::admit::admit;
+use super::handshakes::{HANDSHAKE_TIME_MAX, Place};
+use super::ports::Ports;
 use crate::env::Watch;
-use crate::transport::{ByteStream, FrameError, Listener, Reader, Writer, split};
-use crate::types::{ClusterId, Code, Rejection, TokenDigest, limits};
-use crate::wire::{Greeting, Hello, ROUTES_SINCE, Service};
+use crate::tls::{AcceptError, Port};
+use crate::transport::{ByteStream, FrameError, Listener, Reader, Stream, Writer, split};
+use crate::types::{ClusterId, Code, Rejection, limits};
+use crate::wire::{ClientOrigin, Greeting, Hello, Service};
 
-/// Time limit for a new connection's hello.
-const HELLO_MAX: Duration = Duration::from_secs(5);
 /// Time limit for sending a refusal.
 const REFUSAL_MAX: Duration = Duration::from_secs(1);
 /// Pause after a failed accept, which would fail again immediately while file descriptors are
 /// exhausted.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
-/// How many connections over the limit are sent a refusal concurrently; further ones are just
-/// closed.
-const REFUSALS_AT_ONCE: usize = 64;
 
 /// Listener names, as shown in logs and refusals.
 pub const CLIENT: &str = "client";
@@ -33,14 +45,12 @@ pub const ADMIN: &str = "admin";
 pub const PEER: &str = "peer";
 
 /// What a listener serves, and what it requires of a connection.
-#[derive(Debug)]
 pub struct ListenerConfig {
     /// Its name in logs and refusals: [`CLIENT`], [`ADMIN`] or [`PEER`].
     pub name: &'static str,
     pub services: &'static [Service],
-    pub token: Secret,
-    /// The setting that names the token's file, for the hint in a refusal.
-    pub token_setting: &'static str,
+    pub requires: Requires,
+    pub ports: Ports,
     /// The newest protocol version that this node speaks.
     pub version_max: u16,
     /// Limit on concurrent connections.
@@ -56,6 +66,10 @@ pub struct Connection<S> {
     pub from: String,
     /// The name of the listener that accepted it.
     pub listener: &'static str,
+    /// How it is connected: `tcp`, `tls` or `local`.
+    pub adapter: &'static str,
+    /// Where its client is, if another node has relayed it.
+    pub origin: Option<ClientOrigin>,
 }
 
 impl<S: ByteStream> Connection<S> {
@@ -76,125 +90,167 @@ pub trait ConnectionHandler<S>: Clone + Send + Sync + 'static {
 
 /// Accepts connections until `closing` turns true, then waits for the open ones to end. Dropping
 /// the future aborts them.
-pub async fn serve<L: Listener>(
-    mut listener: L,
+pub async fn serve(
+    mut listener: TcpListener,
     config: ListenerConfig,
-    handler: impl ConnectionHandler<L::Stream>,
+    handler: impl ConnectionHandler<Stream>,
     mut closing: Watch<bool>,
 ) {
-    let config = Arc::new(config);
-    let slots = Arc::new(Semaphore::new(config.connections_max));
-    let refusals = Arc::new(Semaphore::new(REFUSALS_AT_ONCE));
+    let mut handshakes = config.ports.handshakes();
+    let acceptor = Arc::new(Acceptor::new(config, handler));
     let mut connections = tokio::task::JoinSet::new();
     loop {
         while connections.try_join_next().is_some() {}
         let accepted = tokio::select! { biased;
             _ = closing.wait_for(|closing| *closing) => break,
-            accepted = listener.accept() => accepted,
+            accepted = Listener::accept(&mut listener) => accepted,
         };
-        let (stream, from) = match accepted {
-            Ok(accepted) => accepted,
-            Err(error) => {
-                warn!(listener = config.name, %error, "cannot accept a connection");
-                tokio::time::sleep(ACCEPT_PAUSE).await;
-                continue;
+        match accepted {
+            Ok((socket, from)) => {
+                let (place, acceptor) = (handshakes.enter().await, acceptor.clone());
+                connections.spawn(async move { acceptor.serve_socket(socket, from, place).await });
             }
-        };
-        let (config, handler) = (config.clone(), handler.clone());
-        if let Ok(slot) = slots.clone().try_acquire_owned() {
-            connections.spawn(async move {
-                let _slot = slot;
-                handshake(stream, from, &config, handler).await;
-            });
-        } else if let Ok(slot) = refusals.clone().try_acquire_owned() {
-            connections.spawn(async move {
-                let _slot = slot;
-                refuse_over_limit(stream, &config).await;
-            });
+            Err(error) => {
+                warn!(listener = acceptor.config.name, %error, "cannot accept a connection");
+                tokio::time::sleep(ACCEPT_PAUSE).await;
+            }
         }
     }
     drop(listener);
     while connections.join_next().await.is_some() {}
 }
 
-async fn handshake<S: ByteStream>(
-    stream: S,
-    from: String,
-    config: &ListenerConfig,
-    handler: impl ConnectionHandler<S>,
-) {
-    let (mut reader, mut writer) = split(stream, limits::HANDSHAKE_BYTES_MAX);
-    let first_frame = tokio::time::timeout(HELLO_MAX, reader.read()).await;
-    let hello = match first_frame {
-        // Port scanners and health checks connect and leave.
-        Ok(Ok(None)) => return,
-        Ok(Ok(Some(frame))) => Hello::decode_at_most(frame.kind, frame.body, config.version_max)
-            .map_err(Rejection::from),
-        Ok(Err(error)) => Err(malformed(&error)),
-        Err(_) => Err(Rejection::new(
-            Code::BadRequest,
-            format!("no hello within {} s", HELLO_MAX.as_secs()),
-        )),
-    };
-    match hello.and_then(|hello| admit(hello, config, handler.cluster())) {
-        Ok(hello) => {
-            handler.receive(Connection { hello, reader, writer, from, listener: config.name }).await
+/// Takes the new connections of one listener through their handshake and to its handler.
+pub struct Acceptor<H> {
+    config: ListenerConfig,
+    handler: H,
+    slots: Arc<Semaphore>,
+}
+
+/// A connection that has passed the checks, with its place among `connections_max`.
+type Admitted = (Connection<Stream>, OwnedSemaphorePermit);
+
+impl<H: ConnectionHandler<Stream>> Acceptor<H> {
+    pub fn new(config: ListenerConfig, handler: H) -> Acceptor<H> {
+        Acceptor { slots: Arc::new(Semaphore::new(config.connections_max)), config, handler }
+    }
+
+    /// Serves a stream that needs no TLS handshake, until it ends.
+    pub async fn serve_stream(&self, stream: Stream, from: String) {
+        let deadline = Instant::now() + HANDSHAKE_TIME_MAX;
+        if let Some(admitted) = self.greet(stream, from, deadline, None).await {
+            self.hand_over(admitted).await;
         }
-        Err(rejection) => {
-            debug!(listener = config.name, from, %rejection, "a connection was refused");
-            refuse(&mut writer, rejection).await;
+    }
+
+    async fn serve_socket(&self, socket: TcpStream, from: String, place: Place) {
+        let duplicate = (self.config.name == PEER).then(|| socket.as_fd().try_clone_to_owned());
+        let handshake = self.handshake(socket, from.clone(), place.deadline);
+        let Some(greeted) = place.hold(handshake).await else {
+            return self.refused(&from, &DROPPED);
+        };
+        let Some(admitted) = greeted else { return };
+        let (is_plain, service) = (admitted.0.adapter == "tcp", admitted.0.hello.service);
+        let duplicate =
+            duplicate.and_then(Result::ok).filter(|_| is_plain && service == Service::Peer);
+        let mut served = std::pin::pin!(self.hand_over(admitted));
+        tokio::select! { biased;
+            () = &mut served => return,
+            () = self.config.ports.credentials.plain_refused(), if is_plain => {}
         }
+        debug!(
+            listener = self.config.name,
+            from, "closing a plain connection: TLS is required now"
+        );
+        // Consensus must see the connection end, to finish its request and keep a partial snapshot.
+        if duplicate
+            .is_some_and(|fd| std::net::TcpStream::from(fd).shutdown(Shutdown::Both).is_ok())
+        {
+            served.await;
+        }
+    }
+
+    async fn hand_over(&self, (connection, _slot): Admitted) {
+        let _counted = self.config.ports.count(self.config.name, connection.adapter);
+        self.handler.receive(connection).await;
+    }
+
+    /// Performs the TLS handshake, if the caller begins one, and reads the hello.
+    async fn handshake(
+        &self,
+        socket: TcpStream,
+        from: String,
+        deadline: Instant,
+    ) -> Option<Admitted> {
+        let port = if self.config.name == PEER { Port::Peer } else { Port::Client };
+        let tls = self.config.ports.credentials.tls();
+        match timeout_at(deadline, tls.accept(socket, port)).await {
+            Ok(Ok(stream)) => return self.greet(stream, from, deadline, None).await,
+            Ok(Err(AcceptError::Plain { stream, rejection })) => {
+                return self.greet(stream, from, deadline, Some(rejection)).await;
+            }
+            Ok(Err(AcceptError::Closed)) => {}
+            Ok(Err(error)) => self.refused(&from, &error),
+            Err(_) => self.refused(&from, &late()),
+        }
+        None
+    }
+
+    /// Reads and checks the hello. With a `refusal`, that is the answer to any hello.
+    async fn greet(
+        &self,
+        stream: Stream,
+        from: String,
+        deadline: Instant,
+        refusal: Option<Rejection>,
+    ) -> Option<Admitted> {
+        let (config, adapter) = (&self.config, stream.adapter());
+        let (mut reader, mut writer) = split(stream, limits::HANDSHAKE_BYTES_MAX);
+        // Read even before a refusal: closing with unread data resets the connection, which may
+        // discard the answer.
+        let decoded = match timeout_at(deadline, reader.read()).await {
+            // Port scanners and health checks connect and leave.
+            Ok(Ok(None)) => return None,
+            Ok(Ok(Some(frame))) => {
+                Hello::decode_with_origin(frame.kind, frame.body, config.version_max)
+                    .map_err(Rejection::from)
+            }
+            Ok(Err(FrameError::Io(error))) => {
+                debug!(listener = config.name, from, %error, "a connection ended before its hello");
+                return None;
+            }
+            Ok(Err(error)) => Err(malformed(&error)),
+            Err(_) => Err(late()),
+        };
+        let admitted = refusal.map_or(decoded, Err).and_then(|(hello, origin)| {
+            let hello = admit(hello, config, self.handler.cluster())?;
+            let slot = self.slots.clone().try_acquire_owned().map_err(|_| over_limit(config))?;
+            Ok((hello, origin.filter(|_| config.name == PEER), slot))
+        });
+        match admitted {
+            Ok((hello, origin, slot)) => {
+                let listener = config.name;
+                Some((Connection { hello, reader, writer, from, listener, adapter, origin }, slot))
+            }
+            Err(rejection) => {
+                self.refused(&from, &rejection);
+                refuse(&mut writer, rejection).await;
+                None
+            }
+        }
+    }
+
+    fn refused(&self, from: &str, why: &dyn std::fmt::Display) {
+        self.config.ports.refused(self.config.name, from, why);
     }
 }
 
-/// Checks a hello's service, token and cluster id.
-///
-/// A member cluster's token is only recognized here, by its form. The router has it verified by the
-/// leader, which alone knows for sure whether the cluster is still a member.
-fn admit(
-    mut hello: Hello,
-    config: &ListenerConfig,
-    cluster: Option<ClusterId>,
-) -> Result<Hello, Rejection> {
-    if !config.services.contains(&hello.service) {
-        let message = match hello.service {
-            Service::Data => {
-                format!("this is a node's {} port, not the one for clients", config.name)
-            }
-            _ => format!("the {} port does not serve {:?}", config.name, hello.service),
-        };
-        return Err(Rejection::new(Code::NotAllowed, message).hint(
-            "clients use port 7400 unless told otherwise; `aqueduct cluster` has all addresses",
-        ));
-    }
-    if config.name != PEER {
-        hello.member = TokenDigest::of(&hello.token);
-    }
-    let is_member = config.name != PEER && hello.member.is_some();
-    if is_member && hello.version() < ROUTES_SINCE {
-        let message = format!("member clusters speak protocol {ROUTES_SINCE} or later");
-        return Err(Rejection::new(Code::VersionMismatch, message)
-            .hint("upgrade both clusters, and lift their protocol_version_max"));
-    }
-    if !is_member && !config.token.admits(&hello.token) {
-        let what = if hello.token.is_empty() {
-            "no token was presented"
-        } else {
-            "a wrong token was presented"
-        };
-        return Err(Rejection::new(
-            Code::Unauthorized,
-            format!("{what} at the {} port", config.name),
-        )
-        .hint(format!("present the text of this node's {}", config.token_setting)));
-    }
-    match (hello.cluster, cluster) {
-        (Some(wanted), Some(ours)) if wanted != ours => {
-            let message = format!("this node belongs to cluster {ours}, not to {wanted}");
-            Err(Rejection::new(Code::WrongCluster, message).hint("check the address"))
-        }
-        _ => Ok(hello),
-    }
+/// Why a connection lost its place among the handshakes.
+pub const DROPPED: &str = "dropped as the oldest of too many unfinished handshakes";
+
+/// The refusal of a handshake that has run out of time.
+fn late() -> Rejection {
+    Rejection::new(Code::BadRequest, format!("no hello within {} s", HANDSHAKE_TIME_MAX.as_secs()))
 }
 
 fn malformed(error: &FrameError) -> Rejection {
@@ -202,13 +258,12 @@ fn malformed(error: &FrameError) -> Rejection {
         .hint("speak the Aqueduct protocol; health checks belong to the http port")
 }
 
-async fn refuse_over_limit<S: ByteStream>(stream: S, config: &ListenerConfig) {
-    let (_reader, mut writer) = split(stream, limits::HANDSHAKE_BYTES_MAX);
+fn over_limit(config: &ListenerConfig) -> Rejection {
     let message = format!(
         "the {} port is at its limit of {} connections",
         config.name, config.connections_max
     );
-    refuse(&mut writer, Rejection::new(Code::Overloaded, message).hint("use another node")).await;
+    Rejection::new(Code::Overloaded, message).hint("use another node")
 }
 
 /// Sends a refusal, best effort, and closes the connection.
@@ -219,176 +274,5 @@ async fn refuse<S: ByteStream>(writer: &mut Writer<S>, rejection: Rejection) {
     };
     if let Ok(Err(error)) = tokio::time::timeout(REFUSAL_MAX, sent).await {
         debug!(%error, "a refusal could not be sent");
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use bytes::Bytes;
-    use tokio::io::{AsyncReadExt, AsyncWriteExt};
-
-    use super::*;
-    use crate::env::watch;
-    use crate::transport::{FrameOut, FrameReader, Net, TcpNet, exchange};
-    use crate::types::NodeId;
-    use crate::wire::{PROTOCOL_VERSION, PROTOCOL_VERSION_MIN, Welcome};
-
-    const OURS: ClusterId = ClusterId(7);
-
-    /// Welcomes every connection.
-    #[derive(Clone)]
-    struct WelcomeAll;
-
-    impl<S: ByteStream> ConnectionHandler<S> for WelcomeAll {
-        fn cluster(&self) -> Option<ClusterId> {
-            Some(OURS)
-        }
-
-        async fn receive(&self, mut connection: Connection<S>) {
-            let welcome = Welcome {
-                version: connection.hello.version(),
-                cluster: OURS,
-                node: NodeId(1),
-                incarnation: 1,
-                leader: true,
-                event_bytes_max: 1,
-                lane_in_flight_max: 1,
-                newest: PROTOCOL_VERSION,
-            };
-            let _ = connection.writer.write([Greeting::Welcome(welcome).encode().into()]).await;
-            // Until the caller leaves.
-            let _ = connection.reader.read().await;
-        }
-    }
-
-    async fn listen(connections_max: usize) -> (String, tokio::task::JoinHandle<()>) {
-        let dir = tempfile::tempdir().unwrap();
-        let file = dir.path().join("token");
-        std::fs::write(&file, "the secret of this cluster").unwrap();
-        let config = ListenerConfig {
-            name: PEER,
-            services: &[Service::Peer, Service::Admin],
-            token: Secret::of(Some(&file)).unwrap(),
-            token_setting: "cluster_token_file",
-            version_max: PROTOCOL_VERSION,
-            connections_max,
-        };
-        let listener = TcpNet.listen("127.0.0.1:0").await.unwrap();
-        let addr = Listener::local_addr(&listener);
-        let (publisher, closing) = watch(false);
-        // Never closed: the listener ends with the test.
-        std::mem::forget(publisher);
-        (addr, tokio::spawn(serve(listener, config, WelcomeAll, closing)))
-    }
-
-    fn hello(change: impl FnOnce(&mut Hello)) -> FrameOut {
-        let mut hello = Hello::new(Service::Peer, "test");
-        hello.token = "the secret of this cluster".into();
-        change(&mut hello);
-        hello.encode().into()
-    }
-
-    async fn greet(addr: &str, hello: FrameOut) -> Result<Welcome, Rejection> {
-        let stream = TcpNet.dial(addr).await.unwrap();
-        let (frame, _reader, _writer) =
-            exchange(stream, hello, limits::HANDSHAKE_BYTES_MAX).await.unwrap();
-        Greeting::decode(frame.kind, frame.body).unwrap().into_result()
-    }
-
-    #[tokio::test]
-    async fn hellos_are_checked() {
-        let (addr, _listener) = listen(8).await;
-        let other_magic = || {
-            let mut frame: FrameOut = hello(|_| ());
-            let mut bytes = frame.parts.concat();
-            bytes[0] = b'X';
-            frame.parts = vec![Bytes::from(bytes)];
-            frame
-        };
-        let cases: Vec<(&str, FrameOut, Result<(), Code>)> = vec![
-            ("welcome", hello(|_| ()), Ok(())),
-            ("same cluster", hello(|h| h.cluster = Some(OURS)), Ok(())),
-            ("no token", hello(|h| h.token.clear()), Err(Code::Unauthorized)),
-            ("wrong token", hello(|h| h.token.push('!')), Err(Code::Unauthorized)),
-            ("long token", hello(|h| h.token = "x".repeat(500)), Err(Code::BadRequest)),
-            ("service", hello(|h| h.service = Service::Data), Err(Code::NotAllowed)),
-            ("cluster", hello(|h| h.cluster = Some(ClusterId(8))), Err(Code::WrongCluster)),
-            (
-                "version",
-                hello(|h| (h.version_min, h.version_max) = (90, 99)),
-                Err(Code::VersionMismatch),
-            ),
-            ("magic", other_magic(), Err(Code::BadRequest)),
-            ("kind", FrameOut::new(0x77, vec![]), Err(Code::BadRequest)),
-            ("empty", FrameOut::new(0x01, vec![]), Err(Code::BadRequest)),
-        ];
-        for (what, hello, wanted) in cases {
-            let got = greet(&addr, hello).await;
-            assert_eq!(got.map(|_| ()).map_err(|r| r.code), wanted, "{what}");
-        }
-    }
-
-    #[tokio::test]
-    async fn callers_of_another_version_hear_both_ranges_whatever_they_want() {
-        let (addr, _listener) = listen(8).await;
-        for service in
-            [Service::Data, Service::Admin, Service::Peer, Service::RelayData, Service::RelayAdmin]
-        {
-            let newer = hello(|h| (h.service, h.version_min, h.version_max) = (service, 90, 99));
-            let refused = greet(&addr, newer).await.unwrap_err();
-            assert_eq!(refused.code, Code::VersionMismatch, "{service:?}");
-            let ours = format!("{PROTOCOL_VERSION_MIN} to {PROTOCOL_VERSION}");
-            for part in ["90 to 99", &ours] {
-                assert!(refused.message.contains(part), "{service:?}: {refused}");
-            }
-            assert!(!refused.hint.is_empty() && !refused.code.retryable());
-            // A version in common is found in any range that has one.
-            if service == Service::Peer {
-                let wide = hello(|h| (h.version_min, h.version_max) = (1, 99));
-                assert_eq!(greet(&addr, wide).await.unwrap().version, PROTOCOL_VERSION);
-            }
-        }
-    }
-
-    #[tokio::test]
-    async fn garbage_is_refused_and_disturbs_nobody() {
-        let (addr, _listener) = listen(8).await;
-        for garbage in [
-            b"GET / HTTP/1.1\r\nHost: x\r\n\r\n".to_vec(),
-            vec![0xff; 4096],
-            vec![0; 12],
-            hello(|_| ()).parts.concat()[..3].to_vec(),
-        ] {
-            let mut stream = TcpNet.dial(&addr).await.unwrap();
-            stream.write_all(&garbage).await.unwrap();
-            stream.shutdown().await.unwrap();
-            let mut answer = Vec::new();
-            // A reset is fine too: the listener closes with our bytes unread.
-            let _ = stream.read_to_end(&mut answer).await;
-            if !answer.is_empty() {
-                let mut frames = FrameReader::new(&answer[..], limits::HANDSHAKE_BYTES_MAX);
-                let frame = frames.read().await.unwrap().unwrap();
-                let greeting = Greeting::decode(frame.kind, frame.body).unwrap();
-                assert_eq!(greeting.into_result().unwrap_err().code, Code::BadRequest);
-            }
-        }
-        assert!(greet(&addr, hello(|_| ())).await.is_ok());
-    }
-
-    #[tokio::test]
-    async fn beyond_the_limit_callers_are_turned_away() {
-        let (addr, _listener) = listen(1).await;
-        let stream = TcpNet.dial(&addr).await.unwrap();
-        let held = exchange(stream, hello(|_| ()), limits::HANDSHAKE_BYTES_MAX).await.unwrap();
-        let refused = greet(&addr, hello(|_| ())).await.unwrap_err();
-        assert_eq!((refused.code, refused.code.retryable()), (Code::Overloaded, true));
-        drop(held);
-        // The slot is free once the listener notices the close.
-        let freed = async {
-            while greet(&addr, hello(|_| ())).await.is_err() {
-                tokio::task::yield_now().await;
-            }
-        };
-        tokio::time::timeout(Duration::from_secs(10), freed).await.unwrap();
     }
 }

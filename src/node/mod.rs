@@ -3,32 +3,42 @@
 //! This is layer 6, the only module that sees all the others. The components do not know each
 //! other; they are wired together here. Start reading at `supervisor`, then `serving`.
 
+mod authenticate;
 mod bind;
 pub mod config;
 mod context;
+mod credentials;
 mod disk_full;
 mod error;
+mod handshakes;
 mod health;
 mod http;
 mod join;
 mod known_peers;
 mod listener;
+mod local;
 mod metrics;
+mod ports;
 mod process;
 mod quarantine;
 mod ready;
 mod rejoin;
 mod router;
+mod server;
 mod serving;
 mod signals;
 mod supervisor;
 pub mod telemetry;
 mod token;
 
-pub use config::{ByteSize, Config, ConfigError, Finding, Level, Loaded, Polling, Rejoin};
+pub use config::{
+    ByteSize, Config, ConfigError, Finding, Level, Loaded, Polling, Rejoin, Settings,
+};
+pub use credentials::{Reloaded, Reloader};
 pub use error::NodeError;
+pub use handshakes::{HANDSHAKE_TIME_MAX, HANDSHAKES_MAX};
 pub use ready::Announcement;
-pub use supervisor::{run, run_until};
+pub use server::{Server, run, run_until};
 
 #[cfg(test)]
 mod tests;

@@ -62,7 +62,7 @@ async fn auto_remove(context: &NodeContext, identity: Option<Identity>) -> Vec<S
     servers.dedup();
     match identity {
         Some(identity) if config.rejoin == Rejoin::Auto && !servers.is_empty() => {
-            remove_self(&servers, identity, config, &context.cluster_token, &context.env).await
+            remove_self(&servers, identity, context).await
         }
         _ => std::future::pending().await,
     }

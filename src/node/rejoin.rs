@@ -17,13 +17,13 @@ use std::time::Duration;
 
 use tracing::{info, warn};
 
-use super::config::Config;
+use super::context::NodeContext;
 use super::join::peer_client;
-use super::token::Secret;
 use crate::client::{AdminClient, AdminError};
-use crate::env::{Runtime, TokioRuntime};
+use crate::env::Runtime;
 use crate::planted::{Bug, planted};
 use crate::storage::Identity;
+use crate::transport::Network;
 use crate::types::NodeId;
 use crate::wire::admin::{Answer, ClusterInfo, Members};
 
@@ -37,14 +37,11 @@ const PAUSE: Duration = Duration::from_secs(1);
 pub async fn remove_self(
     servers: &[String],
     identity: Identity,
-    config: &Config,
-    token: &Secret,
-    env: &TokioRuntime,
+    context: &NodeContext,
 ) -> Vec<String> {
     loop {
         for server in servers {
-            let client =
-                peer_client(vec![server.clone()], config, token, "a damaged node", ASK_MAX);
+            let client = peer_client(vec![server.clone()], context, "a damaged node", ASK_MAX);
             match try_remove(&client, identity).await {
                 Ok(Some(remaining)) => {
                     info!(node = %identity.node, through = server, "the cluster has removed this node");
@@ -54,7 +51,7 @@ pub async fn remove_self(
                 Err(error) => warn!(through = server, %error, "this node could not be removed yet"),
             }
         }
-        env.sleep(PAUSE).await;
+        context.env.sleep(PAUSE).await;
     }
 }
 
@@ -67,7 +64,7 @@ trait RejoinRequests {
     async fn commit(&self) -> Result<(), AdminError>;
 }
 
-impl RejoinRequests for AdminClient {
+impl RejoinRequests for AdminClient<Network> {
     async fn info(&self) -> Result<ClusterInfo, AdminError> {
         self.cluster_info().await
     }

@@ -5,20 +5,22 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use tokio::sync::Semaphore;
 use tracing::{debug, warn};
 
 use super::listener::{Connection, ConnectionHandler};
+use crate::access::{Access, Client, Kind, Principal};
 use crate::admin::{self, AdminContext, AdminHandler, Caller, UnavailableHandler};
-use crate::consensus::{ClientRoute, Replica, route, serve_peer};
+use crate::consensus::{ClientRoute, Member, Replica, route, serve_peer};
 use crate::delivery::BestEffort;
 use crate::env::{Runtime, TokioRuntime};
 use crate::relay::{RELAYED_WAIT, Relay};
 use crate::session;
 use crate::storage::Identity;
 use crate::transport::{ByteStream, Net, reunite};
-use crate::types::{ClusterId, Code, NodeId, Rejection, TokenDigest, limits};
+use crate::types::{ClusterId, Code, NodeId, Rejection, limits};
 use crate::wire::admin::{NodeReport, Role, SnapshotReport};
-use crate::wire::{Greeting, Hello, Service, Welcome};
+use crate::wire::{ClientOrigin, Greeting, Hello, Service, Welcome};
 
 /// How long admin requests in progress may continue when the node stops.
 pub const ADMIN_GRACE: Duration = Duration::from_millis(300);
@@ -35,6 +37,9 @@ pub struct Services<N> {
     /// At this many sessions, relayed clients are refused: they share the peer port with the
     /// members.
     pub sessions_max: usize,
+    pub access: Access,
+    /// Has [`limits::VERIFICATIONS_MAX`] permits.
+    pub verifications: Semaphore,
 }
 
 /// Open connections by kind.
@@ -81,47 +86,50 @@ impl<S: ByteStream + Sync, N: Net> ConnectionHandler<S> for Router<N> {
         match connection.hello.service {
             Service::Data => services.serve_client(connection).await,
             Service::RelayData => services.serve_relayed(connection).await,
-            Service::Admin => {
-                // A joining node uses the peer port, whose listener checked the cluster token.
-                let node = connection.listener == super::listener::PEER;
-                let served = async {
-                    match connection.hello.member {
-                        Some(token) => services.serve_member_cluster(connection, token).await,
-                        None if node => services.serve_admin(connection, Caller::Node).await,
-                        None => services.serve_admin(connection, Caller::Client).await,
-                    }
-                };
-                services.until_shutdown(served).await;
-            }
-            Service::RelayAdmin => services.serve_admin(connection, Caller::Member).await,
+            Service::Admin => services.until_shutdown(services.serve_admin(connection)).await,
+            Service::RelayAdmin => services.serve_admin(connection).await,
             Service::Peer => services.accept_peer(connection).await,
         }
     }
 }
 
 impl<N: Net> Services<N> {
+    /// The relay, with the cluster token of now.
+    pub(super) fn relay(&self) -> Relay<N> {
+        Relay { token: self.replica.token(), ..self.relay.clone() }
+    }
+
     async fn serve_client<S: ByteStream + Sync>(&self, connection: Connection<S>) {
-        let leadership = self.replica.leadership();
+        let client = match self.authenticate(&connection).await {
+            Ok(client) => client,
+            Err(rejection) => return connection.refuse(rejection).await,
+        };
         match self.admin_context.route().await {
-            Ok(ClientRoute::Here) => self.serve_session(connection).await,
-            Ok(ClientRoute::Elsewhere(leader)) => {
-                // This client is told the leader's address instead of being relayed, so the leader
-                // would never check its token.
-                if connection.hello.leader_only
-                    && let Some(token) = connection.hello.member
-                    && let Err(rejection) = self.verify_member(&connection.hello, &token).await
-                {
-                    return connection.refuse(rejection).await;
-                }
-                let _counted = ConnectionGuard::of(&self.connections.relayed);
-                let client = (connection.hello, connection.reader, connection.writer);
-                let mut shutdown = self.sessions.shutdown.clone();
-                tokio::select! { biased;
-                    _ = shutdown.wait_for(|shutdown| *shutdown) => {}
-                    () = self.relay.carry(&self.env, &leadership, &leader, client) => {}
-                }
-            }
+            Ok(ClientRoute::Here) => self.serve_session(connection, client).await,
+            Ok(ClientRoute::Elsewhere(leader)) => self.relay_to(&leader, connection, client).await,
             Err(rejection) => connection.refuse(rejection).await,
+        }
+    }
+
+    async fn relay_to<S: ByteStream>(
+        &self,
+        leader: &Member,
+        connection: Connection<S>,
+        client: Client,
+    ) {
+        let origin = ClientOrigin::new(&client.addr, &client.adapter);
+        let registration = match self.register(client, Kind::Relay) {
+            Ok(registration) => registration,
+            Err(rejection) => return connection.refuse(rejection).await,
+        };
+        let _counted = ConnectionGuard::of(&self.connections.relayed);
+        let (relay, leadership) = (self.relay(), self.replica.leadership());
+        let client = (connection.hello, connection.reader, connection.writer);
+        let mut shutdown = self.sessions.shutdown.clone();
+        tokio::select! { biased;
+            _ = shutdown.wait_for(|shutdown| *shutdown) => {}
+            _ = registration.closed() => {}
+            () = relay.carry_from(&self.env, &leadership, leader, client, Some(&origin)) => {}
         }
     }
 
@@ -135,7 +143,10 @@ impl<N: Net> Services<N> {
             Ok(ClientRoute::Here) => match self.overload() {
                 // Check again: many clients may have waited for the tenure to begin.
                 Some(rejection) => connection.refuse(rejection).await,
-                None => self.serve_session(connection).await,
+                None => match self.authenticate(&connection).await {
+                    Ok(client) => self.serve_session(connection, client).await,
+                    Err(rejection) => connection.refuse(rejection).await,
+                },
             },
             Ok(ClientRoute::Elsewhere(leader)) => {
                 let message = format!("node {} does not lead, but {leader}", self.identity.node);
@@ -143,20 +154,6 @@ impl<N: Net> Services<N> {
             }
             Err(rejection) => connection.refuse(rejection).await,
         }
-    }
-
-    /// Checks a member cluster's token at the leader: a follower may not know yet that it was added
-    /// or removed.
-    async fn verify_member(&self, hello: &Hello, token: &TokenDigest) -> Result<(), Rejection> {
-        match self.admin_context.route().await? {
-            ClientRoute::Here => self.look_up_member(token),
-            ClientRoute::Elsewhere(leader) => self.relay.verify(&self.env, &leader, hello).await,
-        }
-    }
-
-    fn look_up_member(&self, token: &TokenDigest) -> Result<(), Rejection> {
-        let known = self.replica.read(|machine| machine.member_cluster(token).is_some());
-        if known { Ok(()) } else { Err(session::unknown_member_cluster()) }
     }
 
     /// The refusal for a relayed client, if this node is at its session limit.
@@ -181,46 +178,44 @@ impl<N: Net> Services<N> {
         }
     }
 
-    async fn serve_session<S: ByteStream + Sync>(&self, connection: Connection<S>) {
+    async fn serve_session<S: ByteStream + Sync>(&self, connection: Connection<S>, client: Client) {
+        let registration = match self.register(client, Kind::Data) {
+            Ok(registration) => registration,
+            Err(rejection) => return connection.refuse(rejection).await,
+        };
         let _counted = ConnectionGuard::of(&self.connections.sessions);
-        if let Some(token) = connection.hello.member
-            && let Err(rejection) = self.look_up_member(&token)
-        {
-            return connection.refuse(rejection).await;
-        }
         let Some(connection) = self.welcome(connection).await else { return };
         let Connection { hello, mut reader, mut writer, from, .. } = connection;
         reader.set_frame_bytes_max(limits::FRAME_BYTES_MAX);
         writer.set_frame_bytes_max(limits::FRAME_BYTES_MAX);
-        let end =
-            session::serve_from(reader, writer, &hello, Some(&from), self.sessions.clone()).await;
+        let caller = Some(session::Caller { registration, log: self.access.log.clone() });
+        let end = session::serve_as(reader, writer, &hello, caller, self.sessions.clone()).await;
         debug!(from, client = hello.name, ?end, "a session ended");
     }
 
-    async fn serve_admin<S: ByteStream>(&self, connection: Connection<S>, caller: Caller) {
+    async fn serve_admin<S: ByteStream + Sync>(&self, connection: Connection<S>) {
         let _counted = ConnectionGuard::of(&self.connections.admins);
+        let is_forwarded = connection.hello.service == Service::RelayAdmin;
+        let admitted = self.authenticate(&connection).await.and_then(|client| {
+            let is_client = !is_forwarded && client.principal != Principal::Node;
+            self.register(client, if is_client { Kind::Admin } else { Kind::Forwarded })
+        });
+        let registration = match admitted {
+            Ok(registration) => registration,
+            Err(rejection) => return connection.refuse(rejection).await,
+        };
         let Some(connection) = self.welcome(connection).await else { return };
-        run_admin_rpc(connection, AdminHandler::new(self.admin_context.clone(), caller)).await;
-    }
-
-    /// Serves a member cluster's admin connection, which may only report that cluster's status.
-    async fn serve_member_cluster<S: ByteStream>(
-        &self,
-        connection: Connection<S>,
-        token: TokenDigest,
-    ) {
-        let _counted = ConnectionGuard::of(&self.connections.admins);
-        if let Err(rejection) = self.verify_member(&connection.hello, &token).await {
-            return connection.refuse(rejection).await;
-        }
-        let Some(connection) = self.welcome(connection).await else { return };
-        match reunite(connection.reader, connection.writer) {
-            Ok(stream) => {
-                admin::serve_member_cluster(stream, self.admin_context.clone(), token).await
-            }
-            Err(error) => {
-                debug!(from = connection.from, %error, "a member cluster's connection was lost")
-            }
+        let caller = if is_forwarded { Caller::Member } else { Caller::Client };
+        let client = registration.client().clone();
+        let handler = AdminHandler::for_client(self.admin_context.clone(), caller, client);
+        let closed = async {
+            registration.closed().await;
+            // Each request is decided anew, so those in progress may still be answered.
+            self.env.sleep(ADMIN_GRACE).await;
+        };
+        tokio::select! { biased;
+            () = run_admin_rpc(connection, handler) => {}
+            () = closed => {}
         }
     }
 
@@ -306,8 +301,9 @@ impl<S: ByteStream> ConnectionHandler<S> for UnavailableRouter {
     async fn receive(&self, mut connection: Connection<S>) {
         // Without the replicated state the token cannot be verified, so the caller learns nothing.
         if connection.hello.member.is_some() {
-            let message = "this node cannot verify a member cluster's token now";
-            let rejection = Rejection::new(Code::NoLeader, message).hint("use another node");
+            let message = "this node cannot verify the token of a user or member cluster now";
+            let rejection = Rejection::new(Code::NoLeader, message)
+                .hint("use another node, or the client token for this node's status");
             return connection.refuse(rejection).await;
         }
         let Some(identity) = &self.identity else {

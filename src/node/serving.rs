@@ -10,6 +10,7 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
+use tokio::sync::Semaphore;
 use tokio::task::JoinHandle;
 use tracing::{info, warn};
 
@@ -18,9 +19,10 @@ use super::context::NodeContext;
 use super::error::NodeError;
 use super::health::Health;
 use super::join::{BOOTSTRAP_NODE, register};
-use super::listener;
+use super::ports::Ports;
 use super::ready::Announcement;
 use super::router::{ADMIN_GRACE, ConnectionCounts, Router, Services};
+use super::{authenticate, listener, local};
 use crate::admin::{self, AdminContext};
 use crate::consensus::{self, Member, Replica, SpaceOptions};
 use crate::delivery::{self, BestEffort};
@@ -28,7 +30,7 @@ use crate::env::{Runtime, TokioRuntime, WatchSender, watch};
 use crate::relay::Relay;
 use crate::session;
 use crate::storage::Storage;
-use crate::transport::TcpNet;
+use crate::transport::Network;
 use crate::types::limits;
 use crate::{bridge, client};
 
@@ -39,13 +41,13 @@ const LEADERLESS_MAX: Duration = Duration::from_secs(3);
 
 /// The running components of a node.
 pub struct RunningNode {
-    services: Arc<Services<TcpNet>>,
+    services: Arc<Services<Network>>,
     replica: Replica<TokioRuntime>,
     member: Member,
     /// Peer addresses to register with besides those in the membership: the `join` setting, and
     /// those learned by joining.
     seed_peers: Vec<String>,
-    health: Health<TcpNet>,
+    health: Health<Network>,
     /// Set to end sessions and relayed connections.
     end_sessions: WatchSender<bool>,
     /// Whether the log had no membership at the start. Such a node is not ready until it is a
@@ -87,10 +89,12 @@ impl RunningNode {
         storage: Storage,
         member: Member,
         mut seed_peers: Vec<String>,
-        health: Health<TcpNet>,
+        health: Health<Network>,
     ) -> Result<RunningNode, NodeError> {
         let (config, env) = (&context.config, &context.env);
-        let (identity, token) = (storage.identity, context.cluster_token.text().to_string());
+        let Ports { credentials, access, .. } = &context.ports;
+        let (identity, token) = (storage.identity, credentials.cluster_token());
+        let net = credentials.tls().peer_network();
         let options = consensus::Options {
             token: token.clone(),
             snapshot_log_bytes: config.snapshot_log_bytes.0,
@@ -104,7 +108,7 @@ impl RunningNode {
         };
         let version_max = config.protocol_version_max;
         let replica =
-            consensus::start_with_protocol(options, storage, TcpNet, env.clone(), version_max)
+            consensus::start_with_protocol(options, storage, net.clone(), env.clone(), version_max)
                 .await?;
         let fresh = !replica.is_initialized().await;
         if fresh
@@ -119,7 +123,7 @@ impl RunningNode {
         let delivery = delivery::start(cluster.clone(), env.clone());
         let (end_sessions, shutdown) = watch(false);
         let relay = Relay {
-            net: TcpNet,
+            net: net.clone(),
             node: identity.node,
             cluster: identity.cluster,
             token: token.clone(),
@@ -127,12 +131,12 @@ impl RunningNode {
         };
         let suppliers = session::Suppliers::default();
         let refusals = session::Refusals::default();
-        let bridges = bridge::Handle::default();
-        let admin_context = AdminContext::new(admin::Options {
+        let bridges = bridge::Handle::over(credentials.tls().bridge_network());
+        let admin_options = admin::Options {
             replica: replica.clone(),
             delivery: delivery.clone(),
             transient: cluster.transient(),
-            net: TcpNet,
+            net,
             env: env.clone(),
             cluster: identity.cluster,
             token,
@@ -141,7 +145,8 @@ impl RunningNode {
             suppliers: suppliers.clone(),
             refusals: refusals.clone(),
             bridges: bridges.clone(),
-        });
+        };
+        let admin_context = AdminContext::with_access(admin_options, access.clone());
         let sessions = session::Options {
             cluster,
             delivery,
@@ -162,6 +167,8 @@ impl RunningNode {
             env: env.clone(),
             connections: ConnectionCounts::default(),
             sessions_max: context.connections_max,
+            access: access.clone(),
+            verifications: Semaphore::new(limits::VERIFICATIONS_MAX),
         });
         seed_peers.extend_from_slice(&config.join);
         Ok(RunningNode {
@@ -181,19 +188,34 @@ impl RunningNode {
         self.replica.clone()
     }
 
-    /// Runs the cluster's bridges while this node leads. They connect to `client_addr`, this node's
-    /// own client port, like any client. Never completes.
-    pub fn run_bridges(
-        &self,
-        context: &NodeContext,
-        client_addr: String,
-    ) -> impl Future<Output = ()> + use<> {
+    /// Keeps connections in line with the users, and dials with the cluster token of the latest
+    /// reload. Never completes.
+    pub fn follow_access(&self, context: &NodeContext) -> impl Future<Output = ()> + use<> {
+        let (replica, mut current) = (self.replica(), context.ports.credentials.current());
+        let review = authenticate::review_periodically(self.services.clone());
+        let follow_token = async move {
+            replica.set_token(current.get().cluster_token.text());
+            while let Some(current) = current.changed().await {
+                replica.set_token(current.cluster_token.text());
+            }
+        };
+        async {
+            tokio::join!(review, follow_token);
+        }
+    }
+
+    /// Runs the cluster's bridges while this node leads. They are in-process clients of this node, with
+    /// the rights of root. Never completes.
+    pub fn run_bridges(&self, context: &NodeContext) -> impl Future<Output = ()> + use<> {
         let identity = self.services.identity;
-        let mut local = client::Options::new([client_addr]).token(context.client_token.text());
+        let port = context.client_listener(listener::CLIENT);
+        let port = listener::ListenerConfig { requires: listener::Requires::Nothing, ..port };
+        let local_net = local::network(port, Router(self.services.clone()));
+        let mut local = client::Options::new([local::ADDRESS]);
         (local.name, local.cluster) = ("bridge".into(), Some(identity.cluster));
         let admin_context = self.services.admin_context.clone();
         let home = bridge::HomeCluster {
-            net: TcpNet,
+            net: context.ports.credentials.tls().bridge_network(),
             env: context.env.clone(),
             facts: self.services.sessions.cluster.clone(),
             cluster: identity.cluster,
@@ -205,7 +227,7 @@ impl RunningNode {
                 Box::pin(async move { admin_context.describe().await })
             }),
         };
-        bridge::supervise_with_protocol(home, self.replica.protocol_version())
+        bridge::supervise_with_local_net(local_net, home, self.replica.protocol_version())
     }
 
     /// Serves until the node is asked to stop, is removed or fails; then shuts down gracefully.
@@ -306,15 +328,15 @@ impl RunningNode {
         registered: WatchSender<bool>,
     ) -> StopReason {
         let admin_context = &self.services.admin_context;
-        let token = &context.cluster_token;
-        if register(admin_context, &self.member, &self.seed_peers, token).await.is_err() {
+        let net = &context.ports.credentials.tls().peer_network();
+        if register(admin_context, &self.member, &self.seed_peers, net).await.is_err() {
             return StopReason::Removed;
         }
         registered.set(true);
         loop {
             // A removed node is not told so; it only stops hearing from the leader.
             self.leaderless(&context.env).await;
-            if register(admin_context, &self.member, &self.seed_peers, token).await.is_err() {
+            if register(admin_context, &self.member, &self.seed_peers, net).await.is_err() {
                 return StopReason::Removed;
             }
         }

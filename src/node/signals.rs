@@ -1,5 +1,7 @@
 //! Signal handling. The first SIGTERM or SIGINT starts a graceful shutdown, and the second exits
-//! immediately. SIGHUP is logged and otherwise ignored.
+//! immediately. SIGHUP reloads the settings.
+
+use std::sync::Arc;
 
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tracing::{error, info, warn};
@@ -10,17 +12,19 @@ use crate::env::WatchSender;
 const FORCED_EXIT: i32 = 130;
 
 /// Sets `stop` at the first signal and exits the process at the second. Never returns.
-pub async fn handle(stop: WatchSender<bool>) {
-    tokio::join!(handle_stop(stop), log_hangups());
+pub async fn handle(stop: WatchSender<bool>, reload: Arc<dyn Fn() + Send + Sync>) {
+    tokio::join!(handle_stop(stop), handle_hangups(reload));
 }
 
-/// Operators send SIGHUP to ask for a reload, and a terminal sends it when it closes.
-async fn log_hangups() {
+/// Calls `reload`, which may block, after each SIGHUP.
+async fn handle_hangups(reload: Arc<dyn Fn() + Send + Sync>) {
     let Ok(mut hangup) = signal(SignalKind::hangup()) else {
         return error!("SIGHUP cannot be caught here and would end the node");
     };
     while hangup.recv().await.is_some() {
-        warn!("SIGHUP is ignored: to apply new settings, restart the node; SIGTERM stops it");
+        info!("SIGHUP received; reloading the settings");
+        let reload = reload.clone();
+        let _ = tokio::task::spawn_blocking(move || reload()).await;
     }
 }
 

@@ -12,8 +12,9 @@ use tokio::task::JoinSet;
 use tracing::{error, info, warn};
 
 use super::bind::{BoundListeners, Listeners};
-use super::config::{Config, Level, Polling, check};
+use super::config::{Polling, Settings};
 use super::context::{NodeContext, RunOutcome};
+use super::credentials::Credentials;
 use super::error::NodeError;
 use super::health::Health;
 use super::join::{Admission, bootstrap_or_join, check_same_cluster};
@@ -21,7 +22,7 @@ use super::ready::Announcement;
 use super::serving::RunningNode;
 use super::{disk_full, http, known_peers, quarantine};
 use crate::consensus::Member;
-use crate::env::{BusyPoll, Runtime, Watch, watch};
+use crate::env::{BusyPoll, Runtime, Watch};
 use crate::storage::{self, Identity, Opened, Owner, StorageError};
 use crate::transport::Listener;
 use crate::types::NodeId;
@@ -32,33 +33,23 @@ const RELEASE_MAX: Duration = Duration::from_secs(10);
 /// not spin then.
 const DAMAGED_PAUSE: Duration = Duration::from_secs(1);
 
-/// Runs a node until SIGTERM or SIGINT, and prints its [`Announcement`]s on standard output. A
-/// second signal exits the process immediately.
-pub async fn run(config: Config) -> Result<(), NodeError> {
-    let (stop, stopping) = watch(false);
-    let signals = tokio::spawn(super::signals::handle(stop));
-    let ended = run_until(config, stopping, |announcement| announcement.print()).await;
-    signals.abort();
-    ended
-}
-
-/// Runs a node until `stopping` turns true or the node has left its cluster. Several nodes may run
-/// in one process.
-pub async fn run_until(
-    config: Config,
+/// Runs a node until `stopping` turns true or the node has left its cluster.
+pub async fn supervise(
+    settings: Settings,
+    credentials: Credentials,
     stopping: Watch<bool>,
     announce: impl Fn(Announcement),
 ) -> Result<(), NodeError> {
-    validate(&config)?;
     let supervisor = Supervisor {
-        busy_poll: busy_poll(config.busy_poll).map(Arc::new),
-        context: NodeContext::new(config, stopping)?,
+        busy_poll: busy_poll(settings.config.busy_poll).map(Arc::new),
+        context: NodeContext::new(settings, credentials, stopping),
     };
     let mut polling = JoinSet::new();
     if let Some(poll) = supervisor.busy_poll.clone() {
         polling.spawn(async move { tokio::join!(poll.poll_sockets(), poll.watch_host()) });
     }
-    supervisor.run(announce).await
+    // Boxed, because the nesting of this future would otherwise exceed the compiler's depth limit.
+    Box::pin(supervisor.run(announce)).await
 }
 
 /// The poller for this setting. Always `None` with fewer than two processors, where polling would
@@ -70,16 +61,6 @@ fn busy_poll(polling: Polling) -> Option<BusyPoll> {
         Polling::Always => Some(BusyPoll::always()),
         Polling::Never => None,
     }
-}
-
-/// Fails on invalid settings, and logs the warnings about valid ones.
-fn validate(config: &Config) -> Result<(), NodeError> {
-    let (errors, others): (Vec<_>, Vec<_>) =
-        check(config).into_iter().partition(|finding| finding.level == Level::Error);
-    for warning in others.iter().filter(|finding| finding.level == Level::Warn) {
-        warn!("{warning}");
-    }
-    if errors.is_empty() { Ok(()) } else { Err(NodeError::Config(errors)) }
 }
 
 /// The restart loop of a node.
@@ -122,10 +103,10 @@ impl Supervisor {
         let http_addr = Listener::local_addr(&listeners.http);
         let Listeners { client, peer, admin, http } = listeners;
         let listeners = BoundListeners { client, peer, admin };
-        let health = Health::starting();
+        let health = Health::starting(self.context.ports.clone());
         // Dropping the set aborts its tasks on every return path.
         let mut background = JoinSet::new();
-        background.spawn(http::serve(http, Arc::new(health.clone())));
+        background.spawn(http::serve(http, self.context.ports.clone(), Arc::new(health.clone())));
 
         let (opened, seed_peers) = match existing {
             Some(opened) => (opened, Vec::new()),
@@ -173,8 +154,8 @@ impl Supervisor {
                         disk,
                         self.context.env.clone(),
                     ));
-                    let client_addr = Listener::local_addr(&listeners.client);
-                    background.spawn(serving.run_bridges(&self.context, client_addr));
+                    background.spawn(serving.run_bridges(&self.context));
+                    background.spawn(serving.follow_access(&self.context));
                     serving.run(&self.context, listeners, http_addr, announce).await
                 }
                 Err(error) => Err(error),
@@ -208,8 +189,7 @@ impl Supervisor {
             Ok(Some(identity)) => {
                 let Identity { cluster, node, .. } = identity;
                 info!(%cluster, %node, "opening an existing data directory");
-                check_same_cluster(&self.context.config, &self.context.cluster_token, cluster)
-                    .await?;
+                check_same_cluster(&self.context, cluster).await?;
                 self.open(None).await.map(Some)
             }
             // `open` decides whether the damage means quarantine.
@@ -231,14 +211,10 @@ impl Supervisor {
             self.context.config.bootstrap = false;
             self.context.config.join.extend(members);
         }
-        let joining = bootstrap_or_join(
-            &self.context.config,
-            &self.context.cluster_token,
-            unassigned,
-            &self.context.env,
-        );
+        let mut stopping = self.context.stopping.clone();
+        let joining = bootstrap_or_join(&self.context, unassigned);
         let joined = tokio::select! { biased;
-            _ = self.context.stopping.wait_for(|stop| *stop) => return Ok(None),
+            _ = stopping.wait_for(|stop| *stop) => return Ok(None),
             joined = joining => joined?,
         };
         let Admission { owner, seed_peers } = joined;

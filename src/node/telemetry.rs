@@ -2,8 +2,12 @@
 //! announcements.
 
 use std::io::IsTerminal;
+use std::sync::OnceLock;
 
 use tracing_subscriber::EnvFilter;
+
+/// Replaces the filter of the subscriber that [`start`] has installed.
+static SET_FILTER: OnceLock<Box<dyn Fn(EnvFilter) + Send + Sync>> = OnceLock::new();
 
 /// Starts logging with `filter` (a level or `tracing` directives). A second call changes nothing.
 ///
@@ -11,16 +15,28 @@ use tracing_subscriber::EnvFilter;
 /// A filter that does not parse; see [`check_filter`].
 pub fn start(filter: &str) -> Result<(), String> {
     let filter = parse(filter)?;
-    // Fails only if logging is already set up, as in tests that start several nodes.
-    let _ = tracing_subscriber::fmt()
+    let subscriber = tracing_subscriber::fmt()
         .compact()
         // A failed write would be reported on standard error too, which panics on a full disk.
         .log_internal_errors(false)
-        .with_env_filter(filter)
         .with_writer(std::io::stderr)
         .with_ansi(std::io::stderr().is_terminal())
-        .try_init();
+        .with_env_filter(filter)
+        .with_filter_reloading();
+    let handle = subscriber.reload_handle();
+    // Fails only if logging is already set up, as in tests that start several nodes.
+    if subscriber.try_init().is_ok() {
+        let _ = SET_FILTER.set(Box::new(move |filter| drop(handle.reload(filter))));
+    }
     Ok(())
+}
+
+/// Replaces the filter given to [`start`] by one that has passed [`check_filter`]. A subscriber that
+/// the program has installed itself is left alone.
+pub(super) fn set_filter(filter: &str) {
+    if let (Some(set), Ok(filter)) = (SET_FILTER.get(), parse(filter)) {
+        set(filter);
+    }
 }
 
 /// Checks that `filter` parses; the error is a message for the operator.

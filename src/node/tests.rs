@@ -21,6 +21,7 @@ use crate::wire::{Hello, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN, Service};
 
 mod inspect;
 mod qos;
+mod tls;
 
 /// A generous bound for anything that should take milliseconds.
 const PATIENCE: Duration = Duration::from_secs(30);
@@ -51,12 +52,15 @@ fn bootstrapping(dir: &Path) -> Config {
 }
 
 fn start(config: Config) -> Running {
+    start_with(config.into())
+}
+
+fn start_with(settings: Settings) -> Running {
     let (stop, stopping) = watch(false);
     let announced = Arc::new(Mutex::new(Vec::new()));
     let said = announced.clone();
-    let ended = tokio::spawn(run_until(config, stopping, move |announcement| {
-        said.lock().push(announcement);
-    }));
+    let announce = move |announcement| said.lock().push(announcement);
+    let ended = tokio::spawn(async { Server::new(settings)?.run_until(stopping, announce).await });
     Running { stop, ended, announced }
 }
 

@@ -11,11 +11,12 @@ use std::time::Duration;
 
 use tracing::debug;
 
+use crate::access::unknown_user;
 use crate::consensus::{Leadership, Member};
 use crate::env::{Runtime, Watch};
 use crate::transport::{ByteStream, Net, Reader, Writer, exchange, splice};
-use crate::types::{ClusterId, Code, NodeId, Rejection, debug_without_token, limits};
-use crate::wire::{Greeting, Hello, Service};
+use crate::types::{ClusterId, Code, NodeId, Rejection, TokenDigest, debug_without_token, limits};
+use crate::wire::{ClientOrigin, Greeting, Hello, Service};
 
 /// The time limit for connecting to the leader, including the handshake.
 const DIAL_MAX: Duration = Duration::from_secs(1);
@@ -52,11 +53,23 @@ impl<N: Net> Relay<N> {
         leader: &Member,
         client: (Hello, Reader<S>, Writer<S>),
     ) {
+        self.carry_from(env, leadership, leader, client, None).await;
+    }
+
+    /// Like [`Relay::carry`], and tells the leader where the client is.
+    pub async fn carry_from<S: ByteStream, E: Runtime>(
+        &self,
+        env: &E,
+        leadership: &Watch<Leadership>,
+        leader: &Member,
+        client: (Hello, Reader<S>, Writer<S>),
+        origin: Option<&ClientOrigin>,
+    ) {
         let (hello, reader, mut writer) = client;
         let greeted = if hello.leader_only {
             Err(no_leader(format!("node {} does not lead, but {leader}", self.node)))
         } else {
-            self.greet_in_time(env, leader, &hello).await
+            self.greet_in_time(env, leader, &hello, origin).await
         };
         let (welcome, upstream) = match greeted {
             Ok(greeted) => greeted,
@@ -86,7 +99,7 @@ impl<N: Net> Relay<N> {
         leader: &Member,
         client: &Hello,
     ) -> Result<(), Rejection> {
-        self.greet_in_time(env, leader, client).await.map(drop)
+        self.greet_in_time(env, leader, client, None).await.map(drop)
     }
 
     async fn greet_in_time<E: Runtime>(
@@ -94,9 +107,10 @@ impl<N: Net> Relay<N> {
         env: &E,
         leader: &Member,
         client: &Hello,
+        origin: Option<&ClientOrigin>,
     ) -> Result<(Greeting, (Reader<N::Stream>, Writer<N::Stream>)), Rejection> {
         tokio::select! { biased;
-            greeted = self.greet(leader, client) => greeted,
+            greeted = self.greet(leader, client, origin) => greeted,
             () = env.sleep(DIAL_MAX) => Err(no_leader(format!("{leader} does not answer"))),
         }
     }
@@ -106,9 +120,10 @@ impl<N: Net> Relay<N> {
         &self,
         leader: &Member,
         client: &Hello,
+        origin: Option<&ClientOrigin>,
     ) -> Result<(Greeting, (Reader<N::Stream>, Writer<N::Stream>)), Rejection> {
-        // The relay parses nothing, so client and leader may agree on any version. A member cluster
-        // is the exception: an older leader would treat it as an unrestricted client.
+        // The relay parses nothing, so client and leader may agree on any version. A client with
+        // a token of its own is the exception: an older leader would treat it as an unrestricted client.
         let is_member = client.member.is_some();
         let hello = Hello {
             version_min: if is_member { client.version() } else { client.version_min },
@@ -124,9 +139,17 @@ impl<N: Net> Relay<N> {
         };
         let failed = |why: String| no_leader(format!("{leader} cannot be reached: {why}"));
         let stream = self.net.dial(&leader.peer_addr).await.map_err(|e| failed(e.to_string()))?;
-        let answer = exchange(stream, hello.encode().into(), limits::HANDSHAKE_BYTES_MAX).await;
+        let hello = hello.encode_with_origin(origin);
+        let answer = exchange(stream, hello.into(), limits::HANDSHAKE_BYTES_MAX).await;
         let (frame, reader, writer) = answer.map_err(|e| failed(e.to_string()))?;
         match Greeting::decode(frame.kind, frame.body).map_err(|e| failed(e.to_string()))? {
+            // The leader has only the digest, which does not tell whose token it was meant to be.
+            Greeting::Refused(rejection)
+                if rejection.code == Code::UnknownCluster
+                    && TokenDigest::of_user(&client.token).is_some() =>
+            {
+                Err(unknown_user())
+            }
             Greeting::Refused(rejection)
                 if rejection.code.retryable() || rejection.code == Code::UnknownCluster =>
             {

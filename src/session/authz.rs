@@ -1,20 +1,68 @@
-//! Authorization of clients that are member clusters. Each may use only the channels granted to it,
-//! and its lanes and proxies live in an admin of its own. The rules for single events are in
-//! `publishing.rs` (`check_sender`).
+//! Applies the decisions of `access` to a session's messages, and keeps the lanes and consumers of
+//! different principals apart. The rules for a member cluster's single events are in `publishing.rs`
+//! (`check_sender`).
 
 use std::sync::Arc;
 
 use super::protocol::{Pending, Session};
+use super::refusals::{permissions_changed_error, unknown_member_cluster};
 use super::view::View;
+use crate::access::{AccessLog, Need, Principal, Registration, unknown_user};
 use crate::machine::Command;
-use crate::types::{Code, MemberCluster, Name, ProxyId, Qos, Rejection, Side, Subscription};
+use crate::types::{
+    ChannelId, Code, MemberCluster, Name, ProxyId, Qos, Rejection, Right, Side, Subscription,
+    TokenDigest,
+};
 use crate::wire::{
     Attach, AttachTarget, ClientMessage, LaneTarget, OpenLane, SettleConfirmed, SettleDelivery,
 };
 
+/// The authenticated client of a session, and the log of its refusals.
+#[derive(Debug)]
+pub struct Caller {
+    pub registration: Registration,
+    pub log: AccessLog,
+}
+
+impl Caller {
+    /// Logs a refusal of a message of the kind `what`.
+    pub(super) fn log_refusal(&self, what: &str, refusal: &Rejection) {
+        let client = self.registration.client();
+        self.log.refused(Some(client.principal.name().as_str()), &client.addr, what, refusal);
+    }
+
+    /// The digest of its token, if it is a user.
+    pub(super) fn user_token(&self) -> Option<TokenDigest> {
+        let client = self.registration.client();
+        client.token.filter(|_| matches!(client.principal, Principal::User(_)))
+    }
+}
+
 impl Session {
+    /// The principal under which a message with this need is handled now. An error ends the session.
+    pub(super) fn principal(
+        &mut self,
+        need: Need,
+        view: &impl View,
+    ) -> Result<Principal, Rejection> {
+        if let Some(token) = self.params.member {
+            let member = view.member_cluster(&token).ok_or_else(unknown_member_cluster)?;
+            if self.permissions_changed(&member) {
+                return Err(permissions_changed_error(&member));
+            }
+            return Ok(Principal::Cluster(member));
+        }
+        let Some(caller) = &self.caller else { return Ok(Principal::Root) };
+        let Some(token) = caller.user_token().filter(|_| need != Need::Nothing) else {
+            return Ok(caller.registration.client().principal.clone());
+        };
+        let principal = view.principal(&token).ok_or_else(unknown_user)?;
+        caller.registration.note(&principal);
+        Ok(principal)
+    }
+
     /// Whether the member cluster's permissions have changed since the session's first message.
-    pub(super) fn permissions_changed(&mut self, member: &Arc<MemberCluster>) -> bool {
+    fn permissions_changed(&mut self, member: &Arc<MemberCluster>) -> bool {
         let before = self.member_at_start.get_or_insert_with(|| member.clone());
         let rights = |member: &MemberCluster| (member.publish.clone(), member.consume.clone());
         !Arc::ptr_eq(before, member)
@@ -22,54 +70,65 @@ impl Session {
             && rights(before) != rights(member)
     }
 
-    /// Whether the member cluster may send this message. If not, the refusal is sent. Publishes are
-    /// checked later, event by event.
+    /// Whether the principal may send this message. If not, the refusal is sent.
     pub(super) fn authorize(
         &mut self,
-        member: &MemberCluster,
+        principal: &Principal,
         message: &ClientMessage,
         view: &impl View,
     ) -> bool {
-        let refusal = match message {
-            ClientMessage::OpenLane(open) if !member.publish.has(&open.channel) => {
-                forbidden(member, "publish to", &open.channel)
-            }
-            ClientMessage::Attach(attach) if !member.consume.has(&attach.channel) => {
-                forbidden(member, "consume from", &attach.channel)
-            }
-            ClientMessage::Attach(attach) => match proxy_of(attach, view) {
-                Some(proxy) if !is_own(member, proxy, view) => foreign(member, &attach.channel),
-                _ => return true,
-            },
-            ClientMessage::Settle(settle)
-            | ClientMessage::SettleDelivery(SettleDelivery { settle, .. }) => {
-                match view.place_of(settle.proxy) {
-                    Some((channel, _)) if !member.consume.has(&channel) => {
-                        forbidden(member, "settle events of", &channel)
-                    }
-                    Some((channel, admin)) if admin != member.admin() => foreign(member, &channel),
-                    _ => return true,
-                }
-            }
-            _ => return true,
-        };
-        self.refusals.count(member.token, &refusal);
+        let Err(refusal) = decide(principal, message, view) else { return true };
+        if let Principal::Cluster(member) = principal {
+            self.refusals.count(member.token, &refusal);
+        }
         match message {
-            ClientMessage::OpenLane(open) => self.fail(open.request, refusal),
-            ClientMessage::Attach(attach) => self.fail(attach.request, refusal),
+            ClientMessage::OpenLane(open) => {
+                self.log_refusal("OpenLane", &refusal);
+                self.fail(open.request, refusal);
+            }
+            ClientMessage::Attach(attach) => {
+                self.log_refusal("Attach", &refusal);
+                self.fail(attach.request, refusal);
+            }
             ClientMessage::Settle(settle)
             | ClientMessage::SettleDelivery(SettleDelivery { settle, .. }) => {
+                // The writer logs `not_allowed`, with which delivery refuses settlements too.
+                if refusal.code != Code::NotAllowed {
+                    self.log_refusal("Settle", &refusal);
+                }
+                let (batch, proxy, refused) = (settle.batch, settle.proxy, Some(refusal));
                 self.send(SettleConfirmed {
-                    batch: settle.batch,
-                    proxy: settle.proxy,
+                    batch,
+                    proxy,
                     settled: 0,
                     already: Vec::new(),
-                    refused: Some(refusal),
+                    refused,
                 });
             }
-            _ => {}
+            _ => self.close(refusal),
         }
         false
+    }
+
+    /// Checks that a user may publish events that claim to come over a bridge. Such events could
+    /// make the channel drop those of a real bridge as repeats.
+    pub(super) fn authorize_routes(
+        &mut self,
+        channel: ChannelId,
+        view: &impl View,
+    ) -> Result<(), Rejection> {
+        let is_user = self.caller.as_ref().is_some_and(|caller| caller.user_token().is_some());
+        let Some(name) = is_user.then(|| view.channel_name(channel)).flatten() else {
+            return Ok(());
+        };
+        let need = Need::Bridge(Right::Publish, &name);
+        let decided = self.principal(need, view)?.decide(need);
+        decided.inspect_err(|refusal| self.log_refusal("Publish", refusal))
+    }
+
+    /// Logs a refusal of a message of the kind `what`.
+    pub(super) fn log_refusal(&self, what: &str, refusal: &Rejection) {
+        self.caller.iter().for_each(|caller| caller.log_refusal(what, refusal));
     }
 
     /// Puts a member cluster's proxy in its own consumer admin, which is created with the first
@@ -115,14 +174,61 @@ impl Session {
     }
 }
 
+/// Decides about a message, with what the state says about its proxy.
+fn decide(
+    principal: &Principal,
+    message: &ClientMessage,
+    view: &impl View,
+) -> Result<(), Rejection> {
+    let need = Need::of_message(message);
+    let proxy = match (need, message) {
+        (Need::Proxy(_), _) if principal.meets(need) => return Ok(()),
+        (Need::Proxy(proxy), _) => proxy,
+        (_, ClientMessage::Attach(attach)) => {
+            principal.decide(need)?;
+            let Some(proxy) = proxy_of(attach, view) else { return Ok(()) };
+            proxy
+        }
+        _ => return principal.decide(need),
+    };
+    let place = view.place_of(proxy).zip(view.proxy_name(proxy));
+    let may_know = |channel: &Name| {
+        principal.meets(Need::View(channel)) || principal.meets(Need::Data(Right::Consume, channel))
+    };
+    if place.is_none() && matches!(principal, Principal::Cluster(_)) {
+        // Delivery tells the bridge that its proxy is gone.
+        return Ok(());
+    }
+    let Some(((channel, admin), name)) = place.filter(|((channel, _), _)| may_know(channel)) else {
+        return hidden_proxy(principal, need, message);
+    };
+    principal.decide(Need::of_proxy(&channel, &name, Some(&admin)))?;
+    match principal {
+        Principal::Cluster(member) if admin != member.admin() => Err(foreign(member, &channel)),
+        _ => Ok(()),
+    }
+}
+
+/// The decision about a proxy that does not exist, or whose channel the client may not know of. Both get
+/// the same answer.
+fn hidden_proxy(
+    principal: &Principal,
+    need: Need,
+    message: &ClientMessage,
+) -> Result<(), Rejection> {
+    match (principal, message) {
+        // A running consumer takes this code for the removal of its proxy.
+        (Principal::User(_), ClientMessage::Settle(_)) => principal
+            .decide(need)
+            .map_err(|refusal| Rejection { code: Code::UnknownProxy, ..refusal }),
+        _ => principal.decide(need),
+    }
+}
+
 /// The durable proxy that is to be attached to, if it exists.
 fn proxy_of(attach: &Attach, view: &impl View) -> Option<ProxyId> {
     let AttachTarget::Durable { name, .. } = &attach.target else { return None };
     Some(view.proxy(view.channel(&attach.channel)?.id, name)?.id)
-}
-
-fn is_own(member: &MemberCluster, proxy: ProxyId, view: &impl View) -> bool {
-    view.place_of(proxy).is_some_and(|(_, admin)| admin == member.admin())
 }
 
 fn foreign(member: &MemberCluster, channel: &Name) -> Rejection {
@@ -130,10 +236,4 @@ fn foreign(member: &MemberCluster, channel: &Name) -> Rejection {
         format!("this proxy of channel '{channel}' is not one of member cluster '{}'", member.name);
     Rejection::new(Code::NotAllowed, message)
         .hint("a member uses only proxies that it made with its own token")
-}
-
-fn forbidden(member: &MemberCluster, what: &str, channel: &Name) -> Rejection {
-    let message = format!("member cluster '{}' may not {what} channel '{channel}'", member.name);
-    Rejection::new(Code::NotAllowed, message)
-        .hint("an operator of this cluster sets its permissions: see `aqueduct clusters`")
 }

@@ -43,9 +43,10 @@ mod writer;
 #[cfg(test)]
 mod tests;
 
+pub use authz::Caller;
 pub use protocol::{Effect, Pending, Session, SessionParams};
 pub use refusals::{Refusals, Refused, unknown_member_cluster};
-pub use serve::{End, Options, serve, serve_from};
+pub use serve::{End, Options, serve, serve_as};
 pub use subscriber_limit::SubscriberCount;
 pub use supplier_limit::SupplierKey;
 pub use suppliers::{Connected, Suppliers};

@@ -3,16 +3,18 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use super::authz::Caller;
 use super::consumers::Consumer;
 use super::lane::Lane;
 use super::moves::AttachedProxies;
-use super::refusals::{Refusals, permissions_changed_error, unknown_member_cluster};
+use super::refusals::Refusals;
 use super::sources::Source;
 use super::subscriber_limit::SubscriberCount;
 use super::supplier_filter::FilterQueue;
 use super::supplier_limit::SupplierKey;
 use super::suppliers::Suppliers;
 use super::view::View;
+use crate::access::{Need, Principal};
 use crate::delivery::{Request, SessionId};
 use crate::machine::{Command, Reply};
 use crate::types::{
@@ -48,6 +50,8 @@ pub struct Session {
     pub(super) suppliers: Suppliers,
     pub(super) subscribers: SubscriberCount,
     pub(super) refusals: Refusals,
+    /// Who the client is. Without it the client is root, or the member cluster of `params`.
+    pub(super) caller: Option<Arc<Caller>>,
     /// The client's member cluster record, as of its first message.
     pub(super) member_at_start: Option<Arc<MemberCluster>>,
     pub(super) consumers: BTreeMap<u32, Consumer>,
@@ -119,6 +123,7 @@ impl Session {
             suppliers,
             subscribers,
             refusals,
+            caller: None,
             member_at_start: None,
             consumers: BTreeMap::new(),
             proxies: AttachedProxies::default(),
@@ -131,34 +136,34 @@ impl Session {
 
     /// Handles a message from the client.
     pub fn on_message(&mut self, message: ClientMessage, view: &impl View) {
-        let member = self.params.member.map(|token| view.member_cluster(&token));
-        match &member {
-            // The member cluster was removed after the handshake.
-            Some(None) => return self.close(unknown_member_cluster()),
-            Some(Some(member)) if self.permissions_changed(member) => {
-                return self.close(permissions_changed_error(member));
-            }
-            Some(Some(member)) if !self.authorize(member, &message, view) => return,
-            _ => {}
+        let principal = match self.principal(Need::of_message(&message), view) {
+            Ok(principal) => principal,
+            Err(rejection) => return self.close(rejection),
+        };
+        if !self.authorize(&principal, &message, view) {
+            return;
         }
+        let member =
+            if let Principal::Cluster(member) = &principal { Some(&**member) } else { None };
         match message {
             ClientMessage::OpenLane(mut open) => {
-                if let Some(member) = member.flatten()
-                    && let Err(rejection) = self.scope_lane(&member, &mut open, view)
+                if let Some(member) = member
+                    && let Err(rejection) = self.scope_lane(member, &mut open, view)
                 {
                     return self.fail(open.request, rejection);
                 }
-                self.open_lane(open, view);
+                self.open_lane(open, &principal, view);
             }
-            ClientMessage::Publish(publish) => {
-                self.publish(publish, member.flatten().as_deref(), view)
-            }
+            ClientMessage::Publish(publish) => self.publish(publish, member, view),
             ClientMessage::Skip(skip) => self.skip(skip),
             ClientMessage::Serve(serve) => self.serve_source(serve),
             ClientMessage::Polled(polled) => self.polled(polled),
             ClientMessage::Attach(mut attach) => {
-                if let Some(member) = member.flatten() {
-                    self.scope_attach(&member, &mut attach, view);
+                match &principal {
+                    Principal::Cluster(member) => self.scope_attach(member, &mut attach, view),
+                    // So that no other user can pass for this consumer.
+                    Principal::User(user) => attach.client = user.scoped_client(attach.client),
+                    Principal::Root | Principal::Node => {}
                 }
                 self.attach(attach, view);
             }

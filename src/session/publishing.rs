@@ -5,17 +5,23 @@ use super::protocol::{Effect, Pending, Session, SessionParams, unexpected, unkno
 use super::supplier_filter::Checked;
 use super::supplier_limit::SupplierKey;
 use super::view::{ChannelView, SupplierLimitView, View};
+use crate::access::{Need, Principal};
 use crate::machine::has_passed;
 use crate::machine::{Command, LaneTarget, Publish, PublishRun, Published, Reply};
 use crate::planted::{Bug, planted};
-use crate::types::{ClusterId, Code, LaneId, MemberCluster, Name, Rejection, limits};
+use crate::types::{ClusterId, Code, LaneId, MemberCluster, Name, Rejection, Right, limits};
 use crate::wire::{
     self, AckRun, Done, EventsBlock, LaneOpened, PublishAck, ROUTES_SINCE, SUPPLIER_LIMIT_SINCE,
     WireError,
 };
 
 impl Session {
-    pub(super) fn open_lane(&mut self, open: wire::OpenLane, view: &impl View) {
+    pub(super) fn open_lane(
+        &mut self,
+        open: wire::OpenLane,
+        principal: &Principal,
+        view: &impl View,
+    ) {
         let Some((channel, limit)) = view.channel(&open.channel).zip(view.seating(&open)) else {
             return self.fail(open.request, unknown_channel(&open.channel));
         };
@@ -42,9 +48,23 @@ impl Session {
             return self.fail(open.request, rejection);
         }
         let is_limited = limit.channel_max > 0 || limit.admin_max > 0;
-        let command = match is_limited && view.common_version() >= SUPPLIER_LIMIT_SINCE {
-            true => Command::OpenSeatedLane { channel, target, opener, admin },
-            false => Command::OpenLane { channel, target, opener, admin },
+        let limit_checked = is_limited && view.common_version() >= SUPPLIER_LIMIT_SINCE;
+        let command = match principal {
+            Principal::User(user) => {
+                let takes_over = principal.meets(Need::Bridge(Right::Publish, &open.channel));
+                let owner = user.name.clone();
+                Command::OpenOwnedLane {
+                    channel,
+                    target,
+                    opener,
+                    admin,
+                    owner,
+                    limit_checked,
+                    takes_over,
+                }
+            }
+            _ if limit_checked => Command::OpenSeatedLane { channel, target, opener, admin },
+            _ => Command::OpenLane { channel, target, opener, admin },
         };
         self.propose(
             command,
@@ -96,6 +116,9 @@ impl Session {
             }
             Ok(other) => self.fail(request, unexpected(&other)),
             Err(rejection) => {
+                if rejection.code == Code::NotAllowed {
+                    self.log_refusal("OpenLane", &rejection);
+                }
                 self.suppliers.counted().answered(self.id, supplier, None);
                 self.fail(request, rejection);
             }
@@ -119,7 +142,15 @@ impl Session {
             let rejection = fenced(lane, publish.epoch);
             return self.send(refusal(id, publish.epoch, rejection));
         }
-        match check(&publish, lane, (params, member)) {
+        let mut checked = check(&publish, lane, (params, member));
+        if let Ok((publish, block)) = &checked
+            && block.is_routed()
+            && let Err(refusal) = self.authorize_routes(publish.channel, view)
+        {
+            checked = Err(Fault::Refused(refusal));
+        }
+        let Some(lane) = self.lanes.get_mut(&id) else { return };
+        match checked {
             Ok((publish, block)) => {
                 if !block.is_routed() {
                     self.suppliers.publish();

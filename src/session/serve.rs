@@ -10,6 +10,7 @@ use futures::future::{BoxFuture, OptionFuture};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::mpsc;
 
+use super::authz::Caller;
 use super::moves::AttachedProxies;
 use super::protocol::{Effect, Pending, Session, SessionParams, goodbye};
 use super::refusals::Refusals;
@@ -20,7 +21,8 @@ use super::view::{
     ChannelView, ConsumerLimitView, ProxyView, SupplierFilterView, SupplierLimitView, View,
 };
 use super::writer::Writer;
-use crate::delivery::{Cluster, Handle, Outbox};
+use crate::access::{Need, Principal};
+use crate::delivery::{Cluster, Connection, Handle, Outbox};
 use crate::dispatch::Departure;
 use crate::env::{Runtime, Watch};
 use crate::machine::Reply;
@@ -82,15 +84,16 @@ where
     C: Cluster,
     E: Runtime,
 {
-    serve_from(reader, frames, hello, None, options).await
+    serve_as(reader, frames, hello, None, options).await
 }
 
-/// Like [`serve()`], for a connection from `address`. Reports about deliveries name that address.
-pub async fn serve_from<R, W, C, E>(
+/// Like [`serve()`], for an authenticated client. Without `caller` a token in the hello is taken for a
+/// member cluster's.
+pub async fn serve_as<R, W, C, E>(
     reader: FrameReader<R>,
     frames: FrameWriter<W>,
     hello: &Hello,
-    address: Option<&str>,
+    caller: Option<Caller>,
     options: Options<C, E>,
 ) -> End
 where
@@ -110,12 +113,13 @@ where
         event_bytes_max,
         shutdown,
     } = options;
-    let (version, member) = (hello.version(), hello.member);
+    let is_user = caller.as_ref().is_some_and(|caller| caller.user_token().is_some());
+    let (version, member) = (hello.version(), hello.member.filter(|_| !is_user));
     let params = SessionParams { version, home, event_bytes_max, member };
     let outbox = Outbox::default();
     let connection = delivery.connect(outbox.clone());
-    connection.describe(label(hello, address));
-    let proxies = AttachedProxies::default();
+    introduce(&connection, hello, caller.as_ref());
+    let (proxies, caller) = (AttachedProxies::default(), caller.map(Arc::new));
     let mut writer = Writer {
         frames,
         outbox: outbox.clone(),
@@ -124,6 +128,7 @@ where
         session: connection.id(),
         version,
         env: env.clone(),
+        caller: caller.clone(),
         proxies: proxies.clone(),
         unreadable: BTreeSet::new(),
     };
@@ -132,7 +137,7 @@ where
         Some(tenure) => {
             let mut session =
                 Session::new(connection.id(), tenure, params, (suppliers, audience, refusals));
-            session.proxies = proxies;
+            (session.proxies, session.caller) = (proxies, caller);
             let (replies_in, replies) = mpsc::unbounded_channel();
             let read_loop = ReadLoop {
                 session,
@@ -166,13 +171,21 @@ where
     end
 }
 
-/// Who the client is. Behind a relay, `address` is the relaying node's and is not shown.
-fn label(hello: &Hello, address: Option<&str>) -> String {
+/// Tells delivery who the client is.
+fn introduce(connection: &Connection, hello: &Hello, caller: Option<&Caller>) {
     let name = if hello.name.is_empty() { "a client" } else { &hello.name };
-    match (hello.node, address) {
-        (Some(node), _) => format!("{name} via node {node}"),
-        (None, Some(address)) => format!("{name} at {address}"),
-        (None, None) => name.to_string(),
+    let Some(Caller { registration, .. }) = caller else {
+        return connection.describe(name.to_string());
+    };
+    let (client, user) = (registration.client(), registration.client().principal.name());
+    registration.set_session(connection.id().0);
+    connection.describe(match client.principal {
+        Principal::Root => format!("{name} at {}", client.addr),
+        _ => format!("{name} ({user}) at {}", client.addr),
+    });
+    connection.set_user(user.clone());
+    if !client.principal.meets(Need::Operator) {
+        connection.restrict_to(user);
     }
 }
 
@@ -205,6 +218,9 @@ impl<R: AsyncRead + Unpin, C: Cluster, E: Runtime> ReadLoop<R, C, E> {
         if let Err(rejection) = confirmed {
             return End::Closed(rejection);
         }
+        let caller = self.session.caller.clone();
+        let closed = OptionFuture::from(caller.as_ref().map(|caller| caller.registration.closed()));
+        let mut closed = pin!(closed.fuse());
         let mut evaluation = None;
         loop {
             let poll_pause = self.poll_sources();
@@ -220,6 +236,7 @@ impl<R: AsyncRead + Unpin, C: Cluster, E: Runtime> ReadLoop<R, C, E> {
                     self.session.close(shutting_down());
                 }
                 _ = &mut tenure_over => self.session.close(self.cluster.not_serving()),
+                Some(reason) = &mut closed => self.session.close(reason),
                 reply = self.replies.recv() => self.handle_replies(reply),
                 Some(result) = OptionFuture::from(evaluation.as_mut()) => {
                     evaluation = None;
@@ -388,6 +405,19 @@ impl<C: Cluster> View for LazyView<'_, C> {
 
     fn member_cluster(&self, token: &TokenDigest) -> Option<Arc<MemberCluster>> {
         self.cluster.read(|machine| View::member_cluster(machine, token))
+    }
+
+    fn principal(&self, token: &TokenDigest) -> Option<Principal> {
+        let now = self.cluster.now();
+        self.cluster.read(|machine| Principal::of_token(machine, token, now))
+    }
+
+    fn channel_name(&self, channel: ChannelId) -> Option<Name> {
+        self.cluster.read(|machine| View::channel_name(machine, channel))
+    }
+
+    fn proxy_name(&self, proxy: ProxyId) -> Option<Name> {
+        self.cluster.read(|machine| View::proxy_name(machine, proxy))
     }
 
     fn places(&self, channel: ChannelId) -> Option<ConsumerLimitView> {

@@ -38,6 +38,15 @@ impl Suppliers {
         lanes.into_iter().filter_map(|lane| Some((lane, *known.get(&lane)?))).collect()
     }
 
+    /// The open lanes of each session that has any.
+    pub(crate) fn by_session(&self) -> BTreeMap<SessionId, Vec<LaneId>> {
+        let mut sessions = BTreeMap::<_, Vec<_>>::new();
+        for (lane, connected) in self.lock().iter() {
+            sessions.entry(connected.session).or_default().push(*lane);
+        }
+        sessions
+    }
+
     /// The number of publishes by local suppliers, not counting those of bridges.
     pub fn published(&self) -> u64 {
         self.0.published.load(Ordering::Relaxed)

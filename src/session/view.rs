@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use crate::access::Principal;
 use crate::machine::{Lane, Machine};
 use crate::types::{
     ChannelId, Code, LaneId, LaneQos, MemberCluster, Name, Property, ProxyId, Qos, Rejection, Seq,
@@ -40,6 +41,21 @@ pub trait View {
 
     /// The member cluster whose token has this digest.
     fn member_cluster(&self, token: &TokenDigest) -> Option<Arc<MemberCluster>>;
+
+    /// The user or member cluster whose token has this digest now.
+    fn principal(&self, _token: &TokenDigest) -> Option<Principal> {
+        None
+    }
+
+    /// The name of a channel.
+    fn channel_name(&self, _channel: ChannelId) -> Option<Name> {
+        None
+    }
+
+    /// The name of a durable proxy.
+    fn proxy_name(&self, _proxy: ProxyId) -> Option<Name> {
+        None
+    }
 
     /// `None` if the channel takes any number of consumers.
     fn places(&self, channel: ChannelId) -> Option<ConsumerLimitView>;
@@ -193,6 +209,18 @@ impl View for Machine {
         Machine::member_cluster(self, token).cloned()
     }
 
+    fn principal(&self, token: &TokenDigest) -> Option<Principal> {
+        Principal::of_token(self, token, self.stamp())
+    }
+
+    fn channel_name(&self, channel: ChannelId) -> Option<Name> {
+        Some(Machine::channel(self, channel)?.name().clone())
+    }
+
+    fn proxy_name(&self, proxy: ProxyId) -> Option<Name> {
+        Some(Machine::proxy(self, proxy)?.name().clone())
+    }
+
     fn places(&self, channel: ChannelId) -> Option<ConsumerLimitView> {
         let channel = Machine::channel(self, channel)?;
         let max = channel.admission().max_consumers;
@@ -206,6 +234,9 @@ impl View for Machine {
             LaneTarget::Named(name) => channel.lane(name),
             LaneTarget::Existing(lane) | LaneTarget::Reopened(lane) => Some(*lane),
         };
+        // A lane of another channel must look like one that does not exist.
+        let lane =
+            lane.filter(|id| self.lane(*id).is_some_and(|lane| lane.channel() == channel.id()));
         let admin = lane.and_then(|lane| self.lane(lane)).map(Lane::admin).or(open.admin.as_ref());
         let admin = admin.cloned().unwrap_or_else(Name::default_admin);
         let set = channel.admins().get(Side::Supplier, &admin);

@@ -2,11 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::pin::pin;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::{FutureExt, Stream, StreamExt, stream};
 use tokio::io::AsyncWrite;
 
+use super::authz::Caller;
 use super::moves::{AttachedProxies, moved_error};
 use super::serve::End;
 use crate::delivery::{Cluster, ConsumerId, Handle, Heads, Outbox, Outgoing, Request, SessionId};
@@ -38,6 +40,7 @@ pub(super) struct Writer<W, C, E> {
     /// The protocol version spoken.
     pub version: u16,
     pub env: E,
+    pub caller: Option<Arc<Caller>>,
     pub proxies: AttachedProxies,
     /// Unreadable payloads that were logged: each is logged once, not at every retry.
     pub unreadable: BTreeSet<PayloadKey>,
@@ -94,6 +97,11 @@ impl<W: AsyncWrite + Unpin, C: Cluster, E: Runtime> Writer<W, C, E> {
         };
         if self.version < since {
             return Ok(());
+        }
+        if let (ServerMessage::SettleConfirmed(confirmed), Some(caller)) = (message, &self.caller)
+            && let Some(refusal) = confirmed.refused.as_ref().filter(|r| r.code == Code::NotAllowed)
+        {
+            caller.log_refusal("Settle", refusal);
         }
         self.frames.feed(message.encode().into()).map_err(End::Broken)?;
         match self.frames.pending_bytes() >= limits::FRAME_BYTES_TARGET {

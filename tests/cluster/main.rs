@@ -3,13 +3,16 @@
 //! Everything goes through the program as a user runs it, so that these tests hold the command
 //! contract too.
 
+mod access;
 mod administration;
 mod admission;
 mod backup;
+mod benchmarks;
 mod best_effort;
 mod bridge;
 mod browsing;
 mod by_key;
+mod connections;
 mod consuming;
 mod dead_letters;
 mod delivery;
@@ -28,8 +31,12 @@ mod interrupt;
 mod member_clusters;
 mod membership;
 mod operating;
+mod permissions;
 mod qos;
 mod suppliers;
 mod support;
+mod tls;
+mod tls_clients;
 mod types;
 mod upgrade;
+mod users;

@@ -1,6 +1,6 @@
 //! What the cluster tests share: a cluster of real processes and the program as a user runs it.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Output, Stdio};
 use std::time::{Duration, Instant};
 
@@ -15,6 +15,11 @@ static SLOTS: Semaphore = Semaphore::const_new(2);
 
 /// How long a condition may take to come true. Generous: a deadline, not an expectation.
 pub const SOON: Duration = Duration::from_secs(60);
+
+/// The client token of a [`secured_cluster`], which stands for the user `root`.
+pub const CLIENT_TOKEN: &str = "the-client-token-of-the-tests";
+/// The token that the nodes of a [`secured_cluster`] present to each other.
+pub const CLUSTER_TOKEN: &str = "the-cluster-token-of-the-tests";
 
 /// The program under test.
 pub fn binary() -> &'static Path {
@@ -33,13 +38,53 @@ impl Drop for Running {
 /// A cluster in a directory of its own.
 pub struct Cluster {
     pub local: LocalCluster,
-    _dir: tempfile::TempDir,
+    /// The variables that its commands run with.
+    environment: Vec<(&'static str, PathBuf)>,
+    dir: tempfile::TempDir,
     _slot: Option<SemaphorePermit<'static>>,
 }
 
 /// Starts `nodes` nodes, each with the `extra` flags.
 pub async fn cluster(nodes: usize, extra: &[&str]) -> Cluster {
     let cluster = unasked_cluster(nodes, extra).await;
+    cluster.until("all nodes vote", |s| voters(s) == nodes).await;
+    cluster
+}
+
+/// Starts `nodes` nodes with [`CLIENT_TOKEN`], [`CLUSTER_TOKEN`] and these lines of TOML, which are
+/// the files `client.token`, `cluster.token` and `node.toml` under [`Cluster::path`]. Commands run
+/// as `root`.
+pub async fn secured_cluster(nodes: usize, settings: &str) -> Cluster {
+    start_secured(nodes, settings, false).await
+}
+
+/// A [`secured_cluster`] that requires TLS, with the files of `cert init` in `certs`.
+pub async fn tls_cluster(nodes: usize, settings: &str) -> Cluster {
+    start_secured(nodes, settings, true).await
+}
+
+async fn start_secured(nodes: usize, settings: &str, tls: bool) -> Cluster {
+    let slot = SLOTS.acquire().await.expect("the semaphore is never closed");
+    let dir = tempfile::tempdir().expect("make a temporary directory");
+    let path = |name: &str| dir.path().join(name);
+    std::fs::write(path("client.token"), CLIENT_TOKEN).expect("write a token");
+    std::fs::write(path("cluster.token"), CLUSTER_TOKEN).expect("write a token");
+    let mut files = vec![("client_token", "client.token"), ("cluster_token", "cluster.token")];
+    let mut environment = vec![("AQUEDUCT_TOKEN_FILE", path("client.token"))];
+    if tls {
+        let mut init = Command::new(binary());
+        init.args(["cert", "init", "--host", "127.0.0.1"]).arg(path("certs"));
+        let output = init.output().await.expect("run the program");
+        assert!(output.status.success(), "{}", both(&output));
+        files.extend([("tls_cert", "certs/node.pem"), ("tls_key", "certs/node.key")]);
+        files.push(("tls_ca", "certs/ca.pem"));
+        environment.push(("AQUEDUCT_CA_FILE", path("certs/ca.pem")));
+    }
+    let lines = files.iter().map(|(key, name)| format!("{key}_file = {:?}\n", path(name)));
+    let config = path("node.toml");
+    std::fs::write(&config, lines.collect::<String>() + settings).expect("write the settings");
+    let flags = ["--config", config.to_str().expect("a path in UTF-8")];
+    let cluster = Cluster { environment, ..start_in(dir, nodes, &flags, Some(slot)).await };
     cluster.until("all nodes vote", |s| voters(s) == nodes).await;
     cluster
 }
@@ -57,7 +102,43 @@ impl Cluster {
 
     /// The program with these words, talking to any node.
     pub fn command(&self, words: &[&str]) -> Command {
-        command(&self.servers(), words)
+        let mut command = command(&self.servers(), words);
+        command.envs(self.environment.iter().cloned());
+        command
+    }
+
+    /// The path of a file in the cluster's own directory.
+    pub fn path(&self, name: &str) -> PathBuf {
+        self.dir.path().join(name)
+    }
+
+    /// The program with these words, presenting `token`, or none if that is empty.
+    pub fn command_as(&self, token: &str, words: &[&str]) -> Command {
+        let mut command = self.command(words);
+        command.env_remove("AQUEDUCT_TOKEN_FILE").kill_on_drop(true);
+        if !token.is_empty() {
+            let file = self.path(&format!("{:x}.token", fastrand::u64(..)));
+            std::fs::write(&file, token).expect("write a token");
+            command.env("AQUEDUCT_TOKEN_FILE", file);
+        }
+        command
+    }
+
+    /// Runs the program to its end, presenting `token`, or none if that is empty.
+    pub async fn run_as(&self, token: &str, words: &[&str]) -> Output {
+        self.command_as(token, words).output().await.expect("run the program")
+    }
+
+    /// Adds a user with these flags of `user add`, and returns its token.
+    pub async fn add_user(&self, name: &str, rights: &[&str]) -> String {
+        let added = self.lines(&[&["user", "add", name], rights].concat()).await;
+        added[0]["token"].as_str().expect("a token").to_string()
+    }
+
+    /// The logs of all nodes.
+    pub fn logs(&self) -> String {
+        let paths = self.local.nodes.iter().map(|node| node.data_dir.with_extension("log"));
+        paths.map(|path| std::fs::read_to_string(path).expect("read a node's log")).collect()
     }
 
     /// Runs the program to its end.
@@ -222,8 +303,17 @@ pub async fn clusters<const N: usize>(sizes: [usize; N]) -> [Cluster; N] {
 
 async fn start(nodes: usize, extra: &[&str], slot: Option<SemaphorePermit<'static>>) -> Cluster {
     let dir = tempfile::tempdir().expect("make a temporary directory");
+    start_in(dir, nodes, extra, slot).await
+}
+
+async fn start_in(
+    dir: tempfile::TempDir,
+    nodes: usize,
+    extra: &[&str],
+    slot: Option<SemaphorePermit<'static>>,
+) -> Cluster {
     let local = LocalCluster::start(binary(), &dir.path().join("cluster"), nodes, extra)
         .await
         .expect("start the cluster");
-    Cluster { local, _dir: dir, _slot: slot }
+    Cluster { local, environment: Vec::new(), dir, _slot: slot }
 }

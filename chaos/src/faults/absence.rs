@@ -7,7 +7,6 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
-use aqueduct::client::AdminClient;
 use aqueduct::wire::admin::SnapshotReport;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
@@ -15,6 +14,7 @@ use tokio::time::{Instant, sleep};
 use super::target::Target;
 use super::{FaultContext, FaultState, Inject};
 use crate::history::What;
+use crate::testbed::Admin;
 
 /// Timeout for the snapshot transfer to start, and for it to finish.
 const WITHIN: Duration = Duration::from_secs(30);
@@ -95,10 +95,7 @@ fn event_files(data_dir: &Path) -> Result<BTreeMap<OsString, u64>> {
 }
 
 /// Polls until the observed value satisfies `wanted`.
-async fn until(
-    admin: &AdminClient,
-    wanted: impl Fn(&SnapshotReport) -> bool,
-) -> Result<SnapshotReport> {
+async fn until(admin: &Admin, wanted: impl Fn(&SnapshotReport) -> bool) -> Result<SnapshotReport> {
     let deadline = Instant::now() + WITHIN;
     loop {
         if let Ok(report) = admin.node_status().await

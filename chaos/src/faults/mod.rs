@@ -37,6 +37,7 @@ pub mod reset;
 pub mod rollback;
 pub mod rolling_restart;
 pub mod rot;
+pub mod rotation;
 pub mod slow_disk;
 pub mod target;
 pub mod truncate;
@@ -164,6 +165,7 @@ faults! {
     Rollback(rollback),
     RollingRestart(rolling_restart),
     Rot(rot),
+    Rotation(rotation),
     SlowDisk(slow_disk),
     Truncate(truncate),
     Vanish(vanish),

@@ -295,6 +295,18 @@ pub enum What {
         refusal: Option<String>,
         kept: bool,
     },
+    /// A node got SIGHUP after a change of its certificate files. `problem` is what it then does
+    /// wrong.
+    Reloaded {
+        node: u64,
+        problem: Option<String>,
+    },
+    /// The nodes have reloaded their certificates, with no other fault at the time. Gives the node
+    /// and port of each connection that closed meanwhile, and the terms before and after.
+    AfterReload {
+        closed: Vec<(u64, u16)>,
+        terms: [u64; 2],
+    },
     /// A remark for readers, or a coverage count.
     Note {
         key: String,

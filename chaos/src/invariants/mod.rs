@@ -32,6 +32,8 @@ mod one_leader;
 mod one_sequence;
 mod order_at_dequeue;
 mod publishes;
+mod reload_harmless;
+mod reload_in_force;
 mod replaced_in_time;
 mod resources_bounded;
 mod room_spared;
@@ -115,6 +117,8 @@ pub fn all(rules: &Rules) -> Vec<Box<dyn Invariant>> {
         Box::new(room_spared::RoomSpared::new(rules)),
         Box::new(transfer_resumed::TransferResumed),
         Box::new(newer_refused::NewerRefused),
+        Box::new(reload_in_force::ReloadInForce),
+        Box::new(reload_harmless::ReloadHarmless),
         Box::new(not_stuck::NotStuck::new(rules)),
         Box::new(no_client_starves::NoClientStarves::new(rules)),
         Box::new(explicit_outcome::ExplicitOutcome::default()),

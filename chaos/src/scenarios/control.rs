@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
-use aqueduct::client::{AdminClient, AdminError};
+use aqueduct::client::AdminError;
 use aqueduct::types::{Code, Name, Rejection, Side};
 use aqueduct::wire::admin::{self, Target};
 
 use super::probe::AdminProbe;
 use crate::history::{Cut, Definition, Outcome, Predicate};
+use crate::testbed::Admin;
 use crate::workloads::{Control, Probe, changes};
 
 /// How long one change may take.
@@ -34,7 +35,7 @@ impl Control for AdminProbe {
 }
 
 async fn change(
-    client: &AdminClient,
+    client: &Admin,
     channel: &str,
     consumer: &str,
     to: &Definition,

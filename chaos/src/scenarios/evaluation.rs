@@ -32,10 +32,11 @@ pub mod note {
 }
 
 /// Timing checks, whose violations mean nothing after a stall of the test machine.
-const ABOUT_TIME: [&str; 10] = [
+const ABOUT_TIME: [&str; 11] = [
     "not-stuck",
     "no-client-starves",
     "leader-stays",
+    "reload-harmless",
     "replaced-in-time",
     "room-spared",
     "rot-repaired",

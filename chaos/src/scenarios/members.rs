@@ -3,11 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use aqueduct::client::{AdminClient, AdminError, AdminOptions};
+use aqueduct::client::AdminError;
 use aqueduct::wire::admin::{Answer, Members, Role};
 
 use crate::history::{MembersView, Outcome, Recorder, What};
-use crate::testbed::{NodeInfo, NodeRegistry, State};
+use crate::testbed::{Admin, NodeInfo, NodeRegistry, State};
 
 /// The actor name in histories.
 const BY: &str = "census";
@@ -24,19 +24,14 @@ pub async fn watch(registry: NodeRegistry, recorder: Arc<dyn Recorder>) {
         if let Some(via) = nodes.get(ask % nodes.len().max(1)) {
             let ask = ask as u64;
             recorder.record(BY, What::AskMembers { ask, via: via.id });
-            let outcome = members(via).await;
+            let outcome = members(registry.admin(BY, [via], WITHIN)).await;
             recorder.record(BY, What::Members { ask, outcome });
         }
         tokio::time::sleep(EVERY).await;
     }
 }
 
-async fn members(via: &NodeInfo) -> Outcome<MembersView> {
-    let admin = AdminClient::new(AdminOptions {
-        name: BY.into(),
-        patience: WITHIN,
-        ..AdminOptions::new([via.admin_addr.clone()])
-    });
+async fn members(admin: Admin) -> Outcome<MembersView> {
     match tokio::time::timeout(2 * WITHIN, admin.cluster()).await {
         Ok(Ok(answer)) => Outcome::Ok(view(&answer)),
         Ok(Err(AdminError::Refused(rejection))) => Outcome::Fail(rejection.code.to_string()),

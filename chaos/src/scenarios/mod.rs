@@ -73,6 +73,8 @@ pub struct TestbedNeeds {
     pub shim: bool,
     /// Whether damaged nodes rejoin automatically (`rejoin = "auto"`).
     pub rejoins: bool,
+    /// Whether all connections use TLS.
+    pub tls: bool,
     /// Further lines of the nodes' configuration. Empty: default settings.
     pub config: &'static str,
 }

@@ -7,13 +7,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
-use aqueduct::client::{AdminClient, AdminError, AdminOptions};
+use aqueduct::client::AdminError;
 use aqueduct::storage::BALLAST;
 use aqueduct::wire::admin::{ChannelReport, NodeReport, ProxyReport, Role};
 use parking_lot::Mutex;
 
 use crate::history::{ChannelView, ClusterView, NodeView, Outcome, ProxyView, What};
-use crate::testbed::{NodeInfo, NodeRegistry};
+use crate::testbed::{Admin, NodeInfo, NodeRegistry};
 use crate::workloads::Probe;
 
 /// A node that does not report its status within this time counts as down.
@@ -27,7 +27,7 @@ const MEASURE_EVERY: u64 = 5;
 pub struct AdminProbe {
     registry: NodeRegistry,
     /// Clients by node and timeout, created on demand.
-    clients: Mutex<BTreeMap<(u64, Duration), Arc<AdminClient>>>,
+    clients: Mutex<BTreeMap<(u64, Duration), Arc<Admin>>>,
     looks: Mutex<BTreeMap<u64, u64>>,
     turns: AtomicUsize,
 }
@@ -42,21 +42,14 @@ impl AdminProbe {
         }
     }
 
-    fn client(&self, node: &NodeInfo, patience: Duration) -> Arc<AdminClient> {
+    fn client(&self, node: &NodeInfo, patience: Duration) -> Arc<Admin> {
         let mut clients = self.clients.lock();
-        let make = || {
-            let options = AdminOptions {
-                name: "observer".into(),
-                patience,
-                ..AdminOptions::new([node.admin_addr.clone()])
-            };
-            Arc::new(AdminClient::new(options))
-        };
+        let make = || Arc::new(self.registry.admin("observer", [node], patience));
         clients.entry((node.id, patience)).or_insert_with(make).clone()
     }
 
     /// An admin client for a member, with this timeout.
-    pub fn admin(&self, node: u64, patience: Duration) -> Option<Arc<AdminClient>> {
+    pub fn admin(&self, node: u64, patience: Duration) -> Option<Arc<Admin>> {
         let node = self.registry.node(node).ok()?;
         Some(self.client(&node, patience))
     }

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 use aqueduct::env::TokioRuntime;
-use aqueduct::transport::TcpNet;
+use aqueduct::transport::Network;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
@@ -77,7 +77,7 @@ impl Options {
 }
 
 /// A load on real nodes.
-type RealLoad = Running<TcpNet, TokioRuntime>;
+type RealLoad = Running<Network, TokioRuntime>;
 
 /// State shared by all phases of a run.
 struct Run<'a> {
@@ -255,6 +255,7 @@ impl Run<'_> {
             shim: needs.shim,
             node_config: needs.config.into(),
             rejoins: needs.rejoins,
+            tls: needs.tls,
             seed: self.seed,
             next_binary: self.next_binary.clone(),
             ..TestbedOptions::new(self.nodes, dir, binary)
@@ -305,8 +306,9 @@ impl Run<'_> {
         load: Load,
         probe: &Arc<AdminProbe>,
     ) -> Result<RealLoad> {
+        let network = testbed.registry().dialer();
         let world = World {
-            net: Arc::new(|_: &str| TcpNet),
+            net: Arc::new(move |_: &str| network.clone()),
             env: TokioRuntime::new(),
             servers: testbed.servers(),
             token: String::new(),

@@ -3,13 +3,15 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
-use aqueduct::client::{AdminClient, AdminError, AdminOptions};
+use aqueduct::client::AdminError;
 use aqueduct::types::NodeId;
 use aqueduct::wire::admin::ClusterStatus;
 
-use super::registry::{NodeInfo, State};
+use super::registry::{Admin, NodeInfo, State};
 use super::testbed::Testbed;
 
+/// The name of the testbed's admin clients.
+const NAME: &str = "bed";
 /// How long an admin request is retried.
 const PATIENCE: Duration = Duration::from_secs(5);
 /// Timeout for the cluster to have a leader, or all of its members.
@@ -20,19 +22,19 @@ const PAUSE: Duration = Duration::from_millis(50);
 impl Testbed {
     /// Client addresses of all nodes, running or not.
     pub fn servers(&self) -> Vec<String> {
-        self.nodes().into_iter().map(|node| node.client_addr).collect()
+        let scheme = if self.options().tls { "tls://" } else { "" };
+        self.nodes().iter().map(|node| format!("{scheme}{}", node.client_addr)).collect()
     }
 
     /// An admin client that uses any ready node.
-    pub fn admin(&self) -> AdminClient {
-        let ready = |node: &NodeInfo| node.state == State::Ready && !node.paused;
-        let nodes = self.nodes().into_iter().filter(ready);
-        admin_of(nodes.map(|node| node.admin_addr).collect())
+    pub fn admin(&self) -> Admin {
+        let ready = |node: &&NodeInfo| node.state == State::Ready && !node.paused;
+        self.registry().admin(NAME, self.nodes().iter().filter(ready), PATIENCE)
     }
 
     /// An admin client that uses only this node.
-    pub fn admin_at(&self, id: u64) -> Result<AdminClient> {
-        Ok(admin_of(vec![self.node(id)?.admin_addr]))
+    pub fn admin_at(&self, id: u64) -> Result<Admin> {
+        Ok(self.registry().admin(NAME, [&self.node(id)?], PATIENCE))
     }
 
     /// The node that leads, as a linearizable status says; waits for one.
@@ -105,12 +107,4 @@ impl Testbed {
             tokio::time::sleep(PAUSE).await;
         }
     }
-}
-
-fn admin_of(servers: Vec<String>) -> AdminClient {
-    AdminClient::new(AdminOptions {
-        name: "bed".into(),
-        patience: PATIENCE,
-        ..AdminOptions::new(servers)
-    })
 }

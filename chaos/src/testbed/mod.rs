@@ -12,6 +12,7 @@
 //! [`Testbed::left_out`] lists the capabilities that this machine lacks.
 
 pub mod binary;
+pub mod certificates;
 mod cleanup;
 mod cluster;
 mod disk;
@@ -23,6 +24,7 @@ mod recovery;
 mod registry;
 mod rejoin;
 mod shim;
+mod sockets;
 #[allow(clippy::module_inception)]
 mod testbed;
 
@@ -30,6 +32,7 @@ pub use cleanup::sweep;
 pub use disk::Disk;
 pub use network::{Host, Links, Network, Shape};
 pub use options::{DiskKind, NetworkKind, TestbedOptions};
-pub use registry::{NodeInfo, NodeRegistry, State};
+pub use registry::{Admin, NodeInfo, NodeRegistry, State};
 pub use shim::{ShimControl, ShimCounts};
+pub use sockets::Socket;
 pub use testbed::Testbed;

@@ -53,6 +53,8 @@ pub struct TestbedOptions {
     pub node_config: String,
     /// Whether damaged nodes rejoin automatically (`rejoin = "auto"`).
     pub rejoins: bool,
+    /// Whether the nodes get certificates, and require TLS on every port.
+    pub tls: bool,
     /// Further environment of the nodes.
     pub node_env: Vec<(String, String)>,
     /// Loads the shim into the nodes: failing and slow syncs, full disk, clock jumps.
@@ -79,6 +81,7 @@ impl TestbedOptions {
             node_flags: Vec::new(),
             node_config: String::new(),
             rejoins: false,
+            tls: false,
             node_env: Vec::new(),
             shim: false,
             seed: 1,

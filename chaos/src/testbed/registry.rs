@@ -4,6 +4,8 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
+use aqueduct::client::{AdminClient, AdminOptions};
+use aqueduct::transport::Network;
 use tokio::sync::watch;
 
 use super::network::Host;
@@ -97,6 +99,11 @@ impl NodeInfo {
         self.life * LIVES_PER_PROCESS + self.waits
     }
 
+    /// The addresses at which its four ports are dialled.
+    pub fn addresses(&self) -> [&str; 4] {
+        [&self.client_addr, &self.peer_addr, &self.admin_addr, &self.http_addr]
+    }
+
     /// Whether its process is there and not paused.
     pub fn is_live(&self) -> bool {
         self.state.is_running() && !self.paused
@@ -105,30 +112,57 @@ impl NodeInfo {
 
 /// The current state of all nodes. Clones share it.
 #[derive(Debug, Clone)]
-pub struct NodeRegistry(watch::Sender<Vec<NodeInfo>>);
+pub struct NodeRegistry {
+    nodes: watch::Sender<Vec<NodeInfo>>,
+    dialer: Network,
+}
 
 impl Default for NodeRegistry {
     fn default() -> NodeRegistry {
-        NodeRegistry(watch::Sender::new(Vec::new()))
+        NodeRegistry::new(Network::default())
     }
 }
 
+/// An admin client for nodes with or without TLS.
+pub type Admin = AdminClient<Network>;
+
 impl NodeRegistry {
+    /// A registry without nodes. Clients will reach them through `dialer`.
+    pub(super) fn new(dialer: Network) -> NodeRegistry {
+        NodeRegistry { nodes: watch::Sender::new(Vec::new()), dialer }
+    }
+
+    /// How clients reach the nodes.
+    pub fn dialer(&self) -> Network {
+        self.dialer.clone()
+    }
+
+    /// An admin client called `name` that uses these nodes.
+    pub fn admin<'a>(
+        &self,
+        name: &str,
+        nodes: impl IntoIterator<Item = &'a NodeInfo>,
+        patience: Duration,
+    ) -> Admin {
+        let options = AdminOptions::new(nodes.into_iter().map(|node| node.admin_addr.clone()));
+        AdminClient::over(self.dialer(), AdminOptions { name: name.into(), patience, ..options })
+    }
+
     /// The nodes as they are now, by host.
     pub fn nodes(&self) -> Vec<NodeInfo> {
-        self.0.borrow().clone()
+        self.nodes.borrow().clone()
     }
 
     /// The node of this id.
     pub fn node(&self, id: u64) -> Result<NodeInfo> {
-        let nodes = self.0.borrow();
+        let nodes = self.nodes.borrow();
         let found = nodes.iter().find(|node| node.id == id).cloned();
         found.with_context(|| format!("there is no node {id}"))
     }
 
     /// The node that has this id, or had it before clearing its data.
     pub fn successor(&self, id: u64) -> Result<NodeInfo> {
-        let nodes = self.0.borrow();
+        let nodes = self.nodes.borrow();
         let found = nodes.iter().find(|node| node.id == id || node.cleared.contains(&id)).cloned();
         found.with_context(|| format!("there is no node {id}, and there was none"))
     }
@@ -140,7 +174,7 @@ impl NodeRegistry {
         within: Duration,
         wanted: impl Fn(&[NodeInfo]) -> bool,
     ) -> Result<Vec<NodeInfo>> {
-        let mut watching = self.0.subscribe();
+        let mut watching = self.nodes.subscribe();
         let waiting = watching.wait_for(|nodes| wanted(nodes));
         match tokio::time::timeout(within, waiting).await {
             Ok(Ok(nodes)) => Ok(nodes.clone()),
@@ -154,12 +188,12 @@ impl NodeRegistry {
     }
 
     pub(super) fn add(&self, node: NodeInfo) {
-        self.0.send_modify(|nodes| nodes.push(node));
+        self.nodes.send_modify(|nodes| nodes.push(node));
     }
 
     /// Updates a node, unless it has been restarted since `life`.
     pub(super) fn change(&self, host: Host, life: u64, change: impl FnOnce(&mut NodeInfo)) {
-        self.0.send_modify(|nodes| {
+        self.nodes.send_modify(|nodes| {
             if let Some(node) = nodes.iter_mut().find(|n| n.host == host && n.life == life) {
                 change(node);
             }

@@ -5,10 +5,12 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
+use aqueduct::transport;
 use rustix::process::Signal;
 use tokio::process::Command;
 use tokio::runtime::Handle;
 
+use super::certificates::{Authority, Certificates};
 use super::cleanup::{self, CleanupFile};
 use super::disk::{self, Disk, unmount_patiently};
 use super::disk_work::DiskWork;
@@ -17,6 +19,7 @@ use super::options::TestbedOptions;
 use super::process::{self, Process};
 use super::registry::{NodeInfo, NodeRegistry, State};
 use super::shim::{self, ShimControl};
+use super::sockets::{self, Socket};
 
 /// Timeout for a started node to report a state. It allows for a busy machine.
 pub const READY_WITHIN: Duration = Duration::from_secs(120);
@@ -33,6 +36,7 @@ pub struct Testbed {
     registry: NodeRegistry,
     slots: BTreeMap<Host, NodeSlot>,
     network: Network,
+    certificates: Option<Certificates>,
     library: Option<PathBuf>,
     left_out: Vec<String>,
     disk_work: DiskWork,
@@ -61,7 +65,11 @@ impl Testbed {
         options.dir = dir.canonicalize().context("find the directory of the run")?;
         let (disks, why) = disk::choose(options.disks, &options.dir)?;
         options.disks = disks;
-        let registry = NodeRegistry::default();
+        let certificates = options.tls.then(|| Certificates::new(&options.dir)).transpose()?;
+        // Clients trust both CAs throughout.
+        let roots = certificates.as_ref().map(|all| all.bundle(&Authority::BOTH));
+        let dialer = roots.map(|pem| transport::Network::with_ca_pem(pem.as_bytes()));
+        let registry = NodeRegistry::new(dialer.transpose()?.unwrap_or_default());
         let network = Network::start(options.network, &registry, options.seed)?;
         let mut left_out = network.left_out();
         left_out.extend(why);
@@ -69,8 +77,17 @@ impl Testbed {
         let (slots, cleanup) = (BTreeMap::new(), CleanupFile::begin()?);
         let nodes = options.nodes;
         let disk_work = DiskWork::default();
-        let mut testbed =
-            Testbed { options, registry, slots, network, library, left_out, disk_work, cleanup };
+        let mut testbed = Testbed {
+            options,
+            registry,
+            slots,
+            network,
+            certificates,
+            library,
+            left_out,
+            disk_work,
+            cleanup,
+        };
         for _ in 0..nodes {
             testbed.grow().await?;
         }
@@ -117,6 +134,16 @@ impl Testbed {
         self.slot(id)?.shim.as_ref().context("this bed was started without the shim")
     }
 
+    /// The certificates; an error if the testbed has none.
+    pub fn certificates(&mut self) -> Result<&mut Certificates> {
+        self.certificates.as_mut().context("this bed was started without TLS")
+    }
+
+    /// The open connections at a node's client and peer ports.
+    pub fn sockets(&self, id: u64) -> Result<Vec<Socket>> {
+        sockets::accepted(&self.node(id)?, &self.slot(id)?.addresses.listen[..2])
+    }
+
     /// Adds a node that joins the others (or founds the cluster, if it is the first), and waits
     /// until it is a member. Its id.
     pub async fn grow(&mut self) -> Result<u64> {
@@ -130,8 +157,12 @@ impl Testbed {
             Some(_) => Some(ShimControl::create(&self.path(host, "shim"))?),
             None => None,
         };
-        let entry = self.entry();
-        self.registry.add(describe(host, &disk, &addresses, self.path(host, "log")));
+        let (entry, node) =
+            (self.entry(), describe(host, &disk, &addresses, self.path(host, "log")));
+        if let Some(certificates) = &mut self.certificates {
+            certificates.renew(host, &node.addresses())?;
+        }
+        self.registry.add(node);
         self.slots.insert(host, NodeSlot { disk, addresses, shim, entry, process: None });
         self.launch_at(host)?;
         self.wait_for_startup(host).await?;
@@ -207,6 +238,11 @@ impl Testbed {
         }
         self.signal_running(ids, Signal::TERM)?;
         self.ended(ids, ENDED_WITHIN).await
+    }
+
+    /// SIGHUP.
+    pub fn hang_up(&self, id: u64) -> Result<()> {
+        self.signal_running(&[id], Signal::HUP)
     }
 
     /// SIGSTOP.
@@ -325,6 +361,7 @@ impl Testbed {
         if self.options.rejoins {
             text += "rejoin = \"auto\"\n";
         }
+        text.extend(self.certificates.as_ref().map(|all| all.settings(host)));
         text += &self.options.node_config;
         let path = self.path(host, "toml");
         std::fs::write(&path, text).with_context(|| format!("write {}", path.display()))?;

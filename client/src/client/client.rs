@@ -12,7 +12,7 @@ use super::{
     SubscribeOptions, Subscriber,
 };
 use crate::runtime::{Runtime, TokioRuntime};
-use crate::transport::{Net, TcpNet};
+use crate::transport::{Net, Network};
 use crate::types::{ClusterId, Code, Name, Rejection};
 use crate::wire::{Welcome, newest_version};
 
@@ -40,12 +40,14 @@ impl Drop for ClientGuard {
 const OBSERVED_MAX: usize = 256;
 
 impl Client {
-    /// Connects over TCP. Must be called inside a tokio runtime.
+    /// Connects over TCP, or over TLS to `tls://` addresses, whose certificates must come from one
+    /// of the system's CAs. For another CA, pass a [`Network`] to [`Client::connect_with`]. Must be
+    /// called inside a tokio runtime.
     ///
     /// # Errors
     /// See [`Client::connect_with`].
     pub async fn connect(options: Options) -> Result<Client, Rejection> {
-        Client::connect_with(TcpNet, TokioRuntime::new(), options).await
+        Client::connect_with(Network::default(), TokioRuntime::new(), options).await
     }
 
     /// Connects over the given network and runtime. Returns once a server has accepted the
@@ -53,8 +55,9 @@ impl Client {
     ///
     /// # Errors
     /// - `unauthorized`, `wrong_cluster` or `version_mismatch` if the cluster refuses the client.
+    /// - `unauthorized` if TLS fails at a server, as for an unknown CA, and no other one answers.
     /// - `no_leader` if no server accepts it within [`Options::connect_timeout`].
-    /// - `bad_request` if [`Options::servers`] is empty.
+    /// - `bad_request` if [`Options::servers`] is empty, or has no address that can be dialled.
     pub async fn connect_with<N: Net, E: Runtime>(
         net: N,
         env: E,

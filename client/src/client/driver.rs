@@ -6,7 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::conversation::{Dial, Step};
+use super::handshake::HandshakeError;
 use super::shared::Shared;
+use super::tls_failures::{Attempt, TlsFailures};
 use super::{Options, handshake};
 use crate::runtime::Runtime;
 use crate::transport::{ByteStream, FrameOut, Net, Reader, Writer};
@@ -38,11 +40,11 @@ impl<N: Net, E: Runtime> Driver<N, E> {
     /// Runs until the conversation ends.
     pub async fn run(self) {
         let mut timer = Timer::new(self.env.clone());
-        let mut leaderless = None;
+        let (mut leaderless, mut tls) = (None, TlsFailures::default());
         loop {
             let step = self.shared.lock().conversation.step(self.shared.now());
             match step {
-                Step::Dial(dial) => self.connect(dial, &mut timer, &mut leaderless).await,
+                Step::Dial(dial) => self.connect(dial, &mut timer, &mut leaderless, &mut tls).await,
                 Step::WaitUntil(until) => {
                     let pause = until.saturating_sub(self.env.monotonic());
                     self.ticking(self.env.sleep(pause), &mut timer).await;
@@ -66,29 +68,48 @@ impl<N: Net, E: Runtime> Driver<N, E> {
         dial: Dial,
         timer: &mut Timer<E>,
         leaderless: &mut Option<(usize, String)>,
+        tls: &mut TlsFailures,
     ) {
         let Some(addr) = self.options.servers.get(dial.server) else {
             return self.lost(Failure::Lost("no server is known".into()));
         };
         let Some(dialled) = self.ticking(self.dial(addr, dial), timer).await else { return };
+        let attempt = self.judge(dial, dialled.as_ref().err());
+        if let Some(error) = tls.record(attempt, self.options.servers.len()) {
+            return self.apply(|conversation, _| conversation.end(error.rejection()));
+        }
         leaderless.take_if(|(server, _)| *server == dial.server || dialled.is_ok());
         let failure = match dialled {
             Ok((welcome, reader, writer)) => {
                 self.apply(|c, now| c.connected(addr, welcome, now));
                 Failure::Lost(self.run_connection(reader, writer, timer).await)
             }
-            Err(Failure::Refused(rejection)) => {
+            Err(HandshakeError::Refused(rejection)) => {
                 if rejection.code == Code::NoLeader {
                     *leaderless = Some((dial.server, rejection.message.clone()));
                 }
                 Failure::Refused(rejection)
             }
-            Err(Failure::Lost(reason)) => Failure::Lost(match leaderless {
+            Err(error) => Failure::Lost(match leaderless {
+                Some((_, cause)) if error.tls().is_some() => format!("{cause}, and {error}"),
                 Some((_, cause)) => format!("{cause}, and {addr} cannot be reached"),
-                None => reason,
+                None => error.to_string(),
             }),
         };
         self.lost(failure);
+    }
+
+    fn judge(&self, dial: Dial, error: Option<&HandshakeError>) -> Attempt {
+        match error {
+            None => Attempt::Connected,
+            Some(HandshakeError::Refused(_)) => Attempt::Undecided,
+            Some(HandshakeError::Timeout { .. })
+                if dial.within < self.options.handshake_timeout =>
+            {
+                Attempt::Undecided
+            }
+            Some(error) => error.tls().cloned().map_or(Attempt::Unreachable, Attempt::Tls),
+        }
     }
 
     fn lost(&self, failure: Failure) {
@@ -110,9 +131,9 @@ impl<N: Net, E: Runtime> Driver<N, E> {
         &self,
         addr: &str,
         dial: Dial,
-    ) -> Result<(Welcome, Reader<N::Stream>, Writer<N::Stream>), Failure> {
+    ) -> Result<(Welcome, Reader<N::Stream>, Writer<N::Stream>), HandshakeError> {
         let options = Options { handshake_timeout: dial.within, ..self.options.clone() };
-        let answer = handshake::dial_at_most(
+        handshake::dial_at_most(
             &self.net,
             &self.env,
             addr,
@@ -120,11 +141,7 @@ impl<N: Net, E: Runtime> Driver<N, E> {
             dial.leader_only,
             self.version_max,
         )
-        .await;
-        answer.map_err(|error| match error {
-            handshake::HandshakeError::Refused(rejection) => Failure::Refused(rejection),
-            other => Failure::Lost(other.to_string()),
-        })
+        .await
     }
 
     /// Awaits `work` while running the conversation's timers. Returns `None` if the conversation

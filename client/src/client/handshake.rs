@@ -4,7 +4,7 @@ use thiserror::Error;
 
 use super::Options;
 use crate::runtime::Runtime;
-use crate::transport::{FrameError, Net, Reader, Writer, exchange};
+use crate::transport::{FrameError, Net, Reader, TlsError, Writer, exchange};
 use crate::types::{Rejection, limits};
 use crate::wire::{Greeting, Hello, Service, Welcome, WireError, newest_version};
 
@@ -26,6 +26,17 @@ pub enum HandshakeError {
     /// The server did not answer within `ms` milliseconds.
     #[error("{addr} does not answer within {ms} ms: is the node alive, and reachable from here?")]
     Timeout { addr: String, ms: u128 },
+}
+
+impl HandshakeError {
+    /// The failure of TLS that caused this error, if one did.
+    pub fn tls(&self) -> Option<&TlsError> {
+        match self {
+            HandshakeError::Unreachable(error)
+            | HandshakeError::Frame { error: FrameError::Io(error), .. } => TlsError::of(error),
+            _ => None,
+        }
+    }
 }
 
 /// Connects to `addr` and performs the handshake, within [`Options::handshake_timeout`]. With

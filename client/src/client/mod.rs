@@ -71,6 +71,7 @@ mod shared;
 mod subscriber;
 #[cfg(test)]
 mod tests;
+mod tls_failures;
 mod token;
 
 #[cfg(feature = "admin")]

@@ -5,7 +5,8 @@
 //!                                                └─► splice / reunite (bytes again)
 //! ```
 //!
-//! [`Net`] provides the streams: [`TcpNet`] in production, and [`MemNet`] in tests and simulations.
+//! [`Net`] provides the streams: [`Network`] dials TCP or TLS as an address's scheme says, [`TcpNet`]
+//! only TCP, and [`MemNet`] serves tests and simulations.
 //! A frame has a kind, flags and a body, which higher layers interpret: [`crate::wire`] for
 //! clients, and the server for its peers. `docs/PROTOCOL.md` specifies the bytes.
 //!
@@ -17,22 +18,31 @@
 //! - Large bodies are not copied. A received body is a slice of the read buffer, and the large
 //!   parts of a sent body are written from their own buffers.
 //!
-//! Timeouts and retries are up to the caller. There is no encryption.
+//! Timeouts and retries are up to the caller.
 
 mod frame;
 mod mem;
 mod net;
+mod network;
 mod reader;
 mod splice;
+mod stream;
 #[cfg(test)]
 mod tests;
+#[cfg(feature = "tls")]
+#[doc(hidden)]
+pub mod tls;
+mod tls_error;
 mod writer;
 
 pub use frame::{FRAME_HEADER_BYTES, Frame, FrameError, FrameOut};
 pub use mem::{MemListener, MemNet, MemStream};
 pub use net::{ByteStream, Listener, Net, TcpNet};
+pub use network::{Dialer, Dialing, Network, PlainListener, destination};
 pub use reader::FrameReader;
 pub use splice::{Rejoined, Side, SpliceEnd, reunite, splice};
+pub use stream::Stream;
+pub use tls_error::TlsError;
 pub use writer::FrameWriter;
 
 use tokio::io::{ReadHalf, WriteHalf};

@@ -8,7 +8,10 @@ use rustix::net::sockopt;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 
+use super::tls_error::Cause;
+use super::{TlsError, destination};
 use crate::types::limits;
+use crate::types::parse::Scheme;
 
 /// Idle time before the first keepalive probe, and the interval between probes. The connection
 /// fails after [`limits::SESSION_STALL_MS`] without an answer, so one lost probe is tolerated.
@@ -47,7 +50,8 @@ pub trait Listener: Send + 'static {
     fn local_addr(&self) -> String;
 }
 
-/// The TCP [`Net`]. Its connections disable Nagle's algorithm and use keepalive probes.
+/// The TCP [`Net`]. Its connections disable Nagle's algorithm and use keepalive probes. It
+/// refuses a `tls://` address, which needs [`Network`](super::Network).
 #[derive(Debug, Clone, Copy, Default)]
 pub struct TcpNet;
 
@@ -56,8 +60,14 @@ impl Net for TcpNet {
     type Listener = TcpListener;
 
     async fn dial(&self, addr: &str) -> io::Result<TcpStream> {
+        let (None | Some(Scheme::Tcp), plain) = destination(addr)? else {
+            let message = format!("cannot connect to {addr}: this client speaks only plain TCP");
+            let hint = "dial with transport::Network, as Client::connect and \
+                        AdminClient::by_scheme do";
+            return Err(TlsError::new(message, hint).caused_by(Cause::Address).into());
+        };
         let dialled = async {
-            let stream = TcpStream::connect(addr).await?;
+            let stream = TcpStream::connect(plain).await?;
             prepare(&stream)?;
             Ok(stream)
         };

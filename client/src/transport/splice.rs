@@ -6,7 +6,7 @@ use std::pin::{Pin, pin};
 use std::task::{Context, Poll};
 
 use bytes::{Buf, Bytes, BytesMut};
-use futures::future::{Either, select};
+use futures::future::{Either, join, select};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadBuf, ReadHalf, WriteHalf};
 
 use super::{ByteStream, FrameError, Reader, Writer};
@@ -55,9 +55,9 @@ pub async fn splice<A: ByteStream, B: ByteStream>(
             Either::Left((ended, _)) | Either::Right((ended, _)) => ended,
         }
     };
-    // A failed shutdown means only that the peer is gone.
-    let _ = a_write.shutdown().await;
-    let _ = b_write.shutdown().await;
+    // A failed shutdown means only that the peer is gone. With TLS a shutdown waits for room to
+    // write, and that must not delay the other stream's.
+    let _ = join(a_write.shutdown(), b_write.shutdown()).await;
     match ended {
         Ok(side) => SpliceEnd { side, bytes, result: Ok(()) },
         Err((side, error)) => SpliceEnd { side, bytes, result: Err(error) },

@@ -22,6 +22,8 @@ pub struct FrameWriter<W> {
     queue: VecDeque<Bytes>,
     /// The gathered small parts that follow the queue.
     gathered: BytesMut,
+    /// Whether the stream has taken all bytes, and a flush of it was begun and not finished.
+    flushing: bool,
     frame_bytes_max: usize,
 }
 
@@ -29,7 +31,8 @@ impl<W: AsyncWrite + Unpin> FrameWriter<W> {
     /// Creates a writer that accepts bodies of up to `frame_bytes_max` bytes.
     pub fn new(inner: W, frame_bytes_max: usize) -> FrameWriter<W> {
         let frame_bytes_max = frame_bytes_max.min(u32::MAX as usize);
-        FrameWriter { inner, queue: VecDeque::new(), gathered: BytesMut::new(), frame_bytes_max }
+        let (queue, gathered) = (VecDeque::new(), BytesMut::new());
+        FrameWriter { inner, queue, gathered, flushing: false, frame_bytes_max }
     }
 
     /// Changes the limit for the frames that follow.
@@ -66,9 +69,11 @@ impl<W: AsyncWrite + Unpin> FrameWriter<W> {
         Ok(())
     }
 
-    /// The bytes that are queued but not yet written.
+    /// The bytes that are queued but not yet written. What the stream itself still holds after an
+    /// interrupted flush, as TLS may, counts as one byte: 0 means that no flush is needed.
     pub fn pending_bytes(&self) -> usize {
-        self.queue.iter().map(Bytes::len).sum::<usize>() + self.gathered.len()
+        let queued = self.queue.iter().map(Bytes::len).sum::<usize>() + self.gathered.len();
+        queued + usize::from(self.flushing)
     }
 
     /// Writes all queued frames. Cancel-safe: the next flush continues where this one stopped.
@@ -88,7 +93,10 @@ impl<W: AsyncWrite + Unpin> FrameWriter<W> {
             }
             self.advance(written);
         }
-        Ok(self.inner.flush().await?)
+        self.flushing = true;
+        self.inner.flush().await?;
+        self.flushing = false;
+        Ok(())
     }
 
     /// Flushes, then shuts down the writing side of the stream.

@@ -137,6 +137,16 @@ pub const DEAD_LETTER_REASON_BYTES_MAX: usize = 256;
 pub const DEAD_LETTERS_PER_COMMAND_MAX: u64 = 1_000;
 /// Client connections per node. One more is refused with `overloaded` and closed.
 pub const SESSIONS_MAX: usize = 4096;
+/// Admin requests of one user that other nodes have forwarded and the leader is executing. Further
+/// ones are refused with `overloaded`.
+pub const FORWARDED_PER_USER_MAX: usize = 64;
+/// Unknown tokens that a node has the leader verify at a time. Further ones are refused with
+/// `overloaded`.
+pub const VERIFICATIONS_MAX: usize = 64;
+/// Refusals that a node logs in a second. Further ones are only counted.
+pub const REFUSALS_LOGGED_MAX: u64 = 10;
+/// Administrative changes that a node logs in a second. Further ones are only counted.
+pub const CHANGES_LOGGED_MAX: u64 = 200;
 /// Connections to the health and metrics port. Further ones wait to be accepted.
 pub const HTTP_CONNECTIONS_MAX: usize = 64;
 /// Concurrent backups per node, each of which pins a snapshot. One more is refused with

@@ -14,10 +14,13 @@ use super::{ClusterId, Code, Name, NameError, Rejection, limits};
 
 /// The prefix that distinguishes a member cluster's token from the client token.
 const TOKEN_PREFIX: &str = "aqm_";
+/// The same for a user's token.
+const USER_TOKEN_PREFIX: &str = "aqu_";
 /// The prefix of the names of a member cluster's admins.
 const ADMIN_PREFIX: &str = "cluster.";
 
-/// The SHA-256 digest of a member cluster's token. The cluster stores this instead of the token.
+/// The SHA-256 digest of a user's or a member cluster's token. The cluster stores this instead of
+/// the token.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(into = "String", try_from = "String")]
 pub struct TokenDigest([u8; 32]);
@@ -33,6 +36,23 @@ impl TokenDigest {
     /// Hashes `token`. Returns `None` if it lacks the prefix of a member cluster's token.
     pub fn of(token: &str) -> Option<TokenDigest> {
         token.starts_with(TOKEN_PREFIX).then(|| TokenDigest(Sha256::digest(token).into()))
+    }
+
+    /// Creates a user's token from random bytes, and returns it with its digest.
+    pub fn of_new_user(random: [u8; 32]) -> (String, TokenDigest) {
+        let token = format!("{USER_TOKEN_PREFIX}{}", TokenDigest(random));
+        let digest = TokenDigest(Sha256::digest(&token).into());
+        (token, digest)
+    }
+
+    /// Hashes `token`. Returns `None` if it lacks the prefix of a user's token.
+    pub fn of_user(token: &str) -> Option<TokenDigest> {
+        token.starts_with(USER_TOKEN_PREFIX).then(|| TokenDigest(Sha256::digest(token).into()))
+    }
+
+    /// Hashes the token of a user or of a member cluster. Returns `None` for any other text.
+    pub fn of_any(token: &str) -> Option<TokenDigest> {
+        TokenDigest::of(token).or_else(|| TokenDigest::of_user(token))
     }
 }
 
@@ -113,6 +133,28 @@ impl ChannelSet {
     /// Whether any pattern matches `channel`.
     pub fn has(&self, channel: &Name) -> bool {
         self.0.iter().any(|pattern| glob(&pattern.0, channel.as_str()))
+    }
+
+    /// The patterns that name dead-letter channels.
+    pub(super) fn dead_letter_patterns(&self) -> ChannelSet {
+        let patterns =
+            self.0.iter().filter(|pattern| pattern.0.ends_with(limits::DEAD_LETTER_SUFFIX));
+        patterns.cloned().collect()
+    }
+
+    /// Whether there is no pattern.
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// The patterns, sorted.
+    pub fn patterns(&self) -> impl Iterator<Item = &ChannelPattern> {
+        self.0.iter()
+    }
+
+    /// Whether every pattern of `other` is also one of this set.
+    pub fn includes(&self, other: &ChannelSet) -> bool {
+        self.0.is_superset(&other.0)
     }
 
     /// Whether the number of patterns is within [`limits::PATTERNS_MAX`].

@@ -32,6 +32,7 @@ mod route;
 mod side;
 mod start;
 mod subscription;
+mod user;
 
 pub use address::Recipients;
 pub use backoff::RedeliveryDelays;
@@ -63,6 +64,7 @@ pub use route::{HopPosition, Route};
 pub use side::Side;
 pub use start::Start;
 pub use subscription::{FilterError, FilterErrors, Interest, OnFilterError, Subscription};
+pub use user::{Right, Rights, User, UserRole};
 
 #[doc(hidden)]
 pub use crate::debug_without_token;

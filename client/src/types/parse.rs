@@ -4,6 +4,7 @@
 //! Each parser ignores surrounding white space and returns an error, never a panic, for any text.
 
 mod moment;
+mod server;
 #[cfg(test)]
 mod tests;
 
@@ -13,6 +14,7 @@ use std::time::Duration;
 use thiserror::Error;
 
 pub use self::moment::{Moment, moment};
+pub use self::server::{Scheme, scheme, server};
 
 /// The error for text that does not parse. Its message describes the expected syntax.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]

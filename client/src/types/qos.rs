@@ -195,6 +195,7 @@ impl Qos {
     }
 
     /// Removes the properties that a build of protocol `version` does not know.
+    #[cfg_attr(not(feature = "admin"), allow(dead_code))]
     pub(crate) fn retain_known(&mut self, version: u16) {
         self.0.retain(|key, _| key.since() <= version);
     }

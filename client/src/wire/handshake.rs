@@ -13,7 +13,7 @@ use super::codec::{Encoded, WireError, put_head, take_head, whole_head};
 use crate::types::{ClusterId, NodeId, Rejection, TokenDigest, debug_without_token, limits};
 
 /// The newest protocol version that this build speaks. Version 10 added routes for bridged events,
-/// 11 acceptance times in routes, 12 further log commands, and 13 filters and the release of
+/// 11 acceptance times in routes, 12 further log commands, and 13 filters, users and the release of
 /// deliveries.
 pub const PROTOCOL_VERSION: u16 = 13;
 /// The oldest protocol version that this build speaks. Earlier builds replicate different state,
@@ -36,6 +36,8 @@ pub const SUPPLIER_LIMIT_SINCE: u16 = 12;
 pub const IMPORT_BINDINGS_SINCE: u16 = 12;
 /// The version since which subscriptions may have a filter, and proxies can be purged and moved.
 pub const FILTERS_SINCE: u16 = 13;
+/// The version since which there are users, and a node tells the leader whose request it passes on.
+pub const USERS_SINCE: u16 = 13;
 
 /// The `version_max` of [`Hello::new`].
 static NEWEST: AtomicU16 = AtomicU16::new(PROTOCOL_VERSION);
@@ -96,8 +98,8 @@ pub struct Hello {
     pub token: String,
     /// The caller's name in logs, of at most [`limits::PEER_NAME_BYTES_MAX`] bytes.
     pub name: String,
-    /// On a relayed connection, the token digest of the member cluster that is the client. Encoded
-    /// after the other fields, if set.
+    /// On a relayed connection, the token digest of the user or member cluster that is the client.
+    /// Encoded after the other fields, if set.
     #[serde(skip)]
     pub member: Option<TokenDigest>,
     /// On a data connection, asks a follower to refuse with `no_leader` instead of relaying.
@@ -117,6 +119,23 @@ debug_without_token!(Hello {
     member,
     leader_only
 });
+
+/// Where the client of a relayed connection is. It follows the hello's other fields.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct ClientOrigin {
+    /// The client's address, as the relaying node sees it.
+    pub addr: String,
+    /// How the client is connected to that node, such as `tls`.
+    pub adapter: String,
+}
+
+impl ClientOrigin {
+    /// Creates an origin.
+    pub fn new(addr: impl Into<String>, adapter: impl Into<String>) -> ClientOrigin {
+        ClientOrigin { addr: addr.into(), adapter: adapter.into() }
+    }
+}
 
 /// The answer to an accepted hello.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -168,13 +187,24 @@ impl Hello {
     /// Encodes the hello as a frame's kind and body. The receiver checks the lengths of token and
     /// name.
     pub fn encode(&self) -> Encoded {
+        self.encode_with_origin(None)
+    }
+
+    /// Like [`Hello::encode`]. The hello of a relayed connection also says where its client is.
+    #[doc(hidden)]
+    pub fn encode_with_origin(&self, origin: Option<&ClientOrigin>) -> Encoded {
         let mut bytes = MAGIC.to_vec();
         bytes.extend_from_slice(&self.version_min.to_le_bytes());
         bytes.extend_from_slice(&self.version_max.to_le_bytes());
         let bytes = put_head(bytes, self);
-        let bytes = match self.service {
-            Service::RelayData if self.member.is_some() => put_head(bytes, &self.member),
-            Service::Data if self.leader_only => put_head(bytes, &true),
+        let bytes = match (self.service, origin) {
+            (Service::RelayData | Service::RelayAdmin, Some(origin)) => {
+                put_head(bytes, &(self.member, origin))
+            }
+            (Service::RelayData | Service::RelayAdmin, None) if self.member.is_some() => {
+                put_head(bytes, &self.member)
+            }
+            (Service::Data, _) if self.leader_only => put_head(bytes, &true),
             _ => bytes,
         };
         (HELLO, vec![Bytes::from(bytes)])
@@ -182,18 +212,32 @@ impl Hello {
 
     /// Parses the first frame of a connection. Refuses a peer with no version in common.
     pub fn decode(kind: u8, body: Bytes) -> Result<Hello, WireError> {
-        Hello::parse(kind, body, PROTOCOL_VERSION)
+        Ok(Hello::parse(kind, body, PROTOCOL_VERSION)?.0)
     }
 
     /// Like [`Hello::decode`], for a server that speaks no version above `newest`. Lowers
     /// `version_max` to `newest`, so [`Hello::version`] respects the limit wherever the hello goes.
     #[doc(hidden)]
     pub fn decode_at_most(kind: u8, body: Bytes, newest: u16) -> Result<Hello, WireError> {
-        let hello = Hello::parse(kind, body, newest)?;
-        Ok(Hello { version_max: hello.version_max.min(newest), ..hello })
+        Ok(Hello::decode_with_origin(kind, body, newest)?.0)
     }
 
-    fn parse(kind: u8, body: Bytes, newest: u16) -> Result<Hello, WireError> {
+    /// Like [`Hello::decode_at_most`], with the origin of a relayed client if the hello has one.
+    #[doc(hidden)]
+    pub fn decode_with_origin(
+        kind: u8,
+        body: Bytes,
+        newest: u16,
+    ) -> Result<(Hello, Option<ClientOrigin>), WireError> {
+        let (hello, origin) = Hello::parse(kind, body, newest)?;
+        Ok((Hello { version_max: hello.version_max.min(newest), ..hello }, origin))
+    }
+
+    fn parse(
+        kind: u8,
+        body: Bytes,
+        newest: u16,
+    ) -> Result<(Hello, Option<ClientOrigin>), WireError> {
         if kind != HELLO {
             return Err(WireError::UnknownKind(kind));
         }
@@ -215,14 +259,18 @@ impl Hello {
         let (hello, used) = take_head::<Hello>(kind, rest)?;
         let rest = &rest[used..];
         let leader_only = hello.service == Service::Data && rest.first() == Some(&1);
-        let member = match rest {
-            [] => None,
-            rest if hello.service == Service::RelayData => take_head(kind, rest)?.0,
-            _ => None,
-        };
+        let is_relayed = matches!(hello.service, Service::RelayData | Service::RelayAdmin);
+        let (mut member, mut origin) = (None, None);
+        if is_relayed && !rest.is_empty() {
+            let (digest, used) = take_head(kind, rest)?;
+            member = digest;
+            if used < rest.len() {
+                origin = Some(take_head(kind, &rest[used..])?.0);
+            }
+        }
         bounded(kind, "bytes of token", &hello.token, limits::TOKEN_BYTES_MAX)?;
         bounded(kind, "bytes of name", &hello.name, limits::PEER_NAME_BYTES_MAX)?;
-        Ok(Hello { version_min: min, version_max: max, member, leader_only, ..hello })
+        Ok((Hello { version_min: min, version_max: max, member, leader_only, ..hello }, origin))
     }
 
     /// The version to speak with this peer: the newest that both know.

@@ -25,6 +25,65 @@ pub enum Bench {
     Channels(BenchChannels),
     /// Measure what filters cost, as ratios to the same work without them
     Filters(BenchFilters),
+    /// Measure what TLS and permissions cost, as ratios to the same work without them
+    Security(BenchSecurity),
+}
+
+/// How a benchmark's load connects, and as whom.
+#[derive(Debug, Clone, Copy, Default, Args)]
+pub struct BenchAccess {
+    /// How to connect. With --servers this sets their scheme. A spawned cluster with `tls` gets
+    /// certificates and uses TLS between its nodes too.
+    #[arg(long, value_enum, ignore_case = true)]
+    pub via: Option<Via>,
+    /// Give the spawned cluster a client token, and run the load as a user who has only the rights
+    /// that it needs.
+    #[arg(long)]
+    pub as_user: bool,
+}
+
+/// The way from a client to the cluster.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+#[non_exhaustive]
+pub enum Via {
+    /// Plain TCP.
+    Tcp,
+    /// TLS over TCP.
+    Tls,
+}
+
+#[derive(Debug, Args)]
+pub struct BenchSecurity {
+    /// Number of nodes of the temporary local clusters [default: 3].
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=9))]
+    pub spawn: Option<u64>,
+    /// Comparisons to run [default: all].
+    #[arg(long, value_enum, ignore_case = true, value_name = "ROW,...", value_delimiter = ',')]
+    pub rows: Vec<SecurityRow>,
+    /// How often to measure each side. The sides take turns, and the ratio is that of their medians.
+    #[arg(long, default_value_t = 7, value_parser = clap::value_parser!(u32).range(1..=1000))]
+    pub rounds: u32,
+    /// Multiply the numbers of events by this factor, from 0.0001 to 10.
+    #[arg(long, default_value_t = 1.0, value_name = "FACTOR", value_parser = scale)]
+    pub scale: f64,
+}
+
+/// A comparison of `bench security`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+#[value(rename_all = "snake_case")]
+pub enum SecurityRow {
+    /// Publish 150,000 events with TLS everywhere, and without.
+    #[value(alias = "tls-publish")]
+    TlsPublish,
+    /// Time the first acknowledgement after a leader kill, with TLS everywhere and without.
+    #[value(alias = "tls-failover")]
+    TlsFailover,
+    /// Publish 150,000 events as a user, and as root.
+    #[value(alias = "user-publish")]
+    UserPublish,
+    /// Consume 500,000 events as a user, and as root.
+    #[value(alias = "user-consume")]
+    UserConsume,
 }
 
 /// What the events of a benchmark contain, and the filter that selects them.
@@ -112,6 +171,8 @@ pub struct BenchPublish {
     #[command(flatten)]
     pub target: BenchTarget,
     #[command(flatten)]
+    pub access: BenchAccess,
+    #[command(flatten)]
     pub length: BenchLength,
     /// Number of connections, each with its own lane.
     #[arg(long, default_value_t = 1)]
@@ -136,6 +197,8 @@ pub struct BenchPublish {
 pub struct BenchConsume {
     #[command(flatten)]
     pub target: BenchTarget,
+    #[command(flatten)]
+    pub access: BenchAccess,
     /// Number of events to publish and consume.
     #[arg(long, default_value_t = 500_000)]
     pub count: u64,
@@ -192,6 +255,8 @@ pub enum BenchMode {
 pub struct BenchLatency {
     #[command(flatten)]
     pub target: BenchTarget,
+    #[command(flatten)]
+    pub access: BenchAccess,
     /// Publish rate, in events per second.
     #[arg(long, default_value_t = 1000)]
     pub rate: u64,
@@ -274,6 +339,8 @@ pub struct BenchCatchUp {
 pub struct BenchFailover {
     #[command(flatten)]
     pub target: BenchTarget,
+    #[command(flatten)]
+    pub access: BenchAccess,
     /// Number of failovers.
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u64).range(..=1_000_000))]
     pub runs: u64,

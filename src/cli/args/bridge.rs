@@ -13,7 +13,7 @@ use crate::types::{Name, QosSetting, TypePattern};
 pub enum Bridge {
     /// Create a bridge and start it on the leader
     #[command(after_help = "Examples:
-  aqueduct bridge add hq --to global.example.com:7400 --export orders --import prices
+  aqueduct bridge add hq --to tls://global.example.com --export orders --import prices
   aqueduct bridge add hq --to g1:7400,g2:7400 --export 'orders:eu::*' --import orders --as foreign
   aqueduct bridge add hq --to g1:7400 --export orders --filter 'data.total > 100'
   aqueduct bridge add hq --to g1:7400 --export logs --rate 500 --qos max_events_per_consumer=100000
@@ -58,8 +58,9 @@ here, as for any durable consumer; --qos sets the queue's limit and its discard 
 pub struct BridgeAdd {
     /// Name of the bridge.
     pub name: Name,
-    /// Client addresses of any nodes of the remote cluster, separated by commas.
-    #[arg(long, required = true, value_name = "HOST[:PORT]", value_delimiter = ',', value_parser = server)]
+    /// Client addresses of any nodes of the remote cluster, separated by commas. With tls://, the
+    /// nodes here verify them against their setting tls_bridge_ca_file.
+    #[arg(long, required = true, value_name = "[tcp|tls://]HOST[:PORT]", value_delimiter = ',', value_parser = server)]
     pub to: Vec<String>,
     /// Local channel to export, optionally only the event types that match PATTERN (`domain::type`,
     /// with `*`); repeatable, also for more types of one channel.

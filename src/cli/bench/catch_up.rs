@@ -16,7 +16,7 @@ use super::publish::open;
 use crate::cli::args::{BenchCatchUp, BenchTarget, Common};
 use crate::cli::support::connect;
 use crate::cli::support::exit::Failure;
-use crate::client::{AdminClient, PublishOutcome, Publisher, SubscribeOptions};
+use crate::client::{PublishOutcome, Publisher, SubscribeOptions};
 use crate::types::{EventBytes, Name, Start, limits};
 use crate::wire::admin::{ClusterStatus, NodeReport};
 
@@ -146,7 +146,10 @@ async fn until_caught_up(
 }
 
 /// The current reports of a node and of the leader.
-async fn node_and_leader(admin: &AdminClient, follower: u64) -> Option<(NodeReport, NodeReport)> {
+async fn node_and_leader(
+    admin: &connect::Admin,
+    follower: u64,
+) -> Option<(NodeReport, NodeReport)> {
     let ClusterStatus { leader, nodes, .. } = admin.status(false).await.ok()?.value;
     let find = |id: u64| nodes.iter().find(|node| node.id.0 == id).cloned();
     Some((find(follower)?, find(leader?.0)?))

@@ -10,7 +10,6 @@ use super::harness::{BenchCluster, progress};
 use crate::cli::args::{BenchChannels, Common};
 use crate::cli::support::connect;
 use crate::cli::support::exit::Failure;
-use crate::client::AdminClient;
 use crate::types::Name;
 
 /// How long idle CPU use is measured, after [`COOLDOWN`].
@@ -20,7 +19,7 @@ const COOLDOWN: Duration = Duration::from_secs(2);
 /// Creates channels concurrently, then measures the idle nodes.
 pub async fn run(common: &Common, flags: &BenchChannels) -> Result<Figures, Failure> {
     let bench = BenchCluster::new(common, &flags.target).await?;
-    let admin_clients: Result<Vec<AdminClient>, Failure> =
+    let admin_clients: Result<Vec<connect::Admin>, Failure> =
         (0..flags.inflight).map(|_| connect::admin(&bench.common)).collect();
     let admin_clients = admin_clients?;
     let run = fastrand::u32(..);
@@ -58,7 +57,7 @@ pub async fn run(common: &Common, flags: &BenchChannels) -> Result<Figures, Fail
 
 /// Creates these channels one after the other.
 async fn create(
-    admin_client: &AdminClient,
+    admin_client: &connect::Admin,
     run: u32,
     numbers: impl Iterator<Item = u64>,
     bar: &indicatif::ProgressBar,

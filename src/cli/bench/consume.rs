@@ -13,7 +13,9 @@ use crate::cli::args::{BenchConsume, BenchMode, BenchOrder, BenchTarget, Common}
 use crate::cli::support::exit::Failure;
 use crate::cli::support::{connect, values};
 use crate::client::{Client, Settler, SubscribeOptions, Subscriber};
-use crate::types::{EventBytes, Level, Name, Property, Rejection, Start, Subscription, limits};
+use crate::types::{
+    EventBytes, Level, Name, Property, Rejection, Right, Start, Subscription, limits,
+};
 
 /// How long one fetch waits for events.
 const PULL_WAIT: Duration = Duration::from_millis(500);
@@ -21,7 +23,8 @@ const PULL_WAIT: Duration = Duration::from_millis(500);
 /// Measures consuming.
 pub async fn run(common: &Common, flags: &BenchConsume) -> Result<Figures, Failure> {
     flags.content.check()?;
-    let bench = BenchCluster::new(common, &flags.target).await?;
+    let rights = [Right::Publish, Right::Consume];
+    let bench = BenchCluster::with_access(common, &flags.target, flags.access, &rights).await?;
     let (channel, mut options) = (&flags.target.channel, options(flags)?);
     let time_limit = match flags.seconds {
         Some(value) => connect::seconds("--seconds", value)?,

@@ -14,7 +14,7 @@ use crate::cli::local::LocalNode;
 use crate::cli::support::connect;
 use crate::cli::support::exit::Failure;
 use crate::client::{LaneChoice, Publisher};
-use crate::types::EventBytes;
+use crate::types::{EventBytes, Right};
 
 /// The default number of nodes.
 const NODES: u64 = 3;
@@ -31,7 +31,9 @@ pub async fn run(common: &Common, flags: &BenchFailover) -> Result<Figures, Fail
         return Err(Failure::usage("failover needs --spawn 3 or more, to lose one node"));
     }
     let target = BenchTarget { spawn: Some(nodes), ..flags.target.clone() };
-    let mut bench = BenchCluster::new(common, &target).await?;
+    let rights: &[Right] =
+        if flags.pending > 0 { &[Right::Publish, Right::Consume] } else { &[Right::Publish] };
+    let mut bench = BenchCluster::with_access(common, &target, flags.access, rights).await?;
     let client = bench.client().await?;
     let mut waiting = WaitingConsumers::start(&bench, &target, flags).await?;
     let lane = client.publisher(target.channel.clone(), LaneChoice::Fresh).await?;
@@ -78,6 +80,23 @@ pub async fn run(common: &Common, flags: &BenchFailover) -> Result<Figures, Fail
     figures.delivery_ms = deliveries;
     figures.attach_ms = waiting.map(|waiting| waiting.attached_in.as_millis() as u64);
     Ok(figures)
+}
+
+/// Kills the leader once and restarts it. Returns the time until the next acknowledgement.
+pub async fn kill_once(
+    bench: &mut BenchCluster,
+    lane: &Publisher,
+    event: &EventBytes,
+) -> Result<Duration, Failure> {
+    let nodes = bench.processes().count();
+    let leader = wait_until_healthy(bench, nodes).await?;
+    warm_up(lane, event).await?;
+    let killed = disable_leader(bench, leader, LossBy::Kill).await?;
+    publish(lane, event).await?;
+    let took = killed.elapsed();
+    restore_node(bench, leader, LossBy::Kill).await?;
+    wait_until_healthy(bench, nodes).await?;
+    Ok(took)
 }
 
 /// Kills or freezes the leader. Returns the time of the signal.

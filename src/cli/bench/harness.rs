@@ -4,13 +4,14 @@ use std::time::{Duration, Instant};
 
 use indicatif::{ProgressBar, ProgressStyle};
 
+use super::access::add_user;
 use super::meter::{Meter, Usage};
-use crate::cli::args::{BenchOrder, BenchTarget, Common};
-use crate::cli::local::{LocalCluster, Outlives};
+use crate::cli::args::{BenchAccess, BenchOrder, BenchTarget, Common};
+use crate::cli::local::LocalCluster;
 use crate::cli::support::connect;
 use crate::cli::support::exit::Failure;
 use crate::client::{AdminError, Client, SubscribeOptions};
-use crate::types::{Code, Event, EventBytes, Name, Property, Qos};
+use crate::types::{Code, Event, EventBytes, Name, Property, Qos, Right};
 use crate::wire::admin::Role;
 
 /// How long all nodes may take to become healthy again.
@@ -18,33 +19,49 @@ const HEALTHY_WITHIN: Duration = Duration::from_secs(60);
 
 /// The cluster under measurement.
 pub struct BenchCluster {
+    /// The options for setting up and observing.
     pub common: Common,
+    /// The options for publishing and consuming, which may be those of another user.
+    pub load: Common,
     pub cluster: Option<LocalCluster>,
 }
 
 impl BenchCluster {
     /// Starts or finds the cluster, and makes sure that the channel exists.
     pub async fn new(common: &Common, target: &BenchTarget) -> Result<BenchCluster, Failure> {
-        let mut common = common.clone();
-        let cluster = match target.spawn {
-            Some(nodes) => Some(LocalCluster::of_this_binary(nodes as usize, Outlives::No).await?),
-            None => None,
+        BenchCluster::with_access(common, target, BenchAccess::default(), &[]).await
+    }
+
+    /// Like [`BenchCluster::new`]. With `--as-user`, the load has only `rights` on the channel.
+    pub async fn with_access(
+        common: &Common,
+        target: &BenchTarget,
+        access: BenchAccess,
+        rights: &[Right],
+    ) -> Result<BenchCluster, Failure> {
+        let (common, cluster) = match target.spawn {
+            Some(nodes) => {
+                let (common, cluster) = access.spawn(common, nodes).await?;
+                (common, Some(cluster))
+            }
+            None => (access.reach(common)?, None),
         };
-        if let Some(cluster) = &cluster {
-            common.servers = cluster.servers();
-        }
         let admin = connect::admin(&common)?;
         match admin.create_channel(&target.channel, &[]).await {
             Err(AdminError::Refused(rejection)) if rejection.code == Code::ChannelExists => {}
             Err(error) => return Err(error.into()),
             Ok(_) => {}
         }
-        Ok(BenchCluster { common, cluster })
+        let load = match cluster.as_ref().filter(|_| access.as_user) {
+            Some(cluster) => add_user(&common, cluster, &target.channel, rights).await?,
+            None => common.clone(),
+        };
+        Ok(BenchCluster { common, load, cluster })
     }
 
-    /// Opens a new connection.
+    /// Opens a new connection for the load.
     pub async fn client(&self) -> Result<Client, Failure> {
-        connect::client(&self.common).await
+        connect::client(&self.load).await
     }
 
     /// Starts measuring resource use, if the cluster was spawned.

@@ -14,7 +14,7 @@ use crate::cli::args::{BenchContent, BenchLatency, Common};
 use crate::cli::support::connect;
 use crate::cli::support::exit::Failure;
 use crate::client::{Publisher, SubscribeOptions, Subscriber};
-use crate::types::{Event, EventBytes, Qos, Subscription, limits};
+use crate::types::{Event, EventBytes, Qos, Right, Subscription, limits};
 
 /// How long an event may take to arrive.
 const TAIL: Duration = Duration::from_secs(10);
@@ -29,7 +29,8 @@ pub async fn run(common: &Common, flags: &BenchLatency) -> Result<Figures, Failu
     let seconds = flags.count.map_or(flags.seconds, |count| count as f64 / rate as f64);
     let seconds = seconds.clamp(0.1, 86_400.0);
     let total = flags.count.unwrap_or((seconds * rate as f64) as u64).max(1);
-    let bench = BenchCluster::new(common, &flags.target).await?;
+    let rights = [Right::Publish, Right::Consume];
+    let bench = BenchCluster::with_access(common, &flags.target, flags.access, &rights).await?;
     let types = flags.content.subscription(Subscription::default(), 0);
     let supply = Arc::new(Supply::new(&bench, flags, &types, total).await?);
     let sender = bench.client().await?;

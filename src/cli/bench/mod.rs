@@ -3,6 +3,7 @@
 //! With `--spawn N` it starts a cluster of N processes and also reports their resource use.
 //! Otherwise it measures the cluster at `--servers`.
 
+mod access;
 mod backlog;
 mod catch_up;
 mod channels;
@@ -17,6 +18,8 @@ mod harness;
 mod latency;
 mod meter;
 mod publish;
+mod ratios;
+mod security;
 mod selection;
 mod waiting;
 
@@ -40,6 +43,7 @@ pub async fn run(common: &Common, command: &Bench) -> Result<Exit, Failure> {
         Bench::Fanout(flags) => fanout::run(common, flags).boxed_local(),
         Bench::Channels(flags) => channels::run(common, flags).boxed_local(),
         Bench::Filters(flags) => return filters::run(common, flags).boxed_local().await,
+        Bench::Security(flags) => return security::run(common, flags).boxed_local().await,
     };
     let figures = running.await?;
     output::result(common.output, &figures, Figures::table);

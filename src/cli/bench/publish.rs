@@ -16,11 +16,9 @@ use super::selection::{Selection, until_settled};
 use crate::cli::args::{BenchPublish, BenchTarget, Common};
 use crate::cli::support::connect;
 use crate::cli::support::exit::Failure;
-use crate::client::{
-    AckRange, AdminClient, Client, LaneChoice, PublishOptions, PublishOutcome, Publisher,
-};
+use crate::client::{AckRange, Client, LaneChoice, PublishOptions, PublishOutcome, Publisher};
 use crate::types::{
-    Event, EventBytes, Header, Name, Property, Start, Subscription, TypePattern, limits,
+    Event, EventBytes, Header, Name, Property, Right, Start, Subscription, TypePattern, limits,
 };
 use crate::wire::admin::{ProxySpec, qos_spec};
 
@@ -57,7 +55,8 @@ const RUN_SECONDS_MAX: f64 = 86_400.0;
 /// Measures publishing.
 pub async fn run(common: &Common, flags: &BenchPublish) -> Result<Figures, Failure> {
     flags.content.check()?;
-    let bench = BenchCluster::new(common, &flags.target).await?;
+    let bench =
+        BenchCluster::with_access(common, &flags.target, flags.access, &[Right::Publish]).await?;
     let (figures, proxies) = measure(&bench, flags).await?;
     let admin = connect::admin(&bench.common)?;
     for proxy in &proxies {
@@ -153,7 +152,7 @@ fn subscriptions(flags: &BenchPublish) -> Result<Vec<Subscription>, Failure> {
 
 /// Creates a durable proxy for each subscription, without clients.
 async fn create_proxies(
-    admin: &AdminClient,
+    admin: &connect::Admin,
     channel: &Name,
     subscriptions: &[Subscription],
 ) -> Result<Vec<Name>, Failure> {
@@ -167,7 +166,7 @@ async fn create_proxies(
 
 /// Creates a durable proxy with a unique name.
 pub async fn create_proxy(
-    admin: &AdminClient,
+    admin: &connect::Admin,
     channel: &Name,
     start: Start,
     types: Subscription,

@@ -6,7 +6,6 @@ use super::harness::BenchCluster;
 use crate::cli::args::BenchContent;
 use crate::cli::support::exit::Failure;
 use crate::cli::support::{connect, expression};
-use crate::client::AdminClient;
 use crate::filter::{Filter, Origin, Subject};
 use crate::types::{EventBytes, Name, Subscription, TypeRef};
 use crate::wire::admin::ProxyReport;
@@ -94,7 +93,7 @@ fn nothing_passes(filter: &Filter, first: &Subject) -> Failure {
 /// Waits until these proxies together have at most `pending` unsettled events, and returns their
 /// reports. Calls `sample` each time it looks.
 pub async fn until_settled(
-    admin: &AdminClient,
+    admin: &connect::Admin,
     (channel, proxies): (&Name, &[Name]),
     pending: u64,
     sample: &mut dyn FnMut(),

@@ -9,9 +9,9 @@ use indicatif::{ProgressBar, ProgressStyle};
 use serde_json::json;
 
 use crate::cli::args::{Backup, Common, Restore};
+use crate::cli::support::connect::Admin;
 use crate::cli::support::exit::{Exit, Failure};
 use crate::cli::support::{connect, output};
-use crate::client::AdminClient;
 use crate::consensus::offline::{self, BackupHead, BackupWriter, Restored};
 use crate::storage::FileInfo;
 use crate::types::ClusterId;
@@ -53,7 +53,7 @@ pub async fn backup(common: &Common, flags: &Backup) -> Result<Exit, Failure> {
 }
 
 /// Downloads a started backup to a file, or into a directory. Returns its path and header.
-async fn save(admin: &AdminClient, id: u64, to: &Path) -> Result<(PathBuf, BackupHead), Failure> {
+async fn save(admin: &Admin, id: u64, to: &Path) -> Result<(PathBuf, BackupHead), Failure> {
     let plan = loop {
         if let Some(plan) = admin.backup_plan(id).await? {
             break plan;
@@ -73,7 +73,7 @@ async fn save(admin: &AdminClient, id: u64, to: &Path) -> Result<(PathBuf, Backu
 }
 
 async fn download(
-    admin: &AdminClient,
+    admin: &Admin,
     id: u64,
     writer: &mut BackupWriter,
     bar: &ProgressBar,

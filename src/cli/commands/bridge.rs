@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use super::filter::report::{errors_text, lookup_bridges};
 use crate::cli::args::{Bridge, BridgeAdd, Common};
 use crate::cli::support::exit::{Exit, Failure};
-use crate::cli::support::{connect, expression, output, values};
+use crate::cli::support::{connect, expression, output, token, values};
 use crate::types::{
     BridgeSpec, Code, Direction, Leg, Level, Name, Property, Rejection, TypePattern,
 };
@@ -26,6 +26,10 @@ pub async fn run(common: &Common, command: &Bridge) -> Result<Exit, Failure> {
         Bridge::Add(flags) => {
             let (name, spec) = (&flags.name, bridge_spec(flags)?);
             let answer = admin.define_bridge(name, &spec).await?;
+            let exposed = connect::first_exposed(&spec.servers, false);
+            if let Some(server) = exposed.filter(|_| !spec.token.is_empty()) {
+                eprintln!("note: the bridge sends its token to {server} unencrypted; use tls://");
+            }
             let mut filters = BridgeFilters::default();
             filters.legs.extend(spec.legs.iter().map(|leg| LegFilter::new(name, leg)));
             let mut document = json!(answer);
@@ -111,15 +115,12 @@ fn bridge_spec(flags: &BridgeAdd) -> Result<BridgeSpec, Failure> {
 
 /// Reads a file that holds only a token.
 fn read_token(path: &Path) -> Result<String, Failure> {
-    let text = std::fs::read_to_string(path).map_err(|error| Failure::unreadable(path, &error))?;
-    let token = text.trim();
-    let fault = match token.lines().count() {
-        0 => "is empty",
-        1 => return Ok(token.to_string()),
-        _ => "has more than one line",
-    };
-    Err(Failure::usage(format!("{} {fault}", path.display()))
-        .hint("the file must contain only the token, on one line"))
+    let token = token::read(path)?;
+    if token.lines().count() > 1 {
+        return Err(Failure::usage(format!("{} has more than one line", path.display()))
+            .hint("the file must contain only the token, on one line"));
+    }
+    Ok(token)
 }
 
 /// Builds one leg per channel, with all type patterns given for that channel.

@@ -1,16 +1,16 @@
 //! `clusters`: manages the member clusters, whose bridges connect to this cluster.
 
 use std::collections::BTreeSet;
-use std::io::{Read, Write};
-use std::os::fd::AsFd;
 
 use serde::Serialize;
 
 use crate::cli::args::{ClusterAdd, Clusters, Common, Format};
+use crate::cli::support::connect::Admin;
 use crate::cli::support::exit::{Exit, Failure};
 use crate::cli::support::interrupt::Interrupts;
+use crate::cli::support::token::{self, write_line};
 use crate::cli::support::{connect, output};
-use crate::client::{AdminClient, AdminError};
+use crate::client::AdminError;
 use crate::types::{ChannelSet, MemberCluster, Name, TokenDigest};
 use crate::wire::admin::{Answer, ClusterEntry, ClusterList, ClusterReport};
 
@@ -49,7 +49,7 @@ pub async fn run(common: &Common, command: &Clusters) -> Result<Exit, Failure> {
 }
 
 /// Adds a member cluster. Prints its token in every case where it may have been added.
-async fn add(admin: &AdminClient, format: Format, flags: &ClusterAdd) -> Result<Exit, Failure> {
+async fn add(admin: &Admin, format: Format, flags: &ClusterAdd) -> Result<Exit, Failure> {
     let (token, member) = new_member(flags)?;
     let mut interrupts = Interrupts::catch()?;
     let outcome = tokio::select! { biased;
@@ -109,13 +109,6 @@ fn show_unconfirmed(format: Format, Added { name, token, .. }: &Added, error: Ad
     }
 }
 
-/// Prints a line and reports any write error.
-fn write_line(text: &str) -> std::io::Result<()> {
-    // Not through `Stdout`, which ignores some errors and would write its buffer again at exit.
-    let stdout = std::io::stdout().as_fd().try_clone_to_owned()?;
-    std::fs::File::from(stdout).write_all(format!("{text}\n").as_bytes())
-}
-
 /// The output of `clusters add`, which is the only copy of the token.
 #[derive(Serialize)]
 struct Added {
@@ -127,9 +120,7 @@ struct Added {
 
 /// Generates a token and the member's record. The cluster receives only the token's digest.
 fn new_member(flags: &ClusterAdd) -> Result<(String, MemberCluster), Failure> {
-    let mut random = [0; 32];
-    std::fs::File::open("/dev/urandom")?.read_exact(&mut random)?;
-    let (text, token) = TokenDigest::of_new(random);
+    let (text, token) = TokenDigest::of_new(token::random()?);
     let ClusterAdd { name, publish, consume } = flags.clone();
     Ok((text, MemberCluster { name, token, cluster: None, publish, consume }))
 }

@@ -8,9 +8,9 @@ use serde_json::{Value, json};
 
 use super::receive::{add_event, body_lines, rfc3339};
 use crate::cli::args::{Common, Dead, DeadLetterSelection};
+use crate::cli::support::connect::Admin;
 use crate::cli::support::exit::{Exit, Failure};
 use crate::cli::support::{connect, output};
-use crate::client::AdminClient;
 use crate::types::{EventBytes, Name, Seq, SeqRange, SeqRanges, limits};
 use crate::wire::admin::{
     Answer, DeadLetterDetail, DeadLetterList, DeadLetterOutcome, DeadLetterReport,
@@ -41,7 +41,7 @@ pub async fn run(common: &Common, command: &Dead) -> Result<Exit, Failure> {
 
 /// Fetches up to `limit` dead letters, page by page.
 async fn list(
-    admin: &AdminClient,
+    admin: &Admin,
     channel: &Name,
     from: Seq,
     limit: u64,
@@ -167,7 +167,7 @@ enum Action {
 
 async fn apply(
     common: &Common,
-    admin: &AdminClient,
+    admin: &Admin,
     selection: &DeadLetterSelection,
     action: Action,
 ) -> Result<Exit, Failure> {
@@ -183,7 +183,7 @@ async fn apply(
 
 /// Applies the action to the named dead letters, in batches of the largest allowed size.
 async fn apply_to_named(
-    admin: &AdminClient,
+    admin: &Admin,
     channel: &Name,
     letters: &[SeqRange],
     action: Action,
@@ -212,7 +212,7 @@ async fn apply_to_named(
 
 /// Applies the action to as many dead letters as exist now, not to those that arrive meanwhile.
 async fn apply_to_all(
-    admin: &AdminClient,
+    admin: &Admin,
     channel: &Name,
     action: Action,
 ) -> Result<DeadLettersDone, Failure> {
@@ -241,7 +241,7 @@ async fn apply_to_all(
 }
 
 async fn apply_to_batch(
-    admin: &AdminClient,
+    admin: &Admin,
     channel: &Name,
     letters: &SeqRanges,
     action: Action,

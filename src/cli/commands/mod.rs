@@ -3,9 +3,11 @@
 pub mod admins;
 pub mod backup;
 pub mod bridge;
+pub mod cert;
 pub mod channel;
 pub mod cluster;
 pub mod clusters;
+pub mod connections;
 pub mod dead;
 pub mod dump;
 pub mod events;
@@ -21,3 +23,4 @@ pub mod repair;
 pub mod scheduler;
 pub mod serve;
 pub mod status;
+pub mod users;

@@ -2,7 +2,6 @@
 //! node or report problems.
 
 use std::ffi::OsString;
-use std::path::Path;
 
 use rustix::fs::Mode;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit, umask};
@@ -11,7 +10,8 @@ use crate::cli::args::{Common, Config as ConfigCommand, Node, NodeOverrides};
 use crate::cli::support::exit::{Exit, Failure};
 use crate::cli::support::output;
 use crate::cli::support::parent;
-use crate::node::{self, Config, ConfigError, Finding, Level, NodeError};
+use crate::node::config::load_settings;
+use crate::node::{self, ConfigError, Finding, Level, NodeError, Server};
 
 /// Runs a node until it is told to stop.
 pub async fn run(common: &Common, flags: &Node) -> Result<Exit, Failure> {
@@ -20,12 +20,17 @@ pub async fn run(common: &Common, flags: &Node) -> Result<Exit, Failure> {
     }
     let mut overrides = override_settings(&flags.overrides);
     overrides.extend(common.log.iter().map(|filter| ("log", filter.clone())));
-    let config = load(flags.config.as_deref(), &overrides)?;
-    node::telemetry::start(&config.log).map_err(Failure::usage)?;
+    let (file, environment) = (flags.config.clone(), environment()?);
+    let load = move || load_settings(file.as_deref(), environment.clone(), &overrides);
+    let loaded = load().map_err(|error| Failure::usage(error.to_string()))?;
+    loaded.warnings.iter().for_each(|warning| eprintln!("warning: {warning}"));
+    node::telemetry::start(&loaded.settings.config.log).map_err(Failure::usage)?;
     raise_open_file_limit();
     // sled creates its files with the default mode.
     umask(Mode::RWXG | Mode::RWXO);
-    node::run(config).await.map_err(|error| {
+    let reread = move || Ok(load()?.settings);
+    let running = async { Server::new(loaded.settings)?.run(reread).await };
+    running.await.map_err(|error| {
         let exit = exit_of(&error);
         Failure { exit, ..Failure::from(anyhow::Error::from(error)) }
     })?;
@@ -73,10 +78,10 @@ fn raise_open_file_limit() {
 /// Runs `config check`: loads a file as `node` would, and reports problems.
 pub fn config(common: &Common, command: &ConfigCommand) -> Result<Exit, Failure> {
     let ConfigCommand::Check { file } = command;
-    let findings = match node::config::load(Some(file), environment()?, &[]) {
+    let findings = match load_settings(Some(file), environment()?, &[]) {
         Ok(loaded) => {
-            let mut findings = node::config::check(&loaded.config);
-            findings.extend(node::config::occupied(&loaded.config));
+            let mut findings = node::config::check_settings(&loaded.settings);
+            findings.extend(node::config::occupied(&loaded.settings.config));
             findings.sort_by_key(|finding| std::cmp::Reverse(finding.level));
             findings
         }
@@ -105,13 +110,6 @@ pub fn config(common: &Common, command: &ConfigCommand) -> Result<Exit, Failure>
     Ok(if bad { Exit::CheckFailed } else { Exit::Ok })
 }
 
-fn load(file: Option<&Path>, overrides: &[(&str, String)]) -> Result<Config, Failure> {
-    let loaded = node::config::load(file, environment()?, overrides);
-    let loaded = loaded.map_err(|error| Failure::usage(error.to_string()))?;
-    loaded.warnings.iter().for_each(|warning| eprintln!("warning: {warning}"));
-    Ok(loaded.config)
-}
-
 /// The given flags as pairs of setting name and value.
 fn override_settings(flags: &NodeOverrides) -> Vec<(&'static str, String)> {
     let path = |path: &Option<std::path::PathBuf>| path.as_ref().map(|p| p.display().to_string());
@@ -126,6 +124,15 @@ fn override_settings(flags: &NodeOverrides) -> Vec<(&'static str, String)> {
         ("join", (!flags.join.is_empty()).then(|| flags.join.join(","))),
         ("cluster_token_file", path(&flags.cluster_token_file)),
         ("client_token_file", path(&flags.client_token_file)),
+        ("cluster_token_also_file", path(&flags.cluster_token_also_file)),
+        ("client_token_also_file", path(&flags.client_token_also_file)),
+        ("tls_cert_file", path(&flags.tls_cert_file)),
+        ("tls_key_file", path(&flags.tls_key_file)),
+        ("tls_ca_file", path(&flags.tls_ca_file)),
+        ("tls_peer_cert_file", path(&flags.tls_peer_cert_file)),
+        ("tls_peer_key_file", path(&flags.tls_peer_key_file)),
+        ("tls_bridge_ca_file", path(&flags.tls_bridge_ca_file)),
+        ("tls_mode", flags.tls_mode.clone()),
         ("insecure_bind", truth(flags.insecure_bind)),
         ("protocol_version_max", flags.protocol_version_max.map(|version| version.to_string())),
         ("snapshot_log_bytes", flags.snapshot_log_bytes.map(|bytes| bytes.to_string())),

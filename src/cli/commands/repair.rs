@@ -3,9 +3,9 @@
 use super::events::pages::warn_unreadable;
 use super::filter::report::errors_text;
 use crate::cli::args::{Common, ProxyName, ProxyPurge, ProxySeek};
+use crate::cli::support::connect::Admin;
 use crate::cli::support::exit::Failure;
 use crate::cli::support::{confirm, connect, expression, output};
-use crate::client::AdminClient;
 use crate::types::Start;
 use crate::wire::admin::{ProxyMoved, Purged};
 
@@ -66,7 +66,7 @@ pub async fn seek(common: &Common, flags: &ProxySeek) -> Result<(), Failure> {
 }
 
 /// The proxy's backlog in words. `None` if there is no such proxy, which the request then reports.
-async fn pending(admin: &AdminClient, of: &ProxyName) -> Result<Option<String>, Failure> {
+async fn pending(admin: &Admin, of: &ProxyName) -> Result<Option<String>, Failure> {
     let proxies = admin.channel(&of.channel).await?.value.proxies;
     let proxy = proxies.iter().find(|proxy| proxy.name == of.name);
     Ok(proxy.map(|proxy| output::events(proxy.pending)))

@@ -117,17 +117,13 @@ pub async fn run(common: &Common, flags: &Demo) -> Result<Exit, Failure> {
     tasks.iter().for_each(JoinHandle::abort);
     let mut bridges = BTreeMap::new();
     for (name, side) in SIDES.iter().zip(&sides) {
-        let list = connect::admin(&common_of(common, &side.cluster))?.bridges().await?;
+        let list = connect::admin(&side.cluster.options(common))?.bridges().await?;
         bridges.extend(list.value.bridges.into_iter().map(|bridge| (name.to_string(), bridge)));
     }
     let report = report(&tally.lock(), &sides, cuts, audit_equal, bridges);
     let passed = report.passed(flags.kills * 3);
     print(common, &report, passed);
     Ok(if passed { Exit::Ok } else { Exit::CheckFailed })
-}
-
-fn common_of(common: &Common, cluster: &LocalCluster) -> Common {
-    Common { servers: cluster.servers(), ..common.clone() }
 }
 
 /// Starts a cluster with a bridge and a consumer.
@@ -281,7 +277,7 @@ async fn drain_and_audit(
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
     for cluster in sides.iter().map(|side| &side.cluster).chain([middle]) {
-        let common = common_of(common, cluster);
+        let common = cluster.options(common);
         let agree = async || {
             let Ok(admin) = connect::admin(&common) else { return false };
             admin.audit().await.is_ok_and(|audit| audit.value.equal)

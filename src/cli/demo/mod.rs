@@ -49,7 +49,7 @@ pub async fn run(common: &Common, flags: &Demo) -> Result<Exit, Failure> {
     view.say(&format!("starting {} nodes on this machine ...", flags.nodes));
     let outlives_us = if flags.keep { Outlives::Yes } else { Outlives::No };
     let mut cluster = LocalCluster::of_this_binary(flags.nodes as usize, outlives_us).await?;
-    let common = Common { servers: cluster.servers(), ..common.clone() };
+    let common = cluster.options(common);
     let report = run_scenario(&common, flags, &mut cluster, &mut view).await?;
     let passed = report.passed(flags.kills);
     print(&common, &report, passed);

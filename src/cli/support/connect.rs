@@ -1,22 +1,34 @@
 //! Creates clients from the global options, and reports connection trouble on stderr.
 
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
 use std::sync::Once;
 use std::time::Duration;
 
 use futures::future::select_ok;
+use parking_lot::Mutex;
 use tokio::net::TcpStream;
 use tokio::sync::mpsc;
 
 use super::exit::Failure;
 use super::options::Common;
-use super::values;
+use super::{token, values};
 use crate::client::{AdminClient, AdminOptions, Client, ConnectionEvent, Options};
+use crate::env::TokioRuntime;
+use crate::transport::Network;
+use crate::types::parse::{self, Scheme};
+use crate::types::{Name, Right, TokenDigest};
+use crate::wire::admin::ConnectionReport;
+
+/// The admin client of all commands, which dials plain and TLS addresses.
+pub type Admin = AdminClient<Network>;
 
 /// The server that is used without `--servers`.
 const DEFAULT_SERVER: &str = "127.0.0.1:7400";
 
 /// The servers to connect to.
-fn servers(common: &Common) -> Vec<String> {
+pub fn servers(common: &Common) -> Vec<String> {
     match common.servers.as_slice() {
         [] => vec![DEFAULT_SERVER.into()],
         given => given.to_vec(),
@@ -34,11 +46,56 @@ pub fn seconds(what: &str, value: f64) -> Result<Duration, Failure> {
         .map_err(|_| Failure::usage(format!("{what} {value} is not a number of seconds")))
 }
 
-/// The client token from `--token-file`; empty without that option.
+/// Reads a file at most once. A command connects several times, and the file may be a pipe.
+fn read_once<T: Clone>(
+    known: &Mutex<BTreeMap<PathBuf, T>>,
+    path: &Path,
+    read: fn(&Path) -> Result<T, Failure>,
+) -> Result<T, Failure> {
+    let mut known = known.lock();
+    let value = known.get(path).cloned().map_or_else(|| read(path), Ok)?;
+    known.insert(path.into(), value.clone());
+    Ok(value)
+}
+
+/// The token from `--token-file`; empty without that option.
 pub fn token(common: &Common) -> Result<String, Failure> {
+    static TOKENS: Mutex<BTreeMap<PathBuf, String>> = Mutex::new(BTreeMap::new());
     let Some(path) = &common.token_file else { return Ok(String::new()) };
-    let text = std::fs::read_to_string(path).map_err(|e| Failure::unreadable(path, &e))?;
-    Ok(text.trim().to_string())
+    let token = read_once(&TOKENS, path, token::read)?;
+    static NOTED: Once = Once::new();
+    if let Some(server) = first_exposed(&servers(common), common.ca_file.is_some()) {
+        NOTED.call_once(|| {
+            eprintln!("note: the token goes to {server} unencrypted; use tls:// or --ca-file");
+        });
+    }
+    Ok(token)
+}
+
+/// The network that dials `--servers`, and trusts the certificates of `--ca-file`.
+pub fn network(common: &Common) -> Result<Network, Failure> {
+    static NETWORKS: Mutex<BTreeMap<PathBuf, Network>> = Mutex::new(BTreeMap::new());
+    let Some(path) = &common.ca_file else { return Ok(Network::default()) };
+    read_once(&NETWORKS, path, |path| {
+        Network::with_ca_file(path).map_err(|error| Failure::usage(error.message).hint(error.hint))
+    })
+}
+
+/// Splits a valid address into its scheme, if it has one, and `HOST:PORT`.
+fn split_scheme(server: &str) -> (Option<Scheme>, &str) {
+    parse::scheme(server).unwrap_or((None, server))
+}
+
+/// The first of these addresses that is dialled without TLS and is not on loopback.
+pub fn first_exposed(servers: &[String], is_tls_default: bool) -> Option<&String> {
+    servers.iter().find(|server| {
+        let (scheme, address) = split_scheme(server);
+        let is_loopback = match address.parse::<SocketAddr>() {
+            Ok(address) => address.ip().to_canonical().is_loopback(),
+            Err(_) => address.to_ascii_lowercase().starts_with("localhost:"),
+        };
+        scheme.map_or(!is_tls_default, |scheme| scheme == Scheme::Tcp) && !is_loopback
+    })
 }
 
 /// How long an outage lasts before the user is told about it.
@@ -51,7 +108,8 @@ fn note_if_unreachable(common: &Common) {
     STARTED.call_once(|| {
         tokio::spawn(async move {
             tokio::time::sleep(NOTE_AFTER).await;
-            let dials = servers.iter().map(|server| Box::pin(TcpStream::connect(server)));
+            let dials = servers.iter().map(|server| split_scheme(server).1);
+            let dials = dials.map(|address| Box::pin(TcpStream::connect(address)));
             let why = match tokio::time::timeout(NOTE_AFTER, select_ok(dials)).await {
                 Ok(Ok(_)) => return,
                 Ok(Err(error)) => error.to_string(),
@@ -93,13 +151,56 @@ pub async fn client(common: &Common) -> Result<Client, Failure> {
     note_if_unreachable(common);
     let mut options = Options::new(servers(common)).token(token(common)?).name("cli");
     options.connect_timeout = timeout(common)?;
-    Ok(Client::connect(options).await?)
+    let client = Client::connect_with(network(common)?, TokioRuntime::new(), options).await?;
+    tokio::spawn(note_closes(client.observe()));
+    Ok(client)
+}
+
+/// Prints a note for each `connections close`, after which the client is back too soon for any other.
+async fn note_closes(mut events: mpsc::Receiver<ConnectionEvent>) {
+    while let Some(event) = events.recv().await {
+        if let ConnectionEvent::Reconnecting { reason, .. } = event
+            && reason.contains(ConnectionReport::CLOSED_BY_OPERATOR)
+        {
+            eprintln!("note: {}; reconnecting", ConnectionReport::CLOSED_BY_OPERATOR);
+        }
+    }
 }
 
 /// Creates an admin client, which connects on its first request.
-pub fn admin(common: &Common) -> Result<AdminClient, Failure> {
+pub fn admin(common: &Common) -> Result<Admin, Failure> {
     note_if_unreachable(common);
     let mut options = AdminOptions::new(servers(common));
     (options.token, options.patience) = (token(common)?, timeout(common)?);
-    Ok(AdminClient::new(options))
+    Ok(AdminClient::over(network(common)?, options))
+}
+
+/// Whether the token is known to lack a right. A command asks before a step that it can do without,
+/// because the nodes log every refusal.
+pub async fn lacks_right(common: &Common, right: Right, channel: &Name) -> bool {
+    let is_user = token(common).is_ok_and(|token| TokenDigest::of_user(&token).is_some());
+    let (true, Ok(admin)) = (is_user, admin(common)) else { return false };
+    admin.whoami().await.is_ok_and(|caller| !caller.rights.allow(right, channel))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_token_is_exposed_on_plain_connections_to_other_machines() {
+        for (server, is_tls_default, is_exposed) in [
+            ("n1.example.com:7400", false, true),
+            ("n1.example.com:7400", true, false),
+            ("tcp://192.0.2.1:7400", true, true),
+            ("tls://192.0.2.1:7400", false, false),
+            ("localhost.example.com:7400", false, true),
+            ("tcp://LocalHost:7400", false, false),
+            ("127.0.0.2:7400", false, false),
+            ("[::1]:7400", false, false),
+        ] {
+            let found = first_exposed(&[server.into()], is_tls_default).is_some();
+            assert_eq!(found, is_exposed, "{server} {is_tls_default}");
+        }
+    }
 }

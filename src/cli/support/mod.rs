@@ -9,4 +9,6 @@ pub mod interrupt;
 pub mod options;
 pub mod output;
 pub mod parent;
+pub mod patterns;
+pub mod token;
 pub mod values;

@@ -15,20 +15,25 @@ const GLOBAL: &str = "Global options";
 #[derive(Debug, Clone, Args)]
 pub struct Common {
     /// Client addresses of nodes, separated by commas. One is enough; more help if it is down at
-    /// the start [default: 127.0.0.1:7400].
+    /// the start. Without a scheme: TLS if --ca-file is given, else plain [default: 127.0.0.1:7400].
     #[arg(
         long,
         global = true, help_heading = GLOBAL,
         env = "AQUEDUCT_SERVERS",
         value_delimiter = ',',
-        value_name = "HOST[:PORT]",
+        value_name = "[tcp|tls://]HOST[:PORT]",
         value_parser = server
     )]
     pub servers: Vec<String>,
 
-    /// File with the cluster's client token.
+    /// File with a user's token, or with the cluster's client token.
     #[arg(long, global = true, help_heading = GLOBAL, env = "AQUEDUCT_TOKEN_FILE", value_name = "FILE")]
     pub token_file: Option<PathBuf>,
+
+    /// File with the CA certificates (PEM) that the nodes' certificates are verified against
+    /// [default for tls://: the system's].
+    #[arg(long, global = true, help_heading = GLOBAL, env = "AQUEDUCT_CA_FILE", value_name = "FILE")]
+    pub ca_file: Option<PathBuf>,
 
     /// Format of results on stdout; logs and notes go to stderr.
     #[arg(long, short, global = true, help_heading = GLOBAL, value_enum, ignore_case = true, default_value_t = Format::Table)]

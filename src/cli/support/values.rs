@@ -176,9 +176,9 @@ pub fn body_size(text: &str) -> Result<usize, String> {
     fits.ok_or_else(|| format!("no event can be larger than {}", output::bytes(most as u64)))
 }
 
-/// Parses one client address of a list, and adds the default port.
+/// Parses one client address of a list, with or without a scheme, and adds the default port.
 pub fn server(text: &str) -> Result<String, String> {
-    parse::address(item(text)?, CLIENT_PORT).map_err(|why| why.to_string())
+    parse::server(item(text)?, CLIENT_PORT).map_err(|why| why.to_string())
 }
 
 /// Trims an item of a comma-separated list. An empty item usually means the shell split the list.

@@ -1,4 +1,5 @@
-//! Read-only dumps of a stopped node's log and event store. Corruption is reported where it occurs.
+//! Read-only dumps of a stopped node's log and event store. Corruption is reported where it occurs,
+//! and the digests of tokens are shown as zeros.
 
 use std::ops::{ControlFlow, RangeInclusive};
 use std::path::Path;
@@ -12,7 +13,7 @@ use crate::storage::{
     Entry, HighWaterMark, Identity, Inspector, LogPiece, RegisterLook, Salvaged, SegmentSummary,
     SnapshotInfo,
 };
-use crate::types::{Counts, EntryId, EventBytes, NodeId, Outcome, PayloadKey, limits};
+use crate::types::{Counts, EntryId, EventBytes, NodeId, Outcome, PayloadKey, TokenDigest, limits};
 
 use super::super::member::Member;
 use super::OfflineError;
@@ -228,7 +229,19 @@ impl Content {
     }
 }
 
-fn dump_command(command: Command, bodies: bool) -> DumpedCommand {
+/// Overwrites the digest of a token in a command, since dumps are passed on in bug reports.
+fn hide_digest(command: &mut Command) {
+    let digest = match command {
+        Command::AddUser { token, .. } | Command::RotateUser { token, .. } => token,
+        Command::AddCluster(member) => &mut member.token,
+        Command::SeeCluster { speaker: (Some(token), _), .. } => token,
+        _ => return,
+    };
+    *digest = TokenDigest::try_from("0".repeat(64)).expect("a digest has 64 hex digits");
+}
+
+fn dump_command(mut command: Command, bodies: bool) -> DumpedCommand {
+    hide_digest(&mut command);
     let Command::Publish(publish) = command else { return DumpedCommand::Other(command) };
     let body = |event: bytes::Bytes| {
         let event = EventBytes::check(event, limits::EVENT_BYTES_CEILING);

@@ -9,9 +9,12 @@ use super::restore::restore_on;
 use super::{Content, DumpedCommand, DumpedEntry, LogFilter, LogItem};
 use crate::consensus::tests::rig::{CLUSTER, Node, Rig, Supplier, check_payloads, until};
 use crate::env::disk::{Keep, MemDisk};
-use crate::machine::{Command, FilterResults, Reply, Target};
+use crate::machine::{Command, FilterResults, LaneTarget, Reply, Target};
 use crate::storage::{self, Inspector, Opened, StorageError, WriterMode};
-use crate::types::{ClusterId, Name, NodeId, Outcome, ProxyId, Qos, Start};
+use crate::types::{
+    ChannelId, ClusterId, MemberCluster, Name, NodeId, Opener, Outcome, ProxyId, Qos, Rights,
+    Start, TokenDigest,
+};
 
 const NEW: ClusterId = ClusterId(0xc2);
 
@@ -258,6 +261,64 @@ async fn a_filter_and_its_watermark_are_dumped_and_recovered() {
             (6, 1)
         );
     });
+    rig.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn users_are_restored_and_recovered_and_no_dump_has_a_digest() {
+    let dir = tempfile::tempdir().unwrap();
+    let (path, name) = (dir.path().join("backup"), || Name::new("shop").unwrap());
+    let digests = [1, 2, 3].map(|byte| TokenDigest::of_new_user([byte; 32]).1);
+    let [old, new, member] = digests;
+    let (publish, consume) = Default::default();
+    let mut rig = Rig::new(1, 16 << 10).await;
+    let leader = rig.leader().await;
+    for command in [
+        Command::AddUser { name: name(), rights: Rights::default(), token: old },
+        Command::RotateUser { name: name(), token: new, overlap_ms: 60_000 },
+        Command::AddCluster(MemberCluster {
+            name: name(),
+            token: member,
+            cluster: None,
+            publish,
+            consume,
+        }),
+        Command::SeeCluster { speaker: (Some(member), name()), report: "{}".into() },
+        Command::OpenOwnedLane {
+            channel: ChannelId(1),
+            target: LaneTarget::Fresh,
+            opener: Opener::default(),
+            admin: None,
+            owner: name(),
+            limit_checked: false,
+            takes_over: false,
+        },
+    ] {
+        assert!(!matches!(leader.propose(1, command).await.unwrap(), Reply::Rejected(_)));
+    }
+    let user = leader.read(|machine| machine.user(&name()).cloned().unwrap());
+    back_up(&leader, &path).await;
+    drop(leader);
+    rig.kill(1).await;
+
+    let disk = rig.disks[&1].clone();
+    let dumps = (shown(&disk, 0..=u64::MAX), show_store(&inspector(&disk)).unwrap());
+    let text = format!("{dumps:?} {}", serde_json::to_string(&dumps).unwrap());
+    assert!(
+        ["AddUser", "RotateUser", "AddCluster", "SeeCluster"].iter().all(|of| text.contains(of))
+    );
+    assert!(!digests.iter().any(|digest| text.contains(&digest.to_string())), "{text}");
+
+    let (restored, recovered) = (MemDisk::new(), MemDisk::new());
+    restore(&path, &restored).unwrap();
+    recover(&disk, &recovered).unwrap();
+    for disk in [restored, recovered] {
+        let events = reopen(&disk).unwrap().healthy().unwrap().events;
+        let state = events.read_machine(&events.current().unwrap()).unwrap();
+        let machine = crate::machine::Machine::decode(&state).unwrap();
+        assert_eq!([old, new].map(|token| machine.user_by_token(&token)), [Some(&user); 2]);
+        assert_eq!(machine.lanes().next().unwrap().owner(), Some(&user.name));
+    }
     rig.stop().await;
 }
 

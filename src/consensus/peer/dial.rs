@@ -11,6 +11,7 @@ use crate::types::{ClusterId, NodeId, Rejection, debug_without_token, limits};
 use crate::wire::{Greeting, Hello, Service, Welcome, WireError};
 
 use super::addresses::Addresses;
+use super::token::SharedToken;
 use super::versions::Versions;
 use crate::consensus::member::Member;
 
@@ -20,7 +21,7 @@ pub struct PeerIdentity {
     pub node: NodeId,
     pub cluster: ClusterId,
     /// The cluster token; empty if the cluster has none.
-    pub token: String,
+    pub token: SharedToken,
     /// Distinguishes this run of the node from earlier ones.
     pub incarnation: u64,
 }
@@ -51,7 +52,8 @@ impl DialError {
         matches!(self, DialError::Unreachable(error) if error.kind() == refused)
     }
 
-    /// The connection was accepted and then reset or closed.
+    /// The connection was accepted and then reset or closed. A refused certificate is neither: it
+    /// shows a live process.
     pub fn is_cut(&self) -> bool {
         use io::ErrorKind::{BrokenPipe, ConnectionAborted, ConnectionReset};
         match self {
@@ -100,7 +102,7 @@ impl<N: Net> Dialer<N> {
             cluster: Some(self.identity.cluster),
             node: Some(self.identity.node),
             incarnation: self.identity.incarnation,
-            token: self.identity.token.clone(),
+            token: self.identity.token.get(),
             ..Hello::new(Service::Peer, format!("node {}", self.identity.node))
         };
         let (frame, reader, writer) =
@@ -117,5 +119,25 @@ impl<N: Net> Dialer<N> {
             tracing::debug!(%peer, newest, "a peer speaks a newer protocol version than this node");
         }
         Ok((welcome, reader, writer))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::transport::TlsError;
+
+    #[test]
+    fn a_refused_certificate_is_no_sign_of_a_dead_process() {
+        let refusal = || io::Error::from(TlsError::new("expired", "renew it"));
+        for (error, refused, cut) in [
+            (DialError::Unreachable(refusal()), false, false),
+            (DialError::Frame(refusal().into()), false, false),
+            (DialError::Unreachable(io::ErrorKind::ConnectionRefused.into()), true, false),
+            (DialError::Unreachable(io::ErrorKind::ConnectionAborted.into()), false, true),
+            (DialError::Frame(FrameError::NoAnswer), false, true),
+        ] {
+            assert_eq!((error.is_refused(), error.is_cut()), (refused, cut), "{error}");
+        }
     }
 }

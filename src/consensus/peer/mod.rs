@@ -8,4 +8,5 @@ pub mod network;
 pub mod restarts;
 pub mod rpc;
 pub mod serve;
+pub mod token;
 pub mod versions;

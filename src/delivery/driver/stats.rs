@@ -3,8 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{AttachedConsumer, Driver};
+use crate::delivery::consumers::{ConsumerSource, Page};
 use crate::delivery::handle::ProxyStats;
-use crate::delivery::request::SessionId;
+use crate::delivery::request::{ConsumerId, SessionId};
 use crate::dispatch::{Attachment, Explanation, StateView, TurnStats};
 use crate::types::{ChannelId, ProxyId, Seq, Timestamp};
 
@@ -79,6 +80,33 @@ impl Driver {
             }
         }
         subscribers
+    }
+
+    /// Up to `most` consumers from `first` on.
+    pub(in crate::delivery) fn consumer_page(
+        &self,
+        first: ConsumerId,
+        most: usize,
+    ) -> Page<ConsumerSource, ConsumerId> {
+        let mut all = self.bound.range(first..).filter_map(|(_, key)| self.consumers.get(key));
+        let item = |bound: &AttachedConsumer| match bound.attachment {
+            Attachment::Durable(proxy) => (bound.id, ConsumerSource::Proxy(proxy)),
+            Attachment::Volatile { channel, .. } => (bound.id, ConsumerSource::Channel(channel)),
+        };
+        let items = all.by_ref().take(most).map(item).collect();
+        Page { items, next: all.next().map(|bound| bound.id) }
+    }
+
+    /// The events in flight at each attached consumer that has any, for the proxies from `first`
+    /// on. The page ends after the proxy with which it has visited `budget` proxies and events.
+    pub(in crate::delivery) fn in_flight_page(
+        &self,
+        first: ProxyId,
+        budget: usize,
+    ) -> Page<u64, ProxyId> {
+        let (counts, next) = self.dispatcher.count_in_flight(first, budget);
+        let attached = |(key, events)| Some((self.consumers.get(&key)?.id, events));
+        Page { items: counts.into_iter().filter_map(attached).collect(), next }
     }
 
     /// Number of consumers attached.

@@ -303,3 +303,29 @@ async fn what_is_published_is_heard_of() {
     rig.publish((lane, epoch), 1, &["a"]);
     while !changes.next().await.unwrap().contains(&rig.channel) {}
 }
+
+#[test]
+fn a_users_lane_continues_where_it_was() {
+    let rig = Rig::new();
+    let open = |attempt| {
+        let command = Command::OpenOwnedLane {
+            channel: rig.channel,
+            target: LaneTarget::Named(Name::new("till").unwrap()),
+            opener: Opener { client: 1, attempt },
+            admin: None,
+            owner: Name::new("shop").unwrap(),
+            limit_checked: false,
+            takes_over: false,
+        };
+        match rig.submit(command) {
+            Ok(Reply::LaneOpened { lane, epoch, last_sequence, .. }) => {
+                ((lane, epoch), last_sequence)
+            }
+            other => panic!("{other:?}"),
+        }
+    };
+    rig.publish(open(1).0, 1, &["a", "b"]);
+    let (lane, last_sequence) = open(2);
+    assert_eq!(last_sequence, 2);
+    rig.publish(lane, 3, &["c"]);
+}

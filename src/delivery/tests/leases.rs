@@ -4,16 +4,16 @@ use super::*;
 use crate::types::{Lease, Tenure};
 
 /// What is said of event 1 by whoever has a token.
-fn nack(proxy: ProxyId) -> Settle {
+pub(super) fn nack(proxy: ProxyId) -> Settle {
     let nacks = vec![Nack { sequences: seqs(&[1]), delay_ms: 0 }];
     Settle { nacks, ..settle(9, proxy, &[]) }
 }
 
-fn touch(proxy: ProxyId) -> Settle {
+pub(super) fn touch(proxy: ProxyId) -> Settle {
     Settle { touches: seqs(&[1]), ..settle(9, proxy, &[]) }
 }
 
-fn give_up(proxy: ProxyId) -> Settle {
+pub(super) fn give_up(proxy: ProxyId) -> Settle {
     let terms = vec![Terminate { sequences: seqs(&[1]), reason: "torn".into() }];
     Settle { terms, ..settle(9, proxy, &[]) }
 }

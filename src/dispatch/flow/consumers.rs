@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::demand::{Demand, OpenPull, RequestError};
 use crate::dispatch::owner::Owner;
-use crate::dispatch::{Action, ConsumerKey, Delivery, Mode, Pull};
+use crate::dispatch::{Action, ConsumerKey, Delivery, Mode, Pull, UserKey};
 use crate::types::{ChannelId, Code, ProxyId, Rejection, Timestamp, limits};
 
 /// The proxy and channel that a consumer is attached to.
@@ -18,6 +18,7 @@ pub(crate) struct Origin {
 #[derive(Debug)]
 struct Consumer {
     origin: Origin,
+    user: UserKey,
     demand: Demand,
     batch: Vec<Delivery>,
     batch_bytes: usize,
@@ -39,8 +40,9 @@ impl Consumers {
     pub fn insert(&mut self, key: ConsumerKey, origin: Origin, mode: Mode) {
         let demand = Demand::new(mode);
         let (batch, batch_max) = (Vec::new(), limits::FRAME_EVENTS_MAX);
+        let user = UserKey::UNNAMED;
         let consumer =
-            Consumer { origin, demand, batch, batch_bytes: 0, batch_max, in_round: false };
+            Consumer { origin, user, demand, batch, batch_bytes: 0, batch_max, in_round: false };
         self.all.insert(key, consumer);
     }
 
@@ -60,6 +62,15 @@ impl Consumers {
     /// Whether an event may go to this consumer now.
     pub fn wants(&self, key: ConsumerKey) -> bool {
         self.all.get(&key).is_some_and(|c| c.demand.wants())
+    }
+
+    /// The consumer's user, if an event may go to it now.
+    pub fn user_with_demand(&self, key: ConsumerKey) -> Option<UserKey> {
+        self.all.get(&key).filter(|c| c.demand.wants()).map(|c| c.user)
+    }
+
+    pub fn set_user(&mut self, key: ConsumerKey, user: UserKey) {
+        self.all.get_mut(&key).into_iter().for_each(|c| c.user = user);
     }
 
     /// Whether this is a pull consumer.

@@ -8,4 +8,5 @@ pub mod queue;
 pub mod ring;
 pub mod serve;
 pub mod timers;
+pub mod users;
 pub mod window;

@@ -13,7 +13,7 @@ use crate::dispatch::flow::rate::Rate;
 use crate::dispatch::settle::pending::PendingSettlements;
 use crate::dispatch::settle::proposals::Proposals;
 use crate::dispatch::settle::type_filter::TypeFilter;
-use crate::dispatch::{Action, ConsumerKey, Departure, ProxyView, StateView};
+use crate::dispatch::{Action, ConsumerKey, Departure, ProxyView, StateView, UserKey};
 use crate::planted::{Bug, planted};
 use crate::schedule::{Claim, RoundRobin};
 use crate::types::{
@@ -42,6 +42,8 @@ pub(crate) struct Queue {
     pub(crate) tenure: Tenure,
     pub(crate) progress: Progress,
     pub(crate) window: Window,
+    /// If set, no event in the window was delivered to another user than this one.
+    pub(crate) sole_user: Option<UserKey>,
     /// The slots of the window in state `Ready`, in order.
     pub(crate) ready: BTreeSet<(Rank, Seq)>,
     /// The slots of the window in state `Delayed`.
@@ -98,6 +100,7 @@ impl Queue {
             heads_to_count: if handed_over { 0 } else { definition.service.max_in_flight },
             definition,
             window: Window::default(),
+            sole_user: None,
             ready: BTreeSet::new(),
             delayed: BTreeSet::new(),
             passed: PassedEvents::default(),

@@ -11,7 +11,7 @@ use super::window::{State, WindowEntry};
 use crate::dispatch::channel::index::{EventIndex, Rank};
 use crate::dispatch::flow::consumers::Consumers;
 use crate::dispatch::flow::pacing::Pacing;
-use crate::dispatch::{Action, ConsumerKey, Delivery, SlotView, StateView};
+use crate::dispatch::{Action, ConsumerKey, Delivery, SlotView, StateView, UserKey};
 use crate::planted::{Bug, planted};
 use crate::types::{Outcome, ProxyQos, Seq, SeqRange, Timestamp, limits};
 
@@ -160,12 +160,13 @@ impl Queue {
         let mut given = 0;
         while given < events_max {
             let Some(consumer) = self.turns.front() else { break };
-            if !consumers.wants(consumer) || !self.is_active(consumer) {
+            let user = consumers.user_with_demand(consumer);
+            let Some(user) = user.filter(|_| self.is_active(consumer)) else {
                 self.turns.pop();
                 continue;
-            }
+            };
             let Some(candidate) = self.candidate(context) else { break };
-            let delivery = self.lease(candidate, consumer, context.now);
+            let delivery = self.lease(candidate, (consumer, user), context.now);
             if consumers.give(consumer, delivery, batch_max, out) {
                 self.round.push(consumer);
             }
@@ -349,13 +350,19 @@ impl Queue {
             self.key_order.mark_outstanding(seq, event.order_key);
         }
         let delivery = failed.max(1);
-        let state = State::Ready;
-        self.window.put(WindowEntry { seq, delivery, failed, counted, unrecorded, rank, state });
+        let (user, state) = (UserKey::UNKNOWN, State::Ready);
+        let slot = WindowEntry { seq, delivery, failed, counted, unrecorded, rank, user, state };
+        self.window.put(slot);
         self.requeue(seq, Some(until));
     }
 
     /// Puts the event in flight.
-    fn lease(&mut self, candidate: Candidate, consumer: ConsumerKey, now: Timestamp) -> Delivery {
+    fn lease(
+        &mut self,
+        candidate: Candidate,
+        (consumer, user): (ConsumerKey, UserKey),
+        now: Timestamp,
+    ) -> Delivery {
         let Candidate { next, event } = candidate;
         let Next { seq, rank, delivered, failed, counted, unrecorded } = next;
         let mut earlier_tenure = event.key.index < self.tenure.0;
@@ -366,7 +373,10 @@ impl Queue {
         }
         let due = self.lease_from(now);
         let state = State::InFlight { consumer, since: now, due };
-        let slot = WindowEntry { seq, delivery, failed, counted, unrecorded, rank, state };
+        let slot = WindowEntry { seq, delivery, failed, counted, unrecorded, rank, user, state };
+        if self.sole_user != Some(user) {
+            self.sole_user = self.window.is_empty().then_some(user);
+        }
         match delivered {
             0 => self.window.add(slot),
             _ => self.window.put(slot),

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use super::ring::Ring;
-use crate::dispatch::ConsumerKey;
 use crate::dispatch::channel::index::Rank;
+use crate::dispatch::{ConsumerKey, UserKey};
 use crate::types::{Seq, SeqRange, Timestamp};
 
 /// One delivered, unsettled event.
@@ -22,6 +22,8 @@ pub(crate) struct WindowEntry {
     pub unrecorded: u8,
     /// Its rank in the proxy's order.
     pub rank: Rank,
+    /// The user that its latest delivery went to.
+    pub user: UserKey,
     pub state: State,
 }
 
@@ -170,6 +172,7 @@ mod tests {
             counted: false,
             unrecorded: 0,
             rank: 0,
+            user: UserKey::UNNAMED,
             state: State::Ready,
         }
     }

@@ -118,6 +118,7 @@ fn what_is_at_a_consumer_goes_to_nobody_else_when_a_verdict_on_it_falls() {
         counted: false,
         unrecorded: 0,
         rank: 0,
+        user: crate::dispatch::UserKey::UNNAMED,
         state,
     });
     queue.progress.pass(2);

@@ -17,6 +17,16 @@ pub(super) struct Opening<'a> {
     pub admin: Option<&'a Name>,
     /// The leader has already checked `max_suppliers`.
     pub limit_checked: bool,
+    /// The user who asks. `None` for root and member clusters, which may open any lane.
+    pub user: Option<OpeningUser<'a>>,
+}
+
+/// A user who asks for a lane.
+#[derive(Clone, Copy)]
+pub(super) struct OpeningUser<'a> {
+    pub name: &'a Name,
+    /// It may open lanes that are not its own.
+    pub takes_over: bool,
 }
 
 impl Machine {
@@ -59,7 +69,8 @@ impl Machine {
         if let Some(channel) = self.channels.get_mut(&channel) {
             Arc::make_mut(channel).add_lane(id, name);
         }
-        let lane = Lane::new(id, (channel, admin), name.cloned(), asked.opener, self.stamp);
+        let mut lane = Lane::new(id, (channel, admin), name.cloned(), asked.opener, self.stamp);
+        lane.owner = asked.user.map(|user| user.name.clone());
         let reply = opened(&lane);
         self.lanes.insert(id, Arc::new(lane));
         Ok(reply)
@@ -147,6 +158,8 @@ impl Machine {
         let opener = asked.opener;
         let lane = self.lanes.get_mut(&id).filter(|lane| lane.channel() == channel);
         let lane = lane.ok_or_else(unknown_lane)?;
+        // This comes first, because the other refusals describe the lane.
+        check_owner(lane, asked)?;
         if let Some(admin) = asked.admin.filter(|admin| *admin != lane.admin()) {
             let message = format!(
                 "{} belongs to supplier admin '{}', not '{admin}'",
@@ -173,6 +186,9 @@ impl Machine {
         })?;
         let lane = Arc::make_mut(lane);
         lane.reopen(epoch, opener, self.stamp);
+        if let Some(user) = asked.user {
+            lane.owner = Some(user.name.clone());
+        }
         if planted(Bug::LaneReopensOneBack) {
             lane.forget_last();
         }
@@ -209,6 +225,22 @@ impl Machine {
             }
         }
     }
+}
+
+/// Refuses a user a lane that is not its own. An id does not even reveal that the lane exists.
+fn check_owner(lane: &Lane, asked: &Opening) -> Result<(), Rejection> {
+    if asked.user.is_none_or(|user| user.takes_over || lane.owner() == Some(user.name)) {
+        return Ok(());
+    }
+    if !matches!(asked.target, LaneTarget::Named(_)) {
+        return Err(unknown_lane());
+    }
+    let message = format!(
+        "{} belongs to another user, and taking it over needs the right `manage`",
+        label(lane)
+    );
+    Err(Rejection::new(Code::NotAllowed, message)
+        .hint("choose another name for the lane, or ask an operator for that right on the channel"))
 }
 
 fn opened(lane: &Lane) -> Reply {

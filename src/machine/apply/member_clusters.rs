@@ -18,6 +18,7 @@ impl Machine {
             )
             .hint("remove it first, which revokes its token"));
         }
+        self.check_token_is_unused(&member.token)?;
         if let Err(error) = Name::new(member.admin().as_str()) {
             let message = format!("member cluster '{name}' has an admin in each channel: {error}");
             return Err(Rejection::new(Code::BadRequest, message).hint("choose a shorter name"));

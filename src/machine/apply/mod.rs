@@ -16,11 +16,12 @@ mod seek;
 mod settle;
 mod step;
 mod subscribe;
+mod users;
 
 use super::{Batch, Command, Machine, Reply};
 use crate::types::{Code, Rejection, Tenure};
 use define::ProxyRequest;
-use lanes::Opening;
+use lanes::{Opening, OpeningUser};
 use step::{Answer, LogPosition};
 
 impl Machine {
@@ -83,9 +84,26 @@ impl Machine {
             Command::OpenLane { channel, target, opener, admin }
             | Command::OpenSeatedLane { channel, target, opener, admin } => {
                 let limit_checked = matches!(command, Command::OpenSeatedLane { .. });
-                let asked =
-                    Opening { target, opener: *opener, admin: admin.as_ref(), limit_checked };
+                let (opener, admin) = (*opener, admin.as_ref());
+                let asked = Opening { target, opener, admin, limit_checked, user: None };
                 self.open_lane(place, *channel, &asked)
+            }
+            Command::OpenOwnedLane {
+                channel,
+                target,
+                opener,
+                admin,
+                owner,
+                limit_checked,
+                takes_over,
+            } => {
+                let user = Some(OpeningUser { name: owner, takes_over: *takes_over });
+                let (opener, admin, limit_checked) = (*opener, admin.as_ref(), *limit_checked);
+                self.open_lane(
+                    place,
+                    *channel,
+                    &Opening { target, opener, admin, limit_checked, user },
+                )
             }
             Command::ExpireLanes { lanes } => self.expire_lanes(lanes),
             Command::Publish(publish) => self.publish(place.payload_key(), publish),
@@ -125,6 +143,12 @@ impl Machine {
             Command::SettleFiltered(results) => self.settle_filtered(results),
             Command::Purge { proxy, sequences } => self.purge(*proxy, sequences),
             Command::Seek { proxy, start } => self.seek(*proxy, *start),
+            Command::AddUser { name, rights, token } => self.add_user(name, rights, *token),
+            Command::ChangeUser { name, change } => self.change_user(name, change),
+            Command::RotateUser { name, token, overlap_ms } => {
+                self.rotate_user(name, *token, *overlap_ms)
+            }
+            Command::RemoveUser { name } => self.remove_user(name),
         }
     }
 }

@@ -15,13 +15,14 @@ use super::{SnapshotError, put};
 use crate::machine::Machine;
 use crate::machine::proxy::filter::FilterState;
 use crate::machine::proxy::outcomes::OutcomeRecord;
-use crate::types::ProxyId;
+use crate::types::{LaneId, Name, ProxyId, User};
 
 #[derive(Serialize, Deserialize)]
 pub(super) struct Extension {
     filters: Filters,
     seeks: Seeks,
     outcomes: Outcomes,
+    users: Users,
 }
 
 impl Extension {
@@ -30,6 +31,7 @@ impl Extension {
             filters: Filters::of(machine),
             seeks: Seeks::of(machine),
             outcomes: Outcomes::of(machine),
+            users: Users::of(machine),
         }
     }
 
@@ -37,6 +39,7 @@ impl Extension {
         machine.extended = true;
         self.filters.restore(machine);
         self.seeks.restore(machine);
+        self.users.restore(machine);
         self.outcomes.restore(machine)
     }
 }
@@ -105,5 +108,31 @@ impl Outcomes {
             }
         }
         Ok(())
+    }
+}
+
+/// The users, and the owner of each lane that has one.
+#[derive(Serialize, Deserialize)]
+struct Users {
+    users: Vec<User>,
+    lane_owners: BTreeMap<LaneId, Name>,
+}
+
+impl Users {
+    fn of(machine: &Machine) -> Users {
+        let owners = machine.lanes().filter_map(|lane| Some((lane.id(), lane.owner()?.clone())));
+        Users {
+            users: machine.users().map(|user| User::clone(user)).collect(),
+            lane_owners: owners.collect(),
+        }
+    }
+
+    fn restore(mut self, machine: &mut Machine) {
+        for user in self.users {
+            Arc::make_mut(&mut machine.users).put(user);
+        }
+        for (id, lane) in &mut machine.lanes {
+            Arc::make_mut(lane).owner = self.lane_owners.remove(id);
+        }
     }
 }

@@ -61,14 +61,14 @@ impl World {
     }
 
     /// The transient machine that follows this one.
-    fn transient(&self) -> World {
+    pub fn transient(&self) -> World {
         let mut machine = Machine::transient(Tenure(9), Timestamp(0));
         machine.mirror(&self.machine);
         machine.mirror_lane(&self.machine, LANE);
         World { machine }
     }
 
-    fn apply(&mut self, command: Command) -> Result<Reply, Code> {
+    pub fn apply(&mut self, command: Command) -> Result<Reply, Code> {
         let batch = batch(self.machine.tenure(), Timestamp(0), vec![command]);
         match self.machine.apply(self.machine.applied() + 1, &batch).remove(0) {
             Reply::Rejected(rejection) => Err(rejection.code),

@@ -9,8 +9,10 @@ mod outcomes;
 mod properties;
 mod random;
 mod random_filters;
+mod random_users;
 mod scripts;
 mod stored;
+mod users;
 
 use bytes::{BufMut, Bytes, BytesMut};
 

@@ -8,6 +8,7 @@ use super::batch;
 use super::model::{Model, ProxyModel};
 use super::outcomes::assert_is_true;
 use super::random::{Op, op, released_op};
+use super::random_users::{TOKENS, token};
 use crate::machine::{
     Batch, Channel, DeadLetterEffect, DeadLetterRun, LiveRun, Machine, Proxy, Reply,
 };
@@ -98,6 +99,7 @@ fn compare(machine: &Machine, model: &Model) {
         let lane = machine.lane(*id).unwrap();
         assert_eq!((lane.admin(), lane.qos()), (&expected.admin, &expected.qos));
         assert_eq!(lane.is_suspended(), expected.suspended);
+        assert_eq!(lane.owner(), expected.owner.as_ref());
         let admin = (Side::Supplier, expected.admin.clone());
         let types = model.channels[&expected.channel].admin_types.get(&admin);
         assert_eq!(machine.supplier_filter(*id), types.and_then(|types| types.filter()));
@@ -106,9 +108,20 @@ fn compare(machine: &Machine, model: &Model) {
     let clusters = machine.member_clusters();
     let clusters = clusters.map(|member| (member.name.clone(), (member.token, member.cluster)));
     assert_eq!(clusters.collect::<BTreeMap<_, _>>(), model.clusters);
+    compare_users(machine, model);
     let mut keys = BTreeMap::new();
     model.channels.values().for_each(|channel| keys.extend(channel.retained().into_values()));
     assert_eq!(live_keys(machine), keys.into_keys().collect());
+}
+
+fn compare_users(machine: &Machine, model: &Model) {
+    let users: Vec<_> = machine.users().map(|user| &**user).collect();
+    assert_eq!(users, model.users.values().collect::<Vec<_>>());
+    for token in (0..TOKENS).map(token) {
+        let user = machine.user_by_token(&token).map(|user| &**user);
+        assert_eq!(user, model.user_by_token(&token));
+        assert!(user.is_none() || machine.member_cluster(&token).is_none());
+    }
 }
 
 fn live_keys(machine: &Machine) -> BTreeSet<PayloadKey> {

@@ -5,12 +5,13 @@ use proptest::sample::select;
 
 use super::model::Model;
 use super::random_filters::{FilterOp, filter_op};
+use super::random_users::{token, user_command, user_name};
 use super::{block, typed_block};
 use crate::machine::{Command, LaneTarget, Publish, ReplayTo, Settle, SettlePart, Target};
 use crate::types::{
     ChannelId, ClusterId, ConsumerIdentity, DedupKey, Delay, Event, HopPosition, LaneId,
     MemberCluster, Name, NodeId, Opener, Outcome, Property, ProxyId, Qos, Route, SeqRange,
-    SeqRanges, Side, Start, Timestamp, TokenDigest, TypePattern,
+    SeqRanges, Side, Start, Timestamp, TypePattern,
 };
 
 /// A command before it is known what exists: numbers pick among what does.
@@ -129,6 +130,13 @@ pub enum Op {
         value: u8,
     },
     Filter(FilterOp),
+    User(Command),
+    /// An `OpenLane` of a user.
+    OpenOwnedLane {
+        open: Box<Op>,
+        owner: Name,
+        takes_over: bool,
+    },
     /// Every number of the command is one of these.
     Nonsense {
         kind: u8,
@@ -165,7 +173,20 @@ fn outcome() -> impl Strategy<Value = Outcome> {
 
 /// Any command.
 pub fn op() -> impl Strategy<Value = Op> {
-    prop_oneof![4 => released_op(), 1 => filter_op().prop_map(Op::Filter)]
+    let owned = (open_lane(), user_name(), prop::bool::weighted(0.3)).prop_map(
+        |(open, owner, takes_over)| Op::OpenOwnedLane { open: Box::new(open), owner, takes_over },
+    );
+    prop_oneof![
+        16 => released_op(),
+        4 => filter_op().prop_map(Op::Filter),
+        1 => user_command().prop_map(Op::User),
+        1 => owned,
+    ]
+}
+
+fn open_lane() -> impl Strategy<Value = Op> {
+    (any::<u8>(), any::<u8>(), 0u8..3, 0u8..8)
+        .prop_map(|(pick, target, client, attempt)| Op::OpenLane { pick, target, client, attempt })
 }
 
 /// A command that a node of protocol version 12 can read.
@@ -191,9 +212,7 @@ pub fn released_op() -> impl Strategy<Value = Op> {
             .prop_map(|(pick, level, suspended)| Op::Suspend { pick, level, suspended }),
         2 => (any::<u8>(), any::<u8>(), patterns(), patterns())
             .prop_map(|(pick, level, add, remove)| Op::Subscribe { pick, level, add, remove }),
-        6 => (any::<u8>(), any::<u8>(), 0u8..3, 0u8..8).prop_map(
-            |(pick, target, client, attempt)| Op::OpenLane { pick, target, client, attempt }
-        ),
+        6 => open_lane(),
         1 => Just(Op::ExpireLanes),
         24 => (any::<u8>(), prop_oneof![4 => Just(0i8), 2 => -1i8..8], prop::bool::weighted(0.05),
                prop::collection::vec(0u32..24, 0..12))
@@ -422,7 +441,7 @@ impl Op {
             Op::MemberCluster { what, name: i, value } => match (what, name(*i)) {
                 (0, name) => Command::AddCluster(MemberCluster {
                     name,
-                    token: TokenDigest::of_new([*value; 32]).1,
+                    token: token(*value),
                     cluster: None,
                     publish: Default::default(),
                     consume: Default::default(),
@@ -443,9 +462,20 @@ impl Op {
                 Command::DropLetters { channel, sequences }
             }
             Op::Filter(op) => op.command(model),
+            Op::User(command) => command.clone(),
+            Op::OpenOwnedLane { open, owner, takes_over } => {
+                owned(open.command(model), owner.clone(), *takes_over)
+            }
             Op::Nonsense { kind, a, b } => nonsense(model, *kind, *a, *b),
         }
     }
+}
+
+/// The `OpenLane` command `open`, as a user sends it.
+pub fn owned(open: Command, owner: Name, takes_over: bool) -> Command {
+    let Command::OpenLane { channel, target, opener, admin } = open else { panic!("{open:?}") };
+    let limit_checked = false;
+    Command::OpenOwnedLane { channel, target, opener, admin, owner, limit_checked, takes_over }
 }
 
 /// Letters near the oldest of a dead-letter channel; now and then of a channel that has none.

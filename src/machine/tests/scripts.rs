@@ -9,17 +9,20 @@ use std::fmt::Write as _;
 use std::path::Path;
 use std::sync::Arc;
 
+use super::random::owned;
+use super::random_users::token;
 use super::{batch, block};
 use crate::machine::{
     Channel, ClusterReportRecord, Command, DeadLetterCounts, DeadLetterEffect, DeadLetterRun,
     DeliveryAttributes, FilterResults, LaneTarget, Machine, Proxy, Publish, Published,
-    RecordedOutcome, ReplayTo, Reply, ReporterId, Settle, SettlePart, Settled, Target,
+    RecordedOutcome, ReplayTo, Reply, ReporterId, RightsChange, Settle, SettlePart, Settled,
+    Target,
 };
 use crate::types::{
     ChannelId, ClusterId, ConsumerIdentity, DedupKey, Event, FilterError, Interest, LaneId,
     MemberCluster, Name, NodeId, Opener, Outcome, Property, ProxyId, ProxyQos, Qos, QosKey,
-    QosSetting, Route, SeqRange, SeqRanges, Side, Start, Subscription, Tenure, Timestamp,
-    TokenDigest, TypePattern,
+    QosSetting, Rights, Route, SeqRange, SeqRanges, Side, Start, Subscription, Tenure, Timestamp,
+    TypePattern, User,
 };
 use bytes::Bytes;
 
@@ -146,6 +149,30 @@ enum Line {
     Cluster { what: String, name: String, value: Option<u64> },
     /// The member clusters.
     Clusters,
+    /// Users: `add`, `set`, `rotate` or `rm`. The overlap is in seconds, and `none` clears the role
+    /// or the limit.
+    User {
+        what: String,
+        name: String,
+        #[arg(key)]
+        token: Option<u8>,
+        #[arg(key)]
+        overlap: Option<u64>,
+        #[arg(key)]
+        publish: Option<String>,
+        #[arg(key)]
+        consume: Option<String>,
+        #[arg(key)]
+        manage: Option<String>,
+        #[arg(key)]
+        role: Option<String>,
+        #[arg(key)]
+        connections: Option<String>,
+    },
+    /// The users, with their rights and the tokens that work now.
+    Users,
+    /// The owner of a lane.
+    Owner(String),
     /// Seconds pass.
     Seconds(u64),
     /// Publishes one event that asks for something: `id.ID`, `priority.N`, `timeout.MS`, `start.MS`,
@@ -153,7 +180,8 @@ enum Line {
     Ask { alias: String, sequence: u64, asks: Vec<String> },
     /// Deletes a proxy.
     RmProxy(String),
-    /// Opens a lane in a channel for a supplier, known to the script as the alias.
+    /// Opens a lane in a channel for a supplier, known to the script as the alias. Without a `user`,
+    /// root opens it.
     Open {
         channel: String,
         alias: String,
@@ -163,15 +191,29 @@ enum Line {
         attempt: Option<u64>,
         #[arg(key)]
         admin: Option<String>,
+        #[arg(key)]
+        user: Option<String>,
+        #[arg(key)]
+        takes_over: Option<bool>,
     },
     /// The supplier of a known lane opens it again, for the next time unless it is said for which.
     Reopen {
         alias: String,
         #[arg(key)]
         attempt: Option<u64>,
+        #[arg(key)]
+        user: Option<String>,
+        #[arg(key)]
+        takes_over: Option<bool>,
     },
     /// It does so by itself, after its connection was lost.
-    Return(String),
+    Return {
+        alias: String,
+        #[arg(key)]
+        user: Option<String>,
+        #[arg(key)]
+        takes_over: Option<bool>,
+    },
     /// Publishes events of these sizes from a lane sequence on.
     Publish {
         alias: String,
@@ -256,6 +298,14 @@ impl goldenscript::Runner for Runner {
                 let seen: String = self.machine.cluster_reports().map(seen).collect();
                 return Ok(format!("{}{seen}", clusters.join("; ")));
             }
+            Line::Users => {
+                let say = |user: &Arc<User>| say_user(&self.machine, user, self.stamp);
+                return Ok(self.machine.users().map(say).collect::<Vec<_>>().join("\n"));
+            }
+            Line::Owner(alias) => {
+                let lane = self.machine.lane(self.lane(alias)?).ok_or("the lane is gone")?;
+                return Ok(format!("owner: {}", lane.owner().map_or("none", Name::as_str)));
+            }
             Line::Types(channel) => return Ok(say_types(self.channel(channel)?)),
             Line::Wants(path) => {
                 let Interest { own, admin } = self.machine.interest(self.proxy(path)?);
@@ -272,7 +322,7 @@ impl goldenscript::Runner for Runner {
             }
             Line::Service(path) => return Ok(say_service(self.proxy(path)?.service())),
             line => {
-                let command = self.command(line)?;
+                let command = as_user(line, self.command(line)?)?;
                 let reply = self.apply(command, context.tags.contains("late"));
                 if let (Line::Open { alias, .. }, Reply::LaneOpened { lane, .. }) = (line, &reply) {
                     self.lanes.insert(alias.clone(), *lane);
@@ -482,7 +532,7 @@ impl Runner {
                 self.publish(alias, *first, (0..).zip(seqs).map(of_seq))?
             }
             Line::RmProxy(path) => Command::DeleteProxy { proxy: self.proxy(path)?.id() },
-            Line::Open { channel, alias, name, attempt, admin } => {
+            Line::Open { channel, alias, name, attempt, admin, .. } => {
                 let target = match name {
                     Some(name) => LaneTarget::Named(Name::new(name)?),
                     None => LaneTarget::Fresh,
@@ -491,13 +541,13 @@ impl Runner {
                 let admin = admin.as_deref().map(Name::new).transpose()?;
                 Command::OpenLane { channel, target, opener: self.opener(alias, *attempt), admin }
             }
-            Line::Reopen { alias, attempt } => {
+            Line::Reopen { alias, attempt, .. } => {
                 let lane = self.lane(alias)?;
                 let channel = self.machine.lane(lane).map_or(ChannelId(1), |l| l.channel());
                 let (target, opener) = (LaneTarget::Existing(lane), self.opener(alias, *attempt));
                 Command::OpenLane { channel, target, opener, admin: None }
             }
-            Line::Return(alias) => {
+            Line::Return { alias, .. } => {
                 let (lane, opener) = (self.lane(alias)?, self.opener(alias, None));
                 let channel = self.machine.lane(lane).map_or(ChannelId(1), |l| l.channel());
                 Command::OpenLane {
@@ -573,23 +623,21 @@ impl Runner {
                 match what.as_str() {
                     "add" => Command::AddCluster(MemberCluster {
                         name,
-                        token: TokenDigest::of_new([value as u8; 32]).1,
+                        token: token(value as u8),
                         cluster: None,
                         publish: Default::default(),
                         consume: Default::default(),
                     }),
                     "rm" => Command::RemoveCluster { name },
                     "see" => Command::SeeCluster {
-                        speaker: (
-                            (value > 0).then(|| TokenDigest::of_new([value as u8; 32]).1),
-                            name,
-                        ),
+                        speaker: ((value > 0).then(|| token(value as u8)), name),
                         report: Bytes::from_static(b"well"),
                     },
                     "bind" => Command::BindCluster { name, cluster: Some(ClusterId(value)) },
                     _ => Command::BindCluster { name, cluster: None },
                 }
             }
+            Line::User { .. } => user_command(line)?,
             Line::Checkpoint => Command::Checkpoint,
             Line::Hours(_)
             | Line::Seconds(_)
@@ -598,6 +646,8 @@ impl Runner {
             | Line::Service(_)
             | Line::Types(_)
             | Line::Clusters
+            | Line::Users
+            | Line::Owner(_)
             | Line::Filters(_)
             | Line::LaneFilter(_)
             | Line::Outcomes(_)
@@ -679,6 +729,64 @@ impl Runner {
         )?;
         Ok(())
     }
+}
+
+/// Turns the opening of a lane into that of a user, if the line names one.
+fn as_user(line: &Line, command: Command) -> Result<Command, Failure> {
+    Ok(match line {
+        Line::Open { user: Some(user), takes_over, .. }
+        | Line::Reopen { user: Some(user), takes_over, .. }
+        | Line::Return { user: Some(user), takes_over, .. } => {
+            owned(command, Name::new(user)?, takes_over.unwrap_or(false))
+        }
+        _ => command,
+    })
+}
+
+fn user_command(line: &Line) -> Result<Command, Failure> {
+    let Line::User {
+        what,
+        name,
+        token: number,
+        overlap,
+        publish,
+        consume,
+        manage,
+        role,
+        connections,
+    } = line
+    else {
+        return Err("not about a user".into());
+    };
+    let set = |text: &Option<String>| text.as_deref().map(str::parse).transpose();
+    let change = RightsChange {
+        publish: set(publish)?,
+        consume: set(consume)?,
+        manage: set(manage)?,
+        role: role.as_deref().map(|role| serde_json::from_value(role.into()).ok()),
+        max_connections: connections.as_deref().map(|max| max.parse().ok()),
+    };
+    let (name, token) = (Name::new(name)?, token(number.unwrap_or(0)));
+    Ok(match what.as_str() {
+        "add" => Command::AddUser { name, rights: change.applied_to(&Rights::default()), token },
+        "set" => Command::ChangeUser { name, change },
+        "rotate" => Command::RotateUser { name, token, overlap_ms: overlap.unwrap_or(0) * 1000 },
+        _ => Command::RemoveUser { name },
+    })
+}
+
+fn say_user(machine: &Machine, user: &Arc<User>, now: Timestamp) -> String {
+    let works = |number: &u8| {
+        let token = token(*number);
+        machine.user_by_token(&token) == Some(user) && user.has_token(&token, now)
+    };
+    let tokens: Vec<u8> = (0..16).filter(works).collect();
+    let Rights { publish, consume, manage, role, max_connections, .. } = &user.rights;
+    format!(
+        "{}: tokens {tokens:?}; publish {publish}; consume {consume}; manage {manage}; role {role:?}; \
+         connections {max_connections:?}",
+        user.name
+    )
 }
 
 fn parse_start(text: Option<&str>) -> Result<Start, Failure> {

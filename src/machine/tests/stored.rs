@@ -8,10 +8,14 @@ use std::path::Path;
 
 use super::batch;
 use super::filters::{PROXY, World};
-use crate::machine::{Batch, Command, FilterResults, Machine, RecordedOutcome, Reply, Target};
+use super::random_users::token;
+use crate::machine::{
+    Batch, Command, FilterResults, LaneTarget, Machine, RecordedOutcome, Reply, RightsChange,
+    Target,
+};
 use crate::types::{
-    ChannelId, FilterError, Name, OnFilterError, Outcome, ProxyId, Qos, SeqRanges, Side, Start,
-    Subscription, Tenure, Timestamp,
+    ChannelId, FilterError, Name, OnFilterError, Opener, Outcome, ProxyId, Qos, Rights, SeqRanges,
+    Side, Start, Subscription, Tenure, Timestamp, User, UserRole,
 };
 
 /// The id of the proxy after its seek.
@@ -19,7 +23,7 @@ const MOVED: ProxyId = ProxyId(4);
 
 fn entry() -> Batch {
     let error = FilterError { seq: 5, kind: "cast".into(), message: "not a number".into() };
-    let commands = vec![
+    let mut commands = vec![
         Command::CreateAdmin {
             channel: ChannelId(2),
             side: Side::Supplier,
@@ -45,7 +49,46 @@ fn entry() -> Batch {
         }),
         Command::Purge { proxy: MOVED, sequences: SeqRanges::from_iter([3]) },
     ];
+    commands.extend(user_commands());
     batch(Tenure(0), Timestamp(7), commands)
+}
+
+/// The user that [`user_commands`] leave.
+fn user() -> User {
+    let mut rights = Rights::default();
+    [rights.publish, rights.consume, rights.manage] =
+        ["c", "d*", "e"].map(|set| set.parse().unwrap());
+    (rights.role, rights.max_connections) = (Some(UserRole::Monitor), Some(3));
+    let mut user = User::new(Name::new("ann").unwrap(), rights, token(2));
+    user.previous = Some((token(1), Timestamp(9_007)));
+    user
+}
+
+fn user_commands() -> Vec<Command> {
+    let (User { name, rights, .. }, removed) = (user(), Name::new("bob").unwrap());
+    let change = RightsChange {
+        publish: Some(rights.publish.clone()),
+        consume: Some(rights.consume.clone()),
+        manage: Some(rights.manage.clone()),
+        role: Some(rights.role),
+        max_connections: Some(rights.max_connections),
+    };
+    vec![
+        Command::AddUser { name: name.clone(), rights: Rights::default(), token: token(1) },
+        Command::ChangeUser { name: name.clone(), change },
+        Command::RotateUser { name: name.clone(), token: token(2), overlap_ms: 9 },
+        Command::AddUser { name: removed.clone(), rights, token: token(3) },
+        Command::RemoveUser { name: removed },
+        Command::OpenOwnedLane {
+            channel: ChannelId(2),
+            target: LaneTarget::Fresh,
+            opener: Opener { client: 2, attempt: 1 },
+            admin: None,
+            owner: name,
+            limit_checked: true,
+            takes_over: false,
+        },
+    ]
 }
 
 /// A machine with state in every part of the section of version 10.
@@ -90,4 +133,8 @@ fn the_stored_snapshot_is_read() {
     let outcomes = [Outcome::Skipped, Outcome::Filtered, Outcome::Skipped];
     let recorded = [1, 2, 3].map(|seq| machine.recorded_outcome(proxy, seq));
     assert_eq!(recorded, outcomes.map(RecordedOutcome::Known));
+    let user = user();
+    assert_eq!(machine.user_by_token(&token(1)).map(|found| &**found), Some(&user));
+    let owners: Vec<_> = machine.lanes().map(|lane| lane.owner()).collect();
+    assert_eq!((machine.users().count(), owners), (1, vec![None, Some(&user.name)]));
 }

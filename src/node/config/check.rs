@@ -8,7 +8,8 @@ use std::path::Path;
 use rustix::fs::{Access, access};
 use serde::Serialize;
 
-use super::Config;
+use super::check_tls::check_tls;
+use super::{Config, Settings};
 use crate::types::limits;
 use crate::wire::{PROTOCOL_VERSION, PROTOCOL_VERSION_MIN};
 
@@ -43,15 +44,20 @@ impl fmt::Display for Finding {
     }
 }
 
-/// Checks `config`, reading but never changing the file system. Returns the findings, most severe
-/// first; checks of addresses and files also report success.
+/// Like [`check_settings`], with the defaults of all other settings.
 pub fn check(config: &Config) -> Vec<Finding> {
-    let mut findings = Findings(Vec::new());
+    check_settings(&config.clone().into())
+}
+
+/// Checks `settings`, reading but never changing the file system. Returns the findings, most severe
+/// first; checks of addresses and files also report success.
+pub fn check_settings(settings: &Settings) -> Vec<Finding> {
+    let (config, mut findings) = (&settings.config, Findings(Vec::new()));
     check_listeners(config, &mut findings);
     check_exposure(config, &mut findings);
     check_advertised(config, &mut findings);
-    check_token(&mut findings, "cluster_token_file", config.cluster_token_file.as_deref());
-    check_token(&mut findings, "client_token_file", config.client_token_file.as_deref());
+    check_tokens(settings, &mut findings);
+    check_tls(settings, &mut findings);
     check_data_dir(&config.data_dir, &mut findings);
     check_sizes(config, &mut findings);
     check_start(config, &mut findings);
@@ -63,22 +69,22 @@ pub fn check(config: &Config) -> Vec<Finding> {
     findings
 }
 
-struct Findings(Vec<Finding>);
+pub(super) struct Findings(Vec<Finding>);
 
 impl Findings {
     fn add(&mut self, level: Level, key: &str, message: impl Into<String>) {
         self.0.push(Finding { level, key: key.into(), message: message.into() });
     }
 
-    fn ok(&mut self, key: &str, message: impl Into<String>) {
+    pub(super) fn ok(&mut self, key: &str, message: impl Into<String>) {
         self.add(Level::Ok, key, message);
     }
 
-    fn warn(&mut self, key: &str, message: impl Into<String>) {
+    pub(super) fn warn(&mut self, key: &str, message: impl Into<String>) {
         self.add(Level::Warn, key, message);
     }
 
-    fn error(&mut self, key: &str, message: impl Into<String>) {
+    pub(super) fn error(&mut self, key: &str, message: impl Into<String>) {
         self.add(Level::Error, key, message);
     }
 }
@@ -106,7 +112,7 @@ fn is_loopback(address: &str) -> bool {
 }
 
 /// Whether `address` resolves to any address other than loopback.
-fn is_remote(address: &str) -> bool {
+pub(super) fn is_remote(address: &str) -> bool {
     address.to_socket_addrs().is_ok_and(|mut all| all.any(|a| !a.ip().is_loopback()))
 }
 
@@ -154,6 +160,20 @@ fn check_advertised(config: &Config, findings: &mut Findings) {
     }
 }
 
+fn check_tokens(settings: &Settings, findings: &mut Findings) {
+    for (kind, file, also) in [
+        ("cluster", &settings.config.cluster_token_file, &settings.cluster_token_also_file),
+        ("client", &settings.config.client_token_file, &settings.client_token_also_file),
+    ] {
+        let (key, also_key) = (format!("{kind}_token_file"), format!("{kind}_token_also_file"));
+        check_token(findings, &key, file.as_deref());
+        check_token(findings, &also_key, also.as_deref());
+        if file.is_none() && also.is_some() {
+            findings.error(&also_key, format!("a second token needs a first: set {key}"));
+        }
+    }
+}
+
 fn check_token(findings: &mut Findings, key: &str, file: Option<&Path>) {
     let Some(path) = file else { return };
     let shown = path.display();
@@ -165,8 +185,13 @@ fn check_token(findings: &mut Findings, key: &str, file: Option<&Path>) {
         ),
         Ok(_) => findings.ok(key, format!("read {shown}")),
     }
+    check_private(findings, key, path);
+}
+
+/// Warns of a secret's file that other users can read.
+pub(super) fn check_private(findings: &mut Findings, key: &str, path: &Path) {
     if std::fs::metadata(path).is_ok_and(|m| m.permissions().mode() & 0o077 != 0) {
-        findings.warn(key, format!("others may read {shown}: chmod 600 it"));
+        findings.warn(key, format!("others may read {}: chmod 600 it", path.display()));
     }
 }
 

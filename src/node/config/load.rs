@@ -1,4 +1,4 @@
-//! Merges the defaults, the file, the environment and the flags into one [`Config`].
+//! Merges the defaults, the file, the environment and the flags into one [`Settings`].
 
 use std::path::{Path, PathBuf};
 
@@ -6,18 +6,32 @@ use strsim::levenshtein;
 use thiserror::Error;
 use toml::{Table, Value};
 
-use super::Config;
+use super::{Config, Settings};
 use crate::types::parse;
 
 const ENV_PREFIX: &str = "AQUEDUCT_";
 /// Variables with our prefix that are not node settings; the command line reads them.
-const ENV_NOT_SETTINGS: &[&str] =
-    &["AQUEDUCT_SERVERS", "AQUEDUCT_TOKEN_FILE", "AQUEDUCT_OUTPUT", "AQUEDUCT_CONFIG"];
+const ENV_NOT_SETTINGS: &[&str] = &[
+    "AQUEDUCT_SERVERS",
+    "AQUEDUCT_TOKEN_FILE",
+    "AQUEDUCT_CA_FILE",
+    "AQUEDUCT_OUTPUT",
+    "AQUEDUCT_CONFIG",
+];
 
 /// Settings whose value is one of a few words, in any letter case.
-const WORD_SETTINGS: &[&str] = &["busy_poll", "rejoin"];
+const WORD_SETTINGS: &[&str] = &["busy_poll", "rejoin", "tls_mode"];
 
 /// The merged settings, with warnings about their sources.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct LoadedSettings {
+    pub settings: Settings,
+    /// Environment variables that look like settings but are none.
+    pub warnings: Vec<String>,
+}
+
+/// The result of [`load`].
 #[derive(Debug)]
 pub struct Loaded {
     pub config: Config,
@@ -55,16 +69,36 @@ pub fn variables() -> Vec<String> {
     named.chain(["AQUEDUCT_CONFIG".into()]).collect()
 }
 
-/// Merges the defaults, `file`, the variables of `env` and `flags` (key and text), in that order.
+/// Like [`load_settings`], for a program that knows only [`Config`].
 ///
 /// # Errors
-/// An unreadable or malformed file, an unknown key, or a value of the wrong type. Each error names
-/// its source.
+/// Also a setting that `Config` cannot hold, so that no node runs without the TLS that it was given.
 pub fn load(
     file: Option<&Path>,
     env: impl IntoIterator<Item = (String, String)>,
     flags: &[(&str, String)],
 ) -> Result<Loaded, ConfigError> {
+    let LoadedSettings { settings, warnings } = load_settings(file, env, flags)?;
+    match settings.differences(&settings.config.clone().into()).into_iter().next() {
+        None => Ok(Loaded { config: settings.config, warnings }),
+        Some(key) => Err(ConfigError::UnknownKey {
+            origin: "this program".into(),
+            key,
+            hint: " (it needs `load_settings` in place of `load`)".into(),
+        }),
+    }
+}
+
+/// Merges the defaults, `file`, the variables of `env` and `flags` (key and text), in that order.
+///
+/// # Errors
+/// An unreadable or malformed file, an unknown key, or a value of the wrong type. Each error names
+/// its source.
+pub fn load_settings(
+    file: Option<&Path>,
+    env: impl IntoIterator<Item = (String, String)>,
+    flags: &[(&str, String)],
+) -> Result<LoadedSettings, ConfigError> {
     let mut layers = Layers::new();
     if let Some(path) = file {
         layers.add_file(path)?;
@@ -73,8 +107,8 @@ pub fn load(
     for (key, text) in flags {
         layers.add_text(&format!("flag --{}", key.replace('_', "-")), key, text)?;
     }
-    add_default_ports(&mut layers.config);
-    Ok(Loaded { config: layers.config, warnings })
+    add_default_ports(&mut layers.settings.config);
+    Ok(LoadedSettings { settings: layers.settings, warnings })
 }
 
 /// Gives each address without a port the default port of its listener; an advertised address gets
@@ -105,14 +139,13 @@ fn add_default_ports(config: &mut Config) {
 struct Layers {
     /// Every known key with its default, which also gives the key's type.
     defaults: Table,
-    config: Config,
+    settings: Settings,
 }
 
 impl Layers {
     fn new() -> Layers {
-        let config = Config::default();
-        let defaults = Table::try_from(&config).unwrap_or_default();
-        Layers { defaults, config }
+        let settings = Settings::default();
+        Layers { defaults: settings.table(), settings }
     }
 
     fn add_file(&mut self, path: &Path) -> Result<(), ConfigError> {
@@ -191,9 +224,9 @@ impl Layers {
             key: key.into(),
             reason: reason.trim_end().into(),
         };
-        let mut table = Table::try_from(&self.config).map_err(|e| bad(e.to_string()))?;
+        let mut table = Table::try_from(&self.settings).map_err(|e| bad(e.to_string()))?;
         table.insert(key.into(), value);
-        self.config = table.try_into().map_err(|e: toml::de::Error| bad(e.message().into()))?;
+        self.settings = table.try_into().map_err(|e: toml::de::Error| bad(e.message().into()))?;
         Ok(())
     }
 
@@ -277,6 +310,7 @@ mod tests {
             ("lisen = \"x\"", &[][..], &[][..], "unknown setting 'lisen' (did you mean 'listen'?)"),
             ("[listen]\nport = 1", &[], &[], "setting 'listen' has a bad value"),
             ("qwertyuiop = 1", &[], &[], "unknown setting 'qwertyuiop'"),
+            ("tls_mode = \"on\"", &[], &[], "'on' is not required, optional or off"),
             ("listen = ", &[], &[], "is not valid TOML"),
             ("bootstrap = 2", &[], &[], "'2' is not a boolean"),
             ("bootstrap = \"perhaps\"", &[], &[], "'bootstrap' has a bad value"),
@@ -294,8 +328,20 @@ mod tests {
     }
 
     #[test]
+    fn later_settings_have_the_same_sources() {
+        let env = || [("AQUEDUCT_TLS_MODE".to_string(), " Optional".to_string())];
+        let flags = [("tls_cert_file", "node.pem".to_string()), ("ballast", "1MiB".to_string())];
+        let settings = load_settings(None, env(), &flags).unwrap().settings;
+        assert_eq!(settings.tls_mode, Some(crate::tls::TlsMode::Optional));
+        assert_eq!(settings.tls_cert_file, Some("node.pem".into()));
+        assert_eq!(settings.config.ballast, ByteSize::mib(1));
+        assert_eq!(load(None, env(), &[]).unwrap_err().key(), Some("tls_mode"));
+    }
+
+    #[test]
     fn unknown_variables_are_only_warned_about() {
-        let env = [("AQUEDUCT_LISTN", "x"), ("AQUEDUCT_SERVERS", "a:1")];
+        let env =
+            [("AQUEDUCT_LISTN", "x"), ("AQUEDUCT_SERVERS", "a:1"), ("AQUEDUCT_CA_FILE", "ca")];
         let loaded = load_text("", &env, &[]).unwrap();
         assert_eq!(loaded.config, Config::default());
         assert_eq!(
@@ -310,7 +356,7 @@ mod tests {
         let text = std::fs::read_to_string(&path).unwrap();
         let table: Table = toml::from_str(&text).unwrap();
         let shown: Vec<_> = table.keys().collect();
-        let known = Table::try_from(Config::default()).unwrap();
+        let known = Settings::default().table();
         assert_eq!(shown, known.keys().collect::<Vec<_>>());
         assert_eq!(load(Some(&path), [], &[]).unwrap().config, Config::default());
     }

@@ -5,13 +5,16 @@
 //! checks. An unknown key in the file or the flags is an error that suggests the nearest known key.
 //! In the environment it is only a warning, because service managers add variables of their own.
 //!
-//! [`load()`] checks syntax and types ([`ConfigError`]); [`check()`] checks that the settings work
-//! together and on this machine ([`Finding`]).
+//! [`load_settings`] checks syntax and types ([`ConfigError`]); [`check_settings`] checks that the
+//! settings work together and on this machine ([`Finding`]). A new key is a field of [`Settings`].
 
 mod check;
+mod check_tls;
 mod load;
 mod occupied;
 mod optional;
+mod reload;
+mod settings;
 mod size;
 
 use std::path::PathBuf;
@@ -20,14 +23,17 @@ use serde::{Deserialize, Serialize};
 
 use crate::types::limits;
 
-pub use check::{Finding, Level, check};
-pub use load::{ConfigError, Loaded, load, variables};
+pub use check::{Finding, Level, check, check_settings};
+pub(super) use check_tls::tls_finding;
+pub use load::{ConfigError, Loaded, LoadedSettings, load, load_settings, variables};
 pub use occupied::occupied;
+pub(super) use reload::check_reload;
+pub use settings::Settings;
 pub use size::ByteSize;
 
 use crate::wire::PROTOCOL_VERSION;
 
-/// Settings of one node.
+/// The basic settings of one node. [`Settings`] has all of them.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Config {

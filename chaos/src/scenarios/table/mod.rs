@@ -8,6 +8,7 @@ mod links;
 mod members;
 mod power;
 mod quality;
+mod tls;
 
 use super::{Plan, Scenario, TestbedNeeds};
 use crate::testbed::{DiskKind, NetworkKind};
@@ -24,6 +25,7 @@ pub fn all() -> impl Iterator<Item = &'static Scenario> {
         members::ALL,
         consumers::ALL,
         quality::ALL,
+        tls::ALL,
     ];
     tables.into_iter().flatten()
 }
@@ -40,6 +42,7 @@ const PLAIN: TestbedNeeds = TestbedNeeds {
     disk_bytes: 2 << 30,
     shim: false,
     rejoins: false,
+    tls: false,
     config: "",
 };
 

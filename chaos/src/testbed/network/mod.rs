@@ -18,6 +18,7 @@ use anyhow::{Result, bail};
 pub use addresses::Addresses;
 pub use gateway::Gateway;
 pub use links::{Count, Host, Links, Shape};
+pub(super) use owner::{holds, in_table};
 
 use super::options::NetworkKind;
 use super::registry::NodeRegistry;

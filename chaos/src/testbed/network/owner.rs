@@ -17,7 +17,8 @@ pub fn of(registry: &NodeRegistry, caller: SocketAddr, here: SocketAddr) -> Host
     owner.map_or(Host::CLIENTS, |node| node.host)
 }
 
-fn holds(pid: u32, socket: &str) -> bool {
+/// Whether the process has a descriptor of this socket.
+pub fn holds(pid: u32, socket: &str) -> bool {
     let Ok(files) = std::fs::read_dir(format!("/proc/{pid}/fd")) else { return false };
     files
         .flatten()
@@ -35,7 +36,7 @@ fn inode(local: SocketAddr, remote: SocketAddr) -> Option<u64> {
 }
 
 /// An address as the kernel's table of connections shows it.
-fn in_table(addr: SocketAddr) -> Option<String> {
+pub fn in_table(addr: SocketAddr) -> Option<String> {
     let SocketAddr::V4(addr) = addr else { return None };
     let ip = u32::from_ne_bytes(addr.ip().octets());
     Some(format!("{ip:08X}:{:04X}", addr.port()))

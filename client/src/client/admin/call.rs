@@ -8,9 +8,10 @@ use parking_lot::MutexGuard;
 use tarpc::client::RpcError;
 use tarpc::context::Context;
 
-use super::{AdminClient, AdminError, DialError, dial_admin};
+use super::{AdminClient, AdminError, AdminOptions, DialError, dial};
 use crate::client::Backoff;
-use crate::transport::Net;
+use crate::client::tls_failures::{Attempt, TlsFailures};
+use crate::transport::{Net, Network};
 use crate::types::{Code, Rejection, limits};
 use crate::wire::admin::{
     AdminServiceClient, AdminServiceRequest, AdminServiceResponse, Kind, mismatched_response,
@@ -64,6 +65,7 @@ pub(super) struct Link {
     turn: usize,
     /// Consecutive failed attempts to connect.
     failures: usize,
+    tls: TlsFailures,
 }
 
 #[derive(Debug, Clone)]
@@ -83,6 +85,14 @@ enum Failed {
     Transient(AdminError),
     /// It may have had an effect.
     Lost(String),
+}
+
+impl AdminClient<Network> {
+    /// Creates a client that dials `tls://` addresses with TLS, trusting the system's CAs, and
+    /// others with plain TCP. For another CA, pass a [`Network`] to [`AdminClient::over`].
+    pub fn by_scheme(options: AdminOptions) -> AdminClient<Network> {
+        AdminClient::over(Network::default(), options)
+    }
 }
 
 impl<N: Net> AdminClient<N> {
@@ -165,7 +175,11 @@ impl<N: Net> AdminClient<N> {
             // sent, so a read probes the connection before a change. Any answer will do.
             let left = deadline.saturating_duration_since(Instant::now());
             let probe = context(Instant::now() + DIAL_MAX.min(left / 2));
-            let read = AdminServiceRequest::ClusterInfo {};
+            // Every user may ask who it is, where the server knows that request.
+            let mut read = AdminServiceRequest::Whoami {};
+            if read.check_version(&connection.addr, connection.version).is_err() {
+                read = AdminServiceRequest::ClusterInfo {};
+            }
             if !kind.changes() || connection.service.send(probe, read).await.is_ok() {
                 return Ok(connection);
             }
@@ -194,7 +208,23 @@ impl<N: Net> AdminClient<N> {
             let most = if servers.len() > 1 { DIAL_FIRST * (1 << round) } else { DIAL_MAX };
             let left = deadline.saturating_duration_since(Instant::now());
             let patience = left.min(most).min(DIAL_MAX);
-            match dial_admin(&self.net, addr, &hello, patience).await {
+            let (dialled, attempt) =
+                match dial::attempt(&self.net, addr, hello.encode(), patience).await {
+                    Ok(connected) => (Ok(connected), Attempt::Connected),
+                    Err((error @ DialError::Unreachable { .. }, Attempt::Undecided))
+                        if patience == DIAL_MAX =>
+                    {
+                        (Err(error), Attempt::Unreachable)
+                    }
+                    Err((error, attempt)) => (Err(error), attempt),
+                };
+            if let Attempt::Tls(error) = &attempt {
+                refusal.get_or_insert_with(|| error.to_string());
+            }
+            if let Some(error) = self.lock().tls.record(attempt, servers.len()) {
+                return Err(Failed::Final(AdminError::Refused(error.rejection())));
+            }
+            match dialled {
                 Ok((service, welcome)) => {
                     let connection =
                         Connection { service, addr: addr.clone(), version: welcome.version };

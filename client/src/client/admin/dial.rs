@@ -4,10 +4,11 @@ use std::time::Duration;
 
 use thiserror::Error;
 
-use crate::transport::{FrameError, Net, exchange, reunite};
+use crate::client::tls_failures::Attempt;
+use crate::transport::{FrameError, Net, TlsError, exchange, reunite};
 use crate::types::{Rejection, limits};
 use crate::wire::admin::AdminServiceClient;
-use crate::wire::{Greeting, Hello, Welcome, WireError};
+use crate::wire::{Encoded, Greeting, Hello, Welcome, WireError};
 
 /// Why an admin connection could not be opened.
 #[derive(Debug, Error)]
@@ -28,20 +29,49 @@ pub async fn dial_admin<N: Net>(
     hello: &Hello,
     patience: Duration,
 ) -> Result<(AdminServiceClient, Welcome), DialError> {
+    dial_admin_with(net, addr, hello.encode(), patience).await
+}
+
+/// Like [`dial_admin`], with a hello that is already encoded.
+#[doc(hidden)]
+pub async fn dial_admin_with<N: Net>(
+    net: &N,
+    addr: &str,
+    hello: Encoded,
+    patience: Duration,
+) -> Result<(AdminServiceClient, Welcome), DialError> {
+    attempt(net, addr, hello, patience).await.map_err(|(error, _)| error)
+}
+
+/// Like [`dial_admin_with`], and an error comes with its kind. A timeout is undecided.
+pub(super) async fn attempt<N: Net>(
+    net: &N,
+    addr: &str,
+    hello: Encoded,
+    patience: Duration,
+) -> Result<(AdminServiceClient, Welcome), (DialError, Attempt)> {
     let unreachable = |reason: String| DialError::Unreachable { addr: addr.into(), reason };
+    let failed = |reason: String| (unreachable(reason), Attempt::Unreachable);
+    let tls = |error: &TlsError| (unreachable(error.to_string()), Attempt::Tls(error.clone()));
     let dialled = async {
-        let stream = net.dial(addr).await.map_err(|e| unreachable(e.to_string()))?;
-        let answer = exchange(stream, hello.encode().into(), limits::HANDSHAKE_BYTES_MAX).await;
-        let (frame, reader, writer) = answer.map_err(|e: FrameError| unreachable(e.to_string()))?;
+        let stream = net.dial(addr).await;
+        let stream =
+            stream.map_err(|e| TlsError::of(&e).map_or_else(|| failed(e.to_string()), tls))?;
+        let answer = exchange(stream, hello.into(), limits::HANDSHAKE_BYTES_MAX).await;
+        let (frame, reader, writer) = answer.map_err(|error| match &error {
+            FrameError::Io(io) => TlsError::of(io).map_or_else(|| failed(error.to_string()), tls),
+            _ => failed(error.to_string()),
+        })?;
         let greeting = Greeting::decode(frame.kind, frame.body)
-            .map_err(|e: WireError| unreachable(e.to_string()))?;
-        let welcome = greeting
-            .into_result()
-            .map_err(|rejection| DialError::Refused { addr: addr.into(), rejection })?;
-        let stream = reunite(reader, writer).map_err(|e| unreachable(e.to_string()))?;
+            .map_err(|e: WireError| failed(e.to_string()))?;
+        let welcome = greeting.into_result().map_err(|rejection| {
+            (DialError::Refused { addr: addr.into(), rejection }, Attempt::Undecided)
+        })?;
+        let stream = reunite(reader, writer).map_err(|e| failed(e.to_string()))?;
         Ok((AdminServiceClient::start(Box::new(stream)), welcome))
     };
-    tokio::time::timeout(patience, dialled)
-        .await
-        .unwrap_or_else(|_| Err(unreachable(format!("no answer within {patience:?}"))))
+    match tokio::time::timeout(patience, dialled).await {
+        Ok(done) => done,
+        Err(_) => Err((unreachable(format!("no answer within {patience:?}")), Attempt::Undecided)),
+    }
 }

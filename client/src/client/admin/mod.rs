@@ -24,19 +24,22 @@
 mod bridges;
 mod call;
 mod clusters;
+mod connections;
 mod dead_letters;
 mod dial;
 mod events;
 mod filters;
 mod qos;
 mod repair;
+mod users;
 
 use std::time::Duration;
 
 use parking_lot::Mutex;
 use thiserror::Error;
 
-pub use dial::{DialError, dial_admin};
+pub use dial::{DialError, dial_admin, dial_admin_with};
+pub use users::IssuedToken;
 
 use self::call::{Link, request};
 use crate::transport::{Net, TcpNet};
@@ -51,7 +54,7 @@ use crate::wire::admin::{
 pub struct AdminOptions {
     /// Client or admin addresses (`host:port`) of any members. They are tried in turn.
     pub servers: Vec<String>,
-    /// The cluster's client token, or empty if it requires none.
+    /// A user's token or the cluster's client token, or empty if the cluster requires none.
     pub token: String,
     /// The name of this client in the servers' logs.
     pub name: String,

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::client::Options;
 use crate::types::limits::{SLOWEST_BYTES_PER_S, SMALL_MESSAGE_BYTES};
-use crate::types::{Code, Rejection};
+use crate::types::{Code, Rejection, TokenDigest};
 use crate::wire::Welcome;
 
 /// A connection that answered requests and lasted this long resets the backoff.
@@ -182,6 +182,8 @@ impl Link {
     pub fn is_final(&self, rejection: &Rejection) -> bool {
         match rejection.code {
             Code::UnknownCluster => true,
+            // Only the leader refuses a user's token, so no other node would take it.
+            Code::Unauthorized if TokenDigest::of_user(&self.options.token).is_some() => true,
             Code::Unauthorized | Code::WrongCluster | Code::VersionMismatch => !self.admitted,
             _ => false,
         }

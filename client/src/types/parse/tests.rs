@@ -106,6 +106,25 @@ fn addresses() {
 }
 
 #[test]
+fn servers_may_have_a_scheme() {
+    for (text, expected) in [
+        ("node1", "node1:7400"),
+        (" TLS://node1 ", "tls://node1:7400"),
+        ("tls://node1:80/", "tls://node1:80"),
+        ("Tcp://127.0.0.1:80", "tcp://127.0.0.1:80"),
+        ("tls://[::1]", "tls://[::1]:7400"),
+        ("tls://::1", "tls://[::1]:7400"),
+    ] {
+        assert_eq!(super::server(text, 7400).as_deref(), Ok(expected), "{text}");
+    }
+    for text in ["tls://", "://a", "https://a", "tls://a/b", "tls://tls://a", "tls:/a", "tls://80"]
+    {
+        let error = super::server(text, 7400).unwrap_err().to_string();
+        assert!(error.contains(text), "{error}");
+    }
+}
+
+#[test]
 fn properties_take_the_spellings_of_omg_and_units() {
     for (property, text, same_as) in [
         (Property::OrderPolicy, "PriorityOrder", "priority"),

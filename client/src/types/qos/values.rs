@@ -57,6 +57,7 @@ pub enum QosSource {
 
 impl QosSource {
     /// The source of a value that is set at `level`. Reports do not cover single events.
+    #[cfg_attr(not(feature = "admin"), allow(dead_code))]
     pub(crate) fn of(level: Level) -> QosSource {
         match level {
             Level::Channel => QosSource::Channel,

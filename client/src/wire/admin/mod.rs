@@ -12,6 +12,7 @@
 
 mod bridges;
 mod clusters;
+mod connections;
 mod dead_letters;
 mod events;
 mod explain;
@@ -23,6 +24,7 @@ mod server;
 #[allow(dead_code, reason = "tarpc also generates a stub trait, which is not used")]
 mod service;
 mod transport;
+mod users;
 mod values;
 mod version;
 
@@ -30,6 +32,7 @@ pub use bridges::{BridgeChange, BridgeList, BridgeRemoved, BridgeReport, LegRepo
 pub use clusters::{
     BridgeLag, ClusterChange, ClusterEntry, ClusterList, ClusterNode, ClusterReport,
 };
+pub use connections::*;
 pub use dead_letters::{
     DeadLetterDetail, DeadLetterLedger, DeadLetterList, DeadLetterOutcome, DeadLetterReport,
     DeadLetterResult, DeadLettersDone,
@@ -52,6 +55,7 @@ pub use repair::{ProxyMoved, PurgeCursor, Purged};
 pub use server::{AdminStream, RequestHandler, mismatched_response, serve_requests};
 pub use service::{AdminService, AdminServiceClient, AdminServiceRequest, AdminServiceResponse};
 pub use transport::{client_transport, server_transport};
+pub use users::*;
 pub use values::{
     Answer, Audit, BackupBegun, BackupFile, BackupPiece, BackupPlan, ChannelEntry, ChannelList,
     ChannelReport, ClusterInfo, ClusterStatus, Joined, LaneReport, Member, MemberEntry, Members,

@@ -41,15 +41,69 @@ macro_rules! operations {
         fn $name:ident($($arg:ident: $type:ty),* $(,)?) -> $value:ty
             = $variant:ident($kind:ident, $runs_on:ident);
     )*) => {
+        /// tarpc's expansion. Its trait has no default methods, so it could not grow.
+        mod generated {
+            use super::*;
+
+            /// The operations of the admin service.
+            #[tarpc::service(derive = [Clone, serde::Serialize, serde::Deserialize])]
+            pub trait AdminService {
+                $(
+                    $(#[$doc])*
+                    async fn $name($($arg: $type),*) -> Result<$value, Rejection>;
+                )*
+            }
+
+            impl AdminServiceClient {
+                /// Sends a request of any operation.
+                #[doc(hidden)]
+                pub fn send(
+                    &self,
+                    context: Context,
+                    request: AdminServiceRequest,
+                ) -> BoxFuture<'_, Result<AdminServiceResponse, RpcError>> {
+                    Box::pin(self.0.call(context, request))
+                }
+            }
+
+            /// Serves an implementation of the public trait.
+            #[derive(Debug, Clone)]
+            pub struct Adapter<S>(pub(super) S);
+
+            impl<S: super::AdminService> AdminService for Adapter<S> {
+                $(
+                    async fn $name(
+                        self,
+                        context: Context,
+                        $($arg: $type),*
+                    ) -> Result<$value, Rejection> {
+                        self.0.$name(context, $($arg),*).await
+                    }
+                )*
+            }
+        }
+
+        pub use generated::{AdminServiceClient, AdminServiceRequest, AdminServiceResponse};
+
         /// The admin RPC service, which every node offers. Unless an operation says otherwise, a
         /// node that is not the leader forwards the request to the leader, or rejects it with the
         /// retryable code `no_leader`.
-        #[tarpc::service(derive = [Clone, serde::Serialize, serde::Deserialize])]
-        pub trait AdminService {
+        ///
+        /// An operation that an implementation leaves out is rejected with `version_mismatch`.
+        #[allow(async_fn_in_trait, unused_variables)]
+        pub trait AdminService: Sized {
             $(
                 $(#[$doc])*
-                async fn $name($($arg: $type),*) -> Result<$value, Rejection>;
+                async fn $name(self, context: Context, $($arg: $type),*) -> Result<$value, Rejection> {
+                    let message = concat!("this service has no operation `", stringify!($name), "`");
+                    Err(Rejection::new($crate::types::Code::VersionMismatch, message))
+                }
             )*
+
+            /// The serving function for tarpc's `Channel::execute`.
+            fn serve(self) -> generated::ServeAdminService<generated::Adapter<Self>> {
+                generated::AdminService::serve(generated::Adapter(self))
+            }
         }
 
         /// An admin operation without its arguments or result.
@@ -59,6 +113,8 @@ macro_rules! operations {
         }
 
         impl Operation {
+            pub(super) const NAMES: &[&str] = &[$(stringify!($variant)),*];
+
             pub(super) fn kind(self) -> Kind {
                 match self {
                     $(Operation::$variant => Kind::$kind,)*
@@ -95,7 +151,8 @@ macro_rules! operations {
             }
 
             /// The rejection in this response, if the request was rejected.
-            pub(crate) fn rejection(&self) -> Option<&Rejection> {
+            #[doc(hidden)]
+            pub fn rejection(&self) -> Option<&Rejection> {
                 match self {
                     $(AdminServiceResponse::$variant(result) => result.as_ref().err(),)*
                 }

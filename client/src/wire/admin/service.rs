@@ -1,8 +1,8 @@
 //! The table of admin operations: name, arguments, result, retry rule and executing node.
 //!
 //! A new operation needs an entry here, an arm in the server's `AdminHandler::execute`, a method
-//! of `AdminClient`, and an arm in `version.rs`. Operation and argument names are part of the wire
-//! format.
+//! of `AdminClient`, and arms in `version.rs` and the server's `access/need.rs`. Operation and argument
+//! names are part of the wire format.
 
 use futures::future::BoxFuture;
 use tarpc::client::{Config, RpcError};
@@ -10,6 +10,7 @@ use tarpc::context::Context;
 
 use super::bridges::{BridgeChange, BridgeList, BridgeRemoved, BridgeReport};
 use super::clusters::{ClusterChange, ClusterList, ClusterReport};
+use super::connections::{ConnectionList, ConnectionReport};
 use super::dead_letters::{DeadLetterDetail, DeadLetterList, DeadLettersDone};
 use super::events::{EventPage, EventQuery, RetainedEvent};
 use super::explain::ExplainReport;
@@ -22,13 +23,14 @@ use super::qos::{
 use super::repair::{ProxyMoved, PurgeCursor, Purged};
 use super::server::{AdminStream, RequestHandler, mismatched_response};
 use super::transport::client_transport;
+use super::users::{CallerReport, UserChange, UserList, UserReport};
 use super::values::{
     Answer, Audit, BackupBegun, BackupPiece, BackupPlan, ChannelList, ChannelReport, ClusterInfo,
     ClusterStatus, Joined, Member, Members, NodeAudit, NodeReport, Transferred,
 };
 use crate::types::{
-    BridgeSpec, Name, NodeId, Rejection, Seq, SeqRanges, Side, Start, Subscription, TokenDigest,
-    TypePattern,
+    BridgeSpec, Name, NodeId, Rejection, Rights, Seq, SeqRanges, Side, Start, Subscription,
+    TokenDigest, TypePattern,
 };
 
 operations! {
@@ -213,9 +215,56 @@ operations! {
 
     /// Moves a proxy to `start`, by replacing it with one of the same name and settings.
     fn seek(channel: Name, proxy: Name, start: Start) -> Answer<ProxyMoved> = Seek(Change, Leader);
+
+    /// Adds a user whose token has this digest. A repeat with the same digest succeeds.
+    fn add_user(name: Name, rights: Rights, token: TokenDigest) -> Answer<UserReport>
+        = AddUser(Idempotent, Leader);
+
+    /// Changes a user's rights.
+    fn change_user(name: Name, change: UserChange) -> Answer<UserReport>
+        = ChangeUser(Idempotent, Leader);
+
+    /// Gives a user a new token. The old one keeps working for `overlap_ms`. A repeat with the same
+    /// digest changes nothing.
+    fn rotate_user(name: Name, token: TokenDigest, overlap_ms: u64) -> Answer<UserReport>
+        = RotateUser(Idempotent, Leader);
+
+    /// Removes a user, and returns its last report.
+    fn remove_user(name: Name) -> Answer<UserReport> = RemoveUser(Change, Leader);
+
+    /// Lists the users, sorted by name.
+    fn users() -> Answer<UserList> = Users(Read, Leader);
+
+    /// Reports who the caller is and what it may do, as the receiving node sees it.
+    fn whoami() -> CallerReport = Whoami(Read, Receiver);
+
+    /// Lists the clients that are connected to any node.
+    fn connections() -> Answer<ConnectionList> = Connections(Read, Leader);
+
+    /// Lists the clients that the receiving node serves. Never forwarded.
+    fn node_connections() -> Vec<ConnectionReport> = NodeConnections(Read, Receiver);
+
+    /// Closes a client's connection, and returns its last report.
+    fn close_connection(id: String) -> Answer<ConnectionReport> = CloseConnection(Change, Leader);
+
+    /// Closes a connection of the receiving node. Never forwarded.
+    fn close_node_connection(id: String) -> ConnectionReport
+        = CloseNodeConnection(Change, Receiver);
 }
 
 impl AdminServiceRequest {
+    /// Whether this request changes the cluster.
+    #[doc(hidden)]
+    pub fn is_change(&self) -> bool {
+        self.kind().changes()
+    }
+
+    /// The names of all operations, in camel case.
+    #[doc(hidden)]
+    pub fn operation_names() -> &'static [&'static str] {
+        Operation::NAMES
+    }
+
     /// Whether the client may repeat this request.
     pub(crate) fn kind(&self) -> Kind {
         match self {
@@ -240,15 +289,5 @@ impl AdminServiceClient {
     /// the JSON codec are compiled once.
     pub(crate) fn start(stream: Box<dyn AdminStream>) -> AdminServiceClient {
         AdminServiceClient::new(Config::default(), client_transport(stream)).spawn()
-    }
-
-    /// Sends a request of any operation.
-    #[doc(hidden)]
-    pub fn send(
-        &self,
-        context: Context,
-        request: AdminServiceRequest,
-    ) -> BoxFuture<'_, Result<AdminServiceResponse, RpcError>> {
-        Box::pin(self.0.call(context, request))
     }
 }

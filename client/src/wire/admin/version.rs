@@ -3,7 +3,7 @@
 
 use super::{AdminServiceRequest as Request, QosSpec};
 use crate::types::{Code, QosKey, Rejection, Subscription};
-use crate::wire::FILTERS_SINCE;
+use crate::wire::{FILTERS_SINCE, USERS_SINCE};
 
 impl Request {
     /// Refuses this request if `node`, which speaks protocol `version`, cannot understand it.
@@ -32,6 +32,16 @@ impl Request {
             Request::Events { .. } | Request::Event { .. } => Some((FILTERS_SINCE, "`events`")),
             Request::Purge { .. } => Some((FILTERS_SINCE, "`purge`")),
             Request::Seek { .. } => Some((FILTERS_SINCE, "`seek`")),
+            Request::AddUser { .. }
+            | Request::ChangeUser { .. }
+            | Request::RotateUser { .. }
+            | Request::RemoveUser { .. }
+            | Request::Users {}
+            | Request::Whoami {} => Some((USERS_SINCE, "`user`")),
+            Request::Connections {}
+            | Request::NodeConnections {}
+            | Request::CloseConnection { .. }
+            | Request::CloseNodeConnection { .. } => Some((USERS_SINCE, "`connections`")),
             Request::CreateChannel { qos, .. }
             | Request::SetQos { wish: qos, .. }
             | Request::ValidateQos { wish: qos, .. } => spec(qos),

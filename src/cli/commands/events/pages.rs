@@ -2,15 +2,15 @@
 
 use crate::cli::args::Common;
 use crate::cli::commands::receive::say;
+use crate::cli::support::connect::Admin;
 use crate::cli::support::exit::Failure;
 use crate::cli::support::{connect, output};
-use crate::client::AdminClient;
 use crate::types::{FilterErrors, Name, Start};
 use crate::wire::admin::{EventPage, EventQuery, UnreadableEvent};
 
 /// The pages of one query. It covers the events that exist at its first page.
 pub struct Pages {
-    admin: AdminClient,
+    admin: Admin,
     channel: Name,
     /// The query for the next page.
     query: Option<EventQuery>,

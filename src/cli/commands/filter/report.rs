@@ -2,20 +2,21 @@
 
 use serde::Serialize;
 
+use crate::cli::support::connect::Admin;
 use crate::cli::support::exit::Failure;
 use crate::cli::support::output::{self, escape};
-use crate::client::{AdminClient, AdminError};
+use crate::client::AdminError;
 use crate::types::{Code, FilterError, FilterErrors, Name, OnFilterError};
 use crate::wire::admin::{Answer, BridgeFilters, ChannelFilters, ProxyReport};
 
 /// The filters of a channel.
-pub async fn lookup(admin: &AdminClient, channel: &Name) -> Result<ChannelFilters, Failure> {
+pub async fn lookup(admin: &Admin, channel: &Name) -> Result<ChannelFilters, Failure> {
     let filters = if_supported(admin.filters(channel).await)?;
     Ok(filters.unwrap_or_else(|| ChannelFilters::new(channel.clone())))
 }
 
 /// The filters of all bridges.
-pub async fn lookup_bridges(admin: &AdminClient) -> Result<BridgeFilters, Failure> {
+pub async fn lookup_bridges(admin: &Admin) -> Result<BridgeFilters, Failure> {
     Ok(if_supported(admin.bridge_filters().await)?.unwrap_or_default())
 }
 

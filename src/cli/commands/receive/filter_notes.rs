@@ -8,8 +8,8 @@ use tokio::task::JoinHandle;
 use super::notes::{LOOKUP_MAX, say};
 use crate::cli::args::Common;
 use crate::cli::commands::filter::report::{errors_text, on_error_word};
-use crate::cli::support::connect;
-use crate::client::{AdminClient, Settler};
+use crate::cli::support::connect::{self, Admin};
+use crate::client::Settler;
 use crate::types::{FilterErrors, Name};
 use crate::wire::admin::ProxyFilter;
 
@@ -34,7 +34,7 @@ impl EarlierErrors {
     }
 }
 
-async fn proxy_filter(admin: &AdminClient, channel: &Name, name: &Name) -> Option<ProxyFilter> {
+async fn proxy_filter(admin: &Admin, channel: &Name, name: &Name) -> Option<ProxyFilter> {
     let answer = tokio::time::timeout(LOOKUP_MAX, admin.filters(channel)).await.ok()?.ok()?;
     answer.value.proxies.into_iter().find(|proxy| proxy.name == *name)
 }
@@ -44,7 +44,7 @@ enum Counter {
     /// The leader reports to a plain subscriber.
     Plain(Settler),
     Durable {
-        admin: Box<AdminClient>,
+        admin: Box<Admin>,
         channel: Name,
         name: Name,
         earlier: u64,

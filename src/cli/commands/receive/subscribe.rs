@@ -11,7 +11,7 @@ use crate::cli::support::exit::{Exit, Failure};
 use crate::cli::support::interrupt::Shutdown;
 use crate::cli::support::{connect, expression};
 use crate::client::{AdminError, Client, SubscribeOptions};
-use crate::types::{Name, SeqRange, Start};
+use crate::types::{Name, Right, SeqRange, Start};
 
 /// The idle timeout without `--idle-exit`: effectively infinite.
 const NO_IDLE_EXIT: Duration = Duration::from_secs(u32::MAX as u64);
@@ -71,11 +71,19 @@ pub async fn subscribe(common: &Common, flags: &Subscribe) -> Result<Exit, Failu
     let received = run.receive(&mut source, &mut handler, &mut shutdown).await;
     let closed = source.close(common, &handler.unhandled, &mut shutdown).await;
     filter_notes.finish().await;
-    if let (Some(own), Ok(admin)) = (settler.own_proxy(), connect::admin(common)) {
-        // If this fails, the private proxy expires later.
-        let _ = tokio::time::timeout(DETACH_TIMEOUT, admin.remove_proxy(channel, &own)).await;
+    if let Some(own) = settler.own_proxy() {
+        let _ = tokio::time::timeout(DETACH_TIMEOUT, remove_private(common, channel, &own)).await;
     }
     received.and(closed).map(|()| Exit::Ok)
+}
+
+/// Removes the private proxy of an unnamed consumer. If that cannot be done, it expires later.
+async fn remove_private(common: &Common, channel: &Name, proxy: &Name) {
+    if !connect::lacks_right(common, Right::Manage, channel).await
+        && let Ok(admin) = connect::admin(common)
+    {
+        let _ = admin.remove_proxy(channel, proxy).await;
+    }
 }
 
 /// The fixed context of the receive loop.

@@ -15,7 +15,7 @@ use crate::cli::commands::publish::report::Report;
 use crate::cli::support::connect;
 use crate::cli::support::exit::Failure;
 use crate::client::{Client, PublishOptions, Publisher, SubscribeOptions};
-use crate::types::{DedupKey, Event, EventBytes, LaneId, Name, Start, limits};
+use crate::types::{DedupKey, Event, EventBytes, LaneId, Name, Right, Start, limits};
 
 /// Number of the channel's latest events to read first; they usually include some of the lane's.
 const FIRST_WINDOW: u64 = 256;
@@ -104,6 +104,11 @@ impl Published {
         client: &Client,
         channel: &Name,
     ) -> Result<(), Failure> {
+        if connect::lacks_right(common, Right::Consume, channel).await {
+            return Err(
+                anyhow::anyhow!("the check needs the right `consume` on the channel").into()
+            );
+        }
         let report = connect::admin(common)?.channel(channel).await?.value;
         for window in [FIRST_WINDOW, limits::RESUME_CHECK_EVENTS_MAX] {
             let from = (report.last_seq.saturating_sub(window) + 1).max(report.first_retained);

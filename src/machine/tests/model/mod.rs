@@ -1,6 +1,7 @@
 //! A naive reference model of the machine, written without regard to cost.
 
 mod filters;
+mod users;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,7 +15,7 @@ use crate::types::{
     ChannelId, ClusterId, Code, ConsumerIdentity, DedupKey, Delay, EventType, LaneId, Level,
     MemberCluster, Name, Opener, Outcome, PayloadKey, Property, ProxyId, Qos, QosKey, QosSetting,
     Rejection, Route, Seq, SeqRange, SeqRanges, Side, Start, Subscription, Tenure, Timestamp,
-    TokenDigest, TypePattern, TypeRef, limits,
+    TokenDigest, TypePattern, TypeRef, User, limits,
 };
 
 #[derive(Debug, Default)]
@@ -28,6 +29,7 @@ pub struct Model {
     pub lanes: BTreeMap<LaneId, LaneModel>,
     /// Token and cluster of each member cluster.
     pub clusters: BTreeMap<Name, (TokenDigest, Option<ClusterId>)>,
+    pub users: BTreeMap<Name, User>,
 }
 
 #[derive(Debug)]
@@ -151,6 +153,7 @@ pub struct LaneModel {
     pub admin: Name,
     pub qos: Qos,
     pub suspended: bool,
+    pub owner: Option<Name>,
     /// Everybody who opened it, in order.
     openers: Vec<Opener>,
     last_used: Timestamp,
@@ -442,8 +445,20 @@ impl Model {
                 None => Err(refuse(Code::UnknownProxy)),
             },
             Command::OpenLane { channel, target, opener, admin } => {
-                self.open_lane(place.0, *channel, (target, admin.as_ref()), *opener)
+                self.open_lane(place.0, *channel, (target, admin.as_ref()), *opener, None)
             }
+            Command::OpenOwnedLane {
+                channel, target, opener, admin, owner, takes_over, ..
+            } => {
+                let user = Some((owner, *takes_over));
+                self.open_lane(place.0, *channel, (target, admin.as_ref()), *opener, user)
+            }
+            Command::AddUser { name, rights, token } => self.add_user(name, rights, *token),
+            Command::ChangeUser { name, change } => self.change_user(name, change),
+            Command::RotateUser { name, token, overlap_ms } => {
+                self.rotate_user(name, *token, *overlap_ms)
+            }
+            Command::RemoveUser { name } => self.remove_user(name),
             Command::ExpireLanes { lanes } => {
                 let idle = limits::LANE_IDLE_MS * 1000;
                 let now = self.stamp.0;
@@ -488,6 +503,9 @@ impl Model {
             Command::AddCluster(MemberCluster { name, token, cluster, .. }) => {
                 if self.clusters.iter().any(|(known, (of, _))| known == name || of == token) {
                     return Err(refuse(Code::ClusterExists));
+                }
+                if self.user_by_token(token).is_some() {
+                    return Err(refuse(Code::BadRequest));
                 }
                 self.clusters.insert(name.clone(), (*token, *cluster));
                 Ok(Reply::Done)
@@ -856,6 +874,7 @@ impl Model {
         channel: ChannelId,
         (target, admin): (&LaneTarget, Option<&Name>),
         opener: Opener,
+        user: Option<(&Name, bool)>,
     ) -> Answer {
         if self.channel(channel)?.is_dead_letters() {
             return Err(refuse(Code::NotAllowed));
@@ -875,6 +894,9 @@ impl Model {
         });
         let (id, lane) = match (found, target) {
             (Some((id, lane)), _) => {
+                if matches!(user, Some((user, false)) if lane.owner.as_ref() != Some(user)) {
+                    return Err(refuse(name.map_or(Code::UnknownLane, |_| Code::NotAllowed)));
+                }
                 if admin.is_some_and(|admin| *admin != lane.admin) {
                     return Err(refuse(Code::LaneExists));
                 }
@@ -909,6 +931,7 @@ impl Model {
                     admin,
                     qos: Qos::default(),
                     suspended: false,
+                    owner: None,
                     openers: Vec::new(),
                     last_used: stamp,
                     next: 1,
@@ -918,6 +941,7 @@ impl Model {
             }
         };
         lane.openers.push(opener);
+        lane.owner = user.map(|(user, _)| user.clone()).or(lane.owner.take());
         let (epoch, held_since) = (lane.epoch(), lane.held_since());
         Ok(Reply::LaneOpened { lane: id, epoch, held_since, last_sequence: lane.next - 1 })
     }

@@ -1,4 +1,4 @@
-//! The result of `bench filters`. Its JSON is a stable interface.
+//! The result of a benchmark of ratios. Its JSON is a stable interface.
 
 use serde::Serialize;
 

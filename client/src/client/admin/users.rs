@@ -1,0 +1,115 @@
+//! The admin client's operations on users.
+
+use std::fs::File;
+use std::io::Read;
+use std::time::Duration;
+
+use super::call::request;
+use super::{AdminClient, AdminError};
+use crate::transport::Net;
+use crate::types::{Code, Name, Rejection, Rights, TokenDigest, debug_without_token};
+use crate::wire::admin::{Answer, CallerReport, UserChange, UserList, UserReport};
+
+/// The operating system's source of random bytes.
+const RANDOM_SOURCE: &str = "/dev/urandom";
+
+/// A user's new token. The cluster has only its digest, so it cannot be shown again.
+#[derive(Clone)]
+#[non_exhaustive]
+pub struct IssuedToken {
+    /// The token, for the user's clients.
+    pub token: String,
+    /// The user after the change.
+    pub user: Answer<UserReport>,
+}
+
+debug_without_token!(IssuedToken { user });
+
+impl<N: Net> AdminClient<N> {
+    /// Lists the users, sorted by name.
+    pub async fn users(&self) -> Result<Answer<UserList>, AdminError> {
+        request!(self, Users {})
+    }
+
+    /// Reports who this client is and what it may do, as the connected node sees it.
+    pub async fn whoami(&self) -> Result<CallerReport, AdminError> {
+        request!(self, Whoami {})
+    }
+
+    /// Adds a user with a new random token. Only the token's digest is sent. If the result is
+    /// [`AdminError::Unknown`] and the user exists, [`Self::rotate_user`] gives it a known token.
+    pub async fn add_user(&self, name: &Name, rights: &Rights) -> Result<IssuedToken, AdminError> {
+        let (token, digest) = new_token()?;
+        Ok(IssuedToken { token, user: self.add_user_with_digest(name, rights, digest).await? })
+    }
+
+    /// Adds a user whose token the caller has made with [`TokenDigest::of_new_user`]. A repeat with
+    /// the same digest succeeds and changes nothing.
+    pub async fn add_user_with_digest(
+        &self,
+        name: &Name,
+        rights: &Rights,
+        token: TokenDigest,
+    ) -> Result<Answer<UserReport>, AdminError> {
+        request!(self, AddUser { name: name.clone(), rights: rights.clone(), token })
+    }
+
+    /// Changes a user's rights. If they become narrower, the user's connections are closed.
+    pub async fn change_user(
+        &self,
+        name: &Name,
+        change: &UserChange,
+    ) -> Result<Answer<UserReport>, AdminError> {
+        request!(self, ChangeUser { name: name.clone(), change: change.clone() })
+    }
+
+    /// Gives a user a new random token. Its current token keeps working for `overlap`, and the one
+    /// before that stops at once.
+    pub async fn rotate_user(
+        &self,
+        name: &Name,
+        overlap: Duration,
+    ) -> Result<IssuedToken, AdminError> {
+        let (token, digest) = new_token()?;
+        Ok(IssuedToken { token, user: self.rotate_user_with_digest(name, overlap, digest).await? })
+    }
+
+    /// Like [`Self::rotate_user`], with a token that the caller has made with
+    /// [`TokenDigest::of_new_user`]. A repeat with the same digest succeeds and changes nothing.
+    pub async fn rotate_user_with_digest(
+        &self,
+        name: &Name,
+        overlap: Duration,
+        token: TokenDigest,
+    ) -> Result<Answer<UserReport>, AdminError> {
+        let overlap_ms = u64::try_from(overlap.as_millis()).unwrap_or(u64::MAX);
+        request!(self, RotateUser { name: name.clone(), token, overlap_ms })
+    }
+
+    /// Removes a user, which revokes its tokens, and returns its last report.
+    pub async fn remove_user(&self, name: &Name) -> Result<Answer<UserReport>, AdminError> {
+        request!(self, RemoveUser { name: name.clone() })
+    }
+}
+
+fn new_token() -> Result<(String, TokenDigest), AdminError> {
+    let mut random = [0; 32];
+    let read = File::open(RANDOM_SOURCE).and_then(|mut source| source.read_exact(&mut random));
+    read.map(|()| TokenDigest::of_new_user(random)).map_err(|error| {
+        let message = format!("no token was made, because {RANDOM_SOURCE} cannot be read: {error}");
+        let rejection = Rejection::new(Code::BadRequest, message);
+        AdminError::Refused(rejection.hint("make that device available to this program"))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_token_is_new_and_matches_its_digest() {
+        let [(first, digest), (second, _)] = [(); 2].map(|()| new_token().unwrap());
+        assert_ne!(first, second);
+        assert_eq!((TokenDigest::of_user(&first), first.len()), (Some(digest), 68));
+    }
+}

@@ -1,0 +1,154 @@
+//! [`Network`], which dials an address as its scheme says.
+
+use std::fmt::Debug;
+use std::future::Future;
+use std::io;
+use std::pin::Pin;
+use std::sync::Arc;
+
+use tokio::net::TcpListener;
+
+#[cfg(feature = "tls")]
+use super::tls::{Connector, Trust};
+use super::tls_error::Cause;
+use super::{Listener, Net, Stream, TcpNet, TlsError};
+use crate::types::parse::{self, Scheme};
+
+/// The port of an address that has a scheme and names no port.
+const CLIENT_PORT: u16 = 7400;
+
+/// The future of [`Dialer::dial`].
+pub type Dialing<'a> = Pin<Box<dyn Future<Output = io::Result<Stream>> + Send + 'a>>;
+
+/// Decides how a [`Network`] reaches an address.
+pub trait Dialer: Debug + Send + Sync + 'static {
+    /// Connects to `addr`, which may have a scheme. The error message includes the address.
+    fn dial<'a>(&'a self, addr: &'a str) -> Dialing<'a>;
+}
+
+/// The [`Net`] that dials `tls://HOST[:PORT]` with TLS and `tcp://HOST[:PORT]` without.
+///
+/// By default an address without a scheme is plain, and a server's certificate must come from one
+/// of the system's CAs. It must always name the host that was dialled. A failure of TLS is an I/O
+/// error that contains a [`TlsError`].
+#[derive(Debug, Clone)]
+pub struct Network {
+    dialer: Arc<dyn Dialer>,
+}
+
+impl Network {
+    /// Trusts only the certificates in a PEM file: CAs, or the server's own certificate. An address
+    /// without a scheme is then dialled with TLS.
+    #[cfg(feature = "tls")]
+    pub fn with_ca_file(path: impl AsRef<std::path::Path>) -> Result<Network, TlsError> {
+        let pem = super::tls::Pem::read("the CA file", path.as_ref())?;
+        Ok(Network::trusting(Trust::of(&pem)?))
+    }
+
+    /// Like [`Network::with_ca_file`], with the contents of the file.
+    #[cfg(feature = "tls")]
+    pub fn with_ca_pem(pem: &[u8]) -> Result<Network, TlsError> {
+        let pem = super::tls::Pem::parse("the given CA text".into(), pem)?;
+        Ok(Network::trusting(Trust::of(&pem)?))
+    }
+
+    #[cfg(feature = "tls")]
+    fn trusting(trust: Trust) -> Network {
+        let connector = Connector::new(trust, CA_ADVICE);
+        Network::with_dialer(Arc::new(ByScheme { default: Scheme::Tls, connector }))
+    }
+
+    /// Leaves every dial to `dialer`.
+    pub fn with_dialer(dialer: Arc<dyn Dialer>) -> Network {
+        Network { dialer }
+    }
+}
+
+#[cfg(feature = "tls")]
+const CA_ADVICE: &str = "name the certificate of the CA that issued it with --ca-file (in a \
+                         program: Network::with_ca_file)";
+
+impl Default for Network {
+    fn default() -> Network {
+        Network::with_dialer(Arc::new(ByScheme {
+            default: Scheme::Tcp,
+            #[cfg(feature = "tls")]
+            connector: Connector::new(Trust::system(), CA_ADVICE),
+        }))
+    }
+}
+
+impl Net for Network {
+    type Stream = Stream;
+    type Listener = PlainListener;
+
+    async fn dial(&self, addr: &str) -> io::Result<Stream> {
+        self.dialer.dial(addr).await
+    }
+
+    async fn listen(&self, addr: &str) -> io::Result<PlainListener> {
+        TcpNet.listen(addr).await.map(PlainListener)
+    }
+}
+
+/// The listening end of a [`Network`]. It accepts plain TCP.
+#[derive(Debug)]
+pub struct PlainListener(TcpListener);
+
+impl Listener for PlainListener {
+    type Stream = Stream;
+
+    async fn accept(&mut self) -> io::Result<(Stream, String)> {
+        let (tcp, from) = Listener::accept(&mut self.0).await?;
+        Ok((tcp.into(), from))
+    }
+
+    fn local_addr(&self) -> String {
+        Listener::local_addr(&self.0)
+    }
+}
+
+/// Splits an address that is about to be dialled into its scheme and `HOST:PORT`.
+#[doc(hidden)]
+pub fn destination(addr: &str) -> Result<(Option<Scheme>, String), TlsError> {
+    let split = parse::scheme(addr).and_then(|(scheme, rest)| match scheme {
+        Some(_) => Ok((scheme, parse::address(rest, CLIENT_PORT)?)),
+        None => Ok((None, rest.to_string())),
+    });
+    let hint = "correct the list of servers";
+    split.map_err(|error| TlsError::new(error.to_string(), hint).caused_by(Cause::Address))
+}
+
+#[derive(Debug)]
+struct ByScheme {
+    /// The scheme of an address that has none.
+    default: Scheme,
+    #[cfg(feature = "tls")]
+    connector: Connector,
+}
+
+impl ByScheme {
+    #[cfg(feature = "tls")]
+    async fn dial_tls(&self, addr: &str) -> io::Result<Stream> {
+        self.connector.connect(addr).await
+    }
+
+    #[cfg(not(feature = "tls"))]
+    async fn dial_tls(&self, addr: &str) -> io::Result<Stream> {
+        let message = format!("cannot connect to tls://{addr}: this program was built without TLS");
+        let hint = "enable the feature `tls` of aqueduct-client";
+        Err(TlsError::new(message, hint).caused_by(Cause::Address).into())
+    }
+}
+
+impl Dialer for ByScheme {
+    fn dial<'a>(&'a self, addr: &'a str) -> Dialing<'a> {
+        Box::pin(async move {
+            let (scheme, addr) = destination(addr)?;
+            match scheme.unwrap_or(self.default) {
+                Scheme::Tcp => TcpNet.dial(&addr).await.map(Stream::from),
+                Scheme::Tls => self.dial_tls(&addr).await,
+            }
+        })
+    }
+}

@@ -1,0 +1,222 @@
+//! [`Trust`]: the certificates that the other side's certificate is verified against.
+
+use std::fmt;
+use std::sync::{Arc, OnceLock};
+
+use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
+use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
+use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls::server::ParsedCertificate;
+use rustls::{CertificateError, DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
+
+use super::{Certificate, Pem, date, provider};
+use crate::transport::TlsError;
+
+/// The most names of a certificate that an error lists.
+const NAMES_SHOWN: usize = 8;
+
+/// The system's CAs. `SSL_CERT_FILE` and `SSL_CERT_DIR` replace them.
+static SYSTEM: OnceLock<RootCertStore> = OnceLock::new();
+
+/// Trusted certificates. A certificate is accepted if it chains to one of them, or is one of them:
+/// openssl marks a self-signed certificate as a CA, which no chain may end in.
+#[derive(Clone)]
+pub struct Trust {
+    /// Names the certificates in errors.
+    source: String,
+    listed: Vec<CertificateDer<'static>>,
+    roots: Arc<RootCertStore>,
+    with_system: bool,
+    algorithms: WebPkiSupportedAlgorithms,
+}
+
+impl Trust {
+    /// Trusts the system's CAs, which are loaded at the first connection.
+    pub fn system() -> Trust {
+        Trust { with_system: true, ..Trust::listing("the system".into(), Vec::new()) }
+    }
+
+    /// Trusts the certificates of a file.
+    pub fn of(pem: &Pem) -> Result<Trust, TlsError> {
+        let trust = Trust::listing(pem.source().into(), pem.certificates()?);
+        if trust.roots.is_empty() {
+            return Err(pem.error("holds no valid certificate", "name the CA's certificate"));
+        }
+        Ok(trust)
+    }
+
+    /// Trusts the given certificates, which errors call `source`.
+    pub fn listing(source: String, listed: Vec<CertificateDer<'static>>) -> Trust {
+        let mut roots = RootCertStore::empty();
+        roots.add_parsable_certificates(listed.iter().cloned());
+        let algorithms = provider().signature_verification_algorithms;
+        Trust { source, listed, roots: Arc::new(roots), with_system: false, algorithms }
+    }
+
+    /// Trusts the system's CAs too.
+    pub fn and_system(self) -> Trust {
+        Trust { source: format!("{} or the system", self.source), with_system: true, ..self }
+    }
+
+    /// The listed certificates as roots, without the system's.
+    pub fn roots(&self) -> Arc<RootCertStore> {
+        self.roots.clone()
+    }
+
+    /// Loads the system's CAs if they are needed, off the runtime's threads.
+    pub(super) async fn load(&self) {
+        if self.with_system && SYSTEM.get().is_none() {
+            // If this fails, verification loads them.
+            let _ = tokio::task::spawn_blocking(system_roots).await;
+        }
+    }
+
+    /// Decides what no chain can: a listed certificate is accepted while it is valid, and another
+    /// self-signed one is unknown. `None` leaves the decision to the chain.
+    pub fn verify_alone(
+        &self,
+        der: &CertificateDer<'_>,
+        now: UnixTime,
+    ) -> Option<Result<(), Error>> {
+        let Certificate { not_before, not_after, issuer, subject, is_ca, .. } =
+            Certificate::parse(der)?;
+        if !self.listed.contains(der) {
+            return (is_ca && issuer == subject)
+                .then(|| Err(CertificateError::UnknownIssuer.into()));
+        }
+        let at = |seconds| UnixTime::since_unix_epoch(std::time::Duration::from_secs(seconds));
+        let (not_before, not_after) = (at(not_before), at(not_after));
+        Some(if now < not_before {
+            Err(CertificateError::NotValidYetContext { time: now, not_before }.into())
+        } else if now > not_after {
+            Err(CertificateError::ExpiredContext { time: now, not_after }.into())
+        } else {
+            Ok(())
+        })
+    }
+
+    /// Verifies a server's certificate, except for its name.
+    pub fn verify_chain(
+        &self,
+        der: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        now: UnixTime,
+    ) -> Result<(), Error> {
+        if let Some(verdict) = self.verify_alone(der, now) {
+            return verdict;
+        }
+        let (parsed, all) = (ParsedCertificate::try_from(der)?, self.algorithms.all);
+        let against = |roots| {
+            verify_server_cert_signed_by_trust_anchor(&parsed, roots, intermediates, now, all)
+        };
+        match against(&self.roots) {
+            Err(Error::InvalidCertificate(CertificateError::UnknownIssuer)) if self.with_system => {
+                against(system_roots())
+            }
+            verdict => verdict,
+        }
+    }
+}
+
+fn system_roots() -> &'static RootCertStore {
+    SYSTEM.get_or_init(|| {
+        let mut roots = RootCertStore::empty();
+        roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
+        roots
+    })
+}
+
+impl fmt::Debug for Trust {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Trust").field(&self.source).finish()
+    }
+}
+
+impl ServerCertVerifier for Trust {
+    fn verify_server_cert(
+        &self,
+        der: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        name: &ServerName<'_>,
+        _ocsp: &[u8],
+        now: UnixTime,
+    ) -> Result<ServerCertVerified, Error> {
+        self.verify_chain(der, intermediates, now)?;
+        verify_server_name(&ParsedCertificate::try_from(der)?, name).map_err(|_| {
+            let presented = Certificate::parse(der).map(|read| read.names).unwrap_or_default();
+            CertificateError::NotValidForNameContext { expected: name.to_owned(), presented }
+        })?;
+        Ok(ServerCertVerified::assertion())
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        der: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        verify_tls12_signature(message, der, signed, &self.algorithms)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        der: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        verify_tls13_signature(message, der, signed, &self.algorithms)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.algorithms.supported_schemes()
+    }
+}
+
+/// Explains why `trust` refused the certificate called `whose`. `ca_advice` is the hint for an
+/// unknown CA.
+pub fn describe(error: &CertificateError, whose: &str, trust: &Trust, ca_advice: &str) -> TlsError {
+    use CertificateError as E;
+    let (problem, hint) = match error {
+        // A CA of the same name with another key gives a bad signature.
+        E::UnknownIssuer | E::BadSignature => {
+            (format!("is not issued by a CA that {} has", trust.source), ca_advice)
+        }
+        E::ExpiredContext { not_after, .. } => (
+            format!("expired at {}", date(not_after.as_secs())),
+            "renew it and send its node SIGHUP, or correct this machine's clock",
+        ),
+        E::NotValidYetContext { not_before, .. } => (
+            format!("is not valid before {}", date(not_before.as_secs())),
+            "check the clocks of this machine and of the one that issued it",
+        ),
+        E::NotValidForNameContext { expected, presented } => (
+            format!("is not valid for {}: it names {}", expected.to_str(), listed(presented)),
+            "connect by a name that it has, or issue one with this name (`aqueduct cert init DIR \
+             --host NAME`)",
+        ),
+        E::InvalidPurposeContext { required: rustls::ExtendedKeyPurpose::ClientAuth, .. } => (
+            "lacks the extended key usage clientAuth, which nodes need to connect to each other"
+                .into(),
+            "issue it with serverAuth and clientAuth, or set tls_peer_cert_file and \
+             tls_peer_key_file to a certificate that has both",
+        ),
+        E::InvalidPurposeContext { .. } => {
+            ("lacks the extended key usage serverAuth".into(), "issue it with serverAuth")
+        }
+        other => (
+            format!("is not accepted: {other}"),
+            "issue an X.509 v3 certificate that is not a CA's, signed with SHA-256 or better, as \
+             `aqueduct cert init` does",
+        ),
+    };
+    TlsError::new(format!("{whose} {problem}"), hint)
+}
+
+fn listed(names: &[String]) -> String {
+    match names.len() {
+        0 => "no host (it has no subjectAltName)".into(),
+        1..=NAMES_SHOWN => names.join(", "),
+        all => format!("{} and {} more", names[..NAMES_SHOWN].join(", "), all - NAMES_SHOWN),
+    }
+}

@@ -1,0 +1,190 @@
+//! Users: named principals with a token and rights of their own.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+use sha2::{Digest, Sha256};
+
+use super::{ChannelSet, Name, Timestamp, TokenDigest, limits};
+
+/// A right on a channel. No right implies another.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum Right {
+    /// Publishing events.
+    Publish,
+    /// Receiving, reading and settling events.
+    Consume,
+    /// Creating, changing and removing the channel, its admins and its proxies.
+    Manage,
+}
+
+impl Right {
+    /// All rights.
+    pub const ALL: &[Right] = &[Right::Publish, Right::Consume, Right::Manage];
+}
+
+impl fmt::Display for Right {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(match self {
+            Right::Publish => "publish",
+            Right::Consume => "consume",
+            Right::Manage => "manage",
+        })
+    }
+}
+
+/// A user's role in the cluster as a whole.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum UserRole {
+    /// Reads the state of the cluster and of all channels, but no events.
+    Monitor,
+    /// Does everything.
+    Operator,
+}
+
+impl fmt::Display for UserRole {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(match self {
+            UserRole::Monitor => "monitor",
+            UserRole::Operator => "operator",
+        })
+    }
+}
+
+/// What a user may do. The default allows nothing.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct Rights {
+    /// The channels with [`Right::Publish`].
+    pub publish: ChannelSet,
+    /// The channels with [`Right::Consume`].
+    pub consume: ChannelSet,
+    /// The channels with [`Right::Manage`].
+    pub manage: ChannelSet,
+    /// The role, if any.
+    pub role: Option<UserRole>,
+    /// The limit on the user's connections to one node. `None`: half of those that the node takes.
+    pub max_connections: Option<u32>,
+}
+
+impl Rights {
+    /// The channels on which this right is granted by pattern.
+    pub fn channels(&self, right: Right) -> &ChannelSet {
+        match right {
+            Right::Publish => &self.publish,
+            Right::Consume => &self.consume,
+            Right::Manage => &self.manage,
+        }
+    }
+
+    /// Whether these rights include `right` on a channel. A right on a channel covers its dead
+    /// letters.
+    pub fn allow(&self, right: Right, channel: &Name) -> bool {
+        let channels = self.channels(right);
+        let granted = match channel.as_str().strip_suffix(limits::DEAD_LETTER_SUFFIX) {
+            // `shop.*` is not meant to match the dead letters of `shop`.
+            Some(origin) => {
+                Name::new(origin).is_ok_and(|origin| channels.has(&origin))
+                    || channels.dead_letter_patterns().has(channel)
+            }
+            None => channels.has(channel),
+        };
+        granted || self.role == Some(UserRole::Operator)
+    }
+
+    /// Whether these rights keep every pattern and the role of `other`.
+    pub fn include(&self, other: &Rights) -> bool {
+        let keeps = |right: &Right| self.channels(*right).includes(other.channels(*right));
+        let keeps_role = other.role.is_none() || other.role == self.role;
+        self.role == Some(UserRole::Operator) || (keeps_role && Right::ALL.iter().all(keeps))
+    }
+}
+
+/// A user as the cluster stores it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct User {
+    /// The user's name.
+    pub name: Name,
+    /// What the user may do.
+    pub rights: Rights,
+    /// The digest of the user's token.
+    pub token: TokenDigest,
+    /// After a rotation: the digest of the previous token, and the time at which it stops working.
+    pub previous: Option<(TokenDigest, Timestamp)>,
+}
+
+impl User {
+    /// The name of the built-in user that the nodes' client token stands for.
+    pub const ROOT: &str = "root";
+
+    /// Creates a user with one token.
+    pub fn new(name: Name, rights: Rights, token: TokenDigest) -> User {
+        User { name, rights, token, previous: None }
+    }
+
+    /// The id that stands for one of this user's clients. No other user can choose an id that gives
+    /// the same.
+    #[doc(hidden)]
+    pub fn scoped_client(&self, client: u64) -> u64 {
+        let digest =
+            Sha256::new().chain_update(client.to_le_bytes()).chain_update(self.name.as_str());
+        digest.finalize().iter().take(8).fold(0, |id, byte| id << 8 | u64::from(*byte))
+    }
+
+    /// Whether this token is the user's at the time `now`.
+    pub fn has_token(&self, token: &TokenDigest, now: Timestamp) -> bool {
+        self.token == *token
+            || self.previous.is_some_and(|(old, until)| old == *token && now < until)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn rights(consume: &str, role: Option<UserRole>) -> Rights {
+        Rights { consume: consume.parse().unwrap(), role, ..Rights::default() }
+    }
+
+    #[test]
+    fn a_right_covers_its_patterns_and_their_dead_letters() {
+        for (pattern, channel, allowed) in [
+            ("orders", "orders", true),
+            ("orders", "orders.dead", true),
+            ("orders", "orders2", false),
+            ("shop.*", "shop.eu", true),
+            ("shop.*", "shop.eu.dead", true),
+            ("shop.*", "shop.dead", false),
+            ("*.dead", "orders.dead", true),
+            ("*.dead", "orders", false),
+            ("", "orders", false),
+        ] {
+            let (rights, channel) = (rights(pattern, None), Name::new(channel).unwrap());
+            assert_eq!(rights.allow(Right::Consume, &channel), allowed, "{pattern} {channel}");
+            assert!(
+                !rights.allow(Right::Publish, &channel) && !rights.allow(Right::Manage, &channel)
+            );
+        }
+    }
+
+    #[test]
+    fn rights_are_narrowed_when_a_pattern_or_the_role_goes() {
+        let (monitor, operator) = (Some(UserRole::Monitor), Some(UserRole::Operator));
+        for (new, old, includes) in [
+            (rights("a,b", None), rights("a", None), true),
+            (rights("a", None), rights("a,b", None), false),
+            (rights("a", monitor), rights("a", None), true),
+            (rights("a", None), rights("a", monitor), false),
+            (rights("", operator), rights("a", monitor), true),
+            (rights("*", monitor), rights("", operator), false),
+        ] {
+            assert_eq!(new.include(&old), includes, "{new:?} {old:?}");
+        }
+    }
+}

@@ -1,0 +1,137 @@
+//! Admin values that describe users. None of them contains a token or a token's digest.
+
+use serde::{Deserialize, Deserializer, Serialize};
+
+use crate::types::{ChannelSet, Name, Rights, Timestamp, User, UserRole};
+
+/// A user and its rights.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct UserReport {
+    /// The user's name.
+    pub name: Name,
+    /// What the user may do.
+    pub rights: Rights,
+    /// While the token before the last rotation still works: the time at which it stops, in
+    /// milliseconds since the Unix epoch.
+    pub previous_token_until_ms: Option<u64>,
+}
+
+impl UserReport {
+    /// Describes a user at the time `now`.
+    pub fn new(user: &User, now: Timestamp) -> UserReport {
+        let until = user.previous.map(|(_, until)| until).filter(|until| now < *until);
+        UserReport {
+            name: user.name.clone(),
+            rights: user.rights.clone(),
+            previous_token_until_ms: until.map(|until| until.millis_since(Timestamp(0))),
+        }
+    }
+}
+
+/// All users, sorted by name. The built-in user `root` is not among them.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct UserList {
+    /// The users.
+    pub users: Vec<UserReport>,
+}
+
+impl UserList {
+    /// Creates a list of these users.
+    pub fn new(users: Vec<UserReport>) -> UserList {
+        UserList { users }
+    }
+}
+
+/// A change to a user's [`Rights`], which takes effect as a whole or not at all. A field that is
+/// `None` leaves its part unchanged, so the default changes nothing.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct UserChange {
+    /// Replaces the patterns of the right `publish`. The empty set clears them.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub publish: Option<ChannelSet>,
+    /// The same for `consume`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub consume: Option<ChannelSet>,
+    /// The same for `manage`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub manage: Option<ChannelSet>,
+    /// Replaces the role. `Some(None)` clears it.
+    #[serde(skip_serializing_if = "Option::is_none", deserialize_with = "present")]
+    pub role: Option<Option<UserRole>>,
+    /// Replaces the limit on connections. `Some(None)` returns to the default.
+    #[serde(skip_serializing_if = "Option::is_none", deserialize_with = "present")]
+    pub max_connections: Option<Option<u32>>,
+}
+
+/// Reads a field that is present as `Some`, even if it is `null`.
+fn present<'de, D, T>(deserializer: D) -> Result<Option<T>, D::Error>
+where
+    D: Deserializer<'de>,
+    T: Deserialize<'de>,
+{
+    T::deserialize(deserializer).map(Some)
+}
+
+/// Who a caller is and what it may do.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct CallerReport {
+    /// The name under which the caller appears in listings and logs.
+    pub name: String,
+    /// `root`, `user`, `cluster` or `node`.
+    pub kind: String,
+    /// What the caller may do.
+    pub rights: Rights,
+}
+
+impl CallerReport {
+    /// Creates a report.
+    pub fn new(name: String, kind: String, rights: Rights) -> CallerReport {
+        CallerReport { name, kind, rights }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::types::TokenDigest;
+
+    #[test]
+    fn a_change_tells_left_from_cleared_in_json() {
+        let unchanged = UserChange::default;
+        for (change, json) in [
+            (unchanged(), "{}"),
+            (UserChange { role: Some(None), ..unchanged() }, r#"{"role":null}"#),
+            (
+                UserChange { role: Some(Some(UserRole::Monitor)), ..unchanged() },
+                r#"{"role":"monitor"}"#,
+            ),
+            (
+                UserChange { max_connections: Some(None), ..unchanged() },
+                r#"{"max_connections":null}"#,
+            ),
+            (UserChange { manage: Some(ChannelSet::default()), ..unchanged() }, r#"{"manage":[]}"#),
+        ] {
+            assert_eq!(serde_json::to_string(&change).unwrap(), json);
+            assert_eq!(serde_json::from_str::<UserChange>(json).unwrap(), change);
+        }
+    }
+
+    #[test]
+    fn a_report_has_the_end_of_an_overlap_but_no_digest() {
+        let [old, new] = [1, 2].map(|byte| TokenDigest::of_new_user([byte; 32]).1);
+        let mut user = User::new(Name::new("shop").unwrap(), Rights::default(), new);
+        user.previous = Some((old, Timestamp(5_000)));
+        let [during, after] = [4_999, 5_000].map(|now| UserReport::new(&user, Timestamp(now)));
+        assert_eq!(
+            (during.previous_token_until_ms, after.previous_token_until_ms),
+            (Some(5), None)
+        );
+        let shown = format!("{during:?} {}", serde_json::to_string(&during).unwrap());
+        assert!(!shown.contains(&old.to_string()) && !shown.contains(&new.to_string()), "{shown}");
+    }
+}

@@ -1,0 +1,91 @@
+//! The registry's limits and reviews, and what the log shows of a request. The decisions are tested
+//! on a real cluster, in `tests/cluster`.
+
+use std::sync::Arc;
+
+use futures::FutureExt;
+
+use super::*;
+use crate::types::{BridgeSpec, Code, Name, Rights, TokenDigest, User};
+use crate::wire::admin::{AdminServiceRequest as Request, Target};
+
+fn name(text: &str) -> Name {
+    Name::new(text).unwrap()
+}
+
+fn token(user: &str) -> TokenDigest {
+    TokenDigest::of_new_user([user.len() as u8; 32]).1
+}
+
+fn user(user: &str, consume: &str, max_connections: Option<u32>) -> Principal {
+    let mut rights = Rights::default();
+    (rights.consume, rights.max_connections) = (consume.parse().unwrap(), max_connections);
+    Principal::User(Arc::new(User::new(name(user), rights, token(user))))
+}
+
+fn client(principal: Principal) -> Client {
+    let token = (principal != Principal::Root).then(|| token(principal.name().as_str()));
+    let (name, addr, adapter) = ("test".into(), "here".into(), "tcp".into());
+    Client { principal, token, name, addr, adapter, via: None }
+}
+
+#[test]
+fn a_user_gets_its_own_limit_or_half_of_the_node() {
+    for (principal, most) in
+        [(user("a", "", Some(2)), 2), (user("a", "", None), 5), (Principal::Root, 10)]
+    {
+        let connections = Connections::default();
+        let open =
+            |principal: &Principal| connections.register(client(principal.clone()), Kind::Data, 10);
+        let mut held: Vec<_> = (0..10).map_while(|_| open(&principal).ok()).collect();
+        assert_eq!(held.len(), most, "{principal}");
+        assert!(open(&user("other", "", None)).is_ok());
+        held.pop();
+        assert!(open(&principal).is_ok(), "a closed connection frees its place");
+    }
+}
+
+#[test]
+fn a_review_closes_what_has_lost_a_right_or_its_token() {
+    let (one, two) = (Some(user("a", "x", None)), Some(user("a", "x,y", None)));
+    for (kind, reviews, closed) in [
+        (Kind::Data, vec![one.clone()], None),
+        (Kind::Data, vec![two.clone()], None),
+        (Kind::Data, vec![Some(user("a", "y", None))], Some(Code::NotAllowed)),
+        (Kind::Data, vec![two.clone(), one.clone()], Some(Code::NotAllowed)),
+        (Kind::Data, vec![None], Some(Code::Unauthorized)),
+        (Kind::Admin, vec![Some(user("a", "y", None))], None),
+        (Kind::Admin, vec![None], Some(Code::Unauthorized)),
+    ] {
+        let connections = Connections::default();
+        let open = connections.register(client(user("a", "x", None)), kind, 10).unwrap();
+        let root = connections.register(client(Principal::Root), kind, 10).unwrap();
+        for now in &reviews {
+            connections.review(&|_| now.clone());
+        }
+        let reason = open.closed().now_or_never().map(|reason| reason.code);
+        assert_eq!(reason, closed, "{kind:?} {reviews:?}");
+        assert_eq!(root.closed().now_or_never(), None);
+    }
+}
+
+#[test]
+fn the_log_shows_names_and_no_secret() {
+    let wish = BridgeSpec { token: "secret".into(), ..BridgeSpec::default() };
+    let target = Target::Proxy { channel: name("orders"), proxy: name("billing") };
+    for (request, shown) in [
+        (Request::DefineBridge { name: name("hq"), wish }, "DefineBridge name=hq"),
+        (
+            Request::RotateUser { name: name("a"), token: token("a"), overlap_ms: 5 },
+            "RotateUser name=a overlap_ms=5",
+        ),
+        (Request::Leave {}, "Leave"),
+    ] {
+        assert_eq!(summary(&request), shown);
+    }
+    let text = summary(&Request::Suspend { target, suspended: true });
+    assert!(
+        ["orders", "billing", "suspended=true"].iter().all(|part| text.contains(part)),
+        "{text}"
+    );
+}

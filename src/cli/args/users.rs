@@ -1,0 +1,175 @@
+//! Arguments of `user`, `connections` and `cert`.
+
+use std::path::PathBuf;
+
+use clap::{Args, Subcommand, ValueEnum};
+
+use crate::cli::support::values::{item, seconds};
+use crate::tls::CERTIFICATE_DAYS_MAX;
+use crate::types::parse::spells;
+use crate::types::{ChannelSet, Name};
+
+#[derive(Debug, Subcommand)]
+pub enum User {
+    /// Add a user and print its token, which is shown only once
+    #[command(after_help = "Examples:
+  aqueduct user add shop --publish orders --token-out shop.token
+  aqueduct user add billing --consume 'orders,eu-*' --manage 'billing-*'
+  aqueduct user add grafana --role monitor
+
+A user may do only what is granted here. Quote a pattern with `*`, or the shell expands it. Clients \
+present the token with --token-file.")]
+    Add {
+        /// Name of the user: letters, digits, `.`, `_` and `-`.
+        name: Name,
+        #[command(flatten)]
+        rights: UserRights,
+        /// Write the token to this new file, which only you can read, instead of printing it.
+        #[arg(long, value_name = "FILE")]
+        token_out: Option<PathBuf>,
+    },
+    /// Change a user's rights; its token stays valid
+    #[command(after_help = "Examples:
+  aqueduct user set shop --publish orders,returns
+  aqueduct user set billing --manage none --role none
+
+Each flag replaces what the user had of that kind; the rest stays. Taking a right away closes the \
+user's connections within a second.")]
+    Set {
+        /// Name of the user.
+        name: Name,
+        #[command(flatten)]
+        rights: UserRights,
+    },
+    /// List users and their rights (the default)
+    Ls,
+    /// Show one user
+    Show {
+        /// Name of the user.
+        name: Name,
+    },
+    /// Give a user a new token and print it; the old one works for a while longer
+    #[command(after_help = "Examples:
+  aqueduct user rotate shop --overlap 1d --token-out shop.token
+  aqueduct user rotate shop --overlap 0
+
+Restart the user's clients with the new token before the overlap ends. After a leak, use --overlap 0.")]
+    Rotate {
+        /// Name of the user.
+        name: Name,
+        /// How long the old token keeps working, in seconds or with a unit (10m, 7d); at most 30d.
+        #[arg(long, default_value = "1h", value_name = "DURATION", value_parser = seconds)]
+        overlap: f64,
+        /// Write the token to this file, which only you can read, instead of printing it. An
+        /// existing file is replaced.
+        #[arg(long, value_name = "FILE")]
+        token_out: Option<PathBuf>,
+    },
+    /// Remove a user, revoke its token and close its connections
+    Rm {
+        /// Name of the user.
+        name: Name,
+        /// Do not ask for confirmation.
+        #[arg(long, short)]
+        yes: bool,
+    },
+    /// Show whose token this command presents, and its rights
+    Whoami,
+}
+
+/// The flags that say what a user may do.
+#[derive(Debug, Clone, Args)]
+pub struct UserRights {
+    /// Channels it may publish to, or `none`. `*` matches any text; repeatable, or with commas.
+    #[arg(long, value_name = "PATTERN", value_parser = channels)]
+    pub publish: Vec<ChannelSet>,
+    /// Channels whose events it may receive, read and settle; written as for --publish.
+    #[arg(long, value_name = "PATTERN", value_parser = channels)]
+    pub consume: Vec<ChannelSet>,
+    /// Channels that it may create, change and remove, with their admins and proxies; written as
+    /// for --publish.
+    #[arg(long, value_name = "PATTERN", value_parser = channels)]
+    pub manage: Vec<ChannelSet>,
+    /// Its role in the cluster as a whole.
+    #[arg(long, value_enum, ignore_case = true)]
+    pub role: Option<RoleChoice>,
+    /// Limit on its connections to one node, or `default`: half of those that the node takes.
+    #[arg(long, value_name = "N", value_parser = connection_limit)]
+    pub max_connections: Option<ConnectionLimit>,
+}
+
+/// The value of `--role`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub enum RoleChoice {
+    /// Reads the state of the cluster and of all channels, but no events.
+    Monitor,
+    /// Does everything.
+    Operator,
+    /// Has only its rights on channels.
+    #[value(alias = "")]
+    None,
+}
+
+/// The value of `--max-connections`; `None` is the default limit.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ConnectionLimit(pub Option<u32>);
+
+#[derive(Debug, Subcommand)]
+pub enum Connections {
+    /// List the connected clients, with what they publish and consume (the default)
+    Ls {
+        /// List only the connections of this user.
+        #[arg(long, value_name = "NAME")]
+        user: Option<Name>,
+    },
+    /// Close a client's connection
+    #[command(after_help = "Its unsettled events are delivered again, and the client may connect \
+    again at once. To keep it out, use `aqueduct user rm`, or `aqueduct user rotate --overlap 0`.")]
+    Close {
+        /// Id of the connection, as shown by `connections ls`.
+        id: String,
+    },
+}
+
+#[derive(Debug, Subcommand)]
+pub enum Cert {
+    /// Create a certificate authority (CA) and a certificate for the nodes; needs no cluster
+    #[command(after_help = "Examples:
+  aqueduct cert init certs --host localhost --host 127.0.0.1
+  aqueduct cert init certs --host n1.example.com,n2.example.com,n3.example.com --days 365
+
+It writes ca.pem, ca.key, node.pem and node.key, and prints the settings that use them. If DIR \
+already has a CA, that is kept, and the nodes' certificate is renewed.")]
+    Init(CertInit),
+}
+
+#[derive(Debug, Args)]
+pub struct CertInit {
+    /// Directory for the files; it is created if necessary.
+    pub dir: PathBuf,
+    /// A name or IP address by which clients or other nodes reach a node; repeatable, or with
+    /// commas. Give those of all nodes [default: those of the certificate in DIR, else loopback].
+    #[arg(long, value_name = "NAME_OR_IP", value_delimiter = ',', value_parser = host)]
+    pub host: Vec<String>,
+    /// Number of days for which the nodes' certificate is valid.
+    #[arg(long, default_value_t = 825, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=i64::from(CERTIFICATE_DAYS_MAX)))]
+    pub days: u32,
+}
+
+/// Parses channel patterns. The word `none` alone is the empty set, not a channel of that name.
+fn channels(text: &str) -> Result<ChannelSet, String> {
+    let patterns = if text.trim().eq_ignore_ascii_case("none") { "" } else { text };
+    patterns.parse::<ChannelSet>().map_err(|error| error.to_string())
+}
+
+fn connection_limit(text: &str) -> Result<ConnectionLimit, String> {
+    match text.trim().parse() {
+        Ok(limit @ 1..) => Ok(ConnectionLimit(Some(limit))),
+        _ if spells(text, "default") => Ok(ConnectionLimit(None)),
+        _ => Err(format!("write a number from 1 to {}, or `default`", u32::MAX)),
+    }
+}
+
+fn host(text: &str) -> Result<String, String> {
+    item(text).map(String::from)
+}

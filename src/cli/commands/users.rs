@@ -1,0 +1,150 @@
+//! `user`: manages users, their rights and their tokens.
+
+mod new_token;
+mod show;
+
+use std::path::Path;
+
+use futures::FutureExt;
+
+use self::new_token::NewToken;
+use crate::cli::args::{Common, RoleChoice, User, UserRights};
+use crate::cli::support::exit::{Exit, Failure};
+use crate::cli::support::{confirm, connect, output, patterns};
+use crate::types::{self, ChannelSet, Code, Name, Rejection, Rights, UserRole};
+use crate::wire::admin::{Answer, UserChange, UserReport};
+
+/// Runs a `user` command.
+pub async fn run(common: &Common, command: &User) -> Result<Exit, Failure> {
+    match command {
+        User::Add { name, rights, token_out } => {
+            return add(common, name, rights, token_out.as_deref()).await;
+        }
+        User::Rotate { name, overlap, token_out } => {
+            return rotate(common, name, *overlap, token_out.as_deref()).await;
+        }
+        User::Set { name, rights } => set(common, name, rights).await?,
+        User::Ls => {
+            let answer = connect::admin(common)?.users().await?;
+            output::result(common.output, &answer, |answer| show::table(&answer.value.users));
+            warn_if_open(common);
+        }
+        User::Show { name } => {
+            let answer = find(common, name).await?;
+            output::result(common.output, &answer, |answer| show::user(&answer.value));
+        }
+        User::Rm { name, yes } => remove(common, name, *yes).await?,
+        User::Whoami => {
+            let caller = connect::admin(common)?.whoami().await?;
+            output::result(common.output, &caller, show::caller);
+        }
+    }
+    Ok(Exit::Ok)
+}
+
+async fn add(
+    common: &Common,
+    name: &Name,
+    flags: &UserRights,
+    token_out: Option<&Path>,
+) -> Result<Exit, Failure> {
+    if let Some(path) = token_out.filter(|path| path.exists()) {
+        return Err(Failure::usage(format!(
+            "{} exists, and may hold another token",
+            path.display()
+        ))
+        .hint("give --token-out the name of a new file"));
+    }
+    let (change, mut rights) = (change(flags), Rights::default());
+    rights.publish = change.publish.unwrap_or_default();
+    rights.consume = change.consume.unwrap_or_default();
+    rights.manage = change.manage.unwrap_or_default();
+    (rights.role, rights.max_connections) =
+        (change.role.flatten(), change.max_connections.flatten());
+    let (admin, token) = (connect::admin(common)?, NewToken::generate(name, token_out)?);
+    let request = admin.add_user_with_digest(name, &rights, token.digest);
+    let request = request.inspect(|outcome| outcome.iter().for_each(|_| warn_if_open(common)));
+    token.register(common.output, request.boxed_local(), &show::sentence).await
+}
+
+async fn rotate(
+    common: &Common,
+    name: &Name,
+    overlap: f64,
+    token_out: Option<&Path>,
+) -> Result<Exit, Failure> {
+    let overlap = connect::seconds("--overlap", overlap)?;
+    let (admin, token) = (connect::admin(common)?, NewToken::generate(name, token_out)?);
+    let request = admin.rotate_user_with_digest(name, overlap, token.digest).boxed_local();
+    token.register(common.output, request, &|user| show::rotation(user, overlap)).await
+}
+
+async fn set(common: &Common, name: &Name, flags: &UserRights) -> Result<(), Failure> {
+    let change = change(flags);
+    if change == UserChange::default() {
+        return Err(Failure::usage("there is nothing to change")
+            .hint("give --publish, --consume, --manage, --role or --max-connections"));
+    }
+    let answer = connect::admin(common)?.change_user(name, &change).await?;
+    output::result(common.output, &answer, |answer| show::sentence(&answer.value));
+    warn_if_open(common);
+    Ok(())
+}
+
+async fn remove(common: &Common, name: &Name, yes: bool) -> Result<(), Failure> {
+    if confirm::is_wanted(yes) {
+        let user = show::sentence(&find(common, name).await?.value);
+        let question = format!("{user}\nRemove this user, and close its connections?");
+        confirm::ask(&question, "the user was not removed").await?;
+    }
+    let answer = connect::admin(common)?.remove_user(name).await?;
+    output::result(common.output, &answer, |_| {
+        format!("removed {name} and revoked its token; the proxies that it created stay")
+    });
+    Ok(())
+}
+
+async fn find(common: &Common, name: &Name) -> Result<Answer<UserReport>, Failure> {
+    let Answer { answered_by, role, tenure, applied, linearizable, stale_ms, value } =
+        connect::admin(common)?.users().await?;
+    let value = value.users.into_iter().find(|user| user.name == *name).ok_or_else(|| {
+        let message = match name.as_str() {
+            types::User::ROOT => {
+                "'root' is built in: it has the client token and all rights".into()
+            }
+            _ => format!("there is no user '{name}'"),
+        };
+        Rejection::new(Code::BadRequest, message).hint("`aqueduct user ls` lists the users")
+    })?;
+    Ok(Answer { answered_by, role, tenure, applied, linearizable, stale_ms, value })
+}
+
+/// What the flags ask for. A flag that is not given changes nothing.
+fn change(flags: &UserRights) -> UserChange {
+    let union = |sets: &[ChannelSet]| {
+        let channels: ChannelSet = sets.iter().flat_map(ChannelSet::patterns).cloned().collect();
+        patterns::note_if_expanded(&channels);
+        (!sets.is_empty()).then_some(channels)
+    };
+    let mut change = UserChange::default();
+    change.publish = union(&flags.publish);
+    change.consume = union(&flags.consume);
+    change.manage = union(&flags.manage);
+    change.role = flags.role.map(|role| match role {
+        RoleChoice::Monitor => Some(UserRole::Monitor),
+        RoleChoice::Operator => Some(UserRole::Operator),
+        RoleChoice::None => None,
+    });
+    change.max_connections = flags.max_connections.map(|limit| limit.0);
+    change
+}
+
+/// Warns if a request that needs a role has succeeded without a token.
+fn warn_if_open(common: &Common) {
+    if common.token_file.is_none() {
+        eprintln!(
+            "warning: this node takes every client without a token for root, so rights protect \
+             nothing; set client_token_file on every node"
+        );
+    }
+}

@@ -1,0 +1,88 @@
+//! Users and their rights as text.
+
+use std::time::Duration;
+
+use crate::cli::commands::receive::rfc3339;
+use crate::cli::support::output::{self, escape};
+use crate::types::{Right, Rights, UserRole};
+use crate::wire::admin::{CallerReport, UserReport};
+
+/// The table of `user ls`.
+pub fn table(users: &[UserReport]) -> String {
+    if users.is_empty() {
+        return "no users besides root; `aqueduct user add NAME` adds one".into();
+    }
+    let mut table = output::table(&["user", "role", "publish", "consume", "manage"]);
+    for UserReport { name, rights, .. } in users {
+        let channels = Right::ALL.iter().map(|right| rights.channels(*right).to_string());
+        table.add_row([name.to_string(), role(rights)].into_iter().chain(channels));
+    }
+    let mut add_column = |heading, cell: fn(&UserReport) -> Option<String>| {
+        let cells: Vec<_> = users.iter().map(cell).collect();
+        table.add_optional_column(heading, &cells.iter().map(Option::as_deref).collect::<Vec<_>>());
+    };
+    add_column("max connections", |user| Some(user.rights.max_connections?.to_string()));
+    add_column("old token until", overlap_end);
+    table.to_string()
+}
+
+/// The lines of `user show`.
+pub fn user(user: &UserReport) -> String {
+    let overlap = overlap_end(user).map(|end| format!("old token    works until {end}"));
+    lines(user.name.as_str(), &user.rights) + &overlap.unwrap_or_default()
+}
+
+/// The lines of `user whoami`.
+pub fn caller(caller: &CallerReport) -> String {
+    lines(&escape(&caller.name), &caller.rights)
+}
+
+fn lines(name: &str, rights: &Rights) -> String {
+    let mut text = format!("user         {name}\nrole         {}\n", role(rights));
+    for right in Right::ALL {
+        let channels = match rights.role {
+            Some(UserRole::Operator) => "all channels, by its role".into(),
+            _ => rights.channels(*right).to_string(),
+        };
+        text.push_str(&format!("{right:<13}{channels}\n"));
+    }
+    let limit =
+        rights.max_connections.map(|most| format!("connections  {most} to a node at most\n"));
+    text + &limit.unwrap_or_default()
+}
+
+/// What a user may do, in one sentence.
+pub fn sentence(UserReport { name, rights, .. }: &UserReport) -> String {
+    let verbs = [(&rights.publish, "publish to"), (&rights.consume, "consume from")];
+    let granted = verbs.into_iter().chain([(&rights.manage, "manage")]);
+    let granted = granted.filter(|(channels, _)| !channels.is_empty());
+    let mut parts: Vec<_> = granted.map(|(channels, verb)| format!("{verb} {channels}")).collect();
+    match rights.role {
+        Some(UserRole::Operator) => parts = vec!["do everything (operator)".into()],
+        Some(role) => parts.push(format!("read the cluster's state ({role})")),
+        None if parts.is_empty() => {
+            parts.push("do nothing: `aqueduct user set` grants rights".into())
+        }
+        None => {}
+    }
+    parts.extend(rights.max_connections.map(|most| format!("have {most} connections to a node")));
+    format!("{name} may {}.", parts.join("; "))
+}
+
+/// What a rotation has done.
+pub fn rotation(user: &UserReport, overlap: Duration) -> String {
+    let old = overlap_end(user).map_or("no longer works".into(), |end| {
+        format!("works for {} more, until {end}", humantime::format_duration(overlap))
+    });
+    format!("{} has a new token. The old one {old}.", user.name)
+}
+
+fn role(rights: &Rights) -> String {
+    rights.role.map_or("none".into(), |role| role.to_string())
+}
+
+/// The time, to the second, at which the token before the last rotation stops working.
+fn overlap_end(user: &UserReport) -> Option<String> {
+    let time = rfc3339(user.previous_token_until_ms?.saturating_mul(1000));
+    Some(format!("{}Z", time.split('.').next()?))
+}

@@ -1,0 +1,187 @@
+//! Checks the TLS settings: that the files are usable, and that the certificates fit this node.
+
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use super::check::{Findings, check_private, is_remote};
+use super::{Config, Finding, Level, Settings};
+use crate::tls::{CertificateInfo, NodeTls, TlsError, TlsMode};
+use crate::transport::tls::date;
+
+/// A certificate that expires within this many days gets a warning.
+const EXPIRY_WARNING_DAYS: u64 = 30;
+const DAY_S: u64 = 24 * 60 * 60;
+
+pub(super) fn check_tls(settings: &Settings, findings: &mut Findings) {
+    let mode = settings.effective_tls_mode();
+    if mode != TlsMode::Required {
+        check_plain_tokens(&settings.config, mode, findings);
+    }
+    let certificates = match NodeTls::new(&settings.tls_files()) {
+        Ok(tls) => tls.certificates(),
+        Err(error) => {
+            let Finding { key, message, .. } = tls_finding(&error);
+            return findings.error(&key, message);
+        }
+    };
+    if mode == TlsMode::Off {
+        return;
+    }
+    for certificate in &certificates {
+        check_expiry(certificate, findings);
+    }
+    for Shown { certificate, key, host } in shown(&certificates, settings) {
+        if !certificate.names_host(&host) {
+            let text = format!(
+                "the certificate names {} but not {host}, at which others reach '{key}': issue one \
+                 that does, or set advertise_{key}",
+                certificate.names.join(", ")
+            );
+            findings.warn(certificate.setting, text);
+        }
+    }
+    // Without a file of its own, a key is in its certificate's file.
+    for (key, file, certificate) in [
+        ("tls_key_file", &settings.tls_key_file, &settings.tls_cert_file),
+        ("tls_peer_key_file", &settings.tls_peer_key_file, &settings.tls_peer_cert_file),
+    ] {
+        if let Some(path) = file.as_ref().or(certificate.as_ref()) {
+            check_private(findings, key, path);
+        }
+    }
+    if settings.tls_ca_file.is_none() {
+        let text = "not set, so only nodes that have this very certificate can be in the cluster";
+        findings.warn("tls_ca_file", text);
+    }
+}
+
+/// The error as a finding about the first setting that it names.
+pub fn tls_finding(error: &TlsError) -> Finding {
+    let keys = Settings::default().table().into_iter().map(|(key, _)| key);
+    let named = keys.filter(|key| key.starts_with("tls_"));
+    let first = named.filter_map(|key| Some((error.message.find(&key)?, key))).min();
+    let key = first.map_or_else(|| "tls_cert_file".into(), |(_, key)| key);
+    Finding { level: Level::Error, key, message: error.to_string() }
+}
+
+fn check_plain_tokens(config: &Config, mode: TlsMode, findings: &mut Findings) {
+    let advice = match mode {
+        TlsMode::Optional => "set tls_mode = \"required\" once everybody uses TLS",
+        _ => "set up TLS (docs/SECURITY.md), or use a private network",
+    };
+    for (key, address, token) in [
+        ("listen", &config.listen, &config.client_token_file),
+        ("admin", &config.admin, &config.client_token_file),
+        ("peer", &config.peer, &config.cluster_token_file),
+    ] {
+        if token.is_some() && is_remote(address) {
+            let text = format!("{address} takes tokens and events without encryption: {advice}");
+            findings.warn(key, text);
+        }
+    }
+}
+
+fn check_expiry(certificate: &CertificateInfo, findings: &mut Findings) {
+    let CertificateInfo { setting, path, not_after, .. } = certificate;
+    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
+    let (shown, end) = (path.display(), date(*not_after));
+    if *not_after < now + EXPIRY_WARNING_DAYS * DAY_S {
+        findings.warn(setting, format!("{shown} expires at {end}: renew it, and send SIGHUP"));
+    } else {
+        findings.ok(setting, format!("{shown} is valid until {end}"));
+    }
+}
+
+/// A certificate, and a listener at which callers get it.
+pub struct Shown<'a> {
+    pub certificate: &'a CertificateInfo,
+    /// The listener's setting.
+    pub key: &'static str,
+    /// The host that its callers dial.
+    pub host: String,
+}
+
+/// Which of `certificates` is shown at each advertised address.
+pub fn shown<'a>(certificates: &'a [CertificateInfo], settings: &Settings) -> Vec<Shown<'a>> {
+    let config = &settings.config;
+    let of = |setting| certificates.iter().find(|certificate| certificate.setting == setting);
+    let own = of("tls_cert_file");
+    let listeners = [
+        ("listen", &config.listen, &config.advertise_listen, own),
+        ("admin", &config.admin, &config.advertise_admin, own),
+        ("peer", &config.peer, &config.advertise_peer, of("tls_peer_cert_file").or(own)),
+    ];
+    let shown = listeners.into_iter().filter_map(|(key, address, advertised, certificate)| {
+        let certificate = certificate?;
+        Some(Shown { certificate, key, host: advertised_host(address, advertised.as_deref()) })
+    });
+    shown.collect()
+}
+
+/// The host that others dial. Without an advertised address that is the IP address that is bound.
+fn advertised_host(address: &str, advertised: Option<&str>) -> String {
+    let bound =
+        || Some(std::net::ToSocketAddrs::to_socket_addrs(address).ok()?.next()?.to_string());
+    let dialled = advertised.map(String::from).or_else(bound).unwrap_or_else(|| address.into());
+    let host = dialled.rsplit_once(':').map_or(dialled.as_str(), |(host, _)| host);
+    host.trim_matches(['[', ']']).into()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::PermissionsExt;
+
+    use super::super::check_settings;
+    use super::*;
+    use crate::tls::init_certificates;
+
+    #[test]
+    fn faults_of_tls_settings_are_found() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = |name: &str| Some(dir.path().join(name));
+        for (name, days) in [("good", 90), ("brief", 29)] {
+            init_certificates(&dir.path().join(name), &["127.0.0.1".to_string()], days).unwrap();
+        }
+        let with = |settings: &mut Settings, name: &str| {
+            settings.tls_cert_file = path(&format!("{name}/node.pem"));
+            settings.tls_key_file = path(&format!("{name}/node.key"));
+            settings.tls_ca_file = path(&format!("{name}/ca.pem"));
+        };
+        let mut good = Settings::default();
+        with(&mut good, "good");
+        let faults = |settings: &Settings| {
+            let all = check_settings(settings).into_iter();
+            all.filter(|found| found.level > Level::Ok && found.key != "data_dir")
+                .collect::<Vec<_>>()
+        };
+        assert_eq!(faults(&good), []);
+        let open = std::fs::Permissions::from_mode(0o644);
+        std::fs::set_permissions(dir.path().join("brief/node.key"), open).unwrap();
+
+        type Change<'a> = &'a dyn Fn(&mut Settings);
+        let cases: [(Level, &str, &str, Change); 8] = [
+            (Level::Warn, "tls_cert_file", "expires at", &|s| with(s, "brief")),
+            (Level::Warn, "tls_key_file", "chmod 600", &|s| with(s, "brief")),
+            (Level::Warn, "tls_cert_file", "but not node-1", &|s| {
+                s.config.advertise_peer = Some("node-1:7401".into());
+            }),
+            (Level::Warn, "tls_ca_file", "this very certificate", &|s| s.tls_ca_file = None),
+            (Level::Warn, "listen", "without encryption", &|s| {
+                (s.config.listen, s.tls_mode) = ("0.0.0.0:1".into(), Some(TlsMode::Optional));
+                s.config.client_token_file = path("token");
+            }),
+            (Level::Error, "tls_key_file", "not the key", &|s| {
+                s.tls_key_file = path("brief/node.key")
+            }),
+            (Level::Error, "tls_ca_file", "missing.pem", &|s| s.tls_ca_file = path("missing.pem")),
+            (Level::Error, "tls_mode", "tls_cert_file is not set", &|s| s.tls_cert_file = None),
+        ];
+        for (level, key, wanted, change) in cases {
+            let mut settings = good.clone();
+            change(&mut settings);
+            let found = faults(&settings);
+            let is_it =
+                |f: &Finding| f.level == level && f.key == key && f.message.contains(wanted);
+            assert!(found.iter().any(is_it), "{key}, {wanted}: {found:?}");
+        }
+    }
+}

@@ -1,0 +1,161 @@
+//! All settings of a node: [`Config`], which cannot grow, and those that were added later.
+
+use std::path::PathBuf;
+
+use serde::{Deserialize, Serialize};
+use toml::Table;
+
+use super::{Config, optional};
+use crate::tls::{TlsFiles, TlsMode};
+
+/// The settings that a running node takes over at a reload.
+const RELOADED: &[&str] = &[
+    "client_token_file",
+    "client_token_also_file",
+    "cluster_token_file",
+    "cluster_token_also_file",
+    "log",
+    "tls_bridge_ca_file",
+    "tls_ca_file",
+    "tls_cert_file",
+    "tls_key_file",
+    "tls_mode",
+    "tls_peer_cert_file",
+    "tls_peer_key_file",
+];
+
+/// All settings of one node. In a file, the keys of `config` stand beside the others.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct Settings {
+    #[serde(flatten)]
+    pub config: Config,
+
+    /// File with a second cluster token that is accepted, but never presented.
+    #[serde(with = "optional")]
+    pub cluster_token_also_file: Option<PathBuf>,
+    /// File with a second client token that is accepted.
+    #[serde(with = "optional")]
+    pub client_token_also_file: Option<PathBuf>,
+
+    /// PEM file with the node's certificate, followed by any intermediate ones.
+    #[serde(with = "optional")]
+    pub tls_cert_file: Option<PathBuf>,
+    /// PEM file with the certificate's private key.
+    #[serde(with = "optional")]
+    pub tls_key_file: Option<PathBuf>,
+    /// PEM file with the roots that the other nodes are verified against.
+    #[serde(with = "optional")]
+    pub tls_ca_file: Option<PathBuf>,
+    /// Whether plain connections are refused. Unset, TLS is required if there is a certificate.
+    #[serde(with = "mode")]
+    pub tls_mode: Option<TlsMode>,
+    /// The certificate for connections between nodes, if it is not `tls_cert_file`.
+    #[serde(with = "optional")]
+    pub tls_peer_cert_file: Option<PathBuf>,
+    /// The private key of `tls_peer_cert_file`.
+    #[serde(with = "optional")]
+    pub tls_peer_key_file: Option<PathBuf>,
+    /// The roots that the peers of bridges are verified against, instead of `tls_ca_file` and the
+    /// system's.
+    #[serde(with = "optional")]
+    pub tls_bridge_ca_file: Option<PathBuf>,
+}
+
+impl From<Config> for Settings {
+    fn from(config: Config) -> Settings {
+        Settings { config, ..Settings::default() }
+    }
+}
+
+impl Settings {
+    /// The TLS mode that these settings result in.
+    pub fn effective_tls_mode(&self) -> TlsMode {
+        // Any of them, so that a forgotten `tls_cert_file` is an error and not a plain node.
+        let files = [
+            &self.tls_cert_file,
+            &self.tls_key_file,
+            &self.tls_peer_cert_file,
+            &self.tls_peer_key_file,
+        ];
+        let has_certificate = files.iter().any(|file| file.is_some());
+        self.tls_mode.unwrap_or(if has_certificate { TlsMode::Required } else { TlsMode::Off })
+    }
+
+    pub(crate) fn tls_files(&self) -> TlsFiles {
+        TlsFiles {
+            cert: self.tls_cert_file.clone(),
+            key: self.tls_key_file.clone(),
+            ca: self.tls_ca_file.clone(),
+            peer_cert: self.tls_peer_cert_file.clone(),
+            peer_key: self.tls_peer_key_file.clone(),
+            bridge_ca: self.tls_bridge_ca_file.clone(),
+            mode: self.effective_tls_mode(),
+        }
+    }
+
+    /// The keys whose values differ in `other`.
+    pub(crate) fn differences(&self, other: &Settings) -> Vec<String> {
+        let other = other.table();
+        let differing =
+            self.table().into_iter().filter(|(key, value)| other.get(key) != Some(value));
+        differing.map(|(key, _)| key).collect()
+    }
+
+    /// These settings after a reload of `wanted`.
+    pub(crate) fn reloaded(&self, wanted: &Settings) -> Result<Settings, String> {
+        let table = |settings: &Settings| Table::try_from(settings).map_err(|e| e.to_string());
+        let mut merged = table(self)?;
+        merged
+            .extend(table(wanted)?.into_iter().filter(|(key, _)| RELOADED.contains(&key.as_str())));
+        merged.try_into().map_err(|error: toml::de::Error| error.message().into())
+    }
+
+    /// Every key with its value.
+    pub(super) fn table(&self) -> Table {
+        Table::try_from(self).unwrap_or_default()
+    }
+}
+
+/// `tls_mode` as a word, which is empty if the setting is unset.
+mod mode {
+    use serde::de::Error;
+    use serde::{Deserialize, Deserializer, Serializer};
+
+    use crate::tls::TlsMode;
+
+    const WORDS: [(&str, Option<TlsMode>); 4] = [
+        ("", None),
+        ("required", Some(TlsMode::Required)),
+        ("optional", Some(TlsMode::Optional)),
+        ("off", Some(TlsMode::Off)),
+    ];
+
+    pub fn serialize<S: Serializer>(mode: &Option<TlsMode>, to: S) -> Result<S::Ok, S::Error> {
+        to.serialize_str(WORDS.iter().find(|(_, known)| known == mode).map_or("", |(word, _)| word))
+    }
+
+    pub fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Option<TlsMode>, D::Error> {
+        let text = String::deserialize(from)?;
+        let found = WORDS.into_iter().find(|(word, _)| *word == text).map(|(_, mode)| mode);
+        found.ok_or_else(|| Error::custom(format!("'{text}' is not required, optional or off")))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_reload_takes_only_some_settings() {
+        let running = Settings::default();
+        assert!(RELOADED.iter().all(|key| running.table().contains_key(*key)));
+        let config = Config { log: "debug".into(), listen: "a:1".into(), ..Config::default() };
+        let wanted = Settings { tls_cert_file: Some("node.pem".into()), ..config.into() };
+        let reloaded = running.reloaded(&wanted).unwrap();
+        assert_eq!(running.differences(&reloaded), ["log", "tls_cert_file"]);
+        assert_eq!(reloaded.differences(&wanted), ["listen"]);
+        assert_eq!(reloaded.effective_tls_mode(), TlsMode::Required);
+    }
+}

@@ -1,0 +1,277 @@
+//! A node's tokens and certificates, and their reload while it runs.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use parking_lot::Mutex;
+use tracing::{error, info, warn};
+
+use super::config::{Level, Settings, check_reload, check_settings, tls_finding};
+use super::error::NodeError;
+use super::telemetry;
+use super::token::Secret;
+use crate::env::{Watch, WatchSender, watch};
+use crate::tls::{NodeTls, TlsError, TlsMode};
+use crate::transport::tls::date;
+
+/// The tokens and certificates in force. Clones share them.
+#[derive(Clone)]
+pub struct Credentials(Arc<Inner>);
+
+struct Inner {
+    tls: NodeTls,
+    current: (WatchSender<Current>, Watch<Current>),
+    /// The settings in force. Locked during a reload.
+    settings: Mutex<Settings>,
+    reload_failed: AtomicBool,
+}
+
+/// What connections and dials wait for changes of.
+#[derive(Clone, PartialEq)]
+pub struct Current {
+    pub cluster_token: Secret,
+    pub client_token: Secret,
+    pub refuses_plain: bool,
+}
+
+impl Current {
+    fn read(settings: &Settings) -> Result<Current, NodeError> {
+        let config = &settings.config;
+        let (cluster, client) = (&config.cluster_token_file, &config.client_token_file);
+        Ok(Current {
+            cluster_token: Secret::of(
+                cluster.as_deref(),
+                settings.cluster_token_also_file.as_deref(),
+            )?,
+            client_token: Secret::of(
+                client.as_deref(),
+                settings.client_token_also_file.as_deref(),
+            )?,
+            refuses_plain: settings.effective_tls_mode() == TlsMode::Required,
+        })
+    }
+}
+
+impl Credentials {
+    /// Checks `settings` and reads the files that they name.
+    pub fn new(settings: Settings) -> Result<Credentials, NodeError> {
+        validate(&settings)?;
+        Ok(Credentials(Arc::new(Inner {
+            tls: NodeTls::new(&settings.tls_files()).map_err(unusable)?,
+            current: watch(Current::read(&settings)?),
+            settings: Mutex::new(settings),
+            reload_failed: AtomicBool::new(false),
+        })))
+    }
+
+    pub fn tls(&self) -> &NodeTls {
+        &self.0.tls
+    }
+
+    pub fn current(&self) -> Watch<Current> {
+        self.0.current.1.clone()
+    }
+
+    /// The token to present to other nodes; empty if the cluster has none.
+    pub fn cluster_token(&self) -> String {
+        self.current().peek().cluster_token.text().to_string()
+    }
+
+    /// Completes when plain connections are refused.
+    pub async fn plain_refused(&self) {
+        self.current().wait_for(|current| current.refuses_plain).await;
+    }
+
+    /// Whether the latest reload has failed.
+    pub fn reload_failed(&self) -> bool {
+        self.0.reload_failed.load(Ordering::Relaxed)
+    }
+
+    pub fn reloader(&self) -> Reloader {
+        Reloader(self.clone())
+    }
+}
+
+/// Gives a running node new certificates, tokens and a new log level, as SIGHUP does. Cheap to clone.
+#[derive(Clone)]
+pub struct Reloader(Credentials);
+
+/// The outcome of a successful reload.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Reloaded {
+    /// The settings that have a new value. Files are read again even if their names are the same.
+    pub changed: Vec<String>,
+    /// The settings whose new value is not used, because that takes a restart.
+    pub needs_restart: Vec<String>,
+}
+
+impl Reloader {
+    /// Reads the files that `wanted` names and puts them in force. Blocks while it reads them.
+    ///
+    /// # Errors
+    /// A bad file or setting. Nothing has changed then.
+    pub fn reload(&self, wanted: &Settings) -> Result<Reloaded, NodeError> {
+        let reloaded = self.apply(wanted).inspect_err(|error| self.failed(error))?;
+        self.0.0.reload_failed.store(false, Ordering::Relaxed);
+        if !reloaded.needs_restart.is_empty() {
+            let settings = reloaded.needs_restart.join(", ");
+            warn!(settings, "these settings have changed, but take effect only after a restart");
+        }
+        info!(changed = reloaded.changed.join(", "), "settings, tokens and certificates reloaded");
+        Ok(reloaded)
+    }
+
+    /// Records a failed reload for the log and the metrics.
+    pub(super) fn failed(&self, error: &dyn std::fmt::Display) {
+        self.0.0.reload_failed.store(true, Ordering::Relaxed);
+        error!(
+            "the reload failed, and the old settings, tokens and certificates stay in force: {error}"
+        );
+    }
+
+    fn apply(&self, wanted: &Settings) -> Result<Reloaded, NodeError> {
+        let inner = &self.0.0;
+        let mut running = inner.settings.lock();
+        let next = running.reloaded(wanted).map_err(NodeError::Failed)?;
+        validate(&next)?;
+        let current = Current::read(&next)?;
+        let in_force = inner.tls.certificates();
+        let new = NodeTls::new(&next.tls_files()).map_err(unusable)?.certificates();
+        let errors = check_reload((&running, &in_force), (&next, &new));
+        if !errors.is_empty() {
+            return Err(NodeError::Config(errors));
+        }
+        // The last step that can fail.
+        inner.tls.reload(&next.tls_files()).map_err(unusable)?;
+        for certificate in inner.tls.certificates().iter().filter(|new| !in_force.contains(new)) {
+            let (setting, names) = (certificate.setting, certificate.names.join(", "));
+            info!(
+                setting,
+                names,
+                expires = date(certificate.not_after),
+                "a new certificate is in force"
+            );
+        }
+        let old = inner.current.0.get();
+        for (token, is_new) in [
+            ("client", old.client_token != current.client_token),
+            ("cluster", old.cluster_token != current.cluster_token),
+        ] {
+            if is_new {
+                info!("the accepted {token} tokens have changed");
+            }
+        }
+        inner.current.0.set(current);
+        if next.config.log != running.config.log {
+            telemetry::set_filter(&next.config.log);
+        }
+        let (changed, needs_restart) = (running.differences(&next), next.differences(wanted));
+        *running = next;
+        Ok(Reloaded { changed, needs_restart })
+    }
+}
+
+/// Fails on invalid settings, and logs the warnings about valid ones.
+fn validate(settings: &Settings) -> Result<(), NodeError> {
+    let (errors, others): (Vec<_>, Vec<_>) =
+        check_settings(settings).into_iter().partition(|finding| finding.level == Level::Error);
+    for warning in others.iter().filter(|finding| finding.level == Level::Warn) {
+        warn!("{warning}");
+    }
+    if errors.is_empty() { Ok(()) } else { Err(NodeError::Config(errors)) }
+}
+
+/// The error for a TLS file that has changed since [`validate`] read it.
+fn unusable(error: TlsError) -> NodeError {
+    NodeError::Config(vec![tls_finding(&error)])
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::node::Config;
+
+    #[test]
+    fn a_reload_neither_opens_a_node_nor_locks_it() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = |name: &str| Some(dir.path().join(name));
+        let issue =
+            |host: &str| crate::tls::init_certificates(dir.path(), &[host.into()], 90).unwrap();
+        issue("127.0.0.1");
+        std::fs::write(dir.path().join("token"), "secret").unwrap();
+        let mut running = Settings::default();
+        running.config.data_dir = dir.path().into();
+        (running.config.client_token_file, running.config.cluster_token_file) =
+            (path("token"), path("token"));
+        (running.tls_cert_file, running.tls_key_file) = (path("node.pem"), path("node.key"));
+        let credentials = Credentials::new(running.clone()).unwrap();
+        let in_force = credentials.tls().certificates();
+        type Change<'a> = &'a dyn Fn(&mut Settings);
+        let cases: [(&str, Change); 4] = [
+            ("client_token_file: removing a token", &|s| s.config.client_token_file = None),
+            ("cluster_token_file: removing a token", &|s| s.config.cluster_token_file = None),
+            ("turns TLS off", &|s| (s.tls_cert_file, s.tls_key_file) = (None, None)),
+            ("no longer names 127.0.0.1", &|_| drop(issue("elsewhere.example"))),
+        ];
+        for (wanted, change) in cases {
+            let mut settings = running.clone();
+            change(&mut settings);
+            let error = credentials.reloader().reload(&settings).unwrap_err().to_string();
+            assert!(error.contains(wanted), "{wanted}: {error}");
+            assert_eq!(credentials.tls().certificates(), in_force);
+        }
+        credentials
+            .reloader()
+            .reload(&Settings { tls_mode: Some(TlsMode::Off), ..running })
+            .unwrap();
+        assert_eq!(credentials.tls().mode(), TlsMode::Off);
+    }
+
+    #[test]
+    fn a_reload_changes_everything_or_nothing() {
+        let dir = tempfile::tempdir().unwrap();
+        let file = |name: &str, text: &str| {
+            std::fs::write(dir.path().join(name), text).unwrap();
+            Some(dir.path().join(name))
+        };
+        // Only checked: nothing listens here.
+        let running = Settings::from(Config {
+            data_dir: dir.path().join("data"),
+            listen: "0.0.0.0:0".into(),
+            advertise_listen: Some("localhost:0".into()),
+            client_token_file: file("token", "old"),
+            ..Config::default()
+        });
+        let credentials = Credentials::new(running.clone()).unwrap();
+        let admitted =
+            || ["old", "new", ""].map(|t| credentials.current().peek().client_token.admits(t));
+        let changed = |change: &dyn Fn(&mut Settings)| {
+            let mut wanted = running.clone();
+            change(&mut wanted);
+            credentials.reloader().reload(&wanted)
+        };
+        file("token", "new");
+        type Change<'a> = &'a dyn Fn(&mut Settings);
+        let cases: [(&str, Change); 5] = [
+            ("reachable from other machines", &|s| {
+                (s.config.client_token_file, s.config.insecure_bind) = (None, true);
+                s.config.listen = "127.0.0.1:0".into();
+            }),
+            ("is empty", &|s| s.config.cluster_token_file = file("empty", "")),
+            ("needs a first", &|s| s.cluster_token_also_file = file("also", "x")),
+            ("not a log filter", &|s| s.config.log = "=,=".into()),
+            ("tls_", &|s| s.tls_cert_file = file("node.pem", "nonsense")),
+        ];
+        for (wanted, change) in cases {
+            let error = changed(change).unwrap_err().to_string();
+            assert!(error.contains(wanted), "{wanted}: {error}");
+            assert_eq!((admitted(), credentials.reload_failed()), ([true, false, false], true));
+        }
+        let reloaded = changed(&|s| s.config.shutdown_grace_ms = 1).unwrap();
+        assert_eq!(reloaded.needs_restart, ["shutdown_grace_ms"]);
+        assert_eq!((admitted(), credentials.reload_failed()), ([false, true, false], false));
+        changed(&|s| s.client_token_also_file = file("also", "old")).unwrap();
+        assert_eq!(admitted(), [true, true, false]);
+    }
+}

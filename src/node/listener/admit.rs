@@ -1,0 +1,80 @@
+//! The checks of a hello that need no replicated state.
+
+use super::ListenerConfig;
+use crate::node::token::Secret;
+use crate::types::{ClusterId, Code, Rejection, TokenDigest};
+use crate::wire::{Hello, ROUTES_SINCE, Service};
+
+/// The token that a listener asks for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Requires {
+    ClusterToken,
+    /// Or the token of a user or member cluster.
+    ClientToken,
+    /// For the node's own clients: a hello without a token is root's.
+    Nothing,
+}
+
+/// Checks a hello's service, token and cluster id.
+pub fn admit(
+    mut hello: Hello,
+    config: &ListenerConfig,
+    cluster: Option<ClusterId>,
+) -> Result<Hello, Rejection> {
+    if !config.services.contains(&hello.service) {
+        let message = match hello.service {
+            Service::Data => {
+                format!("this is a node's {} port, not the one for clients", config.name)
+            }
+            _ => format!("the {} port does not serve {:?}", config.name, hello.service),
+        };
+        return Err(Rejection::new(Code::NotAllowed, message).hint(
+            "clients use port 7400 unless told otherwise; `aqueduct cluster` has all addresses",
+        ));
+    }
+    check_token(&mut hello, config)?;
+    match (hello.cluster, cluster) {
+        (Some(wanted), Some(ours)) if wanted != ours => {
+            let message = format!("this node belongs to cluster {ours}, not to {wanted}");
+            Err(Rejection::new(Code::WrongCluster, message).hint("check the address"))
+        }
+        _ => Ok(hello),
+    }
+}
+
+/// The token of a user or member cluster is only recognized here, by its form, and its digest is put
+/// into the hello. The router verifies it.
+fn check_token(hello: &mut Hello, config: &ListenerConfig) -> Result<(), Rejection> {
+    let current = config.ports.credentials.current().peek();
+    let (token, hint) = match config.requires {
+        Requires::ClusterToken => {
+            (current.cluster_token, "present the text of this node's cluster_token_file")
+        }
+        Requires::ClientToken => (
+            current.client_token,
+            "present a user's token, or the text of this node's client_token_file",
+        ),
+        Requires::Nothing => (Secret::default(), ""),
+    };
+    if config.requires != Requires::ClusterToken {
+        hello.member = TokenDigest::of_any(&hello.token).filter(|_| !token.matches(&hello.token));
+        if hello.member.is_some() {
+            return check_version(hello);
+        }
+    }
+    if token.admits(&hello.token) {
+        return Ok(());
+    }
+    let what = if hello.token.is_empty() { "no token" } else { "a wrong token" };
+    let message = format!("{what} was presented at the {} port", config.name);
+    Err(Rejection::new(Code::Unauthorized, message).hint(hint))
+}
+
+fn check_version(hello: &Hello) -> Result<(), Rejection> {
+    if TokenDigest::of(&hello.token).is_some() && hello.version() < ROUTES_SINCE {
+        let message = format!("member clusters speak protocol {ROUTES_SINCE} or later");
+        return Err(Rejection::new(Code::VersionMismatch, message)
+            .hint("upgrade both clusters, and lift their protocol_version_max"));
+    }
+    Ok(())
+}

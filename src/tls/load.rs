@@ -1,0 +1,156 @@
+//! Reads a node's TLS files, checks that they fit together, and builds the configurations.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use rustls::pki_types::UnixTime;
+use rustls::server::danger::ClientCertVerifier;
+use rustls::server::{NoClientAuth, NoServerSessionStorage};
+use rustls::sign::SingleCertAndKey;
+use rustls::{Error, ServerConfig};
+use tokio_rustls::TlsAcceptor;
+
+use super::dial::Warnings;
+use super::identity::{CertificateInfo, Identity};
+use super::peer_verifier::PeerVerifier;
+use super::{TlsError, TlsFiles, TlsMode};
+use crate::transport::tls::{Certificate, Connector, Pem, Trust, describe, provider};
+
+const CA_SETTING: &str = "tls_ca_file";
+pub(super) const PEER_CA_ADVICE: &str =
+    "if it is a node of this cluster, put the certificate of its CA into tls_ca_file";
+const BRIDGE_CA_ADVICE: &str = "put the certificate of that cluster's CA into tls_bridge_ca_file";
+
+/// The result of one reading of the files.
+pub(super) struct Loaded {
+    pub mode: TlsMode,
+    /// `None` if the mode is off.
+    pub endpoints: Option<Endpoints>,
+    pub bridges: Connector,
+    pub certificates: Vec<CertificateInfo>,
+}
+
+/// The ends of connections that show this node's certificates.
+pub(super) struct Endpoints {
+    pub from_clients: TlsAcceptor,
+    pub from_peers: TlsAcceptor,
+    pub to_peers: Connector,
+    pub peer_trust: Trust,
+}
+
+impl Default for Loaded {
+    fn default() -> Loaded {
+        let bridges = Connector::new(Trust::system(), BRIDGE_CA_ADVICE);
+        Loaded { mode: TlsMode::Off, endpoints: None, bridges, certificates: Vec::new() }
+    }
+}
+
+impl Loaded {
+    pub fn read(files: &TlsFiles, warnings: &Warnings) -> Result<Loaded, TlsError> {
+        let ca_pem = files.ca.as_deref().map(|path| Pem::read(CA_SETTING, path)).transpose()?;
+        let ca = ca_pem.as_ref().map(Trust::of).transpose()?;
+        let bridge_trust = match &files.bridge_ca {
+            Some(path) => Trust::of(&Pem::read("tls_bridge_ca_file", path)?)?,
+            None => ca.clone().map_or_else(Trust::system, Trust::and_system),
+        };
+        let bridges = Connector::new(bridge_trust, BRIDGE_CA_ADVICE);
+        if files.mode == TlsMode::Off {
+            return Ok(Loaded { bridges, ..Loaded::default() });
+        }
+        let (own, peer) = identities(files)?;
+        let mut certificates = vec![own.info.clone()];
+        certificates.extend(files.peer_cert.as_ref().map(|_| peer.info.clone()));
+        if let Some((pem, path)) = ca_pem.as_ref().zip(files.ca.as_deref()) {
+            certificates.extend(issuer_in(pem, path, &peer));
+        }
+        // The system's CAs would let in anybody who owns a domain.
+        let peer_trust = ca.unwrap_or_else(|| {
+            let source = format!("this node, which sets no {CA_SETTING},");
+            Trust::listing(source, peer.key.cert[..1].to_vec())
+        });
+        let endpoints = Some(Endpoints::new(&own, &peer, peer_trust, warnings.clone())?);
+        Ok(Loaded { mode: files.mode, endpoints, bridges, certificates })
+    }
+}
+
+/// The node's identities towards clients and towards peers.
+fn identities(files: &TlsFiles) -> Result<(Identity, Identity), TlsError> {
+    let Some(cert) = &files.cert else {
+        return Err(TlsError::new(
+            format!("tls_mode is {}, but tls_cert_file is not set", files.mode),
+            "set tls_cert_file, tls_key_file and tls_ca_file; `aqueduct cert init DIR` makes them",
+        ));
+    };
+    let own = Identity::read(("tls_cert_file", cert), ("tls_key_file", files.key.as_deref()))?;
+    let peer = match (&files.peer_cert, files.peer_key.as_deref()) {
+        (Some(cert), key) => {
+            Identity::read(("tls_peer_cert_file", cert), ("tls_peer_key_file", key))?
+        }
+        (None, None) => own.clone(),
+        (None, Some(_)) => {
+            let message = "tls_peer_key_file is set, but tls_peer_cert_file is not";
+            return Err(TlsError::new(message, "set both, or neither"));
+        }
+    };
+    Ok((own, peer))
+}
+
+/// The CA in `pem` that issued the chain of `peer`. Of several, the one that is valid longest.
+fn issuer_in(pem: &Pem, path: &Path, peer: &Identity) -> Option<CertificateInfo> {
+    let chain: Vec<_> = peer.key.cert.iter().filter_map(|der| Certificate::parse(der)).collect();
+    let is_issuer = |ca: Certificate<'_>| chain.iter().any(|issued| issued.issuer == ca.subject);
+    let all = pem.certificates().ok()?;
+    let issuers = all.iter().filter(|der| Certificate::parse(der).is_some_and(is_issuer));
+    let issuers = issuers.filter_map(|der| CertificateInfo::of(CA_SETTING, path, der));
+    issuers.max_by_key(|info| info.not_after)
+}
+
+impl Endpoints {
+    fn new(
+        own: &Identity,
+        peer: &Identity,
+        peer_trust: Trust,
+        warnings: Warnings,
+    ) -> Result<Endpoints, TlsError> {
+        let whose = format!("{} {}", peer.info.setting, peer.info.path.display());
+        let unusable = |error: &dyn std::error::Error| {
+            TlsError::new(format!("{whose} cannot be used: {error}"), "issue another certificate")
+        };
+        let verifier = PeerVerifier::new(peer_trust.clone()).map_err(|error| unusable(&error))?;
+        // Peers have the same CAs, so what this node would refuse, they will.
+        let (first, rest, now) = (&peer.key.cert[0], &peer.key.cert[1..], UnixTime::now());
+        let as_server = peer_trust.verify_chain(first, rest, now);
+        match as_server.and_then(|()| verifier.verify_client_cert(first, rest, now)) {
+            Ok(_) => {}
+            Err(Error::InvalidCertificate(why)) => {
+                let advice = "put its CA into tls_ca_file and any intermediate certificates after \
+                              it, or set tls_peer_cert_file to a certificate of that CA";
+                return Err(describe(&why, &whose, &peer_trust, advice));
+            }
+            Err(error) => return Err(unusable(&error)),
+        }
+        let to_peers = Connector::new(peer_trust.clone(), PEER_CA_ADVICE)
+            .presenting(peer.key.clone(), move |addr, error| warnings.warn(addr, error));
+        Ok(Endpoints {
+            from_clients: acceptor(own, Arc::new(NoClientAuth))
+                .map_err(|error| unusable(&error))?,
+            from_peers: acceptor(peer, Arc::new(verifier)).map_err(|error| unusable(&error))?,
+            to_peers,
+            peer_trust,
+        })
+    }
+}
+
+fn acceptor(
+    identity: &Identity,
+    callers: Arc<dyn ClientCertVerifier>,
+) -> Result<TlsAcceptor, Error> {
+    let mut config = ServerConfig::builder_with_provider(provider())
+        .with_safe_default_protocol_versions()?
+        .with_client_cert_verifier(callers)
+        .with_cert_resolver(Arc::new(SingleCertAndKey::from(identity.key.clone())));
+    // A resumed session would skip the verification of certificates.
+    config.session_storage = Arc::new(NoServerSessionStorage {});
+    config.send_tls13_tickets = 0;
+    Ok(TlsAcceptor::from(Arc::new(config)))
+}

@@ -1,0 +1,7 @@
+//! What users learn and can do beyond the table of permissions: isolation, changes of rights, the
+//! access log and secrets.
+
+mod changes;
+pub mod connections;
+mod isolation;
+mod records;

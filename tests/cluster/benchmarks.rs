@@ -1,0 +1,50 @@
+//! The benchmarks that secure their clusters, at sizes too small to measure anything.
+
+use serde_json::Value;
+use tokio::process::Command;
+
+/// Runs `aqueduct bench`. Returns its JSON, or else its exit code and stderr.
+async fn bench(words: &str) -> Result<Value, (Option<i32>, String)> {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_aqueduct"));
+    command.arg("bench").args(words.split(' ')).args(["-o", "json"]).kill_on_drop(true);
+    let output = command.env_remove("AQUEDUCT_SERVERS").output().await.unwrap();
+    match output.status.success() {
+        true => Ok(serde_json::from_slice(&output.stdout).unwrap()),
+        false => {
+            let said = [output.stdout, output.stderr].concat();
+            Err((output.status.code(), String::from_utf8_lossy(&said).into()))
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_load_runs_under_tls_as_a_user() {
+    for kind in ["publish", "consume", "latency"] {
+        let words = format!("{kind} --spawn 1 --count 100 --via tls --as-user");
+        let figures = bench(&words).await.unwrap();
+        assert_eq!((&figures["events"], &figures["errors"]), (&100.into(), &0.into()), "{kind}");
+    }
+}
+
+#[tokio::test]
+async fn security_reports_a_ratio_for_each_row() {
+    let report = bench("security --rounds 1 --scale 0.01").await.unwrap();
+    let rows = report["rows"].as_array().unwrap();
+    let names: Vec<_> = rows.iter().map(|row| row["name"].as_str().unwrap()).collect();
+    assert_eq!(names, ["tls_publish", "tls_failover", "user_publish", "user_consume"]);
+    assert!(rows.iter().all(|row| row["ratio"].as_f64().unwrap() > 0.0), "{report}");
+}
+
+#[tokio::test]
+async fn flags_that_contradict_the_servers_are_refused() {
+    let ours = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let addr = ours.local_addr().unwrap();
+    for (words, cause) in [
+        (format!("publish --servers {addr} --as-user"), "--token-file"),
+        (format!("publish --servers tcp://{addr} --via tls"), "another scheme"),
+        (format!("security --servers {addr}"), "clusters of its own"),
+    ] {
+        let (code, said) = bench(&words).await.unwrap_err();
+        assert!(code == Some(64) && said.contains(cause), "{words}: {code:?} {said}");
+    }
+}

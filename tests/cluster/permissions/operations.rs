@@ -1,0 +1,117 @@
+//! Who may make each admin request.
+//!
+//! The arguments make a request harmless when it is allowed: it changes nothing, or fails on an
+//! unknown name.
+
+use aqueduct::types::TokenDigest;
+use serde_json::{Value, json};
+
+use super::principals::Grant;
+use super::principals::Who::*;
+
+const USERS: Grant = Grant {
+    to: &[Nobody, Publisher, Consumer, Manager, Owner, Neighbour, Monitor, Operator, Root, Node],
+    needs: &[],
+};
+const VIEW: Grant = Grant {
+    to: &[Publisher, Consumer, Manager, Owner, Monitor, Operator, Root, Node],
+    needs: &["consume"],
+};
+const CONSUME: Grant = Grant { to: &[Consumer, Owner, Operator, Root, Node], needs: &["consume"] };
+const CONSUME_OR_MANAGE: Grant =
+    Grant { to: &[Consumer, Manager, Owner, Operator, Root, Node], needs: &["consume"] };
+const MANAGE: Grant = Grant { to: &[Manager, Owner, Operator, Root, Node], needs: &["manage"] };
+const MONITOR: Grant = Grant { to: &[Monitor, Operator, Root, Node], needs: &["monitor"] };
+const OPERATE: Grant = Grant { to: &[Operator, Root, Node], needs: &["operator"] };
+const REPORT: Grant =
+    Grant { to: &[Member, OtherMember, Operator, Root, Node], needs: &["operator"] };
+const NODES: Grant = Grant { to: &[Node], needs: &[] };
+
+/// The status report of cluster 8.
+pub fn report() -> Value {
+    let cluster = aqueduct::types::ClusterId(8);
+    json!({"report": {"cluster": cluster, "name": "eu", "version": "1", "nodes": [], "bridges": []}})
+}
+
+/// The operation, its arguments, and who may ask for it.
+pub fn table() -> Vec<(&'static str, Value, Grant)> {
+    let none = || json!({});
+    let orders = |mut more: Value| {
+        more["channel"] = "orders".into();
+        more
+    };
+    let proxy = json!({"proxy": {"channel": "orders", "proxy": "missing"}});
+    let token = TokenDigest::of_new_user([1; 32]).1;
+    let member = json!({"id": 99, "peer_addr": "", "client_addr": "", "admin_addr": ""});
+    let no_bridge = aqueduct::types::BridgeSpec::default();
+    let no_letters = aqueduct::types::SeqRanges::new();
+    let admin = json!({"side": "consumer", "name": "default", "qos": {}, "types": []});
+    vec![
+        ("Whoami", none(), USERS),
+        ("Channels", none(), USERS),
+        ("Channel", json!({"name": "orders"}), VIEW),
+        ("Admins", orders(none()), VIEW),
+        ("OfferedTypes", orders(none()), VIEW),
+        ("Filters", orders(none()), VIEW),
+        ("Explain", orders(none()), VIEW),
+        ("Qos", json!({"target": proxy}), VIEW),
+        ("ValidateQos", json!({"target": proxy, "wish": {}}), VIEW),
+        ("Explain", orders(json!({"seq": 1})), CONSUME),
+        ("Events", orders(json!({"query": {}})), CONSUME),
+        ("Events", json!({"channel": "orders.dead", "query": {}}), CONSUME),
+        ("Event", orders(json!({"seq": 1})), CONSUME),
+        ("DeadLetter", orders(json!({"seq": 1})), CONSUME),
+        ("DeadLetters", orders(json!({"from": 1, "limit": 1})), CONSUME_OR_MANAGE),
+        ("CreateProxy", orders(json!({"wish": {"name": "billing"}})), CONSUME_OR_MANAGE),
+        ("CreateProxy", orders(json!({"wish": {"name": "bridge.x", "admin": "missing"}})), MANAGE),
+        ("CreateProxy", orders(json!({"wish": {"name": "x", "admin": "cluster.x"}})), MANAGE),
+        ("CreateChannel", json!({"name": "orders", "qos": {}}), MANAGE),
+        ("RemoveChannel", json!({"name": "orders-missing"}), MANAGE),
+        ("CreateAdmin", orders(admin), MANAGE),
+        ("RemoveAdmin", orders(json!({"side": "consumer", "name": "missing"})), MANAGE),
+        ("RemoveProxy", orders(json!({"proxy": "missing"})), MANAGE),
+        ("SetQos", json!({"target": proxy, "wish": {}}), MANAGE),
+        ("Suspend", json!({"target": proxy, "suspended": true}), MANAGE),
+        ("Subscribe", json!({"target": proxy, "add": [], "remove": []}), MANAGE),
+        ("SetFilter", json!({"target": proxy}), MANAGE),
+        ("Purge", orders(json!({"proxy": "missing"})), MANAGE),
+        ("Seek", orders(json!({"proxy": "missing", "start": "all"})), MANAGE),
+        ("ReplayLetters", orders(json!({"sequences": no_letters, "to_all": false})), MANAGE),
+        ("DropLetters", orders(json!({"sequences": no_letters})), MANAGE),
+        ("Status", json!({"stale": false}), MONITOR),
+        ("Status", json!({"stale": true}), MONITOR),
+        ("NodeStatus", none(), MONITOR),
+        ("Audit", none(), MONITOR),
+        ("Checkpoint", none(), MONITOR),
+        ("NodeAudit", json!({"index": 1}), MONITOR),
+        ("Cluster", none(), MONITOR),
+        ("ClusterInfo", none(), MONITOR),
+        ("Bridges", none(), MONITOR),
+        ("BridgeFilters", none(), MONITOR),
+        ("Clusters", none(), MONITOR),
+        ("Users", none(), MONITOR),
+        ("Connections", none(), MONITOR),
+        ("NodeConnections", none(), MONITOR),
+        ("Remove", json!({"node": 99}), OPERATE),
+        ("Transfer", json!({"to": 99}), OPERATE),
+        ("BackupBegin", none(), OPERATE),
+        ("BackupPlan", json!({"backup": 1}), OPERATE),
+        ("BackupPiece", json!({"backup": 1, "file": "missing", "offset": 0}), OPERATE),
+        ("BackupEnd", json!({"backup": 1}), OPERATE),
+        ("DefineBridge", json!({"name": "empty", "wish": no_bridge}), OPERATE),
+        ("ChangeBridge", json!({"name": "missing", "change": "pause"}), OPERATE),
+        ("RemoveBridge", json!({"name": "missing"}), OPERATE),
+        ("ChangeClusters", json!({"change": {"remove": "missing"}}), OPERATE),
+        ("AddUser", json!({"name": "extra", "rights": {}, "token": token}), OPERATE),
+        ("ChangeUser", json!({"name": "missing", "change": {}}), OPERATE),
+        ("RotateUser", json!({"name": "missing", "token": token, "overlap_ms": 0}), OPERATE),
+        ("RemoveUser", json!({"name": "missing"}), OPERATE),
+        ("CloseConnection", json!({"id": "missing"}), OPERATE),
+        ("CloseNodeConnection", json!({"id": "missing"}), OPERATE),
+        ("ReportCluster", report(), REPORT),
+        ("Join", json!({"member": member}), NODES),
+        ("Promote", json!({"node": 99}), NODES),
+        // This one is not harmless: the node is replaced afterwards.
+        ("Leave", none(), OPERATE),
+    ]
+}
