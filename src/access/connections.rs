@@ -165,21 +165,22 @@ fn check_limit(
         Principal::User(user) => user.rights.max_connections,
         Principal::Cluster(_) => None,
     };
-    let (most, what, hint) = match kind {
-        Kind::Forwarded => {
-            (limits::FORWARDED_PER_USER_MAX, "forwarded requests", "wait for answers")
-        }
+    let (most, what) = match kind {
+        Kind::Forwarded => (limits::FORWARDED_PER_USER_MAX, "forwarded requests"),
+        // A client that retries until its timeout shows only the message, so the advice is there.
         _ => (
             own.map_or(node_max / 2, |own| own as usize),
-            "connections",
-            "close some, or have an operator raise `--max-connections` with `aqueduct user set`",
+            "connections; `aqueduct connections ls` lists them, and `user set --max-connections` \
+             raises the limit",
         ),
     };
     if count < most {
         return Ok(());
     }
-    let message = format!("{principal} has reached its limit of {most} {what}");
-    Err(Rejection::new(Code::Overloaded, message).hint(hint))
+    Err(Rejection::new(
+        Code::Overloaded,
+        format!("{principal} has reached its limit of {most} {what}"),
+    ))
 }
 
 /// A connection's place in the registry, which it leaves on drop.

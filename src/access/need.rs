@@ -105,6 +105,9 @@ impl<'a> Need<'a> {
                 }
             }
 
+            // An unnamed consumer removes its private proxy when it ends.
+            Request::RemoveProxy { channel, proxy } if proxy.is_own() => either(channel),
+
             Request::CreateChannel { name: channel, .. }
             | Request::RemoveChannel { name: channel }
             | Request::CreateAdmin { channel, .. }

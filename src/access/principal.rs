@@ -128,7 +128,7 @@ impl Principal {
                 "an operator of this cluster sets its permissions: see `aqueduct clusters`".into()
             }
             _ => format!(
-                "an operator can grant it: add `{flag}` to the rights in `aqueduct user set {}`",
+                "an operator can grant it with `aqueduct user set {} {flag}`; a flag replaces what it was before, so repeat the patterns that are to stay",
                 self.name()
             ),
         };

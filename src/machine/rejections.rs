@@ -24,8 +24,9 @@ pub(super) fn unknown_lane() -> Rejection {
 }
 
 pub(crate) fn unknown_user(name: &Name) -> Rejection {
-    Rejection::new(Code::BadRequest, format!("there is no user '{name}'"))
-        .hint("look at `aqueduct user ls`")
+    Rejection::new(Code::BadRequest, format!("there is no user '{name}'")).hint(
+        "look at `aqueduct user ls`; `root` is the nodes' client token, and cannot be changed here",
+    )
 }
 
 /// The rejection of an event for which the channel has no room.

@@ -94,7 +94,7 @@ async fn a_token_is_easy_to_save_and_an_open_node_is_pointed_out() {
     let printed = String::from_utf8(added.stdout).unwrap();
     expect(&cluster, &format!("\u{feff}{}\r\n", printed.trim()), "pub default hello", 0).await;
     expect(&cluster, &printed, "status", 3).await;
-    assert!(both(&expect(&cluster, "\n", "status", 64).await).contains("is empty"));
+    assert!(both(&expect(&cluster, "\n", "status", 0).await).contains("is empty"));
 
     let saved = || std::fs::read_to_string(cluster.path("t")).unwrap();
     let output = expect(&cluster, "", "user add billing --token-out t", 0).await;
@@ -104,6 +104,8 @@ async fn a_token_is_easy_to_save_and_an_open_node_is_pointed_out() {
     expect(&cluster, "", "user add other --token-out t", 64).await;
     expect(&cluster, "", "user rotate nobody --token-out t", 3).await;
     expect(&cluster, "", "user rotate billing --overlap 0 --token-out missing/t", 64).await;
+    std::fs::write(cluster.path("key"), "no token").unwrap();
+    expect(&cluster, "", "user rotate billing --overlap 0 --token-out key", 64).await;
     assert_eq!(saved(), first);
     expect(&cluster, &first, "user whoami", 0).await;
     expect(&cluster, "", "user rotate billing --overlap 0 --token-out t", 0).await;

@@ -116,11 +116,13 @@ fn bridge_spec(flags: &BridgeAdd) -> Result<BridgeSpec, Failure> {
 /// Reads a file that holds only a token.
 fn read_token(path: &Path) -> Result<String, Failure> {
     let token = token::read(path)?;
-    if token.lines().count() > 1 {
-        return Err(Failure::usage(format!("{} has more than one line", path.display()))
-            .hint("the file must contain only the token, on one line"));
-    }
-    Ok(token)
+    let fault = match token.lines().count() {
+        0 => "is empty",
+        1 => return Ok(token),
+        _ => "has more than one line",
+    };
+    Err(Failure::usage(format!("{} {fault}", path.display()))
+        .hint("the file must contain only the token, on one line"))
 }
 
 /// Builds one leg per channel, with all type patterns given for that channel.

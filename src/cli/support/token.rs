@@ -6,6 +6,7 @@ use std::os::fd::AsFd;
 use std::path::Path;
 
 use super::exit::Failure;
+use super::output::escape;
 use crate::types::TokenDigest;
 use crate::types::limits::TOKEN_BYTES_MAX;
 
@@ -23,16 +24,20 @@ pub fn read(path: &Path) -> Result<String, Failure> {
             .hint("save the token to a file, and give that file's name"),
         None => Failure::unreadable(path, &error),
     })?;
-    parse(&bytes).map(String::from).map_err(|fault| {
+    let token = parse(&bytes).map_err(|fault| {
         Failure::usage(format!("the token file {} {fault}", path.display()))
             .hint("the file must contain only the token, as UTF-8 text")
-    })
+    })?;
+    if token.is_empty() {
+        let path = path.display().to_string();
+        eprintln!("note: the token file {} is empty", escape(&path));
+    }
+    Ok(token.into())
 }
 
 fn parse(bytes: &[u8]) -> Result<&str, &'static str> {
     let text = std::str::from_utf8(bytes).map_err(|_| "is not UTF-8 text")?;
     match text.trim_start_matches('\u{feff}').trim() {
-        "" => Err("is empty"),
         token if token.len() > TOKEN_BYTES_MAX || bytes.len() > FILE_BYTES_MAX => {
             Err("is too long for a token")
         }
@@ -65,9 +70,7 @@ mod tests {
         }
         let long = "x".repeat(TOKEN_BYTES_MAX + 1);
         for (bytes, fault) in [
-            (&b""[..], "is empty"),
-            ("\u{feff}\r\n".as_bytes(), "is empty"),
-            (b"\xff\xfes\x003\x00", "is not UTF-8 text"),
+            (&b"\xff\xfes\x003\x00"[..], "is not UTF-8 text"),
             (long.as_bytes(), "is too long for a token"),
         ] {
             assert_eq!(parse(bytes), Err(fault), "{bytes:?}");

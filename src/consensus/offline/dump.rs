@@ -229,19 +229,20 @@ impl Content {
     }
 }
 
-/// Overwrites the digest of a token in a command, since dumps are passed on in bug reports.
-fn hide_digest(command: &mut Command) {
+/// Overwrites a token or its digest in a command, since dumps are passed on in bug reports.
+fn hide_token(command: &mut Command) {
     let digest = match command {
         Command::AddUser { token, .. } | Command::RotateUser { token, .. } => token,
         Command::AddCluster(member) => &mut member.token,
         Command::SeeCluster { speaker: (Some(token), _), .. } => token,
+        Command::DefineBridge { wish, .. } => return wish.token.clear(),
         _ => return,
     };
     *digest = TokenDigest::try_from("0".repeat(64)).expect("a digest has 64 hex digits");
 }
 
 fn dump_command(mut command: Command, bodies: bool) -> DumpedCommand {
-    hide_digest(&mut command);
+    hide_token(&mut command);
     let Command::Publish(publish) = command else { return DumpedCommand::Other(command) };
     let body = |event: bytes::Bytes| {
         let event = EventBytes::check(event, limits::EVENT_BYTES_CEILING);

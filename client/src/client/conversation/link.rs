@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::client::Options;
 use crate::types::limits::{SLOWEST_BYTES_PER_S, SMALL_MESSAGE_BYTES};
-use crate::types::{Code, Rejection, TokenDigest};
+use crate::types::{Code, Rejection};
 use crate::wire::Welcome;
 
 /// A connection that answered requests and lasted this long resets the backoff.
@@ -84,6 +84,8 @@ pub struct Link {
     /// Whether a server has accepted the client's credentials during the current search for the
     /// leader, if only to redirect it.
     admitted: bool,
+    /// Handshakes refused for good since the last one that was not.
+    denials: usize,
     /// Whether the link may be slow, because a connection timed out after a large message.
     slow: bool,
     /// Attempts in a row that led to no lasting connection.
@@ -103,6 +105,7 @@ impl Link {
             server,
             seeks,
             admitted: false,
+            denials: 0,
             slow: false,
             failures: 0,
             random: seed,
@@ -137,7 +140,7 @@ impl Link {
                 pinged: false,
                 useful: false,
             };
-            self.state = State::Up(Box::new(up));
+            (self.state, self.denials) = (State::Up(Box::new(up)), 0);
         }
     }
 
@@ -177,14 +180,20 @@ impl Link {
         Some(pause)
     }
 
+    /// Counts a refused handshake for [`Link::is_final`].
+    pub(super) fn count_refusal(&mut self, rejection: &Rejection) {
+        self.denials = if rejection.code.retryable() { 0 } else { self.denials + 1 };
+    }
+
     /// Whether a refused handshake holds for every server. It does not if another server has
-    /// accepted the client, except that only the leader knows the member clusters.
+    /// accepted the client since a whole round of refusals, except that only the leader knows the
+    /// member clusters.
     pub fn is_final(&self, rejection: &Rejection) -> bool {
         match rejection.code {
             Code::UnknownCluster => true,
-            // Only the leader refuses a user's token, so no other node would take it.
-            Code::Unauthorized if TokenDigest::of_user(&self.options.token).is_some() => true,
-            Code::Unauthorized | Code::WrongCluster | Code::VersionMismatch => !self.admitted,
+            Code::Unauthorized | Code::WrongCluster | Code::VersionMismatch => {
+                !self.admitted || self.denials >= self.options.servers.len()
+            }
             _ => false,
         }
     }
@@ -444,6 +453,9 @@ mod tests {
         assert!(link.elsewhere(Duration::ZERO));
         assert!(!link.is_final(&refusal(Code::Unauthorized)));
         assert!(link.is_final(&refusal(Code::UnknownCluster)), "only the leader knows members");
+        (0..link.options.servers.len())
+            .for_each(|_| link.count_refusal(&refusal(Code::Unauthorized)));
+        assert!(link.is_final(&refusal(Code::Unauthorized)), "all servers have refused since");
         link.step(Duration::ZERO);
         link.up(welcome(), Duration::ZERO);
         link.heard(true, Duration::ZERO);

@@ -277,8 +277,7 @@ impl Conversation {
         let mut settling = Settling::default();
         settling.attach(Some(token.proxy));
         settling.delivered(token.seq, token.fencing);
-        // An ack counts however late it is, because the work was done.
-        settling.lease = token.lease.filter(|_| verdict != Verdict::Ack);
+        settling.lease = token.lease;
         let touches = verdict == Verdict::Touch;
         settling.settle(&[token.seq], verdict, &mut self.last_batch);
         if touches {
@@ -339,6 +338,7 @@ impl Conversation {
 
     /// Handles a refused handshake.
     pub fn refused(&mut self, rejection: Rejection, now: Duration) {
+        self.link.count_refusal(&rejection);
         if rejection.code == Code::NoLeader && self.link.elsewhere(now) {
             return;
         }

@@ -11,7 +11,7 @@ use crate::cli::support::exit::{Exit, Failure};
 use crate::cli::support::interrupt::Shutdown;
 use crate::cli::support::{connect, expression};
 use crate::client::{AdminError, Client, SubscribeOptions};
-use crate::types::{Name, Right, SeqRange, Start};
+use crate::types::{Name, SeqRange, Start};
 
 /// The idle timeout without `--idle-exit`: effectively infinite.
 const NO_IDLE_EXIT: Duration = Duration::from_secs(u32::MAX as u64);
@@ -79,9 +79,7 @@ pub async fn subscribe(common: &Common, flags: &Subscribe) -> Result<Exit, Failu
 
 /// Removes the private proxy of an unnamed consumer. If that cannot be done, it expires later.
 async fn remove_private(common: &Common, channel: &Name, proxy: &Name) {
-    if !connect::lacks_right(common, Right::Manage, channel).await
-        && let Ok(admin) = connect::admin(common)
-    {
+    if let Ok(admin) = connect::admin(common) {
         let _ = admin.remove_proxy(channel, proxy).await;
     }
 }

@@ -110,6 +110,12 @@ impl<'a> NewToken<'a> {
     }
 }
 
+/// Whether replacing this file would destroy something else than a user's token.
+fn holds_other_data(path: &Path) -> bool {
+    let is_token = |text: String| TokenDigest::of_user(&text).is_some();
+    fs::metadata(path).is_ok_and(|file| file.len() > 0) && !token::read(path).is_ok_and(is_token)
+}
+
 /// A token in a temporary file that only its owner can read. Removed unless it is published.
 struct StagedFile<'a> {
     temporary: PathBuf,
@@ -121,6 +127,9 @@ impl<'a> StagedFile<'a> {
         // The rename would replace a link or a device instead of writing to it.
         if fs::symlink_metadata(target).is_ok_and(|existing| !existing.is_file()) {
             return Err(io::Error::other("it is not a regular file"));
+        }
+        if holds_other_data(target) {
+            return Err(io::Error::other("it exists, and does not hold a user's token"));
         }
         let temporary = target.with_added_extension(format!("{:08x}.tmp", fastrand::u32(..)));
         let mut file = File::options().write(true).create_new(true).mode(0o600).open(&temporary)?;

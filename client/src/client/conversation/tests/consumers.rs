@@ -380,7 +380,7 @@ fn a_delivery_is_named_where_that_counts_and_is_understood() {
         (LEASES_SINCE, lease, nack.clone(), true),
         (LEASES_SINCE - 1, lease, nack.clone(), false),
         (LEASES_SINCE, None, nack, false),
-        (LEASES_SINCE, lease, Verdict::Ack, false),
+        (LEASES_SINCE, lease, Verdict::Ack, true),
     ] {
         let mut world = World::new(1);
         assert!(matches!(world.conversation.step(world.now), Step::Dial(..)));
