@@ -14,11 +14,15 @@ pub mod access;
 #[doc(hidden)]
 pub mod admin;
 #[doc(hidden)]
+pub mod api;
+#[doc(hidden)]
 pub mod bridge;
 #[doc(hidden)]
 pub mod cli;
 #[doc(hidden)]
 pub mod consensus;
+#[doc(hidden)]
+pub mod datagram;
 #[doc(hidden)]
 pub mod delivery;
 #[doc(hidden)]
@@ -44,3 +48,5 @@ pub mod session;
 pub mod storage;
 #[doc(hidden)]
 pub mod tls;
+#[doc(hidden)]
+pub mod webhook;

@@ -12,7 +12,7 @@ const LAYERS: &[&[&str]] = &[
     &["consensus", "client", "access", "tls"],
     &["delivery"],
     &["session"],
-    &["relay", "bridge"],
+    &["relay", "bridge", "api", "webhook", "datagram"],
     &["admin"],
     &["node"],
     &["cli"],

@@ -55,6 +55,25 @@ async fn leaders_die_and_nothing_acknowledged_is_lost() {
     assert_eq!((forged.verdict, forged.lost), (RunResult::Fail, 1), "{forged:#?}");
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn leaders_die_under_http_clients_and_a_webhook() {
+    let dir = tempfile::tempdir().unwrap();
+    let binary = tokio::task::spawn_blocking(binary::find_or_build).await.unwrap().unwrap();
+    let options = Options { seconds: Some(8), binary: Some(binary), ..Options::new(3, dir.path()) };
+    let scenario = scenarios::find("http-leader-kills").unwrap();
+    let verdict = scenarios::run(scenario, &options, std::future::pending()).await.unwrap();
+    assert_eq!((verdict.verdict, verdict.lost), (RunResult::Pass, 0), "{verdict:#?}");
+
+    // An event that the pulling clients and the webhook never got would be seen.
+    let path = dir.path().join("history.jsonl");
+    let history = std::fs::read_to_string(&path).unwrap();
+    let read = |line: &&str| !line.contains(r#""seq":40,"lane":0,"#);
+    let forged: String = history.lines().filter(read).flat_map(|line| [line, "\n"]).collect();
+    std::fs::write(&path, forged).unwrap();
+    let forged = scenarios::judge_again(dir.path()).unwrap();
+    assert_eq!((forged.verdict, forged.lost), (RunResult::Fail, 2), "{forged:#?}");
+}
+
 /// Each round is played once, however short the run.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn certificates_and_their_ca_change_under_load() {

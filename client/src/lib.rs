@@ -6,8 +6,8 @@
 //! [`runtime`]. The repository has a longer guide in `docs/CLIENT.md`.
 //!
 //! The default feature `admin` adds `AdminClient`, which manages channels and the cluster over
-//! tarpc. A program that only publishes and consumes builds faster without it. The default feature
-//! `tls` adds `tls://` addresses, over rustls; see [`transport::Network`].
+//! tarpc. A program that only publishes and consumes builds faster without it. The default
+//! features `tls`, `quic` and `rpc` add the addresses of those schemes; see [`transport::Network`].
 
 pub mod client;
 pub mod runtime;

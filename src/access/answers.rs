@@ -1,8 +1,10 @@
 //! Removes from an admin answer what its principal may not see.
 
 use super::{Need, Principal};
-use crate::types::{FilterErrors, Name, Right};
-use crate::wire::admin::{AdminServiceRequest as Request, AdminServiceResponse as Response};
+use crate::types::{FilterErrors, Name, Right, WebhookUrl};
+use crate::wire::admin::{
+    AdminServiceRequest as Request, AdminServiceResponse as Response, WebhookReport,
+};
 
 /// Stands for a text that can quote an event.
 const HIDDEN: &str = "the details need the right `consume`";
@@ -35,6 +37,14 @@ impl<'a> Visibility<'a> {
                 let legs = answer.value.legs.iter_mut().filter(|leg| !reads(principal, &leg.local));
                 legs.filter_map(|leg| leg.errors.as_mut()).for_each(hide);
             }
+            Response::Webhooks(Ok(answer)) => {
+                answer.value.webhooks.iter_mut().for_each(|webhook| self.reduce_webhook(webhook));
+            }
+            Response::RemoveWebhook(Ok(answer)) => self.reduce_webhook(&mut answer.value),
+            Response::Explain(Ok(answer)) => {
+                let webhooks = answer.value.proxies.iter_mut().flat_map(|p| &mut p.details.webhook);
+                webhooks.for_each(|webhook| self.reduce_webhook(webhook));
+            }
             _ if self.reads_events => {}
             Response::Filters(Ok(answer)) => {
                 answer.value.proxies.iter_mut().for_each(|proxy| hide(&mut proxy.errors));
@@ -45,6 +55,19 @@ impl<'a> Visibility<'a> {
                 answer.value.letters.iter_mut().for_each(|letter| letter.reason = HIDDEN.into());
             }
             _ => {}
+        }
+    }
+
+    /// The path of a URL can be a credential, and an endpoint's answer can quote an event.
+    fn reduce_webhook(&self, webhook: &mut WebhookReport) {
+        if !self.principal.meets(Need::AnyOf(&[Right::Manage], &webhook.channel)) {
+            let origin = webhook.url.parse().map(|url: WebhookUrl| url.origin());
+            webhook.url = format!("{}/***", origin.unwrap_or_default());
+        }
+        for answer in webhook.last_answer.iter_mut().chain(&mut webhook.last_failure) {
+            if let Some(status) = answer.status.filter(|_| !self.reads_events) {
+                answer.text = format!("HTTP {status} ({HIDDEN})");
+            }
         }
     }
 }

@@ -127,6 +127,11 @@ pub fn summary(request: &Request) -> String {
         Request::ChangeClusters { change: ClusterChange::Add(member) } => {
             shown.push(("add", member.name.as_str().into()));
         }
+        // The rest of a URL can be a credential.
+        Request::CreateWebhook { webhook, .. } => shown.push(("to", webhook.url.origin().into())),
+        Request::SetWebhook { webhook, .. } => {
+            shown.extend(webhook.url.as_ref().map(|url| ("to", url.origin().into())));
+        }
         _ => shown.extend(arguments.get("change").map(|change| ("change", change.clone()))),
     }
     for (key, value) in shown.into_iter().filter(|(_, value)| !value.is_null()) {

@@ -22,6 +22,7 @@ mod connections;
 mod log;
 mod need;
 mod principal;
+mod secret;
 #[cfg(test)]
 mod tests;
 
@@ -30,6 +31,7 @@ pub use connections::{Client, ConnectionInfo, Connections, Kind, Registration};
 pub use log::{AccessLog, summary};
 pub use need::Need;
 pub use principal::{Principal, unknown_user};
+pub use secret::new_webhook_secret;
 
 /// The access state of one node. Clones share it.
 #[derive(Debug, Clone, Default)]

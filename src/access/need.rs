@@ -23,6 +23,8 @@ pub enum Need<'a> {
     View(&'a Name),
     /// One of these rights on a channel, on an admin connection.
     AnyOf(&'static [Right], &'a Name),
+    /// Both `consume` and `manage` on a channel: a webhook sends its events elsewhere.
+    Webhook(&'a Name),
     /// The role `monitor`.
     Monitor,
     /// The role `operator`.
@@ -85,7 +87,9 @@ impl<'a> Need<'a> {
             Request::Channel { name: channel }
             | Request::Admins { channel }
             | Request::OfferedTypes { channel }
+            | Request::Dedup { channel }
             | Request::Filters { channel }
+            | Request::Webhooks { channel }
             | Request::Explain { channel, seq: None, .. } => Need::View(channel),
             Request::Qos { target } | Request::ValidateQos { target, .. } => {
                 Need::View(target.channel())
@@ -105,6 +109,10 @@ impl<'a> Need<'a> {
                 }
             }
 
+            Request::CreateWebhook { channel, .. } | Request::SetWebhook { channel, .. } => {
+                Need::Webhook(channel)
+            }
+
             // An unnamed consumer removes its private proxy when it ends.
             Request::RemoveProxy { channel, proxy } if proxy.is_own() => either(channel),
 
@@ -113,6 +121,7 @@ impl<'a> Need<'a> {
             | Request::CreateAdmin { channel, .. }
             | Request::RemoveAdmin { channel, .. }
             | Request::RemoveProxy { channel, .. }
+            | Request::RemoveWebhook { channel, .. }
             | Request::Purge { channel, .. }
             | Request::Seek { channel, .. } => manage(channel),
             Request::ReplayLetters { channel, .. } | Request::DropLetters { channel, .. } => {

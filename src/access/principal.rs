@@ -111,6 +111,13 @@ impl Principal {
                     .hint("it may report its own cluster; use a user's token for anything else")
             }
             Need::AnyOf(rights, channel) => lacks_right(rights, channel),
+            Need::Webhook(channel) => {
+                let consumes = self.meets(Need::Data(Right::Consume, channel));
+                let missing = if consumes { Right::Manage } else { Right::Consume };
+                let mut refusal = lacks_right(&[missing], channel);
+                refusal.message.push_str("; a webhook needs both `consume` and `manage`");
+                refusal
+            }
             Need::View(channel) => {
                 lacks_right(&[Right::Consume, Right::Publish, Right::Manage], channel)
             }
@@ -148,6 +155,9 @@ fn user_meets(rights: &Rights, need: Need) -> bool {
         }
         Need::View(channel) => is_monitor || any_of(Right::ALL, channel),
         Need::AnyOf(some, channel) => any_of(some, channel),
+        Need::Webhook(channel) => {
+            rights.allow(Right::Consume, channel) && rights.allow(Right::Manage, channel)
+        }
         Need::Monitor => is_monitor,
         Need::Operator | Need::Report | Need::Proxy(_) => is_operator,
         Need::Node => false,
@@ -166,6 +176,7 @@ fn member_meets(member: &MemberCluster, need: Need) -> bool {
         | Need::AnyUser
         | Need::View(_)
         | Need::AnyOf(..)
+        | Need::Webhook(_)
         | Need::Monitor
         | Need::Operator
         | Need::Node => false,

@@ -24,6 +24,8 @@ use crate::wire::admin::{
 };
 use crate::wire::{FILTERS_SINCE, ROUTES_SINCE};
 
+/// The first protocol version whose nodes dial addresses such as `tls://` and `quic://`.
+const SCHEMES_SINCE: u16 = 13;
 /// The time limit for removing a bridge's proxies at the peer.
 const PEER_WAIT: Duration = Duration::from_secs(3);
 
@@ -43,6 +45,10 @@ impl<N: Net> AdminContext<N> {
         spec.legs.iter().try_for_each(|leg| filter::check(&leg.types))?;
         if spec.legs.iter().any(|leg| needs_filters(&spec.qos, &leg.types)) {
             self.replica().check_version(FILTERS_SINCE, "filters")?;
+        }
+        // An older leader would take the scheme for a part of the host's name.
+        if spec.servers.iter().any(|server| server.contains("://")) {
+            self.replica().check_version(SCHEMES_SINCE, "bridge addresses with a scheme")?;
         }
         spec.tag = self.env().random();
         let command = Command::DefineBridge { name: name.clone(), wish: Box::new(spec) };

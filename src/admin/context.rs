@@ -26,6 +26,7 @@ use crate::machine::{Command, Reply};
 use crate::session;
 use crate::transport::Net;
 use crate::types::{ClusterId, Code, Name, NodeId, Rejection, Timestamp, TokenDigest};
+use crate::webhook;
 use crate::wire::admin::{
     AdminServiceClient, AdminServiceRequest, AdminServiceResponse, Answer, ChannelReport,
     ClusterStatus, NodeReport, Role, SnapshotReport,
@@ -83,6 +84,7 @@ pub struct AdminContext<N>(Arc<Inner<N>>);
 struct Inner<N> {
     options: Options<N>,
     access: Access,
+    webhooks: webhook::Handle,
     leadership: Watch<Leadership>,
     /// When a leader was last known, on the runtime's clock. `None` if none was since the node
     /// started.
@@ -107,11 +109,21 @@ impl<N: Net> AdminContext<N> {
 
     /// Like [`AdminContext::new`], with the node's connections and access log.
     pub fn with_access(options: Options<N>, access: Access) -> AdminContext<N> {
+        AdminContext::with_webhooks(options, access, webhook::Handle::default())
+    }
+
+    /// Like [`AdminContext::with_access`], with the node's webhooks. Without them no URL is allowed.
+    pub fn with_webhooks(
+        options: Options<N>,
+        access: Access,
+        webhooks: webhook::Handle,
+    ) -> AdminContext<N> {
         let leadership = options.replica.leadership();
         let leader_seen_at = parking_lot::Mutex::default();
         let admin = AdminContext(Arc::new(Inner {
             options,
             access,
+            webhooks,
             leadership,
             leader_seen_at,
             unserved_since: parking_lot::Mutex::default(),
@@ -154,6 +166,11 @@ impl<N: Net> AdminContext<N> {
 
     pub(super) fn access(&self) -> &Access {
         &self.0.access
+    }
+
+    /// The webhooks that run here, while this node leads.
+    pub fn webhook_handle(&self) -> &webhook::Handle {
+        &self.0.webhooks
     }
 
     pub(super) fn incarnation(&self) -> u64 {

@@ -204,6 +204,9 @@ impl<N: Net> AdminHandler<N> {
             Request::RemoveChannel { name } => {
                 Response::RemoveChannel(self.changed(self.delete_channel(&name).await))
             }
+            Request::Dedup { channel } => {
+                Response::Dedup(self.read(async { admin.dedup(&channel) }).await)
+            }
             Request::OfferedTypes { channel } => {
                 Response::OfferedTypes(self.read(admin.offered_types(&channel)).await)
             }
@@ -339,6 +342,21 @@ impl<N: Net> AdminHandler<N> {
             }
             Request::CloseNodeConnection { id } => {
                 Response::CloseNodeConnection(admin.close_node_connection(id).await)
+            }
+
+            Request::CreateWebhook { channel, wish: spec, webhook } => {
+                let created = admin.create_webhook(principal, &channel, spec, webhook).await;
+                Response::CreateWebhook(self.changed(created))
+            }
+            Request::SetWebhook { channel, proxy, webhook } => {
+                let changed = admin.set_webhook(principal, &channel, &proxy, webhook).await;
+                Response::SetWebhook(self.changed(changed))
+            }
+            Request::RemoveWebhook { channel, proxy } => {
+                Response::RemoveWebhook(self.changed(admin.remove_webhook(&channel, &proxy).await))
+            }
+            Request::Webhooks { channel } => {
+                Response::Webhooks(self.read(admin.webhooks(&channel)).await)
             }
         }
     }

@@ -22,6 +22,7 @@ mod clusters;
 mod connections;
 mod context;
 mod dead_letters;
+mod dedup;
 mod events;
 mod explain;
 mod filters;
@@ -35,6 +36,7 @@ mod report;
 mod scan;
 mod unavailable;
 mod users;
+mod webhooks;
 
 use std::sync::Arc;
 

@@ -12,7 +12,7 @@ use crate::machine::{self, Channel, Command, Machine, Proxy, Reply};
 use crate::transport::Net;
 use crate::types::{
     Code, EventType, Level, Name, Property, Qos, QosKey, QosSetting, Rejection, Side, Subscription,
-    TypePattern,
+    TypePattern, Webhook,
 };
 use crate::wire::FILTERS_SINCE;
 use crate::wire::admin::{
@@ -128,6 +128,17 @@ impl<N: Net> AdminContext<N> {
         channel: &Name,
         requested: ProxySpec,
     ) -> Result<ProxyCreated, Rejection> {
+        self.create_proxy_with(channel, requested, None).await
+    }
+
+    /// Like [`Self::create_proxy`], optionally with a webhook and whether an existing one may have
+    /// another secret.
+    pub(super) async fn create_proxy_with(
+        &self,
+        channel: &Name,
+        requested: ProxySpec,
+        webhook: Option<(Webhook, bool)>,
+    ) -> Result<ProxyCreated, Rejection> {
         let ProxySpec { name, start, admin, qos, types } = requested;
         let settings = self.settings(Level::Proxy, &qos, &format!("proxy '{name}'"))?;
         self.check_filter_of(&types)?;
@@ -147,7 +158,19 @@ impl<N: Net> AdminContext<N> {
         });
         let types = filter::with_existing_text(types, existing.as_deref());
         let (qos, known) = (Qos::from_iter(settings), name.clone());
-        let command = Command::CreateProxy { channel: id, name, start, admin, qos, types };
+        let command = match webhook {
+            None => Command::CreateProxy { channel: id, name, start, admin, qos, types },
+            Some((webhook, any_secret)) => Command::CreateWebhookProxy {
+                channel: id,
+                name,
+                start,
+                admin,
+                qos,
+                types,
+                webhook: Box::new(webhook),
+                any_secret,
+            },
+        };
         match self.propose(command).await? {
             Reply::ProxyReady { start_seq, created, .. } => {
                 let report = self.channel(channel).await.map_err(after_change)?;

@@ -68,6 +68,9 @@ impl<N: Net> AdminContext<N> {
 
     async fn propose_for_user(&self, command: Command) -> Result<(), Rejection> {
         self.replica().check_version(USERS_SINCE, "users")?;
-        self.propose(command).await.map(drop)
+        self.propose(command).await?;
+        // A webhook runs only while its owner may consume.
+        self.webhook_handle().notify_changed();
+        Ok(())
     }
 }

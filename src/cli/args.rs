@@ -9,11 +9,13 @@ mod clusters;
 mod dead;
 mod events;
 mod filter;
+mod node_adapters;
 mod offline;
 mod publish;
 mod qos;
 mod receive;
 mod users;
+mod webhook;
 
 use std::path::PathBuf;
 
@@ -29,10 +31,12 @@ pub use self::events::{
     EventOutput, EventSelection, Events, EventsLs, EventsShow, Explain, ProxyPurge, ProxySeek,
 };
 pub use self::filter::{Filter, FilterTarget, FilterTest};
+pub use self::node_adapters::NodeAdapters;
 pub use self::offline::{Backup, Log, LogDump, Recover, Restore, Snapshot, SnapshotDump};
 pub use self::publish::*;
 pub use self::receive::*;
 pub use self::users::{Cert, CertInit, ConnectionLimit, Connections, RoleChoice, User, UserRights};
+pub use self::webhook::{ModeChoice, NewWebhook, Webhook, WebhookSet};
 pub use super::support::options::Common;
 pub use super::support::output::Format;
 use super::support::values::{property_value, seconds};
@@ -63,6 +67,7 @@ pub struct Cli {
 
 /// The commands, in the order of `--help`: events, channels, federation, access, operations, tools.
 #[derive(Debug, Subcommand)]
+#[allow(clippy::large_enum_variant, reason = "a process has one, and programs match its variants")]
 pub enum Command {
     /// Publish events from an argument, a file or stdin
     Pub(Publish),
@@ -109,6 +114,9 @@ full batch. With --file and --lane, a later run resumes after the last accepted 
     /// Set, clear, list and test filters, which select events by their content
     #[command(subcommand)]
     Filter(Filter),
+    /// Change, remove and list webhooks, which post the events of a proxy to a URL
+    #[command(subcommand)]
+    Webhook(Webhook),
     /// Show, set and validate quality of service (QoS) properties
     #[command(subcommand)]
     Qos(Qos),
@@ -217,7 +225,7 @@ pub struct NodeOverrides {
     /// Address to listen on for admin requests [default: 127.0.0.1:7402].
     #[arg(long, value_name = "HOST:PORT")]
     pub admin: Option<String>,
-    /// Address to serve /livez, /readyz and /metrics on [default: 127.0.0.1:7403].
+    /// Address to serve the HTTP API, /livez, /readyz and /metrics on [default: 127.0.0.1:7403].
     #[arg(long, value_name = "HOST:PORT")]
     pub http: Option<String>,
     /// Create a new cluster with this node as its first member, unless the data directory already
@@ -273,6 +281,8 @@ pub struct NodeOverrides {
     /// [default: 64MiB].
     #[arg(long, value_name = "SIZE")]
     pub snapshot_log_bytes: Option<ByteSize>,
+    #[command(flatten)]
+    pub adapters: NodeAdapters,
 }
 
 #[derive(Debug, Subcommand)]

@@ -32,12 +32,40 @@ pub struct Ready {
     pub pid: u32,
 }
 
+/// The addresses in a ready line of the listeners that are off unless they are configured.
+#[derive(Debug, Clone, Default, Deserialize)]
+#[non_exhaustive]
+pub struct Adapters {
+    pub quic_addr: Option<String>,
+    pub rpc_addr: Option<String>,
+    pub udp_addr: Option<String>,
+}
+
+impl Adapters {
+    /// `arguments`, changed so that a node listens on these addresses again.
+    fn pinned(&self, arguments: &[String]) -> Vec<String> {
+        let mut arguments = arguments.to_vec();
+        let flags =
+            [("--quic", &self.quic_addr), ("--rpc", &self.rpc_addr), ("--udp", &self.udp_addr)];
+        for (flag, address) in flags {
+            let Some(address) = address.clone() else { continue };
+            let given = arguments.iter_mut().skip_while(|argument| *argument != flag).nth(1);
+            match given {
+                Some(value) => *value = address,
+                None => arguments.extend([flag.into(), address]),
+            }
+        }
+        arguments
+    }
+}
+
 /// One node of a local cluster. Killed when dropped.
 pub struct LocalNode {
     binary: PathBuf,
     pub data_dir: PathBuf,
     /// The node's latest ready line.
     pub ready: Ready,
+    pub adapters: Adapters,
     child: Option<Child>,
     /// Extra flags that the node is started with.
     pub extra: Vec<String>,
@@ -125,11 +153,13 @@ impl LocalCluster {
             arguments.extend(["--join".into(), peers.join(",")]);
         }
         let addresses = ["127.0.0.1:0"; 4].map(String::from);
-        let (child, ready) = launch(&self.binary, &data_dir, &addresses, &arguments).await?;
+        let (child, ready, adapters) =
+            launch(&self.binary, &data_dir, &addresses, &arguments).await?;
         let node = LocalNode {
             binary: self.binary.clone(),
             data_dir,
             ready,
+            adapters,
             child: Some(child),
             extra: arguments,
         };
@@ -140,6 +170,23 @@ impl LocalCluster {
     /// Client addresses of all nodes, running or not.
     pub fn servers(&self) -> Vec<String> {
         self.nodes.iter().map(|n| n.ready.client_addr.clone()).collect()
+    }
+
+    /// The `quic://` addresses of all nodes that have one.
+    pub fn quic_servers(&self) -> Vec<String> {
+        let addresses = self.nodes.iter().filter_map(|n| n.adapters.quic_addr.as_ref());
+        addresses.map(|address| format!("quic://{address}")).collect()
+    }
+
+    /// The `rpc://` addresses of all nodes that have one.
+    pub fn rpc_servers(&self) -> Vec<String> {
+        let addresses = self.nodes.iter().filter_map(|n| n.adapters.rpc_addr.as_ref());
+        addresses.map(|address| format!("rpc://{address}")).collect()
+    }
+
+    /// The HTTP addresses of all nodes, as `HOST:PORT`.
+    pub fn http_addrs(&self) -> Vec<String> {
+        self.nodes.iter().map(|n| n.ready.http_addr.clone()).collect()
     }
 
     /// The global options for this cluster: its servers, and no token or CA of another cluster.
@@ -220,9 +267,10 @@ impl LocalNode {
         let ready = &self.ready;
         let addresses = [&ready.client_addr, &ready.peer_addr, &ready.admin_addr, &ready.http_addr]
             .map(String::clone);
-        let (child, ready) = launch(&self.binary, &self.data_dir, &addresses, &self.extra).await?;
-        self.child = Some(child);
-        self.ready = ready;
+        let arguments = self.adapters.pinned(&self.extra);
+        let (child, ready, adapters) =
+            launch(&self.binary, &self.data_dir, &addresses, &arguments).await?;
+        (self.child, self.ready, self.adapters) = (Some(child), ready, adapters);
         Ok(())
     }
 }
@@ -239,7 +287,7 @@ async fn launch(
     data_dir: &Path,
     addresses: &[String; 4],
     arguments: &[String],
-) -> Result<(Child, Ready)> {
+) -> Result<(Child, Ready, Adapters)> {
     std::fs::create_dir_all(data_dir).with_context(|| format!("create {}", data_dir.display()))?;
     let log_path = data_dir.with_extension("log");
     let log = std::fs::OpenOptions::new()
@@ -276,9 +324,9 @@ async fn launch(
     };
     match tokio::time::timeout(READY_WITHIN, ready_line).await {
         Ok(Ok(Some(line))) => {
-            let ready = serde_json::from_str(&line)
-                .with_context(|| format!("parse the node's ready line {line:?}"))?;
-            Ok((child, ready))
+            let what = || format!("parse the node's ready line {line:?}");
+            let ready = serde_json::from_str(&line).with_context(what)?;
+            Ok((child, ready, serde_json::from_str(&line).with_context(what)?))
         }
         outcome => {
             let log = std::fs::read_to_string(&log_path).unwrap_or_default();

@@ -26,7 +26,7 @@ use self::args::{Cli, Command, Common, Format};
 use self::commands::{
     admins, backup, bridge, cert, channel, cluster, clusters, connections, dead, dump, events,
     explain, filter, node, proxies, publish, qos, receive, recover, scheduler, serve, status,
-    users,
+    users, webhook,
 };
 use self::support::exit::{Exit, Failure};
 use self::support::expression::QUOTING_HINT;
@@ -53,6 +53,7 @@ fn run_args(args: Vec<OsString>) -> ExitCode {
         }
     };
     let outcome = runtime.block_on(dispatch(&cli.common, &cli.command));
+    runtime.block_on(crate::transport::close_quic_connections());
     // A read of stdin blocks a thread that cannot be woken, so do not wait for it.
     runtime.shutdown_background();
     match outcome {
@@ -170,6 +171,7 @@ async fn dispatch(common: &Common, command: &Command) -> Result<Exit, Failure> {
         Command::Proxy(command) => proxies::run(common, command).boxed_local(),
         Command::Scheduler(command) => scheduler::run(common, command).boxed_local(),
         Command::Filter(command) => filter::run(common, command).boxed_local(),
+        Command::Webhook(command) => webhook::run(common, command).boxed_local(),
         Command::Events(command) => events::run(common, command).boxed_local(),
         Command::Explain(flags) => explain::run(common, flags).boxed_local(),
         Command::Dead(command) => dead::run(common, command).boxed_local(),

@@ -95,6 +95,7 @@ impl<C: Cluster> Cluster for BestEffort<C> {
             | Command::OpenSeatedLane { .. }
             | Command::OpenOwnedLane { .. }
             | Command::CreateProxy { .. }
+            | Command::CreateWebhookProxy { .. }
             | Command::Seek { .. } => None,
             Command::Hold { proxy, .. } => Some(*proxy),
             _ => return self.cluster.submit(source, command, done),

@@ -293,7 +293,7 @@ impl Driver {
         let own: Vec<ConsumerKey> = own.collect();
         if !own.is_empty() {
             // A pull consumer keeps the leases of its earlier connections.
-            let former = own.iter().flat_map(|key| self.dispatcher.former(proxy, *key));
+            let former = self.dispatcher.former_of_all(proxy, &own);
             return own.iter().copied().chain(former).map(Some).collect();
         }
         let departed = self.dispatcher.departed(proxy).into_iter();

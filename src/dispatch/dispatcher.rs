@@ -314,8 +314,12 @@ impl Dispatcher {
     /// The keys that a consumer had on earlier connections, if they may still have events in
     /// flight.
     pub fn former(&self, proxy: ProxyId, consumer: ConsumerKey) -> Vec<ConsumerKey> {
-        let queue = self.queues.get(&proxy);
-        queue.map(|queue| queue.former(consumer).collect()).unwrap_or_default()
+        self.former_of_all(proxy, &[consumer])
+    }
+
+    /// [`Dispatcher::former`] for all the consumers of a session at once.
+    pub(crate) fn former_of_all(&self, proxy: ProxyId, own: &[ConsumerKey]) -> Vec<ConsumerKey> {
+        self.queues.get(&proxy).map(|queue| queue.former(own)).unwrap_or_default()
     }
 
     /// Redelivers events that the driver could not send, not before `until`. No attempt is counted.

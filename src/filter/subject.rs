@@ -169,9 +169,11 @@ impl<'a> Subject<'a> {
             Attribute::Id => Some(
                 header.texts("id").next().map_or_else(|| self.seq.to_string().into(), Cow::from),
             ),
-            Attribute::Source => {
-                Some(self.checked("source", header).unwrap_or(&self.origin.source).into())
-            }
+            Attribute::Source => Some(match self.checked("source", header) {
+                Some(own) => own.into(),
+                None if header.texts("id").next().is_none() => self.origin.source.as_str().into(),
+                None => [&self.origin.source, CloudDefaults::OWN_ID_SUFFIX].concat().into(),
+            }),
             Attribute::Time => self.checked("time", header).map(Cow::from),
             Attribute::Schema => self.checked("dataschema", header).map(Cow::from),
             Attribute::ContentType => self.content_type(header).map(Cow::from),

@@ -3,12 +3,12 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use super::{ReporterId, RightsChange};
+use super::{ReporterId, RightsChange, WebhookUpdate};
 use crate::types::{
     BridgeId, BridgeSpec, ChannelId, ChannelSet, ClusterId, ConsumerIdentity, Delay, FilterError,
     LaneId, MemberCluster, Name, NodeId, Opener, Outcome, PinnedClusters, ProxyId, Qos, QosChange,
     QosSetting, Rejection, Rights, Seq, SeqRange, SeqRanges, Side, Start, Subscription, Tenure,
-    Timestamp, TokenDigest, TypePattern, needs_filters,
+    Timestamp, TokenDigest, TypePattern, Webhook, needs_filters,
 };
 
 /// The content of one log entry: commands of many sources under one stamp and tenure.
@@ -279,6 +279,28 @@ pub enum Command {
         /// The user may open a lane that is not its own, and then becomes its owner.
         takes_over: bool,
     },
+    /// Like `CreateProxy`, for a proxy with a webhook. An existing proxy must have that webhook,
+    /// whoever owns it.
+    CreateWebhookProxy {
+        channel: ChannelId,
+        name: Name,
+        start: Start,
+        admin: Option<Name>,
+        qos: Qos,
+        types: Subscription,
+        webhook: Box<Webhook>,
+        /// An existing webhook may have another secret, which it keeps.
+        any_secret: bool,
+    },
+    /// Changes the webhook of a proxy, or gives it one. Its pending events stay.
+    SetWebhook {
+        proxy: ProxyId,
+        update: Box<WebhookUpdate>,
+    },
+    /// Removes the webhook of a proxy. The proxy stays, with its QoS and its pending events.
+    RemoveWebhook {
+        proxy: ProxyId,
+    },
 }
 
 impl Command {
@@ -303,7 +325,10 @@ impl Command {
             | Command::ChangeUser { .. }
             | Command::RotateUser { .. }
             | Command::RemoveUser { .. }
-            | Command::OpenOwnedLane { .. } => true,
+            | Command::OpenOwnedLane { .. }
+            | Command::CreateWebhookProxy { .. }
+            | Command::SetWebhook { .. }
+            | Command::RemoveWebhook { .. } => true,
             _ => false,
         }
     }

@@ -4,7 +4,7 @@
 //! from the batch's stamp, and ids from the log. Replicas that applied the same entries have the
 //! same [`Machine::hash`].
 //!
-//! It holds users, channels, durable proxies and lanes; a *slot* for each retained event (payload
+//! It holds users, channels, durable proxies, webhooks and lanes; a *slot* for each retained event (payload
 //! key, size, number of waiting proxies); and each proxy's settlements. It holds no event bytes, and
 //! nothing that the leader alone can derive: delivery order, leases or credit. It stores filters as
 //! text and never evaluates them.
@@ -37,6 +37,8 @@
 //! - Settlements of sequences that were never offered to the proxy are ignored.
 //! - A token's digest belongs to one user or member cluster. Rights are stored here, but checked in
 //!   `access`. Only the owner of a lane is checked here, because two users may ask for one name at once.
+//! - A webhook belongs to one proxy. It follows that proxy through a seek, and is deleted with it.
+//!   Other consumers may attach to the proxy, and then share its events with the webhook.
 //!
 //! Handled elsewhere: payloads (`storage`), events in flight (`dispatch`) and connections
 //! (`session`).
@@ -65,6 +67,7 @@ mod state_hash;
 mod tests;
 mod transient;
 mod users;
+mod webhooks;
 
 pub use admin::{Admin, Admins};
 pub use batch::BatchError;
@@ -89,11 +92,12 @@ pub use lane::Lane;
 pub use proxy::Proxy;
 pub use proxy::filter::ContentFilter;
 pub use proxy::outcomes::RecordedOutcome;
-pub(crate) use rejections::unknown_user;
+pub(crate) use rejections::{no_webhook, unknown_user};
 pub use snapshot::SnapshotError;
 pub use state::Machine;
 pub use transient::SEQUENCE_BLOCK;
 pub use users::{RightsChange, TOKEN_OVERLAP_MS_MAX, USER_PATTERNS_MAX, USERS_MAX};
+pub use webhooks::{WEBHOOK_REDELIVERY_DELAY, WEBHOOKS_MAX, WebhookUpdate};
 
 // Former names, for programs that use them.
 #[doc(hidden)]

@@ -41,3 +41,8 @@ pub(super) fn channel_full(channel: &Channel) -> Rejection {
     Rejection::new(Code::ChannelFull, format!("channel '{name}' is full: {full}"))
         .hint("resend when its consumers have caught up, or delete proxies that nobody uses")
 }
+
+pub(crate) fn no_webhook(proxy: &Name) -> Rejection {
+    Rejection::new(Code::BadRequest, format!("proxy '{proxy}' has no webhook"))
+        .hint("`aqueduct webhook set` with `--url` gives it one")
+}

@@ -33,6 +33,8 @@ impl Machine {
             Arc::make_mut(&mut proxy).renumber(moved);
             self.proxies.insert(moved(id), proxy);
         }
+        let webhooks = std::mem::take(&mut self.webhooks).into_iter();
+        self.webhooks = webhooks.map(|(id, webhook)| (moved(id), webhook)).collect();
         for channel in self.channels.values_mut().map(Arc::make_mut) {
             channel.proxies.values_mut().for_each(|id| *id = moved(*id));
             channel.letters.renumber_proxies(moved);

@@ -9,7 +9,7 @@ use super::users::Users;
 use super::{Bridge, Channel, ClusterReportRecord, Lane, Proxy, ReporterId};
 use crate::types::{
     ChannelId, Interest, LaneId, LaneQos, MemberCluster, Name, ProxyId, Qos, Rejection, Seq,
-    SeqRange, Side, Tenure, Timestamp, TokenDigest, User,
+    SeqRange, Side, Tenure, Timestamp, TokenDigest, User, Webhook,
 };
 
 /// The replicated state machine. Clones are cheap, because they share data copy-on-write.
@@ -24,6 +24,8 @@ pub struct Machine {
     pub(super) proxies: BTreeMap<ProxyId, Arc<Proxy>>,
     pub(super) lanes: BTreeMap<LaneId, Arc<Lane>>,
     pub(super) users: Arc<Users>,
+    /// The webhooks, by the proxy whose events they post.
+    pub(super) webhooks: BTreeMap<ProxyId, Arc<Webhook>>,
     /// Clusters that may connect with a token of their own.
     pub(super) member_clusters: BTreeMap<Name, Arc<MemberCluster>>,
     /// The latest report of each cluster, member or not.
@@ -64,6 +66,7 @@ impl Machine {
             proxies: BTreeMap::new(),
             lanes: BTreeMap::new(),
             users: Arc::default(),
+            webhooks: BTreeMap::new(),
             member_clusters: BTreeMap::new(),
             cluster_reports: BTreeMap::new(),
             bridges: BTreeMap::new(),
@@ -280,6 +283,8 @@ impl Machine {
         let proxies = self.proxies.values().map(|proxy| proxy.hash());
         let lanes = self.lanes().map(Lane::hash);
         let users = self.users().map(|user| state_hash::of_value(HashKind::User, &**user));
+        let webhooks = (self.webhooks.iter())
+            .map(|(id, webhook)| state_hash::of_value(HashKind::Webhook, &(id, &**webhook)));
         let clusters = self
             .member_clusters()
             .map(|member| state_hash::of_value(HashKind::MemberCluster, &**member));
@@ -292,6 +297,7 @@ impl Machine {
             .chain(proxies)
             .chain(lanes)
             .chain(users)
+            .chain(webhooks)
             .chain(clusters)
             .chain(cluster_reports)
             .chain(bridges)

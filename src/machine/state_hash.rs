@@ -45,6 +45,7 @@ pub(super) enum HashKind {
     FirstId = 38,
     User = 39,
     LaneOwner = 40,
+    Webhook = 41,
 }
 
 /// The most words in a numeric term.

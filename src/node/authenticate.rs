@@ -70,7 +70,11 @@ impl<N: Net> Services<N> {
     ///
     /// Only the leader refuses a token: a follower may not know yet that it was added. A user that this
     /// node knows is taken without asking, so that a monitor gets in while there is no majority.
-    async fn verify(&self, hello: &Hello, token: &TokenDigest) -> Result<Principal, Rejection> {
+    pub(super) async fn verify(
+        &self,
+        hello: &Hello,
+        token: &TokenDigest,
+    ) -> Result<Principal, Rejection> {
         let known = || self.admin_context.principal(token);
         let is_user = TokenDigest::of_user(&hello.token).is_some();
         if let Some(principal) = known().filter(|_| is_user) {

@@ -1,10 +1,14 @@
-//! Binds a node's four ports. This comes before joining, so that the addresses given to the cluster
+//! Binds a node's ports. This comes before joining, so that the addresses given to the cluster
 //! have the actual port numbers.
 
 use tokio::net::TcpListener;
 
 use super::config::Config;
+use super::datagrams::Datagrams;
 use super::error::NodeError;
+use super::listener::AdapterSockets;
+use super::ports::Ports;
+use super::ready::AdapterAddresses;
 use crate::consensus::Member;
 use crate::transport::{Listener, Net, TcpNet};
 use crate::types::NodeId;
@@ -17,11 +21,43 @@ pub struct Listeners {
     pub http: TcpListener,
 }
 
-/// The listeners that speak the Aqueduct protocol: all but HTTP.
+/// All listeners but that of HTTP.
 pub struct BoundListeners {
     pub client: TcpListener,
     pub peer: TcpListener,
     pub admin: TcpListener,
+    pub optional: OptionalListeners,
+}
+
+/// The sockets that a node has only if they are configured.
+pub struct OptionalListeners {
+    pub adapters: AdapterSockets,
+    pub datagrams: Option<Datagrams>,
+}
+
+impl OptionalListeners {
+    /// Binds those of `wanted` that are set.
+    pub async fn bind(wanted: &AdapterAddresses, ports: &Ports) -> Result<Self, NodeError> {
+        let (quic, rpc) = (wanted.quic_addr.as_deref(), wanted.rpc_addr.as_deref());
+        let adapters = AdapterSockets::bind(quic, rpc).await?;
+        let datagrams = match &wanted.udp_addr {
+            Some(address) => {
+                let (settings, counts) = (ports.credentials.settings(), ports.datagrams.clone());
+                Some(Datagrams::bind(address, &settings, counts).await?)
+            }
+            None => None,
+        };
+        Ok(OptionalListeners { adapters, datagrams })
+    }
+
+    /// The bound addresses.
+    pub fn addresses(&self) -> AdapterAddresses {
+        AdapterAddresses {
+            quic_addr: self.adapters.quic_addr(),
+            rpc_addr: self.adapters.rpc_addr(),
+            udp_addr: self.datagrams.as_ref().map(Datagrams::address),
+        }
+    }
 }
 
 impl Listeners {

@@ -2,17 +2,20 @@
 
 use std::time::Duration;
 
+use futures::future::OptionFuture;
 use rustix::process::{Resource, getrlimit};
 use tracing::warn;
 
-use super::bind::{BoundListeners, Listeners};
-use super::config::{Config, Settings};
+use super::bind::{BoundListeners, Listeners, OptionalListeners};
+use super::config::Config;
 use super::credentials::Credentials;
+use super::datagrams::Datagrams;
 use super::error::NodeError;
 use super::listener::{self, ListenerConfig, Requires};
 use super::ports::Ports;
+use super::ready::AdapterAddresses;
 use super::router::UnavailableRouter;
-use crate::env::{Runtime, TokioRuntime, Watch};
+use crate::env::{Runtime, TokioRuntime, Watch, WatchSender};
 use crate::types::limits;
 use crate::wire::Service;
 
@@ -32,6 +35,8 @@ const REBIND_PAUSE: Duration = Duration::from_millis(20);
 pub struct NodeContext {
     /// The settings at the start. Those that a reload changes are in `ports.credentials`.
     pub config: Config,
+    /// The configured addresses of the optional listeners, and from the first run on the bound ones.
+    adapters: WatchSender<AdapterAddresses>,
     pub ports: Ports,
     pub env: TokioRuntime,
     /// Limit on concurrent connections, per listener.
@@ -52,11 +57,18 @@ pub enum RunOutcome {
 
 impl NodeContext {
     /// Derives the connection limit.
-    pub fn new(settings: Settings, credentials: Credentials, stopping: Watch<bool>) -> NodeContext {
+    pub fn new(
+        config: Config,
+        credentials: Credentials,
+        adapters: WatchSender<AdapterAddresses>,
+        stopping: Watch<bool>,
+    ) -> NodeContext {
         let connections_max = connections_max();
         NodeContext {
-            config: settings.config,
-            ports: Ports::new(credentials, connections_max),
+            config,
+            adapters,
+            ports: Ports::new(credentials, connections_max)
+                .sharing(shared_descriptors(connections_max)),
             env: TokioRuntime::new(),
             connections_max,
             stopping,
@@ -65,10 +77,10 @@ impl NodeContext {
     }
 
     /// Binds the listeners. After a restart they get the same ports as before.
-    pub async fn bind(&mut self) -> Result<Listeners, NodeError> {
+    pub async fn bind(&mut self) -> Result<(Listeners, OptionalListeners), NodeError> {
         let until = self.env.monotonic() + REBIND_MAX;
         loop {
-            match Listeners::bind(&self.config).await {
+            match self.bind_once().await {
                 Err(NodeError::Listen(error, _))
                     if self.restarted
                         && error.kind() == std::io::ErrorKind::AddrInUse
@@ -77,12 +89,24 @@ impl NodeContext {
                     self.env.sleep(REBIND_PAUSE).await;
                 }
                 bound => {
-                    let bound = bound?;
-                    bound.pin(&mut self.config);
-                    return Ok(bound);
+                    let (listeners, optional) = bound?;
+                    listeners.pin(&mut self.config);
+                    self.adapters.set(optional.addresses());
+                    return Ok((listeners, optional));
                 }
             }
         }
+    }
+
+    async fn bind_once(&self) -> Result<(Listeners, OptionalListeners), NodeError> {
+        let listeners = Listeners::bind(&self.config).await?;
+        Ok((listeners, OptionalListeners::bind(&self.adapters.get(), &self.ports).await?))
+    }
+
+    /// The limit on authenticated HTTP connections. At least half of the shared file descriptors stay
+    /// for the other ports.
+    pub fn http_connections_max(&self) -> usize {
+        (self.ports.descriptors / 2).min(crate::api::limits::CONNECTIONS_MAX)
     }
 
     /// Settings of the client or the admin listener, which differ only in their name.
@@ -111,22 +135,38 @@ impl NodeContext {
         }
     }
 
-    /// Serves the client, peer and admin ports of a node that is out of service.
+    /// Serves all ports but HTTP of a node that is out of service.
     pub fn serve_unavailable(
         &self,
         listeners: BoundListeners,
         router: &UnavailableRouter,
     ) -> impl Future<Output = ()> + use<> {
-        let BoundListeners { client, peer, admin } = listeners;
+        let BoundListeners { client, peer, admin, optional } = listeners;
+        let OptionalListeners { adapters, datagrams } = optional;
         let serve =
             |socket, config| listener::serve(socket, config, router.clone(), self.stopping.clone());
-        let client = serve(client, self.client_listener(listener::CLIENT));
+        let client = listener::serve_with_adapters(
+            client,
+            adapters,
+            self.client_listener(listener::CLIENT),
+            router.clone(),
+            self.stopping.clone(),
+        );
         let peer = serve(peer, self.peer_listener());
         let admin = serve(admin, self.client_listener(listener::ADMIN));
+        let datagrams = OptionFuture::from(datagrams.map(Datagrams::discard));
         async {
-            tokio::join!(client, peer, admin);
+            tokio::join!(client, peer, admin, datagrams);
         }
     }
+}
+
+/// The file descriptors that the client, admin and HTTP ports share: all but those of the data
+/// directory, the peer port and unfinished handshakes. The first two ports alone never use them up.
+fn shared_descriptors(connections_max: usize) -> usize {
+    let files = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
+    let files = usize::try_from(files.saturating_sub(STORAGE_FILES)).unwrap_or(usize::MAX);
+    files.saturating_sub(2 * connections_max).max(3 * connections_max)
 }
 
 /// The connection limit that fits the process's limit on open files. Connections must never use up

@@ -1,4 +1,4 @@
-//! A node's tokens and certificates, and their reload while it runs.
+//! A node's tokens, certificates and rules for webhooks, and their reload while it runs.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -7,12 +7,13 @@ use parking_lot::Mutex;
 use tracing::{error, info, warn};
 
 use super::config::{Level, Settings, check_reload, check_settings, tls_finding};
-use super::error::NodeError;
+use super::error::{NodeError, bad_setting};
 use super::telemetry;
 use super::token::Secret;
 use crate::env::{Watch, WatchSender, watch};
 use crate::tls::{NodeTls, TlsError, TlsMode};
 use crate::transport::tls::date;
+use crate::webhook::{self, AllowList, Policy};
 
 /// The tokens and certificates in force. Clones share them.
 #[derive(Clone)]
@@ -20,6 +21,8 @@ pub struct Credentials(Arc<Inner>);
 
 struct Inner {
     tls: NodeTls,
+    webhooks: webhook::Handle,
+    udp_token: (WatchSender<String>, Watch<String>),
     current: (WatchSender<Current>, Watch<Current>),
     /// The settings in force. Locked during a reload.
     settings: Mutex<Settings>,
@@ -56,7 +59,11 @@ impl Credentials {
     /// Checks `settings` and reads the files that they name.
     pub fn new(settings: Settings) -> Result<Credentials, NodeError> {
         validate(&settings)?;
+        let webhooks = webhook::Handle::default();
+        webhooks.set_policy(webhook_policy(&settings)?);
         Ok(Credentials(Arc::new(Inner {
+            webhooks,
+            udp_token: watch(udp_token(&settings)?),
             tls: NodeTls::new(&settings.tls_files()).map_err(unusable)?,
             current: watch(Current::read(&settings)?),
             settings: Mutex::new(settings),
@@ -66,6 +73,21 @@ impl Credentials {
 
     pub fn tls(&self) -> &NodeTls {
         &self.0.tls
+    }
+
+    /// The webhooks of this node, which follow the settings in force.
+    pub fn webhooks(&self) -> &webhook::Handle {
+        &self.0.webhooks
+    }
+
+    /// The token that datagrams are published with; empty if root publishes them.
+    pub fn udp_token(&self) -> Watch<String> {
+        self.0.udp_token.1.clone()
+    }
+
+    /// The settings in force.
+    pub fn settings(&self) -> Settings {
+        self.0.settings.lock().clone()
     }
 
     pub fn current(&self) -> Watch<Current> {
@@ -135,7 +157,8 @@ impl Reloader {
         let mut running = inner.settings.lock();
         let next = running.reloaded(wanted).map_err(NodeError::Failed)?;
         validate(&next)?;
-        let current = Current::read(&next)?;
+        let (current, policy) = (Current::read(&next)?, webhook_policy(&next)?);
+        let udp_token = udp_token(&next)?;
         let in_force = inner.tls.certificates();
         let new = NodeTls::new(&next.tls_files()).map_err(unusable)?.certificates();
         let errors = check_reload((&running, &in_force), (&next, &new));
@@ -163,6 +186,8 @@ impl Reloader {
             }
         }
         inner.current.0.set(current);
+        inner.webhooks.set_policy(policy);
+        inner.udp_token.0.set(udp_token);
         if next.config.log != running.config.log {
             telemetry::set_filter(&next.config.log);
         }
@@ -180,6 +205,17 @@ fn validate(settings: &Settings) -> Result<(), NodeError> {
         warn!("{warning}");
     }
     if errors.is_empty() { Ok(()) } else { Err(NodeError::Config(errors)) }
+}
+
+fn udp_token(settings: &Settings) -> Result<String, NodeError> {
+    Ok(Secret::of(settings.udp_token_file.as_deref(), None)?.text().into())
+}
+
+fn webhook_policy(settings: &Settings) -> Result<Policy, NodeError> {
+    let allow = AllowList::parse(&settings.webhook_allow);
+    let allow = allow.map_err(|why| bad_setting("webhook_allow", why))?;
+    Policy::new(allow, settings.webhook_ca_file.as_deref())
+        .map_err(|why| bad_setting("webhook_ca_file", why))
 }
 
 /// The error for a TLS file that has changed since [`validate`] read it.

@@ -33,7 +33,7 @@ pub async fn serve(
 ) -> Result<RunOutcome, NodeError> {
     let state = format!("{DISK_FULL}: {full}");
     warn!("{state}; this node takes no part until there is room");
-    let Listeners { client, peer, admin, http } = context.bind().await?;
+    let (Listeners { client, peer, admin, http }, optional) = context.bind().await?;
     let health = Health::<Network>::starting(context.ports.clone());
     health.set_unavailable(&state);
     announce(Announcement::DiskFull {
@@ -48,7 +48,8 @@ pub async fn serve(
     let addr = Listener::local_addr(&client);
     let router =
         unavailable_router(state, reason, identity, addr, context.config.protocol_version_max);
-    let serving = context.serve_unavailable(BoundListeners { client, peer, admin }, &router);
+    let serving =
+        context.serve_unavailable(BoundListeners { client, peer, admin, optional }, &router);
     let mut stopping = context.stopping.clone();
     let outcome = tokio::select! { biased;
         _ = stopping.wait_for(|stop| *stop) => RunOutcome::Stopped,

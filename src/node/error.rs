@@ -2,7 +2,7 @@
 
 use thiserror::Error;
 
-use super::config::Finding;
+use super::config::{Finding, Level};
 use super::token::SecretError;
 use crate::client::AdminError;
 use crate::consensus::StartError;
@@ -64,6 +64,12 @@ impl NodeError {
             _ => None,
         }
     }
+}
+
+/// The error for one setting that cannot be used.
+pub(super) fn bad_setting(key: &str, why: impl ToString) -> NodeError {
+    let message = why.to_string();
+    NodeError::Config(vec![Finding { level: Level::Error, key: key.into(), message }])
 }
 
 fn lines(findings: &[Finding]) -> String {

@@ -1,6 +1,7 @@
 //! A node's health, for `/readyz`, `/metrics` and the node's own entry in `status`.
 
 mod filters;
+mod webhooks;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -128,6 +129,7 @@ impl<N: Net> HealthSource for Health<N> {
             let mut sample = Sample::default();
             process_metrics(&mut sample);
             self.0.ports.metrics(&mut sample);
+            webhooks::metrics(self.0.ports.credentials.webhooks(), &mut sample);
             sample.gauge("up", "Whether the node takes part.", self.services().is_ok().into());
             let short = match self.services() {
                 Ok(services) => services.replica.room().short,
@@ -310,6 +312,10 @@ fn channel_counters(channel: &Channel, sample: &mut Sample) {
     let pending = channel.pending().bytes as f64;
     let help = "Bytes of events that some durable consumer has not settled.";
     sample.gauge_of("pending_bytes", help, &labels, pending);
+    let dedup = channel.dedup_usage();
+    sample.gauge_of("dedup_ids", "Ids remembered to detect repeats.", &labels, dedup.keys as f64);
+    let help = "Ids forgotten before the end of dedup_window, because dedup_ids was reached.";
+    sample.counter_of("dedup_ids_forgotten_early", help, &labels, dedup.forgotten_early as f64);
     if channel.is_dead_letters() {
         let kept = channel.dead_letter_count() as f64;
         let help = "Dead letters that nobody has replayed or dropped.";

@@ -1,36 +1,49 @@
-//! Serves `/livez`, `/readyz` and `/metrics` over HTTP/1.1, with or without TLS, for orchestrators and Prometheus. All
-//! endpoints are read-only.
+//! The HTTP port, with or without TLS: `/livez`, `/readyz` and `/metrics` for orchestrators and
+//! Prometheus, and the API under `/v1`.
+//!
+//! A connection passes three limits, so that strangers keep neither users nor probes out:
+//!
+//! ```text
+//! accept ─► a handshake ─► first request ─► anonymous ─► authenticated request ─► admitted by the API
+//! ```
 
 use std::convert::Infallible;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
+use axum::body::Body;
+use axum::response::Response;
 use futures::future::BoxFuture;
-use http_body_util::Full;
-use hyper::header::{ALLOW, CONNECTION, CONTENT_TYPE, HeaderValue};
+use hyper::body::Incoming;
+use hyper::header::{ALLOW, CONNECTION, CONTENT_TYPE, HeaderValue, X_CONTENT_TYPE_OPTIONS};
 use hyper::service::service_fn;
-use hyper::{Method, Request, Response, StatusCode};
+use hyper::{Method, Request, StatusCode};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Notify, Semaphore};
+use tokio::time::{sleep, sleep_until, timeout};
 use tracing::debug;
 
 use super::handshakes::Place;
-use super::listener::DROPPED;
+use super::listener::{DROPPED, HTTP, OUT_OF_DESCRIPTORS};
 use super::ports::Ports;
+use crate::api::{self, Peer};
 use crate::tls::{AcceptError, Port, TlsMode};
 use crate::transport::Listener;
 use crate::types::limits;
 
-/// The port's name in logs.
-const PORT: &str = "http";
 const NEEDS_TLS: &str = "this port requires TLS: use https://";
-/// Time limit for receiving a request's headers.
-const HEAD_TIMEOUT: Duration = Duration::from_secs(5);
+/// A connection without an authenticated request takes no further requests after this time.
+const ANONYMOUS_TIME_MAX: Duration = Duration::from_secs(5);
+/// How long its last request may take then.
+const LAST_REQUEST_MAX: Duration = Duration::from_secs(20);
+/// How long unread input is discarded before a connection is closed. Closing at once would reset the
+/// connection, and the client might lose the answer that says why.
+const LINGER_MAX: Duration = Duration::from_secs(2);
 const METRICS_TYPE: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 
-/// The source of the endpoints' answers.
+/// The source of the health endpoints' answers.
 pub trait HealthSource: Send + Sync + 'static {
     /// Whether clients should be sent here now; if not, why.
     fn ready(&self) -> Result<(), String>;
@@ -38,110 +51,176 @@ pub trait HealthSource: Send + Sync + 'static {
     fn metrics(&self) -> BoxFuture<'_, String>;
 }
 
-/// Serves until dropped. At most [`limits::HTTP_CONNECTIONS_MAX`] connections; more wait. Until its
-/// first request a connection counts as an unfinished handshake instead.
+/// Serves until dropped. At most [`limits::HTTP_CONNECTIONS_MAX`] anonymous connections are kept open;
+/// further ones are closed after one answer.
 pub async fn serve(mut listener: TcpListener, ports: Ports, health: Arc<dyn HealthSource>) {
     let mut handshakes = ports.handshakes();
-    let slots = Semaphore::new(limits::HTTP_CONNECTIONS_MAX);
-    let server = Arc::new(HttpServer { ports, health, slots });
+    let anonymous = Semaphore::new(limits::HTTP_CONNECTIONS_MAX);
+    let server = Arc::new(HttpServer { ports, health, anonymous });
     let mut connections = tokio::task::JoinSet::new();
     loop {
-        match Listener::accept(&mut listener).await {
+        let accepted = tokio::select! { biased;
+            Some(_) = connections.join_next() => continue,
+            accepted = Listener::accept(&mut listener) => accepted,
+        };
+        match accepted {
             Ok((socket, from)) => {
                 let (place, server) = (handshakes.enter().await, server.clone());
-                connections.spawn(async move { server.serve_socket(socket, &from, place).await });
+                connections.spawn(async move { server.serve_socket(socket, from, place).await });
             }
             Err(error) => {
                 debug!(%error, "cannot accept an http connection");
-                tokio::time::sleep(Duration::from_millis(50)).await;
+                sleep(Duration::from_millis(50)).await;
             }
         }
-        while connections.try_join_next().is_some() {}
     }
 }
 
 struct HttpServer {
     ports: Ports,
     health: Arc<dyn HealthSource>,
-    slots: Semaphore,
+    anonymous: Semaphore,
+}
+
+/// What the two halves of a connection's task tell each other.
+struct Connection {
+    peer: Arc<Peer>,
+    /// A request has arrived.
+    requested: Notify,
+    /// The connection is to end after the request in progress.
+    closing: Notify,
 }
 
 impl HttpServer {
-    async fn serve_socket(&self, socket: TcpStream, from: &str, place: Place) {
-        let requested = Notify::new();
-        let mut served = std::pin::pin!(self.serve_requests(socket, from, &requested));
-        let deadline = place.deadline;
-        let admitted = place.hold(async {
-            tokio::select! { biased;
-                () = &mut served => return None,
-                () = requested.notified() => {}
-                () = tokio::time::sleep_until(deadline) => {
-                    debug!(from, "an http connection sent no request in time");
-                    return None;
-                }
-            }
-            self.slots.acquire().await.ok()
-        });
-        match admitted.await {
-            Some(Some(_slot)) => served.await,
-            Some(None) => {}
-            None => self.ports.refused(PORT, from, &DROPPED),
+    async fn serve_socket(&self, socket: TcpStream, from: String, place: Place) {
+        let peer = Arc::new(Peer::new(from));
+        let connection = Connection { peer, requested: Notify::new(), closing: Notify::new() };
+        let mut served = pin!(self.serve_requests(socket, &connection));
+        tokio::select! { biased;
+            () = &mut served => return,
+            () = connection.peer.admitted() => {}
+            () = self.limit_anonymous(&connection, place) => return,
         }
+        served.await;
     }
 
-    /// Performs the TLS handshake, if the caller begins one, and notifies `requested` at each request.
-    async fn serve_requests(&self, socket: TcpStream, from: &str, requested: &Notify) {
+    /// Completes when a connection that is not admitted must be dropped.
+    async fn limit_anonymous(&self, connection: &Connection, place: Place) {
+        let (deadline, from) = (place.deadline, &connection.peer.addr);
+        let entered = place.hold(async {
+            connection.requested.notified().await;
+            if let Ok(slot) = self.anonymous.try_acquire() {
+                return Some(slot);
+            }
+            connection.closing.notify_one();
+            self.anonymous.acquire().await.ok()
+        });
+        let _slot = tokio::select! { biased;
+            entered = entered => match entered {
+                Some(slot) => slot,
+                None => return self.ports.refused(HTTP, from, &DROPPED),
+            },
+            () = sleep_until(deadline) => {
+                return debug!(from, "an http connection sent no request in time");
+            }
+        };
+        sleep(ANONYMOUS_TIME_MAX).await;
+        connection.closing.notify_one();
+        sleep(LAST_REQUEST_MAX).await;
+    }
+
+    /// Performs the TLS handshake, if the caller begins one, and answers requests.
+    async fn serve_requests(&self, socket: TcpStream, connection: &Connection) {
         let tls = self.ports.credentials.tls();
-        let stream = match tls.accept(socket, Port::Http).await {
+        // Boxed, because the state of a handshake is large and the task of a waiting poll lives long.
+        let mut stream = match Box::pin(tls.accept(socket, Port::Http)).await {
             Ok(stream) | Err(AcceptError::Plain { stream, .. }) => stream,
             Err(AcceptError::Closed) => return,
-            Err(error) => return self.ports.refused(PORT, from, &error),
+            Err(error) => return self.ports.refused(HTTP, &connection.peer.addr, &error),
         };
+        let _counted = self.ports.count(HTTP, stream.adapter());
         let is_plain = stream.adapter() == "tcp";
         let answer = service_fn(|request| async move {
-            requested.notify_one();
+            connection.requested.notify_one();
             // Decided for each request, because a reload can change the mode.
             if is_plain && tls.mode() == TlsMode::Required {
-                self.ports.refused(PORT, from, &NEEDS_TLS);
-                let mut refused = plain(StatusCode::BAD_REQUEST, format!("{NEEDS_TLS}\n"));
-                refused.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
-                return Ok(refused);
+                self.ports.refused(HTTP, &connection.peer.addr, &NEEDS_TLS);
+                return Ok(last(plain(StatusCode::BAD_REQUEST, format!("{NEEDS_TLS}\n"))));
             }
-            Ok::<_, Infallible>(answer(&request, self.health.as_ref()).await)
+            Ok::<_, Infallible>(self.answer(request, &connection.peer).await)
         });
-        let served = hyper::server::conn::http1::Builder::new()
-            .timer(TokioTimer::new())
-            .header_read_timeout(HEAD_TIMEOUT)
-            .serve_connection(TokioIo::new(stream), answer);
-        if let Err(error) = served.await {
+        let outcome = {
+            let mut served = pin!(
+                hyper::server::conn::http1::Builder::new()
+                    .timer(TokioTimer::new())
+                    .header_read_timeout(api::limits::IDLE_MAX)
+                    .max_buf_size(api::limits::HEAD_BYTES_MAX)
+                    .serve_connection(TokioIo::new(&mut stream), answer)
+            );
+            tokio::select! { biased;
+                outcome = served.as_mut() => outcome,
+                () = connection.closing.notified() => {
+                    served.as_mut().graceful_shutdown();
+                    served.await
+                }
+            }
+        };
+        if let Err(error) = outcome {
             debug!(%error, "an http connection ended badly");
         }
+        let _ = timeout(LINGER_MAX, tokio::io::copy(&mut stream, &mut tokio::io::sink())).await;
+    }
+
+    async fn answer(&self, request: Request<Incoming>, peer: &Arc<Peer>) -> Response {
+        if !request.uri().path().starts_with("/v1/") {
+            return health(request.method(), request.uri().path(), self.health.as_ref()).await;
+        }
+        let mut response = match self.ports.api.routes() {
+            Some(_) if !peer.is_admitted() && self.ports.is_out_of_descriptors() => {
+                api::unavailable(OUT_OF_DESCRIPTORS)
+            }
+            Some(routes) => routes.answer(request.map(Body::new), peer.clone()).await,
+            None => api::unavailable(&self.health.ready().err().unwrap_or("starting".into())),
+        };
+        self.ports.api.count_answer(response.status().as_u16());
+        response.headers_mut().insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
+        // A load balancer should choose again for the next request.
+        if response.status() == StatusCode::SERVICE_UNAVAILABLE { last(response) } else { response }
     }
 }
 
-async fn answer<B>(request: &Request<B>, health: &dyn HealthSource) -> Response<Full<Bytes>> {
-    if !matches!(*request.method(), Method::GET | Method::HEAD) {
-        let mut refused = plain(StatusCode::METHOD_NOT_ALLOWED, "only GET and HEAD\n".into());
-        refused.headers_mut().insert(ALLOW, HeaderValue::from_static("GET, HEAD"));
-        return refused;
-    }
-    match request.uri().path() {
+async fn health(method: &Method, path: &str, health: &dyn HealthSource) -> Response {
+    match path {
+        "/livez" | "/readyz" | "/metrics" if !matches!(*method, Method::GET | Method::HEAD) => {
+            let mut refused = plain(StatusCode::METHOD_NOT_ALLOWED, "only GET and HEAD\n".into());
+            refused.headers_mut().insert(ALLOW, HeaderValue::from_static("GET, HEAD"));
+            refused
+        }
         "/livez" => plain(StatusCode::OK, "ok\n".into()),
         "/readyz" => match health.ready() {
             Ok(()) => plain(StatusCode::OK, "ok\n".into()),
             Err(reason) => plain(StatusCode::SERVICE_UNAVAILABLE, format!("{reason}\n")),
         },
         "/metrics" => with_type(StatusCode::OK, health.metrics().await, METRICS_TYPE),
-        _ => plain(StatusCode::NOT_FOUND, "there are /livez, /readyz and /metrics\n".into()),
+        _ => {
+            let known = "/livez, /readyz, /metrics, and the routes in /v1/openapi.json";
+            plain(StatusCode::NOT_FOUND, format!("there is no {path}, but there are {known}\n"))
+        }
     }
 }
 
-fn plain(status: StatusCode, text: String) -> Response<Full<Bytes>> {
+/// Makes `response` the last one of its connection.
+fn last(mut response: Response) -> Response {
+    response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+    response
+}
+
+fn plain(status: StatusCode, text: String) -> Response {
     with_type(status, text, "text/plain; charset=utf-8")
 }
 
-fn with_type(status: StatusCode, text: String, kind: &'static str) -> Response<Full<Bytes>> {
-    let mut response = Response::new(Full::new(Bytes::from(text)));
+fn with_type(status: StatusCode, text: String, kind: &'static str) -> Response {
+    let mut response = Response::new(Body::from(text));
     *response.status_mut() = status;
     response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(kind));
     response
@@ -188,6 +267,8 @@ mod tests {
             (unready(), "GET /readyz?verbose", "503 Service Unavailable", "no leader is known"),
             (Ok(()), "GET /metrics", "200 OK", "aqueduct_up 1"),
             (Ok(()), "GET /", "404 Not Found", "/metrics"),
+            (unready(), "GET /v1/status", "503 Service Unavailable", "no leader is known"),
+            (Ok(()), "POST //v1/status", "404 Not Found", "no //v1/status"),
             (Ok(()), "POST /readyz", "405 Method Not Allowed", "only GET"),
             (Ok(()), "\u{1}\u{2}", "400 Bad Request", ""),
         ] {

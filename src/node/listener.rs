@@ -8,7 +8,14 @@
 //! A connection that fails a check or is over the limit gets a refusal with the reason and is closed;
 //! none is queued.
 
+mod adapters;
 mod admit;
+#[cfg(any(feature = "quic", feature = "rpc"))]
+mod carried;
+#[cfg(feature = "quic")]
+mod quic;
+#[cfg(feature = "rpc")]
+mod rpc;
 #[cfg(test)]
 mod tests;
 
@@ -18,18 +25,22 @@ use std::os::fd::AsFd;
 use std::sync::Arc;
 use std::time::Duration;
 
+use tokio::io::AsyncWrite;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, timeout_at};
 use tracing::{debug, warn};
 
+pub use self::adapters::{AdapterSockets, missing_feature, serve_with_adapters};
 pub use self::admit::Requires;
 use self::admit::admit;
 use super::handshakes::{HANDSHAKE_TIME_MAX, Place};
 use super::ports::Ports;
 use crate::env::Watch;
 use crate::tls::{AcceptError, Port};
-use crate::transport::{ByteStream, FrameError, Listener, Reader, Stream, Writer, split};
+use crate::transport::{
+    ByteStream, FrameError, FrameWriter, Listener, Reader, Stream, Writer, split,
+};
 use crate::types::{ClusterId, Code, Rejection, limits};
 use crate::wire::{ClientOrigin, Greeting, Hello, Service};
 
@@ -43,6 +54,7 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 pub const CLIENT: &str = "client";
 pub const ADMIN: &str = "admin";
 pub const PEER: &str = "peer";
+pub const HTTP: &str = "http";
 
 /// What a listener serves, and what it requires of a connection.
 pub struct ListenerConfig {
@@ -66,7 +78,7 @@ pub struct Connection<S> {
     pub from: String,
     /// The name of the listener that accepted it.
     pub listener: &'static str,
-    /// How it is connected: `tcp`, `tls` or `local`.
+    /// How it is connected: `tcp`, `tls`, `quic`, `rpc` or `local`.
     pub adapter: &'static str,
     /// Where its client is, if another node has relayed it.
     pub origin: Option<ClientOrigin>,
@@ -91,13 +103,23 @@ pub trait ConnectionHandler<S>: Clone + Send + Sync + 'static {
 /// Accepts connections until `closing` turns true, then waits for the open ones to end. Dropping
 /// the future aborts them.
 pub async fn serve(
-    mut listener: TcpListener,
+    listener: TcpListener,
     config: ListenerConfig,
     handler: impl ConnectionHandler<Stream>,
-    mut closing: Watch<bool>,
+    closing: Watch<bool>,
 ) {
-    let mut handshakes = config.ports.handshakes();
     let acceptor = Arc::new(Acceptor::new(config, handler));
+    accept_tcp(listener, &acceptor, closing, Acceptor::serve_socket).await;
+}
+
+/// The loop of [`serve`]. Each connection runs `serve_one` in a task of its own.
+async fn accept_tcp<H: Send + Sync, F: Future<Output = ()> + Send + 'static>(
+    mut listener: TcpListener,
+    acceptor: &Arc<Acceptor<H>>,
+    mut closing: Watch<bool>,
+    serve_one: fn(Arc<Acceptor<H>>, TcpStream, String, Place) -> F,
+) {
+    let mut handshakes = acceptor.config.ports.handshakes();
     let mut connections = tokio::task::JoinSet::new();
     loop {
         while connections.try_join_next().is_some() {}
@@ -107,8 +129,8 @@ pub async fn serve(
         };
         match accepted {
             Ok((socket, from)) => {
-                let (place, acceptor) = (handshakes.enter().await, acceptor.clone());
-                connections.spawn(async move { acceptor.serve_socket(socket, from, place).await });
+                let place = handshakes.enter().await;
+                connections.spawn(serve_one(acceptor.clone(), socket, from, place));
             }
             Err(error) => {
                 warn!(listener = acceptor.config.name, %error, "cannot accept a connection");
@@ -138,22 +160,22 @@ impl<H: ConnectionHandler<Stream>> Acceptor<H> {
     /// Serves a stream that needs no TLS handshake, until it ends.
     pub async fn serve_stream(&self, stream: Stream, from: String) {
         let deadline = Instant::now() + HANDSHAKE_TIME_MAX;
-        if let Some(admitted) = self.greet(stream, from, deadline, None).await {
-            self.hand_over(admitted).await;
+        if let Some((connection, _slot)) = self.greet(stream, from, deadline, None).await {
+            self.hand_over(connection).await;
         }
     }
 
-    async fn serve_socket(&self, socket: TcpStream, from: String, place: Place) {
+    async fn serve_socket(self: Arc<Self>, socket: TcpStream, from: String, place: Place) {
         let duplicate = (self.config.name == PEER).then(|| socket.as_fd().try_clone_to_owned());
         let handshake = self.handshake(socket, from.clone(), place.deadline);
         let Some(greeted) = place.hold(handshake).await else {
             return self.refused(&from, &DROPPED);
         };
-        let Some(admitted) = greeted else { return };
-        let (is_plain, service) = (admitted.0.adapter == "tcp", admitted.0.hello.service);
+        let Some((connection, _slot)) = greeted else { return };
+        let (is_plain, service) = (connection.adapter == "tcp", connection.hello.service);
         let duplicate =
             duplicate.and_then(Result::ok).filter(|_| is_plain && service == Service::Peer);
-        let mut served = std::pin::pin!(self.hand_over(admitted));
+        let mut served = std::pin::pin!(self.hand_over(connection));
         tokio::select! { biased;
             () = &mut served => return,
             () = self.config.ports.credentials.plain_refused(), if is_plain => {}
@@ -170,7 +192,7 @@ impl<H: ConnectionHandler<Stream>> Acceptor<H> {
         }
     }
 
-    async fn hand_over(&self, (connection, _slot): Admitted) {
+    async fn hand_over(&self, connection: Connection<Stream>) {
         let _counted = self.config.ports.count(self.config.name, connection.adapter);
         self.handler.receive(connection).await;
     }
@@ -224,6 +246,9 @@ impl<H: ConnectionHandler<Stream>> Acceptor<H> {
         };
         let admitted = refusal.map_or(decoded, Err).and_then(|(hello, origin)| {
             let hello = admit(hello, config, self.handler.cluster())?;
+            if config.name != PEER && config.ports.is_out_of_descriptors() {
+                return Err(Rejection::new(Code::Overloaded, OUT_OF_DESCRIPTORS));
+            }
             let slot = self.slots.clone().try_acquire_owned().map_err(|_| over_limit(config))?;
             Ok((hello, origin.filter(|_| config.name == PEER), slot))
         });
@@ -244,6 +269,9 @@ impl<H: ConnectionHandler<Stream>> Acceptor<H> {
         self.config.ports.refused(self.config.name, from, why);
     }
 }
+
+/// Why a node takes no more clients, although their port is below its own limit.
+pub const OUT_OF_DESCRIPTORS: &str = "the node's clients have used up its limit on open files";
 
 /// Why a connection lost its place among the handshakes.
 pub const DROPPED: &str = "dropped as the oldest of too many unfinished handshakes";
@@ -267,7 +295,7 @@ fn over_limit(config: &ListenerConfig) -> Rejection {
 }
 
 /// Sends a refusal, best effort, and closes the connection.
-async fn refuse<S: ByteStream>(writer: &mut Writer<S>, rejection: Rejection) {
+async fn refuse(writer: &mut FrameWriter<impl AsyncWrite + Unpin>, rejection: Rejection) {
     let sent = async {
         writer.write([Greeting::Refused(rejection).encode().into()]).await?;
         writer.close().await

@@ -18,11 +18,22 @@ const BUFFER_BYTES: usize = 256 << 10;
 /// A network in which every address leads to `handler`, through the checks of `config`. Its
 /// connections end when its last clone is dropped.
 pub fn network(config: ListenerConfig, handler: impl ConnectionHandler<Stream>) -> Network {
+    network_for("local", config, handler)
+}
+
+/// Like [`network`], for the clients of an adapter such as `http`. Logs and listings show the adapter,
+/// and the dialled address as the client's own.
+pub fn network_for(
+    adapter: &'static str,
+    config: ListenerConfig,
+    handler: impl ConnectionHandler<Stream>,
+) -> Network {
     let acceptor = Arc::new(Acceptor::new(config, handler));
-    Network::with_dialer(Arc::new(LocalDialer { acceptor, connections: Mutex::default() }))
+    Network::with_dialer(Arc::new(LocalDialer { adapter, acceptor, connections: Mutex::default() }))
 }
 
 struct LocalDialer<H> {
+    adapter: &'static str,
     acceptor: Arc<Acceptor<H>>,
     connections: Mutex<JoinSet<()>>,
 }
@@ -34,12 +45,13 @@ impl<H> fmt::Debug for LocalDialer<H> {
 }
 
 impl<H: ConnectionHandler<Stream>> Dialer for LocalDialer<H> {
-    fn dial<'a>(&'a self, _: &'a str) -> Dialing<'a> {
+    fn dial<'a>(&'a self, addr: &'a str) -> Dialing<'a> {
         let (client, server) = tokio::io::duplex(BUFFER_BYTES);
-        let (acceptor, server) = (self.acceptor.clone(), Stream::local(server));
+        let (acceptor, from) = (self.acceptor.clone(), addr.to_string());
+        let server = Stream::local_for(server, self.adapter);
         let mut connections = self.connections.lock();
         while connections.try_join_next().is_some() {}
-        connections.spawn(async move { acceptor.serve_stream(server, ADDRESS.into()).await });
+        connections.spawn(async move { acceptor.serve_stream(server, from).await });
         Box::pin(async { Ok(Stream::local(client)) })
     }
 }

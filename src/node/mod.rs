@@ -3,11 +3,13 @@
 //! This is layer 6, the only module that sees all the others. The components do not know each
 //! other; they are wired together here. Start reading at `supervisor`, then `serving`.
 
+mod api;
 mod authenticate;
 mod bind;
 pub mod config;
 mod context;
 mod credentials;
+mod datagrams;
 mod disk_full;
 mod error;
 mod handshakes;
@@ -37,7 +39,7 @@ pub use config::{
 pub use credentials::{Reloaded, Reloader};
 pub use error::NodeError;
 pub use handshakes::{HANDSHAKE_TIME_MAX, HANDSHAKES_MAX};
-pub use ready::Announcement;
+pub use ready::{AdapterAddresses, Announcement};
 pub use server::{Server, run, run_until};
 
 #[cfg(test)]

@@ -5,11 +5,13 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
+use super::api::ApiSlot;
 use super::credentials::Credentials;
 use super::handshakes::{HANDSHAKES_MAX, Handshakes};
 use super::listener::{ADMIN, CLIENT, PEER};
 use super::metrics::Sample;
 use crate::access::Access;
+use crate::datagram;
 
 /// The fewest unfinished handshakes that a port has room for.
 const HANDSHAKES_MIN: usize = 8;
@@ -22,6 +24,10 @@ type Counts = Arc<Mutex<BTreeMap<(&'static str, &'static str), u64>>>;
 pub struct Ports {
     pub credentials: Credentials,
     pub access: Access,
+    pub api: ApiSlot,
+    /// The file descriptors that the client, admin and HTTP ports share.
+    pub descriptors: usize,
+    pub datagrams: Arc<datagram::Counts>,
     handshakes_max: usize,
     open: Counts,
 }
@@ -43,9 +49,30 @@ impl Ports {
         Ports {
             credentials,
             access: Access::default(),
+            api: ApiSlot::default(),
+            descriptors: usize::MAX,
+            datagrams: Arc::default(),
             handshakes_max: (connections_max / 8).clamp(HANDSHAKES_MIN, HANDSHAKES_MAX),
             open: Arc::new(Mutex::new(series.into_iter().flatten().collect())),
         }
+    }
+
+    /// Limits the file descriptors that the client, admin and HTTP ports use together.
+    pub fn sharing(self, descriptors: usize) -> Ports {
+        Ports { descriptors, ..self }
+    }
+
+    /// Whether those ports have used up their file descriptors.
+    pub fn is_out_of_descriptors(&self) -> bool {
+        let each = |port, adapter| match (port, adapter) {
+            (PEER, _) => 0,
+            // A follower needs a second one to relay.
+            (CLIENT, "tcp" | "tls" | "rpc") => 2,
+            _ => 1,
+        };
+        let open = self.open.lock();
+        let used: u64 = open.iter().map(|((port, by), count)| each(*port, *by) * count).sum();
+        used > self.descriptors as u64
     }
 
     /// The places for the unfinished handshakes of one port.
@@ -70,6 +97,8 @@ impl Ports {
                 ("Connections now, by adapter.", [("port", *port), ("adapter", *adapter)]);
             sample.gauge_of("port_connections", help, &labels, *count as f64);
         }
+        self.api.metrics(sample);
+        super::datagrams::metrics(&self.datagrams, sample);
         let refusals = self.access.log.refusals() as f64;
         sample.counter("access_refusals", "Connections and requests refused.", refusals);
         let help = "Whether the latest reload of the settings has succeeded; 1 before the first.";

@@ -30,14 +30,45 @@ pub enum Announcement {
     Removed { node_id: NodeId },
 }
 
+/// The addresses of the listeners that are off unless they are configured. The ready line ends with
+/// them.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct AdapterAddresses {
+    /// For `quic://` clients.
+    pub quic_addr: Option<String>,
+    /// For `rpc://` clients.
+    pub rpc_addr: Option<String>,
+    /// For datagrams.
+    pub udp_addr: Option<String>,
+}
+
+#[derive(Serialize)]
+struct Line<'a> {
+    #[serde(flatten)]
+    announcement: &'a Announcement,
+    #[serde(flatten)]
+    adapters: Option<&'a AdapterAddresses>,
+}
+
 impl Announcement {
     /// Prints the line. Write errors are ignored, since the reader may have exited.
     pub fn print(&self) {
-        use std::io::Write;
-        let line = serde_json::to_string(self).unwrap_or_default();
-        let mut out = std::io::stdout().lock();
-        let _ = writeln!(out, "{line}").and_then(|()| out.flush());
+        print(&Line { announcement: self, adapters: None });
     }
+
+    /// Like [`Announcement::print`], but a ready line also has these addresses.
+    pub fn print_with(&self, adapters: &AdapterAddresses) {
+        let is_ready = matches!(self, Announcement::Ready { .. });
+        print(&Line { announcement: self, adapters: is_ready.then_some(adapters) });
+    }
+}
+
+fn print(line: &Line) {
+    use std::io::Write;
+    let line = serde_json::to_string(line).unwrap_or_default();
+    let mut out = std::io::stdout().lock();
+    let _ = writeln!(out, "{line}").and_then(|()| out.flush());
 }
 
 #[cfg(test)]
@@ -55,11 +86,14 @@ mod tests {
             http_addr: "h:4".into(),
             pid: 9,
         };
+        let adapters = AdapterAddresses { rpc_addr: Some("r:5".into()), ..Default::default() };
+        let line = Line { announcement: &ready, adapters: Some(&adapters) };
         assert_eq!(
-            serde_json::to_string(&ready).unwrap(),
+            serde_json::to_string(&line).unwrap(),
             "{\"event\":\"ready\",\"node_id\":2,\"cluster_id\":\"00000000000000ff\",\
              \"client_addr\":\"c:1\",\"peer_addr\":\"p:2\",\"admin_addr\":\"a:3\",\
-             \"http_addr\":\"h:4\",\"pid\":9}"
+             \"http_addr\":\"h:4\",\"pid\":9,\"quic_addr\":null,\"rpc_addr\":\"r:5\",\
+             \"udp_addr\":null}"
         );
     }
 }

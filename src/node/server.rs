@@ -1,22 +1,33 @@
 //! The entry points for running a node.
 
 use super::config::{Config, ConfigError, Settings};
+use super::context::NodeContext;
 use super::credentials::{Credentials, Reloader};
 use super::error::NodeError;
-use super::ready::Announcement;
+use super::ready::{AdapterAddresses, Announcement};
 use super::{signals, supervisor};
-use crate::env::{Watch, watch};
+use crate::env::{Watch, WatchSender, watch};
 
 /// A node whose settings have been checked, and that does not run yet.
 pub struct Server {
     settings: Settings,
     credentials: Credentials,
+    adapters: (WatchSender<AdapterAddresses>, Watch<AdapterAddresses>),
 }
 
 impl Server {
     /// Checks `settings`, logs the warnings about them, and reads the tokens and certificates.
     pub fn new(settings: Settings) -> Result<Server, NodeError> {
-        Ok(Server { credentials: Credentials::new(settings.clone())?, settings })
+        let Settings { quic, rpc, udp, .. } = settings.clone();
+        let adapters = watch(AdapterAddresses { quic_addr: quic, rpc_addr: rpc, udp_addr: udp });
+        Ok(Server { credentials: Credentials::new(settings.clone())?, settings, adapters })
+    }
+
+    /// Returns a function that tells where the node listens for QUIC, RPC and datagrams. Its answer
+    /// has the actual ports once the node has announced that it is ready.
+    pub fn adapter_addresses(&self) -> impl Fn() -> AdapterAddresses + Send + Sync + use<> {
+        let adapters = self.adapters.1.clone();
+        move || adapters.peek()
     }
 
     /// The handle for changing tokens, certificates and the log level while the node runs.
@@ -38,7 +49,8 @@ impl Server {
             Err(error) => reloader.failed(&error),
         };
         let signals = tokio::spawn(signals::handle(stop, std::sync::Arc::new(reload)));
-        let ended = self.run_until(stopping, |announcement| announcement.print()).await;
+        let adapters = self.adapter_addresses();
+        let ended = self.run_until(stopping, |line| line.print_with(&adapters())).await;
         signals.abort();
         ended
     }
@@ -50,7 +62,9 @@ impl Server {
         stopping: Watch<bool>,
         announce: impl Fn(Announcement),
     ) -> Result<(), NodeError> {
-        supervisor::supervise(self.settings, self.credentials, stopping, announce).await
+        let (adapters, _read) = self.adapters;
+        let context = NodeContext::new(self.settings.config, self.credentials, adapters, stopping);
+        supervisor::supervise(context, announce).await
     }
 }
 

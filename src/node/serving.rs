@@ -14,7 +14,7 @@ use tokio::sync::Semaphore;
 use tokio::task::JoinHandle;
 use tracing::{info, warn};
 
-use super::bind::BoundListeners;
+use super::bind::{BoundListeners, OptionalListeners};
 use super::context::NodeContext;
 use super::error::NodeError;
 use super::health::Health;
@@ -32,10 +32,12 @@ use crate::session;
 use crate::storage::Storage;
 use crate::transport::Network;
 use crate::types::limits;
-use crate::{bridge, client};
+use crate::{bridge, client, webhook};
 
 /// Time limit of the leadership transfer at shutdown. A healthy cluster needs milliseconds.
 const TRANSFER_MAX: Duration = Duration::from_secs(2);
+/// How long HTTP requests in progress may continue when the node stops.
+const API_GRACE: Duration = Duration::from_secs(2);
 /// After this long without a leader, a node asks whether it is still a member.
 const LEADERLESS_MAX: Duration = Duration::from_secs(3);
 
@@ -72,13 +74,15 @@ struct ListenerTasks {
     admin: JoinHandle<()>,
     /// Runs until the end of the shutdown, because consensus needs it.
     peer: JoinHandle<()>,
+    datagrams: Option<JoinHandle<()>>,
     closing: WatchSender<bool>,
     _peer_closing: WatchSender<bool>,
 }
 
 impl Drop for ListenerTasks {
     fn drop(&mut self) {
-        [&self.client, &self.admin, &self.peer].into_iter().for_each(JoinHandle::abort);
+        let tasks = [&self.client, &self.admin, &self.peer].into_iter().chain(&self.datagrams);
+        tasks.for_each(JoinHandle::abort);
     }
 }
 
@@ -146,7 +150,11 @@ impl RunningNode {
             refusals: refusals.clone(),
             bridges: bridges.clone(),
         };
-        let admin_context = AdminContext::with_access(admin_options, access.clone());
+        let admin_context = AdminContext::with_webhooks(
+            admin_options,
+            access.clone(),
+            credentials.webhooks().clone(),
+        );
         let sessions = session::Options {
             cluster,
             delivery,
@@ -204,15 +212,27 @@ impl RunningNode {
         }
     }
 
-    /// Runs the cluster's bridges while this node leads. They are in-process clients of this node, with
-    /// the rights of root. Never completes.
-    pub fn run_bridges(&self, context: &NodeContext) -> impl Future<Output = ()> + use<> {
-        let identity = self.services.identity;
+    /// The network and options for in-process clients of this node, with the rights of root.
+    fn local_root(&self, context: &NodeContext, name: &str) -> (Network, client::Options) {
         let port = context.client_listener(listener::CLIENT);
         let port = listener::ListenerConfig { requires: listener::Requires::Nothing, ..port };
-        let local_net = local::network(port, Router(self.services.clone()));
-        let mut local = client::Options::new([local::ADDRESS]);
-        (local.name, local.cluster) = ("bridge".into(), Some(identity.cluster));
+        let mut options = client::Options::new([local::ADDRESS]).name(name);
+        options.cluster = Some(self.services.identity.cluster);
+        (local::network(port, Router(self.services.clone())), options)
+    }
+
+    /// Runs the cluster's webhooks while this node leads. Never completes.
+    pub fn run_webhooks(&self, context: &NodeContext) -> impl Future<Output = ()> + use<> {
+        let (net, options) = self.local_root(context, "webhook");
+        let handle = context.ports.credentials.webhooks().clone();
+        let home = webhook::Home::new(net, options, self.replica.protocol_version(), handle);
+        webhook::supervise(self.services.sessions.cluster.clone(), home)
+    }
+
+    /// Runs the cluster's bridges while this node leads. Never completes.
+    pub fn run_bridges(&self, context: &NodeContext) -> impl Future<Output = ()> + use<> {
+        let identity = self.services.identity;
+        let (local_net, local) = self.local_root(context, "bridge");
         let admin_context = self.services.admin_context.clone();
         let home = bridge::HomeCluster {
             net: context.ports.credentials.tls().bridge_network(),
@@ -228,6 +248,11 @@ impl RunningNode {
             }),
         };
         bridge::supervise_with_local_net(local_net, home, self.replica.protocol_version())
+    }
+
+    /// Serves the HTTP API until the future is dropped.
+    pub fn run_api(&self, context: &NodeContext) -> impl Future<Output = ()> + use<> {
+        super::api::run(context, self.services.clone())
     }
 
     /// Serves until the node is asked to stop, is removed or fails; then shuts down gracefully.
@@ -265,16 +290,19 @@ impl RunningNode {
     fn spawn_listeners(&self, context: &NodeContext, listeners: BoundListeners) -> ListenerTasks {
         let (closing, closed) = watch(false);
         let router = Router(self.services.clone());
-        let BoundListeners { client, peer, admin } = listeners;
-        let spawn = |listener, name| {
-            tokio::spawn(listener::serve(
-                listener,
-                context.client_listener(name),
-                router.clone(),
-                closed.clone(),
-            ))
-        };
-        let (client, admin) = (spawn(client, listener::CLIENT), spawn(admin, listener::ADMIN));
+        let BoundListeners { client, peer, admin, optional } = listeners;
+        let OptionalListeners { adapters, datagrams } = optional;
+        let client = tokio::spawn(listener::serve_with_adapters(
+            client,
+            adapters,
+            context.client_listener(listener::CLIENT),
+            router.clone(),
+            closed.clone(),
+        ));
+        let config = context.client_listener(listener::ADMIN);
+        let admin = tokio::spawn(listener::serve(admin, config, router.clone(), closed.clone()));
+        let datagrams =
+            datagrams.map(|socket| tokio::spawn(socket.serve(context, router.clone(), closed)));
         // Never set: the peer listener runs until its task is aborted.
         let (peer_closing, peer_closed) = watch(false);
         let peer = tokio::spawn(listener::serve(
@@ -283,7 +311,7 @@ impl RunningNode {
             router.clone(),
             peer_closed,
         ));
-        ListenerTasks { client, admin, peer, closing, _peer_closing: peer_closing }
+        ListenerTasks { client, admin, peer, datagrams, closing, _peer_closing: peer_closing }
     }
 
     /// Announces readiness and waits for a reason to stop.
@@ -376,7 +404,14 @@ impl RunningNode {
     async fn stop(&self, context: &NodeContext, mut tasks: ListenerTasks) {
         self.health.set_stopping();
         tasks.closing.set(true);
+        let api_drained = context.ports.api.drain();
         self.transfer_leadership(&context.env).await;
+        // HTTP requests in progress need their sessions, now with the next leader.
+        let _ = tokio::time::timeout(API_GRACE, api_drained).await;
+        // So do queued datagrams; their task has its own time limit.
+        if let Some(datagrams) = &mut tasks.datagrams {
+            let _ = datagrams.await;
+        }
         self.end_sessions.set(true);
         let grace = Duration::from_millis(context.config.shutdown_grace_ms);
         if tokio::time::timeout(grace, &mut tasks.client).await.is_err() {

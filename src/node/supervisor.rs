@@ -12,9 +12,8 @@ use tokio::task::JoinSet;
 use tracing::{error, info, warn};
 
 use super::bind::{BoundListeners, Listeners};
-use super::config::{Polling, Settings};
+use super::config::Polling;
 use super::context::{NodeContext, RunOutcome};
-use super::credentials::Credentials;
 use super::error::NodeError;
 use super::health::Health;
 use super::join::{Admission, bootstrap_or_join, check_same_cluster};
@@ -22,7 +21,7 @@ use super::ready::Announcement;
 use super::serving::RunningNode;
 use super::{disk_full, http, known_peers, quarantine};
 use crate::consensus::Member;
-use crate::env::{BusyPoll, Runtime, Watch};
+use crate::env::{BusyPoll, Runtime};
 use crate::storage::{self, Identity, Opened, Owner, StorageError};
 use crate::transport::Listener;
 use crate::types::NodeId;
@@ -33,17 +32,13 @@ const RELEASE_MAX: Duration = Duration::from_secs(10);
 /// not spin then.
 const DAMAGED_PAUSE: Duration = Duration::from_secs(1);
 
-/// Runs a node until `stopping` turns true or the node has left its cluster.
+/// Runs a node until it is asked to stop or has left its cluster.
 pub async fn supervise(
-    settings: Settings,
-    credentials: Credentials,
-    stopping: Watch<bool>,
+    context: NodeContext,
     announce: impl Fn(Announcement),
 ) -> Result<(), NodeError> {
-    let supervisor = Supervisor {
-        busy_poll: busy_poll(settings.config.busy_poll).map(Arc::new),
-        context: NodeContext::new(settings, credentials, stopping),
-    };
+    let supervisor =
+        Supervisor { busy_poll: busy_poll(context.config.busy_poll).map(Arc::new), context };
     let mut polling = JoinSet::new();
     if let Some(poll) = supervisor.busy_poll.clone() {
         polling.spawn(async move { tokio::join!(poll.poll_sockets(), poll.watch_host()) });
@@ -98,11 +93,11 @@ impl Supervisor {
         announce: &impl Fn(Announcement),
     ) -> Result<RunOutcome, NodeError> {
         let existing = self.reopen().await?;
-        let listeners = self.context.bind().await?;
+        let (listeners, optional) = self.context.bind().await?;
         let unassigned = listeners.member(&self.context.config, NodeId(0));
         let http_addr = Listener::local_addr(&listeners.http);
         let Listeners { client, peer, admin, http } = listeners;
-        let listeners = BoundListeners { client, peer, admin };
+        let listeners = BoundListeners { client, peer, admin, optional };
         let health = Health::starting(self.context.ports.clone());
         // Dropping the set aborts its tasks on every return path.
         let mut background = JoinSet::new();
@@ -155,6 +150,8 @@ impl Supervisor {
                         self.context.env.clone(),
                     ));
                     background.spawn(serving.run_bridges(&self.context));
+                    background.spawn(serving.run_webhooks(&self.context));
+                    background.spawn(serving.run_api(&self.context));
                     background.spawn(serving.follow_access(&self.context));
                     serving.run(&self.context, listeners, http_addr, announce).await
                 }

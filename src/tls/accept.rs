@@ -28,6 +28,8 @@ pub enum Port {
     Peer,
     /// The HTTP port.
     Http,
+    /// The port of the adapter `rpc://`.
+    Rpc,
 }
 
 /// Why a connection was not accepted.
@@ -66,7 +68,7 @@ impl NodeTls {
         };
         let acceptor = match port {
             Port::Peer => &endpoints.from_peers,
-            Port::Client | Port::Http => &endpoints.from_clients,
+            Port::Client | Port::Http | Port::Rpc => &endpoints.from_clients,
         };
         match acceptor.accept(socket).into_fallible().await {
             Ok(session) => Ok(accepted(session)),
@@ -87,6 +89,7 @@ fn tls_only(port: Port) -> Rejection {
              \"optional\" on the others until it has them"
         }
         Port::Http => "use https://",
+        Port::Rpc => "name the CA with --ca-file, or write the address as rpc+tls://HOST:PORT",
     };
     Rejection::new(Code::Unauthorized, "this port takes only TLS, and the connection is plain")
         .hint(hint)
@@ -100,7 +103,7 @@ async fn linger(mut socket: Socket) -> io::Result<u64> {
 }
 
 /// Words a failed handshake. `None` if the connection merely broke.
-fn explain(error: &io::Error, trust: &Trust) -> Option<TlsError> {
+pub(super) fn explain(error: &io::Error, trust: &Trust) -> Option<TlsError> {
     use AlertDescription as A;
     let refuses = |why: &str, hint| {
         TlsError::new(format!("the caller refuses this node's certificate: {why}"), hint)

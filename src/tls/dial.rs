@@ -39,6 +39,11 @@ impl PeerDialer {
         let (scheme, addr) = destination(text)?;
         let loaded = self.0.current();
         let endpoints = match (&loaded.endpoints, loaded.mode, scheme) {
+            (_, _, Some(Scheme::Quic | Scheme::Rpc | Scheme::RpcTls)) => {
+                let message = format!("cannot connect to {text}: nodes use only TCP and TLS");
+                let hint = "write the node's peer address, without a scheme";
+                return Err(TlsError::new(message, hint).into());
+            }
             (None, _, Some(Scheme::Tls)) | (_, TlsMode::Required, Some(Scheme::Tcp)) => {
                 let message = format!("cannot connect to {text}: tls_mode is {}", loaded.mode);
                 let hint = "leave out the scheme; between nodes, the TLS settings decide";
@@ -74,12 +79,7 @@ pub(super) struct BridgeDialer(pub NodeTls);
 
 impl Dialer for BridgeDialer {
     fn dial<'a>(&'a self, addr: &'a str) -> Dialing<'a> {
-        Box::pin(async move {
-            match destination(addr)? {
-                (None | Some(Scheme::Tcp), addr) => plain(&addr).await,
-                (_, addr) => self.0.current().bridges.connect(&addr).await,
-            }
-        })
+        Box::pin(async move { self.0.current().bridges.dial(addr).await })
     }
 }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use rustls::pki_types::UnixTime;
 use rustls::server::danger::ClientCertVerifier;
-use rustls::server::{NoClientAuth, NoServerSessionStorage};
+use rustls::server::{NoClientAuth, NoServerSessionStorage, ResolvesServerCert};
 use rustls::sign::SingleCertAndKey;
 use rustls::{Error, ServerConfig};
 use tokio_rustls::TlsAcceptor;
@@ -14,6 +14,7 @@ use super::dial::Warnings;
 use super::identity::{CertificateInfo, Identity};
 use super::peer_verifier::PeerVerifier;
 use super::{TlsError, TlsFiles, TlsMode};
+use crate::transport::ByScheme;
 use crate::transport::tls::{Certificate, Connector, Pem, Trust, describe, provider};
 
 const CA_SETTING: &str = "tls_ca_file";
@@ -26,12 +27,14 @@ pub(super) struct Loaded {
     pub mode: TlsMode,
     /// `None` if the mode is off.
     pub endpoints: Option<Endpoints>,
-    pub bridges: Connector,
+    pub bridges: ByScheme,
     pub certificates: Vec<CertificateInfo>,
 }
 
 /// The ends of connections that show this node's certificates.
 pub(super) struct Endpoints {
+    #[cfg(feature = "quic")]
+    pub own: Arc<rustls::sign::CertifiedKey>,
     pub from_clients: TlsAcceptor,
     pub from_peers: TlsAcceptor,
     pub to_peers: Connector,
@@ -40,7 +43,7 @@ pub(super) struct Endpoints {
 
 impl Default for Loaded {
     fn default() -> Loaded {
-        let bridges = Connector::new(Trust::system(), BRIDGE_CA_ADVICE);
+        let bridges = to_bridges(Trust::system(), false);
         Loaded { mode: TlsMode::Off, endpoints: None, bridges, certificates: Vec::new() }
     }
 }
@@ -53,7 +56,8 @@ impl Loaded {
             Some(path) => Trust::of(&Pem::read("tls_bridge_ca_file", path)?)?,
             None => ca.clone().map_or_else(Trust::system, Trust::and_system),
         };
-        let bridges = Connector::new(bridge_trust, BRIDGE_CA_ADVICE);
+        let tls_for_rpc = files.bridge_ca.is_some() || files.mode == TlsMode::Required;
+        let bridges = to_bridges(bridge_trust, tls_for_rpc);
         if files.mode == TlsMode::Off {
             return Ok(Loaded { bridges, ..Loaded::default() });
         }
@@ -71,6 +75,11 @@ impl Loaded {
         let endpoints = Some(Endpoints::new(&own, &peer, peer_trust, warnings.clone())?);
         Ok(Loaded { mode: files.mode, endpoints, bridges, certificates })
     }
+}
+
+fn to_bridges(trust: Trust, tls_for_rpc: bool) -> ByScheme {
+    let connector = Connector::new(trust, BRIDGE_CA_ADVICE);
+    ByScheme { tls_by_default: false, tls_for_rpc, connector }
 }
 
 /// The node's identities towards clients and towards peers.
@@ -132,6 +141,8 @@ impl Endpoints {
         let to_peers = Connector::new(peer_trust.clone(), PEER_CA_ADVICE)
             .presenting(peer.key.clone(), move |addr, error| warnings.warn(addr, error));
         Ok(Endpoints {
+            #[cfg(feature = "quic")]
+            own: own.key.clone(),
             from_clients: acceptor(own, Arc::new(NoClientAuth))
                 .map_err(|error| unusable(&error))?,
             from_peers: acceptor(peer, Arc::new(verifier)).map_err(|error| unusable(&error))?,
@@ -145,12 +156,20 @@ fn acceptor(
     identity: &Identity,
     callers: Arc<dyn ClientCertVerifier>,
 ) -> Result<TlsAcceptor, Error> {
+    let certificate = Arc::new(SingleCertAndKey::from(identity.key.clone()));
+    Ok(TlsAcceptor::from(Arc::new(server_config(certificate, callers)?)))
+}
+
+pub(super) fn server_config(
+    certificate: Arc<dyn ResolvesServerCert>,
+    callers: Arc<dyn ClientCertVerifier>,
+) -> Result<ServerConfig, Error> {
     let mut config = ServerConfig::builder_with_provider(provider())
         .with_safe_default_protocol_versions()?
         .with_client_cert_verifier(callers)
-        .with_cert_resolver(Arc::new(SingleCertAndKey::from(identity.key.clone())));
+        .with_cert_resolver(certificate);
     // A resumed session would skip the verification of certificates.
     config.session_storage = Arc::new(NoServerSessionStorage {});
     config.send_tls13_tickets = 0;
-    Ok(TlsAcceptor::from(Arc::new(config)))
+    Ok(config)
 }

@@ -11,6 +11,8 @@ mod identity;
 mod init;
 mod load;
 mod peer_verifier;
+#[cfg(feature = "quic")]
+mod quic;
 #[cfg(test)]
 mod tests;
 
@@ -108,7 +110,8 @@ impl NodeTls {
         Network::with_dialer(Arc::new(dial::PeerDialer(self.clone())))
     }
 
-    /// Dials other clusters: with TLS if the address begins with `tls://`.
+    /// Dials other clusters: as the scheme of the address says, and in plain without one.
+    /// `rpc://` is over TLS if this node requires TLS or has a `tls_bridge_ca_file`.
     pub fn bridge_network(&self) -> Network {
         Network::with_dialer(Arc::new(dial::BridgeDialer(self.clone())))
     }

@@ -1,5 +1,7 @@
 //! Administration over connections that fail, and what its errors say.
 
+mod webhooks;
+
 use std::fs::File;
 use std::process::{Output, Stdio};
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! The benchmarks that secure their clusters, at sizes too small to measure anything.
+//! The benchmarks that secure their clusters or use adapters, at sizes too small to measure anything.
 
 use serde_json::Value;
 use tokio::process::Command;
@@ -36,12 +36,38 @@ async fn security_reports_a_ratio_for_each_row() {
 }
 
 #[tokio::test]
+async fn a_load_runs_through_each_adapter() {
+    for via in ["quic", "rpc", "http"] {
+        let batched = (via == "http").then_some("publish --batch 30 --connections 2 --json");
+        for kind in ["publish", "consume", "latency"].into_iter().chain(batched) {
+            let words = format!("{kind} --spawn 1 --count 100 --via {via} --as-user");
+            let figures = bench(&words).await.unwrap();
+            assert!(figures["events"] == 100 && figures["errors"] == 0, "{words}: {figures}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn adapters_reports_each_row() {
+    let report = bench("adapters --spawn 1 --rounds 1 --scale 0.01").await.unwrap();
+    let rows = report["rows"].as_array().unwrap();
+    let names: Vec<_> = rows.iter().map(|row| row["name"].as_str().unwrap()).collect();
+    let expected = "http_single http_batch http_pull quic_publish quic_consume rpc_publish \
+                    rpc_consume webhook webhook_receiver polls_memory polls_cpu streams_memory \
+                    streams_cpu";
+    assert_eq!(names.join(" "), expected);
+    let mut rates = rows.iter().filter(|row| row["unit"] == "events/s");
+    assert!(rates.all(|row| row["ratio"].as_f64().unwrap() > 0.0), "{report}");
+}
+
+#[tokio::test]
 async fn flags_that_contradict_the_servers_are_refused() {
     let ours = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let addr = ours.local_addr().unwrap();
     for (words, cause) in [
         (format!("publish --servers {addr} --as-user"), "--token-file"),
         (format!("publish --servers tcp://{addr} --via tls"), "another scheme"),
+        (format!("publish --servers {addr} --batch 10"), "--via http"),
         (format!("security --servers {addr}"), "clusters of its own"),
     ] {
         let (code, said) = bench(&words).await.unwrap_err();

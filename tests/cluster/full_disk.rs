@@ -311,6 +311,8 @@ async fn a_node_that_cannot_log_lives() {
     for door in ["--listen", "--peer", "--admin", "--http"] {
         command.args([door, "127.0.0.1:0"]);
     }
+    // An unknown setting gets a warning, before the log has started.
+    command.env("AQUEDUCT_NO_SUCH_SETTING", "1");
     command.stderr(full).stdout(Stdio::piped()).kill_on_drop(true);
     let mut node = command.spawn().expect("start a node");
     let mut said = BufReader::new(node.stdout.take().expect("it is piped")).lines();

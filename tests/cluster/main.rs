@@ -4,6 +4,7 @@
 //! contract too.
 
 mod access;
+mod adapters;
 mod administration;
 mod admission;
 mod backup;
@@ -14,7 +15,9 @@ mod browsing;
 mod by_key;
 mod connections;
 mod consuming;
+mod datagrams;
 mod dead_letters;
+mod dedup;
 mod delivery;
 mod disaster;
 mod dump;
@@ -25,6 +28,7 @@ mod filter_edits;
 mod filtered_client;
 mod filters;
 mod full_disk;
+mod http;
 mod inactivity;
 mod input;
 mod interrupt;
@@ -33,6 +37,7 @@ mod membership;
 mod operating;
 mod permissions;
 mod qos;
+mod real_clients;
 mod suppliers;
 mod support;
 mod tls;
@@ -40,3 +45,4 @@ mod tls_clients;
 mod types;
 mod upgrade;
 mod users;
+mod webhooks;

@@ -43,7 +43,8 @@ pub enum What {
     },
 
     /// A supplier is about to publish an event: number `number` of `lane`. An event published again
-    /// on the same lane with the same number is the same event.
+    /// on the same lane with the same number is the same event. Over HTTP there is no lane: its name
+    /// is empty.
     Publish {
         event: EventId,
         channel: String,
@@ -105,7 +106,7 @@ pub enum What {
         consumer: String,
         channel: String,
         seq: u64,
-        /// Lane and number as the delivery names them.
+        /// Lane and number as the delivery names them; both 0 over HTTP.
         lane: u64,
         number: u64,
         /// As read from the body; `None` if the body is not one of ours.

@@ -1,5 +1,8 @@
 //! A lane publishes exactly once across failovers: each lane number maps to one event at one
 //! sequence, and higher numbers have higher sequences.
+//!
+//! HTTP has no lanes. Its suppliers' events are left to `one_sequence`, and its deliveries name no
+//! lane and number.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -97,12 +100,16 @@ impl Invariant for LaneOnce {
 
     fn observe(&mut self, record: &Record) -> Result<(), String> {
         match &record.what {
-            What::Publish { event, lane, number, .. } => self.publish(*event, lane, *number),
+            What::Publish { event, lane, number, .. } if !lane.is_empty() => {
+                self.publish(*event, lane, *number)
+            }
             What::Published { event, outcome: Outcome::Ok(place) } if place.seq > 0 => {
                 self.placed(*event, place.seq)
             }
             What::Delivered { channel, seq, lane, number, event: Some(event), .. } => {
-                self.delivered(*event, *lane, *number)?;
+                if (*lane, *number) != (0, 0) {
+                    self.delivered(*event, *lane, *number)?;
+                }
                 match origin(channel) == channel.as_str() {
                     true => self.placed(*event, *seq),
                     false => Ok(()),
@@ -148,6 +155,12 @@ mod tests {
     }
 
     #[test]
+    fn holds_for_events_without_a_lane() {
+        let story = story().publish_on("", 0, 1).publish_on("", 0, 2);
+        holds(one(), story.published(2, 1).published(1, 2).delivered(1, 2));
+    }
+
+    #[test]
     fn catches_a_number_published_twice() {
         catches(
             one(),
@@ -185,6 +198,7 @@ mod tests {
             story().event(1, 1).event(2, 2).delivered(1, 1).then(what)
         };
         holds(one(), with(2, 9));
+        holds(one(), with(0, 0));
         catches(one(), with(3, 9), "number 2 of lane l was delivered as 3");
         catches(one(), with(2, 8), "lane l was delivered as 9, and as 8");
     }

@@ -315,6 +315,8 @@ impl Run<'_> {
             recorder: self.recorder.clone(),
         };
         let running = load.start(world, self.seed).await.context("start the load")?;
+        let http: Vec<String> = testbed.nodes().into_iter().map(|node| node.http_addr).collect();
+        running.begin_http(&http).await.context("start the load over HTTP")?;
         running.watch(probe, &[], LOOK_EVERY, ASK_EVERY);
         running.operate(probe);
         Ok(running)

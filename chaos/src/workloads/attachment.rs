@@ -60,7 +60,10 @@ impl Attachment {
         let channel = valid(&spec.channel)?;
         Ok(match spec.mode {
             Mode::Push => Attachment::Push(client.subscribe(channel, options).await?),
-            Mode::Pull => Attachment::Pull(client.puller(channel, options).await?, spec.credit),
+            // A consumer that uses HTTP is only created here.
+            Mode::Pull | Mode::HttpPull | Mode::Webhook => {
+                Attachment::Pull(client.puller(channel, options).await?, spec.credit)
+            }
         })
     }
 

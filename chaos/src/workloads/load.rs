@@ -80,6 +80,9 @@ pub enum LaneKind {
     /// A named lane that is reopened after a crash. Unanswered events are resent with their
     /// numbers.
     Named(String),
+    /// No lane: requests of up to `in_flight` events over HTTP, each repeated under its ids until
+    /// it is accepted. Of the other settings only `channel`, `rate` and `bytes` apply.
+    Http,
 }
 
 /// A supplier.
@@ -199,6 +202,10 @@ pub struct OperatorSpec {
 pub enum Mode {
     Push,
     Pull,
+    /// Long polls over HTTP. Of its behaviour only nacks and holding apply.
+    HttpPull,
+    /// One receiver of a webhook. Of its behaviour only the share of nacks applies.
+    Webhook,
 }
 
 /// A durable consumer: a proxy, and the clients that share it.

@@ -5,12 +5,13 @@
 //!   Supplier        publishes on a lane, crashes, resends unanswered events
 //!   ConsumerClient  one client of a durable consumer: acks, nacks, holds, disconnects
 //!   Listener        an ephemeral consumer
+//!   http            suppliers, pulling clients and webhook receivers; real runs only
 //!   pollers         query cluster and node status through a Probe
 //!   Operator        reconfigures, suspends and resumes consumers through a Control
 //!   dead letters    read after everything is settled
 //! ```
 //!
-//! The simulation and real runs share this code, so it must not use tokio's runtime. Tasks, time
+//! The simulation and real runs share this code, so only `http` may use tokio's runtime. Tasks, time
 //! and randomness come from Aqueduct's [`Runtime`], sockets from its [`Net`], and random choices
 //! from a seed. Every wait ends when the load is stopped.
 //!
@@ -29,6 +30,7 @@ mod actor;
 mod attachment;
 mod consumer;
 mod dead_letters;
+mod http;
 mod journal;
 mod listener;
 mod load;

@@ -6,18 +6,19 @@ use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use anyhow::{Context, bail};
-use aqueduct::env::{Runtime, Watch, WatchSender, watch};
-use aqueduct::transport::Net;
+use aqueduct::env::{Runtime, TokioRuntime, Watch, WatchSender, watch};
+use aqueduct::transport::{Net, Network};
 use tokio::sync::mpsc;
 
 use super::actor::{Actor, LoadPhase};
 use super::attachment::Attachment;
 use super::consumer::ConsumerClient;
+use super::http::{HttpPuller, HttpSupplier, Nodes, Receiver};
 use super::listener::Listener;
 use super::observer::{NodePoller, Probe, StatusPoller, ask};
 use super::operator::{Control, Operator};
 use super::supplier::Supplier;
-use super::{ClientTimeouts, Load, World, dead_letters};
+use super::{ClientTimeouts, LaneKind, Load, Mode, World, dead_letters};
 use crate::history::{ClusterView, What};
 
 /// How long creating the durable consumers may take.
@@ -100,6 +101,34 @@ impl Load {
     }
 }
 
+impl Running<Network, TokioRuntime> {
+    /// Starts the actors that use HTTP, at the nodes with these addresses (`host:port`).
+    ///
+    /// # Errors
+    /// A webhook cannot be defined.
+    pub async fn begin_http(&self, addresses: &[String]) -> anyhow::Result<()> {
+        let nodes = |first: u32| Nodes::new(addresses, first as usize);
+        for spec in self.load.consumers.iter().filter(|spec| spec.mode == Mode::Webhook) {
+            let actor = self.actor(format!("{}/1", spec.name));
+            self.spawn(Receiver::start(actor, spec.clone(), nodes(0)).await?.run());
+        }
+        for spec in self.load.consumers.iter().filter(|spec| spec.mode == Mode::HttpPull) {
+            for client in 1..=spec.clients.max(1) {
+                let actor = self.actor(format!("{}/{client}", spec.name));
+                let (pull_at, settle_at) = (nodes(client - 1), nodes(client));
+                self.spawn(HttpPuller { actor, spec: spec.clone(), pull_at, settle_at }.run());
+            }
+        }
+        let suppliers = (1..).zip(&self.load.suppliers);
+        for (number, spec) in suppliers.filter(|(_, spec)| spec.lane == LaneKind::Http) {
+            let actor = self.actor(format!("supplier-{number}"));
+            let supplier = HttpSupplier::new(actor, spec.clone(), number, nodes(number));
+            self.spawn_in(&self.suppliers, supplier.run());
+        }
+        Ok(())
+    }
+}
+
 impl<N: Net, E: Runtime> Running<N, E> {
     fn actor(&self, by: String) -> Actor<N, E> {
         let seed = xxhash_rust::xxh3::xxh3_64_with_seed(by.as_bytes(), self.seed);
@@ -158,7 +187,7 @@ impl<N: Net, E: Runtime> Running<N, E> {
 
     fn begin(&mut self) {
         let load = self.load.clone();
-        for spec in load.consumers {
+        for spec in load.consumers.iter().filter(|c| matches!(c.mode, Mode::Push | Mode::Pull)) {
             for client in 1..=spec.clients.max(1) {
                 let actor = self.actor(format!("{}/{client}", spec.name));
                 self.spawn(ConsumerClient::new(actor, spec.clone()).run());
@@ -168,18 +197,18 @@ impl<N: Net, E: Runtime> Running<N, E> {
             let actor = self.actor(spec.name.clone());
             self.spawn(Listener { actor, spec }.run());
         }
-        for (number, spec) in (1..).zip(load.suppliers) {
+        for (number, spec) in (1..).zip(load.suppliers).filter(|(_, s)| s.lane != LaneKind::Http) {
             let supplier = Supplier::new(self.actor(format!("supplier-{number}")), spec, number);
-            let ticket = self.suppliers.ticket.clone();
-            self.world.env.spawn(async move {
-                supplier.run().await;
-                drop(ticket);
-            });
+            self.spawn_in(&self.suppliers, supplier.run());
         }
     }
 
     fn spawn(&self, work: impl Future<Output = ()> + Send + 'static) {
-        let ticket = self.others.ticket.clone();
+        self.spawn_in(&self.others, work);
+    }
+
+    fn spawn_in(&self, group: &WaitGroup, work: impl Future<Output = ()> + Send + 'static) {
+        let ticket = group.ticket.clone();
         self.world.env.spawn(async move {
             work.await;
             drop(ticket);

@@ -7,6 +7,7 @@ use tokio::sync::mpsc;
 use super::conversation::{Conversation, Key, Mode, Settlements, Verdict};
 use super::driver::Driver;
 use super::shared::{Shared, State};
+use super::switch;
 use super::{
     ConnectionEvent, DeliveryToken, Options, PublishOptions, Publisher, PullSupplier, Puller,
     SubscribeOptions, Subscriber,
@@ -22,12 +23,13 @@ use crate::wire::{Welcome, newest_version};
 /// puller and settler are dropped, so flush them first or call [`Client::idle`].
 #[derive(Clone)]
 pub struct Client {
-    client_guard: Arc<ClientGuard>,
+    pub(super) client_guard: Arc<ClientGuard>,
 }
 
 /// Ends the client when the last handle is dropped.
 pub(super) struct ClientGuard {
     pub shared: Arc<Shared>,
+    check_servers: switch::Check,
 }
 
 impl Drop for ClientGuard {
@@ -40,8 +42,8 @@ impl Drop for ClientGuard {
 const OBSERVED_MAX: usize = 256;
 
 impl Client {
-    /// Connects over TCP, or over TLS to `tls://` addresses, whose certificates must come from one
-    /// of the system's CAs. For another CA, pass a [`Network`] to [`Client::connect_with`]. Must be
+    /// Connects as the scheme of each address says, and over TCP without one. Certificates must come
+    /// from the system's CAs. For another CA, pass a [`Network`] to [`Client::connect_with`]. Must be
     /// called inside a tokio runtime.
     ///
     /// # Errors
@@ -82,9 +84,10 @@ impl Client {
         let clock = env.clone();
         let conversation = Conversation::new(options.clone(), env.random(), env.monotonic());
         let shared = Arc::new(Shared::new(conversation, Box::new(move || clock.monotonic())));
+        let check_servers = switch::checker(net.clone(), env.clone(), options.clone(), version_max);
         let driver = Driver { net, env: env.clone(), options, version_max, shared: shared.clone() };
         env.spawn(driver.run());
-        let client = Client { client_guard: Arc::new(ClientGuard { shared }) };
+        let client = Client { client_guard: Arc::new(ClientGuard { shared, check_servers }) };
         client.connected().await?;
         Ok(client)
     }
@@ -97,6 +100,39 @@ impl Client {
             None => state.ever_connected.then_some(Ok(())),
         });
         outcome.await
+    }
+
+    /// Moves the client to other addresses of its cluster, which may name another adapter, such as
+    /// `quic://node1`. They are dialled with the client's network and token.
+    ///
+    /// Every address is tried first, while the present connection goes on working. If one accepts
+    /// the client and none refuses it for good, the client closes that connection, forgets the old
+    /// addresses and reconnects. As after any reconnect, lanes and consumers resume, no event is
+    /// accepted twice, and unsettled deliveries are repeated. Whatever is sent after the call has
+    /// returned goes to the new addresses.
+    ///
+    /// # Errors
+    /// After an error the client still has its connection and its old addresses.
+    /// - `bad_request` if there is no address, or one cannot be dialled by this program.
+    /// - `wrong_cluster`, `unauthorized`, `not_allowed` or `version_mismatch` if one of the servers
+    ///   refuses the client, or its certificate is not accepted.
+    /// - `no_leader` if none accepts the client within [`Options::connect_timeout`].
+    pub async fn switch_to<S: Into<String>>(
+        &self,
+        servers: impl IntoIterator<Item = S>,
+    ) -> Result<(), Rejection> {
+        let servers: Vec<String> = servers.into_iter().map(Into::into).collect();
+        let ClientGuard { shared, check_servers } = &*self.client_guard;
+        let ended = shared.lock().conversation.ended().cloned();
+        ended.map_or(Ok(()), Err)?;
+        check_servers(servers.clone(), self.cluster()).await?;
+        shared.lock().next_servers = Some(servers);
+        shared.wake.notify_one();
+        let moved = shared.wait(&shared.changed, |state| match state.conversation.ended() {
+            Some(rejection) => Some(Err(rejection.clone())),
+            None => state.next_servers.is_none().then_some(Ok(())),
+        });
+        moved.await
     }
 
     /// Opens a lane on `channel` and returns its publisher. `options` can be just a
@@ -215,6 +251,11 @@ impl Client {
             over.then_some(())
         };
         shared.wait(&shared.changed, ready).await;
+    }
+
+    /// Whether the client was closed, or the cluster has refused it for good.
+    pub fn is_closed(&self) -> bool {
+        self.client_guard.shared.lock().conversation.ended().is_some()
     }
 
     /// Closes the client and all its handles at once. Unanswered events that were already sent end

@@ -38,10 +38,13 @@ pub struct Driver<N, E> {
 
 impl<N: Net, E: Runtime> Driver<N, E> {
     /// Runs until the conversation ends.
-    pub async fn run(self) {
+    pub async fn run(mut self) {
         let mut timer = Timer::new(self.env.clone());
         let (mut leaderless, mut tls) = (None, TlsFailures::default());
         loop {
+            if self.take_next_servers() {
+                leaderless = None;
+            }
             let step = self.shared.lock().conversation.step(self.shared.now());
             match step {
                 Step::Dial(dial) => self.connect(dial, &mut timer, &mut leaderless, &mut tls).await,
@@ -56,6 +59,16 @@ impl<N: Net, E: Runtime> Driver<N, E> {
                 Step::End => return,
             }
         }
+    }
+
+    /// Moves to the servers of [`Client::switch_to`](super::Client::switch_to), if any wait.
+    fn take_next_servers(&mut self) -> bool {
+        let mut state = self.shared.lock();
+        let Some(servers) = state.next_servers.take() else { return false };
+        self.options.servers.clone_from(&servers);
+        state.conversation.set_servers(servers, self.shared.now());
+        self.shared.changed.notify_waiters();
+        true
     }
 
     /// Dials a server and runs the connection until it ends.
@@ -145,7 +158,7 @@ impl<N: Net, E: Runtime> Driver<N, E> {
     }
 
     /// Awaits `work` while running the conversation's timers. Returns `None` if the conversation
-    /// ends.
+    /// ends or is to move to other servers.
     async fn ticking<T>(&self, work: impl Future<Output = T>, timer: &mut Timer<E>) -> Option<T> {
         let mut work = std::pin::pin!(work);
         loop {
@@ -153,7 +166,7 @@ impl<N: Net, E: Runtime> Driver<N, E> {
                 let mut state = self.shared.lock();
                 state.conversation.tick(self.shared.now());
                 state.notify_handles(&self.shared);
-                if state.conversation.ended().is_some() {
+                if state.conversation.ended().is_some() || state.next_servers.is_some() {
                     return None;
                 }
                 state.conversation.wake_at()
@@ -217,7 +230,8 @@ impl<N: Net, E: Runtime> Driver<N, E> {
         }
         state.conversation.tick(now);
         let ended = state.conversation.ended().map(Rejection::to_string);
-        let reason = state.conversation.should_leave().map(str::to_string).or(ended);
+        let switches = state.next_servers.as_ref().map(|_| "the client switches to other servers");
+        let reason = state.conversation.should_leave().or(switches).map(str::to_string).or(ended);
         state.notify_handles(&self.shared);
         if let Some(reason) = reason {
             return Err(reason);

@@ -67,8 +67,11 @@ mod outcome;
 mod publisher;
 mod pull_supplier;
 mod puller;
+mod resume;
+mod settle_tokens;
 mod shared;
 mod subscriber;
+mod switch;
 #[cfg(test)]
 mod tests;
 mod tls_failures;

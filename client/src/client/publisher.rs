@@ -137,6 +137,13 @@ impl Publisher {
         self.on_lane(Lane::end_at_refusal);
     }
 
+    /// Makes waiting events end as refused as soon as the cluster has no room for them, for example
+    /// because the channel is full or the lane is suspended. By default they are sent again until
+    /// their deadline. They still wait through a failover.
+    pub fn refuse_when_full(&self) {
+        self.on_lane(Lane::refuse_when_full);
+    }
+
     /// The lane sequence that the next event gets.
     pub fn next_sequence(&self) -> u64 {
         let mut state = self.client_guard.shared.lock();

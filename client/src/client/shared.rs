@@ -34,6 +34,8 @@ pub struct State {
     handles: BTreeMap<Key, HandleState>,
     observers: Vec<mpsc::Sender<ConnectionEvent>>,
     pub ever_connected: bool,
+    /// The servers that the driver is asked to move to.
+    pub next_servers: Option<Vec<String>>,
 }
 
 /// The waiting calls and unread outcomes of one lane, consumer or settlement.
@@ -52,7 +54,13 @@ const RANGES_MAX: usize = 4096;
 impl Shared {
     pub fn new(conversation: Conversation, clock: Clock) -> Shared {
         let (handles, observers) = (BTreeMap::new(), Vec::new());
-        let state = Mutex::new(State { conversation, handles, observers, ever_connected: false });
+        let state = Mutex::new(State {
+            conversation,
+            handles,
+            observers,
+            ever_connected: false,
+            next_servers: None,
+        });
         Shared { state, wake: Notify::new(), changed: Notify::new(), clock }
     }
 

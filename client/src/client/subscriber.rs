@@ -7,7 +7,9 @@ use std::time::Duration;
 use super::client::{Attachment, ClientGuard};
 use super::conversation::{Mode, Settlements, Verdict};
 use super::{DeliveryToken, SubscribeOptions};
-use crate::types::{FilterErrors, Lease, Name, ProxyId, Rejection, Seq, SeqRange, Timestamp};
+use crate::types::{
+    ChannelId, FilterErrors, Lease, Name, ProxyId, Rejection, Seq, SeqRange, Timestamp,
+};
 use crate::wire::Delivery;
 
 /// A consumer that receives events as they arrive. Created by
@@ -66,8 +68,12 @@ impl Subscriber {
     ) -> Result<Subscriber, Rejection> {
         let attachment =
             Attachment::open(client_guard, channel.clone(), options, Mode::Push).await?;
+        Ok(Subscriber::of(attachment, channel))
+    }
+
+    pub(super) fn of(attachment: Attachment, channel: Name) -> Subscriber {
         let settler = Settler { attachment: Arc::new(attachment) };
-        Ok(Subscriber { settler, channel, local: VecDeque::new(), local_leases: None })
+        Subscriber { settler, channel, local: VecDeque::new(), local_leases: None }
     }
 
     /// The channel that the consumer reads.
@@ -157,6 +163,47 @@ impl Subscriber {
         let mut state = attachment.client_guard.shared.lock();
         let consumer = state.conversation.consumer(attachment.key);
         consumer.map(|consumer| consumer.take_gaps()).unwrap_or_default()
+    }
+
+    /// Waits for an event or a gap, then returns all buffered events and what [`Subscriber::missed`]
+    /// would. Either may be empty. Cancel-safe.
+    ///
+    /// # Errors
+    /// As [`Subscriber::next`].
+    pub async fn next_with_gaps(&mut self) -> Result<(Vec<Delivery>, Vec<SeqRange>), Rejection> {
+        let (attachment, has_local) = (&self.settler.attachment, !self.local.is_empty());
+        let taken = attachment.wait(|consumer| {
+            if has_local || consumer.has_untaken() {
+                let (events, gaps) = (consumer.take(usize::MAX), consumer.take_gaps());
+                return Some(Ok((events, gaps, consumer.has_word())));
+            }
+            consumer.failed().map(|rejection| Err(rejection.clone()))
+        });
+        let (events, gaps, has_word) = taken.await?;
+        if has_word {
+            attachment.client_guard.shared.wake.notify_one();
+        }
+        self.local_leases = None;
+        Ok((self.local.drain(..).chain(events).collect(), gaps))
+    }
+
+    /// The sequence after which this plain subscriber can [resume](super::Client::resume). It moves
+    /// past events that the subscription excludes. `None` while events or gaps wait to be taken, and
+    /// before the position is known.
+    pub fn position(&self) -> Option<Seq> {
+        let attachment = &self.settler.attachment;
+        let mut state = attachment.client_guard.shared.lock();
+        state
+            .conversation
+            .consumer(attachment.key)?
+            .taken_through()
+            .filter(|_| self.local.is_empty())
+    }
+
+    /// The id of a plain subscriber's channel. `None` for a durable consumer.
+    pub fn channel_id(&self) -> Option<ChannelId> {
+        let attachment = &self.settler.attachment;
+        attachment.client_guard.shared.lock().conversation.consumer(attachment.key)?.channel_id()
     }
 
     /// See [`Settler::ack`].

@@ -5,8 +5,8 @@
 //!                                                └─► splice / reunite (bytes again)
 //! ```
 //!
-//! [`Net`] provides the streams: [`Network`] dials TCP or TLS as an address's scheme says, [`TcpNet`]
-//! only TCP, and [`MemNet`] serves tests and simulations.
+//! [`Net`] provides the streams: [`Network`] dials TCP, TLS, QUIC or rpc as an address's scheme says,
+//! [`TcpNet`] only TCP, and [`MemNet`] serves tests and simulations.
 //! A frame has a kind, flags and a body, which higher layers interpret: [`crate::wire`] for
 //! clients, and the server for its peers. `docs/PROTOCOL.md` specifies the bytes.
 //!
@@ -20,11 +20,18 @@
 //!
 //! Timeouts and retries are up to the caller.
 
+mod by_scheme;
 mod frame;
 mod mem;
 mod net;
 mod network;
+#[cfg(feature = "quic")]
+#[doc(hidden)]
+pub mod quic;
 mod reader;
+#[cfg(feature = "rpc")]
+#[doc(hidden)]
+pub mod rpc;
 mod splice;
 mod stream;
 #[cfg(test)]
@@ -35,6 +42,7 @@ pub mod tls;
 mod tls_error;
 mod writer;
 
+pub use by_scheme::{ByScheme, close_quic_connections};
 pub use frame::{FRAME_HEADER_BYTES, Frame, FrameError, FrameOut};
 pub use mem::{MemListener, MemNet, MemStream};
 pub use net::{ByteStream, Listener, Net, TcpNet};

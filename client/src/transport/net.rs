@@ -51,7 +51,7 @@ pub trait Listener: Send + 'static {
 }
 
 /// The TCP [`Net`]. Its connections disable Nagle's algorithm and use keepalive probes. It
-/// refuses a `tls://` address, which needs [`Network`](super::Network).
+/// refuses every scheme but `tcp://`; those need [`Network`](super::Network).
 #[derive(Debug, Clone, Copy, Default)]
 pub struct TcpNet;
 

@@ -11,7 +11,7 @@ use tokio::net::TcpListener;
 #[cfg(feature = "tls")]
 use super::tls::{Connector, Trust};
 use super::tls_error::Cause;
-use super::{Listener, Net, Stream, TcpNet, TlsError};
+use super::{ByScheme, Listener, Net, Stream, TcpNet, TlsError};
 use crate::types::parse::{self, Scheme};
 
 /// The port of an address that has a scheme and names no port.
@@ -26,11 +26,11 @@ pub trait Dialer: Debug + Send + Sync + 'static {
     fn dial<'a>(&'a self, addr: &'a str) -> Dialing<'a>;
 }
 
-/// The [`Net`] that dials `tls://HOST[:PORT]` with TLS and `tcp://HOST[:PORT]` without.
+/// The [`Net`] that dials `[SCHEME://]HOST[:PORT]` with the adapter of its [`Scheme`].
 ///
-/// By default an address without a scheme is plain, and a server's certificate must come from one
-/// of the system's CAs. It must always name the host that was dialled. A failure of TLS is an I/O
-/// error that contains a [`TlsError`].
+/// By default `rpc://` and an address without a scheme are plain, and a server's certificate must
+/// come from one of the system's CAs. It must always name the host that was dialled. A failure of
+/// TLS is an I/O error that contains a [`TlsError`].
 #[derive(Debug, Clone)]
 pub struct Network {
     dialer: Arc<dyn Dialer>,
@@ -38,7 +38,7 @@ pub struct Network {
 
 impl Network {
     /// Trusts only the certificates in a PEM file: CAs, or the server's own certificate. An address
-    /// without a scheme is then dialled with TLS.
+    /// with `rpc://` or without a scheme is then dialled with TLS.
     #[cfg(feature = "tls")]
     pub fn with_ca_file(path: impl AsRef<std::path::Path>) -> Result<Network, TlsError> {
         let pem = super::tls::Pem::read("the CA file", path.as_ref())?;
@@ -55,7 +55,11 @@ impl Network {
     #[cfg(feature = "tls")]
     fn trusting(trust: Trust) -> Network {
         let connector = Connector::new(trust, CA_ADVICE);
-        Network::with_dialer(Arc::new(ByScheme { default: Scheme::Tls, connector }))
+        Network::with_dialer(Arc::new(ByScheme {
+            tls_by_default: true,
+            tls_for_rpc: true,
+            connector,
+        }))
     }
 
     /// Leaves every dial to `dialer`.
@@ -71,7 +75,8 @@ const CA_ADVICE: &str = "name the certificate of the CA that issued it with --ca
 impl Default for Network {
     fn default() -> Network {
         Network::with_dialer(Arc::new(ByScheme {
-            default: Scheme::Tcp,
+            tls_by_default: false,
+            tls_for_rpc: false,
             #[cfg(feature = "tls")]
             connector: Connector::new(Trust::system(), CA_ADVICE),
         }))
@@ -112,43 +117,9 @@ impl Listener for PlainListener {
 #[doc(hidden)]
 pub fn destination(addr: &str) -> Result<(Option<Scheme>, String), TlsError> {
     let split = parse::scheme(addr).and_then(|(scheme, rest)| match scheme {
-        Some(_) => Ok((scheme, parse::address(rest, CLIENT_PORT)?)),
+        Some(known) => Ok((scheme, parse::address(rest, known.default_port(CLIENT_PORT))?)),
         None => Ok((None, rest.to_string())),
     });
     let hint = "correct the list of servers";
     split.map_err(|error| TlsError::new(error.to_string(), hint).caused_by(Cause::Address))
-}
-
-#[derive(Debug)]
-struct ByScheme {
-    /// The scheme of an address that has none.
-    default: Scheme,
-    #[cfg(feature = "tls")]
-    connector: Connector,
-}
-
-impl ByScheme {
-    #[cfg(feature = "tls")]
-    async fn dial_tls(&self, addr: &str) -> io::Result<Stream> {
-        self.connector.connect(addr).await
-    }
-
-    #[cfg(not(feature = "tls"))]
-    async fn dial_tls(&self, addr: &str) -> io::Result<Stream> {
-        let message = format!("cannot connect to tls://{addr}: this program was built without TLS");
-        let hint = "enable the feature `tls` of aqueduct-client";
-        Err(TlsError::new(message, hint).caused_by(Cause::Address).into())
-    }
-}
-
-impl Dialer for ByScheme {
-    fn dial<'a>(&'a self, addr: &'a str) -> Dialing<'a> {
-        Box::pin(async move {
-            let (scheme, addr) = destination(addr)?;
-            match scheme.unwrap_or(self.default) {
-                Scheme::Tcp => TcpNet.dial(&addr).await.map(Stream::from),
-                Scheme::Tls => self.dial_tls(&addr).await,
-            }
-        })
-    }
 }

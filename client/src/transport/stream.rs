@@ -10,7 +10,7 @@ use tokio::net::TcpStream;
 
 use super::ByteStream;
 
-/// A connection over plain TCP, over TLS, or within the process. Written bytes may stay in the
+/// A connection over TCP, TLS, QUIC or rpc, or within the process. Written bytes may stay in the
 /// stream until it is flushed.
 pub struct Stream {
     inner: Box<dyn ByteStream + Sync>,
@@ -27,7 +27,13 @@ impl Stream {
         Stream::new(inner, "local")
     }
 
-    /// What carries the bytes: `tcp`, `tls` or `local`.
+    /// Like [`Stream::local`], for a client that acts on behalf of another adapter, such as `http`.
+    #[doc(hidden)]
+    pub fn local_for(inner: impl ByteStream + Sync, adapter: &'static str) -> Stream {
+        Stream::new(inner, adapter)
+    }
+
+    /// What carries the bytes: `tcp`, `tls`, `quic`, `rpc` or `local`.
     pub fn adapter(&self) -> &'static str {
         self.adapter
     }
@@ -64,7 +70,7 @@ macro_rules! write_to_inner {
                 cx: &mut Context<'_>,
                 bytes: &[u8],
             ) -> Poll<io::Result<usize>> {
-                Pin::new(&mut self.inner).poll_write(cx, bytes)
+                AsyncWrite::poll_write(Pin::new(&mut self.inner), cx, bytes)
             }
 
             fn poll_write_vectored(
@@ -93,7 +99,7 @@ macro_rules! write_to_inner {
     };
 }
 
-#[cfg(feature = "tls")]
+#[cfg(any(feature = "tls", feature = "rpc"))]
 pub(super) use write_to_inner;
 
 write_to_inner!(Stream);

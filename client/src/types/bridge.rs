@@ -9,6 +9,7 @@ use super::{ClusterId, Name, Property, Qos, Subscription, debug_without_token};
 
 /// The direction of a [`Leg`], seen from the cluster that defines the bridge.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum Direction {
     /// From a local channel to a channel of the peer.

@@ -18,17 +18,21 @@
 //! - `syntax` checks timestamps and URIs.
 //! - `data` maps `data` and `data_base64` to and from a body.
 //! - `json` reads and writes the JSON event format.
+//! - `http` reads and writes the binary mode of HTTP.
 //!
-//! Source: CloudEvents 1.0.2, the specification and its JSON event format.
+//! Source: CloudEvents 1.0.2: the specification, its JSON event format and its HTTP binding.
 
 mod attributes;
 mod data;
+mod http;
 mod json;
 mod syntax;
 #[cfg(test)]
 mod tests;
 
 use thiserror::Error;
+
+use super::{Event, Seq, Value};
 
 /// Values for the required CloudEvents attributes, used when an event lacks them.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -39,6 +43,22 @@ pub struct CloudDefaults {
     pub source: String,
     /// The default `type`.
     pub kind: String,
+}
+
+impl CloudDefaults {
+    /// Follows a channel's source for events that have an `id` of their own, which could equal the
+    /// sequence of another event.
+    #[doc(hidden)]
+    pub const OWN_ID_SUFFIX: &str = "/ids";
+
+    /// The defaults that the cluster uses for the event `seq` of a channel with this source.
+    pub fn in_channel(event: &Event, seq: Seq, source: &str) -> CloudDefaults {
+        let has_id = event.header.variable.iter().any(|(name, value)| {
+            name == "id" && matches!(value, Value::Text(text) if !text.is_empty())
+        });
+        let source = [source, if has_id { Self::OWN_ID_SUFFIX } else { "" }].concat();
+        CloudDefaults { id: seq.to_string(), source, kind: "event".into() }
+    }
 }
 
 /// The error for input that is not a valid CloudEvent.

@@ -17,6 +17,7 @@ const ALL: &str = "%ALL";
 
 /// The type of an event, displayed as `domain::type`. Both names are empty for an untyped event.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct EventType {
     /// The application or industry that defines the type (OMG `domain_name`).
     pub domain: String,

@@ -47,9 +47,11 @@ pub const LANE_RUNS_MAX: usize = 256;
 pub const LANE_IDLE_MS: u64 = 24 * 3600 * 1000;
 /// At [`LANES_MAX`], unnamed lanes that have been unused for this time are evicted to make room.
 pub const LANE_SPARE_MS: u64 = 3600 * 1000;
-/// Dedup keys remembered per channel. Beyond it the oldest are forgotten, even within
-/// `dedup_window`, and a later repeat of one is a new event.
+/// The default of `dedup_ids`: dedup keys remembered per channel. Beyond it the oldest are
+/// forgotten, even within `dedup_window`, and a later repeat of one is a new event.
 pub const DEDUP_KEYS_MAX: usize = 10_000;
+/// The highest `dedup_ids` that a channel can have.
+pub const DEDUP_KEYS_CEILING: usize = 1_000_000;
 
 // Consumers
 

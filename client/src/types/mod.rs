@@ -29,10 +29,13 @@ mod ranges;
 mod redacted;
 mod rejection;
 mod route;
+#[cfg(feature = "openapi")]
+mod schemas;
 mod side;
 mod start;
 mod subscription;
 mod user;
+mod webhook;
 
 pub use address::Recipients;
 pub use backoff::RedeliveryDelays;
@@ -65,6 +68,9 @@ pub use side::Side;
 pub use start::Start;
 pub use subscription::{FilterError, FilterErrors, Interest, OnFilterError, Subscription};
 pub use user::{Right, Rights, User, UserRole};
+pub use webhook::{
+    Webhook, WebhookMode, WebhookSecret, WebhookSecretError, WebhookUrl, WebhookUrlError,
+};
 
 #[doc(hidden)]
 pub use crate::debug_without_token;

@@ -24,6 +24,7 @@ use super::{RedeliveryDelays, Subscription, parse};
 
 /// A level at which a QoS property can be set. Lower levels inherit from higher ones.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum Level {
     /// The channel, above all other levels.

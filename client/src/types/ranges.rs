@@ -6,6 +6,7 @@ use super::Seq;
 
 /// The inclusive range of sequences `first..=last`. A valid range is never empty.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct SeqRange {
     /// The lowest sequence.
     pub first: Seq,

@@ -9,6 +9,7 @@ use super::ProxyId;
 
 /// The reason for a [`Rejection`]. Codes are stable, so programs can match on them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum Code {
     /// The request is malformed or has an invalid value.
@@ -172,6 +173,7 @@ impl fmt::Display for Code {
 /// user. `Display` omits the hint.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Error)]
 #[error("{message} ({code})")]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Rejection {
     /// The stable reason.
     pub code: Code,

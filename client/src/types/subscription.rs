@@ -141,6 +141,7 @@ impl Interest {
 
 /// What becomes of an event whose evaluation by a filter fails: the QoS property `on_filter_error`.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum OnFilterError {
     /// The event does not pass, and is settled as `filtered`.
@@ -154,6 +155,7 @@ pub enum OnFilterError {
 
 /// The errors in the evaluation of a filter.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct FilterErrors {
     /// The number of events whose evaluation failed.
     pub count: u64,
@@ -163,6 +165,7 @@ pub struct FilterErrors {
 
 /// A failed evaluation of a filter.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct FilterError {
     /// The event's channel sequence.
     pub seq: super::Seq,

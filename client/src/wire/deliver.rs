@@ -57,6 +57,7 @@ pub struct Delivery {
 
 /// The origin of an event in a dead-letter channel.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct DeadLetter {
     /// The channel that the event was published to.
     pub channel: Name,

@@ -38,6 +38,8 @@ pub const IMPORT_BINDINGS_SINCE: u16 = 12;
 pub const FILTERS_SINCE: u16 = 13;
 /// The version since which there are users, and a node tells the leader whose request it passes on.
 pub const USERS_SINCE: u16 = 13;
+/// The first version with webhooks.
+pub const WEBHOOKS_SINCE: u16 = 13;
 
 /// The `version_max` of [`Hello::new`].
 static NEWEST: AtomicU16 = AtomicU16::new(PROTOCOL_VERSION);

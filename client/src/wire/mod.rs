@@ -44,7 +44,8 @@ pub use deliver::{DeadLetter, Deliver, Delivery};
 pub use handshake::{
     ClientOrigin, DATED_SINCE, DELAYS_SINCE, FILTERS_SINCE, Greeting, Hello, IMPORT_BINDINGS_SINCE,
     LEASES_SINCE, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN, REOPENED_SINCE, ROUTES_SINCE,
-    SUPPLIER_LIMIT_SINCE, Service, USERS_SINCE, Welcome, newest_version, speak_at_most,
+    SUPPLIER_LIMIT_SINCE, Service, USERS_SINCE, WEBHOOKS_SINCE, Welcome, newest_version,
+    speak_at_most,
 };
 pub use server::{
     AckRun, Attached, Backlog, Closed, Done, Failed, FilterFailed, Gap, Goodbye, LaneOpened, Moved,

@@ -47,6 +47,8 @@ pub(super) struct ProxyFacts {
     pub admin: Name,
     /// Whether the proxy itself is suspended, as opposed to its admin.
     pub suspended: bool,
+    /// Set by the caller: the machine of a best-effort channel does not know it.
+    pub has_webhook: bool,
     pub interest: Interest,
     pub on_error: OnFilterError,
     pub service: ProxyQos,
@@ -86,6 +88,7 @@ impl ProxyFacts {
                 name: proxy.name().clone(),
                 admin: proxy.admin().clone(),
                 suspended: proxy.is_suspended(),
+                has_webhook: false,
                 interest: machine.interest(proxy),
                 on_error: proxy.on_filter_error(),
                 service: *proxy.service(),

@@ -11,6 +11,7 @@ mod selection;
 mod settled;
 #[cfg(test)]
 mod tests;
+mod webhook;
 
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -49,7 +50,10 @@ impl<N: Net> AdminContext<N> {
         let now = self.replica().now();
         let (channel, origin, proxies) = self.read_state(|machines| {
             let (machine, channel, proxies) = find(machines, name, only)?;
-            let proxies = ProxyFacts::of(machine, channel, &proxies, seq);
+            let mut proxies = ProxyFacts::of(machine, channel, &proxies, seq);
+            for proxy in &mut proxies {
+                proxy.has_webhook = machines.facts.webhook(proxy.id).is_some();
+            }
             Ok::<_, Rejection>((
                 ChannelFacts::new(channel, seq, now),
                 self.origin(channel),
@@ -57,7 +61,7 @@ impl<N: Net> AdminContext<N> {
             ))
         })?;
         let event = self.event_to_evaluate(&channel, &proxies).await;
-        off_runtime(move || {
+        let mut report = off_runtime(move || {
             let selections = selection::evaluate(&proxies, &origin, seq.unwrap_or(0), &event);
             let explain = |(proxy, selection): (&ProxyFacts, &Selection)| {
                 Case { channel: &channel, proxy, selection, live: live.get(&proxy.id) }.explain(seq)
@@ -69,7 +73,14 @@ impl<N: Net> AdminContext<N> {
             report.proxies = proxies.iter().zip(&selections).map(explain).collect();
             report
         })
-        .await
+        .await?;
+        let mut webhooks = self.webhook_reports(name, only).await?;
+        for proxy in &mut report.proxies {
+            let Some(found) = webhooks.remove(&proxy.name) else { continue };
+            let failure = seq.and_then(|seq| self.last_webhook_failure(name, &proxy.name, seq));
+            webhook::add(proxy, found, failure.as_ref());
+        }
+        Ok(report)
     }
 
     /// Reads the event if a subscription is to be evaluated. The error is a clause that says why

@@ -127,6 +127,9 @@ impl Case<'_> {
                     self.proxy.admin
                 ),
             ),
+            Wait::Consumer | Wait::Demand if self.proxy.has_webhook => {
+                ("webhook", "the webhook's next request.".into())
+            }
             Wait::Consumer if is_of_bridge(proxy) => (
                 "no_consumer",
                 "its bridge, which is not attached. `aqueduct bridge ls` says why, in the cluster \

@@ -61,6 +61,7 @@ impl Facts {
             name: name("p"),
             admin: name("a"),
             suspended: false,
+            has_webhook: false,
             interest: Interest::default(),
             on_error: OnFilterError::Skip,
             service: ProxyQos::default(),

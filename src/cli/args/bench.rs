@@ -27,15 +27,20 @@ pub enum Bench {
     Filters(BenchFilters),
     /// Measure what TLS and permissions cost, as ratios to the same work without them
     Security(BenchSecurity),
+    /// Measure HTTP, QUIC, RPC and webhooks, as ratios to the native client
+    Adapters(BenchAdapters),
 }
 
 /// How a benchmark's load connects, and as whom.
 #[derive(Debug, Clone, Copy, Default, Args)]
 pub struct BenchAccess {
-    /// How to connect. With --servers this sets their scheme. A spawned cluster with `tls` gets
-    /// certificates and uses TLS between its nodes too.
+    /// How to connect. With --servers this sets their scheme, except for `http`. A spawned cluster
+    /// with `tls` or `quic` gets certificates and uses TLS between its nodes too.
     #[arg(long, value_enum, ignore_case = true)]
     pub via: Option<Via>,
+    /// With --via http: the HTTP port on the host of the first of --servers [default: 7403].
+    #[arg(long, value_name = "PORT", requires = "via", conflicts_with = "spawn")]
+    pub http_port: Option<u16>,
     /// Give the spawned cluster a client token, and run the load as a user who has only the rights
     /// that it needs.
     #[arg(long)]
@@ -50,6 +55,54 @@ pub enum Via {
     Tcp,
     /// TLS over TCP.
     Tls,
+    /// QUIC.
+    Quic,
+    /// Remote procedure calls over TCP.
+    Rpc,
+    /// The HTTP API: CloudEvents with ids, one request at a time on each connection, and pulling.
+    Http,
+}
+
+#[derive(Debug, Args)]
+pub struct BenchAdapters {
+    /// Number of nodes of the temporary local clusters [default: 3].
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=9))]
+    pub spawn: Option<u64>,
+    /// Comparisons to run [default: all].
+    #[arg(long, value_enum, ignore_case = true, value_name = "ROW,...", value_delimiter = ',')]
+    pub rows: Vec<AdapterRow>,
+    /// How often to measure each side. The sides take turns, and the ratio is that of their medians.
+    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=1000))]
+    pub rounds: u32,
+    /// Multiply the numbers of events and of waiting requests by this factor, from 0.0001 to 10.
+    #[arg(long, default_value_t = 1.0, value_name = "FACTOR", value_parser = scale)]
+    pub scale: f64,
+}
+
+/// A comparison of `bench adapters`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+#[value(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum AdapterRow {
+    /// Publish 60,000 events one at a time on each of 256 connections, over HTTP and natively.
+    #[value(alias = "http-single")]
+    HttpSingle,
+    /// Publish 150,000 events in batches of 100 on 5 connections, and natively with 512 in flight.
+    #[value(alias = "http-batch")]
+    HttpBatch,
+    /// Pull and acknowledge 300,000 events, 500 at a time, over HTTP and natively.
+    #[value(alias = "http-pull")]
+    HttpPull,
+    /// Publish and consume over QUIC, and over TLS.
+    Quic,
+    /// Publish and consume over RPC, and over TCP.
+    Rpc,
+    /// Post 60,000 events to a local receiver; compare with HTTP publishing and the receiver alone.
+    Webhook,
+    /// Measure the leader's memory and idle processor time with 5,000 waiting polls.
+    Polls,
+    /// Measure the leader's memory and idle processor time with 5,000 open streams.
+    Streams,
 }
 
 #[derive(Debug, Args)]
@@ -177,9 +230,13 @@ pub struct BenchPublish {
     /// Number of connections, each with its own lane.
     #[arg(long, default_value_t = 1)]
     pub connections: usize,
-    /// Maximum number of unacknowledged events, over all connections.
+    /// Maximum number of unacknowledged events, over all connections. With --via http it is
+    /// --connections times --batch instead.
     #[arg(long, default_value_t = 64)]
     pub inflight: usize,
+    /// Number of events in each request, with --via http [default: 1].
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=1000))]
+    pub batch: Option<u64>,
     /// Number of durable proxies to create, with no clients attached.
     #[arg(long, default_value_t = 0, value_parser = clap::value_parser!(u64).range(0..=1000))]
     pub proxies: u64,
@@ -216,10 +273,10 @@ pub struct BenchConsume {
     /// [default: the proxy's max_in_flight].
     #[arg(long, value_name = "N")]
     pub inflight: Option<u32>,
-    /// How events reach the consumer.
+    /// How events reach the consumer. With --via http it always pulls.
     #[arg(long, value_enum, ignore_case = true, default_value_t = BenchMode::Push)]
     pub mode: BenchMode,
-    /// Maximum number of events per fetch, with --mode pull.
+    /// Maximum number of events per fetch, with --mode pull or --via http.
     #[arg(long, default_value_t = 256)]
     pub batch: u32,
     #[command(flatten)]
@@ -266,7 +323,7 @@ pub struct BenchLatency {
     /// Stop after N events instead of after --seconds.
     #[arg(long, value_name = "N", conflicts_with = "seconds")]
     pub count: Option<u64>,
-    /// Number of connections that publish in turn.
+    /// Number of connections that publish in turn; with --via http at least 16.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..=1000))]
     pub connections: u64,
     /// Maximum number of unacknowledged events, over all connections; at the limit, publishing

@@ -58,9 +58,9 @@ here, as for any durable consumer; --qos sets the queue's limit and its discard 
 pub struct BridgeAdd {
     /// Name of the bridge.
     pub name: Name,
-    /// Client addresses of any nodes of the remote cluster, separated by commas. With tls://, the
-    /// nodes here verify them against their setting tls_bridge_ca_file.
-    #[arg(long, required = true, value_name = "[tcp|tls://]HOST[:PORT]", value_delimiter = ',', value_parser = server)]
+    /// Client addresses of any nodes of the remote cluster, separated by commas. With tls:// and
+    /// quic://, the nodes here verify them against their setting tls_bridge_ca_file.
+    #[arg(long, required = true, value_name = "[tcp|tls|quic|rpc://]HOST[:PORT]", value_delimiter = ',', value_parser = server)]
     pub to: Vec<String>,
     /// Local channel to export, optionally only the event types that match PATTERN (`domain::type`,
     /// with `*`); repeatable, also for more types of one channel.

@@ -2,7 +2,7 @@
 
 use clap::{Args, Subcommand};
 
-use super::{ProxyPurge, ProxySeek};
+use super::{NewWebhook, ProxyPurge, ProxySeek};
 use crate::cli::support::values::{
     property_change, property_text, property_value, start, type_pattern,
 };
@@ -169,6 +169,7 @@ pub enum Proxy {
     #[command(after_help = "Examples:
   aqueduct proxy create orders billing --admin fast --from all
   aqueduct proxy create orders europe --filter \"region IN ('eu', 'uk')\"
+  aqueduct proxy create orders shipping --webhook https://shipping.example.com/events > secret.txt
   aqueduct proxy create orders audit --qos max_events_per_consumer=1000,discard_policy=fifo")]
     Create(ProxyCreate),
     /// List the proxies and lanes of a channel
@@ -241,6 +242,8 @@ pub struct ProxyCreate {
     /// [default: inherited, else 32768].
     #[arg(long, value_name = "N")]
     pub max_in_flight: Option<u32>,
+    #[command(flatten)]
+    pub webhook: NewWebhook,
 }
 
 #[derive(Debug, Args)]

@@ -21,6 +21,10 @@ impl Via {
         let scheme = match self {
             Via::Tcp => "tcp",
             Via::Tls => "tls",
+            Via::Quic => "quic",
+            Via::Rpc => "rpc",
+            // The servers are for setting up and observing.
+            Via::Http => return Ok(server.into()),
         };
         match server.split_once("://") {
             None => Ok(format!("{scheme}://{server}")),
@@ -34,6 +38,15 @@ impl Via {
 }
 
 impl BenchAccess {
+    /// As root, and this way.
+    pub(super) fn via(via: Via) -> BenchAccess {
+        BenchAccess { via: Some(via), ..BenchAccess::default() }
+    }
+
+    pub(super) fn is_http(self) -> bool {
+        self.via == Some(Via::Http)
+    }
+
     /// The options for the cluster at `--servers`.
     pub(super) fn reach(self, common: &Common) -> Result<Common, Failure> {
         if self.as_user {
@@ -43,15 +56,21 @@ impl BenchAccess {
         self.with_scheme(common.clone())
     }
 
-    /// Starts a cluster. Returns root's options for it too.
+    /// Starts a cluster that also has these lines of settings. Returns root's options for it too.
     pub(super) async fn spawn(
         self,
         common: &Common,
         nodes: u64,
+        settings: &str,
     ) -> Result<(Common, LocalCluster), Failure> {
         let mut cluster = LocalCluster::of_this_binary(0, Outlives::No).await?;
-        let (mut root, mut settings) = (cluster.options(common), String::new());
-        if self.via == Some(Via::Tls) {
+        let (mut root, mut settings) = (cluster.options(common), settings.to_string());
+        settings += match self.via {
+            Some(Via::Quic) => "quic = \"127.0.0.1:0\"\n",
+            Some(Via::Rpc) => "rpc = \"127.0.0.1:0\"\n",
+            _ => "",
+        };
+        if matches!(self.via, Some(Via::Tls | Via::Quic)) {
             let dir = cluster.dir.join("tls");
             init_certificates(&dir, &["127.0.0.1".into()], CERTIFICATE_DAYS)
                 .context("make the certificates of the cluster")?;
@@ -69,7 +88,12 @@ impl BenchAccess {
         for _ in 0..nodes {
             cluster.grow().await?;
         }
-        Ok((self.with_scheme(Common { servers: cluster.servers(), ..root })?, cluster))
+        let servers = match self.via {
+            Some(Via::Quic) => cluster.quic_servers(),
+            Some(Via::Rpc) => cluster.rpc_servers(),
+            _ => cluster.servers(),
+        };
+        Ok((self.with_scheme(Common { servers, ..root })?, cluster))
     }
 
     fn with_scheme(self, mut common: Common) -> Result<Common, Failure> {

@@ -7,6 +7,7 @@ use indicatif::ProgressBar;
 
 use super::figures::Figures;
 use super::harness::{BenchCluster, consumer, mixed, progress};
+use super::http::{Consumer, Endpoint};
 use super::publish::{create_proxy, open};
 use super::selection::{Selection, until_settled};
 use crate::cli::args::{BenchConsume, BenchMode, BenchOrder, BenchTarget, Common};
@@ -49,6 +50,7 @@ pub async fn run(common: &Common, flags: &BenchConsume) -> Result<Figures, Failu
         fill().await?;
     }
 
+    let endpoint = Endpoint::if_chosen(&bench, flags.access).await?;
     let expected = selection.among(flags.count);
     let bar = progress(Some(expected));
     let meter = bench.meter();
@@ -56,7 +58,7 @@ pub async fn run(common: &Common, flags: &BenchConsume) -> Result<Figures, Failu
     if keeper.is_some() {
         drop(client.puller(channel.clone(), options.clone()).await?);
     }
-    let tasks = start_consumers(&bench, flags, &options, &bar).await?;
+    let tasks = start_consumers(&bench, endpoint.as_ref(), flags, &options, &bar).await?;
     let drained = async {
         let filled = async { if flags.live { fill().await } else { Ok(()) } };
         let consumed = async { Ok(until_confirmed(&bar, expected, &tasks).await) };
@@ -96,23 +98,37 @@ fn options(flags: &BenchConsume) -> Result<SubscribeOptions, Failure> {
     })
 }
 
-/// Starts a task for each connection.
+/// Starts a task for each connection, over HTTP if there is an `endpoint`.
 async fn start_consumers(
     bench: &BenchCluster,
+    endpoint: Option<&Endpoint>,
     flags: &BenchConsume,
     options: &SubscribeOptions,
     bar: &ProgressBar,
-) -> Result<Vec<tokio::task::JoinHandle<Result<(), Rejection>>>, Failure> {
+) -> Result<Vec<tokio::task::JoinHandle<anyhow::Result<()>>>, Failure> {
     let mut tasks = Vec::new();
+    if let (Some(endpoint), Some(proxy)) = (endpoint, &options.name) {
+        for _ in 0..flags.connections.max(1) {
+            let consumer = Consumer::connect(endpoint, &flags.target.channel, proxy).await?;
+            let consuming = consumer.run(flags.batch, bar.clone(), |_| ());
+            tasks.push(tokio::spawn(async {
+                consuming
+                    .await
+                    .inspect_err(|error| eprintln!("note: a request has failed: {error:#}"))
+            }));
+        }
+        return Ok(tasks);
+    }
     for _ in 0..flags.connections.max(1) {
         let (client, channel) = (bench.client().await?, flags.target.channel.clone());
         let (options, bar) = (options.clone(), bar.clone());
         let (mode, batch) = (flags.mode, flags.batch);
         tasks.push(tokio::spawn(async move {
             match mode {
-                BenchMode::Push => push(client.subscribe(channel, options).await?, bar).await,
-                BenchMode::Pull => pull(client, channel, options, batch, bar).await,
+                BenchMode::Push => push(client.subscribe(channel, options).await?, bar).await?,
+                BenchMode::Pull => pull(client, channel, options, batch, bar).await?,
             }
+            Ok(())
         }));
     }
     Ok(tasks)
@@ -195,7 +211,8 @@ pub async fn push(mut subscriber: Subscriber, bar: ProgressBar) -> Result<(), Re
     }
 }
 
-async fn pull(
+/// Like [`push`], but fetches up to `batch` events at a time.
+pub async fn pull(
     client: Client,
     channel: Name,
     options: SubscribeOptions,

@@ -30,6 +30,10 @@ pub async fn run(common: &Common, flags: &BenchFailover) -> Result<Figures, Fail
     if nodes < 3 {
         return Err(Failure::usage("failover needs --spawn 3 or more, to lose one node"));
     }
+    if flags.access.is_http() {
+        return Err(Failure::usage("failover cannot be measured with --via http")
+            .hint("use --via tcp, tls, quic or rpc"));
+    }
     let target = BenchTarget { spawn: Some(nodes), ..flags.target.clone() };
     let rights: &[Right] =
         if flags.pending > 0 { &[Right::Publish, Right::Consume] } else { &[Right::Publish] };

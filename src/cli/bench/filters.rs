@@ -30,7 +30,7 @@ const DELIVERY_WITHIN: Duration = Duration::from_secs(60);
 /// Runs the comparisons and prints them.
 pub async fn run(common: &Common, flags: &BenchFilters) -> Result<Exit, Failure> {
     let plan = Plan::new("filters", common, flags.spawn, flags.rounds, flags.scale)?;
-    plan.run(&flags.rows, FilterRow::Failover, async |row| measure(&plan, row).await).await
+    plan.run(&flags.rows, Some(FilterRow::Failover), async |row| measure(&plan, row).await).await
 }
 
 /// Measures a row, which may yield several quantities.
@@ -75,6 +75,7 @@ async fn proxies(plan: &Plan<'_>) -> Result<Comparison, Failure> {
     for side in plan.turns() {
         let filter = [None, Some("customer = 'c{n}'".into())][side].clone();
         let mut flags = BenchPublish {
+            batch: None,
             target: plan.target(BODY_BYTES),
             access: Default::default(),
             length: Default::default(),

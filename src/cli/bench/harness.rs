@@ -41,7 +41,7 @@ impl BenchCluster {
     ) -> Result<BenchCluster, Failure> {
         let (common, cluster) = match target.spawn {
             Some(nodes) => {
-                let (common, cluster) = access.spawn(common, nodes).await?;
+                let (common, cluster) = access.spawn(common, nodes, "").await?;
                 (common, Some(cluster))
             }
             None => (access.reach(common)?, None),

@@ -4,6 +4,7 @@
 //! Otherwise it measures the cluster at `--servers`.
 
 mod access;
+mod adapters;
 mod backlog;
 mod catch_up;
 mod channels;
@@ -15,6 +16,7 @@ mod fanout;
 mod figures;
 mod filters;
 mod harness;
+mod http;
 mod latency;
 mod meter;
 mod publish;
@@ -44,6 +46,7 @@ pub async fn run(common: &Common, command: &Bench) -> Result<Exit, Failure> {
         Bench::Channels(flags) => channels::run(common, flags).boxed_local(),
         Bench::Filters(flags) => return filters::run(common, flags).boxed_local().await,
         Bench::Security(flags) => return security::run(common, flags).boxed_local().await,
+        Bench::Adapters(flags) => return adapters::run(common, flags).boxed_local().await,
     };
     let figures = running.await?;
     output::result(common.output, &figures, Figures::table);

@@ -2,8 +2,8 @@
 //! acknowledgement releases the next.
 
 use std::collections::VecDeque;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Once};
 use std::time::{Duration, Instant};
 
 use futures::future::try_join_all;
@@ -12,6 +12,7 @@ use indicatif::ProgressBar;
 
 use super::figures::{Figures, histogram, record};
 use super::harness::{BenchCluster, CONSUMER_EXPIRY_MS, event, progress};
+use super::http::{self, Endpoint, Templates};
 use super::selection::{Selection, until_settled};
 use crate::cli::args::{BenchPublish, BenchTarget, Common};
 use crate::cli::support::connect;
@@ -55,6 +56,10 @@ const RUN_SECONDS_MAX: f64 = 86_400.0;
 /// Measures publishing.
 pub async fn run(common: &Common, flags: &BenchPublish) -> Result<Figures, Failure> {
     flags.content.check()?;
+    if flags.batch.is_some() && !flags.access.is_http() {
+        return Err(Failure::usage("--batch sets the size of HTTP requests")
+            .hint("add --via http, or use --inflight"));
+    }
     let bench =
         BenchCluster::with_access(common, &flags.target, flags.access, &[Right::Publish]).await?;
     let (figures, proxies) = measure(&bench, flags).await?;
@@ -73,13 +78,11 @@ pub async fn measure(
     flags: &BenchPublish,
 ) -> Result<(Figures, Vec<Name>), Failure> {
     let channel = &flags.target.channel;
-    let connections = flags.connections.max(1);
-    let window = (flags.inflight / connections).clamp(1, limits::LANE_IN_FLIGHT_MAX);
-    let mut lanes = Vec::new();
-    for _ in 0..connections {
-        lanes.push(open(&bench.client().await?, channel, window).await?);
-    }
     let events: Arc<[EventBytes]> = flags.content.events(events(flags)?)?.into();
+    let loops = match flags.access.is_http() {
+        true => http_loops(bench, flags, &events).await?,
+        false => native_loops(bench, flags, &events).await?,
+    };
     let subscriptions = subscriptions(flags)?;
     let cycle = (&*events, flags.length.count.unwrap_or(u64::MAX));
     let selection = match flags.content.has_attributes() {
@@ -96,12 +99,7 @@ pub async fn measure(
         left: AtomicU64::new(flags.length.count.unwrap_or(u64::MAX)),
         deadline: seconds.map(|s| started + Duration::from_secs_f64(s.clamp(0.0, RUN_SECONDS_MAX))),
     });
-    let tasks: Vec<_> = lanes
-        .into_iter()
-        .map(|lane| {
-            tokio::spawn(closed_loop(lane, events.clone(), window, goal.clone(), bar.clone()))
-        })
-        .collect();
+    let tasks: Vec<_> = loops.into_iter().map(|start| start(goal.clone(), bar.clone())).collect();
     let (mut latencies, mut errors, mut selected) = (histogram(), 0, 0);
     for task in tasks {
         let outcome = task.await.map_err(anyhow::Error::from)?;
@@ -122,6 +120,48 @@ pub async fn measure(
     figures.errors = errors;
     figures.passed = flags.content.filter.as_ref().map(|_| selected);
     Ok((figures, proxies))
+}
+
+/// A connection that is ready. The call starts its closed loop.
+type Loop = Box<dyn FnOnce(Arc<Goal>, ProgressBar) -> tokio::task::JoinHandle<Outcome>>;
+
+async fn native_loops(
+    bench: &BenchCluster,
+    flags: &BenchPublish,
+    events: &Arc<[EventBytes]>,
+) -> Result<Vec<Loop>, Failure> {
+    let connections = flags.connections.max(1);
+    let window = (flags.inflight / connections).clamp(1, limits::LANE_IN_FLIGHT_MAX);
+    let mut loops: Vec<Loop> = Vec::new();
+    for _ in 0..connections {
+        let lane = open(&bench.client().await?, &flags.target.channel, window).await?;
+        let events = events.clone();
+        loops.push(Box::new(move |goal, bar| {
+            tokio::spawn(closed_loop(lane, events, window, goal, bar))
+        }));
+    }
+    Ok(loops)
+}
+
+async fn http_loops(
+    bench: &BenchCluster,
+    flags: &BenchPublish,
+    events: &[EventBytes],
+) -> Result<Vec<Loop>, Failure> {
+    let endpoint = Endpoint::of(bench, flags.access.http_port).await?;
+    let events: Result<Vec<_>, _> = events.iter().map(EventBytes::decode).collect();
+    let (events, batch) = (events.map_err(anyhow::Error::from)?, flags.batch.unwrap_or(1));
+    let templates =
+        if batch > 1 { Templates::batched(&events)? } else { Templates::single(&events)? };
+    let mut loops: Vec<Loop> = Vec::new();
+    for _ in 0..flags.connections.max(1) {
+        let supplier = http::Supplier::connect(&endpoint, &flags.target.channel).await?;
+        let templates = templates.clone();
+        loops.push(Box::new(move |goal, bar| {
+            tokio::spawn(request_loop(supplier, templates, batch, goal, bar))
+        }));
+    }
+    Ok(loops)
 }
 
 /// An event of each type.
@@ -270,6 +310,28 @@ async fn closed_loop(
             bar.inc(u64::from(range.count));
         }
     }
+}
+
+/// Sends one request after the other until the goal is reached, or one fails.
+async fn request_loop(
+    mut supplier: http::Supplier,
+    templates: Templates,
+    batch: u64,
+    goal: Arc<Goal>,
+    bar: ProgressBar,
+) -> Outcome {
+    let mut outcome = Outcome { latencies: histogram(), errors: 0 };
+    while let count @ 1.. = goal.take(batch) {
+        let sent = Instant::now();
+        if let Err(error) = supplier.publish(&templates, count as usize).await {
+            static NOTED: Once = Once::new();
+            NOTED.call_once(|| eprintln!("note: a request has failed: {error:#}"));
+            return Outcome { errors: count, ..outcome };
+        }
+        record(&mut outcome.latencies, sent.elapsed(), count);
+        bar.inc(count);
+    }
+    outcome
 }
 
 /// Records the latency of each event in a range.

@@ -19,7 +19,7 @@ const PUBLISHED: u64 = 150_000;
 const CONSUMED: u64 = 500_000;
 const PLAIN_AND_TLS: [&str; 2] = ["plain", "TLS"];
 const ROOT_AND_USER: [&str; 2] = ["root", "user"];
-const AS_USER: BenchAccess = BenchAccess { via: None, as_user: true };
+const AS_USER: BenchAccess = BenchAccess { via: None, http_port: None, as_user: true };
 
 /// Runs the comparisons and prints them.
 pub async fn run(common: &Common, flags: &BenchSecurity) -> Result<Exit, Failure> {
@@ -33,7 +33,7 @@ pub async fn run(common: &Common, flags: &BenchSecurity) -> Result<Exit, Failure
         };
         Ok(vec![comparison.await?])
     };
-    plan.run(&flags.rows, SecurityRow::TlsFailover, measure).await
+    plan.run(&flags.rows, Some(SecurityRow::TlsFailover), measure).await
 }
 
 async fn tls_publish(plan: &Plan<'_>) -> Result<Comparison, Failure> {
@@ -72,7 +72,7 @@ async fn user_publish(plan: &Plan<'_>) -> Result<Comparison, Failure> {
 }
 
 async fn user_consume(plan: &Plan<'_>) -> Result<Comparison, Failure> {
-    let (root, cluster) = AS_USER.spawn(plan.common, plan.nodes).await?;
+    let (root, cluster) = AS_USER.spawn(plan.common, plan.nodes, "").await?;
     let user = add_user(&root, &cluster, &Backlog::channel()?, &[Right::Consume]).await?;
     let bench = BenchCluster { common: root.clone(), load: user.clone(), cluster: Some(cluster) };
     let mut backlog = Backlog::fill(bench, &[event(BODY_BYTES)?], plan.scaled(CONSUMED)).await?;
@@ -85,7 +85,7 @@ async fn user_consume(plan: &Plan<'_>) -> Result<Comparison, Failure> {
 }
 
 async fn plain_and_tls(plan: &Plan<'_>) -> Result<[BenchCluster; 2], Failure> {
-    let via = |via| BenchAccess { via: Some(via), as_user: false };
+    let via = BenchAccess::via;
     Ok([start(plan, via(Via::Tcp), &[]).await?, start(plan, via(Via::Tls), &[]).await?])
 }
 
@@ -106,6 +106,7 @@ async fn publish_rate(plan: &Plan<'_>, bench: &BenchCluster) -> Result<f64, Fail
         length: BenchLength { count: Some(count), seconds: None },
         connections: 4,
         inflight: 512,
+        batch: None,
         proxies: 0,
         types: 0,
         pick: false,

@@ -25,7 +25,8 @@ pub async fn run(common: &Common, command: &Channel) -> Result<Exit, Failure> {
         Channel::Ls => output::result(common.output, &admin.channels().await?, list),
         Channel::Show { name } => {
             let (answer, filters) = (admin.channel(name).await?, lookup(&admin, name).await?);
-            output::result(common.output, &answer, |answer| show(&answer.value, &filters));
+            let ids = super::dedup::line(&admin, name).await?;
+            output::result(common.output, &answer, |answer| show(&answer.value, &filters, &ids));
         }
         Channel::Types { name } => {
             output::result(common.output, &admin.offered_types(name).await?, types);
@@ -120,13 +121,13 @@ fn dead_letters_text(channel: &ChannelReport) -> String {
     text
 }
 
-fn show(channel: &ChannelReport, filters: &ChannelFilters) -> String {
+fn show(channel: &ChannelReport, filters: &ChannelFilters, ids: &str) -> String {
     let mut text = format!(
         "channel      {}\nreliability  {}\naccepted     {} events, the last with sequence {}\n\
          retained     {} events from sequence {}, {}\npending      {} of at most {} (then publishes are refused)\n\
          no interest  {} events came while there was no durable consumer\n\
          history      {} events or {}, whichever is less{}\n\
-         quality      {}\nsubscribers  {} without a name\n",
+         {ids}quality      {}\nsubscribers  {} without a name\n",
         channel.name,
         match channel.best_effort {
             true => "best effort: events are in the leader's memory alone, numbers of this tenure",

@@ -1,5 +1,6 @@
 //! `explain`: says what became of an event for each proxy, or why a proxy is idle or behind.
 
+use super::webhook::report::answer;
 use crate::cli::args::{Common, Explain};
 use crate::cli::support::exit::{Exit, Failure};
 use crate::cli::support::{connect, output};
@@ -19,6 +20,9 @@ fn to_text(report: &ExplainReport) -> String {
     for proxy in &report.proxies {
         let reason = output::escape(&proxy.reason);
         text.push_str(&format!("\n\n{}: {}\n  {reason}", proxy.name, proxy.state));
+        if let Some(last) = proxy.details.webhook.as_ref().and_then(|of| of.last_answer.as_ref()) {
+            text.push_str(&format!("\n  Last answer: {}", output::escape(&answer(last))));
+        }
     }
     text
 }

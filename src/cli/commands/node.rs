@@ -2,6 +2,7 @@
 //! node or report problems.
 
 use std::ffi::OsString;
+use std::io::Write;
 
 use rustix::fs::Mode;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit, umask};
@@ -23,7 +24,10 @@ pub async fn run(common: &Common, flags: &Node) -> Result<Exit, Failure> {
     let (file, environment) = (flags.config.clone(), environment()?);
     let load = move || load_settings(file.as_deref(), environment.clone(), &overrides);
     let loaded = load().map_err(|error| Failure::usage(error.to_string()))?;
-    loaded.warnings.iter().for_each(|warning| eprintln!("warning: {warning}"));
+    for warning in &loaded.warnings {
+        // `eprintln!` would panic if the log is on a full disk.
+        let _ = writeln!(std::io::stderr(), "warning: {warning}");
+    }
     node::telemetry::start(&loaded.settings.config.log).map_err(Failure::usage)?;
     raise_open_file_limit();
     // sled creates its files with the default mode.
@@ -67,7 +71,7 @@ fn environment() -> Result<Vec<(String, String)>, Failure> {
 }
 
 /// Raises the soft limit on open files, usually 1,024, to the hard limit.
-fn raise_open_file_limit() {
+pub fn raise_open_file_limit() {
     let limit = getrlimit(Resource::Nofile);
     let raised = Rlimit { current: limit.maximum, ..limit };
     if let Err(error) = setrlimit(Resource::Nofile, raised) {
@@ -81,7 +85,7 @@ pub fn config(common: &Common, command: &ConfigCommand) -> Result<Exit, Failure>
     let findings = match load_settings(Some(file), environment()?, &[]) {
         Ok(loaded) => {
             let mut findings = node::config::check_settings(&loaded.settings);
-            findings.extend(node::config::occupied(&loaded.settings.config));
+            findings.extend(node::config::occupied_of_settings(&loaded.settings));
             findings.sort_by_key(|finding| std::cmp::Reverse(finding.level));
             findings
         }
@@ -114,6 +118,8 @@ pub fn config(common: &Common, command: &ConfigCommand) -> Result<Exit, Failure>
 fn override_settings(flags: &NodeOverrides) -> Vec<(&'static str, String)> {
     let path = |path: &Option<std::path::PathBuf>| path.as_ref().map(|p| p.display().to_string());
     let truth = |given: bool| given.then(|| "true".to_string());
+    let list = |items: &[String]| (!items.is_empty()).then(|| items.join(","));
+    let adapters = &flags.adapters;
     let given = [
         ("data_dir", path(&flags.data_dir)),
         ("listen", flags.listen.clone()),
@@ -121,7 +127,7 @@ fn override_settings(flags: &NodeOverrides) -> Vec<(&'static str, String)> {
         ("admin", flags.admin.clone()),
         ("http", flags.http.clone()),
         ("bootstrap", truth(flags.bootstrap)),
-        ("join", (!flags.join.is_empty()).then(|| flags.join.join(","))),
+        ("join", list(&flags.join)),
         ("cluster_token_file", path(&flags.cluster_token_file)),
         ("client_token_file", path(&flags.client_token_file)),
         ("cluster_token_also_file", path(&flags.cluster_token_also_file)),
@@ -136,6 +142,14 @@ fn override_settings(flags: &NodeOverrides) -> Vec<(&'static str, String)> {
         ("insecure_bind", truth(flags.insecure_bind)),
         ("protocol_version_max", flags.protocol_version_max.map(|version| version.to_string())),
         ("snapshot_log_bytes", flags.snapshot_log_bytes.map(|bytes| bytes.to_string())),
+        ("quic", adapters.quic.clone()),
+        ("rpc", adapters.rpc.clone()),
+        ("webhook_allow", list(&adapters.webhook_allow)),
+        ("webhook_ca_file", path(&adapters.webhook_ca_file)),
+        ("udp", adapters.udp.clone()),
+        ("udp_channel", adapters.udp_channel.clone()),
+        ("udp_allow", list(&adapters.udp_allow)),
+        ("udp_token_file", path(&adapters.udp_token_file)),
     ];
     given.into_iter().filter_map(|(key, text)| Some((key, text?))).collect()
 }

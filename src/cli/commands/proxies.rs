@@ -8,20 +8,20 @@ use self::show::show;
 use super::admins::subscribed;
 use super::filter::report::{FilterFields, lookup, own_filters};
 use super::qos::brief;
-use super::repair;
+use super::{repair, webhook};
 use crate::cli::args::{Common, Proxy, ProxyCreate, ProxyName, ProxyOrLane, ProxyTypes};
 use crate::cli::support::exit::{Exit, Failure};
 use crate::cli::support::output::Extended;
 use crate::cli::support::{connect, expression, output, values};
 use crate::types::{Level, Name, Property, QosSetting, Side};
 use crate::wire::admin::{
-    ChannelFilters, ChannelReport, LaneReport, ProxyReport, ProxySpec, Target,
+    ChannelFilters, ChannelReport, LaneReport, ProxyReport, ProxySpec, Target, WebhookReport,
 };
 
 /// Runs a `proxy` command.
 pub async fn run(common: &Common, command: &Proxy) -> Result<Exit, Failure> {
     match command {
-        Proxy::Create(flags) => create(common, flags).await?,
+        Proxy::Create(flags) => return create(common, flags).await,
         Proxy::Ls { channel } => list(common, channel).await?,
         Proxy::Show(of) => show(common, of).await?,
         Proxy::Rm(ProxyName { channel, name }) => {
@@ -60,7 +60,7 @@ fn changes(flags: &ProxyCreate) -> Vec<QosSetting> {
     values::with_flags(&flags.qos, own)
 }
 
-async fn create(common: &Common, flags: &ProxyCreate) -> Result<(), Failure> {
+async fn create(common: &Common, flags: &ProxyCreate) -> Result<Exit, Failure> {
     let spec = ProxySpec {
         name: flags.of.name.clone(),
         start: flags.from,
@@ -68,25 +68,19 @@ async fn create(common: &Common, flags: &ProxyCreate) -> Result<(), Failure> {
         qos: values::qos(Level::Proxy, &changes(flags))?.to_spec(),
         types: expression::subscription(&flags.types, flags.filter.as_deref())?,
     };
+    if let Some(url) = &flags.webhook.webhook {
+        return webhook::create(common, &flags.of.channel, spec, url, &flags.webhook).await;
+    }
     let admin_client = connect::admin(common)?;
     let report = admin_client.create_proxy(&flags.of.channel, &spec).await?;
     // The proxy exists now, so a failed lookup must not fail the command.
     let filters = lookup(&admin_client, &flags.of.channel).await.ok();
     let added = filters.map(|filters| FilterFields::of(&filters, &spec.name));
     output::result(common.output, &Extended { report, added }, |Extended { report, added }| {
-        let made = &report.value;
-        let (name, channel, admin) = (&made.proxy.name, &made.channel, &made.proxy.admin);
-        let head = match made.created {
-            true => format!(
-                "created proxy {name} of channel {channel} under admin {admin}; it starts with \
-                 sequence {}",
-                made.start_seq
-            ),
-            false => format!("proxy {name} of channel {channel} is there already, as asked for"),
-        };
+        let head = webhook::report::created(&report.value);
         format!("{head}\n{}", added.as_ref().map(FilterFields::filter_lines).unwrap_or_default())
     });
-    Ok(())
+    Ok(Exit::Ok)
 }
 
 async fn suspend(common: &Common, flags: &ProxyOrLane, suspended: bool) -> Result<(), Failure> {
@@ -133,6 +127,8 @@ enum ProxyLine {
         proxy: Box<ProxyReport>,
         #[serde(flatten)]
         filters: FilterFields,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        webhook: Option<Box<WebhookReport>>,
     },
     /// Plain subscribers; they acknowledge nothing, so there is no ledger.
     Shared { durable: bool, why: &'static str, name: Option<Name>, clients: u64 },
@@ -163,13 +159,18 @@ async fn list(common: &Common, channel: &Name) -> Result<(), Failure> {
         true => format!("channel {channel}{}\n\n", output::best_effort_note(true)),
         false => String::new(),
     };
-    let text = format!("{head}{}\n\n{}", consumers(&report, &filters), suppliers(&report));
+    let webhooks = webhook::report::lookup(&admin_client, channel).await?;
+    let mut tables = vec![consumers(&report, &filters), suppliers(&report)];
+    tables.extend((!webhooks.is_empty()).then(|| webhook::report::table(&webhooks)));
+    let text = format!("{head}{}", tables.join("\n\n"));
     let clients = report.subscribers;
     let shared = ProxyLine::Shared { durable: false, why: SHARED, name: None, clients };
     let durable = |proxy: &ProxyReport| {
         let (why, state) = (own(proxy), state(&report, proxy));
         let filters = FilterFields::of(&filters, &proxy.name);
-        ProxyLine::Durable { durable: true, why, state, proxy: Box::new(proxy.clone()), filters }
+        let webhook = webhook::report::find(&webhooks, &proxy.name).cloned().map(Box::new);
+        let proxy = Box::new(proxy.clone());
+        ProxyLine::Durable { durable: true, why, state, proxy, filters, webhook }
     };
     let proxies = report.proxies.iter().map(durable).chain([shared]).collect();
     let (lanes, clients) = (report.suppliers.shared_lanes, report.suppliers.clients);

@@ -278,7 +278,7 @@ fn priorities(alerts: &AlertReport) -> String {
 }
 
 fn say_what_to_try(cluster: &LocalCluster) {
-    let servers = cluster.servers().join(",");
+    let (servers, http) = (cluster.servers().join(","), cluster.http_addrs());
     let pids: Vec<_> =
         cluster.nodes.iter().filter_map(|n| n.pid()).map(|p| p.to_string()).collect();
     eprintln!(
@@ -290,8 +290,12 @@ fn say_what_to_try(cluster: &LocalCluster) {
          \n  aqueduct explain default 1\
          \n  aqueduct channel show alerts\
          \n  aqueduct audit\
-         \n\nStop it with: kill {pids}   and remove {dir}",
+         \n  curl -d 'hello' http://{first}/v1/channels/default/events\
+         \n\nThe HTTP API is at {http}\
+         \nStop it with: kill {pids}   and remove {dir}",
         dir = cluster.dir.display(),
+        first = http.first().map_or("", String::as_str),
+        http = http.iter().map(|at| format!("http://{at}")).collect::<Vec<_>>().join(", "),
         pids = pids.join(" "),
     );
 }

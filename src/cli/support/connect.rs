@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use futures::future::select_ok;
 use parking_lot::Mutex;
-use tokio::net::TcpStream;
 use tokio::sync::mpsc;
 
 use super::exit::Failure;
@@ -16,12 +15,12 @@ use super::options::Common;
 use super::{token, values};
 use crate::client::{AdminClient, AdminOptions, Client, ConnectionEvent, Options};
 use crate::env::TokioRuntime;
-use crate::transport::Network;
+use crate::transport::{Net, Network};
 use crate::types::parse::{self, Scheme};
 use crate::types::{Name, Right, TokenDigest};
 use crate::wire::admin::ConnectionReport;
 
-/// The admin client of all commands, which dials plain and TLS addresses.
+/// The admin client of all commands, which dials the addresses of every adapter.
 pub type Admin = AdminClient<Network>;
 
 /// The server that is used without `--servers`.
@@ -94,22 +93,36 @@ pub fn first_exposed(servers: &[String], is_tls_default: bool) -> Option<&String
             Ok(address) => address.ip().to_canonical().is_loopback(),
             Err(_) => address.to_ascii_lowercase().starts_with("localhost:"),
         };
-        scheme.map_or(!is_tls_default, |scheme| scheme == Scheme::Tcp) && !is_loopback
+        let is_plain = match scheme {
+            None | Some(Scheme::Rpc) => !is_tls_default,
+            Some(scheme) => scheme == Scheme::Tcp,
+        };
+        is_plain && !is_loopback
     })
 }
 
 /// How long an outage lasts before the user is told about it.
 const NOTE_AFTER: Duration = Duration::from_secs(1);
 
+/// The address whose dial shows that a server listens. Only QUIC needs a handshake for that.
+fn probed(server: &str) -> String {
+    match split_scheme(server) {
+        (Some(Scheme::Quic), _) => server.into(),
+        (_, address) => format!("{}://{address}", Scheme::Tcp),
+    }
+}
+
 /// Prints a note, once per process, if no server accepts a connection after [`NOTE_AFTER`].
 fn note_if_unreachable(common: &Common) {
     static STARTED: Once = Once::new();
     let (servers, seconds) = (servers(common), common.timeout);
+    // The caller reports why there is no network.
+    let Ok(network) = network(common) else { return };
     STARTED.call_once(|| {
         tokio::spawn(async move {
             tokio::time::sleep(NOTE_AFTER).await;
-            let dials = servers.iter().map(|server| split_scheme(server).1);
-            let dials = dials.map(|address| Box::pin(TcpStream::connect(address)));
+            let addresses: Vec<String> = servers.iter().map(|server| probed(server)).collect();
+            let dials = addresses.iter().map(|address| Box::pin(network.dial(address)));
             let why = match tokio::time::timeout(NOTE_AFTER, select_ok(dials)).await {
                 Ok(Ok(_)) => return,
                 Ok(Err(error)) => error.to_string(),
@@ -194,6 +207,10 @@ mod tests {
             ("n1.example.com:7400", true, false),
             ("tcp://192.0.2.1:7400", true, true),
             ("tls://192.0.2.1:7400", false, false),
+            ("quic://192.0.2.1:7404", false, false),
+            ("rpc://192.0.2.1:7405", false, true),
+            ("rpc://192.0.2.1:7405", true, false),
+            ("rpc+tls://192.0.2.1:7405", false, false),
             ("localhost.example.com:7400", false, true),
             ("tcp://LocalHost:7400", false, false),
             ("127.0.0.2:7400", false, false),

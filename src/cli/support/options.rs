@@ -15,13 +15,14 @@ const GLOBAL: &str = "Global options";
 #[derive(Debug, Clone, Args)]
 pub struct Common {
     /// Client addresses of nodes, separated by commas. One is enough; more help if it is down at
-    /// the start. Without a scheme: TLS if --ca-file is given, else plain [default: 127.0.0.1:7400].
+    /// the start. Without a scheme or with rpc://: TLS if --ca-file is given, else plain. quic:// and
+    /// rpc:// take the address of the node's setting of that name [default: 127.0.0.1:7400].
     #[arg(
         long,
         global = true, help_heading = GLOBAL,
         env = "AQUEDUCT_SERVERS",
         value_delimiter = ',',
-        value_name = "[tcp|tls://]HOST[:PORT]",
+        value_name = "[tcp|tls|quic|rpc://]HOST[:PORT]",
         value_parser = server
     )]
     pub servers: Vec<String>,
@@ -31,7 +32,7 @@ pub struct Common {
     pub token_file: Option<PathBuf>,
 
     /// File with the CA certificates (PEM) that the nodes' certificates are verified against
-    /// [default for tls://: the system's].
+    /// [default for tls:// and quic://: the system's].
     #[arg(long, global = true, help_heading = GLOBAL, env = "AQUEDUCT_CA_FILE", value_name = "FILE")]
     pub ca_file: Option<PathBuf>,
 

@@ -1,5 +1,5 @@
 //! Read-only dumps of a stopped node's log and event store. Corruption is reported where it occurs,
-//! and the digests of tokens are shown as zeros.
+//! the digests of tokens and the secrets of webhooks are shown as zeros, and URLs as their origins.
 
 use std::ops::{ControlFlow, RangeInclusive};
 use std::path::Path;
@@ -13,7 +13,10 @@ use crate::storage::{
     Entry, HighWaterMark, Identity, Inspector, LogPiece, RegisterLook, Salvaged, SegmentSummary,
     SnapshotInfo,
 };
-use crate::types::{Counts, EntryId, EventBytes, NodeId, Outcome, PayloadKey, TokenDigest, limits};
+use crate::types::{
+    Counts, EntryId, EventBytes, NodeId, Outcome, PayloadKey, TokenDigest, WebhookSecret,
+    WebhookUrl, limits,
+};
 
 use super::super::member::Member;
 use super::OfflineError;
@@ -229,16 +232,27 @@ impl Content {
     }
 }
 
-/// Overwrites a token or its digest in a command, since dumps are passed on in bug reports.
+/// Overwrites a secret, a token or its digest in a command, since dumps are passed on in bug reports.
 fn hide_token(command: &mut Command) {
     let digest = match command {
         Command::AddUser { token, .. } | Command::RotateUser { token, .. } => token,
         Command::AddCluster(member) => &mut member.token,
         Command::SeeCluster { speaker: (Some(token), _), .. } => token,
         Command::DefineBridge { wish, .. } => return wish.token.clear(),
+        Command::CreateWebhookProxy { webhook, .. } => {
+            return hide_webhook(Some(&mut webhook.url), Some(&mut webhook.secret));
+        }
+        Command::SetWebhook { update, .. } => {
+            return hide_webhook(update.url.as_mut(), update.secret.as_mut());
+        }
         _ => return,
     };
     *digest = TokenDigest::try_from("0".repeat(64)).expect("a digest has 64 hex digits");
+}
+
+fn hide_webhook(url: Option<&mut WebhookUrl>, secret: Option<&mut WebhookSecret>) {
+    url.into_iter().for_each(|url| *url = url.without_credentials());
+    secret.into_iter().for_each(|secret| *secret = WebhookSecret::from_key([0; 32]));
 }
 
 fn dump_command(mut command: Command, bodies: bool) -> DumpedCommand {

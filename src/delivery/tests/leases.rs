@@ -149,3 +149,25 @@ fn a_token_of_an_unknown_proxy_is_refused_whatever_it_says() {
         assert_eq!(rig.say(said, 2), (vec![], Err(Code::UnknownProxy)));
     }
 }
+
+#[test]
+fn a_puller_that_leaves_can_release_while_an_older_one_of_its_client_stays() {
+    let mut rig = Rig::new();
+    let proxy = rig.proxy(Qos::from([(Property::MaxDeliveries, 1)]));
+    rig.publish(&["a"]);
+    let [older, newer] = [7, 8].map(|handle| ConsumerId { session: SessionId(1), handle });
+    for consumer in [older, newer] {
+        let member = ConsumerIdentity { client: 1, consumer: consumer.handle };
+        let (attachment, mode) = (Attachment::Durable(proxy), Mode::Pull);
+        rig.ask(Request::Attach { consumer, attachment, mode, member, dead_letters: false });
+    }
+    let pull =
+        |consumer| Request::Pull { consumer, request: 1, events_max: 1, bytes_max: 1, wait_ms: 0 };
+    rig.ask(pull(newer));
+    assert_eq!(rig.run().0, [(1, 1, 1)]);
+    rig.ask(Request::Detach { consumer: newer });
+    let nacks = vec![Nack { sequences: seqs(&[1]), delay_ms: Nack::RELEASE }];
+    rig.settle(Settle { nacks, ..settle(9, proxy, &[]) });
+    rig.ask(pull(older));
+    assert_eq!(rig.run().0, [(1, 1, 2)]);
+}

@@ -107,7 +107,7 @@ impl Queue {
     pub fn find_active(&mut self) {
         let holder = self.definition.holder;
         let is_holder = |identity: &ConsumerIdentity| Some(*identity) == holder;
-        let found = self.attached.iter().rev().find(|(_, identity)| is_holder(identity));
+        let found = holder.and_then(|_| self.attached.iter().rev().find(|(_, id)| is_holder(id)));
         let active = found.map(|(consumer, _)| *consumer);
         let before = std::mem::replace(&mut self.holder_state.active, active);
         if before != active {

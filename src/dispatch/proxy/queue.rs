@@ -78,6 +78,8 @@ pub(crate) struct Queue {
     pub(crate) attached: BTreeMap<ConsumerKey, ConsumerIdentity>,
     /// Detached consumers that still have events in flight.
     left: BTreeMap<ConsumerKey, ConsumerIdentity>,
+    /// The size of `left` after those without events in flight were last removed.
+    left_pruned: usize,
     pub(crate) holder_state: HolderState,
     /// The attached consumers that may have demand.
     pub(crate) turns: RoundRobin<ConsumerKey>,
@@ -117,6 +119,7 @@ impl Queue {
             lease_check: None,
             attached: BTreeMap::new(),
             left: BTreeMap::new(),
+            left_pruned: 0,
             holder_state: HolderState::default(),
             turns: RoundRobin::default(),
             round: Vec::new(),
@@ -174,8 +177,12 @@ impl Queue {
         self.find_active();
         if departure == Departure::LeavesLeases {
             self.left.extend(identity.map(|identity| (consumer, identity)));
-            let departed = self.departed();
-            self.left.retain(|consumer, _| departed.contains(consumer));
+            // Pruning visits the whole window, and thousands of pull consumers may leave at once.
+            if self.left.len() > self.left_pruned + self.window.len() / 16 {
+                let departed = self.departed();
+                self.left.retain(|consumer, _| departed.contains(consumer));
+                self.left_pruned = self.left.len();
+            }
             return;
         }
         let held: Vec<Seq> =
@@ -483,18 +490,20 @@ impl Queue {
         holders.filter(|consumer| !self.attached.contains_key(consumer)).collect()
     }
 
-    /// The keys whose events in flight this consumer may settle: its own earlier connections, and
+    /// The keys whose events in flight these consumers may settle: their own earlier connections, and
     /// detached consumers of the same client.
-    pub fn former(&self, consumer: ConsumerKey) -> impl Iterator<Item = ConsumerKey> + '_ {
-        let identity = self.attached.get(&consumer).copied();
+    pub fn former(&self, own: &[ConsumerKey]) -> Vec<ConsumerKey> {
+        let own: BTreeMap<_, _> =
+            own.iter().filter_map(|key| Some((*self.attached.get(key)?, *key))).collect();
         // Older clients do not say who they are.
-        let client = identity.map(|identity| identity.client).filter(|client| *client > 0);
-        let is_named = client.is_some();
-        let same = move |other: &ConsumerIdentity| Some(*other) == identity;
-        let left = self.left.iter();
-        let left = left.filter(move |(_, other)| same(other) || Some(other.client) == client);
-        let here = self.attached.iter().filter(move |(_, other)| is_named && same(other));
-        left.chain(here).map(|(other, _)| *other).filter(move |other| *other < consumer)
+        let clients: BTreeSet<_> = own.keys().map(|id| id.client).filter(|id| *id > 0).collect();
+        let is_earlier = |key, identity| own.get(identity).is_some_and(|own| key < own);
+        let left = self.left.iter().filter(|(key, identity)| match own.contains_key(identity) {
+            true => is_earlier(*key, *identity),
+            false => clients.contains(&identity.client),
+        });
+        let here = self.attached.iter().filter(|(key, id)| id.client > 0 && is_earlier(*key, *id));
+        left.chain(here).map(|(key, _)| *key).collect()
     }
 
     /// Whether delivery is stopped: the proxy is suspended or waits for a new holder.

@@ -44,9 +44,8 @@ fn random_event(rng: &mut Rng) -> Event {
 fn an_identifier_is_the_attribute_of_the_cloud_event_or_else_a_field() {
     for_seeds(1500, |rng| {
         let event = random_event(rng);
-        let source = "/clusters/00000000000000ab/channels/orders/3".into();
-        let cloud =
-            event.to_cloud_event(CloudDefaults { id: "7".into(), source, kind: "event".into() });
+        let source = "/clusters/00000000000000ab/channels/orders/3";
+        let cloud = event.to_cloud_event(CloudDefaults::in_channel(&event, 7, source));
         let (bytes, origin) = (event.encode().unwrap(), origin());
         let subject = Subject::new(&bytes, &origin, 7);
         for name in NAMES.split(' ') {

@@ -72,6 +72,7 @@ impl Machine {
         self.best_effort.remove(&id);
         self.proxies.retain(|_, proxy| proxy.channel() != id);
         self.spared.retain(|id, _| self.proxies.contains_key(id));
+        self.webhooks.retain(|id, _| self.proxies.contains_key(id));
         self.lanes.retain(|_, lane| lane.channel() != id);
         self.touched.insert(id);
     }
@@ -123,6 +124,7 @@ impl Machine {
     pub(in crate::machine) fn delete_proxy(&mut self, id: ProxyId) -> Answer {
         let proxy = self.proxies.remove(&id).ok_or_else(unknown_proxy)?;
         self.spared.remove(&id);
+        self.webhooks.remove(&id);
         let Some(channel) = self.channels.get_mut(&proxy.channel()) else { return Ok(Reply::Done) };
         let channel = Arc::make_mut(channel);
         // After a seek the name belongs to the proxy that replaced this one.
@@ -139,7 +141,7 @@ impl Machine {
     pub(super) fn trim_history(&mut self, channels: &[ChannelId]) -> Answer {
         for id in channels {
             if let Some(channel) = self.channels.get_mut(id) {
-                Arc::make_mut(channel).trim(self.stamp);
+                Arc::make_mut(channel).sweep(self.stamp);
             }
         }
         Ok(Reply::Done)

@@ -17,6 +17,7 @@ mod settle;
 mod step;
 mod subscribe;
 mod users;
+mod webhooks;
 
 use super::{Batch, Command, Machine, Reply};
 use crate::types::{Code, Rejection, Tenure};
@@ -149,6 +150,21 @@ impl Machine {
                 self.rotate_user(name, *token, *overlap_ms)
             }
             Command::RemoveUser { name } => self.remove_user(name),
+            Command::CreateWebhookProxy {
+                channel,
+                name,
+                start,
+                admin,
+                qos,
+                types,
+                webhook,
+                any_secret,
+            } => {
+                let wish = ProxyRequest { name, start: *start, admin: admin.as_ref(), qos, types };
+                self.create_webhook_proxy(*channel, &wish, webhook, *any_secret)
+            }
+            Command::SetWebhook { proxy, update } => self.set_webhook(*proxy, update),
+            Command::RemoveWebhook { proxy } => self.remove_webhook(*proxy),
         }
     }
 }

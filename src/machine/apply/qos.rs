@@ -9,7 +9,7 @@ use crate::machine::rejections::{unknown_admin, unknown_channel, unknown_lane, u
 use crate::machine::{Admin, Channel, Lane, Machine, Proxy, Reply, Target};
 use crate::types::{
     ChannelId, ChannelQos, Code, LaneId, Level, MemberCluster, Name, OnFilterError, Property,
-    ProxyId, ProxyQos, Qos, QosChange, QosSetting, Rejection, Side, Subscription, limits,
+    ProxyId, ProxyQos, Qos, QosChange, QosKey, QosSetting, Rejection, Side, Subscription, limits,
 };
 
 /// Properties about publishing and history, which do not apply to a dead-letter channel.
@@ -215,8 +215,10 @@ impl Machine {
     /// they are replayed or dropped.
     fn check_dead_letters(&self, id: ChannelId, changes: &[QosSetting]) -> Result<(), Rejection> {
         let channel = self.channel(id).filter(|channel| channel.is_dead_letters());
-        let mut properties = changes.iter().filter_map(|(key, _)| key.property());
-        let changed = properties.find(|property| OF_SUPPLIERS.contains(property));
+        let changed = changes.iter().map(|(key, _)| *key).find(|key| match key.property() {
+            Some(property) => OF_SUPPLIERS.contains(&property),
+            None => *key == QosKey::DEDUP_IDS,
+        });
         let (Some(channel), Some(property)) = (channel, changed) else { return Ok(()) };
         let message = format!(
             "{property} of channel '{}': it does not apply to dead letters",

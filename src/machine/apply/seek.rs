@@ -33,6 +33,9 @@ impl Machine {
             new.settled.settle(SeqRange { first, last: position - 1 }, Outcome::Skipped);
         }
         self.move_dead_letters(&dead_letters, id, new.id());
+        if let Some(webhook) = self.webhooks.remove(&id) {
+            self.webhooks.insert(new.id(), webhook);
+        }
         // The new proxy comes first, so that events which only the old one waits for stay retained.
         let reply = self.add_proxy(new)?;
         self.delete_proxy(id)?;

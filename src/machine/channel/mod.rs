@@ -15,7 +15,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use self::dead_letters::{DeadLetter, DeadLetterCounts, DeadLetters};
-use self::dedup::Dedup;
+use self::dedup::{Dedup, DedupUsage, Retention};
 use self::slot::{Arrival, DeliveryAttributes, ExceededLimit, QueueLimit, Slot, Tally};
 use self::slots::Slots;
 use super::admin::Admins;
@@ -23,8 +23,8 @@ use super::federation::hop_dedup::HopDedup;
 use super::state_hash::{self, HashKind};
 use crate::types::{
     ChannelId, ChannelQos, DedupKey, EventQos, EventType, LaneId, LaneQos, Name, OrderKey,
-    PayloadKey, Property, ProxyId, Qos, Route, Seq, SeqRange, SeqRanges, Start, Timestamp, TypeId,
-    TypeRef, limits,
+    PayloadKey, Property, ProxyId, Qos, QosKey, Route, Seq, SeqRange, SeqRanges, Start, Timestamp,
+    TypeId, TypeRef, limits,
 };
 
 /// An event channel.
@@ -304,7 +304,21 @@ impl Channel {
 
     /// Records the dedup key of an accepted event.
     pub(super) fn remember(&mut self, key: DedupKey, seq: Seq, now: Timestamp) {
-        self.dedup.remember(self.id, key, seq, (self.admission.dedup_ms, now));
+        self.dedup.insert(self.id, key, seq, (self.dedup_retention(), now));
+    }
+
+    /// The effective value of the QoS property `dedup_ids`.
+    pub fn dedup_ids(&self) -> u64 {
+        QosKey::DEDUP_IDS.resolve(&[&self.qos]).unsigned_abs()
+    }
+
+    /// How much of its `dedup_window` it remembers.
+    pub(crate) fn dedup_usage(&self) -> DedupUsage {
+        self.dedup.usage()
+    }
+
+    fn dedup_retention(&self) -> Retention {
+        Retention { window_ms: self.admission.dedup_ms, keys_max: self.dedup_ids() as usize }
     }
 
     /// Whether the event that came on this route is a repeat.
@@ -402,9 +416,16 @@ impl Channel {
         self.slots.trim(&self.admission.history, now);
     }
 
-    /// Whether some of its history is too old.
+    /// Forgets old history and dedup keys, which no publish has displaced.
+    pub(super) fn sweep(&mut self, now: Timestamp) {
+        self.trim(now);
+        self.dedup.sweep(self.id, self.dedup_retention(), now);
+    }
+
+    /// Whether some of its history is too old, or many of its dedup keys are to be forgotten.
     pub fn has_old_history(&self, now: Timestamp) -> bool {
         self.slots.has_old(&self.admission.history, now)
+            || self.dedup.needs_sweep(self.dedup_retention(), now)
     }
 
     /// Recomputes all cached sums.

@@ -1,8 +1,7 @@
 //! The section of snapshot version 10: the state that came with protocol version 13.
 //!
-//! It has one part for each feature. Until a release writes this version, a new feature adds its
-//! part as a field of [`Extension`], makes its commands set `Machine::extended`, and writes the
-//! stored sample again (`machine/tests/stored.rs`).
+//! It has one part for each feature. Data directories hold it, so it cannot change: a new feature
+//! gets a snapshot version of its own, and a stored sample (`machine/tests/stored.rs`).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -2,13 +2,14 @@
 //!
 //! ```text
 //! 0  4    magic "AQMS"
-//! 4  u8   version: 5, or 7 to 10 if the state needs their sections
+//! 4  u8   version: 5, or 7 to 11 if the state needs their sections
 //! 5  u64  state hash, little endian
 //! 13 ..   postcard: globals; then count and items of channels, proxies and lanes;
 //!         from version 7: bridges, member clusters, reports and hop dedup;
 //!         from version 8: sender histories and origin dedup;
 //!         from version 9: delays and import bindings;
-//!         from version 10: the state of protocol version 13, see `extension`
+//!         from version 10: the state of protocol version 13, see `extension`;
+//!         from version 11: webhooks
 //! ```
 //!
 //! Derived state is not written. Decoding recomputes it and the state hash, and refuses a snapshot
@@ -28,7 +29,9 @@ use super::{
     Bridge, Channel, ClusterReportRecord, ImportBinding, Lane, Machine, Proxy, ReporterId,
 };
 use crate::planted::{Bug, planted};
-use crate::types::{ChannelId, Delay, MemberCluster, Name, ProxyId, Seq, Tenure, Timestamp};
+use crate::types::{
+    ChannelId, Delay, MemberCluster, Name, ProxyId, Seq, Tenure, Timestamp, Webhook,
+};
 
 const MAGIC: &[u8; 4] = b"AQMS";
 /// The version that builds without bridges can read.
@@ -39,7 +42,9 @@ const BRIDGED: u8 = 7;
 const DATED: u8 = 8;
 /// The latest version that builds before protocol version 13 can read.
 const RETRIED: u8 = 9;
+/// The latest version that builds without webhooks can read.
 const EXTENDED: u8 = 10;
+const WITH_WEBHOOKS: u8 = 11;
 
 /// Why bytes cannot be decoded as a machine.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
@@ -47,7 +52,7 @@ pub enum SnapshotError {
     #[error("the snapshot state is cut short or does not begin with its magic bytes")]
     Magic,
     #[error(
-        "the snapshot state has version {0}, this build reads versions {PLAIN} and {BRIDGED} to {EXTENDED}: \
+        "the snapshot state has version {0}, this build reads versions {PLAIN} and {BRIDGED} to {WITH_WEBHOOKS}: \
          another build wrote it; use that build"
     )]
     Version(u8),
@@ -137,6 +142,23 @@ impl RetrySection {
     }
 }
 
+/// The section of version 11: webhooks by proxy.
+#[derive(Serialize, Deserialize)]
+struct WebhookSection(BTreeMap<ProxyId, Webhook>);
+
+impl WebhookSection {
+    fn of(machine: &Machine) -> WebhookSection {
+        let webhooks = machine.webhooks.iter();
+        WebhookSection(webhooks.map(|(id, webhook)| (*id, Webhook::clone(webhook))).collect())
+    }
+
+    /// Entries without a proxy are dropped, which the hash check then detects.
+    fn restore(self, machine: &mut Machine) {
+        let known = self.0.into_iter().filter(|(id, _)| machine.proxies.contains_key(id));
+        machine.webhooks = known.map(|(id, webhook)| (id, Arc::new(webhook))).collect();
+    }
+}
+
 impl Machine {
     /// Encodes the replicated state.
     pub fn encode(&self) -> Vec<u8> {
@@ -149,6 +171,7 @@ impl Machine {
         let dated: BTreeMap<ChannelId, &Dated> = dated.filter(|(_, of)| !of.is_empty()).collect();
         let retried = RetrySection::of(self);
         let version = match bridged {
+            _ if !self.webhooks.is_empty() => WITH_WEBHOOKS,
             _ if self.extended => EXTENDED,
             _ if retried.is_some() => RETRIED,
             None => PLAIN,
@@ -177,6 +200,9 @@ impl Machine {
         if version >= EXTENDED {
             put(&mut out, &Extension::of(self));
         }
+        if version >= WITH_WEBHOOKS {
+            put(&mut out, &WebhookSection::of(self));
+        }
         out
     }
 
@@ -184,7 +210,7 @@ impl Machine {
     pub fn decode(bytes: &[u8]) -> Result<Machine, SnapshotError> {
         let rest = bytes.strip_prefix(MAGIC).ok_or(SnapshotError::Magic)?;
         let (version, rest) = rest.split_first().ok_or(SnapshotError::Magic)?;
-        if ![PLAIN, BRIDGED, DATED, RETRIED, EXTENDED].contains(version) {
+        if ![PLAIN, BRIDGED, DATED, RETRIED, EXTENDED, WITH_WEBHOOKS].contains(version) {
             return Err(SnapshotError::Version(*version));
         }
         let (stored, mut rest) = rest.split_first_chunk().ok_or(SnapshotError::Magic)?;
@@ -203,6 +229,9 @@ impl Machine {
         }
         if *version >= EXTENDED {
             take::<Extension>(&mut rest)?.restore(&mut machine)?;
+        }
+        if *version >= WITH_WEBHOOKS {
+            take::<WebhookSection>(&mut rest)?.restore(&mut machine);
         }
         if !rest.is_empty() {
             return Err(SnapshotError::Parse(format!("{} bytes follow its end", rest.len())));

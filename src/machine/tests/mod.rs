@@ -10,9 +10,11 @@ mod properties;
 mod random;
 mod random_filters;
 mod random_users;
+mod random_webhooks;
 mod scripts;
 mod stored;
 mod users;
+mod webhooks;
 
 use bytes::{BufMut, Bytes, BytesMut};
 

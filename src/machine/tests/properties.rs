@@ -109,6 +109,9 @@ fn compare(machine: &Machine, model: &Model) {
     let clusters = clusters.map(|member| (member.name.clone(), (member.token, member.cluster)));
     assert_eq!(clusters.collect::<BTreeMap<_, _>>(), model.clusters);
     compare_users(machine, model);
+    let webhooks: Vec<_> = machine.webhooks.iter().map(|(id, webhook)| (*id, &**webhook)).collect();
+    let expected = model.proxies.iter().filter_map(|(id, of)| Some((*id, of.webhook.as_ref()?)));
+    assert_eq!(webhooks, expected.collect::<Vec<_>>());
     let mut keys = BTreeMap::new();
     model.channels.values().for_each(|channel| keys.extend(channel.retained().into_values()));
     assert_eq!(live_keys(machine), keys.into_keys().collect());

@@ -6,6 +6,7 @@ use proptest::sample::select;
 use super::model::Model;
 use super::random_filters::{FilterOp, filter_op};
 use super::random_users::{token, user_command, user_name};
+use super::random_webhooks::{WebhookOp, webhook_op};
 use super::{block, typed_block};
 use crate::machine::{Command, LaneTarget, Publish, ReplayTo, Settle, SettlePart, Target};
 use crate::types::{
@@ -130,6 +131,7 @@ pub enum Op {
         value: u8,
     },
     Filter(FilterOp),
+    Webhook(WebhookOp),
     User(Command),
     /// An `OpenLane` of a user.
     OpenOwnedLane {
@@ -179,6 +181,7 @@ pub fn op() -> impl Strategy<Value = Op> {
     prop_oneof![
         16 => released_op(),
         4 => filter_op().prop_map(Op::Filter),
+        1 => webhook_op().prop_map(Op::Webhook),
         1 => user_command().prop_map(Op::User),
         1 => owned,
     ]
@@ -462,6 +465,7 @@ impl Op {
                 Command::DropLetters { channel, sequences }
             }
             Op::Filter(op) => op.command(model),
+            Op::Webhook(op) => op.command(model),
             Op::User(command) => command.clone(),
             Op::OpenOwnedLane { open, owner, takes_over } => {
                 owned(open.command(model), owner.clone(), *takes_over)

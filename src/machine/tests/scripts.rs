@@ -11,18 +11,19 @@ use std::sync::Arc;
 
 use super::random::owned;
 use super::random_users::token;
+use super::random_webhooks::{secret, url, with_webhook};
 use super::{batch, block};
 use crate::machine::{
     Channel, ClusterReportRecord, Command, DeadLetterCounts, DeadLetterEffect, DeadLetterRun,
     DeliveryAttributes, FilterResults, LaneTarget, Machine, Proxy, Publish, Published,
     RecordedOutcome, ReplayTo, Reply, ReporterId, RightsChange, Settle, SettlePart, Settled,
-    Target,
+    Target, WebhookUpdate,
 };
 use crate::types::{
     ChannelId, ClusterId, ConsumerIdentity, DedupKey, Event, FilterError, Interest, LaneId,
     MemberCluster, Name, NodeId, Opener, Outcome, Property, ProxyId, ProxyQos, Qos, QosKey,
     QosSetting, Rights, Route, SeqRange, SeqRanges, Side, Start, Subscription, Tenure, Timestamp,
-    TypePattern, User,
+    TypePattern, User, Webhook,
 };
 use bytes::Bytes;
 
@@ -43,7 +44,7 @@ enum Line {
     },
     /// Deletes a channel.
     RmChannel(String),
-    /// Creates a proxy `CHANNEL/NAME`.
+    /// Creates a proxy `CHANNEL/NAME`. The URL and the secret of a webhook are numbers here.
     Proxy {
         path: String,
         #[arg(key)]
@@ -58,7 +59,25 @@ enum Line {
         types: Option<String>,
         #[arg(key)]
         filter: Option<String>,
+        #[arg(key)]
+        webhook: Option<u8>,
+        #[arg(key)]
+        secret: Option<u8>,
     },
+    /// Changes the webhook of a proxy, by default as root.
+    Webhook {
+        path: String,
+        #[arg(key)]
+        url: Option<u8>,
+        #[arg(key)]
+        secret: Option<u8>,
+        #[arg(key)]
+        owner: Option<String>,
+    },
+    /// Removes the webhook of a proxy.
+    RmWebhook(String),
+    /// The webhooks, with the settings of their proxies.
+    Webhooks,
     /// Creates a consumer admin `CHANNEL/NAME`.
     Admin {
         path: String,
@@ -302,6 +321,7 @@ impl goldenscript::Runner for Runner {
                 let say = |user: &Arc<User>| say_user(&self.machine, user, self.stamp);
                 return Ok(self.machine.users().map(say).collect::<Vec<_>>().join("\n"));
             }
+            Line::Webhooks => return Ok(say_webhooks(&self.machine)),
             Line::Owner(alias) => {
                 let lane = self.machine.lane(self.lane(alias)?).ok_or("the lane is gone")?;
                 return Ok(format!("owner: {}", lane.owner().map_or("none", Name::as_str)));
@@ -433,7 +453,17 @@ impl Runner {
                 Command::CreateChannel { name: Name::new(name)?, qos }
             }
             Line::RmChannel(name) => Command::DeleteChannel { channel: self.channel(name)?.id() },
-            Line::Proxy { path, start, max_deliveries, admin, qos, types, filter } => {
+            Line::Proxy {
+                path,
+                start,
+                max_deliveries,
+                admin,
+                qos,
+                types,
+                filter,
+                webhook,
+                secret: key,
+            } => {
                 let (channel, name) = path.split_once('/').ok_or("not CHANNEL/PROXY")?;
                 let channel = self.channel(channel).map_or(ChannelId(99), Channel::id);
                 let start = parse_start(start.as_deref())?;
@@ -444,8 +474,23 @@ impl Runner {
                 let name = Name::new(name)?;
                 let types =
                     Subscription::from_iter(parse_patterns(types)?).with_filter(filter.as_deref());
-                Command::CreateProxy { channel, name, start, admin, qos: set, types }
+                let create = Command::CreateProxy { channel, name, start, admin, qos: set, types };
+                let Some(number) = webhook else { return Ok(create) };
+                let webhook =
+                    Webhook::new(url(*number), secret(key.unwrap_or(9)), Name::new(User::ROOT)?);
+                with_webhook(create, webhook, key.is_none())
             }
+            Line::Webhook { path, url: number, secret: key, owner } => {
+                let owner = Name::new(owner.as_deref().unwrap_or(User::ROOT))?;
+                let update = WebhookUpdate {
+                    url: number.map(url),
+                    secret: key.map(secret),
+                    mode: None,
+                    owner,
+                };
+                Command::SetWebhook { proxy: self.proxy(path)?.id(), update: Box::new(update) }
+            }
+            Line::RmWebhook(path) => Command::RemoveWebhook { proxy: self.proxy(path)?.id() },
             Line::Admin { path, changes, types, filter }
             | Line::SupplierAdmin { path, changes, types, filter } => {
                 let (channel, name) = self.admin(path)?;
@@ -651,6 +696,7 @@ impl Runner {
             | Line::Filters(_)
             | Line::LaneFilter(_)
             | Line::Outcomes(_)
+            | Line::Webhooks
             | Line::Wants(_) => return Err("not a command".into()),
         })
     }
@@ -787,6 +833,16 @@ fn say_user(machine: &Machine, user: &Arc<User>, now: Timestamp) -> String {
          connections {max_connections:?}",
         user.name
     )
+}
+
+fn say_webhooks(machine: &Machine) -> String {
+    let say = |(proxy, webhook): (&Proxy, &Arc<Webhook>)| {
+        let (Webhook { url, secret, owner, .. }, qos) = (&**webhook, proxy.qos().to_spec());
+        let runs = if machine.may_run_webhook(proxy, webhook) { "may run" } else { "may not run" };
+        let (name, id, secret) = (proxy.name(), proxy.id(), secret.key()[0]);
+        format!("{name} (proxy {id}): {url}, secret {secret}, of {owner}, {runs}; {qos:?}\n")
+    };
+    machine.webhooks().map(say).collect()
 }
 
 fn parse_start(text: Option<&str>) -> Result<Start, Failure> {

@@ -1,21 +1,22 @@
-//! The stored samples of snapshot version 10, and of a log entry with the commands of protocol
-//! version 13.
+//! The stored samples of snapshot versions 10 and 11, and of log entries with the commands of
+//! protocol version 13.
 //!
-//! Until a release writes these formats, `UPDATE_GOLDENFILES=1 cargo test machine::tests::stored`
-//! writes the samples again. After that they never change.
+//! `UPDATE_GOLDENFILES=1 cargo test machine::tests::stored` writes a sample that is missing. An
+//! existing one never changes, because data directories hold its format.
 
 use std::path::Path;
 
 use super::batch;
 use super::filters::{PROXY, World};
 use super::random_users::token;
+use super::random_webhooks::{create, secret, url};
 use crate::machine::{
     Batch, Command, FilterResults, LaneTarget, Machine, RecordedOutcome, Reply, RightsChange,
-    Target,
+    Target, WebhookUpdate,
 };
 use crate::types::{
     ChannelId, FilterError, Name, OnFilterError, Opener, Outcome, ProxyId, Qos, Rights, SeqRanges,
-    Side, Start, Subscription, Tenure, Timestamp, User, UserRole,
+    Side, Start, Subscription, Tenure, Timestamp, User, UserRole, Webhook, WebhookMode,
 };
 
 /// The id of the proxy after its seek.
@@ -104,7 +105,7 @@ pub fn machine() -> Machine {
 #[allow(clippy::disallowed_methods, reason = "samples are files")]
 fn sample(name: &str, written: &[u8]) -> Vec<u8> {
     let path = Path::new("tests/samples").join(name);
-    if std::env::var_os("UPDATE_GOLDENFILES").is_some() {
+    if std::env::var_os("UPDATE_GOLDENFILES").is_some() && !path.exists() {
         std::fs::write(&path, written).unwrap();
     }
     let stored = std::fs::read(path).unwrap();
@@ -137,4 +138,35 @@ fn the_stored_snapshot_is_read() {
     assert_eq!(machine.user_by_token(&token(1)).map(|found| &**found), Some(&user));
     let owners: Vec<_> = machine.lanes().map(|lane| lane.owner()).collect();
     assert_eq!((machine.users().count(), owners), (1, vec![None, Some(&user.name)]));
+}
+
+/// Follows [`entry`]. It leaves one webhook, on the proxy [`MOVED`].
+fn webhook_entry() -> Batch {
+    let Webhook { url, secret, mode, owner, .. } = webhook();
+    let update = WebhookUpdate { url: Some(url), secret: Some(secret), mode: Some(mode), owner };
+    let commands = vec![
+        create(ChannelId(2), Name::new("hook").unwrap(), webhook()),
+        Command::RemoveWebhook { proxy: ProxyId(6) },
+        Command::SetWebhook { proxy: MOVED, update: Box::new(update) },
+    ];
+    batch(Tenure(0), Timestamp(8), commands)
+}
+
+fn webhook() -> Webhook {
+    let mut webhook = Webhook::new(url(1), secret(2), user().name);
+    webhook.mode = WebhookMode::Binary;
+    webhook
+}
+
+#[test]
+fn the_stored_entry_and_snapshot_with_webhooks_are_read() {
+    let entry = sample("entry-webhooks", &webhook_entry().encode());
+    assert_eq!(Batch::decode(entry.into()), Ok(webhook_entry()));
+    let mut written = machine();
+    let replies = written.apply(6, &webhook_entry());
+    assert!(!replies.iter().any(|reply| matches!(reply, Reply::Rejected(_))), "{replies:?}");
+    let stored = sample("machine-version-11", &written.encode());
+    let machine = Machine::decode(&stored).unwrap();
+    let webhooks: Vec<_> = machine.webhooks().map(|(proxy, of)| (proxy.id(), &**of)).collect();
+    assert_eq!((stored[4], webhooks), (11, vec![(MOVED, &webhook())]));
 }

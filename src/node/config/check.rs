@@ -8,6 +8,7 @@ use std::path::Path;
 use rustix::fs::{Access, access};
 use serde::Serialize;
 
+use super::check_adapters::check_adapters;
 use super::check_tls::check_tls;
 use super::{Config, Settings};
 use crate::types::limits;
@@ -53,11 +54,12 @@ pub fn check(config: &Config) -> Vec<Finding> {
 /// first; checks of addresses and files also report success.
 pub fn check_settings(settings: &Settings) -> Vec<Finding> {
     let (config, mut findings) = (&settings.config, Findings(Vec::new()));
-    check_listeners(config, &mut findings);
-    check_exposure(config, &mut findings);
+    check_listeners(settings, &mut findings);
+    check_exposure(settings, &mut findings);
     check_advertised(config, &mut findings);
     check_tokens(settings, &mut findings);
     check_tls(settings, &mut findings);
+    check_adapters(settings, &mut findings);
     check_data_dir(&config.data_dir, &mut findings);
     check_sizes(config, &mut findings);
     check_start(config, &mut findings);
@@ -89,8 +91,14 @@ impl Findings {
     }
 }
 
-fn check_listeners(config: &Config, findings: &mut Findings) {
-    let listeners = config.listeners();
+/// Whether the listener of this setting is on UDP, whose ports are not those of TCP.
+pub(super) fn is_udp(key: &str) -> bool {
+    matches!(key, "quic" | "udp")
+}
+
+fn check_listeners(settings: &Settings, findings: &mut Findings) {
+    let all = settings.config.listeners().into_iter().chain(settings.adapter_listeners());
+    let listeners: Vec<_> = all.collect();
     for (i, (key, address)) in listeners.iter().enumerate() {
         match address.to_socket_addrs() {
             Err(e) => findings.error(
@@ -99,7 +107,9 @@ fn check_listeners(config: &Config, findings: &mut Findings) {
             ),
             Ok(_) => findings.ok(key, format!("listens on {address}")),
         }
-        let same = |other: &&(&str, &str)| other.1 == *address && !address.ends_with(":0");
+        let same = |other: &&(&str, &str)| {
+            other.1 == *address && !address.ends_with(":0") && is_udp(other.0) == is_udp(key)
+        };
         if let Some((first, _)) = listeners[..i].iter().find(same) {
             findings.error(key, format!("{address} is taken by '{first}': give each its own port"));
         }
@@ -107,7 +117,7 @@ fn check_listeners(config: &Config, findings: &mut Findings) {
 }
 
 /// Whether `address` resolves to loopback addresses only.
-fn is_loopback(address: &str) -> bool {
+pub(in crate::node) fn is_loopback(address: &str) -> bool {
     address.to_socket_addrs().is_ok_and(|mut all| all.all(|a| a.ip().is_loopback()))
 }
 
@@ -117,13 +127,19 @@ pub(super) fn is_remote(address: &str) -> bool {
 }
 
 /// A listener that other machines can reach needs a token, unless `insecure_bind` is set.
-fn check_exposure(config: &Config, findings: &mut Findings) {
+fn check_exposure(settings: &Settings, findings: &mut Findings) {
+    let config = &settings.config;
+    let has_token = config.client_token_file.is_some();
+    let adapters = [("quic", &settings.quic), ("rpc", &settings.rpc)].into_iter();
+    let adapters = adapters.filter_map(|(key, address)| {
+        Some((key, address.as_ref()?, "client_token_file", has_token))
+    });
     let needs = [
-        ("listen", &config.listen, "client_token_file", config.client_token_file.is_some()),
-        ("admin", &config.admin, "client_token_file", config.client_token_file.is_some()),
+        ("listen", &config.listen, "client_token_file", has_token),
+        ("admin", &config.admin, "client_token_file", has_token),
         ("peer", &config.peer, "cluster_token_file", config.cluster_token_file.is_some()),
     ];
-    for (key, address, secret, present) in needs {
+    for (key, address, secret, present) in needs.into_iter().chain(adapters) {
         if present || is_loopback(address) || address.to_socket_addrs().is_err() {
             continue;
         }
@@ -136,6 +152,15 @@ fn check_exposure(config: &Config, findings: &mut Findings) {
     }
     if !is_loopback(&config.http) && config.http.to_socket_addrs().is_ok() {
         findings.warn("http", "health and metrics are readable by anyone who reaches the port");
+        let exposed =
+            format!("{} is reachable from other machines without a client_token_file", config.http);
+        match (has_token, config.insecure_bind) {
+            (true, _) => {}
+            (false, true) => findings.warn("http", format!("{exposed}; allowed by insecure_bind")),
+            (false, false) => {
+                findings.warn("http", format!("the HTTP API is off, because {exposed}: set one"));
+            }
+        }
     }
 }
 
@@ -174,7 +199,7 @@ fn check_tokens(settings: &Settings, findings: &mut Findings) {
     }
 }
 
-fn check_token(findings: &mut Findings, key: &str, file: Option<&Path>) {
+pub(super) fn check_token(findings: &mut Findings, key: &str, file: Option<&Path>) {
     let Some(path) = file else { return };
     let shown = path.display();
     match crate::node::token::read(path) {

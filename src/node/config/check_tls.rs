@@ -3,7 +3,7 @@
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use super::check::{Findings, check_private, is_remote};
-use super::{Config, Finding, Level, Settings};
+use super::{Finding, Level, Settings};
 use crate::tls::{CertificateInfo, NodeTls, TlsError, TlsMode};
 use crate::transport::tls::date;
 
@@ -14,7 +14,7 @@ const DAY_S: u64 = 24 * 60 * 60;
 pub(super) fn check_tls(settings: &Settings, findings: &mut Findings) {
     let mode = settings.effective_tls_mode();
     if mode != TlsMode::Required {
-        check_plain_tokens(&settings.config, mode, findings);
+        check_plain_tokens(settings, mode, findings);
     }
     let certificates = match NodeTls::new(&settings.tls_files()) {
         Ok(tls) => tls.certificates(),
@@ -63,16 +63,20 @@ pub fn tls_finding(error: &TlsError) -> Finding {
     Finding { level: Level::Error, key, message: error.to_string() }
 }
 
-fn check_plain_tokens(config: &Config, mode: TlsMode, findings: &mut Findings) {
+fn check_plain_tokens(settings: &Settings, mode: TlsMode, findings: &mut Findings) {
+    let config = &settings.config;
     let advice = match mode {
         TlsMode::Optional => "set tls_mode = \"required\" once everybody uses TLS",
         _ => "set up TLS (docs/SECURITY.md), or use a private network",
     };
     for (key, address, token) in [
-        ("listen", &config.listen, &config.client_token_file),
-        ("admin", &config.admin, &config.client_token_file),
-        ("peer", &config.peer, &config.cluster_token_file),
+        ("listen", Some(&config.listen), &config.client_token_file),
+        ("admin", Some(&config.admin), &config.client_token_file),
+        ("peer", Some(&config.peer), &config.cluster_token_file),
+        ("http", Some(&config.http), &config.client_token_file),
+        ("rpc", settings.rpc.as_ref(), &config.client_token_file),
     ] {
+        let Some(address) = address else { continue };
         if token.is_some() && is_remote(address) {
             let text = format!("{address} takes tokens and events without encryption: {advice}");
             findings.warn(key, text);

@@ -107,13 +107,13 @@ pub fn load_settings(
     for (key, text) in flags {
         layers.add_text(&format!("flag --{}", key.replace('_', "-")), key, text)?;
     }
-    add_default_ports(&mut layers.settings.config);
+    add_default_ports(&mut layers.settings);
     Ok(LoadedSettings { settings: layers.settings, warnings })
 }
 
 /// Gives each address without a port the default port of its listener; an advertised address gets
 /// the port that is listened on. A malformed address is left for [`check`](super::check()) to report.
-fn add_default_ports(config: &mut Config) {
+fn add_default_ports(settings: &mut Settings) {
     fn complete(address: &mut String, like: &str) {
         let port = like.rsplit_once(':').and_then(|(_, port)| port.parse().ok());
         let port = port.filter(|port| *port > 0);
@@ -121,7 +121,7 @@ fn add_default_ports(config: &mut Config) {
             *address = complete;
         }
     }
-    let defaults = Config::default();
+    let (config, defaults) = (&mut settings.config, Config::default());
     for (address, advertised, default) in [
         (&mut config.listen, config.advertise_listen.as_mut(), &defaults.listen),
         (&mut config.peer, config.advertise_peer.as_mut(), &defaults.peer),
@@ -134,6 +134,14 @@ fn add_default_ports(config: &mut Config) {
         }
     }
     config.join.iter_mut().for_each(|member| complete(member, &defaults.peer));
+    // QUIC is on UDP, so it can have the number of the client port.
+    for (address, default) in [
+        (&mut settings.quic, defaults.listen.as_str()),
+        (&mut settings.rpc, ":7404"),
+        (&mut settings.udp, ":7405"),
+    ] {
+        address.iter_mut().for_each(|address| complete(address, default));
+    }
 }
 
 struct Layers {
@@ -336,6 +344,16 @@ mod tests {
         assert_eq!(settings.tls_cert_file, Some("node.pem".into()));
         assert_eq!(settings.config.ballast, ByteSize::mib(1));
         assert_eq!(load(None, env(), &[]).unwrap_err().key(), Some("tls_mode"));
+    }
+
+    #[test]
+    fn adapters_get_default_ports_and_lists() {
+        let env = [("AQUEDUCT_UDP_ALLOW".to_string(), "10.0.0.0/8, ::1".to_string())];
+        let flags = [("quic", "a"), ("rpc", "::1"), ("udp", "b")].map(|(k, v)| (k, v.to_string()));
+        let settings = load_settings(None, env, &flags).unwrap().settings;
+        let listeners: Vec<_> = settings.adapter_listeners().collect();
+        assert_eq!(listeners, [("quic", "a:7400"), ("rpc", "[::1]:7404"), ("udp", "b:7405")]);
+        assert_eq!(settings.udp_allow, ["10.0.0.0/8", "::1"]);
     }
 
     #[test]

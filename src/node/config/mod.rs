@@ -9,6 +9,7 @@
 //! settings work together and on this machine ([`Finding`]). A new key is a field of [`Settings`].
 
 mod check;
+mod check_adapters;
 mod check_tls;
 mod load;
 mod occupied;
@@ -23,10 +24,11 @@ use serde::{Deserialize, Serialize};
 
 use crate::types::limits;
 
+pub(super) use check::is_loopback;
 pub use check::{Finding, Level, check, check_settings};
 pub(super) use check_tls::tls_finding;
 pub use load::{ConfigError, Loaded, LoadedSettings, load, load_settings, variables};
-pub use occupied::occupied;
+pub use occupied::{occupied, occupied_of_settings};
 pub(super) use reload::check_reload;
 pub use settings::Settings;
 pub use size::ByteSize;
@@ -46,7 +48,7 @@ pub struct Config {
     pub peer: String,
     /// Listen address for administrators.
     pub admin: String,
-    /// Listen address for health checks and metrics.
+    /// Listen address for the HTTP API, health checks and metrics.
     pub http: String,
     /// The address at which clients reach `listen`, if it differs.
     #[serde(with = "optional")]

@@ -1,23 +1,35 @@
 //! Finds the configured addresses and directory that are already in use.
 
 use std::io::ErrorKind;
-use std::net::TcpListener;
+use std::net::{TcpListener, UdpSocket};
 
-use super::{Config, Finding, Level};
+use super::check::is_udp;
+use super::{Config, Finding, Level, Settings};
 use crate::storage;
+
+/// Like [`occupied_of_settings`], with the defaults of all other settings.
+pub fn occupied(config: &Config) -> Vec<Finding> {
+    occupied_of_settings(&config.clone().into())
+}
 
 /// Reports listen addresses and a data directory that are in use. These are only warnings, because
 /// the user may be checking the settings of a running node.
-pub fn occupied(config: &Config) -> Vec<Finding> {
+pub fn occupied_of_settings(settings: &Settings) -> Vec<Finding> {
+    let config = &settings.config;
     let warn = |key: &str, what: String| Finding {
         level: Level::Warn,
         key: key.into(),
         message: format!("{what} is in use: fine if this node runs already, else choose another"),
     };
-    let is_taken = |address: &str| {
-        TcpListener::bind(address).is_err_and(|error| error.kind() == ErrorKind::AddrInUse)
+    let is_taken = |(key, address): &(&str, &str)| {
+        let error = match is_udp(key) {
+            true => UdpSocket::bind(address).err(),
+            false => TcpListener::bind(address).err(),
+        };
+        error.is_some_and(|error| error.kind() == ErrorKind::AddrInUse)
     };
-    let listeners = config.listeners().into_iter().filter(|(_, address)| is_taken(address));
+    let listeners =
+        config.listeners().into_iter().chain(settings.adapter_listeners()).filter(is_taken);
     let mut found: Vec<_> =
         listeners.map(|(key, address)| warn(key, address.to_string())).collect();
     if storage::is_in_use(&config.data_dir) {
@@ -55,5 +67,9 @@ mod tests {
         assert_eq!(keys(occupied(&config)), ["peer", "data_dir"]);
         drop((storage, listener));
         assert_eq!(occupied(&config), []);
+
+        let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
+        let udp = Some(socket.local_addr().unwrap().to_string());
+        assert_eq!(keys(occupied_of_settings(&Settings { udp, ..config.into() })), ["udp"]);
     }
 }

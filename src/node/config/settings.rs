@@ -7,6 +7,7 @@ use toml::Table;
 
 use super::{Config, optional};
 use crate::tls::{TlsFiles, TlsMode};
+use crate::types::{Name, NameError};
 
 /// The settings that a running node takes over at a reload.
 const RELOADED: &[&str] = &[
@@ -22,6 +23,8 @@ const RELOADED: &[&str] = &[
     "tls_mode",
     "tls_peer_cert_file",
     "tls_peer_key_file",
+    "webhook_allow",
+    "webhook_ca_file",
 ];
 
 /// All settings of one node. In a file, the keys of `config` stand beside the others.
@@ -61,6 +64,32 @@ pub struct Settings {
     /// system's.
     #[serde(with = "optional")]
     pub tls_bridge_ca_file: Option<PathBuf>,
+
+    /// UDP address for `quic://` clients. Unset, there is no such listener.
+    #[serde(with = "optional")]
+    pub quic: Option<String>,
+    /// Listen address for `rpc://` clients. Unset, there is no such listener.
+    #[serde(with = "optional")]
+    pub rpc: Option<String>,
+
+    /// The hosts and networks that webhooks may call. Empty, no webhook is called.
+    pub webhook_allow: Vec<String>,
+    /// PEM file with the roots that `https://` webhooks are verified against, besides the
+    /// system's.
+    #[serde(with = "optional")]
+    pub webhook_ca_file: Option<PathBuf>,
+
+    /// UDP address at which each datagram becomes an event. Unset, there is no such listener.
+    #[serde(with = "optional")]
+    pub udp: Option<String>,
+    /// The channel that datagrams are published to. Unset, it is `default`.
+    #[serde(with = "optional")]
+    pub udp_channel: Option<String>,
+    /// The addresses and networks whose datagrams are taken.
+    pub udp_allow: Vec<String>,
+    /// File with the token of the user who publishes the datagrams. Unset, `root` does.
+    #[serde(with = "optional")]
+    pub udp_token_file: Option<PathBuf>,
 }
 
 impl From<Config> for Settings {
@@ -93,6 +122,18 @@ impl Settings {
             bridge_ca: self.tls_bridge_ca_file.clone(),
             mode: self.effective_tls_mode(),
         }
+    }
+
+    /// The channel that datagrams are published to.
+    pub(crate) fn datagram_channel(&self) -> Result<Name, NameError> {
+        let named = self.udp_channel.as_deref().map(|name| Name::new(name.trim()));
+        named.unwrap_or_else(|| Ok(Name::default_channel()))
+    }
+
+    /// The listen addresses of the adapters that are on, each with the key of its setting.
+    pub(crate) fn adapter_listeners(&self) -> impl Iterator<Item = (&'static str, &str)> {
+        let all = [("quic", &self.quic), ("rpc", &self.rpc), ("udp", &self.udp)];
+        all.into_iter().filter_map(|(key, address)| Some((key, address.as_deref()?)))
     }
 
     /// The keys whose values differ in `other`.

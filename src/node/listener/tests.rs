@@ -1,5 +1,8 @@
 //! The listener on real sockets, with a handler that welcomes everybody.
 
+#[cfg(all(feature = "quic", feature = "rpc"))]
+mod adapters;
+
 use bytes::Bytes;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 

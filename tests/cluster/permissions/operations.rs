@@ -21,6 +21,8 @@ const CONSUME: Grant = Grant { to: &[Consumer, Owner, Operator, Root, Node], nee
 const CONSUME_OR_MANAGE: Grant =
     Grant { to: &[Consumer, Manager, Owner, Operator, Root, Node], needs: &["consume"] };
 const MANAGE: Grant = Grant { to: &[Manager, Owner, Operator, Root, Node], needs: &["manage"] };
+const CONSUME_AND_MANAGE: Grant =
+    Grant { to: &[Owner, Operator, Root, Node], needs: &["consume", "manage"] };
 const MONITOR: Grant = Grant { to: &[Monitor, Operator, Root, Node], needs: &["monitor"] };
 const OPERATE: Grant = Grant { to: &[Operator, Root, Node], needs: &["operator"] };
 const REPORT: Grant =
@@ -46,13 +48,17 @@ pub fn table() -> Vec<(&'static str, Value, Grant)> {
     let no_bridge = aqueduct::types::BridgeSpec::default();
     let no_letters = aqueduct::types::SeqRanges::new();
     let admin = json!({"side": "consumer", "name": "default", "qos": {}, "types": []});
+    let secret = aqueduct::types::WebhookSecret::from_key([1; 32]);
+    let webhook = json!({"url": "http://127.0.0.1:1/", "secret": secret});
     vec![
         ("Whoami", none(), USERS),
         ("Channels", none(), USERS),
         ("Channel", json!({"name": "orders"}), VIEW),
         ("Admins", orders(none()), VIEW),
         ("OfferedTypes", orders(none()), VIEW),
+        ("Dedup", orders(none()), VIEW),
         ("Filters", orders(none()), VIEW),
+        ("Webhooks", orders(none()), VIEW),
         ("Explain", orders(none()), VIEW),
         ("Qos", json!({"target": proxy}), VIEW),
         ("ValidateQos", json!({"target": proxy, "wish": {}}), VIEW),
@@ -65,6 +71,13 @@ pub fn table() -> Vec<(&'static str, Value, Grant)> {
         ("CreateProxy", orders(json!({"wish": {"name": "billing"}})), CONSUME_OR_MANAGE),
         ("CreateProxy", orders(json!({"wish": {"name": "bridge.x", "admin": "missing"}})), MANAGE),
         ("CreateProxy", orders(json!({"wish": {"name": "x", "admin": "cluster.x"}})), MANAGE),
+        (
+            "CreateWebhook",
+            orders(json!({"wish": {"name": "bridge.x"}, "webhook": webhook})),
+            CONSUME_AND_MANAGE,
+        ),
+        ("SetWebhook", orders(json!({"proxy": "missing", "webhook": {}})), CONSUME_AND_MANAGE),
+        ("RemoveWebhook", orders(json!({"proxy": "missing"})), MANAGE),
         ("CreateChannel", json!({"name": "orders", "qos": {}}), MANAGE),
         ("RemoveChannel", json!({"name": "orders-missing"}), MANAGE),
         ("CreateAdmin", orders(admin), MANAGE),

@@ -4,6 +4,7 @@ mod consumers;
 mod crashes;
 mod damage;
 mod elections;
+mod http;
 mod links;
 mod members;
 mod power;
@@ -26,6 +27,7 @@ pub fn all() -> impl Iterator<Item = &'static Scenario> {
         consumers::ALL,
         quality::ALL,
         tls::ALL,
+        http::ALL,
     ];
     tables.into_iter().flatten()
 }

@@ -88,8 +88,8 @@ enum Failed {
 }
 
 impl AdminClient<Network> {
-    /// Creates a client that dials `tls://` addresses with TLS, trusting the system's CAs, and
-    /// others with plain TCP. For another CA, pass a [`Network`] to [`AdminClient::over`].
+    /// Creates a client that dials as the scheme of each address says, trusting the system's CAs, and
+    /// over TCP without one. For another CA, pass a [`Network`] to [`AdminClient::over`].
     pub fn by_scheme(options: AdminOptions) -> AdminClient<Network> {
         AdminClient::over(Network::default(), options)
     }

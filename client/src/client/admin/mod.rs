@@ -26,12 +26,14 @@ mod call;
 mod clusters;
 mod connections;
 mod dead_letters;
+mod dedup;
 mod dial;
 mod events;
 mod filters;
 mod qos;
 mod repair;
 mod users;
+mod webhooks;
 
 use std::time::Duration;
 

@@ -1,6 +1,7 @@
 //! The state of one consumer: its attachment, its credit, and its buffered deliveries.
 
 mod moves;
+mod plain;
 
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
@@ -13,7 +14,7 @@ use super::renewal::Renewals;
 use super::settling::{Settling, Verdict};
 use crate::client::SubscribeOptions;
 use crate::types::{
-    Code, FilterErrors, Name, ProxyId, Qos, Rejection, Seq, SeqRange, SeqRanges, Start,
+    ChannelId, Code, FilterErrors, Name, ProxyId, Qos, Rejection, Seq, SeqRange, SeqRanges, Start,
     Subscription, Timestamp, limits, needs_filters,
 };
 use crate::wire::{
@@ -57,6 +58,10 @@ pub struct Consumer {
     best_effort: bool,
     /// The position of a plain subscriber.
     position: ResumePosition,
+    /// The channel of a plain subscriber, if the server has reported its id.
+    channel_id: Option<ChannelId>,
+    /// Whether `position` has gaps that were not taken.
+    has_gaps: bool,
     /// The errors of a plain subscriber's filter, and how many came before this attachment.
     filter_errors: FilterErrors,
     earlier_filter_errors: u64,
@@ -110,6 +115,8 @@ impl Consumer {
             ever_attached: false,
             best_effort: false,
             position: ResumePosition::default(),
+            channel_id: None,
+            has_gaps: false,
             filter_errors: FilterErrors::default(),
             earlier_filter_errors: 0,
             moves: Moves::default(),
@@ -239,6 +246,8 @@ impl Consumer {
         self.ever_attached = true;
         self.attempts = 0;
         self.best_effort = answer.best_effort;
+        self.channel_id =
+            (answer.proxy.is_none() && answer.revision > 0).then_some(ChannelId(answer.revision));
         self.backlog = None;
         self.earlier_filter_errors = self.filter_errors.count;
         self.settling.attach(answer.proxy);
@@ -496,11 +505,14 @@ impl Consumer {
     /// Records events that this plain subscriber missed. Returns those that it did not receive on
     /// an earlier connection.
     pub fn gap(&mut self, missed: SeqRange) -> SeqRanges {
-        if self.failed.is_some() { SeqRanges::new() } else { self.position.gap(missed) }
+        let lost = if self.failed.is_some() { SeqRanges::new() } else { self.position.gap(missed) };
+        self.has_gaps |= !lost.is_empty();
+        lost
     }
 
     /// Gaps since the last call.
     pub fn take_gaps(&mut self) -> Vec<SeqRange> {
+        self.has_gaps = false;
         self.position.take_gaps()
     }
 
@@ -530,12 +542,14 @@ impl Consumer {
     }
 
     /// Credit is returned once half the window is used, or too little is left for the largest
-    /// event.
+    /// event. The latter would always hold for a plain subscriber with a small window, of which a
+    /// client may have hundreds. The server overdraws the window instead.
     fn is_credit_due(&self) -> bool {
         let SubscribeOptions { credit_events, credit_bytes, .. } = self.options;
+        let is_small = self.options.name.is_none() && credit_bytes <= self.event_bytes_max;
         self.taken_events >= credit_events.div_ceil(2)
             || self.taken_bytes >= credit_bytes.div_ceil(2)
-            || self.taken_bytes.saturating_add(self.event_bytes_max) >= credit_bytes
+            || (!is_small && self.taken_bytes.saturating_add(self.event_bytes_max) >= credit_bytes)
     }
 
     /// The credit to return now, if enough has accumulated.
@@ -633,8 +647,10 @@ impl Consumer {
 
     /// Whether the consumer was released and has nothing left to send.
     pub fn is_over(&self) -> bool {
-        let settled = self.settling.is_idle() || self.failed.is_some();
-        self.attach_state == AttachState::Leaving && settled && !self.is_held
+        // This runs for every consumer at every message, so the cheap tests come first.
+        !self.is_held
+            && self.attach_state == AttachState::Leaving
+            && (self.failed.is_some() || self.settling.is_idle())
     }
 
     /// Whether the server owes an answer.

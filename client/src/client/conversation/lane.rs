@@ -87,6 +87,8 @@ pub struct Lane {
     polls: Polls,
     /// Whether a permanently refused event fails the lane.
     ends_at_refusal: bool,
+    /// Whether events for which the cluster has no room are refused instead of sent again.
+    refuses_when_full: bool,
     /// Why the lane failed.
     failed: Option<Rejection>,
     /// Unreported outcomes, in lane order.
@@ -114,6 +116,7 @@ impl Lane {
             last_sent: None,
             polls: Polls::default(),
             ends_at_refusal: false,
+            refuses_when_full: false,
             failed: None,
             reports: VecDeque::new(),
         }
@@ -144,6 +147,11 @@ impl Lane {
     /// Makes a permanently refused event fail the lane.
     pub fn end_at_refusal(&mut self) {
         self.ends_at_refusal = true;
+    }
+
+    /// Makes the lane refuse events for which the cluster has no room, instead of sending them again.
+    pub fn refuse_when_full(&mut self) {
+        self.refuses_when_full = true;
     }
 
     /// The sequence that the next queued event gets.
@@ -367,7 +375,23 @@ impl Lane {
             if self.ends_at_refusal && rejection.code != Code::OutOfSequence {
                 self.fail(rejection);
             }
+        } else if self.refuses_when_full && drained.certain {
+            self.refuse_hindered();
         }
+    }
+
+    /// Refuses the events that wait because the cluster has no room for them.
+    fn refuse_hindered(&mut self) {
+        let Some(hindrance) = self.hindrance().cloned() else { return };
+        let count = match hindrance.code {
+            // Events of other types can still be accepted.
+            Code::TooManyTypes => self.queue.len().min(1),
+            Code::ChannelFull | Code::Overloaded | Code::StorageFailed | Code::Suspended => {
+                self.queue.len()
+            }
+            _ => return,
+        };
+        self.give_up(count, &hindrance);
     }
 
     /// Fails the lane, and reports an outcome for every event without waiting for those in flight.

@@ -112,6 +112,13 @@ impl Link {
         }
     }
 
+    /// Replaces the servers of a link that has no connection, and begins a new search.
+    pub fn set_servers(&mut self, servers: Vec<String>, now: Duration) {
+        if self.ended().is_none() {
+            *self = Link::new(Options { servers, ..self.options.clone() }, self.random, now);
+        }
+    }
+
     /// What to do at `now`. A [`Step::Dial`] is given once.
     pub fn step(&mut self, now: Duration) -> Step {
         match &self.state {

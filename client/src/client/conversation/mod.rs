@@ -302,6 +302,11 @@ impl Conversation {
         self.link.step(now)
     }
 
+    /// Replaces the servers while there is no connection.
+    pub(super) fn set_servers(&mut self, servers: Vec<String>, now: Duration) {
+        self.link.set_servers(servers, now);
+    }
+
     /// Handles a new connection by scheduling every lane for reopening.
     pub fn connected(&mut self, server: &str, welcome: Welcome, now: Duration) {
         self.link.up(welcome, now);

@@ -3,6 +3,8 @@
 //! Verdicts accumulate until the next frame is sent. They then form a numbered batch, which is
 //! resent on each new connection until the server confirms it.
 
+mod tokens;
+
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -87,6 +89,8 @@ pub struct Settling {
     /// late if the proxy was moved, and refused if it was deleted.
     orphans: Option<(u64, Rejection)>,
     totals: Settlements,
+    /// The events for which a verdict came too late, if they are to be remembered.
+    late: Option<SeqRanges>,
 }
 
 /// The deliveries under one fencing token. Those under earlier tokens cannot be settled.
@@ -273,6 +277,10 @@ impl Settling {
 
     /// The next batch to send over the present connection.
     pub fn say(&mut self, now: Duration, batch: &mut u64) -> Option<Settle> {
+        // This runs for every consumer at every message, and most have nothing to say.
+        if self.gathered == 0 && self.verdicts == 0 && self.batches.is_empty() {
+            return None;
+        }
         // At the limit of batches in flight, verdicts keep accumulating.
         if self.batches.len() < BATCHES_IN_FLIGHT_MAX {
             self.cut(batch);
@@ -379,6 +387,9 @@ impl Settling {
                 self.totals.settled += answer.settled;
                 self.totals.already +=
                     answer.already.iter().map(|(range, _)| range.len()).sum::<u64>();
+                if let Some(late) = &mut self.late {
+                    answer.already.iter().for_each(|(range, _)| late.insert_range(*range));
+                }
                 self.totals.last_already =
                     answer.already.last().copied().or(self.totals.last_already);
             }

@@ -4,12 +4,15 @@ use std::sync::Arc;
 use std::{fmt, io};
 
 use rustls::client::Resumption;
+use rustls::client::danger::ServerCertVerifier;
 use rustls::pki_types::ServerName;
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{AlertDescription, ClientConfig, Error, InvalidMessage};
 use tokio_rustls::TlsConnector;
 
 use super::socket::encrypted;
+#[cfg(feature = "quic")]
+use super::verdict::Verdict;
 use super::{Socket, Trust, describe, provider};
 use crate::transport::net::named;
 use crate::transport::tls_error::Cause;
@@ -46,18 +49,36 @@ impl Connector {
     pub async fn connect(&self, addr: &str) -> io::Result<Stream> {
         let name = server_name(addr.rsplit_once(':').map_or(addr, |(host, _)| host))?;
         self.trust.load().await;
-        let connector = TlsConnector::from(Arc::new(self.config().map_err(io::Error::other)?));
+        let config = self.config(self.trust.clone()).map_err(io::Error::other)?;
+        let connector = TlsConnector::from(Arc::new(config));
         let socket = Socket::new(TcpNet.dial(addr).await?);
         let session = connector.connect(name, socket).await.map_err(|e| self.failed(addr, e))?;
         let (connector, addr) = (self.clone(), addr.to_string());
         Ok(encrypted(session.into(), Box::new(move |error| connector.read_failed(&addr, error))))
     }
 
-    fn config(&self) -> Result<ClientConfig, Error> {
+    /// The settings for one QUIC handshake, and the record of its verification.
+    #[cfg(feature = "quic")]
+    pub(in crate::transport) async fn config_with_verdict(
+        &self,
+    ) -> Result<(ClientConfig, Arc<Verdict>), Error> {
+        self.trust.load().await;
+        let verdict = Arc::new(Verdict { trust: self.trust.clone(), refusal: Default::default() });
+        Ok((self.config(verdict.clone())?, verdict))
+    }
+
+    /// Words the refusal of the certificate of `addr`, if `verdict` has one.
+    #[cfg(feature = "quic")]
+    pub(in crate::transport) fn explain(&self, addr: &str, verdict: &Verdict) -> Option<TlsError> {
+        let whose = format!("the certificate of {addr}");
+        Some(describe(verdict.refusal.get()?, &whose, &self.trust, self.ca_advice))
+    }
+
+    fn config(&self, verifier: Arc<dyn ServerCertVerifier>) -> Result<ClientConfig, Error> {
         let builder = ClientConfig::builder_with_provider(provider())
             .with_safe_default_protocol_versions()?
             .dangerous()
-            .with_custom_certificate_verifier(self.trust.clone());
+            .with_custom_certificate_verifier(verifier);
         let mut config = match &self.identity {
             Some((identity, _)) => builder
                 .with_client_cert_resolver(Arc::new(SingleCertAndKey::from(identity.clone()))),

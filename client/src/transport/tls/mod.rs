@@ -8,6 +8,8 @@ mod connector;
 mod pem;
 mod socket;
 mod trust;
+#[cfg(feature = "quic")]
+mod verdict;
 
 use std::sync::Arc;
 

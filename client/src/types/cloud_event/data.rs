@@ -118,6 +118,12 @@ pub(super) fn write(event: &Event) -> Written<'_> {
     recorded().unwrap_or(Written { data, implies_type: false, form_entry: None })
 }
 
+/// [`Written::form_entry`], without parsing the body of an event that has no such entry.
+pub(super) fn form_entry(event: &Event) -> Option<usize> {
+    let has_entry = event.header.variable.iter().any(|(name, _)| name == FORM_HEADER);
+    has_entry.then(|| write(event).form_entry)?
+}
+
 /// The form that media type and body imply.
 fn usual(event: &Event) -> (Form, Data<'_>) {
     let form = match header_text(&event.header, CONTENT_TYPE) {

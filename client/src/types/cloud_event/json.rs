@@ -1,20 +1,21 @@
 //! The JSON event format of CloudEvents.
 
-use std::collections::BTreeMap;
 use std::fmt;
 
 use base64::prelude::*;
-use serde::de::{Deserialize, Deserializer, MapAccess, Visitor};
+use serde::de::{Deserialize, Deserializer, Error, MapAccess, SeqAccess, Visitor};
 use serde_json::value::RawValue;
 use serde_json::{Map, Value as Json};
 
 use super::attributes::{Attributes, CONTENT_TYPE};
 use super::data::{self, Data};
 use super::{CloudDefaults, CloudEventError, invalid};
-use crate::types::{Event, Value};
+use crate::types::{Event, Value, limits};
 
 const DATA: &str = "data";
 const DATA_BASE64: &str = "data_base64";
+/// No event has room for more attributes. The limit keeps a large input from taking much more memory.
+const MEMBERS_MAX: usize = limits::EVENT_HEADER_BYTES_MAX;
 
 impl Event {
     /// Parses a CloudEvent in the JSON event format ("structured mode"). A leading byte order mark
@@ -25,26 +26,22 @@ impl Event {
     /// [`DedupKey`](crate::types::DedupKey). Other extensions become filterable fields, except
     /// `domain` and those that Aqueduct writes itself (`aqpriority`, for example).
     pub fn from_cloud_event(json: &[u8]) -> Result<Event, CloudEventError> {
-        let json = json.strip_prefix("\u{feff}".as_bytes()).unwrap_or(json);
-        let Members(listed) =
-            serde_json::from_slice(json).map_err(|e| CloudEventError::NotJson(e.to_string()))?;
-        let mut members = BTreeMap::new();
-        for (name, json) in listed {
-            if members.contains_key(&name) {
-                return Err(invalid(&name, "appears twice"));
-            }
-            members.insert(name, json);
-        }
-        let (data, base64) = (members.remove(DATA), members.remove(DATA_BASE64));
-        let mut attributes = Attributes::default();
-        for (name, json) in members {
-            if let Some(value) = attribute_value(&name, json)? {
-                attributes.0.insert(name, value);
-            }
-        }
-        let mut event = attributes.into_event()?;
-        data::read(&mut event, data, base64)?;
-        Ok(event)
+        let members = serde_json::from_slice::<Members>(without_mark(json));
+        members.map_err(|error| CloudEventError::NotJson(error.to_string()))?.into_event()
+    }
+
+    /// Parses a JSON array of CloudEvents ("batch mode") in one pass, and gives `each` every event
+    /// as [`Event::from_cloud_event`] reads it, until `each` returns false.
+    ///
+    /// # Errors
+    /// The input is not an array of objects, or `each` has returned false.
+    pub fn read_cloud_event_batch(
+        json: &[u8],
+        each: &mut dyn FnMut(Result<Event, CloudEventError>) -> bool,
+    ) -> Result<(), serde_json::Error> {
+        let mut parser = serde_json::Deserializer::from_slice(without_mark(json));
+        parser.deserialize_seq(Batch(each))?;
+        parser.end()
     }
 
     /// Formats the event as a CloudEvent in the JSON event format, on one line without a line
@@ -101,6 +98,11 @@ impl Event {
     }
 }
 
+/// Strips a byte order mark.
+fn without_mark(json: &[u8]) -> &[u8] {
+    json.strip_prefix("\u{feff}".as_bytes()).unwrap_or(json)
+}
+
 /// The value of an attribute; `None` for `null`, which means unset.
 fn attribute_value(name: &str, json: &RawValue) -> Result<Option<Value>, CloudEventError> {
     Ok(match serde_json::from_str(json.get()) {
@@ -117,6 +119,26 @@ fn attribute_value(name: &str, json: &RawValue) -> Result<Option<Value>, CloudEv
 /// The members of a JSON object, unparsed. A map would hide a name that appears twice.
 struct Members<'a>(Vec<(String, &'a RawValue)>);
 
+impl Members<'_> {
+    fn into_event(mut self) -> Result<Event, CloudEventError> {
+        self.0.sort_unstable_by(|one, other| one.0.cmp(&other.0));
+        if let Some(pair) = self.0.windows(2).find(|pair| pair[0].0 == pair[1].0) {
+            return Err(invalid(&pair[0].0, "appears twice"));
+        }
+        let (mut attributes, mut data, mut base64) = (Attributes::default(), None, None);
+        for (name, json) in self.0 {
+            match name.as_str() {
+                DATA => data = Some(json),
+                DATA_BASE64 => base64 = Some(json),
+                _ => attributes.0.extend(attribute_value(&name, json)?.map(|value| (name, value))),
+            }
+        }
+        let mut event = attributes.into_event()?;
+        data::read(&mut event, data, base64)?;
+        Ok(event)
+    }
+}
+
 impl<'de> Deserialize<'de> for Members<'de> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         deserializer.deserialize_map(Members(Vec::new()))
@@ -132,8 +154,31 @@ impl<'de> Visitor<'de> for Members<'de> {
 
     fn visit_map<A: MapAccess<'de>>(mut self, mut map: A) -> Result<Self, A::Error> {
         while let Some(member) = map.next_entry()? {
+            if self.0.len() == MEMBERS_MAX {
+                return Err(A::Error::custom(format_args!("more than {MEMBERS_MAX} members")));
+            }
             self.0.push(member);
         }
         Ok(self)
+    }
+}
+
+/// Passes on the events of a JSON array.
+struct Batch<'a>(&'a mut dyn FnMut(Result<Event, CloudEventError>) -> bool);
+
+impl<'de> Visitor<'de> for Batch<'_> {
+    type Value = ();
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("an array of CloudEvents")
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(self, mut list: A) -> Result<(), A::Error> {
+        while let Some(members) = list.next_element::<Members>()? {
+            if !(self.0)(members.into_event()) {
+                return Err(A::Error::custom("an event was refused"));
+            }
+        }
+        Ok(())
     }
 }

@@ -347,3 +347,15 @@ proptest! {
         prop_assert_eq!(back, event);
     }
 }
+
+#[test]
+fn an_id_that_equals_a_sequence_names_another_event() {
+    let identity = |event: &Event, seq| {
+        let members = event.to_cloud_event(CloudDefaults::in_channel(event, seq, "/channel"));
+        (members["source"].clone(), members["id"].clone())
+    };
+    let (without_id, mut with_id) = (Event::of_body("a"), Event::of_body("b"));
+    with_id.header.variable.push(("id".into(), crate::types::Value::Text("9".into())));
+    assert_eq!(identity(&without_id, 9), ("/channel".into(), "9".into()));
+    assert_eq!(identity(&with_id, 11), ("/channel/ids".into(), "9".into()));
+}

@@ -4,6 +4,9 @@ use std::fmt;
 
 use super::{ParseError, address};
 
+/// The port of an `rpc://` address that names none.
+const RPC_PORT: u16 = 7404;
+
 /// How a server is dialled.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
@@ -12,6 +15,19 @@ pub enum Scheme {
     Tcp,
     /// `tls://`: TLS over TCP.
     Tls,
+    /// `quic://`: QUIC over UDP, which is always encrypted.
+    Quic,
+    /// `rpc://`: tarpc calls over TCP; over TLS if the client was given a CA.
+    Rpc,
+    /// `rpc+tls://`: tarpc calls, always over TLS.
+    RpcTls,
+}
+
+impl Scheme {
+    /// The port of an address that names none. `usual` is the one for TCP, TLS and QUIC.
+    pub(crate) fn default_port(self, usual: u16) -> u16 {
+        if matches!(self, Scheme::Rpc | Scheme::RpcTls) { RPC_PORT } else { usual }
+    }
 }
 
 impl fmt::Display for Scheme {
@@ -19,6 +35,9 @@ impl fmt::Display for Scheme {
         f.write_str(match self {
             Scheme::Tcp => "tcp",
             Scheme::Tls => "tls",
+            Scheme::Quic => "quic",
+            Scheme::Rpc => "rpc",
+            Scheme::RpcTls => "rpc+tls",
         })
     }
 }
@@ -27,10 +46,14 @@ impl fmt::Display for Scheme {
 /// an address with a scheme is dropped.
 pub fn scheme(text: &str) -> Result<(Option<Scheme>, &str), ParseError> {
     let Some((name, rest)) = text.trim().split_once("://") else { return Ok((None, text.trim())) };
-    let mut known = [Scheme::Tcp, Scheme::Tls].into_iter();
+    let mut known =
+        [Scheme::Tcp, Scheme::Tls, Scheme::Quic, Scheme::Rpc, Scheme::RpcTls].into_iter();
     match known.find(|scheme| name.eq_ignore_ascii_case(&scheme.to_string())) {
         Some(scheme) => Ok((Some(scheme), rest.strip_suffix('/').unwrap_or(rest))),
-        None => Err(ParseError::new(text, "an address", "the schemes are tls:// and tcp://")),
+        None => {
+            let advice = "the schemes are quic://, rpc://, rpc+tls://, tls:// and tcp://";
+            Err(ParseError::new(text, "an address", advice))
+        }
     }
 }
 
@@ -38,6 +61,6 @@ pub fn scheme(text: &str) -> Result<(Option<Scheme>, &str), ParseError> {
 pub fn server(text: &str, default_port: u16) -> Result<String, ParseError> {
     let (Some(scheme), rest) = scheme(text)? else { return address(text, default_port) };
     let advice = "write SCHEME://HOST or SCHEME://HOST:PORT, as in tls://node1:7400";
-    let rest = address(rest, default_port);
+    let rest = address(rest, scheme.default_port(default_port));
     Ok(format!("{scheme}://{}", rest.map_err(|_| ParseError::new(text, "an address", advice))?))
 }

@@ -112,6 +112,9 @@ fn servers_may_have_a_scheme() {
         (" TLS://node1 ", "tls://node1:7400"),
         ("tls://node1:80/", "tls://node1:80"),
         ("Tcp://127.0.0.1:80", "tcp://127.0.0.1:80"),
+        ("QUIC://node1", "quic://node1:7400"),
+        ("rpc://node1", "rpc://node1:7404"),
+        ("rpc+TLS://node1:7404/", "rpc+tls://node1:7404"),
         ("tls://[::1]", "tls://[::1]:7400"),
         ("tls://::1", "tls://[::1]:7400"),
     ] {

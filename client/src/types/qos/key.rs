@@ -5,9 +5,9 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
-use super::property::ABOVE_EVENT;
+use super::property::{ABOVE_EVENT, CHANNEL, number};
 use super::{Domain, Level, Property, Qos, SettingError};
-use crate::types::parse;
+use crate::types::{limits, parse};
 
 /// Any QoS property: a [`Property`], which converts with `into()`, or one of the constants here.
 ///
@@ -67,6 +67,8 @@ macro_rules! added {
 added! {
     ON_FILTER_ERROR = 37, since 13, "on_filter_error" "OnFilterError", Domain::Word(&["skip", "deliver", "dead_letter"]), default 0, ABOVE_EVENT,
         "what becomes of an event that a filter fails to evaluate; skip: it is settled as filtered";
+    DEDUP_IDS = 38, since 13, "dedup_ids" "DedupIds", number(1, limits::DEDUP_KEYS_CEILING as i64, "ids"), default limits::DEDUP_KEYS_MAX as i64, CHANNEL,
+        "most ids remembered for dedup_window; beyond it the oldest are forgotten early";
 }
 
 impl QosKey {

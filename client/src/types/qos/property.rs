@@ -129,7 +129,7 @@ const BYTES_MAX: i64 = 1 << 50;
 /// Ten years in milliseconds.
 const AGE_MS: i64 = 315_360_000_000;
 
-const CHANNEL: &[Level] = &[Level::Channel];
+pub(super) const CHANNEL: &[Level] = &[Level::Channel];
 const EVENT: &[Level] = &[Level::Event];
 const CONSUMERS: &[Level] = &[Level::Admin, Level::Proxy];
 const SERVED: &[Level] = &[Level::Admin, Level::Proxy, Level::SupplierAdmin, Level::Lane];
@@ -138,7 +138,7 @@ const SUPPLIERS: &[Level] = &[Level::Channel, Level::SupplierAdmin, Level::Lane]
 const SUPPLIED: &[Level] = &[Level::Channel, Level::SupplierAdmin, Level::Lane, Level::Event];
 pub(super) const ABOVE_EVENT: &[Level] = &[Level::Channel, Level::Admin, Level::Proxy];
 
-const fn number(min: i64, max: i64, unit: &'static str) -> Domain {
+pub(super) const fn number(min: i64, max: i64, unit: &'static str) -> Domain {
     Domain::Number { min, max, unit }
 }
 
@@ -228,7 +228,7 @@ table! {
     SupplierSchedulingAging "supplier_scheduling_aging" "SupplierSchedulingAging", number(0, 3_600_000, "ms"), default 1000, CHANNEL,
         "under priority: a lane rises by 1 for each such span that it waits; 0: never";
     DedupWindow "dedup_window" "DedupWindow", number(0, 3_600_000, "ms"), default 120_000, CHANNEL,
-        "a repeat of an event with the same id is no new event for so long after it, among the latest 10,000; 0: it is";
+        "a repeat of an event with the same id is no new event for so long after it, among the latest dedup_ids; 0: it is";
     InactivityExpiry "inactivity_expiry" "InactivityExpiry", number(0, AGE_MS, "ms"), default 0, ABOVE_EVENT,
         "a proxy without a client for so long is deleted; 0: never";
 }

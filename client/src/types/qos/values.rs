@@ -9,6 +9,7 @@ use crate::types::Name;
 
 /// A property's value in JSON: a flag, a number or a word.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(untagged)]
 pub enum PropertyValue {
     Flag(bool),
@@ -44,6 +45,7 @@ impl fmt::Display for PropertyValue {
 
 /// The level that a property's value comes from.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum QosSource {
     /// The property is not set at any level.
@@ -84,6 +86,7 @@ impl QosSource {
 
 /// One property of a channel, an admin, a proxy or a lane: its own, inherited and effective value.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub struct PropertyValues {
     pub property: QosKey,
@@ -134,6 +137,7 @@ impl PropertyValues {
 
 /// All QoS properties of a channel, an admin, a proxy or a lane.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub struct QosValues {
     pub channel: Name,

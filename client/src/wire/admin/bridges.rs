@@ -10,6 +10,7 @@ use crate::types::{ClusterId, Direction, Name, NodeId, Qos, Subscription};
 ///
 /// The counters from `sent` to `dead_lettered` start at zero with each leader.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct BridgeReport {
     pub name: Name,
     /// The cluster at the other end, or `None` before the first contact.
@@ -61,6 +62,7 @@ pub struct BridgeReport {
 
 /// One leg of a bridge: the flow between one pair of channels in one direction.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct LegReport {
     /// Whether the leg exports or imports.
     pub way: Direction,
@@ -85,6 +87,7 @@ pub struct LegReport {
 
 /// All bridges, sorted by name.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct BridgeList {
     pub bridges: Vec<BridgeReport>,
 }
@@ -103,6 +106,7 @@ pub enum BridgeChange {
 
 /// The result of removing a bridge.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct BridgeRemoved {
     pub name: Name,
     /// Proxies at the peer whose removal was not confirmed, as `CHANNEL/PROXY`. They keep

@@ -6,6 +6,7 @@ use crate::types::{ChannelSet, ClusterId, MemberCluster, Name, NodeId};
 
 /// The status that a cluster reports to the peers of its bridges.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct ClusterReport {
     pub cluster: ClusterId,
     /// The cluster's own name. A member cluster is listed under the name that its token was added
@@ -20,6 +21,7 @@ pub struct ClusterReport {
 
 /// A node in a [`ClusterReport`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct ClusterNode {
     pub id: NodeId,
     /// `healthy`, or a description of the problem.
@@ -31,6 +33,7 @@ pub struct ClusterNode {
 
 /// The state and lag of a bridge in a [`ClusterReport`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct BridgeLag {
     pub name: Name,
     /// As in [`super::BridgeReport`], or empty if not reported.
@@ -58,12 +61,14 @@ pub enum ClusterChange {
 
 /// The member clusters, followed by other clusters that have sent a report.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct ClusterList {
     pub clusters: Vec<ClusterEntry>,
 }
 
 /// One cluster in a [`ClusterList`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct ClusterEntry {
     pub name: Name,
     /// The cluster's id, or `None` for a member that is not bound to one yet.

@@ -6,6 +6,7 @@ use crate::types::{Name, NodeId};
 
 /// The result of `connections`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub struct ConnectionList {
     /// The connections by node, the oldest first.
@@ -16,6 +17,7 @@ pub struct ConnectionList {
 
 /// A node that did not list its connections.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub struct UnansweredNode {
     pub node: NodeId,
@@ -32,6 +34,7 @@ impl UnansweredNode {
 
 /// One connection of a client.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub struct ConnectionReport {
     /// The id that `close_connection` takes. No other connection of the cluster ever has it.
@@ -73,6 +76,7 @@ impl ConnectionReport {
 
 /// A lane that a connection has open.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub struct ConnectionLane {
     pub channel: Name,
@@ -91,6 +95,7 @@ impl ConnectionLane {
 
 /// A consumer of a connection.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub struct ConnectionConsumer {
     pub channel: Name,

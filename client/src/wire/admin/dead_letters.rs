@@ -6,6 +6,7 @@ use crate::types::{Name, Rejection, Seq, SeqRange};
 
 /// Counts of a channel's dead letters, by what became of them.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct DeadLetterLedger {
     /// The dead-letter channel that holds them.
     pub dead_channel: Name,
@@ -23,6 +24,7 @@ pub struct DeadLetterLedger {
 
 /// The result of `dead ls`: dead letters of a channel, oldest first.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct DeadLetterList {
     #[serde(flatten)]
     pub ledger: DeadLetterLedger,
@@ -31,6 +33,7 @@ pub struct DeadLetterList {
 
 /// The metadata of a dead letter, without its event.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct DeadLetterReport {
     /// The sequence in the dead-letter channel. Replay and drop identify a dead letter by it.
     pub seq: Seq,
@@ -69,6 +72,7 @@ pub struct DeadLetterDetail {
 
 /// What a replay or drop did with a range of dead letters.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum DeadLetterResult {
     Replayed,
@@ -81,6 +85,7 @@ pub enum DeadLetterResult {
 
 /// The outcome of a replay or drop for one range of dead letters.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct DeadLetterOutcome {
     pub result: DeadLetterResult,
     /// Their sequences in the dead-letter channel.
@@ -95,6 +100,7 @@ pub struct DeadLetterOutcome {
 
 /// The result of `dead replay` and `dead drop`: totals, and the outcome of each range.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct DeadLettersDone {
     pub dead_channel: Name,
     pub replayed: u64,

@@ -148,6 +148,7 @@ fn decode<'de, D: Deserializer<'de>>(deserializer: D) -> Result<EventBytes, D::E
 
 /// A retained event whose payload cannot be read.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub struct UnreadableEvent {
     pub seq: Seq,

@@ -5,12 +5,14 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use super::WebhookReport;
 use crate::types::{Name, Outcome, Seq};
 
 /// The result of `explain`.
 ///
 /// Sentences quote filters, values and reasons as users gave them. Escape them for a terminal.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub struct ExplainReport {
     pub channel: Name,
@@ -36,6 +38,7 @@ impl ExplainReport {
 
 /// The state of an event for one proxy, or of the proxy itself, and the reason for it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub struct ProxyExplanation {
     /// The proxy's name.
@@ -61,6 +64,7 @@ impl ProxyExplanation {
 
 /// An event's outcome for a proxy, or its state until it has one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum EventState {
@@ -117,6 +121,7 @@ impl fmt::Display for EventState {
 
 /// The facts behind a [`ProxyExplanation`]. Each is present only where it applies.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(default)]
 #[non_exhaustive]
 pub struct ExplainDetails {
@@ -151,10 +156,14 @@ pub struct ExplainDetails {
     /// The oldest of them.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub oldest_pending: Option<Seq>,
+    /// The webhook of the proxy.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub webhook: Option<Box<WebhookReport>>,
 }
 
 /// The type patterns or the part of a filter that an event does not match.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(default)]
 #[non_exhaustive]
 pub struct MismatchReport {
@@ -172,6 +181,7 @@ pub struct MismatchReport {
 
 /// A dead letter in its dead-letter channel.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub struct DeadLetterPlace {
     /// The dead-letter channel.

@@ -8,6 +8,7 @@ use crate::types::{Direction, FilterErrors, Leg, Level, Name, OnFilterError, Seq
 
 /// The result of `set_filter`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub struct FilterChanged {
     pub channel: Name,
@@ -37,6 +38,7 @@ impl FilterChanged {
 
 /// The result of `filters`: the filters in one channel, and their errors.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub struct ChannelFilters {
     pub channel: Name,
@@ -68,6 +70,7 @@ impl ChannelFilters {
 
 /// The filter of a consumer or supplier admin.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub struct AdminFilter {
     pub name: Name,
@@ -84,6 +87,7 @@ impl AdminFilter {
 
 /// The filters that apply to a durable proxy, and how far they have been evaluated.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub struct ProxyFilter {
     pub name: Name,
@@ -121,6 +125,7 @@ impl ProxyFilter {
 
 /// The result of `bridge_filters`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub struct BridgeFilters {
     /// All legs, sorted by bridge.
@@ -137,6 +142,7 @@ impl BridgeFilters {
 
 /// The filter of one leg of a bridge.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub struct LegFilter {
     pub bridge: Name,

@@ -14,6 +14,7 @@ mod bridges;
 mod clusters;
 mod connections;
 mod dead_letters;
+mod dedup;
 mod events;
 mod explain;
 mod filters;
@@ -27,6 +28,7 @@ mod transport;
 mod users;
 mod values;
 mod version;
+mod webhooks;
 
 pub use bridges::{BridgeChange, BridgeList, BridgeRemoved, BridgeReport, LegReport};
 pub use clusters::{
@@ -37,6 +39,7 @@ pub use dead_letters::{
     DeadLetterDetail, DeadLetterLedger, DeadLetterList, DeadLetterOutcome, DeadLetterReport,
     DeadLetterResult, DeadLettersDone,
 };
+pub use dedup::DedupReport;
 pub use events::{EventPage, EventQuery, RetainedEvent, UnreadableEvent};
 pub use explain::{
     DeadLetterPlace, EventState, ExplainDetails, ExplainReport, MismatchReport, ProxyExplanation,
@@ -60,6 +63,9 @@ pub use values::{
     Answer, Audit, BackupBegun, BackupFile, BackupPiece, BackupPlan, ChannelEntry, ChannelList,
     ChannelReport, ClusterInfo, ClusterStatus, Joined, LaneReport, Member, MemberEntry, Members,
     NodeAudit, NodeReport, ProxyReport, Role, SnapshotReport, Suppliers, Transferred, Turns,
+};
+pub use webhooks::{
+    WebhookAnswer, WebhookChange, WebhookCreated, WebhookList, WebhookReport, WebhookSpec,
 };
 
 // Former names, for programs that use them.

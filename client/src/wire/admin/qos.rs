@@ -125,6 +125,7 @@ fn parse_value(key: QosKey, level: Level, value: &str) -> Result<Option<i64>, Se
 
 /// Why a property cannot be set to the requested value.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct QosFault {
     /// OMG's `QoSError_code`: `bad_property`, `bad_value`, `unavailable_property`, `unavailable_value`.
     pub code: String,
@@ -269,6 +270,7 @@ impl QosReport {
 /// The point at which a change took effect. Every decision made after the log entry at `index`
 /// follows the change, for old and new events alike.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Cut {
     /// The log index of the change.
     pub index: u64,
@@ -338,6 +340,7 @@ pub fn unit(property: Property) -> &'static str {
 
 /// An admin: a group of proxies or lanes that inherit its QoS properties.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct AdminReport {
     pub name: Name,
     #[serde(default)]
@@ -364,6 +367,7 @@ pub struct AdminList {
 
 /// The result of creating or removing an admin, with its new or last report.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct AdminChanged {
     pub channel: Name,
     #[serde(flatten)]
@@ -392,6 +396,7 @@ pub struct ProxySpec {
 
 /// The result of `create_proxy`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct ProxyCreated {
     pub channel: Name,
     /// False if a matching proxy already existed.
@@ -404,6 +409,7 @@ pub struct ProxyCreated {
 
 /// The result of suspending or resuming.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Suspension {
     pub channel: Name,
     pub level: Level,
@@ -415,6 +421,7 @@ pub struct Suspension {
 
 /// The result of `subscribe`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Subscribed {
     pub channel: Name,
     pub level: Level,
@@ -427,6 +434,7 @@ pub struct Subscribed {
 
 /// An event type that occurs in a channel.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct OfferedType {
     #[serde(flatten)]
     pub event_type: EventType,
@@ -437,6 +445,7 @@ pub struct OfferedType {
 /// The types of a channel's retained events (OMG `obtain_offered_types`), sorted. Events without a
 /// type are not counted.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct OfferedTypes {
     pub channel: Name,
     pub types: Vec<OfferedType>,

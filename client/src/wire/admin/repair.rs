@@ -7,6 +7,7 @@ use crate::types::{FilterErrors, Name, ProxyId, Seq};
 
 /// The result of `purge`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub struct Purged {
     pub channel: Name,
@@ -33,6 +34,7 @@ impl Purged {
 
 /// The rest of a purge that takes several requests.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub struct PurgeCursor {
     /// The proxy. The purge does not continue on another one of the same name.
@@ -52,6 +54,7 @@ impl PurgeCursor {
 
 /// The result of `seek`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub struct ProxyMoved {
     pub channel: Name,

@@ -12,6 +12,7 @@ use super::bridges::{BridgeChange, BridgeList, BridgeRemoved, BridgeReport};
 use super::clusters::{ClusterChange, ClusterList, ClusterReport};
 use super::connections::{ConnectionList, ConnectionReport};
 use super::dead_letters::{DeadLetterDetail, DeadLetterList, DeadLettersDone};
+use super::dedup::DedupReport;
 use super::events::{EventPage, EventQuery, RetainedEvent};
 use super::explain::ExplainReport;
 use super::filters::{BridgeFilters, ChannelFilters, FilterChanged};
@@ -28,6 +29,7 @@ use super::values::{
     Answer, Audit, BackupBegun, BackupPiece, BackupPlan, ChannelList, ChannelReport, ClusterInfo,
     ClusterStatus, Joined, Member, Members, NodeAudit, NodeReport, Transferred,
 };
+use super::webhooks::{WebhookChange, WebhookCreated, WebhookList, WebhookReport, WebhookSpec};
 use crate::types::{
     BridgeSpec, Name, NodeId, Rejection, Rights, Seq, SeqRanges, Side, Start, Subscription,
     TokenDigest, TypePattern,
@@ -250,6 +252,24 @@ operations! {
     /// Closes a connection of the receiving node. Never forwarded.
     fn close_node_connection(id: String) -> ConnectionReport
         = CloseNodeConnection(Change, Receiver);
+
+    /// Creates a durable proxy with a webhook, or returns the existing one if it matches the request.
+    fn create_webhook(channel: Name, wish: ProxySpec, webhook: WebhookSpec)
+        -> Answer<WebhookCreated> = CreateWebhook(Idempotent, Leader);
+
+    /// Changes the webhook of a proxy, or gives it one. The caller becomes its owner.
+    fn set_webhook(channel: Name, proxy: Name, webhook: WebhookChange) -> Answer<WebhookReport>
+        = SetWebhook(Idempotent, Leader);
+
+    /// Removes the webhook of a proxy, and returns its last report. The proxy stays.
+    fn remove_webhook(channel: Name, proxy: Name) -> Answer<WebhookReport>
+        = RemoveWebhook(Change, Leader);
+
+    /// Reports the webhooks of a channel, with their last answers.
+    fn webhooks(channel: Name) -> Answer<WebhookList> = Webhooks(Read, Leader);
+
+    /// Reports the event ids that a channel remembers.
+    fn dedup(channel: Name) -> Answer<DedupReport> = Dedup(Read, Leader);
 }
 
 impl AdminServiceRequest {

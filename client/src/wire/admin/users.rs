@@ -6,6 +6,7 @@ use crate::types::{ChannelSet, Name, Rights, Timestamp, User, UserRole};
 
 /// A user and its rights.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub struct UserReport {
     /// The user's name.
@@ -31,6 +32,7 @@ impl UserReport {
 
 /// All users, sorted by name. The built-in user `root` is not among them.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub struct UserList {
     /// The users.
@@ -78,6 +80,7 @@ where
 
 /// Who a caller is and what it may do.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub struct CallerReport {
     /// The name under which the caller appears in listings and logs.

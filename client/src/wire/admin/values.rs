@@ -9,6 +9,7 @@ use crate::types::{
 
 /// The result of an admin request, with the node that produced it and how fresh it is.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Answer<T> {
     /// The node that produced the answer: the leader, if the request was forwarded.
     pub answered_by: NodeId,
@@ -71,6 +72,7 @@ pub struct BackupPiece {
 
 /// A node's role in Raft.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum Role {
     Leader,
@@ -103,6 +105,7 @@ impl std::fmt::Display for Role {
 
 /// The result of `status`: all nodes, channels and bridges.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct ClusterStatus {
     pub cluster_id: ClusterId,
     /// The leader, if the answering node knows of one.
@@ -118,6 +121,7 @@ pub struct ClusterStatus {
 /// A node's status, reported by the node itself. For a node that does not answer, the asking node
 /// fills in what it knows.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct NodeReport {
     pub id: NodeId,
     /// The node's client address.
@@ -165,6 +169,7 @@ pub struct NodeReport {
 
 /// Counts of the snapshots that a node has sent and received since its process started.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(default)]
 pub struct SnapshotReport {
     pub sent: u64,
@@ -180,6 +185,7 @@ pub struct SnapshotReport {
 ///
 /// Fields marked "leader only" are not replicated, and are zero or empty in answers of other nodes.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct ChannelReport {
     pub id: ChannelId,
     pub name: Name,
@@ -244,6 +250,7 @@ impl ChannelReport {
 
 /// Scheduler statistics of a group of consumers in the current tenure.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Turns {
     /// The total number of turns that the group was given.
     pub turns: u64,
@@ -255,6 +262,7 @@ pub struct Turns {
 
 /// The lanes of a channel. Connections and scheduler statistics are known to the leader only.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(default)]
 pub struct Suppliers {
     /// The number of lanes without a name, a setting or an admin of their own. Together they form
@@ -275,6 +283,7 @@ pub struct Suppliers {
 /// A lane: the state that a channel keeps for one supplier. The connection, polls and scheduler
 /// statistics are known to the leader only.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct LaneReport {
     /// The lane's id, such as `5.0`.
     pub lane: String,
@@ -317,6 +326,7 @@ pub struct LaneReport {
 ///
 /// Fields marked "leader only" are not replicated, and are zero or empty in answers of other nodes.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct ProxyReport {
     pub id: ProxyId,
     pub name: Name,
@@ -387,6 +397,7 @@ pub struct ProxyReport {
 
 /// A summary of one channel: a line of `channel ls`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct ChannelEntry {
     pub id: ChannelId,
     pub name: Name,
@@ -403,12 +414,14 @@ pub struct ChannelEntry {
 
 /// All channels, sorted by name.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct ChannelList {
     pub channels: Vec<ChannelEntry>,
 }
 
 /// The result of `audit`: whether all nodes have the same state at one log index.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Audit {
     /// The log index of the checkpoint.
     pub index: u64,
@@ -419,6 +432,7 @@ pub struct Audit {
 
 /// One node's audit result.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct NodeAudit {
     pub id: NodeId,
     /// The state hash as 16 hex digits, or `None` if the node did not answer or has not applied the
@@ -430,6 +444,7 @@ pub struct NodeAudit {
 
 /// A member node and its addresses.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Member {
     pub id: NodeId,
     pub peer_addr: String,
@@ -439,6 +454,7 @@ pub struct Member {
 
 /// A member with its role: a line of `cluster`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct MemberEntry {
     pub id: NodeId,
     /// The member's client address.
@@ -452,12 +468,14 @@ pub struct MemberEntry {
 
 /// The members of the cluster.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Members {
     pub members: Vec<MemberEntry>,
 }
 
 /// A cluster's id, leader and members, as a client or a joining node needs them.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct ClusterInfo {
     pub cluster_id: ClusterId,
     pub leader: Option<Member>,
@@ -475,6 +493,7 @@ pub struct Joined {
 
 /// The result of a leadership transfer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Transferred {
     /// The new leader. If an election intervened, it may differ from the requested node.
     pub leader: NodeId,

@@ -3,7 +3,7 @@
 
 use super::{AdminServiceRequest as Request, QosSpec};
 use crate::types::{Code, QosKey, Rejection, Subscription};
-use crate::wire::{FILTERS_SINCE, USERS_SINCE};
+use crate::wire::{FILTERS_SINCE, USERS_SINCE, WEBHOOKS_SINCE};
 
 impl Request {
     /// Refuses this request if `node`, which speaks protocol `version`, cannot understand it.
@@ -30,6 +30,7 @@ impl Request {
             }
             Request::Explain { .. } => Some((FILTERS_SINCE, "`explain`")),
             Request::Events { .. } | Request::Event { .. } => Some((FILTERS_SINCE, "`events`")),
+            Request::Dedup { .. } => Some((FILTERS_SINCE, "the report of remembered ids")),
             Request::Purge { .. } => Some((FILTERS_SINCE, "`purge`")),
             Request::Seek { .. } => Some((FILTERS_SINCE, "`seek`")),
             Request::AddUser { .. }
@@ -42,6 +43,10 @@ impl Request {
             | Request::NodeConnections {}
             | Request::CloseConnection { .. }
             | Request::CloseNodeConnection { .. } => Some((USERS_SINCE, "`connections`")),
+            Request::CreateWebhook { .. }
+            | Request::SetWebhook { .. }
+            | Request::RemoveWebhook { .. }
+            | Request::Webhooks { .. } => Some((WEBHOOKS_SINCE, "a webhook")),
             Request::CreateChannel { qos, .. }
             | Request::SetQos { wish: qos, .. }
             | Request::ValidateQos { wish: qos, .. } => spec(qos),
@@ -96,6 +101,8 @@ mod tests {
             (Request::SetFilter { target, filter: None }, true),
             (Request::Explain { channel: name(), seq: None, proxy: None }, true),
             (Request::Seek { channel: name(), proxy: name(), start: Start::All }, true),
+            (Request::Webhooks { channel: name() }, true),
+            (Request::RemoveWebhook { channel: name(), proxy: name() }, true),
         ] {
             let refused = request.check_version("node 1", FILTERS_SINCE - 1).err().map(|r| r.code);
             assert_eq!(refused, is_new.then_some(Code::VersionMismatch), "{request:?}");

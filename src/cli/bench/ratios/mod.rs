@@ -30,7 +30,7 @@ pub struct Plan<'a> {
     kind: &'static str,
     pub common: &'a Common,
     pub nodes: u64,
-    rounds: u32,
+    pub rounds: u32,
     scale: f64,
 }
 
@@ -55,11 +55,11 @@ impl Plan<'_> {
     pub async fn run<Row: ValueEnum + Copy + PartialEq>(
         &self,
         chosen: &[Row],
-        failover: Row,
+        failover: Option<Row>,
         measure: impl AsyncFn(Row) -> Result<Vec<Comparison>, Failure>,
     ) -> Result<Exit, Failure> {
         let chosen = if chosen.is_empty() { Row::value_variants() } else { chosen };
-        if self.nodes < 3 && chosen.contains(&failover) {
+        if let Some(failover) = failover.filter(|row| self.nodes < 3 && chosen.contains(row)) {
             let row = name(&failover);
             let message = format!("the row {row} needs --spawn 3 or more, to lose one node");
             return Err(

@@ -20,8 +20,8 @@ pub async fn lookup_bridges(admin: &Admin) -> Result<BridgeFilters, Failure> {
     Ok(if_supported(admin.bridge_filters().await)?.unwrap_or_default())
 }
 
-/// `None` if the cluster's protocol version has no filters.
-fn if_supported<T>(answer: Result<Answer<T>, AdminError>) -> Result<Option<T>, AdminError> {
+/// `None` if the cluster's protocol version does not have the request.
+pub fn if_supported<T>(answer: Result<Answer<T>, AdminError>) -> Result<Option<T>, AdminError> {
     match answer {
         Err(AdminError::Refused(rejection)) if rejection.code == Code::VersionMismatch => Ok(None),
         answer => Ok(Some(answer?.value)),

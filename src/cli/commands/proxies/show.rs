@@ -1,4 +1,4 @@
-//! `proxy show`: a proxy's settings, filters and ledger.
+//! `proxy show`: a proxy's settings, filters, webhook and ledger.
 
 use serde::Serialize;
 
@@ -6,10 +6,11 @@ use super::{duration_text, state, target};
 use crate::cli::args::{Common, ProxyName};
 use crate::cli::commands::filter::report::{FilterFields, lookup};
 use crate::cli::commands::qos::values;
+use crate::cli::commands::webhook::report as webhooks;
 use crate::cli::support::exit::Failure;
 use crate::cli::support::{connect, output};
 use crate::types::{Code, Name, PropertyValues, Rejection, Subscription};
-use crate::wire::admin::ProxyReport;
+use crate::wire::admin::{ProxyReport, WebhookReport};
 
 /// The output of `proxy show`: the proxy and its effective QoS.
 #[derive(Serialize)]
@@ -25,6 +26,8 @@ struct ProxyDetail {
     admin_types: Subscription,
     #[serde(flatten)]
     filters: FilterFields,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    webhook: Option<WebhookReport>,
     properties: Vec<PropertyValues>,
 }
 
@@ -42,8 +45,18 @@ pub async fn show(common: &Common, of: &ProxyName) -> Result<(), Failure> {
     let admin_types = admin.map(|admin| admin.types.clone()).unwrap_or_default();
     let (name, best_effort) = (of.channel.clone(), channel.best_effort);
     let filters = FilterFields::of(&lookup(&admin_client, &of.channel).await?, &of.name);
-    let shown =
-        ProxyDetail { channel: name, best_effort, proxy, state, admin_types, filters, properties };
+    let of_channel = webhooks::lookup(&admin_client, &of.channel).await?;
+    let webhook = webhooks::find(&of_channel, &of.name).cloned();
+    let shown = ProxyDetail {
+        channel: name,
+        best_effort,
+        proxy,
+        state,
+        admin_types,
+        filters,
+        webhook,
+        properties,
+    };
     output::result(common.output, &shown, detail_text);
     Ok(())
 }
@@ -81,7 +94,7 @@ fn detail_text(shown: &ProxyDetail) -> String {
     let proxy = &shown.proxy;
     let count = output::count;
     format!(
-        "proxy      {} of channel {}{}, admin {}, {}\ndelivery   {}\ntypes      {}{}\n{}{}\
+        "proxy      {} of channel {}{}, admin {}, {}\ndelivery   {}\ntypes      {}{}\n{}{}{}\
          events     {} offered, {} acked, {} pending, {} in flight\n\
          otherwise  {} filtered, {} expired, {} discarded, {} dead-lettered, {} skipped\n\
          clients    {}\n{}\n{}",
@@ -101,6 +114,7 @@ fn detail_text(shown: &ProxyDetail) -> String {
         },
         shown.filters.filter_lines(),
         shown.filters.error_line(),
+        shown.webhook.as_ref().map(webhooks::lines).unwrap_or_default(),
         count(proxy.offered),
         count(proxy.acked),
         count(proxy.pending),

@@ -38,8 +38,9 @@ impl OutputFormat {
             OutputFormat::Json => to_json(channel, delivery, token).to_string().into(),
             OutputFormat::CloudEvents { source } => {
                 let event = delivery.event.decode().map_err(anyhow::Error::from)?;
-                let (id, source) = (delivery.seq.to_string(), source.clone());
-                event.to_cloud_event_json(CloudDefaults { id, source, kind: "event".into() }).into()
+                event
+                    .to_cloud_event_json(CloudDefaults::in_channel(&event, delivery.seq, source))
+                    .into()
             }
             OutputFormat::Raw { .. } => delivery.event.body().to_vec(),
         };

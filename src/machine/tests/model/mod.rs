@@ -2,6 +2,7 @@
 
 mod filters;
 mod users;
+mod webhooks;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,7 +16,7 @@ use crate::types::{
     ChannelId, ClusterId, Code, ConsumerIdentity, DedupKey, Delay, EventType, LaneId, Level,
     MemberCluster, Name, Opener, Outcome, PayloadKey, Property, ProxyId, Qos, QosKey, QosSetting,
     Rejection, Route, Seq, SeqRange, SeqRanges, Side, Start, Subscription, Tenure, Timestamp,
-    TokenDigest, TypePattern, TypeRef, User, limits,
+    TokenDigest, TypePattern, TypeRef, User, Webhook, limits,
 };
 
 #[derive(Debug, Default)]
@@ -144,6 +145,7 @@ pub struct ProxyModel {
     pub delays: BTreeMap<Seq, Delay>,
     pub first_id: Option<ProxyId>,
     pub filter: FilterModel,
+    pub webhook: Option<Webhook>,
 }
 
 #[derive(Debug)]
@@ -459,6 +461,9 @@ impl Model {
                 self.rotate_user(name, *token, *overlap_ms)
             }
             Command::RemoveUser { name } => self.remove_user(name),
+            Command::CreateWebhookProxy { .. } => self.create_webhook_proxy(command),
+            Command::SetWebhook { proxy, update } => self.set_webhook(*proxy, update),
+            Command::RemoveWebhook { proxy } => self.remove_webhook(*proxy),
             Command::ExpireLanes { lanes } => {
                 let idle = limits::LANE_IDLE_MS * 1000;
                 let now = self.stamp.0;
@@ -625,6 +630,7 @@ impl Model {
             delays: BTreeMap::new(),
             first_id: None,
             filter: FilterModel::default(),
+            webhook: None,
         };
         let id = ProxyId(self.next_id());
         self.proxies.insert(id, proxy);

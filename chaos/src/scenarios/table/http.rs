@@ -1,0 +1,44 @@
+//! Scenarios with clients that use HTTP.
+
+use super::crashes::kill;
+use super::{DEFAULT, PLAIN};
+use crate::faults::target::Target;
+use crate::scenarios::{Plan, Scenario, TestbedNeeds};
+use crate::workloads::{ConsumerSpec, LaneKind, Load, Mode, Span, SupplierSpec};
+
+pub const ALL: &[Scenario] = &[Scenario {
+    name: "http-leader-kills",
+    guards: "every failover, over HTTP and through a webhook: what got 200 is kept, a repeat under \
+             its id is taken once, and a token settles its event at any node",
+    smoke: true,
+    testbed: TestbedNeeds { config: "webhook_allow = [\"127.0.0.1\"]\n", ..PLAIN },
+    load: over_http,
+    plan: |_| Plan::of(Span::ms(600, 1_800), [(kill(Target::Leader), Span::ms(0, 1_200))]),
+    required: &[
+        ("fault:kill(leader)", 2),
+        ("http_publishes", 20),
+        ("http_repeats", 1),
+        ("duplicate_answers", 1),
+        ("http_settlements", 10),
+        ("webhook_calls", 100),
+    ],
+    ..DEFAULT
+}];
+
+/// Native clients take part, so that events pass from each way in to each way out.
+fn over_http(_: &mut fastrand::Rng) -> Load {
+    let native = SupplierSpec { rate: 50, ..SupplierSpec::default() };
+    let single = SupplierSpec { lane: LaneKind::Http, in_flight: 1, ..native.clone() };
+    let batches = SupplierSpec { rate: 100, in_flight: 20, ..single.clone() };
+    let pulling =
+        ConsumerSpec { mode: Mode::HttpPull, credit: 100, ..ConsumerSpec::new("pulling") };
+    // The default pauses of a webhook are longer than `not-stuck` waits.
+    let qos = [("redelivery_delay".into(), "100".into())].into();
+    let hook = ConsumerSpec { mode: Mode::Webhook, qos, ..ConsumerSpec::new("hook") };
+    Load {
+        suppliers: vec![single.clone(), single, batches, native],
+        consumers: vec![pulling, hook, ConsumerSpec::new("worker")],
+        listeners: Vec::new(),
+        ..Load::default()
+    }
+}

@@ -1,0 +1,145 @@
+//! Settling many deliveries by their tokens, with a result for each.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use tokio::sync::Notify;
+
+use super::conversation::{Conversation, Key, Settlements, Verdict};
+use super::shared::Shared;
+use super::{Client, DeliveryToken};
+use crate::types::{Code, Lease, ProxyId, Rejection, Seq, SeqRanges, Tenure, limits};
+
+/// Verdicts with a message of their own that wait at a time. The client's work per message grows with
+/// their number.
+const SINGLES_MAX: usize = 256;
+
+impl Client {
+    /// Gives one verdict on many deliveries, waits for the commit, and returns a result for each token,
+    /// in order. The rules are those of [`Client::settle_token`], but the verdicts share commits.
+    ///
+    /// A result is `Ok` only if the verdict took effect. An ack or termination of a settled event is
+    /// `already_settled`, which may also happen when a failover makes the client send it again.
+    pub async fn settle_tokens(
+        &self,
+        tokens: &[DeliveryToken],
+        verdict: Verdict,
+    ) -> Vec<Result<(), Rejection>> {
+        if verdict != Verdict::Ack {
+            return self.settle_singly(tokens, &verdict).await;
+        }
+        let mut groups = BTreeMap::<(ProxyId, u64), Vec<Seq>>::new();
+        for token in tokens {
+            groups.entry((token.proxy, token.fencing)).or_default().push(token.seq);
+        }
+        let mut refused = BTreeMap::new();
+        for (group, mut seqs) in groups {
+            seqs.sort_unstable();
+            seqs.dedup();
+            for seqs in seqs.chunks(limits::FRAME_EVENTS_MAX) {
+                let refusals = self.ack_together(group, seqs).await;
+                refused.extend(refusals.into_iter().map(|(seq, why)| ((group, seq), why)));
+            }
+        }
+        let refusal = |t: &DeliveryToken| refused.get(&((t.proxy, t.fencing), t.seq)).cloned();
+        tokens.iter().map(|token| refusal(token).map_or(Ok(()), Err)).collect()
+    }
+
+    /// Acknowledges distinct events in one message. Returns those for which that had no effect.
+    async fn ack_together(&self, group: (ProxyId, u64), seqs: &[Seq]) -> Vec<(Seq, Rejection)> {
+        let queued = Queued::new(&self.client_guard.shared, |c| c.ack_elsewhere(group, seqs));
+        let (totals, late) = match queued.confirmed().await {
+            Ok((totals, _)) if totals.settled == seqs.len() as u64 => return Vec::new(),
+            Ok(confirmed) => confirmed,
+            Err(why) => return seqs.iter().map(|seq| (*seq, why.clone())).collect(),
+        };
+        // The answer does not tell another user's events from settled ones, and only counts the events
+        // that the proxy was never offered. A second ack of each doubtful event finds the reason.
+        let is_complete = totals.settled + totals.already == seqs.len() as u64;
+        let (proxy, fencing) = group;
+        // Any lease will do for an ack. With one, the leader refuses another user's event.
+        let lease = Some(Lease { tenure: Tenure(0), delivery: 0 });
+        let doubtful = seqs.iter().filter(|seq| !is_complete || late.contains(**seq));
+        let doubtful: Vec<_> =
+            doubtful.map(|&seq| DeliveryToken { proxy, seq, lease, fencing }).collect();
+        let results = self.settle_singly(&doubtful, &Verdict::Ack).await;
+        let refusals = doubtful.iter().zip(results).filter_map(|(t, r)| Some((t.seq, r.err()?)));
+        refusals
+            .filter(|(seq, why)| why.code != Code::AlreadySettled || late.contains(*seq))
+            .collect()
+    }
+
+    /// Sends a message for each token without waiting for the one before, so that the leader checks
+    /// each lease.
+    async fn settle_singly(
+        &self,
+        tokens: &[DeliveryToken],
+        verdict: &Verdict,
+    ) -> Vec<Result<(), Rejection>> {
+        let shared = &self.client_guard.shared;
+        let queue = |token: &DeliveryToken| {
+            Queued::new(shared, |c| c.settle_elsewhere(*token, verdict.clone()))
+        };
+        let mut results = Vec::with_capacity(tokens.len());
+        for tokens in tokens.chunks(SINGLES_MAX) {
+            let queued: Vec<Queued> = tokens.iter().map(queue).collect();
+            for (token, queued) in tokens.iter().zip(queued) {
+                let confirmed = queued.confirmed().await;
+                results.push(confirmed.and_then(|(totals, _)| effect(token.seq, verdict, &totals)));
+            }
+        }
+        results
+    }
+}
+
+/// Whether a confirmed verdict on the event `seq` took effect.
+fn effect(seq: Seq, verdict: &Verdict, totals: &Settlements) -> Result<(), Rejection> {
+    if totals.settled > 0 || matches!(verdict, Verdict::Nack { .. } | Verdict::Touch) {
+        return Ok(());
+    }
+    Err(match totals.last_already {
+        Some((_, outcome)) => {
+            let outcome = outcome.map(|outcome| format!(", as {outcome}")).unwrap_or_default();
+            Rejection::new(Code::AlreadySettled, format!("event {seq} was settled before{outcome}"))
+                .hint("nothing is left to do")
+        }
+        None => Rejection::new(Code::LeaseEnded, format!("the proxy does not have event {seq}"))
+            .hint("the token is wrong, or the event was best-effort and is lost"),
+    })
+}
+
+/// A settlement in the conversation. It is removed on drop, even if it is not confirmed.
+struct Queued<'a> {
+    shared: &'a Shared,
+    key: Key,
+    notify: Arc<Notify>,
+}
+
+impl<'a> Queued<'a> {
+    fn new(shared: &'a Shared, queue: impl FnOnce(&mut Conversation) -> Key) -> Queued<'a> {
+        let mut state = shared.lock();
+        let key = queue(&mut state.conversation);
+        shared.wake.notify_one();
+        Queued { shared, key, notify: state.register(key) }
+    }
+
+    async fn confirmed(self) -> Result<(Settlements, SeqRanges), Rejection> {
+        let confirmed = self.shared.wait(&self.notify, |state| {
+            let ended = state.conversation.ended().cloned();
+            let settling = state.conversation.settled_elsewhere(self.key)?;
+            let done = settling.is_idle();
+            let done = done.then(|| (settling.totals().clone(), settling.late()));
+            done.map(Ok).or(ended.map(Err))
+        });
+        let (mut totals, late) = confirmed.await?;
+        totals.last_refusal.take().map_or(Ok((totals, late)), Err)
+    }
+}
+
+impl Drop for Queued<'_> {
+    fn drop(&mut self) {
+        let mut state = self.shared.lock();
+        state.conversation.leave_settlement(self.key);
+        state.forget(self.key);
+    }
+}

@@ -1,0 +1,45 @@
+//! OpenAPI schemas of the values whose JSON differs from their fields.
+
+use utoipa::openapi::RefOr;
+use utoipa::openapi::schema::{AdditionalProperties, ArrayBuilder, ObjectBuilder, Schema, Type};
+use utoipa::{PartialSchema, ToSchema};
+
+use super::{
+    ChannelSet, ClusterId, Name, PropertyValue, Qos, QosKey, Subscription, TypePattern, limits,
+};
+
+macro_rules! schemas {
+    ($($name:ident => $schema:expr;)*) => {$(
+        impl PartialSchema for $name {
+            fn schema() -> RefOr<Schema> {
+                $schema.into()
+            }
+        }
+
+        impl ToSchema for $name {}
+    )*};
+}
+
+schemas! {
+    Name => text("A name: letters, digits, `.`, `_` and `-`.")
+        .pattern(Some("^[A-Za-z0-9_][A-Za-z0-9._-]*$"))
+        .max_length(Some(limits::NAME_BYTES_MAX + limits::DEAD_LETTER_SUFFIX.len()));
+    ClusterId => text("The id of a cluster: 16 hex digits.");
+    QosKey => text("The name of a QoS property, such as `ack_wait`.");
+    TypePattern => text("Event types: `domain::type` or `type`, in which `*` is any text.")
+        .min_length(Some(1));
+    Subscription => ArrayBuilder::new()
+        .items(TypePattern::schema())
+        .description(Some("Patterns of event types. An empty list matches every type."));
+    ChannelSet => ArrayBuilder::new()
+        .items(text("A channel's name, in which `*` is any text.")
+            .pattern(Some("^[A-Za-z0-9_*][A-Za-z0-9._*-]*$")))
+        .description(Some("Patterns of channels. An empty list matches no channel."));
+    Qos => ObjectBuilder::new()
+        .additional_properties(Some(AdditionalProperties::RefOr(PropertyValue::schema())))
+        .description(Some("The QoS properties that are set at one level, by name."));
+}
+
+fn text(description: &str) -> ObjectBuilder {
+    ObjectBuilder::new().schema_type(Type::String).description(Some(description))
+}

@@ -1,0 +1,116 @@
+//! The routes of administration. Each calls the admin client for the caller, so the leader decides
+//! what the caller may do, and answers with the JSON of the matching command.
+//!
+//! `PUT` creates what has a name that the caller chooses, and may be repeated: 201 if it was made, 200
+//! if it was there with everything that the request names, 409 if it was there otherwise. What comes
+//! with a token is created by `POST`, because a repeat cannot be compared.
+
+mod admins;
+mod bridges;
+mod channels;
+mod cluster;
+mod dead_letters;
+mod filters;
+mod input;
+mod member_clusters;
+mod proxies;
+mod qos;
+mod target;
+#[cfg(test)]
+mod tests;
+mod users;
+mod webhooks;
+
+use axum::http::header::CACHE_CONTROL;
+use axum::http::{HeaderValue, StatusCode};
+use axum::response::Response;
+use serde::Serialize;
+use utoipa_axum::router::OpenApiRouter;
+
+use super::error::json_response;
+use super::{Api, ApiError};
+use crate::client::{AdminClient, AdminError};
+use crate::transport::Network;
+use crate::types::Code;
+use crate::wire::admin::Answer;
+
+type Admin = AdminClient<Network>;
+type Reply = Result<Response, ApiError>;
+
+pub(super) fn routes() -> OpenApiRouter<Api> {
+    let modules = [
+        cluster::routes,
+        channels::routes,
+        proxies::routes,
+        admins::routes,
+        qos::routes,
+        filters::routes,
+        webhooks::routes,
+        dead_letters::routes,
+        users::routes,
+        bridges::routes,
+        member_clusters::routes,
+    ];
+    modules.into_iter().fold(OpenApiRouter::default(), |all, routes| all.merge(routes()))
+}
+
+fn ok(value: &impl Serialize) -> Reply {
+    Ok(json_response(StatusCode::OK, value))
+}
+
+/// 201 if the request has made `value`, and otherwise 200.
+fn made(is_new: bool, value: &impl Serialize) -> Reply {
+    Ok(json_response(if is_new { StatusCode::CREATED } else { StatusCode::OK }, value))
+}
+
+/// Keeps an answer that has a token or a secret out of caches.
+fn uncached(reply: Reply) -> Reply {
+    let mut response = reply?;
+    response.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
+    Ok(response)
+}
+
+/// Separates an answer's value from the facts about the node that answered.
+fn split<T>(answer: Answer<T>) -> (Answer<()>, T) {
+    (with(&answer, ()), answer.value)
+}
+
+/// `value` as an answer of the node that gave `answer`.
+fn with<T, U>(answer: &Answer<T>, value: U) -> Answer<U> {
+    let Answer { answered_by, role, tenure, applied, linearizable, stale_ms, .. } = *answer;
+    Answer { answered_by, role, tenure, applied, linearizable, stale_ms, value }
+}
+
+/// Repeats a change once if its answer was lost with a leader. Only for changes that set a state.
+async fn repeated<T, F: Future<Output = Result<T, AdminError>>>(
+    change: impl Fn() -> F,
+) -> Result<T, AdminError> {
+    let unknown = match change().await {
+        Err(unknown @ AdminError::Unknown { .. }) => unknown,
+        outcome => return outcome,
+    };
+    match change().await {
+        Err(AdminError::Unreachable { .. }) => Err(unknown),
+        outcome => outcome,
+    }
+}
+
+fn has_code(error: &AdminError, code: Code) -> bool {
+    matches!(error, AdminError::Refused(rejection) if rejection.code == code)
+}
+
+/// `None` if the cluster's protocol version lacks the operation, and so has nothing to report.
+fn if_supported<T>(answer: Result<Answer<T>, AdminError>) -> Result<Option<T>, AdminError> {
+    match answer {
+        Err(error) if has_code(&error, Code::VersionMismatch) => Ok(None),
+        answer => Ok(Some(answer?.value)),
+    }
+}
+
+/// Gives 404 to a refusal with `code`, where the cluster has no code of its own for what is missing.
+fn not_found_if(code: Code, error: AdminError) -> ApiError {
+    match has_code(&error, code) {
+        true => ApiError::from(error).status(StatusCode::NOT_FOUND),
+        false => error.into(),
+    }
+}

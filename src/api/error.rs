@@ -1,0 +1,154 @@
+//! [`ApiError`]: a refused or failed request as a status code and a JSON body.
+
+use axum::http::header::{CONTENT_TYPE, RETRY_AFTER, WWW_AUTHENTICATE};
+use axum::http::{HeaderValue, StatusCode};
+use axum::response::{IntoResponse, Response};
+use serde::Serialize;
+use utoipa::ToSchema;
+
+use crate::client::AdminError;
+use crate::types::{Code, Rejection};
+
+/// Why a request was refused or has failed.
+#[derive(Debug, Clone, Serialize, ToSchema)]
+#[schema(as = Error)]
+pub struct ApiError {
+    #[serde(skip)]
+    pub status: StatusCode,
+    /// A stable name of the cause, such as `unknown_channel`.
+    pub code: &'static str,
+    /// What went wrong.
+    pub message: String,
+    /// What to do about it. May be empty.
+    pub hint: String,
+    /// Whether the same request may succeed later.
+    pub retryable: bool,
+}
+
+/// The body of every answer with an error status.
+#[derive(Debug, Serialize, ToSchema)]
+pub struct ErrorBody {
+    pub error: ApiError,
+}
+
+impl ApiError {
+    pub fn new(status: StatusCode, code: &'static str, message: impl Into<String>) -> ApiError {
+        let retryable = matches!(status.as_u16(), 408 | 429 | 503 | 504);
+        ApiError { status, code, message: message.into(), hint: String::new(), retryable }
+    }
+
+    /// 400: the request cannot be understood.
+    pub fn malformed(message: impl Into<String>) -> ApiError {
+        ApiError::new(StatusCode::BAD_REQUEST, Code::BadRequest.as_str(), message)
+    }
+
+    /// 504: the request may or may not have taken effect.
+    pub fn unknown(message: impl Into<String>) -> ApiError {
+        ApiError::new(StatusCode::GATEWAY_TIMEOUT, "unknown", message)
+    }
+
+    /// 429 or 503: the request was not taken for lack of room.
+    pub fn overloaded(status: StatusCode, message: impl Into<String>) -> ApiError {
+        ApiError::new(status, Code::Overloaded.as_str(), message)
+    }
+
+    pub fn hint(self, hint: impl Into<String>) -> ApiError {
+        ApiError { hint: hint.into(), ..self }
+    }
+
+    /// The same error under another status.
+    pub fn status(self, status: StatusCode) -> ApiError {
+        ApiError::new(status, self.code, self.message).hint(self.hint)
+    }
+}
+
+fn status_of(code: Code) -> StatusCode {
+    match code {
+        Code::BadRequest | Code::InvalidQos => StatusCode::BAD_REQUEST,
+        Code::Unauthorized => StatusCode::UNAUTHORIZED,
+        Code::NotAllowed => StatusCode::FORBIDDEN,
+        Code::UnknownChannel
+        | Code::UnknownProxy
+        | Code::UnknownLane
+        | Code::UnknownAdmin
+        | Code::UnknownCluster
+        | Code::UnknownBridge => StatusCode::NOT_FOUND,
+        Code::ChannelExists
+        | Code::ProxyExists
+        | Code::AdminExists
+        | Code::LaneExists
+        | Code::ClusterExists
+        | Code::BridgeExists
+        | Code::TooManyChannels
+        | Code::TooManyProxies
+        | Code::TooManyAdmins
+        | Code::TooManyBridges
+        | Code::AlreadySettled
+        | Code::LeaseEnded
+        | Code::Fenced
+        | Code::LaneFenced
+        | Code::Echo
+        | Code::ClusterChanged
+        | Code::WrongCluster
+        | Code::VersionMismatch
+        | Code::MembershipRefused => StatusCode::CONFLICT,
+        Code::EventTooLarge => StatusCode::PAYLOAD_TOO_LARGE,
+        Code::ChannelFull
+        | Code::TooManyTypes
+        | Code::TooManyLanes
+        | Code::Overloaded
+        | Code::Suspended => StatusCode::TOO_MANY_REQUESTS,
+        Code::NoLeader
+        | Code::OutOfSequence
+        | Code::ShuttingDown
+        | Code::Quarantined
+        | Code::StorageFailed => StatusCode::SERVICE_UNAVAILABLE,
+        Code::TenureLost => StatusCode::GATEWAY_TIMEOUT,
+    }
+}
+
+impl From<Rejection> for ApiError {
+    fn from(Rejection { code, message, hint, .. }: Rejection) -> ApiError {
+        ApiError::new(status_of(code), code.as_str(), message).hint(hint)
+    }
+}
+
+impl From<AdminError> for ApiError {
+    fn from(error: AdminError) -> ApiError {
+        match error {
+            AdminError::Refused(rejection) => rejection.into(),
+            AdminError::Unreachable { last, .. } => {
+                Rejection::new(Code::NoLeader, last).hint("try again, or use another node").into()
+            }
+            unknown @ AdminError::Unknown { .. } => ApiError::unknown(unknown.to_string()),
+        }
+    }
+}
+
+impl IntoResponse for ApiError {
+    fn into_response(self) -> Response {
+        let status = self.status;
+        let mut response = json_response(status, &ErrorBody { error: self });
+        let header = match status.as_u16() {
+            401 => Some((WWW_AUTHENTICATE, "Bearer")),
+            429 | 503 => Some((RETRY_AFTER, "1")),
+            _ => None,
+        };
+        response.headers_mut().extend(header.map(|(name, v)| (name, HeaderValue::from_static(v))));
+        response
+    }
+}
+
+/// An answer with `value` as one line of JSON.
+pub fn json_response(status: StatusCode, value: &impl Serialize) -> Response {
+    match serde_json::to_vec(value) {
+        Ok(json) => json_text_response(status, json),
+        Err(error) => (StatusCode::INTERNAL_SERVER_ERROR, error.to_string()).into_response(),
+    }
+}
+
+/// An answer whose body is JSON already.
+pub fn json_text_response(status: StatusCode, mut json: Vec<u8>) -> Response {
+    json.push(b'\n');
+    (status, [(CONTENT_TYPE, HeaderValue::from_static("application/json"))], json).into_response()
+}

@@ -1,0 +1,61 @@
+//! Events in answers: CloudEvents in JSON, as `aqueduct sub --cloud-events` prints them.
+
+use serde::Serialize;
+use serde_json::value::RawValue;
+use utoipa::ToSchema;
+
+use crate::types::{ChannelId, CloudDefaults, ClusterId, EventBytes, Name, Seq};
+use crate::wire::DeadLetter;
+
+/// Events per answer of a pull or a listing. A request for more is refused with 400.
+pub const EVENTS_MAX: u32 = 1_000;
+/// Events per answer if the request does not say.
+pub const EVENTS_DEFAULT: u32 = 100;
+/// An answer ends with the event that brings it to this size, counted as the events are stored.
+pub const ANSWER_BYTES: u64 = 1 << 20;
+
+/// The `source` of a channel's events that have none.
+pub fn default_source(cluster: ClusterId, channel: &Name, id: ChannelId) -> String {
+    format!("/clusters/{cluster}/channels/{channel}/{id}")
+}
+
+/// The event as a CloudEvent on one line. One that cannot be decoded is replaced by an event of the type
+/// `aqueduct.undecodable`, so that it does not hold up the others.
+pub fn cloud_event_json(event: &EventBytes, seq: Seq, source: &str) -> String {
+    match event.decode() {
+        Ok(event) => event.to_cloud_event_json(CloudDefaults::in_channel(&event, seq, source)),
+        Err(error) => serde_json::json!({
+            "specversion": "1.0",
+            "id": seq.to_string(),
+            "source": source,
+            "type": "aqueduct.undecodable",
+            "data": error.to_string(),
+        })
+        .to_string(),
+    }
+}
+
+/// An event in the JSON format of CloudEvents 1.0.
+#[derive(Debug, Serialize, ToSchema)]
+#[schema(value_type = Object, example = json!({
+    "specversion": "1.0", "id": "A-1", "source": "/shop", "type": "order.placed", "data": {"total": 12}
+}))]
+pub struct CloudEvent(Box<RawValue>);
+
+impl CloudEvent {
+    /// The event `seq` of the channel whose [`default_source`] is `source`.
+    pub fn new(event: &EventBytes, seq: Seq, source: &str) -> CloudEvent {
+        // The text is always JSON.
+        CloudEvent(RawValue::from_string(cloud_event_json(event, seq, source)).unwrap_or_default())
+    }
+}
+
+/// An event and its position in the channel.
+#[derive(Debug, Serialize, ToSchema)]
+pub struct ListedEvent {
+    pub seq: u64,
+    /// Where the event comes from, in a dead-letter channel.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub dead_letter: Option<DeadLetter>,
+    pub event: CloudEvent,
+}

@@ -1,0 +1,191 @@
+//! A channel's events as a live stream of server-sent events. Each stream is a plain subscriber.
+
+mod text;
+
+use std::convert::Infallible;
+use std::time::Duration;
+
+use axum::body::Body;
+use axum::http::HeaderMap;
+use axum::http::header::{ACCEPT, CACHE_CONTROL, CONTENT_TYPE, HeaderName};
+use axum::response::{IntoResponse, Response};
+use bytes::Bytes;
+use serde_json::json;
+use tokio::sync::mpsc;
+use tokio::time::timeout;
+
+use self::text::Text;
+use super::accounts::ConsumerPlace;
+use super::browse::selection::Selection;
+use super::error::ErrorBody;
+use super::event::{CloudEvent, ListedEvent, default_source};
+use super::pull::waiting::Waiting;
+use super::{ApiError, Caller, limits};
+use crate::client::{Delivery, SubscribeOptions, Subscriber};
+use crate::types::{Name, Rejection, Seq, SeqRange, Start};
+
+/// A stream without events gets a comment at this interval, which keeps load balancers from closing it.
+pub const KEEP_ALIVE_EVERY: Duration = Duration::from_secs(30);
+/// A stream ends when its reader takes nothing for this long. The reader can resume it.
+pub const STALL_MAX: Duration = Duration::from_secs(30);
+/// The events that the leader sends ahead of a stream's reader, and their bytes.
+const AHEAD_EVENTS: u32 = 512;
+const AHEAD_BYTES: u64 = 128 << 10;
+/// The time that a reader gets to take the reason for the end of its stream.
+const FAREWELL_MAX: Duration = Duration::from_millis(250);
+
+const MEDIA_TYPE: &str = "text/event-stream";
+
+/// Whether a request asks for a stream.
+pub fn is_wanted(headers: &HeaderMap) -> bool {
+    let lists = headers.get_all(ACCEPT).iter().filter_map(|value| value.to_str().ok());
+    let mut types =
+        lists.flat_map(|list| list.split(',')).filter_map(|item| item.split(';').next());
+    types.any(|media_type| media_type.trim().eq_ignore_ascii_case(MEDIA_TYPE))
+}
+
+/// Attaches a subscriber, so that a refusal still gets its status code, and then answers with the stream.
+pub async fn open(
+    caller: Caller,
+    channel: Name,
+    selection: Selection,
+    headers: &HeaderMap,
+) -> Result<Response, ApiError> {
+    let seen = last_event_id(headers)?.or(match selection.from {
+        Some(Start::Seq(seq)) => seq.checked_sub(1),
+        _ => None,
+    });
+    let waiting = Waiting::admit(&caller)?;
+    let left = selection.max.unwrap_or(u64::MAX);
+    let (subscriber, place) = tokio::select! { biased;
+        reason = caller.ended() => return Err(reason.into()),
+        attached = Box::pin(attach(&caller, &channel, selection, seen)) => attached?,
+    };
+    let id = subscriber.channel_id().unwrap_or_default();
+    let source = default_source(caller.api().options().cluster, &channel, id);
+    let mut feed = Feed { subscriber, source, seen, left, filter_errors: 0 };
+    // A task of its own, so that the stream ends on time even if its reader takes nothing.
+    let (sender, mut receiver) = mpsc::channel(1);
+    tokio::spawn(async move {
+        let reason = tokio::select! { biased;
+            reason = caller.ended() => Some(reason),
+            () = sender.closed() => None,
+            sent = feed.send_all(&sender) => sent.err(),
+        };
+        drop((feed, place, waiting));
+        if let Some(reason) = reason {
+            let mut text = Text::default();
+            text.message(Some("end"), None, &ErrorBody { error: reason.into() });
+            let _ = sender.send_timeout(text.into_bytes(), FAREWELL_MAX).await;
+        }
+    });
+    let chunks = futures::stream::poll_fn(move |cx| {
+        receiver.poll_recv(cx).map(|chunk| chunk.map(Ok::<_, Infallible>))
+    });
+    // nginx would otherwise collect the messages.
+    let unbuffered = (HeaderName::from_static("x-accel-buffering"), "no");
+    let headers = [(CONTENT_TYPE, MEDIA_TYPE), (CACHE_CONTROL, "no-store"), unbuffered];
+    Ok((headers, Body::from_stream(chunks)).into_response())
+}
+
+fn last_event_id(headers: &HeaderMap) -> Result<Option<Seq>, ApiError> {
+    let text = headers.get("last-event-id").map(|value| String::from_utf8_lossy(value.as_bytes()));
+    let Some(text) = text.filter(|text| !text.trim().is_empty()) else { return Ok(None) };
+    text.trim().parse().map(Some).map_err(|_| {
+        ApiError::malformed(format!("the Last-Event-ID '{text}' is not a sequence"))
+            .hint("send the `id` of the last message, or leave the header out")
+    })
+}
+
+async fn attach(
+    caller: &Caller,
+    channel: &Name,
+    Selection { from, types, filter, .. }: Selection,
+    seen: Option<Seq>,
+) -> Result<(Subscriber, ConsumerPlace), Rejection> {
+    let place = caller.account().consumer_place().await?;
+    let plain = SubscribeOptions {
+        credit_events: AHEAD_EVENTS,
+        credit_bytes: AHEAD_BYTES,
+        deadline: limits::WAIT_MAX,
+        ..SubscribeOptions::default()
+    };
+    let mut options = plain.clone().from(from.unwrap_or(Start::New)).types(types);
+    options.types = options.types.with_filter(filter.as_deref());
+    let Some(seen) = seen else {
+        return Ok((place.subscribe(channel.clone(), options).await?, place));
+    };
+    // Only a subscriber that resumes is told of a gap at its start, but the leader checks neither its
+    // position nor `max_consumers`. A new consumer that pulls nothing gets those checks.
+    place.puller(channel.clone(), plain.from(Start::Seq(seen.saturating_add(1)))).await?;
+    Ok((place.resume(channel.clone(), options, seen).await?, place))
+}
+
+/// Turns what a subscriber receives into messages.
+struct Feed {
+    subscriber: Subscriber,
+    /// The default `source` of the events.
+    source: String,
+    /// The position that the reader resumes after.
+    seen: Option<Seq>,
+    /// The events that are still wanted.
+    left: u64,
+    /// The failures of the filter that were reported.
+    filter_errors: u64,
+}
+
+impl Feed {
+    /// Runs until enough events are sent, the reader stalls, or the subscriber ends with an error.
+    async fn send_all(&mut self, sender: &mpsc::Sender<Bytes>) -> Result<(), Rejection> {
+        let mut text = Text::default();
+        self.keep_alive(&mut text);
+        while sender.send_timeout(text.into_bytes(), STALL_MAX).await.is_ok() && self.left > 0 {
+            text = Text::default();
+            match timeout(KEEP_ALIVE_EVERY, self.subscriber.next_with_gaps()).await {
+                Ok(received) => self.add(&mut text, received?),
+                Err(_) => self.keep_alive(&mut text),
+            }
+            let errors = self.subscriber.filter_errors();
+            if std::mem::replace(&mut self.filter_errors, errors.count) < errors.count {
+                text.message(Some("filter_errors"), None, &errors);
+            }
+        }
+        Ok(())
+    }
+
+    /// Also tells the position if it has changed, so that a reader which has had no event yet can resume.
+    fn keep_alive(&mut self, text: &mut Text) {
+        let moved = self.subscriber.position().filter(|position| Some(*position) != self.seen);
+        self.seen = moved.or(self.seen);
+        text.keep_alive(moved);
+    }
+
+    /// Adds events and gaps in the order of their sequences.
+    fn add(&mut self, text: &mut Text, (events, gaps): (Vec<Delivery>, Vec<SeqRange>)) {
+        let mut gaps = gaps.into_iter().peekable();
+        for delivery in events {
+            while let Some(gap) = gaps.next_if(|gap| gap.last < delivery.seq) {
+                self.add_gap(text, gap);
+            }
+            self.add_event(text, delivery);
+            self.left -= 1;
+            if self.left == 0 {
+                return;
+            }
+        }
+        gaps.for_each(|gap| self.add_gap(text, gap));
+    }
+
+    fn add_event(&mut self, text: &mut Text, Delivery { seq, event, dead_letter, .. }: Delivery) {
+        // An event with a start time can come after later ones, and must not move the position back.
+        self.seen = Some(seq).max(self.seen.filter(|_| event.qos().start_ms > 0));
+        let (event, dead_letter) =
+            (CloudEvent::new(&event, seq, &self.source), dead_letter.map(|l| *l));
+        text.message(None, self.seen, &ListedEvent { seq, dead_letter, event });
+    }
+
+    fn add_gap(&mut self, text: &mut Text, SeqRange { first, last }: SeqRange) {
+        self.seen = self.seen.max(Some(last));
+        text.message(Some("gap"), self.seen, &json!({ "first": first, "last": last }));
+    }
+}

@@ -1,0 +1,96 @@
+//! Publishes CloudEvents over HTTP, each under an id of its own.
+
+use std::io::Write;
+use std::sync::Arc;
+
+use anyhow::{Context, Result};
+
+use super::{Connection, Endpoint};
+use crate::types::{CloudDefaults, Event, Name};
+
+/// Stands for the id in a template, and has its length.
+const ID: &str = "--------the-id-goes-here--------";
+
+/// Events to cycle through, written out in advance. Cheap to clone.
+#[derive(Clone)]
+pub struct Templates {
+    /// Each with the position of its id.
+    events: Arc<[(Vec<u8>, usize)]>,
+    is_batched: bool,
+}
+
+impl Templates {
+    /// For requests with one event each, in binary mode.
+    pub fn single(events: &[Event]) -> Result<Templates> {
+        Templates::new(events, false, |event| {
+            let (headers, body) = event.to_http_message(defaults());
+            let lines = headers.iter().map(|(name, value)| format!("{name}: {value}\r\n"));
+            let head =
+                format!("{}content-length: {}\r\n\r\n", String::from_iter(lines), body.len());
+            [head.as_bytes(), &body].concat()
+        })
+    }
+
+    /// For requests in batch mode.
+    pub fn batched(events: &[Event]) -> Result<Templates> {
+        Templates::new(events, true, |event| event.to_cloud_event_json(defaults()).into())
+    }
+
+    fn new(events: &[Event], is_batched: bool, write: fn(&Event) -> Vec<u8>) -> Result<Templates> {
+        let template = |event| {
+            let bytes = write(event);
+            let at = bytes.windows(ID.len()).position(|bytes| bytes == ID.as_bytes())?;
+            Some((bytes, at))
+        };
+        let events = events.iter().map(template).collect::<Option<_>>();
+        Ok(Templates { events: events.context("write the events for HTTP")?, is_batched })
+    }
+}
+
+fn defaults() -> CloudDefaults {
+    CloudDefaults { id: ID.into(), source: "/bench".into(), kind: "bench".into() }
+}
+
+/// A connection with one request at a time.
+pub struct Supplier {
+    connection: Connection,
+    head: String,
+    request: Vec<u8>,
+    /// The first half of each id. The second is `sent`.
+    prefix: u64,
+    sent: usize,
+}
+
+impl Supplier {
+    pub async fn connect(endpoint: &Endpoint, channel: &Name) -> Result<Supplier> {
+        let head = endpoint.head("POST", &format!("/v1/channels/{channel}/events"));
+        let connection = endpoint.connect().await?;
+        Ok(Supplier { connection, head, request: Vec::new(), prefix: fastrand::u64(..), sent: 0 })
+    }
+
+    /// Publishes the next `count` events of the cycle in one request, and waits for the answer.
+    pub async fn publish(&mut self, templates: &Templates, count: usize) -> Result<()> {
+        let numbers = self.sent..self.sent + count;
+        let template = |number: usize| &templates.events[number % templates.events.len()];
+        let request = &mut self.request;
+        request.clear();
+        request.extend_from_slice(self.head.as_bytes());
+        if templates.is_batched {
+            // Each event is followed by a comma or the closing bracket.
+            let length = 1 + numbers.clone().map(|n| template(n).0.len() + 1).sum::<usize>();
+            write!(request, "content-type: application/cloudevents-batch+json\r\n")?;
+            write!(request, "content-length: {length}\r\n\r\n[")?;
+        }
+        for number in numbers.clone() {
+            let (bytes, at) = template(number);
+            request.extend_from_slice(&bytes[..*at]);
+            write!(request, "{:016x}{number:016x}", self.prefix)?;
+            request.extend_from_slice(&bytes[at + ID.len()..]);
+            if templates.is_batched {
+                request.push(if number + 1 < numbers.end { b',' } else { b']' });
+            }
+        }
+        self.sent = numbers.end;
+        self.connection.exchange(request).await?.success().map(drop)
+    }
+}

@@ -1,0 +1,36 @@
+//! What `channel show` says about remembered ids.
+
+use std::time::Duration;
+
+use crate::cli::support::connect::Admin;
+use crate::cli::support::exit::Failure;
+use crate::cli::support::output::count;
+use crate::client::AdminError;
+use crate::types::{Code, Name};
+
+/// The line about a channel's ids. It is empty if the channel has none, or the cluster's protocol
+/// version does not report them.
+pub async fn line(admin: &Admin, channel: &Name) -> Result<String, Failure> {
+    let report = match admin.dedup(channel).await {
+        Err(AdminError::Refused(why)) if why.code == Code::VersionMismatch => Default::default(),
+        answer => answer?.value,
+    };
+    if report.ids == 0 && report.forgotten_early == 0 {
+        return Ok(String::new());
+    }
+    let time = |millis| humantime::format_duration(Duration::from_millis(millis));
+    let mut text = format!(
+        "ids          {} of at most {} remembered, which came within {}\n",
+        count(report.ids),
+        count(report.ids_max),
+        time(report.span_ms),
+    );
+    if report.forgotten_early > 0 {
+        text.push_str(&format!(
+            "             {} forgotten before the end of dedup_window ({}): raise dedup_ids\n",
+            count(report.forgotten_early),
+            time(report.window_ms),
+        ));
+    }
+    Ok(text)
+}

@@ -1,0 +1,166 @@
+//! Connects the HTTP API to a running node.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use parking_lot::Mutex;
+
+use super::config::{Config, is_loopback};
+use super::context::NodeContext;
+use super::credentials::Current;
+use super::listener::{self, ListenerConfig, Requires};
+use super::local;
+use super::metrics::Sample;
+use super::router::{Router, Services};
+use crate::access::{Principal, unknown_user};
+use crate::api::{self, Api, Authenticator, Routes, WithoutToken};
+use crate::env::Watch;
+use crate::transport::Network;
+use crate::types::{Rejection, TokenDigest};
+use crate::wire::{Hello, Service};
+
+/// How long a request that lacks a right waits for entries that are not applied yet.
+const CATCH_UP_MAX: Duration = Duration::from_millis(200);
+const CATCH_UP_PAUSE: Duration = Duration::from_millis(5);
+
+/// The API of the current run, if there is one, and the counts of all runs. Clones share them.
+#[derive(Clone, Default)]
+pub struct ApiSlot(Arc<Slot>);
+
+#[derive(Default)]
+struct Slot {
+    routes: Mutex<Option<Routes>>,
+    /// Answers by status code.
+    answers: Mutex<BTreeMap<u16, u64>>,
+}
+
+impl ApiSlot {
+    pub fn routes(&self) -> Option<Routes> {
+        self.0.routes.lock().clone()
+    }
+
+    pub fn count_answer(&self, status: u16) {
+        *self.0.answers.lock().entry(status).or_default() += 1;
+    }
+
+    pub fn metrics(&self, sample: &mut Sample) {
+        for (status, count) in self.0.answers.lock().iter() {
+            let (help, status) = ("Answers of the HTTP API, by status code.", status.to_string());
+            sample.counter_of("http_requests", help, &[("code", &status)], *count as f64);
+        }
+    }
+
+    /// Makes the API refuse new requests, and waits until those in progress are answered.
+    pub fn drain(&self) -> impl Future<Output = ()> + use<> {
+        let routes = self.routes().inspect(|routes| routes.api().stop());
+        async move {
+            if let Some(routes) = routes {
+                routes.api().idle().await;
+            }
+        }
+    }
+}
+
+/// Empties the slot on drop. The API holds the node's services, and with them the data directory.
+struct Installed(ApiSlot);
+
+impl Drop for Installed {
+    fn drop(&mut self) {
+        let routes = self.0.0.routes.lock().take();
+        drop(routes);
+    }
+}
+
+/// Serves the API on the node's HTTP port from now on, until the future is dropped.
+pub fn run(
+    context: &NodeContext,
+    services: Arc<Services<Network>>,
+) -> impl Future<Output = ()> + use<> {
+    let config = &context.config;
+    let port = context.client_listener(listener::HTTP);
+    let port = ListenerConfig { requires: Requires::Nothing, ..port };
+    let api = Api::new(api::Options {
+        network: local::network_for("http", port, Router(services.clone())),
+        log: services.access.log.clone(),
+        cluster: services.identity.cluster,
+        version_max: config.protocol_version_max,
+        event_bytes_max: services.sessions.event_bytes_max,
+        connections_max: context.http_connections_max(),
+        without_token: without_token(config),
+        authenticator: Box::new(Tokens { services, current: context.ports.credentials.current() }),
+    });
+    let installed = Installed(context.ports.api.clone());
+    *installed.0.0.routes.lock() = Some(api.routes());
+    async move {
+        let _installed = installed;
+        api.review_periodically().await;
+    }
+}
+
+/// The rule of the client port, for the HTTP port.
+fn without_token(config: &Config) -> WithoutToken {
+    match (is_loopback(&config.http), config.insecure_bind) {
+        (true, _) => WithoutToken::ThisMachine,
+        (false, true) => WithoutToken::Anybody,
+        (false, false) => WithoutToken::Nobody,
+    }
+}
+
+struct Tokens {
+    services: Arc<Services<Network>>,
+    current: Watch<Current>,
+}
+
+impl Authenticator for Tokens {
+    fn requires_token(&self) -> bool {
+        !self.current.peek().client_token.text().is_empty()
+    }
+
+    fn is_root(&self, token: &str) -> bool {
+        self.current.peek().client_token.matches(token)
+    }
+
+    fn principal(&self, token: &TokenDigest) -> Option<Principal> {
+        self.services.admin_context.principal(token)
+    }
+
+    fn verify<'a>(&'a self, token: &'a str) -> BoxFuture<'a, Result<Principal, Rejection>> {
+        Box::pin(async move {
+            let digest = TokenDigest::of_user(token).ok_or_else(unknown_user)?;
+            let hello = Hello::new(Service::Data, "http");
+            let hello = Hello { token: token.into(), member: Some(digest), ..hello };
+            self.services.verify(&hello, &digest).await
+        })
+    }
+
+    fn catch_up(&self) -> BoxFuture<'_, ()> {
+        let replica = &self.services.replica;
+        let applied = async move {
+            let last = replica.status().last_log;
+            while replica.status().applied < last {
+                tokio::time::sleep(CATCH_UP_PAUSE).await;
+            }
+        };
+        Box::pin(async move { tokio::time::timeout(CATCH_UP_MAX, applied).await.unwrap_or(()) })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_public_port_needs_a_token_or_insecure_bind() {
+        for (http, insecure_bind, serves) in [
+            ("127.0.0.1:7403", false, WithoutToken::ThisMachine),
+            ("[::1]:7403", true, WithoutToken::ThisMachine),
+            ("0.0.0.0:7403", false, WithoutToken::Nobody),
+            ("0.0.0.0:7403", true, WithoutToken::Anybody),
+        ] {
+            let config = Config { http: http.into(), insecure_bind, ..Config::default() };
+            assert_eq!(without_token(&config), serves, "{http}");
+        }
+    }
+}

@@ -1,0 +1,106 @@
+//! An event as a signed request.
+//!
+//! A signature covers only the body. So the default is structured mode, whose body is the whole
+//! CloudEvent. In binary mode the attributes are unsigned headers.
+//!
+//! Sources: "HTTP 1.1 Web Hooks for Event Delivery" of CloudEvents 1.0.2, and Standard Webhooks 1.0.
+
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
+use bytes::Bytes;
+use http_body_util::Full;
+use hyper::Request;
+use hyper::header::{AUTHORIZATION, CACHE_CONTROL, CONTENT_TYPE, HOST, USER_AGENT};
+use ring::hmac;
+
+use crate::types::{ChannelId, CloudDefaults, ClusterId, Name, Seq, Webhook, WebhookMode};
+use crate::wire::Delivery;
+
+const STRUCTURED: &str = "application/cloudevents+json; charset=utf-8";
+
+/// The channel that a webhook's events come from.
+pub(super) struct Source {
+    pub cluster: ClusterId,
+    pub channel: Name,
+    pub channel_id: ChannelId,
+}
+
+/// One attempt to post an event.
+pub(super) struct Message {
+    /// The same for every attempt, under every leader.
+    pub id: String,
+    pub seq: Seq,
+    pub delivery: u32,
+    pub maybe_redelivered: bool,
+    /// The headers that belong to the CloudEvent.
+    pub headers: Vec<(String, String)>,
+    pub body: Bytes,
+}
+
+impl Message {
+    /// Converts a delivery. The defaults of its CloudEvent are those that filters and `sub` use.
+    pub fn new(source: &Source, mode: WebhookMode, delivery: &Delivery) -> Result<Message, String> {
+        let Source { cluster, channel, channel_id } = source;
+        let Delivery { seq, accepted, maybe_redelivered, .. } = *delivery;
+        let event = delivery.event.decode();
+        let event = event.map_err(|error| format!("the event cannot be decoded: {error}"))?;
+        let source = format!("/clusters/{cluster}/channels/{channel}/{channel_id}");
+        let defaults = CloudDefaults::in_channel(&event, seq, &source);
+        let (mut headers, body) = match mode {
+            WebhookMode::Binary => event.to_http_message(defaults),
+            _ => {
+                let headers = vec![(CONTENT_TYPE.to_string(), STRUCTURED.into())];
+                (headers, event.to_cloud_event_json(defaults).into())
+            }
+        };
+        // The specification of webhooks demands a content type, although an event need not have one.
+        if !headers.iter().any(|(name, _)| CONTENT_TYPE == name.as_str()) {
+            headers.push((CONTENT_TYPE.to_string(), "application/octet-stream".into()));
+        }
+        // The time tells events apart where sequences are reused, as after disks were rolled back.
+        let id = format!("msg_{cluster}_{channel_id}_{seq}_{accepted}");
+        Ok(Message { id, seq, delivery: delivery.delivery, maybe_redelivered, headers, body })
+    }
+
+    /// The bytes that it holds.
+    pub fn size(&self) -> usize {
+        let headers = self.headers.iter().map(|(name, value)| name.len() + value.len());
+        self.body.len() + headers.sum::<usize>()
+    }
+
+    /// The request, signed with the time `now`.
+    pub fn request(
+        &self,
+        Webhook { url, secret, .. }: &Webhook,
+        now: SystemTime,
+    ) -> Result<Request<Full<Bytes>>, hyper::http::Error> {
+        let timestamp = now.duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs());
+        let mut request = Request::post(url.path_and_query())
+            .header(HOST, url.authority())
+            .header(USER_AGENT, concat!("aqueduct/", env!("CARGO_PKG_VERSION")))
+            .header(CACHE_CONTROL, "no-store")
+            .header("webhook-id", &self.id)
+            .header("webhook-timestamp", timestamp)
+            .header("webhook-signature", signature(secret.key(), &self.id, timestamp, &self.body))
+            .header("aqueduct-seq", self.seq)
+            .header("aqueduct-delivery", self.delivery)
+            .header("aqueduct-maybe-redelivered", self.maybe_redelivered.to_string());
+        for (name, value) in &self.headers {
+            request = request.header(name, value);
+        }
+        if let Some(credentials) = url.authorization() {
+            request = request.header(AUTHORIZATION, credentials);
+        }
+        request.body(Full::new(self.body.clone()))
+    }
+}
+
+/// The value of `webhook-signature`: HMAC-SHA256 of `ID.TIMESTAMP.BODY`.
+pub(super) fn signature(key: &[u8], id: &str, timestamp: u64, body: &[u8]) -> String {
+    let mut mac = hmac::Context::with_key(&hmac::Key::new(hmac::HMAC_SHA256, key));
+    mac.update(format!("{id}.{timestamp}.").as_bytes());
+    mac.update(body);
+    format!("v1,{}", BASE64_STANDARD.encode(mac.sign()))
+}

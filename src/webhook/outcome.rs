@@ -1,0 +1,110 @@
+//! What an endpoint's answer means, and how it is described.
+
+use std::time::{Duration, SystemTime};
+
+use hyper::header::{DATE, HeaderName, LOCATION, RETRY_AFTER};
+use hyper::{HeaderMap, StatusCode};
+
+use super::limits::{ANSWER_TEXT_BYTES_MAX, RETRY_AFTER_MAX};
+use crate::types::Rejection;
+
+/// The result of one attempt to post an event.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Outcome {
+    pub kind: Kind,
+    /// The status code, if there was an answer.
+    pub status: Option<u16>,
+    /// How long the endpoint wants no request.
+    pub retry_after: Option<Duration>,
+    /// One line for people.
+    pub text: String,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Kind {
+    /// 2xx.
+    Accepted,
+    /// Any other answer that is not listed here. It may be about this event alone.
+    Refused,
+    /// No answer, or a gateway's word that the endpoint is down.
+    Unavailable,
+    /// 429.
+    Throttled,
+    /// 410.
+    Gone,
+    /// No request was made, because `webhook_allow` has none of the host's addresses.
+    NotAllowed,
+}
+
+impl Outcome {
+    /// The outcome of an answer. `body` is as much as was read of it.
+    pub fn of(status: StatusCode, headers: &HeaderMap, body: &[u8], now: SystemTime) -> Outcome {
+        let kind = match status.as_u16() {
+            200..=299 => Kind::Accepted,
+            410 => Kind::Gone,
+            429 => Kind::Throttled,
+            502..=504 => Kind::Unavailable,
+            _ => Kind::Refused,
+        };
+        let reason = status.canonical_reason().unwrap_or_default();
+        let head = one_line(&format!("HTTP {} {reason}", status.as_u16()));
+        let said = String::from_utf8_lossy(body);
+        let text = match header(headers, LOCATION).filter(|_| status.is_redirection()) {
+            Some(location) => {
+                // A redirect often repeats the URL's query, which may hold a token.
+                let location = location.split('?').next().unwrap_or_default();
+                one_line(&format!("{head}: redirects are not followed; it names {location}"))
+            }
+            None if kind == Kind::Accepted || said.trim().is_empty() => head,
+            None => one_line(&format!("{head}: {said}")),
+        };
+        let retry_after = retry_after(headers, now).filter(|_| kind != Kind::Accepted);
+        Outcome { kind, status: Some(status.as_u16()), retry_after, text }
+    }
+
+    /// The outcome of a request that got no answer.
+    pub fn unanswered(why: &str) -> Outcome {
+        Outcome { kind: Kind::Unavailable, status: None, retry_after: None, text: one_line(why) }
+    }
+
+    pub fn not_allowed(refusal: &Rejection) -> Outcome {
+        Outcome { kind: Kind::NotAllowed, ..Outcome::unanswered(&refusal.message) }
+    }
+}
+
+fn header(headers: &HeaderMap, name: HeaderName) -> Option<&str> {
+    Some(headers.get(name)?.to_str().ok()?.trim())
+}
+
+/// The wait in `Retry-After`. A date counts from the answer's own `Date`, so that the clocks need not
+/// agree.
+fn retry_after(headers: &HeaderMap, now: SystemTime) -> Option<Duration> {
+    let date = |name| httpdate::parse_http_date(header(headers, name)?).ok();
+    let seconds = header(headers, RETRY_AFTER)?.parse::<f64>().ok();
+    let wait = match seconds.filter(|seconds| *seconds >= 0.0) {
+        Some(seconds) => Duration::try_from_secs_f64(seconds).unwrap_or(RETRY_AFTER_MAX),
+        None => date(RETRY_AFTER)?.duration_since(date(DATE).unwrap_or(now)).unwrap_or_default(),
+    };
+    Some(wait.min(RETRY_AFTER_MAX))
+}
+
+/// Makes untrusted text safe for a log or a terminal: one line of limited length, without characters
+/// that control a display.
+pub(super) fn one_line(text: &str) -> String {
+    const MORE: char = '…';
+    let is_blank = |c: char| {
+        let sets_direction = matches!(
+            c,
+            '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}'
+        );
+        c.is_whitespace() || c.is_control() || sets_direction
+    };
+    let words: Vec<&str> = text.split(is_blank).filter(|word| !word.is_empty()).collect();
+    let mut line = words.join(" ");
+    if line.len() > ANSWER_TEXT_BYTES_MAX {
+        line.truncate(line.floor_char_boundary(ANSWER_TEXT_BYTES_MAX - MORE.len_utf8()));
+        line.push(MORE);
+        line.shrink_to_fit();
+    }
+    line
+}

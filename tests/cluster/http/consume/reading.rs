@@ -1,0 +1,170 @@
+//! Listings and live streams.
+
+use http_body_util::BodyExt;
+use hyper::body::Incoming;
+use serde_json::{Value, json};
+
+use super::{column, follower, list, nodes, publish, run};
+use crate::http::client::Http;
+use crate::support::{SOON, cluster, secured_cluster};
+
+const EVENTS: &str = "/v1/channels/jobs/events";
+
+/// A reader of server-sent events.
+struct Stream {
+    body: Incoming,
+    unread: Vec<u8>,
+    /// The last `id` that was read.
+    id: String,
+}
+
+fn streaming(http: &Http) -> Http {
+    http.header("accept", "text/event-stream")
+}
+
+impl Stream {
+    async fn open(http: &Http, query: &str) -> Stream {
+        let answer = streaming(http).open("GET", &format!("{EVENTS}?{query}"), "").await.unwrap();
+        assert_eq!(answer.status(), 200);
+        assert_eq!(answer.headers()["content-type"], "text/event-stream");
+        Stream { body: answer.into_body(), unread: Vec::new(), id: String::new() }
+    }
+
+    /// The type and data of the next message, or `None` at the end of the stream.
+    async fn next(&mut self) -> Option<(String, Value)> {
+        let (mut name, mut data) = ("message".to_string(), None);
+        loop {
+            match self.line().await?.split_once(": ") {
+                Some(("event", value)) => name = value.into(),
+                Some(("id", value)) => self.id = value.into(),
+                Some(("data", value)) => data = Some(serde_json::from_str(value).unwrap()),
+                Some((comment, _)) => assert_eq!(comment, ""),
+                None if data.is_some() => return Some((name, data?)),
+                None => {}
+            }
+        }
+    }
+
+    async fn line(&mut self) -> Option<String> {
+        loop {
+            if let Some(end) = self.unread.iter().position(|byte| *byte == b'\n') {
+                let line = String::from_utf8(self.unread.drain(..=end).collect()).unwrap();
+                return Some(line.trim_end_matches('\n').into());
+            }
+            let frame = tokio::time::timeout(SOON, self.body.frame()).await.unwrap()?;
+            self.unread.extend(frame.unwrap().into_data().unwrap());
+        }
+    }
+
+    /// The sequences of the next `count` messages.
+    async fn seqs(&mut self, count: usize) -> Vec<u64> {
+        let mut seqs = Vec::new();
+        while seqs.len() < count {
+            let (name, data) = self.next().await.expect("one more message");
+            assert_eq!((name.as_str(), &self.id), ("message", &data["seq"].to_string()), "{data}");
+            seqs.extend(data["seq"].as_u64());
+        }
+        seqs
+    }
+}
+
+#[tokio::test]
+async fn listings_select_and_go_page_by_page() {
+    let cluster = cluster(1, &[]).await;
+    run(&cluster, "channel create jobs").await;
+    for flags in
+        ["--type a --field n=1", "--type b --field n=2", "--type a --field n=2", "--type c"]
+    {
+        run(&cluster, &format!("pub jobs body {flags}")).await;
+    }
+    let http = &nodes(&cluster)[0];
+    for (query, seqs, next) in [
+        ("", vec![1, 2, 3, 4], 5),
+        ("from=&max=&type=&filter=", vec![1, 2, 3, 4], 5),
+        ("max=2", vec![1, 2], 3),
+        ("from=3", vec![3, 4], 5),
+        ("from=new", vec![], 5),
+        ("type=a&type=c", vec![1, 3, 4], 5),
+        ("type=a&filter=n+%3D+2", vec![3], 5),
+    ] {
+        let page = http.get(&format!("{EVENTS}?{query}")).await.json(200);
+        assert_eq!(column(&list(&page["events"]), "seq"), seqs, "{query}");
+        assert_eq!((&page["next"], &page["end"]), (&json!(next), &json!(5)), "{query}");
+    }
+    assert_eq!(
+        http.get(&format!("{EVENTS}?filter=n%3D2")).await.json(200)["filter_errors"]["count"],
+        1
+    );
+    assert_eq!(http.get(&format!("{EVENTS}/2")).await.json(200)["event"]["type"], "b");
+    for (rest, status) in
+        [("/5", 404), ("/0", 404), ("/x", 400), ("?max=1001", 400), ("?filter=(", 400)]
+    {
+        http.get(&format!("{EVENTS}{rest}")).await.json(status);
+    }
+
+    run(&cluster, "pub jobs --count 4 --size 600000").await;
+    let page = http.get(&format!("{EVENTS}?from=5")).await.json(200);
+    assert_eq!((list(&page["events"]).len(), &page["next"]), (2, &json!(7)));
+}
+
+#[tokio::test]
+async fn a_stream_resumes_and_reports_what_is_gone() {
+    let cluster = cluster(1, &[]).await;
+    run(&cluster, "channel create jobs --history-events 3").await;
+    publish(&cluster, 1).await;
+    let http = &nodes(&cluster)[0];
+    let mut stream = Stream::open(http, "max=2").await;
+    publish(&cluster, 2).await;
+    assert_eq!((stream.seqs(2).await, stream.next().await), (vec![2, 3], None));
+
+    publish(&cluster, 7).await;
+    for (http, query) in
+        [(http.header("last-event-id", &stream.id), "from=1"), (http.clone(), "from=4")]
+    {
+        let mut stream = Stream::open(&http, query).await;
+        assert_eq!(stream.next().await, Some(("gap".into(), json!({"first": 4, "last": 7}))));
+        assert_eq!(stream.seqs(3).await, [8, 9, 10]);
+    }
+
+    let mut filtered = Stream::open(http, "type=a&filter=n%3D1").await;
+    for flags in ["--type b --field n=1", "--type a --field n=2", "--type a --field n=1"] {
+        run(&cluster, &format!("pub jobs body {flags}")).await;
+    }
+    assert_eq!(filtered.seqs(1).await, [13]);
+
+    for id in ["99", "x"] {
+        streaming(http).header("last-event-id", id).get(EVENTS).await.json(400);
+    }
+    streaming(http).get("/v1/channels/typo/events").await.json(404);
+    run(&cluster, "qos set jobs max_consumers=1").await;
+    streaming(http).header("last-event-id", "12").get(EVENTS).await.json(409);
+    run(&cluster, "channel rm jobs --yes").await;
+    let (name, data) = filtered.next().await.unwrap();
+    assert_eq!((name.as_str(), &data["error"]["code"]), ("end", &json!("unknown_channel")));
+}
+
+#[tokio::test]
+async fn a_stream_goes_on_through_the_death_of_the_leader() {
+    let mut cluster = cluster(3, &[]).await;
+    run(&cluster, "channel create jobs").await;
+    let mut stream = Stream::open(&follower(&cluster).await, "").await;
+    let publisher = cluster.publisher("jobs", "lane", 3000);
+    let mut seqs = stream.seqs(10).await;
+    cluster.kill_leader().await;
+    crate::support::finish(publisher).await;
+    publish(&cluster, 10).await;
+    seqs.extend(stream.seqs(3000).await);
+    assert_eq!(seqs, (1..=3010).collect::<Vec<_>>());
+}
+
+#[tokio::test]
+async fn a_stream_ends_with_the_right_to_it() {
+    let cluster = secured_cluster(1, "").await;
+    run(&cluster, "channel create jobs").await;
+    let token = cluster.add_user("ann", &["--consume", "jobs"]).await;
+    let mut stream = Stream::open(&nodes(&cluster)[0].token(&token), "").await;
+    run(&cluster, "user rm ann --yes").await;
+    let (name, data) = stream.next().await.unwrap();
+    assert_eq!((name.as_str(), &data["error"]["code"]), ("end", &json!("unauthorized")));
+    assert_eq!(stream.next().await, None);
+}

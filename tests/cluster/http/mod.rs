@@ -1,0 +1,7 @@
+//! The HTTP API of real nodes.
+
+mod admin;
+pub mod client;
+mod consume;
+mod guards;
+mod publish;

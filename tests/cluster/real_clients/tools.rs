@@ -1,0 +1,44 @@
+//! Finds outside programs. If one is missing, its test is skipped and says so, or fails if
+//! `AQUEDUCT_REQUIRE_TOOLS` is set.
+
+use std::io::Write;
+use std::path::{Path, PathBuf};
+
+/// Where `scripts/test-tools` installs.
+fn directory() -> PathBuf {
+    let default = || Path::new(env!("CARGO_MANIFEST_DIR")).join("target/test-tools");
+    std::env::var_os("AQUEDUCT_TEST_TOOLS").map_or_else(default, PathBuf::from)
+}
+
+/// A program in a directory of `PATH`.
+pub fn on_path(name: &str) -> Option<PathBuf> {
+    let path = std::env::var_os("PATH").unwrap_or_default();
+    let found = std::env::split_paths(&path).map(|dir| dir.join(name)).find(|file| file.is_file());
+    found.or_else(|| skip(&format!("{name} is not installed")))
+}
+
+/// A program of the Python environment, such as `python` or `schemathesis`.
+pub fn python_program(name: &str) -> Option<PathBuf> {
+    installed(&format!("python/bin/{name}"))
+}
+
+/// The npm packages of the JavaScript examples.
+pub fn node_modules() -> Option<PathBuf> {
+    installed("javascript/node_modules")
+}
+
+fn installed(name: &str) -> Option<PathBuf> {
+    let path = directory().join(name);
+    match path.exists() {
+        true => Some(path),
+        false => skip(&format!("{} is missing; run scripts/test-tools", path.display())),
+    }
+}
+
+fn skip(why: &str) -> Option<PathBuf> {
+    assert!(std::env::var_os("AQUEDUCT_REQUIRE_TOOLS").is_none(), "{why}");
+    let thread = std::thread::current();
+    // The test harness hides what `eprintln!` writes in a test that passes.
+    let _ = writeln!(std::io::stderr(), "skipped {}: {why}", thread.name().unwrap_or("a test"));
+    None
+}
