@@ -14,6 +14,8 @@ pub mod access;
 #[doc(hidden)]
 pub mod admin;
 #[doc(hidden)]
+pub mod agent;
+#[doc(hidden)]
 pub mod api;
 #[doc(hidden)]
 pub mod bridge;
@@ -21,6 +23,8 @@ pub mod bridge;
 pub mod cli;
 #[doc(hidden)]
 pub mod consensus;
+#[doc(hidden)]
+pub mod console;
 #[doc(hidden)]
 pub mod datagram;
 #[doc(hidden)]
@@ -31,6 +35,10 @@ pub mod dispatch;
 pub mod env;
 #[doc(hidden)]
 pub mod filter;
+#[doc(hidden)]
+pub mod handover;
+#[doc(hidden)]
+pub mod hosts;
 #[doc(hidden)]
 pub mod intake;
 #[doc(hidden)]
@@ -46,6 +54,8 @@ pub mod schedule;
 pub mod session;
 #[doc(hidden)]
 pub mod storage;
+#[doc(hidden)]
+pub mod system;
 #[doc(hidden)]
 pub mod tls;
 #[doc(hidden)]

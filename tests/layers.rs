@@ -5,14 +5,14 @@ use std::path::{Path, PathBuf};
 
 /// Bottom first. A module may use modules of lower layers only.
 const LAYERS: &[&[&str]] = &[
-    &["planted", "runtime"],
+    &["planted", "runtime", "console"],
     &["types"],
-    &["schedule", "env", "filter"],
+    &["schedule", "env", "filter", "system"],
     &["machine", "dispatch", "intake", "wire", "transport", "storage"],
     &["consensus", "client", "access", "tls"],
-    &["delivery"],
+    &["hosts", "delivery", "handover"],
     &["session"],
-    &["relay", "bridge", "api", "webhook", "datagram"],
+    &["relay", "agent", "bridge", "api", "webhook", "datagram"],
     &["admin"],
     &["node"],
     &["cli"],

@@ -4,9 +4,10 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
-use serde_json::Value;
+use serde_json::{Value, json};
 use tracing::{info, warn};
 
+use crate::system::{Announcer, Kind};
 use crate::types::{Rejection, limits};
 use crate::wire::admin::{AdminServiceRequest as Request, ClusterChange};
 
@@ -22,15 +23,16 @@ const SHOWN: &[&str] = &[
     "id",
     "start",
     "suspended",
+    "drained",
     "rights",
     "overlap_ms",
 ];
 /// The longest description of a request, in characters.
 const SUMMARY_CHARS_MAX: usize = 400;
 
-/// Writes to the log target `aqueduct::access`. Clones share the limits.
+/// Writes to the log target `aqueduct::access`, and announces refusals. Clones share the limits.
 #[derive(Debug, Clone, Default)]
-pub struct AccessLog(Arc<Mutex<Lines>>);
+pub struct AccessLog(Arc<Mutex<Lines>>, Announcer);
 
 /// Refusals and changes have a limit each, so that a flood of refusals hides no change.
 #[derive(Debug, Default)]
@@ -73,8 +75,16 @@ impl Limiter {
 }
 
 impl AccessLog {
+    pub(super) fn announcer(&self) -> &Announcer {
+        &self.1
+    }
+
     /// Logs a refusal. `user` is `None` if the client has not proved who it is.
     pub fn refused(&self, user: Option<&str>, addr: &str, what: &str, why: &dyn std::fmt::Display) {
+        self.1.announce_with(Kind::AccessDenied, user.unwrap_or("unknown"), &|| {
+            let reason: String = why.to_string().chars().take(SUMMARY_CHARS_MAX).collect();
+            json!({ "user": user, "addr": addr, "action": what, "reason": reason })
+        });
         let most = limits::REFUSALS_LOGGED_MAX;
         if self.0.lock().refusals.allows(most, "refusals", Instant::now()) {
             // Debug formatting escapes a client's text.

@@ -19,6 +19,7 @@
 
 mod answers;
 mod connections;
+mod definitions;
 mod log;
 mod need;
 mod principal;
@@ -28,6 +29,7 @@ mod tests;
 
 pub use answers::Visibility;
 pub use connections::{Client, ConnectionInfo, Connections, Kind, Registration};
+pub use definitions::DefinitionChange;
 pub use log::{AccessLog, summary};
 pub use need::Need;
 pub use principal::{Principal, unknown_user};
@@ -38,4 +40,11 @@ pub use secret::new_webhook_secret;
 pub struct Access {
     pub connections: Connections,
     pub log: AccessLog,
+}
+
+impl Access {
+    /// The node's announcer for `@system`, to which its access log reports too.
+    pub fn announcer(&self) -> &crate::system::Announcer {
+        self.log.announcer()
+    }
 }

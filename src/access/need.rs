@@ -25,6 +25,8 @@ pub enum Need<'a> {
     AnyOf(&'static [Right], &'a Name),
     /// Both `consume` and `manage` on a channel: a webhook sends its events elsewhere.
     Webhook(&'a Name),
+    /// The right to report for this host.
+    Host(&'a Name),
     /// The role `monitor`.
     Monitor,
     /// The role `operator`.
@@ -82,7 +84,10 @@ impl<'a> Need<'a> {
         let manage = |channel| Need::AnyOf(&[Right::Manage], channel);
         let either = |channel| Need::AnyOf(&[Right::Consume, Right::Manage], channel);
         match request {
-            Request::Whoami {} | Request::Channels {} => Need::AnyUser,
+            Request::Whoami {} | Request::Channels {} | Request::System { .. } => Need::AnyUser,
+
+            Request::Overview { .. } => Need::AnyUser,
+            Request::Nodes {} | Request::HttpUrl {} => Need::Monitor,
 
             Request::Channel { name: channel }
             | Request::Admins { channel }
@@ -164,8 +169,13 @@ impl<'a> Need<'a> {
             | Request::CloseConnection { .. }
             | Request::CloseNodeConnection { .. } => Need::Operator,
 
+            Request::ReportHost { report } => Need::Host(&report.name),
+            Request::ReportNode { .. } => Need::Node,
+            Request::Hosts {} | Request::Traffic { .. } => Need::Monitor,
+            Request::DrainHost { .. } | Request::ForgetHost { .. } => Need::Operator,
+
             Request::ReportCluster { .. } => Need::Report,
-            Request::Join { .. } | Request::Promote { .. } => Need::Node,
+            Request::Join { .. } | Request::Promote { .. } | Request::Announce { .. } => Need::Node,
         }
     }
 }

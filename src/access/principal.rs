@@ -121,6 +121,10 @@ impl Principal {
             Need::View(channel) => {
                 lacks_right(&[Right::Consume, Right::Publish, Right::Manage], channel)
             }
+            Need::Host(host) => {
+                let message = format!("{self} lacks the right `host` for host '{host}'");
+                self.not_allowed(message, &format!("--host {host}"))
+            }
             Need::Monitor => lacks_role(UserRole::Monitor),
             Need::Operator | Need::Report | Need::AnyUser | Need::Nothing => {
                 lacks_role(UserRole::Operator)
@@ -158,6 +162,7 @@ fn user_meets(rights: &Rights, need: Need) -> bool {
         Need::Webhook(channel) => {
             rights.allow(Right::Consume, channel) && rights.allow(Right::Manage, channel)
         }
+        Need::Host(host) => is_operator || rights.hosts.has(host),
         Need::Monitor => is_monitor,
         Need::Operator | Need::Report | Need::Proxy(_) => is_operator,
         Need::Node => false,
@@ -177,6 +182,7 @@ fn member_meets(member: &MemberCluster, need: Need) -> bool {
         | Need::View(_)
         | Need::AnyOf(..)
         | Need::Webhook(_)
+        | Need::Host(_)
         | Need::Monitor
         | Need::Operator
         | Need::Node => false,

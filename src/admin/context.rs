@@ -2,6 +2,7 @@
 //! the reports assembled from their answers.
 
 use std::future::Future;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -14,6 +15,7 @@ use super::backups::Backups;
 use super::clusters::Reports;
 use super::rejections::unknown_channel;
 use super::report;
+use super::system::SystemPublisher;
 use crate::access::{Access, Client, Principal, unknown_user};
 use crate::bridge;
 use crate::client::admin::{DialError, dial_admin_with};
@@ -37,7 +39,7 @@ use crate::wire::{ClientOrigin, Hello, Service};
 /// differs from those of sessions (highest bit set, plus a number) and proxies (small numbers).
 const SOURCE: u64 = u64::MAX - 1;
 /// The time limit for another member's status report.
-const MEMBER_WAIT: Duration = Duration::from_millis(800);
+pub(super) const MEMBER_WAIT: Duration = Duration::from_millis(800);
 /// The time limit for connecting to another member.
 const DIAL_WAIT: Duration = Duration::from_millis(800);
 /// The shortest wait for a leader.
@@ -54,6 +56,10 @@ pub trait LocalNode: Send + Sync + 'static {
     fn left(&self);
     /// Resident memory of the process.
     fn rss_bytes(&self) -> u64;
+    /// The scheme and the bound address of the HTTP port, if there is one.
+    fn http_port(&self) -> Option<(&'static str, SocketAddr)> {
+        None
+    }
 }
 
 /// The dependencies of an [`AdminContext`].
@@ -93,6 +99,8 @@ struct Inner<N> {
     unserved_since: parking_lot::Mutex<Option<Duration>>,
     backups: Backups,
     reports: Reports,
+    system: SystemPublisher,
+    hosts: super::hosts::Hosts,
 }
 
 impl<N> Clone for AdminContext<N> {
@@ -129,6 +137,8 @@ impl<N: Net> AdminContext<N> {
             unserved_since: parking_lot::Mutex::default(),
             backups: Backups::default(),
             reports: Reports::default(),
+            system: SystemPublisher::default(),
+            hosts: Default::default(),
         }));
         admin.clone().watch_leader();
         admin
@@ -171,6 +181,10 @@ impl<N: Net> AdminContext<N> {
     /// The webhooks that run here, while this node leads.
     pub fn webhook_handle(&self) -> &webhook::Handle {
         &self.0.webhooks
+    }
+
+    pub(super) fn local(&self) -> &dyn LocalNode {
+        &*self.0.options.local
     }
 
     pub(super) fn incarnation(&self) -> u64 {
@@ -222,6 +236,14 @@ impl<N: Net> AdminContext<N> {
     /// The latest reports of other clusters.
     pub(super) fn reports(&self) -> &Reports {
         &self.0.reports
+    }
+
+    pub(super) fn host_state(&self) -> &super::hosts::Hosts {
+        &self.0.hosts
+    }
+
+    pub(super) fn system_publisher(&self) -> &SystemPublisher {
+        &self.0.system
     }
 
     pub(super) fn refusals(&self) -> &session::Refusals {
@@ -365,7 +387,7 @@ impl<N: Net> AdminContext<N> {
 
     /// Connects to a member's peer port, as this node or for a client. Also returns the negotiated
     /// protocol version.
-    async fn dial(
+    pub(super) async fn dial(
         &self,
         member: &Member,
         client: Option<&Client>,
@@ -497,15 +519,15 @@ impl<N: Net> AdminContext<N> {
         }
     }
 
-    /// Reports all channels, sorted by name. Each channel is read at one log index, but in a large
+    /// Reports all channels but `@system`, by name. Each channel is read at one log index, but in a large
     /// cluster not all at the same one.
     async fn channel_reports(&self) -> Vec<ChannelReport> {
         let (mut reports, mut ids) = (Vec::new(), None);
         loop {
             let (first, mut proxies) = (reports.len(), 0);
             self.read_state(|machines| {
-                let all =
-                    || machines.all_channels().map(|c| c.id()).collect::<Vec<_>>().into_iter();
+                let listed = || machines.all_channels().filter(|c| !c.is_system());
+                let all = || listed().map(|c| c.id()).collect::<Vec<_>>().into_iter();
                 for report in
                     ids.get_or_insert_with(all).filter_map(|id| report::channel(&machines, id))
                 {
@@ -594,7 +616,7 @@ fn unreachable_member(why: String) -> Rejection {
 }
 
 /// The report for a member that did not answer.
-fn unreachable_report(info: &MemberInfo, rejection: &Rejection) -> NodeReport {
+pub(super) fn unreachable_report(info: &MemberInfo, rejection: &Rejection) -> NodeReport {
     let state = match rejection.code {
         Code::Quarantined | Code::StorageFailed => rejection.message.clone(),
         Code::ShuttingDown => "stopping".to_string(),

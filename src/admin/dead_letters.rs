@@ -140,6 +140,12 @@ fn dead_name(name: &Name) -> Name {
 /// Finds the dead-letter channel. `None` if the original channel exists but has never had a dead
 /// letter.
 fn find<'a>(machine: &'a Machine, name: &Name) -> Result<Option<&'a Channel>, Rejection> {
+    if name.is_system() {
+        return Err(Rejection::new(Code::NotAllowed, "channel '@system' keeps no dead letters")
+            .hint(
+                "what a consumer gives up counts as discarded, and stays in the channel's history",
+            ));
+    }
     match machine.channel_by_name(&dead_name(name)) {
         None if machine.channel_by_name(name).is_none() => Err(unknown_channel(name)),
         found => Ok(found),

@@ -10,7 +10,7 @@ use tarpc::context::Context;
 use super::context::{AdminContext, after_change};
 use super::rejections::unknown_proxy;
 use super::report;
-use crate::access::{self, Client, Need, Principal, Visibility};
+use crate::access::{self, Client, DefinitionChange, Need, Principal, Visibility};
 use crate::consensus::ClientRoute;
 use crate::machine::Command;
 use crate::session;
@@ -39,11 +39,13 @@ pub struct AdminHandler<N> {
     admin: AdminContext<N>,
     caller: Caller,
     client: Client,
+    /// The newest protocol version that the caller has offered.
+    version: u16,
 }
 
 impl<N> Clone for AdminHandler<N> {
     fn clone(&self) -> Self {
-        AdminHandler { admin: self.admin.clone(), caller: self.caller, client: self.client.clone() }
+        AdminHandler { admin: self.admin.clone(), client: self.client.clone(), ..*self }
     }
 }
 
@@ -96,12 +98,17 @@ impl<N: Net> AdminHandler<N> {
         };
         let (name, addr, adapter) = Default::default();
         let client = Client { principal, token, name, addr, adapter, via: None };
-        AdminHandler { admin, caller, client }
+        AdminHandler::for_client(admin, caller, client)
     }
 
     /// Creates the handler for an authenticated client.
     pub fn for_client(admin: AdminContext<N>, caller: Caller, client: Client) -> AdminHandler<N> {
-        AdminHandler { admin, caller, client }
+        AdminHandler { admin, caller, client, version: crate::wire::PROTOCOL_VERSION }
+    }
+
+    /// Sets the newest protocol version that the caller has offered.
+    pub fn offering(self, version: u16) -> AdminHandler<N> {
+        AdminHandler { version, ..self }
     }
 
     /// The client's principal as of now.
@@ -125,6 +132,8 @@ impl<N: Net> AdminHandler<N> {
     async fn serve(&self, context: Context, request: Request) -> Result<Response, Rejection> {
         let principal = self.principal()?;
         self.authorize(&principal, &request)?;
+        self.admin.check_system(&request)?;
+        let definition = DefinitionChange::of_request(&request);
         let is_logged = match request {
             // Nodes register themselves at every start, and close connections for the leader.
             Request::Join { .. }
@@ -141,6 +150,9 @@ impl<N: Net> AdminHandler<N> {
             let (user, log) = (principal.name(), &self.admin.access().log);
             log.changed(user.as_str(), &self.client.addr, &what, response.rejection());
         }
+        if let Some(change) = definition.filter(|_| DefinitionChange::took_effect(&response)) {
+            self.admin.access().log.announce_change(&self.client, change);
+        }
         visibility.reduce(&mut response);
         Ok(response)
     }
@@ -149,6 +161,10 @@ impl<N: Net> AdminHandler<N> {
     async fn prepare(&self, principal: &Principal, request: &mut Request) -> Result<(), Rejection> {
         let admin = &self.admin;
         match request {
+            Request::Join { member } if member.id.0 == 0 && self.caller != Caller::Member => {
+                admin.check_new_node(self.version)?;
+                admin.note_addresses(member);
+            }
             Request::Join { member } => admin.note_addresses(member),
             // A leader does not remove itself: it transfers leadership first, so that the node
             // that commits the removal is still there to confirm it. If the transfer fails, nothing
@@ -177,6 +193,17 @@ impl<N: Net> AdminHandler<N> {
                 true => Ok(admin.answer(None, admin.cluster_status().await)),
                 false => self.read(async { Ok(admin.cluster_status().await) }).await,
             }),
+            Request::Overview { query } => Response::Overview(match query.stale {
+                true => Ok(admin.answer(None, admin.overview(principal, &query))),
+                false => self.read(async { Ok(admin.overview(principal, &query)) }).await,
+            }),
+            Request::Nodes {} => Response::Nodes(Ok(admin.answer(None, admin.node_list().await))),
+            Request::HttpUrl {} => Response::HttpUrl(Ok(admin.http_url())),
+            Request::System { stale } => Response::System(match stale {
+                true => Ok(admin.answer(None, admin.system_report(principal).await)),
+                false => self.read(async { Ok(admin.system_report(principal).await) }).await,
+            }),
+            Request::Announce { events } => Response::Announce(admin.announce(&events).await),
             Request::NodeStatus {} => Response::NodeStatus(Ok(admin.node_report())),
             Request::Audit {} => Response::Audit(self.changed(admin.audit().await)),
             Request::Checkpoint {} => Response::Checkpoint(admin.checkpoint().await),
@@ -342,6 +369,21 @@ impl<N: Net> AdminHandler<N> {
             }
             Request::CloseNodeConnection { id } => {
                 Response::CloseNodeConnection(admin.close_node_connection(id).await)
+            }
+
+            Request::ReportHost { report } => Response::ReportHost(admin.report_host(report).await),
+            Request::ReportNode { node, load } => {
+                Response::ReportNode(admin.report_node(node, load))
+            }
+            Request::Hosts {} => Response::Hosts(self.read(async { admin.hosts() }).await),
+            Request::DrainHost { name, drained } => {
+                Response::DrainHost(self.changed(admin.drain_host(name, drained).await))
+            }
+            Request::ForgetHost { name } => {
+                Response::ForgetHost(self.changed(admin.forget_host(name).await))
+            }
+            Request::Traffic { pool } => {
+                Response::Traffic(admin.traffic(&pool, self.caller == Caller::Member).await)
             }
 
             Request::CreateWebhook { channel, wish: spec, webhook } => {

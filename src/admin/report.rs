@@ -48,7 +48,7 @@ pub fn channel(machines: &MachinePair, id: ChannelId) -> Option<ChannelReport> {
 }
 
 /// The sequence of the channel's newest event, or 0 if there is none.
-fn last_seq(channel: &Channel) -> Seq {
+pub fn last_seq(channel: &Channel) -> Seq {
     if channel.accepted() == 0 { 0 } else { channel.next_seq() - 1 }
 }
 
@@ -205,7 +205,7 @@ pub fn add_soft_state(channels: &mut [ChannelReport], stats: &Stats) {
     }
 }
 
-/// Summarizes all channels, sorted by name.
+/// Summarizes all channels but `@system`, sorted by name.
 pub fn entries(machines: &MachinePair) -> Vec<ChannelEntry> {
     let entry = |channel: &Channel| ChannelEntry {
         id: channel.id(),
@@ -215,7 +215,8 @@ pub fn entries(machines: &MachinePair) -> Vec<ChannelEntry> {
         proxies: channel.proxies().count() as u64,
         best_effort: channel.admission().best_effort,
     };
-    let mut entries: Vec<_> = machines.all_channels().map(entry).collect();
+    let listed = machines.all_channels().filter(|channel| !channel.is_system());
+    let mut entries: Vec<_> = listed.map(entry).collect();
     entries.sort_by(|a, b| a.name.cmp(&b.name));
     entries
 }

@@ -32,9 +32,13 @@ impl<N: Net> AdminContext<N> {
         name: Name,
         change: UserChange,
     ) -> Result<UserReport, Rejection> {
-        let UserChange { publish, consume, manage, role, max_connections, .. } = change;
+        let UserChange { publish, consume, manage, role, max_connections, hosts, .. } = change;
         let change = RightsChange { publish, consume, manage, role, max_connections };
-        self.propose_for_user(Command::ChangeUser { name: name.clone(), change }).await?;
+        let command = match hosts {
+            Some(hosts) => Command::ChangeUserWithHosts { name: name.clone(), change, hosts },
+            None => Command::ChangeUser { name: name.clone(), change },
+        };
+        self.propose_for_user(command).await?;
         self.user(&name)
     }
 

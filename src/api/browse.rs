@@ -11,7 +11,7 @@ use utoipa_axum::routes;
 
 use self::selection::Selection;
 use super::event::{
-    ANSWER_BYTES, CloudEvent, EVENTS_DEFAULT, EVENTS_MAX, ListedEvent, default_source,
+    ANSWER_BYTES, CloudEvent, EVENTS_DEFAULT, EVENTS_MAX, ListedEvent, body_base64, default_source,
 };
 use super::extract::{Json, Path, Query};
 use super::pull::in_range;
@@ -91,6 +91,14 @@ async fn events(
     Ok(Json(listing(page)).into_response())
 }
 
+/// One event, with the exact bytes of its body.
+#[derive(Debug, Serialize, ToSchema)]
+struct EventView {
+    #[serde(flatten)]
+    listed: ListedEvent,
+    body_base64: String,
+}
+
 /// Read one event
 ///
 /// Answers 404 if the channel does not retain it.
@@ -99,12 +107,12 @@ async fn events(
     path = "/v1/channels/{channel}/events/{seq}",
     tag = "events",
     operation_id = "get_event",
-    responses((status = 200, description = "The event", body = ListedEvent)),
+    responses((status = 200, description = "The event", body = EventView)),
 )]
 async fn event(
     caller: Caller,
     Path((channel, seq)): Path<(Name, Seq)>,
-) -> Result<Json<ListedEvent>, ApiError> {
+) -> Result<Json<EventView>, ApiError> {
     caller.require(Need::Data(Right::Consume, &channel)).await?;
     let mut query = EventQuery::default();
     (query.from, query.end) = (Start::Seq(seq), Some(seq.saturating_add(1)));
@@ -120,7 +128,9 @@ async fn event(
         _ if seq >= page.end => format!("channel '{channel}' has no event {seq} yet"),
         _ => format!("channel '{channel}' no longer retains event {seq}"),
     };
-    listing(page).events.pop().map(Json).ok_or_else(|| {
+    let body = page.events.last().map(|retained| body_base64(&retained.event));
+    let view = |(listed, body_base64)| Json(EventView { listed, body_base64 });
+    listing(page).events.pop().zip(body).map(view).ok_or_else(|| {
         ApiError::new(StatusCode::NOT_FOUND, "not_found", message)
             .hint(format!("GET /v1/channels/{channel}/events lists the retained events"))
     })
@@ -130,13 +140,14 @@ async fn event(
 fn listing(page: EventPage) -> EventListing {
     let source = default_source(page.cluster_id, &page.channel, page.channel_id);
     let (mut events, mut bytes, mut next) = (Vec::new(), 0, page.next);
-    for RetainedEvent { seq, dead_letter, event, .. } in page.events {
+    for RetainedEvent { seq, dead_letter, event, accepted_us, .. } in page.events {
         if bytes >= ANSWER_BYTES {
             next = seq;
             break;
         }
         bytes += event.len() as u64;
-        events.push(ListedEvent { seq, dead_letter, event: CloudEvent::new(&event, seq, &source) });
+        let event = CloudEvent::new(&event, seq, &source);
+        events.push(ListedEvent { seq, dead_letter, event, accepted_us });
     }
     EventListing {
         events,

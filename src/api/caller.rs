@@ -39,7 +39,7 @@ impl FromRequestParts<Api> for Caller {
         let (principal, token) =
             authenticate(&*options.authenticator, options.without_token, &parts.headers)
                 .await
-                .inspect_err(|why| match why.code.retryable() {
+                .inspect_err(|why| match why.code.retryable() || is_probe(parts, why) {
                     true => {}
                     false => log.refused(None, &peer.addr, "use the HTTP API", why),
                 })?;
@@ -98,6 +98,13 @@ impl Caller {
             _ = stopping.wait_for(|stopping| *stopping) => stopped(),
         }
     }
+}
+
+/// Whether a refused request only asked if the node needs a token, as the console does when it opens.
+fn is_probe(request: &Parts, why: &Rejection) -> bool {
+    why.code == Code::Unauthorized
+        && request.uri.path() == "/v1/whoami"
+        && !request.headers.contains_key(AUTHORIZATION)
 }
 
 fn stopped() -> Rejection {

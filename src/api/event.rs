@@ -1,5 +1,7 @@
 //! Events in answers: CloudEvents in JSON, as `aqueduct sub --cloud-events` prints them.
 
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
 use serde::Serialize;
 use serde_json::value::RawValue;
 use utoipa::ToSchema;
@@ -35,6 +37,11 @@ pub fn cloud_event_json(event: &EventBytes, seq: Seq, source: &str) -> String {
     }
 }
 
+/// The exact bytes of the event's body, which its JSON form does not always show.
+pub fn body_base64(event: &EventBytes) -> String {
+    BASE64_STANDARD.encode(event.body())
+}
+
 /// An event in the JSON format of CloudEvents 1.0.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(value_type = Object, example = json!({
@@ -58,4 +65,6 @@ pub struct ListedEvent {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub dead_letter: Option<DeadLetter>,
     pub event: CloudEvent,
+    /// When the channel accepted the event, in microseconds since the Unix epoch.
+    pub accepted_us: u64,
 }

@@ -30,6 +30,7 @@ const TAGS: &[(&str, &str)] = &[
     ("dead letters", "Events that a consumer could not process."),
     ("users", "Users, their tokens and their connections."),
     ("bridges", "Events between clusters."),
+    ("hosts", "Hosts with an agent, and their traffic weights."),
     ("cluster", "Status, members and leadership."),
 ];
 
@@ -60,6 +61,8 @@ const PARAMETERS: &[(&str, &str, &str, &str)] = &[
     ("connection", "String", "The connection's id.", "1-1-1"),
     ("bridge", "Name", "The bridge.", "hub"),
     ("cluster", "Name", "The member cluster.", "paris"),
+    ("host", "Name", "The host.", "web1"),
+    ("pool", "Name", "The pool of hosts.", "web"),
 ];
 
 /// The schemas that only the shared parts refer to.

@@ -176,12 +176,17 @@ impl Feed {
         gaps.for_each(|gap| self.add_gap(text, gap));
     }
 
-    fn add_event(&mut self, text: &mut Text, Delivery { seq, event, dead_letter, .. }: Delivery) {
+    fn add_event(&mut self, text: &mut Text, delivery: Delivery) {
+        let Delivery { seq, event, dead_letter, accepted, .. } = delivery;
         // An event with a start time can come after later ones, and must not move the position back.
         self.seen = Some(seq).max(self.seen.filter(|_| event.qos().start_ms > 0));
         let (event, dead_letter) =
             (CloudEvent::new(&event, seq, &self.source), dead_letter.map(|l| *l));
-        text.message(None, self.seen, &ListedEvent { seq, dead_letter, event });
+        text.message(
+            None,
+            self.seen,
+            &ListedEvent { seq, dead_letter, event, accepted_us: accepted.0 },
+        );
     }
 
     fn add_gap(&mut self, text: &mut Text, SeqRange { first, last }: SeqRange) {

@@ -3,12 +3,14 @@
 //!
 //! Arguments are checked here for syntax only; each command checks how they combine.
 
+mod agent;
 mod bench;
 mod bridge;
 mod clusters;
 mod dead;
 mod events;
 mod filter;
+mod hosts;
 mod node_adapters;
 mod offline;
 mod publish;
@@ -21,6 +23,7 @@ use std::path::PathBuf;
 
 use clap::{Args, Parser, Subcommand};
 
+pub use self::agent::Agent;
 pub use self::bench::*;
 pub use self::bridge::{Bridge, BridgeAdd};
 pub use self::clusters::{ClusterAdd, Clusters};
@@ -31,6 +34,7 @@ pub use self::events::{
     EventOutput, EventSelection, Events, EventsLs, EventsShow, Explain, ProxyPurge, ProxySeek,
 };
 pub use self::filter::{Filter, FilterTarget, FilterTest};
+pub use self::hosts::Hosts;
 pub use self::node_adapters::NodeAdapters;
 pub use self::offline::{Backup, Log, LogDump, Recover, Restore, Snapshot, SnapshotDump};
 pub use self::publish::*;
@@ -146,6 +150,13 @@ full batch. With --file and --lane, a later run resumes after the last accepted 
     Cert(Cert),
     /// Run a node
     Node(Node),
+    /// Run a host's agent: a local address for the cluster, and reports of load and health
+    Agent(Agent),
+    /// List hosts with their load and traffic weight, and drain them
+    Hosts {
+        #[command(subcommand)]
+        command: Option<Hosts>,
+    },
     /// Check a node's configuration file
     #[command(subcommand)]
     Config(Config),

@@ -24,9 +24,9 @@ use tokio::runtime::Runtime;
 
 use self::args::{Cli, Command, Common, Format};
 use self::commands::{
-    admins, backup, bridge, cert, channel, cluster, clusters, connections, dead, dump, events,
-    explain, filter, node, proxies, publish, qos, receive, recover, scheduler, serve, status,
-    users, webhook,
+    admins, agent, backup, bridge, cert, channel, cluster, clusters, connections, dead, dump,
+    events, explain, filter, hosts, node, proxies, publish, qos, receive, recover, scheduler,
+    serve, status, users, webhook,
 };
 use self::support::exit::{Exit, Failure};
 use self::support::expression::QUOTING_HINT;
@@ -147,6 +147,11 @@ async fn dispatch(common: &Common, command: &Command) -> Result<Exit, Failure> {
             unless_interrupted(demo::run(common, flags).boxed_local()).boxed_local()
         }
         Command::Node(flags) => node::run(common, flags).boxed_local(),
+        Command::Agent(flags) => agent::run(common, flags).boxed_local(),
+        Command::Hosts { command } => {
+            let all = &args::Hosts::Ls { pool: None };
+            hosts::run(common, command.as_ref().unwrap_or(all)).boxed_local()
+        }
         Command::Config(flags) => return node::config(common, flags),
         Command::Cluster(flags) => {
             cluster::run(common, flags.action.as_ref().unwrap_or(&args::ClusterAction::Ls))

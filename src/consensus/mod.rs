@@ -40,6 +40,7 @@ mod shared_state;
 mod snapshot;
 #[cfg(test)]
 mod tests;
+mod timings;
 
 pub use changes::Changes;
 pub use disk::monitor::SpaceOptions;
@@ -55,6 +56,7 @@ pub use raft::config::{RaftRuntime, Timing};
 pub use replica::{Options, Replica, start, start_with_protocol};
 pub use route::{ClientRoute, LEADER_WAIT, route};
 pub use shared_state::Audit;
+pub use timings::{Cooldown, Timings, TimingsPoll, TimingsRecorder, Waits};
 
 // Former names, for programs that use them.
 #[doc(hidden)]

@@ -34,6 +34,7 @@ use super::payload::repair::Repairer;
 use super::payload::scrub::{Pace, Scrubber};
 use super::peer::addresses::Addresses;
 use super::peer::dial::{Dialer, PeerIdentity};
+use super::peer::link::Link;
 use super::peer::network::Peers;
 use super::peer::token::SharedToken;
 use super::peer::versions::Versions;
@@ -48,6 +49,7 @@ use super::shared_state::{Audit, SharedState};
 use super::snapshot::policy::SnapshotScheduler;
 use super::snapshot::receive::Inbox;
 use super::snapshot::send::SnapshotSender;
+use super::timings::TimingsRecorder;
 
 /// The settings of a replica.
 #[derive(Clone)]
@@ -125,6 +127,9 @@ struct Inner<E: RaftRuntime> {
     changing: Arc<Mutex<()>>,
     inbox: Inbox,
     handover: Handover,
+    timings: TimingsRecorder,
+    /// Opens a link to a member. A closure, so that this type does not name the network.
+    link_to: Box<dyn Fn(Member) -> Link<E> + Send + Sync>,
     /// See [`Timing::patience`].
     patience: Duration,
     /// Keeps the directory locked until the end.
@@ -210,6 +215,7 @@ pub async fn start_with_protocol<N: Net, E: RaftRuntime>(
     let ((space, space_seen), (write_block, write_block_seen)) =
         (watch(DiskSpace::default()), watch(None));
     let disk = storage.disk.clone();
+    let (link_dialer, link_env) = (dialer.clone(), env.clone());
     let replica = Replica(Arc::new(Inner {
         cluster,
         member,
@@ -229,6 +235,8 @@ pub async fn start_with_protocol<N: Net, E: RaftRuntime>(
         changing: Arc::default(),
         inbox: Inbox::default(),
         handover: handover.clone(),
+        timings: TimingsRecorder::default(),
+        link_to: Box::new(move |member| Link::new(member, link_dialer.clone(), link_env.clone())),
         patience: timing.patience(),
         storage: parking_lot::Mutex::new(Some(storage)),
         env: env.clone(),
@@ -522,6 +530,11 @@ impl<E: RaftRuntime> Replica<E> {
         self.0.write_block.peek()
     }
 
+    /// Where this node's scheduling delay is recorded.
+    pub fn timings_recorder(&self) -> &TimingsRecorder {
+        &self.0.timings
+    }
+
     /// The storage error that stopped this replica, if any.
     pub fn failure(&self) -> Option<StorageError> {
         self.0.shared.failure()
@@ -561,6 +574,10 @@ impl<E: RaftRuntime> Replica<E> {
 
     pub(super) fn raft(&self) -> &Raft<E> {
         &self.0.raft
+    }
+
+    pub(super) fn link_to(&self, member: Member) -> Link<E> {
+        (self.0.link_to)(member)
     }
 
     pub(super) fn patience(&self) -> Duration {

@@ -3,6 +3,7 @@
 
 mod busy_poll;
 pub mod disk;
+pub mod load;
 pub mod private;
 mod steal;
 #[cfg(test)]

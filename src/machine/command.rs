@@ -301,9 +301,50 @@ pub enum Command {
     RemoveWebhook {
         proxy: ProxyId,
     },
+    /// Adds a host, or records what it reports now. It stays drained if it was.
+    SetHost {
+        name: Name,
+        pool: Option<Name>,
+        service: Option<String>,
+        healthy: bool,
+    },
+    /// Marks hosts as down for lack of reports. Unknown and silent ones are skipped.
+    SilenceHosts {
+        names: Vec<Name>,
+    },
+    /// Drains a host, or ends its drain.
+    DrainHost {
+        name: Name,
+        drained: bool,
+    },
+    /// Removes a host.
+    ForgetHost {
+        name: Name,
+    },
+    /// Removes the hosts that were marked as silent before this time, unless they are drained.
+    ExpireHosts {
+        silent_before: Timestamp,
+    },
+    /// Like `ChangeUser`, and replaces the hosts that the user may report for.
+    ChangeUserWithHosts {
+        name: Name,
+        change: RightsChange,
+        hosts: ChannelSet,
+    },
+    /// Appends the cluster's own events to `@system`, and creates that channel if it is missing.
+    /// The lane is no stored one, and only labels the events.
+    Announce(Publish),
 }
 
 impl Command {
+    /// The events that it carries. They have payload positions in the entry, accepted or not.
+    pub fn events(&self) -> Option<&Publish> {
+        match self {
+            Command::Publish(publish) | Command::Announce(publish) => Some(publish),
+            _ => None,
+        }
+    }
+
     /// Whether it is or contains something that only nodes of protocol version 13 can read.
     pub fn needs_filters(&self) -> bool {
         let no_types = Subscription::default();
@@ -327,7 +368,14 @@ impl Command {
             | Command::RemoveUser { .. }
             | Command::OpenOwnedLane { .. }
             | Command::CreateWebhookProxy { .. }
+            | Command::Announce(_)
             | Command::SetWebhook { .. }
+            | Command::SetHost { .. }
+            | Command::SilenceHosts { .. }
+            | Command::DrainHost { .. }
+            | Command::ForgetHost { .. }
+            | Command::ExpireHosts { .. }
+            | Command::ChangeUserWithHosts { .. }
             | Command::RemoveWebhook { .. } => true,
             _ => false,
         }

@@ -4,7 +4,7 @@
 //! from the batch's stamp, and ids from the log. Replicas that applied the same entries have the
 //! same [`Machine::hash`].
 //!
-//! It holds users, channels, durable proxies, webhooks and lanes; a *slot* for each retained event (payload
+//! It holds users, hosts, channels, durable proxies, webhooks and lanes; a *slot* for each retained event (payload
 //! key, size, number of waiting proxies); and each proxy's settlements. It holds no event bytes, and
 //! nothing that the leader alone can derive: delivery order, leases or credit. It stores filters as
 //! text and never evaluates them.
@@ -34,6 +34,8 @@
 //!   Limits apply as to a publish.
 //! - An event type has an id in its channel while events of it are retained. A publish beyond the
 //!   channel's limit on types is refused; dead letters keep their type regardless.
+//! - `@system` is created by the first `Announce`, with a fixed id. It has no lanes and no dead-letter
+//!   channel, and when it is full its oldest pending events are `discarded`.
 //! - Settlements of sequences that were never offered to the proxy are ignored.
 //! - A token's digest belongs to one user or member cluster. Rights are stored here, but checked in
 //!   `access`. Only the owner of a lane is checked here, because two users may ask for one name at once.
@@ -55,6 +57,7 @@ mod block;
 mod channel;
 mod command;
 mod federation;
+mod hosts;
 mod lane;
 mod proxy;
 mod rejections;
@@ -70,6 +73,7 @@ mod users;
 mod webhooks;
 
 pub use admin::{Admin, Admins};
+pub use apply::{SYSTEM_BYTES, SYSTEM_EVENTS};
 pub use batch::BatchError;
 pub use block::{
     EVENT_PREFIX_BYTES, PayloadLocation, block_holds, events, payload_location, payload_locations,
@@ -88,10 +92,13 @@ pub(crate) use federation::bridge::is_of_bridge;
 pub(crate) use federation::has_passed;
 pub use federation::import_binding::ImportBinding;
 pub use federation::reports::{ClusterReportRecord, ReporterId};
+pub(crate) use hosts::unknown_host;
+pub use hosts::{Host, HostHealth};
 pub use lane::Lane;
 pub use proxy::Proxy;
 pub use proxy::filter::ContentFilter;
 pub use proxy::outcomes::RecordedOutcome;
+pub(crate) use rejections::{no_system_channel, reserved_name, system_is_read_only};
 pub(crate) use rejections::{no_webhook, unknown_user};
 pub use snapshot::SnapshotError;
 pub use state::Machine;

@@ -42,6 +42,26 @@ pub(super) fn channel_full(channel: &Channel) -> Rejection {
         .hint("resend when its consumers have caught up, or delete proxies that nobody uses")
 }
 
+/// The rejection of an attempt to supply `@system`.
+pub(crate) fn system_is_read_only() -> Rejection {
+    Rejection::new(Code::NotAllowed, "only the cluster itself publishes to channel '@system'")
+        .hint("use an ordinary channel")
+}
+
+/// The rejection of `@system` as the name of anything new.
+pub(crate) fn reserved_name() -> Rejection {
+    Rejection::new(Code::NotAllowed, "the name '@system' is reserved for the cluster's own channel")
+        .hint("choose a name of letters, digits, '.', '_' or '-'")
+}
+
+/// The rejection of `@system` in a cluster that does not have it yet.
+pub(crate) fn no_system_channel() -> Rejection {
+    Rejection::new(Code::UnknownChannel, "there is no channel '@system' yet").hint(
+        "the cluster creates it when every member is up and speaks protocol version 13: upgrade all \
+         nodes, and remove `protocol_version_max` from their settings",
+    )
+}
+
 pub(crate) fn no_webhook(proxy: &Name) -> Rejection {
     Rejection::new(Code::BadRequest, format!("proxy '{proxy}' has no webhook"))
         .hint("`aqueduct webhook set` with `--url` gives it one")

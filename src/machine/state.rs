@@ -6,7 +6,7 @@ use std::sync::Arc;
 use super::rejections::{channel_full, unknown_lane};
 use super::state_hash::{self, HashKind};
 use super::users::Users;
-use super::{Bridge, Channel, ClusterReportRecord, Lane, Proxy, ReporterId};
+use super::{Bridge, Channel, ClusterReportRecord, Host, Lane, Proxy, ReporterId};
 use crate::types::{
     ChannelId, Interest, LaneId, LaneQos, MemberCluster, Name, ProxyId, Qos, Rejection, Seq,
     SeqRange, Side, Tenure, Timestamp, TokenDigest, User, Webhook,
@@ -24,6 +24,8 @@ pub struct Machine {
     pub(super) proxies: BTreeMap<ProxyId, Arc<Proxy>>,
     pub(super) lanes: BTreeMap<LaneId, Arc<Lane>>,
     pub(super) users: Arc<Users>,
+    /// The hosts with an agent.
+    pub(super) hosts: Arc<BTreeMap<Name, Host>>,
     /// The webhooks, by the proxy whose events they post.
     pub(super) webhooks: BTreeMap<ProxyId, Arc<Webhook>>,
     /// Clusters that may connect with a token of their own.
@@ -66,6 +68,7 @@ impl Machine {
             proxies: BTreeMap::new(),
             lanes: BTreeMap::new(),
             users: Arc::default(),
+            hosts: Arc::default(),
             webhooks: BTreeMap::new(),
             member_clusters: BTreeMap::new(),
             cluster_reports: BTreeMap::new(),
@@ -283,6 +286,7 @@ impl Machine {
         let proxies = self.proxies.values().map(|proxy| proxy.hash());
         let lanes = self.lanes().map(Lane::hash);
         let users = self.users().map(|user| state_hash::of_value(HashKind::User, &**user));
+        let hosts = self.hosts().map(|host| state_hash::of_value(HashKind::Host, &host));
         let webhooks = (self.webhooks.iter())
             .map(|(id, webhook)| state_hash::of_value(HashKind::Webhook, &(id, &**webhook)));
         let clusters = self
@@ -297,6 +301,7 @@ impl Machine {
             .chain(proxies)
             .chain(lanes)
             .chain(users)
+            .chain(hosts)
             .chain(webhooks)
             .chain(clusters)
             .chain(cluster_reports)

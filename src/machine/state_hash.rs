@@ -46,6 +46,7 @@ pub(super) enum HashKind {
     User = 39,
     LaneOwner = 40,
     Webhook = 41,
+    Host = 42,
 }
 
 /// The most words in a numeric term.

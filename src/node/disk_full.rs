@@ -7,6 +7,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use serde_json::json;
 use tracing::{info, warn};
 
 use super::bind::{BoundListeners, Listeners};
@@ -16,8 +17,10 @@ use super::health::{DISK_FULL, Health};
 use super::http;
 use super::ready::Announcement;
 use super::router::unavailable_router;
+use super::system::announce_outage;
 use crate::env::Runtime;
 use crate::storage::{self, Ballast, StorageError};
+use crate::system::Kind;
 use crate::transport::{Listener, Network};
 use crate::types::{Code, Rejection, limits};
 
@@ -50,12 +53,18 @@ pub async fn serve(
         unavailable_router(state, reason, identity, addr, context.config.protocol_version_max);
     let serving =
         context.serve_unavailable(BoundListeners { client, peer, admin, optional }, &router);
+    let outage = async {
+        let data = json!({ "full": true, "reason": full.to_string() });
+        announce_outage(context, identity, Kind::NodeDiskShort, data).await;
+        std::future::pending().await
+    };
     let mut stopping = context.stopping.clone();
     let outcome = tokio::select! { biased;
         _ = stopping.wait_for(|stop| *stop) => RunOutcome::Stopped,
         () = wait_for_space(context) => RunOutcome::Restart,
         () = http::serve(http, context.ports.clone(), Arc::new(health)) => RunOutcome::Stopped,
         () = serving => RunOutcome::Stopped,
+        outcome = outage => outcome,
     };
     Ok(outcome)
 }

@@ -3,6 +3,7 @@
 mod filters;
 mod webhooks;
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
@@ -18,7 +19,9 @@ use crate::admin::LocalNode;
 use crate::consensus::ReplicaStatus;
 use crate::delivery::MachinePair;
 use crate::env::{Watch, WatchSender, watch};
+use crate::handover;
 use crate::machine::Channel;
+use crate::tls::TlsMode;
 use crate::transport::Net;
 use crate::types::Outcome;
 use crate::wire::admin::BridgeReport;
@@ -37,6 +40,8 @@ pub struct Health<N>(Arc<Inner<N>>);
 struct Inner<N> {
     phase: Mutex<Phase<N>>,
     ports: Ports,
+    handover: handover::Handle,
+    http_addr: Mutex<Option<SocketAddr>>,
     stopping: AtomicBool,
     left: WatchSender<bool>,
     left_seen: Watch<bool>,
@@ -59,7 +64,19 @@ impl<N> Health<N> {
     pub fn starting(ports: Ports) -> Health<N> {
         let phase = Mutex::new(Phase::Unavailable("starting".into()));
         let (left, left_seen) = watch(false);
-        Health(Arc::new(Inner { phase, ports, stopping: AtomicBool::new(false), left, left_seen }))
+        let (http_addr, stopping) = (Mutex::default(), AtomicBool::new(false));
+        let handover = handover::Handle::default();
+        Health(Arc::new(Inner { phase, ports, handover, http_addr, stopping, left, left_seen }))
+    }
+
+    /// Records where the HTTP port is bound.
+    pub fn set_http_addr(&self, addr: Option<SocketAddr>) {
+        *self.0.http_addr.lock() = addr;
+    }
+
+    /// Where the watch for overload keeps its state.
+    pub fn handover(&self) -> handover::Handle {
+        self.0.handover.clone()
     }
 
     /// Turns true when the node has left its cluster at its own request.
@@ -112,6 +129,11 @@ impl<N: Net> LocalNode for Health<N> {
     fn rss_bytes(&self) -> u64 {
         process::usage().rss_bytes
     }
+
+    fn http_port(&self) -> Option<(&'static str, SocketAddr)> {
+        let is_plain = self.0.ports.credentials.tls().mode() == TlsMode::Off;
+        Some((if is_plain { "http" } else { "https" }, (*self.0.http_addr.lock())?))
+    }
 }
 
 impl<N: Net> HealthSource for Health<N> {
@@ -137,6 +159,8 @@ impl<N: Net> HealthSource for Health<N> {
             };
             sample.gauge("disk_short", "Whether the disk has too little room.", short.into());
             if let Ok(services) = self.services() {
+                let timings = services.replica.timings();
+                super::handover::metrics(&self.0.handover, &timings, &mut sample);
                 services.gather(&mut sample).await;
             }
             sample.into_text()
@@ -177,6 +201,7 @@ impl<N: Net> Services<N> {
     async fn gather(&self, sample: &mut Sample) {
         self.replica_metrics(sample);
         self.connection_metrics(sample);
+        super::hosts::metrics(&self.admin_context, sample);
         self.admin_context.read_state(|machines| channel_metrics(&machines, sample));
         if self.admin_context.leadership().tenure.is_some() {
             bridge_metrics(&self.admin_context.bridges().bridges, sample);
@@ -245,7 +270,10 @@ fn channel_metrics(machines: &MachinePair, sample: &mut Sample) {
     let is_known =
         |channel: &&Channel| !channel.admission().best_effort || machines.transient.is_some();
     for channel in machines.all_channels().filter(is_known) {
-        channel_counters(channel, sample);
+        match channel.is_system() {
+            true => super::system::channel_metrics(channel, sample),
+            false => channel_counters(channel, sample),
+        }
         let machine = machines.of(channel.id());
         for proxy in machine.proxies(channel.id()) {
             let (name, of) = (proxy.name().as_str(), channel.name().as_str());

@@ -1,5 +1,5 @@
 //! The HTTP port, with or without TLS: `/livez`, `/readyz` and `/metrics` for orchestrators and
-//! Prometheus, and the API under `/v1`.
+//! Prometheus, the API under `/v1`, and the console at `/`.
 //!
 //! A connection passes three limits, so that strangers keep neither users nor probes out:
 //!
@@ -13,6 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::Body;
+use axum::http::request::Parts;
 use axum::response::Response;
 use futures::future::BoxFuture;
 use hyper::body::Incoming;
@@ -29,6 +30,7 @@ use super::handshakes::Place;
 use super::listener::{DROPPED, HTTP, OUT_OF_DESCRIPTORS};
 use super::ports::Ports;
 use crate::api::{self, Peer};
+use crate::console;
 use crate::tls::{AcceptError, Port, TlsMode};
 use crate::transport::Listener;
 use crate::types::limits;
@@ -173,7 +175,7 @@ impl HttpServer {
 
     async fn answer(&self, request: Request<Incoming>, peer: &Arc<Peer>) -> Response {
         if !request.uri().path().starts_with("/v1/") {
-            return health(request.method(), request.uri().path(), self.health.as_ref()).await;
+            return without_token(&request.into_parts().0, self.health.as_ref()).await;
         }
         let mut response = match self.ports.api.routes() {
             Some(_) if !peer.is_admitted() && self.ports.is_out_of_descriptors() => {
@@ -189,13 +191,20 @@ impl HttpServer {
     }
 }
 
-async fn health(method: &Method, path: &str, health: &dyn HealthSource) -> Response {
+/// Answers a request outside the API.
+async fn without_token(request: &Parts, health: &dyn HealthSource) -> Response {
+    let path = request.uri.path();
+    let asset = console::asset(path);
+    let exists = asset.is_some() || matches!(path, "/livez" | "/readyz" | "/metrics");
+    if exists && !matches!(request.method, Method::GET | Method::HEAD) {
+        let mut refused = plain(StatusCode::METHOD_NOT_ALLOWED, "only GET and HEAD\n".into());
+        refused.headers_mut().insert(ALLOW, HeaderValue::from_static("GET, HEAD"));
+        return refused;
+    }
+    if let Some(asset) = asset {
+        return asset.answer(&request.headers);
+    }
     match path {
-        "/livez" | "/readyz" | "/metrics" if !matches!(*method, Method::GET | Method::HEAD) => {
-            let mut refused = plain(StatusCode::METHOD_NOT_ALLOWED, "only GET and HEAD\n".into());
-            refused.headers_mut().insert(ALLOW, HeaderValue::from_static("GET, HEAD"));
-            refused
-        }
         "/livez" => plain(StatusCode::OK, "ok\n".into()),
         "/readyz" => match health.ready() {
             Ok(()) => plain(StatusCode::OK, "ok\n".into()),
@@ -203,7 +212,8 @@ async fn health(method: &Method, path: &str, health: &dyn HealthSource) -> Respo
         },
         "/metrics" => with_type(StatusCode::OK, health.metrics().await, METRICS_TYPE),
         _ => {
-            let known = "/livez, /readyz, /metrics, and the routes in /v1/openapi.json";
+            let known =
+                "the console at /, /livez, /readyz, /metrics, and the routes in /v1/openapi.json";
             plain(StatusCode::NOT_FOUND, format!("there is no {path}, but there are {known}\n"))
         }
     }
@@ -223,6 +233,7 @@ fn with_type(status: StatusCode, text: String, kind: &'static str) -> Response {
     let mut response = Response::new(Body::from(text));
     *response.status_mut() = status;
     response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(kind));
+    response.headers_mut().insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
     response
 }
 
@@ -266,7 +277,11 @@ mod tests {
             (Ok(()), "GET /readyz", "200 OK", "ok"),
             (unready(), "GET /readyz?verbose", "503 Service Unavailable", "no leader is known"),
             (Ok(()), "GET /metrics", "200 OK", "aqueduct_up 1"),
-            (Ok(()), "GET /", "404 Not Found", "/metrics"),
+            (unready(), "GET /?from=mail", "200 OK", "<html"),
+            (Ok(()), "HEAD /", "200 OK", "content-security-policy: default-src 'none'"),
+            (Ok(()), "POST /", "405 Method Not Allowed", "only GET"),
+            (Ok(()), "GET /status", "404 Not Found", "/metrics"),
+            (Ok(()), "GET /console/../mod.rs", "404 Not Found", "the console at /"),
             (unready(), "GET /v1/status", "503 Service Unavailable", "no leader is known"),
             (Ok(()), "POST //v1/status", "404 Not Found", "no //v1/status"),
             (Ok(()), "POST /readyz", "405 Method Not Allowed", "only GET"),

@@ -102,6 +102,8 @@ async fn join(context: &NodeContext, member: &Member) -> Result<Joined, NodeErro
     loop {
         // A reload may have changed the token since the last round.
         let client = peer_client(config.join.clone(), context, "a joining node", JOIN_ROUND);
+        // The cluster must know what this build can read, whatever its `protocol_version_max`.
+        let client = client.at_most(crate::wire::PROTOCOL_VERSION);
         let error = match client.join(to_wire(member)).await {
             Ok(joined) => return Ok(joined),
             Err(error) => error,
@@ -251,8 +253,20 @@ pub fn peer_client(
     name: &str,
     patience: Duration,
 ) -> AdminClient<Network> {
+    peer_client_of(None, servers, context, name, patience)
+}
+
+/// Like [`peer_client`], but uses only the servers of `cluster` if that is known.
+pub fn peer_client_of(
+    cluster: Option<ClusterId>,
+    servers: Vec<String>,
+    context: &NodeContext,
+    name: &str,
+    patience: Duration,
+) -> AdminClient<Network> {
     let credentials = &context.ports.credentials;
     let options = AdminOptions {
+        cluster,
         token: credentials.cluster_token(),
         name: name.to_string(),
         patience,

@@ -12,8 +12,10 @@ mod credentials;
 mod datagrams;
 mod disk_full;
 mod error;
+mod handover;
 mod handshakes;
 mod health;
+mod hosts;
 mod http;
 mod join;
 mod known_peers;
@@ -30,6 +32,7 @@ mod server;
 mod serving;
 mod signals;
 mod supervisor;
+mod system;
 pub mod telemetry;
 mod token;
 

@@ -98,6 +98,7 @@ impl Ports {
             sample.gauge_of("port_connections", help, &labels, *count as f64);
         }
         self.api.metrics(sample);
+        super::system::announcer_metrics(self.access.announcer(), sample);
         super::datagrams::metrics(&self.datagrams, sample);
         let refusals = self.access.log.refusals() as f64;
         sample.counter("access_refusals", "Connections and requests refused.", refusals);

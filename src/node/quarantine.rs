@@ -2,6 +2,10 @@
 //! state. With `rejoin = "auto"` it also has itself removed from the cluster ([`super::rejoin`]) and
 //! then moves its data aside, so that the next run joins under a new id.
 
+use std::time::Duration;
+
+use futures::FutureExt;
+use serde_json::json;
 use tracing::{error, warn};
 
 use super::bind::BoundListeners;
@@ -12,10 +16,15 @@ use super::known_peers;
 use super::ready::Announcement;
 use super::rejoin::remove_self;
 use super::router::unavailable_router;
+use super::system::announce_outage;
 use crate::env::Runtime;
 use crate::storage::{self, Identity, StorageError};
+use crate::system::Kind;
 use crate::transport::Listener;
 use crate::types::{Code, NodeId, Rejection};
+
+/// How long the node waits for its event in `@system` before it exits or has itself removed.
+const ANNOUNCE_MAX: Duration = Duration::from_secs(1);
 
 /// Reports the damage on all ports until the node is asked to stop (`None`) or its removal from the
 /// cluster is committed (the peer addresses of the remaining members).
@@ -27,7 +36,11 @@ pub async fn serve(
     http_addr: &str,
     announce: &impl Fn(Announcement),
 ) -> Result<Option<Vec<String>>, NodeError> {
+    let outage =
+        announce_outage(context, identity, Kind::NodeQuarantined, json!({ "reason": reason }));
+    let mut outage = Box::pin(outage).fuse();
     if context.config.exit_if_quarantined {
+        let _ = tokio::time::timeout(ANNOUNCE_MAX, outage).await;
         return Err(NodeError::Quarantined(reason.to_string()));
     }
     error!(reason, "quarantined: this node takes no part in its cluster");
@@ -44,10 +57,19 @@ pub async fn serve(
     let router =
         unavailable_router(state, refusal, identity, addr, context.config.protocol_version_max);
     let serving = context.serve_unavailable(listeners, &router);
+    let removed = async {
+        // The event should come before `node.left`, but must not hold up the removal.
+        let _ = tokio::time::timeout(ANNOUNCE_MAX, &mut outage).await;
+        let mut removed = std::pin::pin!(auto_remove(context, identity));
+        tokio::select! { biased;
+            members = &mut removed => members,
+            () = outage => removed.await,
+        }
+    };
     let mut stopping = context.stopping.clone();
     tokio::select! { biased;
         _ = stopping.wait_for(|stop| *stop) => Ok(None),
-        members = auto_remove(context, identity) => Ok(Some(members)),
+        members = removed => Ok(Some(members)),
         () = serving => Ok(None),
     }
 }

@@ -207,7 +207,8 @@ impl<N: Net> Services<N> {
         let Some(connection) = self.welcome(connection).await else { return };
         let caller = if is_forwarded { Caller::Member } else { Caller::Client };
         let client = registration.client().clone();
-        let handler = AdminHandler::for_client(self.admin_context.clone(), caller, client);
+        let handler = AdminHandler::for_client(self.admin_context.clone(), caller, client)
+            .offering(connection.hello.version_max);
         let closed = async {
             registration.closed().await;
             // Each request is decided anew, so those in progress may still be answered.

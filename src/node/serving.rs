@@ -36,6 +36,8 @@ use crate::{bridge, client, webhook};
 
 /// Time limit of the leadership transfer at shutdown. A healthy cluster needs milliseconds.
 const TRANSFER_MAX: Duration = Duration::from_secs(2);
+/// How long a node that stops waits for its events to reach `@system`.
+const FLUSH_MAX: Duration = Duration::from_millis(200);
 /// How long HTTP requests in progress may continue when the node stops.
 const API_GRACE: Duration = Duration::from_secs(2);
 /// After this long without a leader, a node asks whether it is still a member.
@@ -250,6 +252,22 @@ impl RunningNode {
         bridge::supervise_with_local_net(local_net, home, self.replica.protocol_version())
     }
 
+    /// Hands over whenever this node leads and is overloaded.
+    pub fn run_handover(&self, context: &NodeContext) -> impl Future<Output = ()> + use<> {
+        super::handover::run(context, self.replica(), self.health.handover())
+    }
+
+    /// Reports this node's load, and watches all hosts while it leads. Never completes.
+    pub fn run_hosts(&self, context: &NodeContext) -> impl Future<Output = ()> + use<> {
+        super::hosts::run(self.services.admin_context.clone(), context.config.data_dir.clone())
+    }
+
+    /// Publishes this node's events in `@system`. Never completes.
+    pub fn run_system(&self) -> impl Future<Output = ()> + use<> {
+        let announcer = self.services.access.announcer().clone();
+        super::system::run(self.services.admin_context.clone(), announcer)
+    }
+
     /// Serves the HTTP API until the future is dropped.
     pub fn run_api(&self, context: &NodeContext) -> impl Future<Output = ()> + use<> {
         super::api::run(context, self.services.clone())
@@ -360,6 +378,9 @@ impl RunningNode {
         if register(admin_context, &self.member, &self.seed_peers, net).await.is_err() {
             return StopReason::Removed;
         }
+        if self.fresh && self.member.id == BOOTSTRAP_NODE {
+            super::system::wait_for_channel(admin_context).await;
+        }
         registered.set(true);
         loop {
             // A removed node is not told so; it only stops hearing from the leader.
@@ -405,6 +426,7 @@ impl RunningNode {
         self.health.set_stopping();
         tasks.closing.set(true);
         let api_drained = context.ports.api.drain();
+        let _ = tokio::time::timeout(FLUSH_MAX, context.ports.access.announcer().flushed()).await;
         self.transfer_leadership(&context.env).await;
         // HTTP requests in progress need their sessions, now with the next leader.
         let _ = tokio::time::timeout(API_GRACE, api_drained).await;

@@ -99,6 +99,7 @@ impl Supervisor {
         let Listeners { client, peer, admin, http } = listeners;
         let listeners = BoundListeners { client, peer, admin, optional };
         let health = Health::starting(self.context.ports.clone());
+        health.set_http_addr(http.local_addr().ok());
         // Dropping the set aborts its tasks on every return path.
         let mut background = JoinSet::new();
         background.spawn(http::serve(http, self.context.ports.clone(), Arc::new(health.clone())));
@@ -149,8 +150,11 @@ impl Supervisor {
                         disk,
                         self.context.env.clone(),
                     ));
+                    background.spawn(serving.run_system());
                     background.spawn(serving.run_bridges(&self.context));
                     background.spawn(serving.run_webhooks(&self.context));
+                    background.spawn(serving.run_handover(&self.context));
+                    background.spawn(serving.run_hosts(&self.context));
                     background.spawn(serving.run_api(&self.context));
                     background.spawn(serving.follow_access(&self.context));
                     serving.run(&self.context, listeners, http_addr, announce).await

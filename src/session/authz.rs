@@ -7,8 +7,8 @@ use std::sync::Arc;
 use super::protocol::{Pending, Session};
 use super::refusals::{permissions_changed_error, unknown_member_cluster};
 use super::view::View;
-use crate::access::{AccessLog, Need, Principal, Registration, unknown_user};
-use crate::machine::Command;
+use crate::access::{AccessLog, DefinitionChange, Need, Principal, Registration, unknown_user};
+use crate::machine::{Command, reserved_name, system_is_read_only};
 use crate::types::{
     ChannelId, Code, MemberCluster, Name, ProxyId, Qos, Rejection, Right, Side, Subscription,
     TokenDigest,
@@ -131,6 +131,15 @@ impl Session {
         self.caller.iter().for_each(|caller| caller.log_refusal(what, refusal));
     }
 
+    /// Announces the proxy that an attach has created.
+    pub(super) fn announce_proxy(&self, attach: &Attach) {
+        if let (Some(caller), AttachTarget::Durable { name, .. }) = (&self.caller, &attach.target)
+            && let Some(change) = DefinitionChange::of_attach(&attach.channel, name)
+        {
+            caller.log.announce_change(caller.registration.client(), change);
+        }
+    }
+
     /// Puts a member cluster's proxy in its own consumer admin, which is created with the first
     /// one.
     pub(super) fn scope_attach(
@@ -180,6 +189,7 @@ fn decide(
     message: &ClientMessage,
     view: &impl View,
 ) -> Result<(), Rejection> {
+    check_system(message)?;
     let need = Need::of_message(message);
     let proxy = match (need, message) {
         (Need::Proxy(_), _) if principal.meets(need) => return Ok(()),
@@ -207,6 +217,23 @@ fn decide(
         Principal::Cluster(member) if admin != member.admin() => Err(foreign(member, &channel)),
         _ => Ok(()),
     }
+}
+
+/// Refuses a lane of `@system`, and that name for anything but a channel. The machine would refuse too
+/// late: an older node cannot read a log entry with that name.
+fn check_system(message: &ClientMessage) -> Result<(), Rejection> {
+    let (name, admin) = match message {
+        ClientMessage::OpenLane(open) if open.channel.is_system() => {
+            return Err(system_is_read_only());
+        }
+        ClientMessage::OpenLane(OpenLane { target: LaneTarget::Named(name), admin, .. })
+        | ClientMessage::Attach(Attach {
+            target: AttachTarget::Durable { name, admin, .. }, ..
+        }) => (Some(name), admin),
+        ClientMessage::OpenLane(open) => (None, &open.admin),
+        _ => return Ok(()),
+    };
+    if name.into_iter().chain(admin).any(Name::is_system) { Err(reserved_name()) } else { Ok(()) }
 }
 
 /// The decision about a proxy that does not exist, or whose channel the client may not know of. Both get

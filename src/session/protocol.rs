@@ -300,6 +300,9 @@ pub(super) fn unexpected(reply: &Reply) -> Rejection {
 }
 
 pub(super) fn unknown_channel(name: &Name) -> Rejection {
+    if name.is_system() {
+        return crate::machine::no_system_channel();
+    }
     Rejection::new(Code::UnknownChannel, format!("there is no channel '{name}'")).hint(
         match name.as_str().ends_with(limits::DEAD_LETTER_SUFFIX) {
             true => "it is created with the first dead letter".to_string(),

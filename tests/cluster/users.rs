@@ -53,10 +53,11 @@ async fn set_replaces_only_what_is_given() {
     let cluster = secured_cluster(1, "").await;
     let token = cluster.add_user("shop", &words("--publish a,b --publish c* --role monitor")).await;
     let mut rights = json!({"publish": ["a", "b", "c*"], "consume": [], "manage": [],
-        "role": "monitor", "max_connections": null});
+        "hosts": [], "role": "monitor", "max_connections": null});
     assert_eq!(document(&cluster, "user show shop").await["rights"], rights);
     for (flag, field, value) in [
         ("--consume d", "consume", json!(["d"])),
+        ("--host web*", "hosts", json!(["web*"])),
         ("--manage e --manage f", "manage", json!(["e", "f"])),
         ("--max-connections 7", "max_connections", json!(7)),
         ("--publish none", "publish", json!([])),

@@ -3,7 +3,7 @@
 mod failures;
 mod guards;
 mod posting;
-mod receiver;
+pub mod receiver;
 
 use std::time::{Duration, Instant};
 

@@ -39,6 +39,7 @@ pub mod rolling_restart;
 pub mod rot;
 pub mod rotation;
 pub mod slow_disk;
+pub mod starve;
 pub mod target;
 pub mod truncate;
 pub mod vanish;
@@ -167,6 +168,7 @@ faults! {
     Rot(rot),
     Rotation(rotation),
     SlowDisk(slow_disk),
+    Starve(starve),
     Truncate(truncate),
     Vanish(vanish),
 }

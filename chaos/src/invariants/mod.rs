@@ -31,6 +31,7 @@ mod one_holder;
 mod one_leader;
 mod one_sequence;
 mod order_at_dequeue;
+mod overload_relieved;
 mod publishes;
 mod reload_harmless;
 mod reload_in_force;
@@ -106,6 +107,7 @@ pub fn all(rules: &Rules) -> Vec<Box<dyn Invariant>> {
         Box::new(one_leader::OneLeader::default()),
         Box::new(leader_stays::LeaderStays::new(rules)),
         Box::new(replaced_in_time::ReplacedInTime::new(rules)),
+        Box::new(overload_relieved::OverloadRelieved::new(rules)),
         Box::new(committed_immutable::CommittedImmutable::new(rules)),
         Box::new(status_linearizable::StatusLinearizable::default()),
         Box::new(stored_whole::StoredWhole::default()),

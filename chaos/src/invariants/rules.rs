@@ -45,6 +45,8 @@ pub struct Rules {
     pub delivery_ms_max: Option<u64>,
     /// Longest time from the start of a node that was killed until it serves, in milliseconds.
     pub restart_ms_max: Option<u64>,
+    /// The first fault overloads the leader, and publishes must be fast again within this time.
+    pub relieved_within: Option<Duration>,
 }
 
 impl Default for Rules {
@@ -67,6 +69,7 @@ impl Default for Rules {
             failover_ms_max: None,
             delivery_ms_max: None,
             restart_ms_max: None,
+            relieved_within: None,
         }
     }
 }

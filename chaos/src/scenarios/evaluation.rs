@@ -32,10 +32,11 @@ pub mod note {
 }
 
 /// Timing checks, whose violations mean nothing after a stall of the test machine.
-const ABOUT_TIME: [&str; 11] = [
+const ABOUT_TIME: [&str; 12] = [
     "not-stuck",
     "no-client-starves",
     "leader-stays",
+    "overload-relieved",
     "reload-harmless",
     "replaced-in-time",
     "room-spared",

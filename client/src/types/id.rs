@@ -34,6 +34,13 @@ id!(
     /// The id of a channel, assigned when the channel is created.
     ChannelId
 );
+
+impl ChannelId {
+    /// The id of `@system` in every cluster, so that the other channels get the ids that they would
+    /// have without it. It is the greatest number that is exact in JSON.
+    pub const SYSTEM: ChannelId = ChannelId((1 << 53) - 1);
+}
+
 id!(
     /// The id of a proxy, unique in the cluster. A proxy holds the state of one consumer or
     /// supplier in a channel.

@@ -130,9 +130,17 @@ impl From<ChannelPattern> for String {
 pub struct ChannelSet(BTreeSet<ChannelPattern>);
 
 impl ChannelSet {
-    /// Whether any pattern matches `channel`.
+    /// Whether any pattern matches `channel`. Only its own name matches `@system`.
     pub fn has(&self, channel: &Name) -> bool {
-        self.0.iter().any(|pattern| glob(&pattern.0, channel.as_str()))
+        match channel.is_system() {
+            true => self.0.iter().any(|pattern| pattern.0 == channel.as_str()),
+            false => self.0.iter().any(|pattern| glob(&pattern.0, channel.as_str())),
+        }
+    }
+
+    /// Removes the pattern `@system`.
+    pub(crate) fn remove_system(&mut self) {
+        self.0.remove(&ChannelPattern(Name::system().into()));
     }
 
     /// The patterns that name dead-letter channels.

@@ -16,6 +16,7 @@ mod delay;
 mod effective_qos;
 mod event;
 mod event_type;
+mod host;
 mod id;
 mod lease;
 pub mod limits;
@@ -46,6 +47,10 @@ pub use delay::Delay;
 pub use effective_qos::{ChannelQos, Discard, History, LaneQos, Order, ProxyQos, Scheduling};
 pub use event::{Event, EventBytes, EventError, EventQos, Header, Payload, Value};
 pub use event_type::{EventType, PatternError, TypeId, TypePattern, TypeRef};
+pub use host::{
+    HOST_DOWN_AFTER_MS, HOST_FORGET_AFTER_MS, HOST_REPORT_EVERY_MS, HOST_TEXT_BYTES_MAX, HOSTS_MAX,
+    HostLoad, HostState, WEIGHT_MAX, host_of_node, is_host_of_node,
+};
 pub use id::{
     BridgeId, ChannelId, ClusterId, ConsumerIdentity, EntryId, GroupId, LaneId, NodeId, Opener,
     PayloadKey, ProxyId, Seq, Tenure, Timestamp,

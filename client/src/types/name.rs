@@ -12,11 +12,13 @@ use super::limits;
 ///
 /// A name has 1 to [`limits::NAME_BYTES_MAX`] characters from `A-Z a-z 0-9 . _ -` and does not
 /// start with `.` or `-`. It is therefore safe in a path, a URL, a metric label and a shell word.
+/// The one exception is [`Name::system`], which only the cluster's own channel can have.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(into = "String", try_from = "String")]
 pub struct Name(String);
 
 const OWN_PREFIX: &str = "own.";
+const SYSTEM: &str = "@system";
 
 /// The error for text that is not a valid [`Name`].
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
@@ -46,7 +48,7 @@ impl Name {
             return Err(NameError::TooLong(text.len()));
         }
         let allowed = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-');
-        if let Some(found) = text.chars().find(|&c| !allowed(c)) {
+        if let Some(found) = text.chars().find(|&c| !allowed(c)).filter(|_| text != SYSTEM) {
             return Err(NameError::BadCharacter { name: text, found });
         }
         if text.starts_with(['.', '-']) {
@@ -58,6 +60,16 @@ impl Name {
     /// `default`, the channel that every cluster starts with.
     pub fn default_channel() -> Name {
         Name("default".into())
+    }
+
+    /// `@system`, the channel in which the cluster publishes what happens to it.
+    pub fn system() -> Name {
+        Name(SYSTEM.into())
+    }
+
+    /// Whether this is [`Name::system`].
+    pub fn is_system(&self) -> bool {
+        self.0 == SYSTEM
     }
 
     /// `default`, the admin that every channel starts with.
@@ -115,7 +127,9 @@ impl TryFrom<String> for Name {
     fn try_from(text: String) -> Result<Name, NameError> {
         // The suffix of a dead-letter channel does not count towards the length limit.
         match text.strip_suffix(limits::DEAD_LETTER_SUFFIX) {
-            Some(origin) if !origin.is_empty() => Name::new(origin).map(|n| n.dead_letter()),
+            Some(origin) if !origin.is_empty() && origin != SYSTEM => {
+                Name::new(origin).map(|n| n.dead_letter())
+            }
             _ => Name::new(text),
         }
     }
@@ -143,9 +157,14 @@ mod tests {
             ("two words", false),
             ("päron", false),
             ("a/b", false),
+            ("@system", true),
+            ("@System", false),
+            ("@system.dead", false),
+            ("@other", false),
             (long.as_str(), false),
         ] {
             assert_eq!(Name::new(text).is_ok(), good, "{text:?}");
+            assert_eq!(text.parse::<Name>().is_ok(), good, "{text:?}");
         }
     }
 

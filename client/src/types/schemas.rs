@@ -21,8 +21,8 @@ macro_rules! schemas {
 }
 
 schemas! {
-    Name => text("A name: letters, digits, `.`, `_` and `-`.")
-        .pattern(Some("^[A-Za-z0-9_][A-Za-z0-9._-]*$"))
+    Name => text("A name: letters, digits, `.`, `_` and `-`. One channel is `@system`.")
+        .pattern(Some("^([A-Za-z0-9_][A-Za-z0-9._-]*|@system)$"))
         .max_length(Some(limits::NAME_BYTES_MAX + limits::DEAD_LETTER_SUFFIX.len()));
     ClusterId => text("The id of a cluster: 16 hex digits.");
     QosKey => text("The name of a QoS property, such as `ack_wait`.");

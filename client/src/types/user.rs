@@ -1,5 +1,7 @@
 //! Users: named principals with a token and rights of their own.
 
+mod encoding;
+
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
@@ -41,7 +43,7 @@ impl fmt::Display for Right {
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum UserRole {
-    /// Reads the state of the cluster and of all channels, but no events.
+    /// Reads the state of the cluster and of all channels, but no events except those of `@system`.
     Monitor,
     /// Does everything.
     Operator,
@@ -57,9 +59,8 @@ impl fmt::Display for UserRole {
 }
 
 /// What a user may do. The default allows nothing.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-#[serde(default)]
 #[non_exhaustive]
 pub struct Rights {
     /// The channels with [`Right::Publish`].
@@ -72,6 +73,8 @@ pub struct Rights {
     pub role: Option<UserRole>,
     /// The limit on the user's connections to one node. `None`: half of those that the node takes.
     pub max_connections: Option<u32>,
+    /// The hosts that the user may report for, by patterns like those of channels.
+    pub hosts: ChannelSet,
 }
 
 impl Rights {
@@ -96,14 +99,16 @@ impl Rights {
             }
             None => channels.has(channel),
         };
-        granted || self.role == Some(UserRole::Operator)
+        let monitors = self.role == Some(UserRole::Monitor) && right == Right::Consume;
+        granted || self.role == Some(UserRole::Operator) || (monitors && channel.is_system())
     }
 
     /// Whether these rights keep every pattern and the role of `other`.
     pub fn include(&self, other: &Rights) -> bool {
         let keeps = |right: &Right| self.channels(*right).includes(other.channels(*right));
         let keeps_role = other.role.is_none() || other.role == self.role;
-        self.role == Some(UserRole::Operator) || (keeps_role && Right::ALL.iter().all(keeps))
+        let keeps_patterns = Right::ALL.iter().all(keeps) && self.hosts.includes(&other.hosts);
+        self.role == Some(UserRole::Operator) || (keeps_role && keeps_patterns)
     }
 }
 
@@ -166,6 +171,9 @@ mod tests {
             ("*.dead", "orders.dead", true),
             ("*.dead", "orders", false),
             ("", "orders", false),
+            ("@system", "@system", true),
+            ("*", "@system", false),
+            ("*system", "@system", false),
         ] {
             let (rights, channel) = (rights(pattern, None), Name::new(channel).unwrap());
             assert_eq!(rights.allow(Right::Consume, &channel), allowed, "{pattern} {channel}");
@@ -179,6 +187,7 @@ mod tests {
     fn rights_are_narrowed_when_a_pattern_or_the_role_goes() {
         let (monitor, operator) = (Some(UserRole::Monitor), Some(UserRole::Operator));
         for (new, old, includes) in [
+            (rights("a", None), Rights { hosts: "a".parse().unwrap(), ..Rights::default() }, false),
             (rights("a,b", None), rights("a", None), true),
             (rights("a", None), rights("a,b", None), false),
             (rights("a", monitor), rights("a", None), true),

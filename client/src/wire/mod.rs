@@ -24,6 +24,7 @@
 
 #[cfg(feature = "admin")]
 pub mod admin;
+mod agent;
 mod block;
 mod client;
 mod codec;

@@ -11,7 +11,7 @@ use crate::api::extract::{Json, Path, Query};
 use crate::api::{Api, Caller};
 use crate::types::{Code, Level, Name, Rejection};
 use crate::wire::admin::{
-    Answer, ChannelList, ChannelReport, DedupReport, ExplainReport, OfferedTypes, Suppliers,
+    Answer, ChannelReport, ChannelsWithSystem, DedupReport, ExplainReport, OfferedTypes, Suppliers,
 };
 
 pub fn routes() -> OpenApiRouter<Api> {
@@ -26,9 +26,9 @@ pub fn routes() -> OpenApiRouter<Api> {
 
 /// List the channels that the caller may see
 #[utoipa::path(get, path = "/v1/channels", tag = "channels",
-    responses((status = 200, description = "The channels.", body = Answer<ChannelList>)))]
+    responses((status = 200, description = "The channels.", body = Answer<ChannelsWithSystem>)))]
 async fn list_channels(caller: Caller) -> Reply {
-    ok(&caller.admin().channels().await?)
+    ok(&caller.admin().channels_with_system().await?)
 }
 
 /// Report a channel with its ledger, admins and proxies

@@ -10,7 +10,7 @@ use crate::api::extract::{Json, Path, Query};
 use crate::api::{Api, ApiError, Caller};
 use crate::types::{Code, NodeId, parse};
 use crate::wire::admin::{
-    Answer, Audit, ClusterInfo, ClusterStatus, Members, NodeReport, Transferred,
+    Answer, Audit, ClusterInfo, Members, NodeReport, StatusWithSystem, Transferred,
 };
 
 pub fn routes() -> OpenApiRouter<Api> {
@@ -36,11 +36,11 @@ struct StatusQuery {
 
 /// Report all nodes, channels and bridges
 #[utoipa::path(get, path = "/v1/status", tag = "cluster", params(StatusQuery),
-    responses((status = 200, description = "The status.", body = Answer<ClusterStatus>)))]
+    responses((status = 200, description = "The status.", body = Answer<StatusWithSystem>)))]
 async fn get_status(caller: Caller, Query(query): Query<StatusQuery>) -> Reply {
     let stale = query.stale.as_deref().map_or(Ok(false), parse::flag);
     let stale = stale.map_err(|why| ApiError::malformed(format!("stale: {why}")))?;
-    ok(&caller.admin().status(stale).await?)
+    ok(&caller.admin().status_with_system(stale).await?)
 }
 
 /// Report the node that answers

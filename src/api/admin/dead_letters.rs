@@ -8,7 +8,7 @@ use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use super::{Admin, Reply, not_found_if, ok, split, with};
-use crate::api::event::{CloudEvent, default_source};
+use crate::api::event::{CloudEvent, body_base64, default_source};
 use crate::api::extract::{Json, Path, Query};
 use crate::api::{Api, ApiError, Caller};
 use crate::client::AdminError;
@@ -73,6 +73,8 @@ struct DeadLetterView {
     #[serde(flatten)]
     letter: DeadLetterReport,
     event: CloudEvent,
+    /// The exact bytes of the event's body.
+    body_base64: String,
 }
 
 /// Return a dead letter with its event
@@ -94,7 +96,10 @@ async fn get_dead_letter(caller: Caller, Path((channel, seq)): Path<(Name, Seq)>
     let dead = admin.channel(&if is_dead { channel } else { channel.dead_letter() }).await?.value;
     let source = default_source(caller.api().options().cluster, &dead.name, dead.id);
     let event = CloudEvent::new(&bytes, seq, &source);
-    ok(&with(&head, DeadLetterView { letter: detail.letter, event }))
+    ok(&with(
+        &head,
+        DeadLetterView { letter: detail.letter, event, body_base64: body_base64(&bytes) },
+    ))
 }
 
 /// Either `seqs` or `all`.

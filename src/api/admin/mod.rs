@@ -11,8 +11,10 @@ mod channels;
 mod cluster;
 mod dead_letters;
 mod filters;
+mod hosts;
 mod input;
 mod member_clusters;
+mod overview;
 mod proxies;
 mod qos;
 mod target;
@@ -40,6 +42,7 @@ type Reply = Result<Response, ApiError>;
 pub(super) fn routes() -> OpenApiRouter<Api> {
     let modules = [
         cluster::routes,
+        overview::routes,
         channels::routes,
         proxies::routes,
         admins::routes,
@@ -48,6 +51,7 @@ pub(super) fn routes() -> OpenApiRouter<Api> {
         webhooks::routes,
         dead_letters::routes,
         users::routes,
+        hosts::routes,
         bridges::routes,
         member_clusters::routes,
     ];

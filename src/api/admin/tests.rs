@@ -11,6 +11,7 @@ use crate::wire::admin::AdminServiceRequest;
 /// Each admin operation, and the id of a route that makes it.
 const ROUTED: &str = "Status get_status, NodeStatus get_node, Audit audit, Cluster list_members, \
     ClusterInfo get_cluster, Remove remove_member, Leave leave, Transfer transfer_leadership, \
+    Overview get_overview, Nodes list_nodes, \
     Channels list_channels, Channel get_channel, CreateChannel create_channel, \
     RemoveChannel remove_channel, OfferedTypes list_types, Explain explain, \
     CreateProxy create_proxy, RemoveProxy remove_proxy, Purge purge_proxy, Seek seek_proxy, \
@@ -24,7 +25,9 @@ const ROUTED: &str = "Status get_status, NodeStatus get_node, Audit audit, Clust
     AddUser add_user, ChangeUser change_user, RotateUser rotate_token, RemoveUser remove_user, \
     Users list_users, Whoami whoami, Connections list_connections, \
     CloseConnection close_connection, CreateWebhook create_proxy, SetWebhook set_webhook, \
-    RemoveWebhook remove_webhook, Webhooks list_webhooks, Dedup get_dedup";
+    RemoveWebhook remove_webhook, Webhooks list_webhooks, Dedup get_dedup, \
+    Hosts list_hosts, DrainHost drain_host, ForgetHost forget_host, Traffic get_traffic, \
+    System get_status";
 
 /// The operations without a route here, and why.
 const LEFT_OUT: &[(&str, &str)] = &[
@@ -34,6 +37,8 @@ const LEFT_OUT: &[(&str, &str)] = &[
         "`aqueduct backup` checks and writes the files",
     ),
     ("Join Promote ReportCluster", "only nodes and member clusters make them"),
+    ("ReportHost ReportNode Announce", "only agents and nodes make them"),
+    ("HttpUrl", "a step of `Nodes`"),
     ("Checkpoint NodeAudit NodeConnections CloseNodeConnection", "steps of other operations"),
 ];
 

@@ -77,6 +77,8 @@ struct UserRequest {
     publish: Option<ChannelSet>,
     consume: Option<ChannelSet>,
     manage: Option<ChannelSet>,
+    /// The hosts that an agent with this token may report.
+    hosts: Option<ChannelSet>,
     role: Option<UserRole>,
     /// The limit on the user's connections to one node. By default half of those that it takes.
     max_connections: Option<u32>,
@@ -110,6 +112,7 @@ async fn add_user(caller: Caller, Json(body): Json<UserRequest>) -> Reply {
     rights.publish = body.publish.unwrap_or_default();
     rights.consume = body.consume.unwrap_or_default();
     rights.manage = body.manage.unwrap_or_default();
+    rights.hosts = body.hosts.unwrap_or_default();
     (rights.role, rights.max_connections) = (body.role, body.max_connections);
     issued(&body.name, true, caller.admin().add_user(&body.name, &rights).await)
 }
@@ -128,6 +131,9 @@ struct RightsRequest {
     #[serde(default, deserialize_with = "present")]
     #[schema(value_type = Option<ChannelSet>)]
     manage: Option<Option<ChannelSet>>,
+    #[serde(default, deserialize_with = "present")]
+    #[schema(value_type = Option<ChannelSet>)]
+    hosts: Option<Option<ChannelSet>>,
     #[serde(default, deserialize_with = "present")]
     #[schema(value_type = Option<UserRole>)]
     role: Option<Option<UserRole>>,
@@ -157,6 +163,7 @@ async fn change_user(
     change.publish = body.publish.map(Option::unwrap_or_default);
     change.consume = body.consume.map(Option::unwrap_or_default);
     change.manage = body.manage.map(Option::unwrap_or_default);
+    change.hosts = body.hosts.map(Option::unwrap_or_default);
     (change.role, change.max_connections) = (body.role, body.max_connections);
     ok(&caller.admin().change_user(&name, &change).await.map_err(|error| refusal(&name, error))?)
 }

@@ -16,6 +16,7 @@ pub enum User {
   aqueduct user add shop --publish orders --token-out shop.token
   aqueduct user add billing --consume 'orders,eu-*' --manage 'billing-*'
   aqueduct user add grafana --role monitor
+  aqueduct user add web1 --host web1
 
 A user may do only what is granted here. Quote a pattern with `*`, or the shell expands it. Clients \
 present the token with --token-file.")]
@@ -90,6 +91,9 @@ pub struct UserRights {
     /// for --publish.
     #[arg(long, value_name = "PATTERN", value_parser = channels)]
     pub manage: Vec<ChannelSet>,
+    /// Hosts that it may report as an agent; written as for --publish.
+    #[arg(long, value_name = "PATTERN", value_parser = channels)]
+    pub host: Vec<ChannelSet>,
     /// Its role in the cluster as a whole.
     #[arg(long, value_enum, ignore_case = true)]
     pub role: Option<RoleChoice>,

@@ -10,7 +10,7 @@ use crate::cli::support::exit::{Exit, Failure};
 use crate::cli::support::{confirm, connect, output, values};
 use crate::types::{EventType, Level, Property, QosSetting};
 use crate::wire::admin::{
-    Answer, ChannelFilters, ChannelList, ChannelReport, OfferedType, OfferedTypes,
+    Answer, ChannelFilters, ChannelReport, ChannelsWithSystem, OfferedType, OfferedTypes,
 };
 
 /// Runs a `channel` command.
@@ -22,7 +22,7 @@ pub async fn run(common: &Common, command: &Channel) -> Result<Exit, Failure> {
             let answer = admin.create_channel_with(&flags.name, &qos).await?;
             output::result(common.output, &answer, |a| format!("created channel {}", a.value.name));
         }
-        Channel::Ls => output::result(common.output, &admin.channels().await?, list),
+        Channel::Ls => output::result(common.output, &admin.channels_with_system().await?, list),
         Channel::Show { name } => {
             let (answer, filters) = (admin.channel(name).await?, lookup(&admin, name).await?);
             let ids = super::dedup::line(&admin, name).await?;
@@ -32,7 +32,7 @@ pub async fn run(common: &Common, command: &Channel) -> Result<Exit, Failure> {
             output::result(common.output, &admin.offered_types(name).await?, types);
         }
         Channel::Rm { name, yes } => {
-            if confirm::is_wanted(*yes) {
+            if confirm::is_wanted(*yes) && !name.is_system() {
                 confirm_removal(&admin.channel(name).await?.value).await?;
             }
             let answer = admin.remove_channel(name).await?;
@@ -73,9 +73,9 @@ fn changes(flags: &ChannelCreate) -> Vec<QosSetting> {
     values::with_flags(&flags.qos, own)
 }
 
-fn list(answer: &Answer<ChannelList>) -> String {
+fn list(answer: &Answer<ChannelsWithSystem>) -> String {
     let mut table = output::table(&["channel", "last seq", "retained", "consumers", "events are"]);
-    for channel in &answer.value.channels {
+    for channel in answer.value.channels.iter().chain(&answer.value.system) {
         table.add_row(vec![
             channel.name.to_string(),
             output::count(channel.last_seq),
@@ -122,9 +122,11 @@ fn dead_letters_text(channel: &ChannelReport) -> String {
 }
 
 fn show(channel: &ChannelReport, filters: &ChannelFilters, ids: &str) -> String {
+    let when_full =
+        if channel.name.is_system() { "the oldest are discarded" } else { "publishes are refused" };
     let mut text = format!(
         "channel      {}\nreliability  {}\naccepted     {} events, the last with sequence {}\n\
-         retained     {} events from sequence {}, {}\npending      {} of at most {} (then publishes are refused)\n\
+         retained     {} events from sequence {}, {}\npending      {} of at most {} (then {when_full})\n\
          no interest  {} events came while there was no durable consumer\n\
          history      {} events or {}, whichever is less{}\n\
          {ids}quality      {}\nsubscribers  {} without a name\n",

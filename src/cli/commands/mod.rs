@@ -1,6 +1,7 @@
 //! One module for each command of the program, except `bench` and `demo`.
 
 pub mod admins;
+pub mod agent;
 pub mod backup;
 pub mod bridge;
 pub mod cert;
@@ -14,6 +15,7 @@ pub mod dump;
 pub mod events;
 pub mod explain;
 pub mod filter;
+pub mod hosts;
 pub mod node;
 pub mod proxies;
 pub mod publish;

@@ -5,7 +5,7 @@ use super::proxies::state;
 use crate::cli::args::{Common, Format, Status};
 use crate::cli::support::exit::{Exit, Failure};
 use crate::cli::support::{connect, output};
-use crate::wire::admin::{Answer, Audit, ClusterStatus};
+use crate::wire::admin::{Answer, Audit, ClusterStatus, StatusWithSystem};
 
 /// Refresh interval of `--watch`.
 const WATCH_EVERY: std::time::Duration = std::time::Duration::from_secs(1);
@@ -13,7 +13,7 @@ const WATCH_EVERY: std::time::Duration = std::time::Duration::from_secs(1);
 /// Runs `status`: shows nodes, channels and ledgers, once or repeatedly.
 pub async fn status(common: &Common, flags: &Status) -> Result<Exit, Failure> {
     loop {
-        let answer = connect::admin(common)?.status(flags.stale).await?;
+        let answer = connect::admin(common)?.status_with_system(flags.stale).await?;
         if flags.watch && common.output == Format::Table {
             // Clear the screen and go to its top left corner.
             print!("\x1b[2J\x1b[H");
@@ -26,8 +26,8 @@ pub async fn status(common: &Common, flags: &Status) -> Result<Exit, Failure> {
     }
 }
 
-fn status_text(answer: &Answer<ClusterStatus>) -> String {
-    let status = &answer.value;
+fn status_text(answer: &Answer<StatusWithSystem>) -> String {
+    let status = &answer.value.status;
     let leader = status.leader.map_or("none".into(), |id| format!("node {id}"));
     let freshness = match answer.linearizable {
         true => "linearizable".into(),
@@ -41,7 +41,7 @@ fn status_text(answer: &Answer<ClusterStatus>) -> String {
         [] => String::new(),
         bridges => format!("\n\n{}", bridge::table(bridges)),
     };
-    format!("{head}\n\n{}\n\n{}{bridges}", nodes(status), channels(status))
+    format!("{head}\n\n{}\n\n{}{bridges}", nodes(status), channels(&answer.value))
 }
 
 fn nodes(status: &ClusterStatus) -> String {
@@ -67,7 +67,7 @@ fn nodes(status: &ClusterStatus) -> String {
     table.to_string()
 }
 
-fn channels(status: &ClusterStatus) -> String {
+fn channels(all: &StatusWithSystem) -> String {
     let mut table = output::table(&[
         "channel",
         "consumer",
@@ -79,7 +79,7 @@ fn channels(status: &ClusterStatus) -> String {
         "in flight",
         "clients",
     ]);
-    for channel in &status.channels {
+    for channel in all.status.channels.iter().chain(&all.system) {
         table.add_row(vec![
             match channel.best_effort {
                 true => format!("{} (best effort)", channel.name),

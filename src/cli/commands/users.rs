@@ -59,6 +59,7 @@ async fn add(
     rights.publish = change.publish.unwrap_or_default();
     rights.consume = change.consume.unwrap_or_default();
     rights.manage = change.manage.unwrap_or_default();
+    rights.hosts = change.hosts.unwrap_or_default();
     (rights.role, rights.max_connections) =
         (change.role.flatten(), change.max_connections.flatten());
     let (admin, token) = (connect::admin(common)?, NewToken::generate(name, token_out)?);
@@ -83,7 +84,7 @@ async fn set(common: &Common, name: &Name, flags: &UserRights) -> Result<(), Fai
     let change = change(flags);
     if change == UserChange::default() {
         return Err(Failure::usage("there is nothing to change")
-            .hint("give --publish, --consume, --manage, --role or --max-connections"));
+            .hint("give --publish, --consume, --manage, --host, --role or --max-connections"));
     }
     let answer = connect::admin(common)?.change_user(name, &change).await?;
     output::result(common.output, &answer, |answer| show::sentence(&answer.value));
@@ -130,6 +131,7 @@ fn change(flags: &UserRights) -> UserChange {
     change.publish = union(&flags.publish);
     change.consume = union(&flags.consume);
     change.manage = union(&flags.manage);
+    change.hosts = union(&flags.host);
     change.role = flags.role.map(|role| match role {
         RoleChoice::Monitor => Some(UserRole::Monitor),
         RoleChoice::Operator => Some(UserRole::Operator),

@@ -291,7 +291,8 @@ fn say_what_to_try(cluster: &LocalCluster) {
          \n  aqueduct channel show alerts\
          \n  aqueduct audit\
          \n  curl -d 'hello' http://{first}/v1/channels/default/events\
-         \n\nThe HTTP API is at {http}\
+         \n\nThe console is at http://{first}/\
+         \nThe HTTP API is at {http}\
          \nStop it with: kill {pids}   and remove {dir}",
         dir = cluster.dir.display(),
         first = http.first().map_or("", String::as_str),

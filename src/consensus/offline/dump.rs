@@ -257,6 +257,9 @@ fn hide_webhook(url: Option<&mut WebhookUrl>, secret: Option<&mut WebhookSecret>
 
 fn dump_command(mut command: Command, bodies: bool) -> DumpedCommand {
     hide_token(&mut command);
+    if let (Command::Announce(announce), false) = (&mut command, bodies) {
+        announce.events.clear();
+    }
     let Command::Publish(publish) = command else { return DumpedCommand::Other(command) };
     let body = |event: bytes::Bytes| {
         let event = EventBytes::check(event, limits::EVENT_BYTES_CEILING);
@@ -432,7 +435,7 @@ fn state(
         last_node: header.last_node,
         lanes: machine.lanes().count(),
         live_events: live_keys(machine).count(),
-        channels: machine.channels().map(channel).collect(),
+        channels: machine.channels().filter(|of| !of.is_system()).map(channel).collect(),
     }
 }
 

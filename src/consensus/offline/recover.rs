@@ -217,7 +217,7 @@ pub(super) fn channels(machine: &Machine) -> Vec<RecoveredChannel> {
         pending: channel.pending().events,
         consumers: channel.proxies().count(),
     };
-    machine.channels().map(channel).collect()
+    machine.channels().filter(|of| !of.is_system()).map(channel).collect()
 }
 
 fn lost(loss: &Loss) -> LostEvents {

@@ -161,8 +161,9 @@ impl EntryEvents {
         &'a self,
         channels: &'a BTreeSet<ChannelId>,
     ) -> impl Iterator<Item = (u32, Payload)> + 'a {
-        let publish =
-            |place: &PublishOffsets| self.batch.commands.get(place.command).and_then(as_publish);
+        let publish = |place: &PublishOffsets| {
+            self.batch.commands.get(place.command).and_then(Command::events)
+        };
         let wanted = move |place: &&PublishOffsets| {
             publish(place).is_some_and(|publish| channels.contains(&publish.channel))
         };
@@ -173,7 +174,7 @@ impl EntryEvents {
     }
 
     fn payload_at(&self, place: &PublishOffsets, within: usize) -> Option<Payload> {
-        let publish = self.batch.commands.get(place.command).and_then(as_publish)?;
+        let publish = self.batch.commands.get(place.command).and_then(Command::events)?;
         let start = *place.starts.get(within)? as usize;
         let end = match place.starts.get(within + 1) {
             Some(next) => *next as usize - EVENT_PREFIX_BYTES,
@@ -189,16 +190,9 @@ impl EntryEvents {
     }
 }
 
-fn as_publish(command: &Command) -> Option<&Publish> {
-    match command {
-        Command::Publish(publish) => Some(publish),
-        _ => None,
-    }
-}
-
 fn publishes(batch: &Batch) -> impl Iterator<Item = (usize, &Publish)> {
     let commands = batch.commands.iter().enumerate();
-    commands.filter_map(|(place, command)| Some((place, as_publish(command)?)))
+    commands.filter_map(|(place, command)| Some((place, command.events()?)))
 }
 
 fn offsets(batch: &Batch) -> Vec<PublishOffsets> {

@@ -25,8 +25,11 @@ use crate::types::{EntryId, GroupId, NodeId, PayloadKey, Timestamp};
 
 use crate::consensus::disk::space::DiskSpace;
 use crate::consensus::raft::config::{RaftLogId, RaftVote, SnapshotMeta};
+use crate::consensus::timings::Timings;
 
 const FIXED_BYTES: usize = 16;
+/// The protocol version that introduced [`Request::Timings`].
+const TIMINGS_SINCE: u16 = 13;
 /// The only group of a cluster.
 pub(crate) const GROUP: GroupId = GroupId(0);
 
@@ -79,6 +82,8 @@ pub(crate) enum Request {
     Room,
     /// Asks for the peer's wall-clock time. Answered by [`Response::Time`].
     Time,
+    /// Asks for the peer's measurements of its speed. Answered by [`Response::Timings`].
+    Timings,
 }
 
 impl Request {
@@ -87,6 +92,7 @@ impl Request {
         // Older peers are not asked what they do not know.
         match self {
             Request::Time => DATED_SINCE,
+            Request::Timings => TIMINGS_SINCE,
             _ => PROTOCOL_VERSION_MIN,
         }
     }
@@ -145,6 +151,7 @@ pub(crate) enum Response {
     },
     Room(DiskSpace),
     Time(Timestamp),
+    Timings(Timings),
 }
 
 /// Orders candidates for leadership: the most recent log first.
@@ -335,6 +342,7 @@ mod tests {
             Request::Events,
             Request::Room,
             Request::Time,
+            Request::Timings,
         ];
         let wanted = FileRequest { name: "seg-1-2".into(), arrived: 5 };
         let responses = [
@@ -355,6 +363,7 @@ mod tests {
             },
             Response::Room(DiskSpace { free: 300, floor: 5, short: true }),
             Response::Time(Timestamp(300)),
+            Response::Timings(Timings { applied: 300, ..Timings::default() }),
         ];
         let requests = requests.iter().map(|request| encode(1, request).unwrap().to_vec());
         let responses = responses.iter().map(|response| encode(1, response).unwrap().to_vec());

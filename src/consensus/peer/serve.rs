@@ -152,6 +152,7 @@ async fn answer<E: RaftRuntime>(
         },
         Request::Room => Response::Room(replica.room()),
         Request::Time => Response::Time(replica.wall()),
+        Request::Timings => Response::Timings(replica.timings()),
         Request::Offer { vote, meta, files } => {
             receiver.offered(vote, meta, files).await.unwrap_or_else(failed)
         }

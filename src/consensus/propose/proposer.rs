@@ -437,7 +437,7 @@ fn can_piggyback(command: &Command) -> bool {
 /// The approximate encoded size of a command.
 fn command_bytes(command: &Command) -> usize {
     match command {
-        Command::Publish(publish) => publish.events.len(),
+        Command::Publish(publish) | Command::Announce(publish) => publish.events.len(),
         Command::Settle(settle) => {
             let part =
                 |p: &crate::machine::SettlePart| 16 * p.sequences.range_count() + p.reason.len();

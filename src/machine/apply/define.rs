@@ -37,10 +37,11 @@ impl Machine {
             let message = format!("channel '{name}' exists already");
             return Err(Rejection::new(Code::ChannelExists, message));
         }
-        if self.channels.len() >= limits::CHANNELS_MAX {
+        let channels = self.channels.len() - usize::from(self.system_channel().is_some());
+        if channels >= limits::CHANNELS_MAX {
             return Err(Rejection::new(
                 Code::TooManyChannels,
-                format!("the cluster has {} channels, which is the limit", self.channels.len()),
+                format!("the cluster has {channels} channels, which is the limit"),
             )
             .hint("delete channels that nobody uses"));
         }

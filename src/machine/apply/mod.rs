@@ -6,6 +6,7 @@ mod dead_letters;
 mod define;
 mod exclusive;
 mod filter;
+mod hosts;
 mod inactivity;
 mod lanes;
 mod loops;
@@ -16,6 +17,7 @@ mod seek;
 mod settle;
 mod step;
 mod subscribe;
+mod system;
 mod users;
 mod webhooks;
 
@@ -24,6 +26,7 @@ use crate::types::{Code, Rejection, Tenure};
 use define::ProxyRequest;
 use lanes::{Opening, OpeningUser};
 use step::{Answer, LogPosition};
+pub use system::{SYSTEM_BYTES, SYSTEM_EVENTS};
 
 impl Machine {
     /// Applies the entry at `index`; one reply per command.
@@ -43,11 +46,11 @@ impl Machine {
         let mut place = LogPosition { index, command: 0, event: 0 };
         let mut replies = Vec::with_capacity(batch.commands.len());
         for command in &batch.commands {
-            let answer = self.step(place, command);
+            let answer = system::check(command).and_then(|()| self.step(place, command));
             self.extended = self.extended || (answer.is_ok() && command.needs_filters());
             replies.push(answer.unwrap_or_else(Reply::Rejected));
             place.command = place.command.saturating_add(1);
-            if let Command::Publish(publish) = command {
+            if let Some(publish) = command.events() {
                 place.event = place.event.saturating_add(publish.count);
             }
         }
@@ -108,6 +111,7 @@ impl Machine {
             }
             Command::ExpireLanes { lanes } => self.expire_lanes(lanes),
             Command::Publish(publish) => self.publish(place.payload_key(), publish),
+            Command::Announce(publish) => self.announce(place.payload_key(), publish),
             Command::SkipSequences { lane, epoch, through } => {
                 self.skip_sequences(*lane, *epoch, *through)
             }
@@ -145,7 +149,10 @@ impl Machine {
             Command::Purge { proxy, sequences } => self.purge(*proxy, sequences),
             Command::Seek { proxy, start } => self.seek(*proxy, *start),
             Command::AddUser { name, rights, token } => self.add_user(name, rights, *token),
-            Command::ChangeUser { name, change } => self.change_user(name, change),
+            Command::ChangeUser { name, change } => self.change_user(name, change, None),
+            Command::ChangeUserWithHosts { name, change, hosts } => {
+                self.change_user(name, change, Some(hosts))
+            }
             Command::RotateUser { name, token, overlap_ms } => {
                 self.rotate_user(name, *token, *overlap_ms)
             }
@@ -165,6 +172,13 @@ impl Machine {
             }
             Command::SetWebhook { proxy, update } => self.set_webhook(*proxy, update),
             Command::RemoveWebhook { proxy } => self.remove_webhook(*proxy),
+            Command::SetHost { name, pool, service, healthy } => {
+                self.set_host(name, pool.clone(), service.clone(), *healthy)
+            }
+            Command::SilenceHosts { names } => self.silence_hosts(names),
+            Command::DrainHost { name, drained } => self.drain_host(name, *drained),
+            Command::ForgetHost { name } => self.forget_host(name),
+            Command::ExpireHosts { silent_before } => self.expire_hosts(*silent_before),
         }
     }
 }

@@ -106,6 +106,7 @@ impl Machine {
     /// The rejection that the change would get now.
     pub fn check_settings(&self, target: &Target, changes: &[QosSetting]) -> Result<(), Rejection> {
         let found = self.find(target)?;
+        super::system::check_settings(target, changes)?;
         let asked = changes.iter().copied().collect();
         check_qos(&asked, found.level, &found.what)?;
         if let Target::Channel(id) = target {

@@ -174,9 +174,10 @@ fn settle_part(
     answer: &mut Settled,
     letters: &mut Vec<Letter>,
 ) {
-    // Dead-letter and best-effort channels have no dead-letter channel: their dead letters are
-    // discarded.
-    let ends_here = channel.is_dead_letters() || channel.admission().best_effort;
+    // `@system`, dead-letter and best-effort channels have no dead-letter channel: their dead letters
+    // are discarded.
+    let ends_here =
+        channel.is_system() || channel.is_dead_letters() || channel.admission().best_effort;
     let outcome = match part.outcome {
         Outcome::DeadLettered if ends_here => Outcome::Discarded,
         outcome => outcome,

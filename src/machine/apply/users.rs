@@ -7,7 +7,7 @@ use crate::machine::rejections::unknown_user;
 use crate::machine::{
     Machine, Reply, RightsChange, TOKEN_OVERLAP_MS_MAX, USER_PATTERNS_MAX, USERS_MAX,
 };
-use crate::types::{Code, Name, Rejection, Right, Rights, TokenDigest, User};
+use crate::types::{ChannelSet, Code, Name, Rejection, Right, Rights, TokenDigest, User};
 
 impl Machine {
     pub(super) fn add_user(&mut self, name: &Name, rights: &Rights, token: TokenDigest) -> Answer {
@@ -28,9 +28,15 @@ impl Machine {
         self.put_user(User::new(name.clone(), rights.clone(), token))
     }
 
-    pub(super) fn change_user(&mut self, name: &Name, change: &RightsChange) -> Answer {
+    pub(super) fn change_user(
+        &mut self,
+        name: &Name,
+        change: &RightsChange,
+        hosts: Option<&ChannelSet>,
+    ) -> Answer {
         let mut user = self.copy_of_user(name)?;
         user.rights = change.applied_to(&user.rights);
+        user.rights.hosts = hosts.cloned().unwrap_or(user.rights.hosts);
         check_rights(name, &user.rights)?;
         self.put_user(user)
     }
@@ -100,10 +106,11 @@ fn check_name(name: &Name) -> Result<(), Rejection> {
 }
 
 fn check_rights(name: &Name, rights: &Rights) -> Result<(), Rejection> {
-    let patterns = Right::ALL.iter().flat_map(|right| rights.channels(*right).patterns()).count();
+    let sets = Right::ALL.iter().map(|right| rights.channels(*right)).chain([&rights.hosts]);
+    let patterns = sets.flat_map(ChannelSet::patterns).count();
     if patterns > USER_PATTERNS_MAX {
         let message = format!(
-            "user '{name}' would have {patterns} channel patterns, and the limit is {USER_PATTERNS_MAX}"
+            "user '{name}' would have {patterns} patterns, and the limit is {USER_PATTERNS_MAX}"
         );
         return Err(Rejection::new(Code::BadRequest, message)
             .hint("cover several channels with one pattern, such as `shop.*`"));

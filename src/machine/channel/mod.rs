@@ -120,6 +120,11 @@ impl Channel {
         self.name.as_str().ends_with(limits::DEAD_LETTER_SUFFIX)
     }
 
+    /// Whether it is `@system`.
+    pub fn is_system(&self) -> bool {
+        self.id == ChannelId::SYSTEM
+    }
+
     /// Events accepted, dead letters included. Counted, not derived from `next_seq`.
     pub fn accepted(&self) -> u64 {
         self.accepted
@@ -339,6 +344,10 @@ impl Channel {
     /// The queue limit for events that have passed `passed` clusters. It grows with each hop:
     /// otherwise clusters full of events for each other would deadlock.
     fn room(&self, passed: usize) -> QueueLimit {
+        if self.is_system() {
+            // It makes room afterwards.
+            return QueueLimit { bytes: u64::MAX, events: 0, types: true };
+        }
         let events = self.admission.events_max();
         let times = 1 + passed as u64;
         let bytes = self.admission.max_queue_bytes.saturating_mul(times);

@@ -2,14 +2,15 @@
 //!
 //! ```text
 //! 0  4    magic "AQMS"
-//! 4  u8   version: 5, or 7 to 11 if the state needs their sections
+//! 4  u8   version: 5, or 7 to 12 if the state needs their sections
 //! 5  u64  state hash, little endian
 //! 13 ..   postcard: globals; then count and items of channels, proxies and lanes;
 //!         from version 7: bridges, member clusters, reports and hop dedup;
 //!         from version 8: sender histories and origin dedup;
 //!         from version 9: delays and import bindings;
 //!         from version 10: the state of protocol version 13, see `extension`;
-//!         from version 11: webhooks
+//!         from version 11: webhooks;
+//!         from version 12: hosts, and the rights of users may name hosts
 //! ```
 //!
 //! Derived state is not written. Decoding recomputes it and the state hash, and refuses a snapshot
@@ -44,7 +45,9 @@ const DATED: u8 = 8;
 const RETRIED: u8 = 9;
 /// The latest version that builds without webhooks can read.
 const EXTENDED: u8 = 10;
+/// The latest version that builds without hosts can read.
 const WITH_WEBHOOKS: u8 = 11;
+const WITH_HOSTS: u8 = 12;
 
 /// Why bytes cannot be decoded as a machine.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
@@ -52,7 +55,7 @@ pub enum SnapshotError {
     #[error("the snapshot state is cut short or does not begin with its magic bytes")]
     Magic,
     #[error(
-        "the snapshot state has version {0}, this build reads versions {PLAIN} and {BRIDGED} to {WITH_WEBHOOKS}: \
+        "the snapshot state has version {0}, this build reads versions {PLAIN} and {BRIDGED} to {WITH_HOSTS}: \
          another build wrote it; use that build"
     )]
     Version(u8),
@@ -171,6 +174,7 @@ impl Machine {
         let dated: BTreeMap<ChannelId, &Dated> = dated.filter(|(_, of)| !of.is_empty()).collect();
         let retried = RetrySection::of(self);
         let version = match bridged {
+            _ if self.uses_hosts() => WITH_HOSTS,
             _ if !self.webhooks.is_empty() => WITH_WEBHOOKS,
             _ if self.extended => EXTENDED,
             _ if retried.is_some() => RETRIED,
@@ -203,6 +207,9 @@ impl Machine {
         if version >= WITH_WEBHOOKS {
             put(&mut out, &WebhookSection::of(self));
         }
+        if version >= WITH_HOSTS {
+            put(&mut out, &*self.hosts);
+        }
         out
     }
 
@@ -210,7 +217,8 @@ impl Machine {
     pub fn decode(bytes: &[u8]) -> Result<Machine, SnapshotError> {
         let rest = bytes.strip_prefix(MAGIC).ok_or(SnapshotError::Magic)?;
         let (version, rest) = rest.split_first().ok_or(SnapshotError::Magic)?;
-        if ![PLAIN, BRIDGED, DATED, RETRIED, EXTENDED, WITH_WEBHOOKS].contains(version) {
+        if ![PLAIN, BRIDGED, DATED, RETRIED, EXTENDED, WITH_WEBHOOKS, WITH_HOSTS].contains(version)
+        {
             return Err(SnapshotError::Version(*version));
         }
         let (stored, mut rest) = rest.split_first_chunk().ok_or(SnapshotError::Magic)?;
@@ -232,6 +240,9 @@ impl Machine {
         }
         if *version >= WITH_WEBHOOKS {
             take::<WebhookSection>(&mut rest)?.restore(&mut machine);
+        }
+        if *version >= WITH_HOSTS {
+            machine.hosts = Arc::new(take(&mut rest)?);
         }
         if !rest.is_empty() {
             return Err(SnapshotError::Parse(format!("{} bytes follow its end", rest.len())));

@@ -3,6 +3,7 @@
 mod bridges;
 mod codec;
 mod filters;
+mod hosts;
 mod lanes;
 mod model;
 mod outcomes;
@@ -13,6 +14,7 @@ mod random_users;
 mod random_webhooks;
 mod scripts;
 mod stored;
+mod system;
 mod users;
 mod webhooks;
 

@@ -109,6 +109,7 @@ fn compare(machine: &Machine, model: &Model) {
     let clusters = clusters.map(|member| (member.name.clone(), (member.token, member.cluster)));
     assert_eq!(clusters.collect::<BTreeMap<_, _>>(), model.clusters);
     compare_users(machine, model);
+    assert_eq!(*machine.hosts, model.hosts);
     let webhooks: Vec<_> = machine.webhooks.iter().map(|(id, webhook)| (*id, &**webhook)).collect();
     let expected = model.proxies.iter().filter_map(|(id, of)| Some((*id, of.webhook.as_ref()?)));
     assert_eq!(webhooks, expected.collect::<Vec<_>>());

@@ -133,6 +133,7 @@ pub enum Op {
     Filter(FilterOp),
     Webhook(WebhookOp),
     User(Command),
+    Host(Command),
     /// An `OpenLane` of a user.
     OpenOwnedLane {
         open: Box<Op>,
@@ -183,6 +184,7 @@ pub fn op() -> impl Strategy<Value = Op> {
         4 => filter_op().prop_map(Op::Filter),
         1 => webhook_op().prop_map(Op::Webhook),
         1 => user_command().prop_map(Op::User),
+        1 => super::hosts::host_command().prop_map(Op::Host),
         1 => owned,
     ]
 }
@@ -466,7 +468,7 @@ impl Op {
             }
             Op::Filter(op) => op.command(model),
             Op::Webhook(op) => op.command(model),
-            Op::User(command) => command.clone(),
+            Op::User(command) | Op::Host(command) => command.clone(),
             Op::OpenOwnedLane { open, owner, takes_over } => {
                 owned(open.command(model), owner.clone(), *takes_over)
             }

@@ -1,4 +1,4 @@
-//! The stored samples of snapshot versions 10 and 11, and of log entries with the commands of
+//! The stored samples of snapshot versions 10 to 12, and of log entries with the commands of
 //! protocol version 13.
 //!
 //! `UPDATE_GOLDENFILES=1 cargo test machine::tests::stored` writes a sample that is missing. An
@@ -11,8 +11,8 @@ use super::filters::{PROXY, World};
 use super::random_users::token;
 use super::random_webhooks::{create, secret, url};
 use crate::machine::{
-    Batch, Command, FilterResults, LaneTarget, Machine, RecordedOutcome, Reply, RightsChange,
-    Target, WebhookUpdate,
+    Batch, Command, FilterResults, HostHealth, LaneTarget, Machine, RecordedOutcome, Reply,
+    RightsChange, Target, WebhookUpdate,
 };
 use crate::types::{
     ChannelId, FilterError, Name, OnFilterError, Opener, Outcome, ProxyId, Qos, Rights, SeqRanges,
@@ -103,7 +103,7 @@ pub fn machine() -> Machine {
 
 /// The stored bytes of a sample, which must be what this build writes.
 #[allow(clippy::disallowed_methods, reason = "samples are files")]
-fn sample(name: &str, written: &[u8]) -> Vec<u8> {
+pub fn sample(name: &str, written: &[u8]) -> Vec<u8> {
     let path = Path::new("tests/samples").join(name);
     if std::env::var_os("UPDATE_GOLDENFILES").is_some() && !path.exists() {
         std::fs::write(&path, written).unwrap();
@@ -169,4 +169,41 @@ fn the_stored_entry_and_snapshot_with_webhooks_are_read() {
     let machine = Machine::decode(&stored).unwrap();
     let webhooks: Vec<_> = machine.webhooks().map(|(proxy, of)| (proxy.id(), &**of)).collect();
     assert_eq!((stored[4], webhooks), (11, vec![(MOVED, &webhook())]));
+}
+
+/// Follows [`entry`]. It leaves a host of each health, and two users with hosts.
+fn host_entry() -> Batch {
+    let (name, set) = (|text| Name::new(text).unwrap(), super::hosts::set);
+    let (mut rights, change) = (user().rights, RightsChange::default());
+    rights.hosts = "web*".parse().unwrap();
+    let commands = vec![
+        set("a", true),
+        set("b", false),
+        set("c", true),
+        set("d", true),
+        Command::DrainHost { name: name("a"), drained: true },
+        Command::SilenceHosts { names: vec![name("c")] },
+        Command::ForgetHost { name: name("d") },
+        Command::ExpireHosts { silent_before: Timestamp(3) },
+        Command::AddUser { name: name("web"), rights, token: token(4) },
+        Command::ChangeUserWithHosts { name: user().name, change, hosts: "a".parse().unwrap() },
+    ];
+    batch(Tenure(0), Timestamp(8), commands)
+}
+
+#[test]
+fn the_stored_entry_and_snapshot_with_hosts_are_read() {
+    let entry = sample("entry-hosts", &host_entry().encode());
+    assert_eq!(Batch::decode(entry.into()), Ok(host_entry()));
+    let mut written = machine();
+    let replies = written.apply(6, &host_entry());
+    assert!(replies.iter().all(|reply| *reply == Reply::Done), "{replies:?}");
+    let stored = sample("machine-version-12", &written.encode());
+    let machine = Machine::decode(&stored).unwrap();
+    let hosts: Vec<_> = machine.hosts().map(|(_, host)| (host.health, host.drained)).collect();
+    let (silent, failing) = (HostHealth::Silent(Timestamp(8)), HostHealth::Failing);
+    assert_eq!(hosts, [(HostHealth::Healthy, true), (failing, false), (silent, false)]);
+    let rights = machine.users().map(|of| (of.rights.hosts.to_string(), of.rights.max_connections));
+    assert_eq!(rights.collect::<Vec<_>>(), [("a".into(), Some(3)), ("web*".into(), Some(3))]);
+    assert_eq!(stored[4], 12);
 }

@@ -36,8 +36,12 @@ fn check_webhooks(settings: &Settings, findings: &mut Findings) {
 }
 
 fn check_datagrams(settings: &Settings, findings: &mut Findings) {
-    if let Err(why) = settings.datagram_channel() {
-        findings.error("udp_channel", why.to_string());
+    match settings.datagram_channel() {
+        Err(why) => findings.error("udp_channel", why.to_string()),
+        Ok(name) if name.is_system() => {
+            findings.error("udp_channel", "only the cluster itself publishes to '@system'");
+        }
+        Ok(_) => {}
     }
     let allowed = AllowedSenders::parse(&settings.udp_allow);
     let allowed = allowed.map_err(|why| findings.error("udp_allow", why)).unwrap_or_default();
@@ -92,6 +96,7 @@ mod tests {
             ("udp=0.0.0.0 udp_allow=0.0.0.0/0", Warn, "udp_allow", "anyone who reaches"),
             ("udp_channel=logs", Warn, "udp", "no datagrams are taken"),
             ("udp_channel=a/b", Error, "udp_channel", "a/b"),
+            ("udp_channel=@system", Error, "udp_channel", "only the cluster"),
             ("udp_token_file=/nonexistent/token", Error, "udp_token_file", "cannot read"),
         ] {
             let found = findings(given);

@@ -16,6 +16,7 @@ const RELOADED: &[&str] = &[
     "cluster_token_file",
     "cluster_token_also_file",
     "log",
+    "stay_if_overloaded",
     "tls_bridge_ca_file",
     "tls_ca_file",
     "tls_cert_file",
@@ -90,6 +91,10 @@ pub struct Settings {
     /// File with the token of the user who publishes the datagrams. Unset, `root` does.
     #[serde(with = "optional")]
     pub udp_token_file: Option<PathBuf>,
+
+    /// Whether this node keeps the leadership although it is several times slower than another
+    /// voter.
+    pub stay_if_overloaded: bool,
 }
 
 impl From<Config> for Settings {

@@ -26,6 +26,7 @@ mod recovery;
 mod shared;
 mod sled;
 mod store;
+mod sync_times;
 mod tail;
 #[cfg(test)]
 mod tests;
@@ -35,6 +36,7 @@ pub use entry::{Entry, LogState};
 pub use inspect::LogPiece;
 pub use shared::Done;
 pub use store::{LogStore, WriterMode};
+pub use sync_times::SyncTimes;
 pub use writer::HighWaterMark;
 
 pub(super) use backend::Backend;

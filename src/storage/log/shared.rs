@@ -10,6 +10,7 @@ use parking_lot::{Condvar, Mutex, MutexGuard};
 
 use super::backend::BackendReader;
 use super::entry::Entry;
+use super::sync_times::SyncTimer;
 use super::tail::Tail;
 use crate::env::{BusyPoll, Watch, WatchSender, watch};
 use crate::storage::error::StorageError;
@@ -83,6 +84,7 @@ pub(super) struct Shared {
     /// Identifies the data directory. Unset on simulated disks.
     pub dir: OnceLock<DirIdentity>,
     pub busy_poll: OnceLock<Arc<BusyPoll>>,
+    pub syncs: SyncTimer,
 }
 
 pub(super) struct Inner {
@@ -105,8 +107,8 @@ impl Shared {
             closing: false,
         };
         let (inner, failed) = (Mutex::new(inner), watch(false));
-        let (wake, dir, busy_poll) = Default::default();
-        Arc::new(Shared { inner, wake, reader, failed, dir, busy_poll })
+        let (wake, dir, busy_poll, syncs) = Default::default();
+        Arc::new(Shared { inner, wake, reader, failed, dir, busy_poll, syncs })
     }
 
     /// Fails if the data directory was deleted or replaced.

@@ -14,6 +14,7 @@ use super::backend::Backend;
 use super::entry::{Entry, LogState};
 use super::record::Assembler;
 use super::shared::{Done, Inner, MARK_INTERVAL, Op, Shared};
+use super::sync_times::SyncTimes;
 use super::writer::Writer;
 use crate::env::{BusyPoll, Watch};
 use crate::storage::error::StorageError;
@@ -195,6 +196,11 @@ impl LogStore {
     /// Bytes of the log on disk, purged entries not yet removed included.
     pub fn bytes(&self) -> u64 {
         self.0.shared.lock().backend_bytes
+    }
+
+    /// How long its syncs take.
+    pub fn sync_times(&self) -> SyncTimes {
+        self.0.shared.syncs.times()
     }
 
     /// The failure that ended the log, if it has failed.

@@ -175,7 +175,7 @@ impl<B: Backend> Writer<B> {
             if planted(Bug::SyncSkipped) {
                 return Ok(());
             }
-            writer.backend.sync()?;
+            writer.shared.syncs.time(|| writer.backend.sync())?;
             // The directory may have disappeared during the write.
             writer.shared.check_dir()
         });

@@ -1,6 +1,7 @@
 //! Administration over HTTP.
 
 mod generated;
+mod overview;
 mod script;
 
 use serde_json::{Value, json};
@@ -156,7 +157,8 @@ async fn dead_letters_are_listed_read_replayed_and_dropped() {
         GET /channels/c/dead-letters?from=2101 -> 200 {"letters":[{"proxy":"p"}],"next":null}
         GET /channels/c/dead-letters?max=5000 -> 200 {"next":1001}
         GET /channels/c/dead-letters/1 -> 200 {"origin_seq":1,"event":{"specversion":"1.0","type":"first"}}
-        GET /channels/c.dead/dead-letters/1 -> 200 {"event":{"type":"first"}}
+        GET /channels/c.dead/dead-letters/1 -> 200 {"event":{"type":"first"},"body_base64":"~"}
+        GET /overview?search=C -> 200 {"totals":{"channels":2,"accepted":2101,"dead_letters":2101},"channels":[{"name":"c","dead_letters":2101}]}
         GET /channels/c/dead-letters/9999 -> 404
         POST /channels/c/dead-letters/drop -> 400 {"error":{"message":"~either"}}
         POST /channels/c/dead-letters/drop {"seqs":[1],"all":true} -> 400

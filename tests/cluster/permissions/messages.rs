@@ -21,6 +21,8 @@ const ANYBODY: Grant = Grant {
         Manager,
         Owner,
         Neighbour,
+        Agent,
+        OtherAgent,
         Monitor,
         Operator,
         Root,

@@ -10,7 +10,10 @@ use super::principals::Grant;
 use super::principals::Who::*;
 
 const USERS: Grant = Grant {
-    to: &[Nobody, Publisher, Consumer, Manager, Owner, Neighbour, Monitor, Operator, Root, Node],
+    to: &[
+        Nobody, Publisher, Consumer, Manager, Owner, Neighbour, Agent, OtherAgent, Monitor,
+        Operator, Root, Node,
+    ],
     needs: &[],
 };
 const VIEW: Grant = Grant {
@@ -27,6 +30,7 @@ const MONITOR: Grant = Grant { to: &[Monitor, Operator, Root, Node], needs: &["m
 const OPERATE: Grant = Grant { to: &[Operator, Root, Node], needs: &["operator"] };
 const REPORT: Grant =
     Grant { to: &[Member, OtherMember, Operator, Root, Node], needs: &["operator"] };
+const HOST: Grant = Grant { to: &[Agent, Operator, Root, Node], needs: &["host"] };
 const NODES: Grant = Grant { to: &[Node], needs: &[] };
 
 /// The status report of cluster 8.
@@ -53,6 +57,11 @@ pub fn table() -> Vec<(&'static str, Value, Grant)> {
     vec![
         ("Whoami", none(), USERS),
         ("Channels", none(), USERS),
+        ("System", json!({"stale": false}), USERS),
+        ("Overview", json!({"query": {}}), USERS),
+        ("Overview", json!({"query": {"stale": true}}), USERS),
+        ("Nodes", none(), MONITOR),
+        ("HttpUrl", none(), MONITOR),
         ("Channel", json!({"name": "orders"}), VIEW),
         ("Admins", orders(none()), VIEW),
         ("OfferedTypes", orders(none()), VIEW),
@@ -121,8 +130,15 @@ pub fn table() -> Vec<(&'static str, Value, Grant)> {
         ("RemoveUser", json!({"name": "missing"}), OPERATE),
         ("CloseConnection", json!({"id": "missing"}), OPERATE),
         ("CloseNodeConnection", json!({"id": "missing"}), OPERATE),
+        ("ReportHost", json!({"report": {"name": "orders"}}), HOST),
+        ("ReportNode", json!({"node": 99, "load": {}}), NODES),
+        ("Hosts", none(), MONITOR),
+        ("Traffic", json!({"pool": "missing"}), MONITOR),
+        ("DrainHost", json!({"name": "orders-missing", "drained": true}), OPERATE),
+        ("ForgetHost", json!({"name": "orders-missing"}), OPERATE),
         ("ReportCluster", report(), REPORT),
         ("Join", json!({"member": member}), NODES),
+        ("Announce", json!({"events": []}), NODES),
         ("Promote", json!({"node": 99}), NODES),
         // This one is not harmless: the node is replaced afterwards.
         ("Leave", none(), OPERATE),

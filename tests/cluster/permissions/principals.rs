@@ -24,6 +24,10 @@ pub enum Who {
     Owner,
     /// A user with all three rights on another channel.
     Neighbour,
+    /// A user who may report for the host `orders`.
+    Agent,
+    /// A user who may report for another host.
+    OtherAgent,
     Monitor,
     Operator,
     Root,
@@ -87,6 +91,8 @@ pub async fn callers(cluster: &Cluster) -> Vec<Caller> {
         (Manager, user("manager", &["--manage", "orders*"]).await),
         (Owner, user("owner", &all("orders*")).await),
         (Neighbour, user("neighbour", &all("default")).await),
+        (Agent, user("agent", &["--host", "orders*"]).await),
+        (OtherAgent, user("other-agent", &["--host", "web1"]).await),
         (Monitor, user("monitor", &["--role", "monitor"]).await),
         (Operator, operator),
         (Root, CLIENT_TOKEN.into()),

@@ -27,6 +27,11 @@ pub fn node_modules() -> Option<PathBuf> {
     installed("javascript/node_modules")
 }
 
+/// The npm packages of the console's tests.
+pub fn console_modules() -> Option<PathBuf> {
+    installed("console/node_modules")
+}
+
 fn installed(name: &str) -> Option<PathBuf> {
     let path = directory().join(name);
     match path.exists() {

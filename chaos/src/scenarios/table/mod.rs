@@ -7,6 +7,7 @@ mod elections;
 mod http;
 mod links;
 mod members;
+mod overload;
 mod power;
 mod quality;
 mod tls;
@@ -20,6 +21,7 @@ pub fn all() -> impl Iterator<Item = &'static Scenario> {
     let tables = [
         crashes::ALL,
         elections::ALL,
+        overload::ALL,
         power::ALL,
         damage::ALL,
         links::ALL,

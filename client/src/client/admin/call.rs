@@ -16,7 +16,7 @@ use crate::types::{Code, Rejection, limits};
 use crate::wire::admin::{
     AdminServiceClient, AdminServiceRequest, AdminServiceResponse, Kind, mismatched_response,
 };
-use crate::wire::{Hello, Service, newest_version};
+use crate::wire::{Hello, Service, Welcome, newest_version};
 
 /// The time limit for connecting to one of several servers. It doubles with each round.
 const DIAL_FIRST: Duration = Duration::from_millis(300);
@@ -75,6 +75,8 @@ struct Connection {
     addr: String,
     /// The negotiated protocol version.
     version: u16,
+    /// Whether `addr` is an agent, which has chosen the node.
+    is_agent: bool,
 }
 
 /// Why one attempt failed.
@@ -159,7 +161,14 @@ impl<N: Net> AdminClient<N> {
         request: &AdminServiceRequest,
         deadline: Instant,
     ) -> Result<AdminServiceClient, Failed> {
-        let Connection { service, addr, version } = self.connect(request.kind(), deadline).await?;
+        let Connection { service, addr, version, is_agent } =
+            self.connect(request.kind(), deadline).await?;
+        if is_agent && matches!(request, AdminServiceRequest::Leave {}) {
+            let message = format!("{addr} is an agent, so it is unknown which node would leave");
+            let rejection = Rejection::new(Code::BadRequest, message)
+                .hint("use the node's own address, or `aqueduct cluster remove ID`");
+            return Err(Failed::Final(AdminError::Refused(rejection)));
+        }
         request.check_version(&addr, version).map(|()| service).map_err(|rejection| {
             // The next request connects again, and finds the server once it has been upgraded.
             self.lock().connection = None;
@@ -226,8 +235,9 @@ impl<N: Net> AdminClient<N> {
             }
             match dialled {
                 Ok((service, welcome)) => {
-                    let connection =
-                        Connection { service, addr: addr.clone(), version: welcome.version };
+                    let is_agent = welcome.incarnation == Welcome::THROUGH_AGENT;
+                    let (addr, version) = (addr.clone(), welcome.version);
+                    let connection = Connection { service, addr, version, is_agent };
                     let mut link = self.lock();
                     (link.connection, link.failures) = (Some(connection.clone()), 0);
                     return Ok(connection);

@@ -30,8 +30,11 @@ mod dedup;
 mod dial;
 mod events;
 mod filters;
+mod hosts;
+mod overview;
 mod qos;
 mod repair;
+mod system;
 mod users;
 mod webhooks;
 

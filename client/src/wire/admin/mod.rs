@@ -18,12 +18,15 @@ mod dedup;
 mod events;
 mod explain;
 mod filters;
+mod hosts;
 mod operation;
+mod overview;
 mod qos;
 mod repair;
 mod server;
 #[allow(dead_code, reason = "tarpc also generates a stub trait, which is not used")]
 mod service;
+mod system;
 mod transport;
 mod users;
 mod values;
@@ -47,7 +50,11 @@ pub use explain::{
 pub use filters::{
     AdminFilter, BridgeFilters, ChannelFilters, FilterChanged, LegFilter, ProxyFilter,
 };
+pub use hosts::{
+    HOSTS_SINCE, HostEntry, HostList, HostReport, HostReported, HostWeight, PoolWeights,
+};
 pub(crate) use operation::Kind;
+pub use overview::*;
 pub use qos::{
     AdminChanged, AdminList, AdminReport, Cut, OfferedType, OfferedTypes, PropertyRange,
     PropertyReport, PropertyValue, ProxyCreated, ProxySpec, QosFault, QosReport, QosSet, QosSource,
@@ -57,6 +64,7 @@ pub use repair::{ProxyMoved, PurgeCursor, Purged};
 #[doc(hidden)]
 pub use server::{AdminStream, RequestHandler, mismatched_response, serve_requests};
 pub use service::{AdminService, AdminServiceClient, AdminServiceRequest, AdminServiceResponse};
+pub use system::{ChannelsWithSystem, SYSTEM_SINCE, StatusWithSystem, SystemEvent, SystemReport};
 pub use transport::{client_transport, server_transport};
 pub use users::*;
 pub use values::{

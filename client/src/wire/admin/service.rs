@@ -16,13 +16,16 @@ use super::dedup::DedupReport;
 use super::events::{EventPage, EventQuery, RetainedEvent};
 use super::explain::ExplainReport;
 use super::filters::{BridgeFilters, ChannelFilters, FilterChanged};
+use super::hosts::{HostEntry, HostList, HostReport, HostReported, PoolWeights};
 use super::operation::{Kind, RunsOn, operations};
+use super::overview::{NodeList, Overview, OverviewQuery};
 use super::qos::{
     AdminChanged, AdminList, OfferedTypes, ProxyCreated, ProxySpec, QosReport, QosSet, QosSpec,
     QosValidation, Subscribed, Suspension, Target,
 };
 use super::repair::{ProxyMoved, PurgeCursor, Purged};
 use super::server::{AdminStream, RequestHandler, mismatched_response};
+use super::system::{SystemEvent, SystemReport};
 use super::transport::client_transport;
 use super::users::{CallerReport, UserChange, UserList, UserReport};
 use super::values::{
@@ -31,8 +34,8 @@ use super::values::{
 };
 use super::webhooks::{WebhookChange, WebhookCreated, WebhookList, WebhookReport, WebhookSpec};
 use crate::types::{
-    BridgeSpec, Name, NodeId, Rejection, Rights, Seq, SeqRanges, Side, Start, Subscription,
-    TokenDigest, TypePattern,
+    BridgeSpec, HostLoad, Name, NodeId, Rejection, Rights, Seq, SeqRanges, Side, Start,
+    Subscription, TokenDigest, TypePattern,
 };
 
 operations! {
@@ -270,6 +273,40 @@ operations! {
 
     /// Reports the event ids that a channel remembers.
     fn dedup(channel: Name) -> Answer<DedupReport> = Dedup(Read, Leader);
+
+    /// Reports the totals and one page of the channels that the caller may see.
+    fn overview(query: OverviewQuery) -> Answer<Overview> = Overview(Read, Leader);
+
+    /// Reports all nodes with their HTTP addresses, as the receiving node reaches them.
+    fn nodes() -> Answer<NodeList> = Nodes(Read, Receiver);
+
+    /// Returns where the receiving node serves HTTP. Never forwarded.
+    fn http_url() -> Option<String> = HttpUrl(Read, Receiver);
+
+    /// Records an agent's report about its host. The first one adds the host.
+    fn report_host(report: HostReport) -> HostReported = ReportHost(Read, Leader);
+
+    /// Records the load of a member, and returns all hosts. Requires the cluster token.
+    fn report_node(node: NodeId, load: HostLoad) -> HostList = ReportNode(Read, Leader);
+
+    /// Lists the nodes and the hosts with an agent.
+    fn hosts() -> Answer<HostList> = Hosts(Read, Leader);
+
+    /// Drains a host, or ends its drain.
+    fn drain_host(name: Name, drained: bool) -> Answer<HostEntry> = DrainHost(Idempotent, Leader);
+
+    /// Forgets a host, and returns its last entry.
+    fn forget_host(name: Name) -> Answer<HostEntry> = ForgetHost(Change, Leader);
+
+    /// Returns the weights of a pool: the leader's, or else the receiving node's last ones.
+    fn traffic(pool: Name) -> Answer<PoolWeights> = Traffic(Read, Receiver);
+
+    /// Reports the channel `@system`. With `stale`, the receiving node answers from its own state.
+    fn system(stale: bool) -> Answer<SystemReport> = System(Read, Leader);
+
+    /// Publishes a node's events in `@system`. Repeats are dropped by their ids. Requires the cluster
+    /// token.
+    fn announce(events: Vec<SystemEvent>) -> () = Announce(Read, Leader);
 }
 
 impl AdminServiceRequest {
@@ -298,7 +335,8 @@ impl AdminServiceRequest {
     #[doc(hidden)]
     pub fn needs_leader(&self) -> bool {
         match self {
-            Self::Status { stale: true } => false,
+            Self::Status { stale: true } | Self::System { stale: true } => false,
+            Self::Overview { query } => !query.stale,
             other => other.operation().runs_on() == RunsOn::Leader,
         }
     }

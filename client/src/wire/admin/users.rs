@@ -67,6 +67,9 @@ pub struct UserChange {
     /// Replaces the limit on connections. `Some(None)` returns to the default.
     #[serde(skip_serializing_if = "Option::is_none", deserialize_with = "present")]
     pub max_connections: Option<Option<u32>>,
+    /// Replaces the patterns of the hosts that the user may report for.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub hosts: Option<ChannelSet>,
 }
 
 /// Reads a field that is present as `Some`, even if it is `null`.

@@ -1,15 +1,19 @@
 //! The protocol version that an admin request needs. An older node cannot decode such a request and
 //! closes the connection, so the sender checks first.
 
-use super::{AdminServiceRequest as Request, QosSpec};
+use super::{AdminServiceRequest as Request, QosSpec, SYSTEM_SINCE};
 use crate::types::{Code, QosKey, Rejection, Subscription};
 use crate::wire::{FILTERS_SINCE, USERS_SINCE, WEBHOOKS_SINCE};
+
+const SYSTEM: (u16, &str) = (SYSTEM_SINCE, "the channel `@system`");
 
 impl Request {
     /// Refuses this request if `node`, which speaks protocol `version`, cannot understand it.
     #[doc(hidden)]
     pub fn check_version(&self, node: &str, version: u16) -> Result<(), Rejection> {
-        let Some((since, feature)) = self.since().filter(|(since, _)| version < *since) else {
+        let system = (version < SYSTEM_SINCE && self.names_system()).then_some(SYSTEM);
+        let needs = system.or_else(|| self.since());
+        let Some((since, feature)) = needs.filter(|(since, _)| version < *since) else {
             return Ok(());
         };
         let message = format!(
@@ -31,6 +35,10 @@ impl Request {
             Request::Explain { .. } => Some((FILTERS_SINCE, "`explain`")),
             Request::Events { .. } | Request::Event { .. } => Some((FILTERS_SINCE, "`events`")),
             Request::Dedup { .. } => Some((FILTERS_SINCE, "the report of remembered ids")),
+            Request::Overview { .. } | Request::Nodes {} | Request::HttpUrl {} => {
+                Some((super::OVERVIEW_SINCE, "the overview"))
+            }
+            Request::System { .. } | Request::Announce { .. } => Some(SYSTEM),
             Request::Purge { .. } => Some((FILTERS_SINCE, "`purge`")),
             Request::Seek { .. } => Some((FILTERS_SINCE, "`seek`")),
             Request::AddUser { .. }
@@ -47,6 +55,12 @@ impl Request {
             | Request::SetWebhook { .. }
             | Request::RemoveWebhook { .. }
             | Request::Webhooks { .. } => Some((WEBHOOKS_SINCE, "a webhook")),
+            Request::ReportHost { .. }
+            | Request::ReportNode { .. }
+            | Request::Hosts {}
+            | Request::DrainHost { .. }
+            | Request::ForgetHost { .. }
+            | Request::Traffic { .. } => Some((super::HOSTS_SINCE, "`hosts`")),
             Request::CreateChannel { qos, .. }
             | Request::SetQos { wish: qos, .. }
             | Request::ValidateQos { wish: qos, .. } => spec(qos),
@@ -102,6 +116,8 @@ mod tests {
             (Request::Explain { channel: name(), seq: None, proxy: None }, true),
             (Request::Seek { channel: name(), proxy: name(), start: Start::All }, true),
             (Request::Webhooks { channel: name() }, true),
+            (Request::Channel { name: name() }, false),
+            (Request::Channel { name: Name::system() }, true),
             (Request::RemoveWebhook { channel: name(), proxy: name() }, true),
         ] {
             let refused = request.check_version("node 1", FILTERS_SINCE - 1).err().map(|r| r.code);

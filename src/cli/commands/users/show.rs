@@ -21,6 +21,7 @@ pub fn table(users: &[UserReport]) -> String {
         let cells: Vec<_> = users.iter().map(cell).collect();
         table.add_optional_column(heading, &cells.iter().map(Option::as_deref).collect::<Vec<_>>());
     };
+    add_column("hosts", |user| hosts(&user.rights));
     add_column("max connections", |user| Some(user.rights.max_connections?.to_string()));
     add_column("old token until", overlap_end);
     table.to_string()
@@ -46,6 +47,7 @@ fn lines(name: &str, rights: &Rights) -> String {
         };
         text.push_str(&format!("{right:<13}{channels}\n"));
     }
+    text.extend(hosts(rights).map(|hosts| format!("hosts        {hosts}\n")));
     let limit =
         rights.max_connections.map(|most| format!("connections  {most} to a node at most\n"));
     text + &limit.unwrap_or_default()
@@ -54,7 +56,8 @@ fn lines(name: &str, rights: &Rights) -> String {
 /// What a user may do, in one sentence.
 pub fn sentence(UserReport { name, rights, .. }: &UserReport) -> String {
     let verbs = [(&rights.publish, "publish to"), (&rights.consume, "consume from")];
-    let granted = verbs.into_iter().chain([(&rights.manage, "manage")]);
+    let granted =
+        verbs.into_iter().chain([(&rights.manage, "manage"), (&rights.hosts, "report as")]);
     let granted = granted.filter(|(channels, _)| !channels.is_empty());
     let mut parts: Vec<_> = granted.map(|(channels, verb)| format!("{verb} {channels}")).collect();
     match rights.role {
@@ -75,6 +78,10 @@ pub fn rotation(user: &UserReport, overlap: Duration) -> String {
         format!("works for {} more, until {end}", humantime::format_duration(overlap))
     });
     format!("{} has a new token. The old one {old}.", user.name)
+}
+
+fn hosts(rights: &Rights) -> Option<String> {
+    (!rights.hosts.is_empty()).then(|| rights.hosts.to_string())
 }
 
 fn role(rights: &Rights) -> String {

@@ -1,6 +1,7 @@
 //! A naive reference model of the machine, written without regard to cost.
 
 mod filters;
+mod hosts;
 mod users;
 mod webhooks;
 
@@ -31,6 +32,7 @@ pub struct Model {
     /// Token and cluster of each member cluster.
     pub clusters: BTreeMap<Name, (TokenDigest, Option<ClusterId>)>,
     pub users: BTreeMap<Name, User>,
+    pub hosts: BTreeMap<Name, crate::machine::Host>,
 }
 
 #[derive(Debug)]
@@ -464,6 +466,13 @@ impl Model {
             Command::CreateWebhookProxy { .. } => self.create_webhook_proxy(command),
             Command::SetWebhook { proxy, update } => self.set_webhook(*proxy, update),
             Command::RemoveWebhook { proxy } => self.remove_webhook(*proxy),
+            Command::Announce(_) => unreachable!("`system.rs` has a model of its own"),
+            Command::SetHost { .. }
+            | Command::SilenceHosts { .. }
+            | Command::DrainHost { .. }
+            | Command::ForgetHost { .. }
+            | Command::ExpireHosts { .. }
+            | Command::ChangeUserWithHosts { .. } => self.change_hosts(command),
             Command::ExpireLanes { lanes } => {
                 let idle = limits::LANE_IDLE_MS * 1000;
                 let now = self.stamp.0;

@@ -1,0 +1,51 @@
+//! The admin client's operations on the channel `@system`.
+
+use super::call::request;
+use super::{AdminClient, AdminError};
+use crate::transport::Net;
+use crate::types::Code;
+use crate::wire::admin::{
+    Answer, ChannelReport, ChannelsWithSystem, StatusWithSystem, SystemEvent, SystemReport,
+};
+
+impl<N: Net> AdminClient<N> {
+    /// Reports the channel `@system`, which [`status`](Self::status) and [`channels`](Self::channels)
+    /// leave out. `None` if the cluster does not have it yet, or the caller may not see it. With
+    /// `stale`, the connected node answers from its own state.
+    pub async fn system_channel(&self, stale: bool) -> Result<Option<ChannelReport>, AdminError> {
+        let answer: Result<Answer<SystemReport>, AdminError> =
+            async { request!(self, System { stale }) }.await;
+        match answer {
+            Err(AdminError::Refused(why)) if why.code == Code::VersionMismatch => Ok(None),
+            answer => Ok(answer?.value.system),
+        }
+    }
+
+    /// Like [`status`](Self::status), with `@system`.
+    pub async fn status_with_system(
+        &self,
+        stale: bool,
+    ) -> Result<Answer<StatusWithSystem>, AdminError> {
+        let answer = self.status(stale).await?;
+        let system = self.system_channel(stale).await?;
+        Ok(map(answer, |status| StatusWithSystem { status, system }))
+    }
+
+    /// Like [`channels`](Self::channels), with `@system`.
+    pub async fn channels_with_system(&self) -> Result<Answer<ChannelsWithSystem>, AdminError> {
+        let answer = self.channels().await?;
+        let system = self.system_channel(false).await?.map(ChannelReport::entry);
+        Ok(map(answer, |list| ChannelsWithSystem { channels: list.channels, system }))
+    }
+
+    /// Has the leader publish events in `@system`. Only a node of the cluster may do this.
+    #[doc(hidden)]
+    pub async fn announce(&self, events: Vec<SystemEvent>) -> Result<(), AdminError> {
+        request!(self, Announce { events })
+    }
+}
+
+fn map<T, U>(answer: Answer<T>, convert: impl FnOnce(T) -> U) -> Answer<U> {
+    let Answer { answered_by, role, tenure, applied, linearizable, stale_ms, value } = answer;
+    Answer { answered_by, role, tenure, applied, linearizable, stale_ms, value: convert(value) }
+}

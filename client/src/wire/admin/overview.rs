@@ -1,0 +1,169 @@
+//! Admin values that stay small however many channels there are, for callers that ask often.
+
+use serde::{Deserialize, Serialize};
+
+use super::NodeReport;
+use crate::types::{ClusterId, Name, NodeId, Seq};
+
+/// The first protocol version with `overview` and `nodes`.
+pub const OVERVIEW_SINCE: u16 = 13;
+/// The most channels in one [`Overview`].
+pub const OVERVIEW_CHANNELS_MAX: u64 = 1_000;
+
+/// Selects one page of channels. The default is the first 50 by name.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct OverviewQuery {
+    /// Only channels whose name contains this text, in either case.
+    pub search: String,
+    pub order: ChannelOrder,
+    /// How many matching channels to skip.
+    pub offset: u64,
+    /// The size of the page, which is cut to [`OVERVIEW_CHANNELS_MAX`].
+    pub max: u64,
+    /// Answer from the receiving node's own state, which works without a leader.
+    pub stale: bool,
+}
+
+impl Default for OverviewQuery {
+    fn default() -> OverviewQuery {
+        let order = ChannelOrder::Name;
+        OverviewQuery { search: String::new(), order, offset: 0, max: 50, stale: false }
+    }
+}
+
+/// The order of channels. Those that are equal in it follow each other by name.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum ChannelOrder {
+    Name,
+    /// The most pending events first.
+    Pending,
+    /// The most dead letters first.
+    DeadLetters,
+    /// The greatest ratio of `pending_bytes` to `max_queue_bytes` first.
+    Fullness,
+}
+
+/// The result of `overview`. It covers the channels that the caller may see, except `@system`. Dead
+/// letters are counted with the channel that they come from.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[non_exhaustive]
+pub struct Overview {
+    /// When the counts were read, in milliseconds since the Unix epoch on the answering node.
+    pub time_ms: u64,
+    /// The sums over all channels, whatever the search.
+    pub totals: ChannelTotals,
+    /// How many channels match the search.
+    pub matched: u64,
+    /// The requested page of them.
+    pub channels: Vec<ChannelSummary>,
+}
+
+/// The sums of the counts of channels. They fall when a channel or a proxy is removed.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[non_exhaustive]
+pub struct ChannelTotals {
+    pub channels: u64,
+    /// How many channels have reached their limit on pending events.
+    pub full_channels: u64,
+    #[serde(flatten)]
+    pub counts: ChannelCounts,
+}
+
+/// One channel in an [`Overview`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[non_exhaustive]
+pub struct ChannelSummary {
+    pub name: Name,
+    /// Whether events are kept only in the leader's memory.
+    pub best_effort: bool,
+    /// Whether the channel has reached its limit on pending events.
+    pub full: bool,
+    /// The value of `pending_bytes` at which the channel is full.
+    pub max_queue_bytes: u64,
+    /// The sequence of the newest event, or 0 if there is none.
+    pub last_seq: Seq,
+    #[serde(flatten)]
+    pub counts: ChannelCounts,
+}
+
+impl ChannelSummary {
+    /// The summary of a channel with these counts. Its other fields are zero or false.
+    pub fn new(name: Name, counts: ChannelCounts) -> ChannelSummary {
+        let (best_effort, full) = (false, false);
+        ChannelSummary { name, best_effort, full, max_queue_bytes: 0, last_seq: 0, counts }
+    }
+}
+
+/// The counts of one channel, or their sums.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[non_exhaustive]
+pub struct ChannelCounts {
+    /// The number of durable proxies.
+    pub proxies: u64,
+    /// Events accepted since the channel was created.
+    pub accepted: u64,
+    /// Acknowledged events, summed over the durable proxies.
+    pub acked: u64,
+    /// Events that are not settled yet, summed over the durable proxies.
+    pub pending: u64,
+    /// Bytes of events that some durable proxy has not settled.
+    pub pending_bytes: u64,
+    /// Events that can still be read.
+    pub retained: u64,
+    /// The size of the retained events.
+    pub retained_bytes: u64,
+    /// The dead letters that are kept.
+    pub dead_letters: u64,
+}
+
+/// The result of `nodes`: all members, as the answering node reaches them.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[non_exhaustive]
+pub struct NodeList {
+    pub cluster_id: ClusterId,
+    /// The leader, if the answering node knows of one.
+    pub leader: Option<NodeId>,
+    /// The current Raft term.
+    pub term: u64,
+    pub nodes: Vec<NodeEntry>,
+}
+
+impl NodeList {
+    /// Creates the list.
+    pub fn new(
+        id: ClusterId,
+        leader: Option<NodeId>,
+        term: u64,
+        nodes: Vec<NodeEntry>,
+    ) -> NodeList {
+        NodeList { cluster_id: id, leader, term, nodes }
+    }
+}
+
+/// One node in a [`NodeList`].
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[non_exhaustive]
+pub struct NodeEntry {
+    #[serde(flatten)]
+    pub report: NodeReport,
+    /// Where the node serves the HTTP API and the console, or `None` if it did not say.
+    pub http_url: Option<String>,
+}
+
+impl NodeEntry {
+    /// Creates the entry.
+    pub fn new(report: NodeReport, http_url: Option<String>) -> NodeEntry {
+        NodeEntry { report, http_url }
+    }
+}

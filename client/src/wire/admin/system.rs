@@ -1,0 +1,84 @@
+//! Admin values about the channel `@system`.
+
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use super::{AdminServiceRequest, ChannelEntry, ChannelReport, ClusterStatus};
+use crate::types::{Name, NodeId, Timestamp};
+
+/// The first protocol version that has the channel `@system`.
+pub const SYSTEM_SINCE: u16 = 13;
+
+/// The channel `@system`, which the lists of channels leave out.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct SystemReport {
+    /// `None` if the cluster does not have the channel yet, or the caller may not see it.
+    pub system: Option<ChannelReport>,
+}
+
+/// The cluster's status with `@system` beside it, as `status` prints it.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[non_exhaustive]
+pub struct StatusWithSystem {
+    /// The status. In JSON its fields appear next to `system`.
+    #[serde(flatten)]
+    pub status: ClusterStatus,
+    /// `None` if the cluster does not have the channel yet.
+    pub system: Option<ChannelReport>,
+}
+
+/// The list of channels with `@system` beside it, as `channel ls` prints it.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[non_exhaustive]
+pub struct ChannelsWithSystem {
+    /// All other channels, sorted by name.
+    pub channels: Vec<ChannelEntry>,
+    /// `None` if the cluster does not have the channel yet, or the caller may not see it.
+    pub system: Option<ChannelEntry>,
+}
+
+impl ChannelReport {
+    /// The channel's line of `channel ls`.
+    pub(crate) fn entry(self) -> ChannelEntry {
+        let ChannelReport { id, name, last_seq, retained, proxies, best_effort, .. } = self;
+        ChannelEntry { id, name, last_seq, retained, proxies: proxies.len() as u64, best_effort }
+    }
+}
+
+/// An event for `@system`, on its way from a node to the leader.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct SystemEvent {
+    /// The CloudEvents `id`, by which a repeat is recognized.
+    pub id: String,
+    /// The CloudEvents `type`.
+    #[serde(rename = "type")]
+    pub kind: String,
+    /// The CloudEvents `subject`.
+    pub subject: String,
+    /// When it happened, by the reporter's clock.
+    pub time: Timestamp,
+    /// The node that saw it; `None` for one that has lost its identity.
+    pub reporter: Option<NodeId>,
+    /// A JSON object.
+    pub data: Value,
+}
+
+impl AdminServiceRequest {
+    /// Whether any argument is the name `@system`, which a node before [`SYSTEM_SINCE`] cannot parse.
+    #[doc(hidden)]
+    pub fn names_system(&self) -> bool {
+        fn has(value: &Value, name: &str) -> bool {
+            match value {
+                Value::String(text) => text == name,
+                Value::Array(items) => items.iter().any(|item| has(item, name)),
+                Value::Object(fields) => fields.values().any(|field| has(field, name)),
+                _ => false,
+            }
+        }
+        serde_json::to_value(self).is_ok_and(|json| has(&json, Name::system().as_str()))
+    }
+}

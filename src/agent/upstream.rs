@@ -1,0 +1,136 @@
+//! Finds a node that takes a relayed client.
+//!
+//! Each server is first asked to take a data connection only if it leads, which saves a hop. Those
+//! that do not lead are then asked to relay. An attempt begins when the one before has failed or has
+//! taken [`STAGGER`], and the first welcome wins, so a node that hangs delays a client only briefly.
+
+use std::collections::VecDeque;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
+use tokio::time::{Instant, sleep, sleep_until};
+
+use crate::transport::{Net, Network, Reader, Writer, exchange};
+use crate::types::{Code, Rejection, limits};
+use crate::wire::{Greeting, Hello, Service, Welcome};
+
+const STAGGER: Duration = Duration::from_millis(100);
+/// The time limit of a search. A client waits 2 s for its greeting, and should learn the reason.
+const SEARCH_MAX: Duration = Duration::from_millis(1800);
+
+/// A node's welcome, and the connection to it.
+type Connected<S> = (Welcome, (Reader<S>, Writer<S>));
+
+/// The nodes that clients are relayed to.
+pub struct Upstream<N = Network> {
+    net: N,
+    servers: Vec<String>,
+    /// The server that took the last data connection.
+    leader: AtomicUsize,
+    /// Counts admin connections. They take turns, since a client that reconnects wants another node.
+    turn: AtomicUsize,
+}
+
+/// Why one server did not take a client.
+enum Failed {
+    Refused(Rejection),
+    Unreachable(String),
+}
+
+impl<N: Net> Upstream<N> {
+    pub fn new(net: N, servers: Vec<String>) -> Upstream<N> {
+        Upstream { net, servers, leader: AtomicUsize::new(0), turn: AtomicUsize::new(0) }
+    }
+
+    /// Connects to a node with the client's hello. The error is the refusal for the client.
+    pub async fn connect(&self, hello: &Hello) -> Result<Connected<N::Stream>, Rejection> {
+        let (count, is_data) = (self.servers.len(), hello.service == Service::Data);
+        let first = match is_data {
+            true => self.leader.load(Ordering::Relaxed),
+            false => self.turn.fetch_add(1, Ordering::Relaxed),
+        };
+        let order = (0..count).map(|step| first.wrapping_add(step) % count);
+        let mut waiting: VecDeque<_> = order.map(|server| (server, is_data && count > 1)).collect();
+        let mut failures: Vec<Option<Failed>> = self.servers.iter().map(|_| None).collect();
+        let (mut running, deadline) = (FuturesUnordered::new(), Instant::now() + SEARCH_MAX);
+        while 2 * final_refusals(&failures).count() <= count {
+            if let Some((server, leader_only)) = waiting.pop_front() {
+                let hello = Hello { leader_only, ..hello.clone() };
+                running.push(async move { (server, leader_only, self.greet(server, hello).await) });
+            }
+            let ended = tokio::select! { biased;
+                ended = running.next() => ended,
+                () = sleep_until(deadline) => None,
+                () = sleep(STAGGER), if !waiting.is_empty() => continue,
+            };
+            let Some((server, leader_only, outcome)) = ended else { break };
+            match outcome {
+                Ok(connected) => {
+                    if is_data {
+                        self.leader.store(server, Ordering::Relaxed);
+                    }
+                    return Ok(connected);
+                }
+                Err(Failed::Refused(refusal)) if leader_only && refusal.code == Code::NoLeader => {
+                    waiting.push_back((server, false));
+                }
+                Err(failed) => failures[server] = Some(failed),
+            }
+        }
+        Err(refusal(&failures))
+    }
+
+    async fn greet(&self, server: usize, hello: Hello) -> Result<Connected<N::Stream>, Failed> {
+        let addr = &self.servers[server];
+        let broken = |why: String| Failed::Unreachable(format!("{addr}: {why}"));
+        let stream = self.net.dial(addr).await.map_err(|e| Failed::Unreachable(e.to_string()))?;
+        let answer = exchange(stream, hello.encode().into(), limits::HANDSHAKE_BYTES_MAX).await;
+        let (frame, reader, writer) = answer.map_err(|e| broken(e.to_string()))?;
+        let greeting =
+            Greeting::decode(frame.kind, frame.body).map_err(|e| broken(e.to_string()))?;
+        let welcome = greeting.into_result().map_err(Failed::Refused)?;
+        // Such a node takes admin connections, but answers only for its own status.
+        if welcome.event_bytes_max == 0 && self.servers.len() > 1 {
+            return Err(broken("the node is out of service".into()));
+        }
+        Ok((welcome, (reader, writer)))
+    }
+}
+
+fn refusals(failures: &[Option<Failed>]) -> impl Iterator<Item = &Rejection> {
+    failures.iter().filter_map(|failed| match failed {
+        Some(Failed::Refused(rejection)) => Some(rejection),
+        _ => None,
+    })
+}
+
+fn final_refusals(failures: &[Option<Failed>]) -> impl Iterator<Item = &Rejection> {
+    refusals(failures).filter(|rejection| !rejection.code.retryable())
+}
+
+/// What a client is told if no server takes it. A final refusal ends the client, so most of the
+/// nodes that may be up must have given one: a single node may not know a new token yet.
+fn refusal(failures: &[Option<Failed>]) -> Rejection {
+    let dead = failures.iter().filter(|f| matches!(f, Some(Failed::Unreachable(_)))).count();
+    let is_final = 2 * final_refusals(failures).count() > failures.len() - dead;
+    if let Some(rejection) = refusals(failures).find(|r| r.code.retryable() != is_final) {
+        return rejection.clone();
+    }
+    let reasons = failures.iter().flatten().map(|failed| match failed {
+        Failed::Refused(rejection) => rejection.message.as_str(),
+        Failed::Unreachable(why) => why,
+    });
+    let message = match dead == failures.len() {
+        true => "the agent reaches no node",
+        false => "no leader answers the agent",
+    };
+    // The refusal must fit into the frame of a handshake.
+    let reasons: Vec<&str> = [message].into_iter().chain(reasons.take(3)).collect();
+    Rejection::new(Code::NoLeader, reasons.join("; "))
+        .hint("check that a majority of the nodes is up, and the agent's --servers and --ca-file")
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,42 @@
+// Starts the console: signs the user in, and then shows the page that the address names.
+//
+//   lib/    the API, the session, and what is known about the cluster; draws nothing
+//   ui/     elements that pages share
+//   pages/  one file for each page, or for a part of one
+
+import { watchCluster } from "./lib/cluster.js";
+import { currentRoute } from "./lib/route.js";
+import { resume } from "./lib/session.js";
+import { applyTheme } from "./lib/theme.js";
+import { findPage, sections } from "./pages/index.js";
+import { signInPage } from "./pages/sign-in.js";
+import { listenForKeys } from "./ui/keys.js";
+import { shell } from "./ui/shell.js";
+
+const root = document.getElementById("app");
+
+function start() {
+  const allowed = sections.filter((section) => section.allowed());
+  const frame = shell(allowed);
+  root.replaceChildren(frame.element);
+  watchCluster();
+  listenForKeys(allowed);
+
+  // Aborting ends the polls and streams of a page.
+  let visit;
+  function showPage() {
+    visit?.abort();
+    visit = new AbortController();
+    document.querySelector("dialog")?.close();
+    const { parts, query } = currentRoute();
+    frame.show(parts[0] ?? "", findPage(parts)({ query, signal: visit.signal }));
+  }
+  window.addEventListener("hashchange", showPage);
+  showPage();
+}
+
+applyTheme();
+resume().then(start, (error) => {
+  root.replaceChildren(signInPage(error, start));
+  root.querySelector("input").focus();
+});

@@ -1,0 +1,66 @@
+// What needs an operator's attention, from the state of the cluster.
+
+import { bytes, duration, percent, plural, sentence } from "./format.js";
+import { bridgeTone, memberState, nodeTone } from "./health.js";
+
+/** A channel is nearly full from this share of `max_queue_bytes`. */
+const NEARLY_FULL = 0.8;
+
+const alarm = (tone, title, text, page) => ({ tone, title, text, page });
+const isAlarming = (tone) => tone === "warn" || tone === "bad";
+
+function ofNode(node) {
+  if (!isAlarming(nodeTone(node))) return null;
+  const [state, ...reason] = node.state.split(": ");
+  const text = sentence(reason.join(": ")) || node.addr;
+  return alarm(nodeTone(node), `Node ${node.id}: ${state}`, text, ["nodes"]);
+}
+
+function ofHost({ name, node, state, drained, reason }) {
+  if (node !== null || state !== "down" || drained) return null;
+  return alarm("bad", `Host ${name} is down`, sentence(reason), ["hosts"]);
+}
+
+function ofBridge({ name, state, lag_events, lag_s }) {
+  if (!isAlarming(bridgeTone(state))) return null;
+  const text = `${plural(lag_events, "event")} waiting, the oldest for ${duration(lag_s * 1000)}.`;
+  return alarm(bridgeTone(state), `Bridge ${name} is ${state}`, text, ["clusters"]);
+}
+
+function ofMember(member) {
+  const { text, tone } = memberState(member);
+  return isAlarming(tone) && alarm(tone, `Cluster ${member.name}`, sentence(text), ["clusters"]);
+}
+
+function ofChannel({ name, full, pending_bytes, max_queue_bytes }) {
+  const share = pending_bytes / max_queue_bytes;
+  if (!full && !(share >= NEARLY_FULL)) return null;
+  const title = `Channel ${name} is ${full ? "full" : `${percent(share)} full`}`;
+  const text = `${bytes(pending_bytes)} of ${bytes(max_queue_bytes)} are pending.`;
+  return alarm(full ? "bad" : "warn", title, text, ["channels", name]);
+}
+
+function ofLetters(kept) {
+  const text = "Consumers could not process these events.";
+  return kept > 0 && alarm("warn", plural(kept, "dead letter"), text, ["dead-letters"]);
+}
+
+/** The alarms as `{tone, title, text, page}`, the worst first. */
+export function alarms({
+  nodes = [],
+  hosts = [],
+  bridges = [],
+  members = [],
+  channels = [],
+  deadLetters,
+}) {
+  const all = [
+    ...nodes.map(ofNode),
+    ...channels.map(ofChannel),
+    ...bridges.map(ofBridge),
+    ...members.map(ofMember),
+    ...hosts.map(ofHost),
+    ofLetters(deadLetters),
+  ];
+  return ["bad", "warn"].flatMap((tone) => all.filter((one) => one?.tone === tone));
+}

@@ -1,0 +1,84 @@
+// Requests to the HTTP API of the node that served the page.
+
+/** Longer than the node waits for a leader, so that its own answer comes first. */
+const TIMEOUT_MS = 20_000;
+
+/** A refusal by the node, or with status 0, the lack of an answer. */
+export class ApiError extends Error {
+  constructor(status, { code, message, hint }) {
+    super(message);
+    Object.assign(this, { status, code, hint });
+  }
+
+  /** Whether the same request may succeed later. */
+  get isTemporary() {
+    return this.status === 0 || this.status === 429 || this.status >= 500;
+  }
+}
+
+let token = "";
+let onUnauthorized = () => {};
+
+/** Sets the token of all later requests, and what happens when the node refuses it. */
+export function useToken(value, whenRefused = () => {}) {
+  token = value;
+  onUnauthorized = whenRefused;
+}
+
+/** A template tag that escapes the names in a path: path`channels/${name}`. */
+export function path(strings, ...names) {
+  return String.raw(strings, ...names.map(encodeURIComponent));
+}
+
+/** A query string with its `?`, without the values that are empty. */
+export function queryString(values = {}) {
+  const entries = Object.entries(values).filter(([, value]) => value != null && value !== "");
+  return entries.length > 0 ? `?${new URLSearchParams(entries)}` : "";
+}
+
+function noAnswer(method) {
+  return new ApiError(0, {
+    code: "no_answer",
+    message: "this node does not answer",
+    hint: method === "GET" ? "" : "the change may have been made: check before you repeat it",
+  });
+}
+
+/** Sends a request, and returns its response if the status is a success. */
+export async function send(method, route, { query, headers, body, signal } = {}) {
+  const authorization = token ? { Authorization: `Bearer ${token}` } : {};
+  const response = await fetch(`v1/${route}${queryString(query)}`, {
+    method,
+    headers: { ...authorization, ...headers },
+    body,
+    signal,
+    cache: "no-store",
+  }).catch(() => Promise.reject(noAnswer(method)));
+  if (response.ok) return response;
+
+  // A reverse proxy answers with a page of its own.
+  const foreign = { code: "no_answer", message: `the server answered ${response.status}` };
+  const answer = await response.json().catch(() => null);
+  if (response.status === 401) onUnauthorized();
+  throw new ApiError(response.status, answer?.error?.message ? answer.error : foreign);
+}
+
+/** Sends a request, and returns its parsed answer. */
+export async function call(method, route, options = {}) {
+  const { timeoutMs = TIMEOUT_MS, parse = JSON.parse, ...rest } = options;
+  const response = await send(method, route, { ...rest, signal: AbortSignal.timeout(timeoutMs) });
+  return parse(await response.text().catch(() => Promise.reject(noAnswer(method))));
+}
+
+function withJson(method) {
+  const headers = { "Content-Type": "application/json" };
+  return (route, value = {}) => call(method, route, { headers, body: JSON.stringify(value) });
+}
+
+export const api = {
+  get: (route, query, options) => call("GET", route, { query, ...options }),
+  post: withJson("POST"),
+  put: withJson("PUT"),
+  patch: withJson("PATCH"),
+  delete: (route) => call("DELETE", route),
+};

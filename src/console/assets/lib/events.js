@@ -1,0 +1,91 @@
+// Reading a channel without consuming it: backwards from its end, and live.
+
+import { ApiError, api, path, send } from "./api.js";
+import { parseWithRawData } from "./json.js";
+
+/** One search reads at most so many ranges, each of at most `RANGE_MAX` sequences. */
+const RANGES_MAX = 16;
+const RANGE_MAX = 1000;
+const RECONNECT_MS = 1000;
+
+export function getWithEvents(route, query) {
+  return api.get(route, query, { parse: parseWithRawData });
+}
+
+/** The matching events from `from` up to, but not including, `to`. */
+async function readRange(route, from, to, filter) {
+  const range = { events: [], unreadable: [], filterError: null };
+  while (from < to) {
+    const page = await getWithEvents(route, { from, max: to - from, filter });
+    range.events.push(...page.events.filter(({ seq }) => seq < to));
+    range.unreadable.push(...(page.unreadable ?? []).filter((seq) => seq < to));
+    range.filterError ??= page.filter_errors?.latest;
+    if (page.next <= from) break;
+    from = page.next;
+  }
+  return range;
+}
+
+/**
+ * Up to `max` matching events below the sequence `before`, newest first. The API reads forwards, so
+ * this reads ever longer ranges that lie ever further back. `older` is the next search's `before`.
+ */
+export async function readNewest(channel, { before, filter, max, signal }) {
+  const route = path`channels/${channel}/events`;
+  const { end, first_retained: first } = await api.get(route, { from: "new", max: 1, filter });
+  const found = { events: [], unreadable: [], filterError: null, first, end };
+  let to = Math.min(before ?? end, end);
+  let length = max;
+  for (let i = 0; i < RANGES_MAX && to > first && found.events.length < max; i++) {
+    if (signal?.aborted) break;
+    const from = Math.max(first, to - length);
+    const range = await readRange(route, from, to, filter);
+    found.events.push(...range.events.reverse());
+    found.unreadable.push(...range.unreadable);
+    found.filterError ??= range.filterError;
+    to = from;
+    length = Math.min(length * 4, RANGE_MAX);
+  }
+  if (found.events.length > max) {
+    found.events.length = max;
+    to = found.events.at(-1).seq;
+  }
+  return { ...found, older: to > first ? to : null };
+}
+
+/** Yields the server-sent events of a response as `{event, id, data}`. */
+async function* messages(response) {
+  const reader = response.body.pipeThrough(new TextDecoderStream()).getReader();
+  let rest = "";
+  for (let chunk = await reader.read(); !chunk.done; chunk = await reader.read()) {
+    const blocks = (rest + chunk.value).split("\n\n");
+    rest = blocks.pop();
+    for (const block of blocks) {
+      const fields = block.split("\n").map((line) => line.match(/^([^:]*):? ?(.*)$/s).slice(1));
+      yield Object.fromEntries(fields);
+    }
+  }
+}
+
+/**
+ * Follows a channel from the sequence `from`, and reconnects until `signal` aborts. `onEvent` gets
+ * each event as JSON text, which a busy channel's reader need not parse. Rejects if it is refused.
+ */
+export async function follow(channel, { from, filter, signal, onEvent, onGap, onFilterError }) {
+  const headers = { Accept: "text/event-stream" };
+  while (!signal.aborted) {
+    try {
+      const options = { query: { from, filter }, headers, signal };
+      const response = await send("GET", path`channels/${channel}/events`, options);
+      for await (const { event, id, data } of messages(response)) {
+        if (id) from = Number(id) + 1;
+        if (event === "gap") onGap(JSON.parse(data));
+        else if (event === "filter_errors") onFilterError(JSON.parse(data).latest);
+        else if (!event && data) onEvent(data);
+      }
+    } catch (error) {
+      if (error instanceof ApiError && !error.isTemporary) throw error;
+    }
+    await new Promise((resolve) => setTimeout(resolve, RECONNECT_MS));
+  }
+}

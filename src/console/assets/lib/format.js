@@ -1,0 +1,79 @@
+// Numbers, sizes, times and foreign text, as people read them.
+
+const whole = new Intl.NumberFormat("en", { maximumFractionDigits: 0 });
+const short = new Intl.NumberFormat("en", { notation: "compact", maximumFractionDigits: 1 });
+
+export const count = (value) => whole.format(value);
+export const compact = (value) => short.format(value);
+export const rate = (value) => (value < 10 ? compact(value) : count(value));
+export const percent = (share) => `${Math.round(share * 100)}%`;
+
+export function plural(value, noun, nouns = `${noun}s`) {
+  return `${count(value)} ${value === 1 ? noun : nouns}`;
+}
+
+export function bytes(value) {
+  const units = ["B", "KiB", "MiB", "GiB", "TiB", "PiB"];
+  const power = Math.min(Math.floor(Math.log2(Math.max(value, 1)) / 10), units.length - 1);
+  const scaled = value / 1024 ** power;
+  return `${Number(scaled.toFixed(scaled < 100 ? 1 : 0))} ${units[power]}`;
+}
+
+const TIME_UNITS = [
+  ["d", 86_400_000],
+  ["h", 3_600_000],
+  ["min", 60_000],
+  ["s", 1000],
+  ["ms", 1],
+];
+const SIZE_UNITS = [
+  ["GiB", 2 ** 30],
+  ["MiB", 2 ** 20],
+  ["KiB", 2 ** 10],
+  ["B", 1],
+];
+
+/** A duration, rounded down to its largest unit. */
+export function duration(ms) {
+  const [unit, size] = TIME_UNITS.find(([, size]) => ms >= size) ?? ["s", 1000];
+  return `${Math.floor(Math.max(ms, 0) / size)} ${unit}`;
+}
+
+export const ago = (ms) => (ms < 1000 ? "just now" : `${duration(ms)} ago`);
+
+/** A setting in the largest unit that keeps it exact. */
+export function exact(value, unit) {
+  if (typeof value !== "number" || value === 0) return String(value);
+  const units = { ms: TIME_UNITS, bytes: SIZE_UNITS }[unit];
+  if (!units) return count(value);
+  const [name, size] = units.find(([, size]) => value % size === 0);
+  return `${count(value / size)} ${name}`;
+}
+
+/** The local time of day, with the date unless it is today. */
+export function clock(ms) {
+  const date = new Date(ms);
+  if (Number.isNaN(date.getTime())) return "";
+  const time = date.toLocaleTimeString("en-GB");
+  if (date.toDateString() === new Date().toDateString()) return time;
+  return `${date.toLocaleDateString("en", { month: "short", day: "numeric" })}, ${time}`;
+}
+
+export const capitalized = (text) => text.charAt(0).toUpperCase() + text.slice(1);
+
+/** A message of the API as a sentence. */
+export function sentence(text) {
+  return text ? capitalized(text) + (/[.!?]$/.test(text) ? "" : ".") : "";
+}
+
+/** Shows as escapes the characters that are invisible, or that reorder the text around them. */
+export function visible(text) {
+  const hidden = /[\0-\x08\x0b\x0c\x0e-\x1f\x7f-\x9f\u202a-\u202e\u2066-\u2069\ufeff]/g;
+  return text.replace(hidden, (c) => `\\u${c.charCodeAt(0).toString(16).padStart(4, "0")}`);
+}
+
+/** Type patterns as they are typed: without the prefix that stands for any domain. */
+export const shortTypes = (types) => types.map((type) => type.replace(/^\*::/, ""));
+
+/** The items of a list that was typed with commas or spaces. */
+export const splitList = (text) => text.split(/[\s,]+/).filter(Boolean);

@@ -1,0 +1,44 @@
+// How good or bad the states of nodes, hosts, bridges and member clusters are.
+
+import { duration } from "./format.js";
+
+/** A member cluster reports every few seconds. After this long it counts as silent. */
+const SILENT_MS = 30_000;
+
+export function nodeTone({ role, state }) {
+  if (state === "healthy") return "good";
+  if (role === "down") return "bad";
+  return state.startsWith("catching up") ? "accent" : "warn";
+}
+
+export function hostTone({ state }) {
+  return { up: "good", draining: "warn" }[state] ?? "bad";
+}
+
+export function bridgeTone(state) {
+  const tones = { running: "good", connecting: "warn", blocked: "bad", replaced: "bad" };
+  return tones[state] ?? "plain";
+}
+
+/** The state of an entry of `clusters`, as `{text, tone}`. */
+export function memberState({ report, last_seen_ms }) {
+  if (!report) return { text: "no report yet", tone: "plain" };
+  if (last_seen_ms > SILENT_MS)
+    return { text: `silent for ${duration(last_seen_ms)}`, tone: "bad" };
+  const troubled = report.bridges.find(
+    ({ state }) => state && state !== "running" && state !== "standby",
+  );
+  if (troubled) return { text: `bridge ${troubled.state}`, tone: bridgeTone(troubled.state) };
+  const node = report.nodes.find(({ state }) => state !== "healthy");
+  if (node) return { text: `node ${node.id} ${node.state.split(":")[0]}`, tone: "warn" };
+  return { text: "running", tone: "good" };
+}
+
+/** What waits at all bridges of a member cluster, in the fields of a bridge. */
+export function memberLag({ report }) {
+  const bridges = report?.bridges ?? [];
+  return {
+    lag_events: bridges.reduce((sum, bridge) => sum + bridge.lag_events, 0),
+    lag_s: Math.max(0, ...bridges.map((bridge) => bridge.lag_s)),
+  };
+}

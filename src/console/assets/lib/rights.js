@@ -1,0 +1,50 @@
+// What the user may do. This only decides what is shown: the cluster checks every request.
+
+import { session } from "./session.js";
+
+export const SYSTEM_CHANNEL = "@system";
+const DEAD_SUFFIX = ".dead";
+
+export const isOperator = () => session.user.rights.role === "operator";
+export const isMonitor = () => isOperator() || session.user.rights.role === "monitor";
+export const isDeadLetterChannel = (name) => name.endsWith(DEAD_SUFFIX);
+
+/** The channel whose dead letters `name` holds, or else `name` itself. */
+export function originOf(name) {
+  return isDeadLetterChannel(name) ? name.slice(0, -DEAD_SUFFIX.length) : name;
+}
+
+/** Whether `name` matches a pattern in which `*` stands for any text. */
+function matches(pattern, name) {
+  const [first, ...middle] = pattern.split("*");
+  const last = middle.pop();
+  if (last === undefined) return name === first;
+  let position = first.length;
+  for (const part of middle) {
+    const found = name.indexOf(part, position);
+    if (found < 0) return false;
+    position = found + part.length;
+  }
+  return name.startsWith(first) && name.slice(position).endsWith(last);
+}
+
+/** Whether the user has `publish`, `consume` or `manage` on a channel. */
+export function may(right, channel) {
+  const patterns = session.user.rights[right];
+  if (originOf(channel) === SYSTEM_CHANNEL) {
+    if (right === "publish") return false;
+    const monitors = right === "consume" && isMonitor();
+    return isOperator() || monitors || patterns.includes(SYSTEM_CHANNEL);
+  }
+  const covers = (pattern) =>
+    matches(pattern, originOf(channel)) ||
+    (isDeadLetterChannel(pattern) && matches(pattern, channel));
+  return isOperator() || patterns.some(covers);
+}
+
+/** Whether the user has `right` on any channel. */
+export function mayAnywhere(right) {
+  return isOperator() || session.user.rights[right].length > 0;
+}
+
+export const mayReadDeadLetters = (channel) => may("consume", channel) || may("manage", channel);

@@ -1,0 +1,73 @@
+// The latest events of `@system`, in words.
+
+import { readNewest } from "../lib/events.js";
+import { capitalized, clock, plural, visible } from "../lib/format.js";
+import { SYSTEM_CHANNEL } from "../lib/rights.js";
+import { href } from "../lib/route.js";
+import { h } from "../ui/dom.js";
+import { card, empty, link, muted, state } from "../ui/parts.js";
+import { table } from "../ui/table.js";
+
+const ROWS = 8;
+const EVENTS_PAGE = ["channels", SYSTEM_CHANNEL, "events"];
+
+/** For each type: its tone, and a sentence in which % stands for the subject. */
+const WORDS = {
+  "aqueduct.leader.elected": ["accent", "Node % became the leader"],
+  "aqueduct.leader.overloaded": ["warn", "Node % is overloaded and hands over"],
+  "aqueduct.node.joined": ["good", "Node % joined"],
+  "aqueduct.node.left": ["plain", "Node % left"],
+  "aqueduct.node.quarantined": ["bad", "Node % is quarantined"],
+  "aqueduct.node.disk_short": ["warn", "Node % is short of disk space"],
+  "aqueduct.host.up": ["good", "Host % is up"],
+  "aqueduct.host.down": ["bad", "Host % is down"],
+  "aqueduct.host.draining": ["warn", "Host % is draining"],
+  "aqueduct.bridge.up": ["good", "Bridge % is up"],
+  "aqueduct.bridge.down": ["bad", "Bridge % is down"],
+  "aqueduct.access.denied": ["warn", "Access was denied to %"],
+};
+
+export async function readActivity() {
+  return (await readNewest(SYSTEM_CHANNEL, { max: ROWS })).events;
+}
+
+const dataOf = (event) => JSON.parse(event.data ?? "{}");
+
+function summary({ event }) {
+  const [tone, words] = WORDS[event.type] ?? ["plain", `${event.type} %`];
+  const { omitted, object, name, change } = dataOf(event);
+  if (omitted) return state(`${plural(omitted, "more event")} of the type ${event.type}`, tone);
+  if (object) return state(visible(`${capitalized(object)} ${name} was ${change}`), tone);
+  return state(visible(words.split("%").join(event.subject ?? "")), tone);
+}
+
+function remark({ event }) {
+  const { reason, term, handed_over, object, channel, name, user } = dataOf(event);
+  const remarks = [
+    term && `term ${term}`,
+    handed_over && "handed over",
+    object && channel && channel !== name && `channel ${channel}`,
+    object && `by ${user}`,
+    reason,
+  ];
+  return muted(visible(remarks.filter(Boolean).join(" · ")));
+}
+
+export function activityCard(events) {
+  const time = ({ seq, accepted_us }) =>
+    h("a", { href: href(EVENTS_PAGE, { seq }) }, clock(accepted_us / 1000));
+  return card(
+    { title: "Recent activity", aside: link(`All of ${SYSTEM_CHANNEL}`, EVENTS_PAGE) },
+    table({
+      label: "Recent activity",
+      rows: events,
+      key: ({ seq }) => seq,
+      none: empty("Nothing yet", "Elections and changes are listed here."),
+      columns: [
+        ["Time", time, "tight"],
+        ["What happened", summary, "tight"],
+        ["Details", remark, "clipped"],
+      ],
+    }),
+  );
+}

@@ -1,0 +1,157 @@
+// The lists of channels. The node searches, sorts and pages them, so their number does not matter.
+
+import { api, path } from "../lib/api.js";
+import { bytes, plural } from "../lib/format.js";
+import { refresh } from "../lib/poll.js";
+import { SYSTEM_CHANNEL, may, mayAnywhere, mayReadDeadLetters } from "../lib/rights.js";
+import { go, href, remember } from "../lib/route.js";
+import { ask } from "../ui/dialog.js";
+import { h } from "../ui/dom.js";
+import { nameField, options, selectField } from "../ui/fields.js";
+import { live } from "../ui/live.js";
+import { amount, badge, button, card, empty, link, pageHead, searchBox } from "../ui/parts.js";
+import { PAGE_ROWS, pager, table, wholeNumber } from "../ui/table.js";
+
+const ORDERS = [
+  ["name", "By name"],
+  ["pending", "By backlog"],
+  ["dead_letters", "By dead letters"],
+  ["fullness", "By fullness"],
+];
+
+function createChannel() {
+  const reliabilities = [
+    ["persistent", "Persistent: on the disks of a majority"],
+    ["best_effort", "Best-effort: in the leader's memory"],
+  ];
+  ask({
+    title: "New channel",
+    fields: [nameField(), selectField("Reliability", "reliability", reliabilities)],
+    verb: "Create",
+    async run({ name, reliability }) {
+      const qos = reliability === "persistent" ? {} : { event_reliability: reliability };
+      await api.put(path`channels/${name}`, { qos });
+      go(["channels", name]);
+      return `Channel ${name} is ready.`;
+    },
+  });
+}
+
+function nameCell({ name, best_effort, full }) {
+  return [
+    link(name, ["channels", name]),
+    best_effort && badge("best-effort"),
+    full && badge("full", "bad"),
+  ];
+}
+
+function lettersCell({ name, dead_letters }) {
+  const isLink = dead_letters > 0 && mayReadDeadLetters(name);
+  return isLink
+    ? link(amount(dead_letters), ["channels", name, "dead-letters"])
+    : amount(dead_letters);
+}
+
+function channelTable(channels, search) {
+  return table({
+    label: "Channels",
+    rows: channels,
+    key: ({ name }) => name,
+    none: empty(
+      "No channels",
+      search ? `No name contains “${search}”.` : "There is none here that you may see.",
+    ),
+    columns: [
+      ["Channel", nameCell, "name"],
+      ["Proxies", ({ proxies }) => amount(proxies), "number"],
+      ["Published", ({ accepted }) => amount(accepted), "number"],
+      ["Pending", ({ pending }) => amount(pending), "number"],
+      ["Dead letters", lettersCell, "number"],
+      ["Retained", ({ retained }) => amount(retained), "number"],
+      ["Size", ({ retained_bytes }) => bytes(retained_bytes), "number"],
+    ],
+  });
+}
+
+export function channelsPage({ query, signal }) {
+  const order = ORDERS.some(([value]) => value === query.order) ? query.order : "name";
+  const view = { q: query.q, order, offset: wholeNumber(query.offset) };
+  function change(changes) {
+    Object.assign(view, changes, { offset: 0 });
+    remember({ ...changes, offset: null });
+    refresh();
+  }
+  const list = live({
+    signal,
+    load: () =>
+      api.get("overview", {
+        search: view.q,
+        order: view.order,
+        offset: view.offset,
+        max: PAGE_ROWS,
+      }),
+    render: ({ channels, matched }) =>
+      card({}, channelTable(channels, view.q), pager(view.offset, matched)),
+  });
+  const onchange = ({ target }) => change({ order: target.value });
+  return [
+    pageHead(
+      { title: "Channels" },
+      may("consume", SYSTEM_CHANNEL) &&
+        h(
+          "a",
+          { class: "button", href: href(["channels", SYSTEM_CHANNEL, "events"]) },
+          "System events",
+        ),
+      mayAnywhere("manage") &&
+        button("New channel", createChannel, { kind: "primary", symbol: "plus" }),
+    ),
+    h(
+      "div",
+      { class: "toolbar" },
+      searchBox("Search channels", view.q, (q) => change({ q })),
+      h("select", { "aria-label": "Order", onchange }, options(ORDERS, order)),
+    ),
+    list,
+  ];
+}
+
+export function deadLetterChannelsPage({ query, signal }) {
+  const offset = wholeNumber(query.offset);
+  const target = (name) => [
+    "channels",
+    name,
+    mayReadDeadLetters(name) ? "dead-letters" : "proxies",
+  ];
+  function render({ channels, matched, totals }) {
+    const rows = channels.filter(({ dead_letters }) => dead_letters > 0);
+    const list = table({
+      label: "Channels with dead letters",
+      rows,
+      key: ({ name }) => name,
+      none: empty("No dead letters", "No consumer has given up on an event."),
+      columns: [
+        ["Channel", ({ name }) => link(name, target(name)), "name"],
+        ["Proxies", ({ proxies }) => amount(proxies), "number"],
+        ["Dead letters", ({ dead_letters }) => amount(dead_letters), "number"],
+      ],
+    });
+    const title = rows.length > 0 ? plural(totals.dead_letters, "dead letter") : undefined;
+    return card(
+      { title },
+      list,
+      pager(offset, rows.length < PAGE_ROWS ? offset + rows.length : matched),
+    );
+  }
+  return [
+    pageHead({
+      title: "Dead letters",
+      about: "Events that a consumer could not process, by channel.",
+    }),
+    live({
+      signal,
+      render,
+      load: () => api.get("overview", { order: "dead_letters", offset, max: PAGE_ROWS }),
+    }),
+  ];
+}

@@ -1,0 +1,167 @@
+// The tab with a channel's dead letters: look, replay, drop.
+
+import { api, path } from "../lib/api.js";
+import { getWithEvents } from "../lib/events.js";
+import { ago, bytes, clock, count, plural, visible } from "../lib/format.js";
+import { may } from "../lib/rights.js";
+import { ask } from "../ui/dialog.js";
+import { h } from "../ui/dom.js";
+import { eventView, part } from "../ui/event-view.js";
+import { checkbox } from "../ui/fields.js";
+import { live } from "../ui/live.js";
+import { actions, button, card, detail, empty, facts, link, muted } from "../ui/parts.js";
+import { sidePanel } from "../ui/side-panel.js";
+import { PAGE_ROWS, pageLink, rowLink, table, tableFoot, wholeNumber } from "../ui/table.js";
+
+const lettersPath = (channel) => path`channels/${channel}/dead-letters`;
+
+/** The node answers 200 even if it has refused some letters, so the counts are looked at. */
+function summary(done, verb, key) {
+  const text = `${verb} ${plural(done[key], "dead letter")}.`;
+  if (done.refused > 0) {
+    const { message, hint } = done.outcomes.find(({ error }) => error).error;
+    throw Object.assign(new Error(`${text} ${count(done.refused)} refused: ${message}`), { hint });
+  }
+  return done.unknown > 0 ? `${text} ${count(done.unknown)} had gone already.` : text;
+}
+
+/** `which` is `{seqs}` or `{all}`, and `what` says it in words. */
+function replay(channel, which, what, onDone) {
+  ask({
+    title: `Replay ${what}?`,
+    text: "A replayed event is published again, for the proxy that gave up on it.",
+    fields: checkbox("Offer it to all proxies of the channel", "toAll"),
+    verb: "Replay",
+    async run({ toAll }) {
+      const done = await api.post(`${lettersPath(channel)}/replay`, {
+        ...which,
+        to_all: toAll !== undefined,
+      });
+      const message = summary(done, "Replayed", "replayed");
+      onDone();
+      return message;
+    },
+  });
+}
+
+function drop(channel, which, what, onDone) {
+  ask({
+    title: `Drop ${what}?`,
+    text: "A dropped dead letter is deleted, and cannot be replayed.",
+    verb: "Drop",
+    danger: true,
+    async run() {
+      const message = summary(
+        await api.post(`${lettersPath(channel)}/drop`, which),
+        "Dropped",
+        "dropped",
+      );
+      onDone();
+      return message;
+    },
+  });
+}
+
+async function letterDetails(channel, seq, close) {
+  // The right manage alone shows why a letter is there, but not its event.
+  const mayRead = may("consume", channel);
+  const letter = mayRead
+    ? await getWithEvents(`${lettersPath(channel)}/${seq}`)
+    : (await api.get(lettersPath(channel), { from: seq, max: 1 })).letters[0];
+  if (letter?.seq !== seq) throw new Error(`there is no dead letter ${seq}`);
+
+  const { origin_seq, proxy, proxy_gone } = letter;
+  const target = [channel, { seqs: [seq] }, `dead letter ${seq}`, close];
+  const origin = `event ${origin_seq}`;
+  return [
+    part(
+      "Why it is here",
+      facts([
+        ["Reason", visible(letter.reason)],
+        [
+          "Proxy",
+          proxy_gone
+            ? `${proxy} (deleted)`
+            : link(proxy, ["channels", letter.channel ?? channel, "proxies", proxy]),
+        ],
+        ["Attempts", count(letter.attempts)],
+        ["Given up", clock(letter.given_up_us / 1000)],
+        [
+          "Origin",
+          mayRead && letter.channel
+            ? link(origin, ["channels", letter.channel, "events"], { seq: origin_seq })
+            : origin,
+        ],
+      ]),
+      may("manage", channel) &&
+        actions(
+          button("Replay", () => replay(...target), { kind: "primary" }),
+          button("Drop", () => drop(...target), { kind: "danger" }),
+        ),
+      !mayRead && detail("Its event needs the right consume."),
+    ),
+    mayRead && eventView(letter),
+  ];
+}
+
+function ledgerText({ kept_bytes, replayed, dropped, pushed_out, lost }) {
+  const gone = [
+    [replayed, "replayed"],
+    [dropped, "dropped"],
+    [pushed_out, "pushed out"],
+    [lost, "lost"],
+  ];
+  const parts = gone
+    .filter(([value]) => value > 0)
+    .map(([value, word]) => `${count(value)} ${word}`);
+  return [`${bytes(kept_bytes)} kept`, ...parts].join(" · ");
+}
+
+export function deadLettersTab(channel, { query, signal }) {
+  const from = wholeNumber(query.from);
+  const close = () => panel.choose(null);
+  const panel = sidePanel({
+    noun: "Dead letter",
+    signal,
+    content: (seq) => letterDetails(channel, seq, close),
+  });
+  panel.open(wholeNumber(query.seq) || null);
+
+  function render(page) {
+    const target = [channel, { all: true }, `all dead letters of ${channel}`, close];
+    const aside = page.kept > 0 &&
+      may("manage", channel) && [
+        button("Replay all", () => replay(...target), { kind: "small" }),
+        button("Drop all", () => drop(...target), { kind: "small danger" }),
+      ];
+    const list = table({
+      label: "Dead letters",
+      rows: page.letters,
+      key: ({ seq }) => seq,
+      isChosen: ({ seq }) => seq === panel.seq,
+      none: empty(
+        "No dead letters",
+        "An event comes here when a consumer gives up on it, or has failed too often.",
+      ),
+      columns: [
+        ["Letter", ({ seq }) => rowLink(seq, panel.choose), "tight"],
+        ["Proxy", ({ proxy }) => proxy, "tight"],
+        ["Reason", ({ reason }) => visible(reason), "clipped"],
+        panel.seq === null && ["Attempts", ({ attempts }) => count(attempts), "number"],
+        panel.seq === null && ["Given up", ({ age_ms }) => muted(ago(age_ms)), "number"],
+      ],
+    });
+    const paging = (from > 0 || page.next) && [
+      pageLink("Oldest", from > 0 && { from: null }),
+      pageLink("Newer", page.next && { from: page.next }),
+    ];
+    return card(
+      { title: plural(page.kept, "dead letter"), aside },
+      list,
+      tableFoot(ledgerText(page), paging),
+    );
+  }
+
+  const load = () => api.get(lettersPath(channel), { from, max: PAGE_ROWS });
+  return h("div", { class: "split" }, live({ signal, load, render }), panel.element);
+}

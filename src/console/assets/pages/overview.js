@@ -1,0 +1,157 @@
+// The first page: rates, backlog, nodes, hosts and alarms.
+
+import { alarms } from "../lib/alarms.js";
+import { api } from "../lib/api.js";
+import { cluster } from "../lib/cluster.js";
+import { bytes, count, plural } from "../lib/format.js";
+import { hostTone } from "../lib/health.js";
+import { poll } from "../lib/poll.js";
+import { isMonitor } from "../lib/rights.js";
+import { href } from "../lib/route.js";
+import { latestRate, trafficCharts } from "../ui/chart.js";
+import { h } from "../ui/dom.js";
+import { loading, withCluster } from "../ui/live.js";
+import {
+  amount,
+  card,
+  detail,
+  empty,
+  errorNote,
+  figures,
+  link,
+  muted,
+  note,
+  pageHead,
+  state,
+} from "../ui/parts.js";
+import { table } from "../ui/table.js";
+import { activityCard, readActivity } from "./activity.js";
+import { loadMeter } from "./hosts.js";
+import { nodeTiles, shownNodes } from "./node-tiles.js";
+
+/** The rows of a card. Its own page has the rest. */
+const ROWS = 5;
+
+/** What `watchDetails` has read. It outlives a visit, so that the page is complete at once. */
+const known = {};
+
+function headline({ totals }) {
+  return figures(
+    ["Published", latestRate(cluster.samples, "accepted"), `${count(totals.accepted)} in total`],
+    ["Acknowledged", latestRate(cluster.samples, "acked"), `${count(totals.acked)} in total`],
+    ["Backlog", count(totals.pending), `${bytes(totals.pending_bytes)} pending`],
+    ["Channels", count(totals.channels), plural(totals.proxies, "proxy", "proxies")],
+    ["Retained", count(totals.retained), bytes(totals.retained_bytes)],
+  );
+}
+
+function alarmsCard() {
+  const deadLetters = cluster.overview.totals.dead_letters;
+  const nodes = cluster.status ? shownNodes(cluster.status) : [];
+  const all = alarms({ ...known, nodes, deadLetters });
+  const item = ({ tone, title, text, page }) =>
+    h("li", { "data-key": title }, note(tone, h("a", { href: href(page) }, title), detail(text)));
+  const calm = h(
+    "li",
+    {},
+    note("good", h("strong", {}, "No alarms"), detail("Nothing needs attention.")),
+  );
+  return card(
+    { title: "Alarms", aside: all.length > 0 && muted(count(all.length)) },
+    h("ul", { class: "alarms" }, all.length > 0 ? all.slice(0, 100).map(item) : calm),
+  );
+}
+
+function backlogCard({ channels }) {
+  return card(
+    { title: "Largest backlogs", aside: link("All channels", ["channels"], { order: "pending" }) },
+    table({
+      label: "Largest backlogs",
+      rows: channels.slice(0, ROWS),
+      key: ({ name }) => name,
+      none: empty("No channels", "There is no channel that you may see."),
+      columns: [
+        ["Channel", ({ name }) => link(name, ["channels", name]), "name"],
+        ["Proxies", ({ proxies }) => amount(proxies), "number"],
+        ["Pending", ({ pending }) => amount(pending), "number"],
+        ["Size", ({ pending_bytes }) => bytes(pending_bytes), "number"],
+      ],
+    }),
+  );
+}
+
+function hostsCard(hosts) {
+  // The nodes have tiles of their own, but without agents theirs is the only load to show.
+  const agents = hosts.filter(({ node }) => node === null);
+  const troubledFirst = (a, b) => (a.state === "up") - (b.state === "up");
+  const rows = (agents.length > 0 ? agents : hosts).toSorted(troubledFirst);
+  const up = rows.filter((host) => host.state === "up").length;
+  return card(
+    { title: "Hosts", aside: [muted(`${up} of ${rows.length} up`), link("All hosts", ["hosts"])] },
+    table({
+      label: "Hosts",
+      rows: rows.slice(0, ROWS),
+      key: ({ name }) => name,
+      none: empty("No hosts", "A host is listed when its agent reports."),
+      columns: [
+        ["Host", ({ name }) => name, "name"],
+        ["State", (host) => state(host.state, hostTone(host))],
+        ["Processor", ({ cpu }) => loadMeter(cpu)],
+        ["Weight", ({ pool, weight }) => (pool ? amount(weight) : muted("–")), "number"],
+      ],
+    }),
+  );
+}
+
+/**
+ * What only this page needs. A part that cannot be read stays as it was. The parts are read in turn:
+ * without a leader each request waits, and together they would take all of the browser's connections.
+ */
+function watchDetails(signal) {
+  const readers = {
+    channels: async () => (await api.get("overview", { order: "fullness", max: 20 })).channels,
+    ...(isMonitor() && {
+      hosts: async () => (await api.get("hosts")).hosts,
+      bridges: async () => (await api.get("bridges")).bridges,
+      members: async () => (await api.get("clusters")).clusters,
+      activity: readActivity,
+    }),
+  };
+  async function readAll() {
+    for (const [name, read] of Object.entries(readers)) {
+      if (!signal.aborted) known[name] = await read().catch(() => known[name]);
+    }
+  }
+  poll(readAll, { everyMs: 1500, signal });
+}
+
+export function overviewPage({ signal }) {
+  watchDetails(signal);
+  const columns = (...cards) => h("div", { class: "columns" }, cards);
+  function render() {
+    const { overview, status, samples, elections } = cluster;
+    if (!overview) return cluster.problem ? errorNote(cluster.problem) : loading();
+    const charts = trafficCharts(samples, elections);
+    if (!isMonitor()) {
+      return [headline(overview), charts, columns(backlogCard(overview), alarmsCard())];
+    }
+    const nodes = card(
+      {
+        title: "Nodes",
+        aside: status && [muted(`term ${status.term}`), link("Manage", ["nodes"])],
+      },
+      status ? nodeTiles(status) : loading(),
+    );
+    return [
+      headline(overview),
+      h("div", { class: "columns wide-first" }, nodes, alarmsCard()),
+      charts,
+      columns(
+        backlogCard(overview),
+        known.hosts ? hostsCard(known.hosts) : card({ title: "Hosts" }, loading()),
+      ),
+      known.activity && activityCard(known.activity),
+    ];
+  }
+  return [pageHead({ title: "Overview" }), withCluster(signal, render)];
+}

@@ -1,0 +1,134 @@
+// The changes that can be made to a proxy.
+
+import { api, path } from "../lib/api.js";
+import { plural, shortTypes, splitList } from "../lib/format.js";
+import { may } from "../lib/rights.js";
+import { go } from "../lib/route.js";
+import { ask, showSecret } from "../ui/dialog.js";
+import { fieldRow, listField, nameField, selectField, textField } from "../ui/fields.js";
+import { report } from "../ui/toast.js";
+
+export const proxyPath = (channel, name) => path`channels/${channel}/proxies/${name}`;
+
+const typesField = (types) =>
+  listField(
+    "Types",
+    "types",
+    types,
+    "Patterns such as order.*, with commas between them. Empty: all.",
+  );
+const filterField = (value, help = "An expression such as data.total > 100. Empty: none.") =>
+  textField("Filter", "filter", { value, class: "mono", help });
+
+/** Sets a proxy's filter, or removes it if `filter` is empty. */
+export function setFilter(channel, name, filter) {
+  const route = `${proxyPath(channel, name)}/filter`;
+  return filter ? api.put(route, { filter }) : api.delete(route);
+}
+
+export function createProxy(channel) {
+  const starts = [
+    ["new", "New events"],
+    ["all", "All retained events"],
+  ];
+  const mayPost = may("manage", channel) && may("consume", channel);
+  ask({
+    title: `New proxy of ${channel}`,
+    verb: "Create",
+    fields: [
+      fieldRow(nameField(), selectField("Start with", "from", starts)),
+      typesField(),
+      filterField(),
+      mayPost &&
+        textField("Webhook", "webhook", {
+          type: "url",
+          help: "A URL to post the events to. Empty: consumers fetch them.",
+        }),
+    ],
+    async run({ name, from, types, filter, webhook }) {
+      const settings = {
+        from,
+        types: splitList(types),
+        filter: filter || null,
+        webhook: webhook || null,
+      };
+      const { created, secret } = await api.put(proxyPath(channel, name), settings);
+      if (secret) {
+        const text = "The receiver verifies the signatures of requests with this secret.";
+        showSecret({ title: `Webhook of ${name}`, text, label: "Secret", secret });
+      }
+      return `Proxy ${name} ${created ? "was created" : "exists already"}.`;
+    },
+  });
+}
+
+export function editSubscription({ channel, name, types: patterns, filter }) {
+  const types = shortTypes(patterns);
+  ask({
+    title: `What ${name} receives`,
+    text: "Pending events that no longer match are settled as filtered, and never delivered.",
+    fields: [typesField(types), filterField(filter)],
+    verb: "Save",
+    async run(values) {
+      if (values.filter !== (filter ?? "")) await setFilter(channel, name, values.filter);
+      const wanted = shortTypes(splitList(values.types));
+      const add = wanted.filter((type) => !types.includes(type));
+      const remove = types.filter((type) => !wanted.includes(type));
+      if (add.length + remove.length > 0)
+        await api.patch(`${proxyPath(channel, name)}/types`, { add, remove });
+      return `Proxy ${name} was changed.`;
+    },
+  });
+}
+
+export function toggleSuspension({ channel, name, suspended }) {
+  const request = api.post(`${proxyPath(channel, name)}/${suspended ? "resume" : "suspend"}`);
+  report(request, `Proxy ${name} was ${suspended ? "resumed" : "suspended"}.`);
+}
+
+export function seekProxy({ channel, name }) {
+  ask({
+    title: `Move ${name}?`,
+    text: "Every retained event from the position on becomes pending, in a new ledger. Pending events before it are skipped for good.",
+    fields: textField("Position", "from", {
+      required: true,
+      help: "all, new, a sequence, or a time such as time:-1h.",
+    }),
+    verb: "Seek",
+    danger: true,
+    async run({ from }) {
+      await api.post(`${proxyPath(channel, name)}/seek`, { from });
+      return `Proxy ${name} was moved.`;
+    },
+  });
+}
+
+export function purgeProxy({ channel, name, pending }) {
+  ask({
+    title: `Purge ${name}?`,
+    text: `It has ${plural(pending, "pending event")}. Those that are purged are never delivered to it.`,
+    fields: filterField("", "Only events that pass it are purged. Empty: all."),
+    verb: "Purge",
+    danger: true,
+    async run({ filter }) {
+      const { purged } = await api.post(`${proxyPath(channel, name)}/purge`, {
+        filter: filter || null,
+      });
+      return `Purged ${plural(purged, "event")}.`;
+    },
+  });
+}
+
+export function deleteProxy({ channel, name, pending }) {
+  ask({
+    title: `Delete ${name}?`,
+    text: `Its ledger and its ${plural(pending, "pending event")} are no longer kept. This cannot be undone.`,
+    verb: "Delete",
+    danger: true,
+    async run() {
+      await api.delete(proxyPath(channel, name));
+      go(["channels", channel]);
+      return `Proxy ${name} was deleted.`;
+    },
+  });
+}

@@ -1,0 +1,123 @@
+// One proxy: why it is behind, its ledger, what it receives, and its QoS.
+
+import { api, path } from "../lib/api.js";
+import { count, plural, shortTypes, visible } from "../lib/format.js";
+import { may } from "../lib/rights.js";
+import { h, patch } from "../ui/dom.js";
+import { live } from "../ui/live.js";
+import {
+  button,
+  card,
+  chips,
+  code,
+  detail,
+  facts,
+  link,
+  muted,
+  padded,
+  pageHead,
+  prose,
+} from "../ui/parts.js";
+import { ledgerBar, ledgerCounts } from "./ledger.js";
+import { proxyState } from "./proxies.js";
+import {
+  deleteProxy,
+  editSubscription,
+  proxyPath,
+  purgeProxy,
+  seekProxy,
+  toggleSuspension,
+} from "./proxy-actions.js";
+import { qosTable } from "./qos.js";
+
+function buttons(proxy) {
+  return [
+    button(proxy.suspended ? "Resume" : "Suspend", () => toggleSuspension(proxy), {
+      "data-key": "suspension",
+    }),
+    button("Seek", () => seekProxy(proxy)),
+    button("Purge", () => purgeProxy(proxy), { kind: "danger" }),
+    button("Delete proxy", () => deleteProxy(proxy), { kind: "danger" }),
+  ];
+}
+
+function deliveryCard(proxy, explanation) {
+  const { webhook } = proxy;
+  return card(
+    { title: "Delivery", aside: proxyState(proxy) },
+    padded(
+      explanation && h("p", {}, prose(explanation.reason)),
+      facts([
+        ["Lag", plural(proxy.pending, "event")],
+        ["In flight", `${count(proxy.in_flight)} of at most ${count(proxy.max_in_flight)}`],
+        proxy.exclusive && ["Holder", proxy.holder ?? muted("nobody")],
+        webhook && ["Webhook", code(webhook.url)],
+        webhook && [
+          "Requests",
+          `${count(webhook.delivered)} succeeded, ${count(webhook.failed)} failed`,
+        ],
+        webhook?.last_answer && ["Last answer", visible(webhook.last_answer.text)],
+      ]),
+    ),
+  );
+}
+
+function subscriptionCard(proxy) {
+  const { channel, filter, admin_filter, admin_types, last_filter_error: error } = proxy;
+  const aside = [
+    may("consume", channel) &&
+      link("Try a filter", ["channels", channel, "events"], { filter, proxy: proxy.name }),
+    may("manage", channel) && button("Edit", () => editSubscription(proxy), { kind: "small" }),
+  ];
+  return card(
+    { title: "Receives", aside },
+    padded(
+      facts([
+        ["Types", chips(shortTypes(proxy.types), "all")],
+        ["Filter", filter ? code(filter) : muted("none")],
+        [
+          "Admin",
+          link(proxy.admin, ["channels", channel, "qos"], { of: `admins/consumer/${proxy.admin}` }),
+        ],
+        admin_types.length > 0 && ["Admin's types", chips(shortTypes(admin_types))],
+        admin_filter && ["Admin's filter", code(admin_filter)],
+        error && [
+          "Filter errors",
+          [count(proxy.filter_errors), detail(`Event ${error.seq}: `, prose(error.message))],
+        ],
+      ]),
+    ),
+  );
+}
+
+export function proxyPage(channel, name, { signal }) {
+  const controls = h("div", { class: "actions" });
+  const route = proxyPath(channel, name);
+  const load = () =>
+    Promise.all([api.get(route), api.get(path`channels/${channel}/explain`, { proxy: name })]);
+
+  function render([
+    proxy,
+    {
+      proxies: [explanation],
+    },
+  ]) {
+    patch(controls, may("manage", channel) && buttons(proxy));
+    return [
+      card(
+        { title: "Ledger", aside: muted(`${plural(proxy.offered, "event")} offered`) },
+        padded(ledgerBar(proxy), ledgerCounts(proxy)),
+      ),
+      h("div", { class: "columns" }, deliveryCard(proxy, explanation), subscriptionCard(proxy)),
+      card(
+        { title: "QoS" },
+        qosTable({ channel, route, properties: proxy.properties, admin: proxy.admin }),
+      ),
+    ];
+  }
+  const trail = [link("Channels", ["channels"]), link(channel, ["channels", channel])];
+  return [
+    pageHead({ title: name, trail }, controls),
+    live({ signal, load, render, everyMs: 1000 }),
+  ];
+}

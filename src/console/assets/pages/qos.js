@@ -1,0 +1,121 @@
+// QoS properties with the level that each value comes from, and the dialog that sets one.
+
+import { api, path } from "../lib/api.js";
+import { capitalized, exact, sentence } from "../lib/format.js";
+import { may } from "../lib/rights.js";
+import { go } from "../lib/route.js";
+import { ask } from "../ui/dialog.js";
+import { h } from "../ui/dom.js";
+import { options, selectField, textField } from "../ui/fields.js";
+import { live } from "../ui/live.js";
+import { badge, button, card, detail, muted, prose } from "../ui/parts.js";
+import { table } from "../ui/table.js";
+
+function shown(value, unit) {
+  const hasOwnUnit = typeof value !== "number" || unit === "ms" || unit === "bytes" || value === 0;
+  return hasOwnUnit ? exact(value, unit) : `${exact(value, unit)} ${unit}`.trim();
+}
+
+function valueField({ own, inherited, allowed, unit }) {
+  const fallback = `Inherit (${shown(inherited, unit)})`;
+  if (/^[a-z_]+(, [a-z_]+)*$/.test(allowed)) {
+    return selectField("Value", "value", [["", fallback], ...allowed.split(", ")], {
+      value: String(own),
+    });
+  }
+  const example =
+    { ms: " A unit may be given, as in 30s or 2h.", bytes: " A unit may be given, as in 64MiB." }[
+      unit
+    ] ?? "";
+  const value = own === null ? "" : exact(own, unit).replace(/[, ]/g, "");
+  return textField("Value", "value", {
+    value,
+    placeholder: fallback,
+    help: `${sentence(allowed)}${example} Empty: inherit.`,
+  });
+}
+
+function edit(route, row) {
+  ask({
+    title: `Set ${row.property}`,
+    text: [
+      prose(sentence(row.meaning)),
+      " A lower limit also applies to the events that are there.",
+    ],
+    fields: valueField(row),
+    verb: "Save",
+    async run({ value }) {
+      await api.patch(`${route}/qos`, { [row.property]: value === "" ? null : value });
+      return `${row.property} ${value === "" ? "is inherited" : "was set"}.`;
+    },
+  });
+}
+
+function origin({ own, effective_from, inherited, inherited_from, unit }, admin) {
+  if (own !== null) {
+    return [badge("set here", "accent"), detail(`${inherited_from}: ${shown(inherited, unit)}`)];
+  }
+  if (effective_from === "default") return muted("default");
+  return badge(effective_from === "admin" ? `admin ${admin}` : effective_from);
+}
+
+/** `route` is the path of the channel, admin or proxy. Values that were set somewhere come first. */
+export function qosTable({ channel, route, properties, admin }) {
+  const rank = ({ own, effective_from }) =>
+    own !== null ? 0 : effective_from !== "default" ? 1 : 2;
+  const editButton = (row) =>
+    button("Edit", () => edit(route, row), { kind: "quiet small", about: row.property });
+  return table({
+    label: "QoS",
+    rows: properties.toSorted((a, b) => rank(a) - rank(b)),
+    key: ({ property }) => property,
+    columns: [
+      [
+        "Property",
+        ({ property, meaning }) => [h("strong", {}, property), detail(prose(capitalized(meaning)))],
+      ],
+      ["Value", ({ effective, unit }) => shown(effective, unit), "tight"],
+      ["From", (row) => origin(row, admin), "tight"],
+      may("manage", channel) && ["Actions", editButton, "buttons"],
+    ],
+  });
+}
+
+export function qosTab(channel, { query, signal }) {
+  const base = path`channels/${channel}`;
+  const of = /^(admins\/(consumer|supplier)|proxies|lanes)\/\w[\w.-]*$/.test(query.of)
+    ? query.of
+    : "";
+  const route = of ? `${base}/${of}` : base;
+
+  function render([report, { properties, admin }]) {
+    const lanes = report.suppliers.lanes.filter(({ name }) => name);
+    const targets = [
+      ["", "The channel"],
+      ...report.admins.map(({ side, name }) => [
+        `admins/${side}/${name}`,
+        `${capitalized(side)} admin ${name}`,
+      ]),
+      ...report.proxies.map(({ name }) => [`proxies/${name}`, `Proxy ${name}`]),
+      ...lanes.map(({ name }) => [`lanes/${name}`, `Lane ${name}`]),
+    ];
+    const onchange = ({ target }) => go(["channels", channel, "qos"], { of: target.value });
+    return [
+      h(
+        "div",
+        { class: "toolbar" },
+        muted(
+          "A proxy inherits from its admin, an admin from the channel, and the channel from the defaults.",
+        ),
+        h("select", { "aria-label": "Properties of", onchange }, options(targets, of)),
+      ),
+      card({}, qosTable({ channel, route, properties, admin })),
+    ];
+  }
+  return live({
+    signal,
+    render,
+    everyMs: 5000,
+    load: () => Promise.all([api.get(base), api.get(`${route}/qos`)]),
+  });
+}

@@ -1,0 +1,183 @@
+// The users, their rights and their tokens.
+
+import { api, path } from "../lib/api.js";
+import { clock, splitList } from "../lib/format.js";
+import { isOperator } from "../lib/rights.js";
+import { replaceToken, session } from "../lib/session.js";
+import { ask, showSecret } from "../ui/dialog.js";
+import { fieldRow, listField, nameField, selectField, textField } from "../ui/fields.js";
+import { actions, badge, button, chips, detail, empty, muted, pageHead } from "../ui/parts.js";
+import { searchable } from "../ui/searchable.js";
+
+const ROLES = [
+  ["", "None"],
+  ["monitor", "Monitor: sees all state"],
+  ["operator", "Operator: does everything"],
+];
+const OVERLAPS = [
+  ["3600000", "For an hour"],
+  ["86400000", "For a day"],
+  ["0", "Not at all: it has leaked"],
+];
+const LISTS = ["publish", "consume", "manage", "hosts"];
+
+function rightsFields(rights = {}) {
+  return [
+    listField(
+      "Publish",
+      "publish",
+      rights.publish,
+      "Channel names or patterns, such as orders, shop.*",
+    ),
+    listField("Consume", "consume", rights.consume),
+    listField("Manage", "manage", rights.manage),
+    listField(
+      "Hosts",
+      "hosts",
+      rights.hosts,
+      "The hosts that an agent with this token may report.",
+    ),
+    fieldRow(
+      selectField("Role", "role", ROLES, { value: rights.role }),
+      textField("Connections per node", "connections", {
+        type: "number",
+        min: 1,
+        placeholder: "default",
+        value: rights.max_connections,
+      }),
+    ),
+  ];
+}
+
+function rightsOf(values) {
+  return {
+    ...Object.fromEntries(LISTS.map((name) => [name, splitList(values[name])])),
+    role: values.role || null,
+    max_connections: values.connections ? Number(values.connections) : null,
+  };
+}
+
+function showToken({ name, token }) {
+  showSecret({
+    title: `Token of ${name}`,
+    text: "Copy it now: the cluster keeps only its digest.",
+    secret: token,
+  });
+}
+
+const ownWarning = (name) => name === session.user.name && " You are signed in as this user.";
+
+function addUser() {
+  ask({
+    title: "New user",
+    fields: [nameField(), rightsFields()],
+    verb: "Create",
+    run: async (values) =>
+      showToken(await api.post("users", { name: values.name, ...rightsOf(values) })),
+  });
+}
+
+function editUser({ name, rights }) {
+  ask({
+    title: `Rights of ${name}`,
+    text: ["If the rights become narrower, the user's connections are closed.", ownWarning(name)],
+    fields: rightsFields(rights),
+    verb: "Save",
+    async run(values) {
+      await api.patch(path`users/${name}`, rightsOf(values));
+      return `User ${name} was changed.`;
+    },
+  });
+}
+
+function rotateToken({ name }) {
+  ask({
+    title: `Give ${name} a new token?`,
+    text: ["Its programs must change to the new one.", ownWarning(name)],
+    fields: selectField("The old token keeps working", "overlap", OVERLAPS),
+    verb: "Rotate",
+    async run({ overlap }) {
+      const issued = await api.post(path`users/${name}/rotate`, { overlap_ms: Number(overlap) });
+      if (name === session.user.name) replaceToken(issued.token);
+      showToken(issued);
+    },
+  });
+}
+
+function removeUser({ name }) {
+  ask({
+    title: `Remove ${name}?`,
+    text: [
+      "Its token stops working and its connections are closed. This cannot be undone.",
+      ownWarning(name),
+    ],
+    verb: "Remove",
+    danger: true,
+    async run() {
+      await api.delete(path`users/${name}`);
+      return `User ${name} was removed.`;
+    },
+  });
+}
+
+function buttons(user) {
+  const look = { kind: "quiet small", about: user.name };
+  return actions(
+    button("Edit", () => editUser(user), look),
+    button("Rotate token", () => rotateToken(user), look),
+    button("Remove", () => removeUser(user), { ...look, kind: "quiet small danger" }),
+  );
+}
+
+function describe({ users }) {
+  const granted =
+    (list) =>
+    ({ rights }) =>
+      chips(rights[list] ?? [], rights.role === "operator" ? "all" : "–");
+  const nameCell = ({ name, previous_token_until_ms: until }) => [
+    name,
+    until && detail(`old token works until ${clock(until)}`),
+  ];
+  return {
+    rows: users,
+    key: ({ name }) => name,
+    none: empty(
+      "No users",
+      "Only root can connect. Give each program and person a user with the rights that it needs.",
+    ),
+    columns: [
+      ["User", nameCell, "name"],
+      [
+        "Role",
+        ({ rights: { role } }) =>
+          role ? badge(role, role === "operator" ? "accent" : "plain") : muted("–"),
+      ],
+      ["Publish", granted("publish")],
+      ["Consume", granted("consume")],
+      ["Manage", granted("manage")],
+      ["Hosts", granted("hosts")],
+      isOperator() && ["Actions", buttons, "buttons"],
+    ],
+  };
+}
+
+export function usersPage(visit) {
+  const words = ({ name, rights }) => [name, rights.role, ...LISTS.map((list) => rights[list])];
+  return [
+    pageHead(
+      {
+        title: "Users",
+        about: "Each has a token and rights by channel. The built-in user root is not listed.",
+      },
+      isOperator() && button("New user", addUser, { kind: "primary", symbol: "plus" }),
+    ),
+    searchable({
+      ...visit,
+      label: "Users",
+      load: () => api.get("users"),
+      everyMs: 5000,
+      words,
+      describe,
+    }),
+  ];
+}

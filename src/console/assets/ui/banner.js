@@ -1,0 +1,40 @@
+// Says on every page that the node is gone, or that the cluster has no leader.
+
+import { cluster } from "../lib/cluster.js";
+import { h } from "./dom.js";
+import { actions, note } from "./parts.js";
+
+/** The address of this page at another node, or null if that node has not told one. */
+export function addressAt({ http_url }) {
+  return /^https?:\/\//.test(http_url) ? `${http_url}/${location.hash}` : null;
+}
+
+function otherNodes() {
+  const { nodes = [], answered_by } = cluster.status ?? {};
+  return nodes
+    .filter((node) => node.id !== answered_by && node.role !== "down" && addressAt(node))
+    .map((node) => h("a", { class: "button", href: addressAt(node) }, `Open node ${node.id}`));
+}
+
+function frame(tone, title, text, links) {
+  return h(
+    "div",
+    { class: `banner ${tone}`, role: "alert", "data-key": title },
+    note(tone, h("strong", {}, title), " ", text),
+    actions(links),
+  );
+}
+
+export function banner() {
+  if (!cluster.reachable) {
+    const links = otherNodes();
+    const advice = links.length > 0 ? "The other nodes may still serve." : "Try another node.";
+    const text = `The page shows what it last knew, and goes on when the node is back. ${advice}`;
+    return frame("bad", "This node does not answer.", text, links);
+  }
+  if (!cluster.hasLeader) {
+    const text = "Publishing and delivery wait until a majority of the nodes has elected one.";
+    return frame("warn", "The cluster has no leader.", text);
+  }
+  return null;
+}

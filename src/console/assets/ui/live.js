@@ -1,0 +1,42 @@
+// Parts of a page that keep themselves up to date.
+
+import { ApiError } from "../lib/api.js";
+import { onClusterChange } from "../lib/cluster.js";
+import { poll } from "../lib/poll.js";
+import { h, patch } from "./dom.js";
+import { errorNote } from "./parts.js";
+
+export const loading = () => h("div", { class: "loading" }, "Loading…");
+
+/**
+ * Shows `render(await load())` until `signal` aborts. While the cluster does not answer, the last
+ * content stays, and is dimmed.
+ */
+export function live({ signal, load, render, everyMs = 2000 }) {
+  const element = h("div", { class: "live" }, loading());
+  let hasContent = false;
+  async function update() {
+    try {
+      const data = await load();
+      if (signal.aborted) return;
+      patch(element, render(data));
+      element.className = "live";
+      hasContent = true;
+    } catch (error) {
+      if (!(error instanceof ApiError)) throw error;
+      hasContent &&= error.isTemporary;
+      element.classList.toggle("stale", hasContent);
+      element.classList.toggle("missing", error.status === 404);
+      if (!hasContent) patch(element, errorNote(error));
+    }
+  }
+  poll(update, { everyMs, signal });
+  return element;
+}
+
+/** Shows `render()` again whenever more is known about the cluster. */
+export function withCluster(signal, render) {
+  const element = h("div", { class: "live" });
+  onClusterChange(() => patch(element, render()), signal);
+  return element;
+}

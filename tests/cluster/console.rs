@@ -1,0 +1,82 @@
+//! The console in headless Chromium, against real clusters. The tests themselves are in
+//! `tests/console`.
+
+use std::io::Write;
+use std::path::{Path, PathBuf};
+
+use aqueduct::client::{AdminClient, AdminOptions};
+use aqueduct::types::{Name, Qos, limits};
+use futures::StreamExt;
+use serde_json::{Value, json};
+use tokio::process::Command;
+
+use crate::real_clients::tools;
+use crate::support::{CLIENT_TOKEN, Cluster, SOON, both, secured_cluster};
+
+/// The programs and packages that drive a browser.
+struct Browser {
+    node: PathBuf,
+    chromium: PathBuf,
+    modules: PathBuf,
+}
+
+impl Browser {
+    fn find() -> Option<Browser> {
+        let (node, chromium) = (tools::on_path("node")?, tools::on_path("chromium")?);
+        Some(Browser { node, chromium, modules: tools::console_modules()? })
+    }
+
+    /// Runs the tests of one file, and returns what they printed.
+    async fn run(&self, file: &str, cluster: &Cluster) -> String {
+        let nodes = cluster.local.nodes.iter().map(|node| &node.ready);
+        let nodes: Vec<Value> = nodes
+            .map(|n| json!({"id": n.node_id, "pid": n.pid, "url": format!("http://{}", n.http_addr)}))
+            .collect();
+        let setup = json!({
+            "chromium": self.chromium,
+            "modules": self.modules,
+            "nodes": nodes,
+            "token": CLIENT_TOKEN,
+        });
+        let mut command = Command::new(&self.node);
+        command.arg("--test-reporter=spec");
+        command.arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/console").join(file));
+        command.env("CONSOLE_TEST_SETUP", setup.to_string()).kill_on_drop(true);
+        let output = tokio::time::timeout(SOON * 10, command.output()).await;
+        let output = output.expect("the tests end in time").expect("run node");
+        assert!(output.status.success(), "{}", both(&output));
+        both(&output)
+    }
+}
+
+#[tokio::test]
+async fn the_pages_work_in_a_browser() {
+    let Some(browser) = Browser::find() else { return };
+    // The browser loads the machine, and the leader is to change only when a test says so.
+    let cluster = secured_cluster(3, "stay_if_overloaded = true\n").await;
+    let mut agent = cluster.command(&["agent", "--name", "web1", "--pool", "web"]);
+    agent.args(["--listen", "127.0.0.1:0"]).stdout(std::process::Stdio::null());
+    let _agent = agent.stderr(std::process::Stdio::null()).kill_on_drop(true).spawn().unwrap();
+    println!("{}", browser.run("pages.js", &cluster).await);
+}
+
+#[tokio::test]
+async fn pages_stay_small_with_the_most_channels() {
+    let Some(browser) = Browser::find() else { return };
+    let cluster = secured_cluster(1, "").await;
+    let servers = AdminOptions::new(cluster.local.servers());
+    let options = AdminOptions { token: CLIENT_TOKEN.into(), patience: SOON, ..servers };
+    let admin = AdminClient::new(options);
+    // `default` is there already.
+    let creations = futures::stream::iter(1..limits::CHANNELS_MAX).map(|number| {
+        let (admin, name) = (&admin, Name::new(format!("shop.{number:04}")).unwrap());
+        async move { admin.create_channel_with(&name, &Qos::default()).await.unwrap() }
+    });
+    creations.buffer_unordered(limits::ADMIN_REQUESTS_MAX).count().await;
+
+    let printed = browser.run("many-channels.js", &cluster).await;
+    for line in printed.lines().filter(|line| line.contains("measured:")) {
+        // The test harness hides what `eprintln!` writes in a test that passes.
+        let _ = writeln!(std::io::stderr(), "{line}");
+    }
+}

@@ -1,0 +1,256 @@
+//! The channel `@system` of real clusters.
+
+use std::time::{Duration, Instant};
+
+use aqueduct::client::{AdminClient, AdminOptions};
+use aqueduct::types::NodeId;
+use aqueduct::wire::admin::Member;
+use serde_json::{Value, json};
+
+use crate::http::client::Http;
+use crate::support::{CLIENT_TOKEN, Cluster, SOON, both, cluster, clusters, secured_cluster};
+use crate::webhooks::receiver::Receiver;
+
+fn http(cluster: &Cluster, node: usize) -> Http {
+    Http::new(&cluster.local.nodes[node].ready.http_addr)
+}
+
+/// Waits until the CloudEvents of a channel satisfy `wanted`, and returns them.
+async fn until(http: &Http, channel: &str, wanted: impl Fn(&[Value]) -> bool) -> Vec<Value> {
+    let deadline = Instant::now() + SOON;
+    loop {
+        let answer = http.get(&format!("/v1/channels/{channel}/events?from=all&max=1000")).await;
+        let listed: Value = serde_json::from_slice(&answer.body).unwrap();
+        let listed = listed["events"].as_array().into_iter().flatten();
+        let events: Vec<Value> = listed.map(|one| one["event"].clone()).collect();
+        if answer.status == 200 && wanted(&events) {
+            return events;
+        }
+        assert!(Instant::now() < deadline, "not within {SOON:?}: {answer:?}");
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+}
+
+/// The events whose types begin with `aqueduct.` and `prefix`.
+fn of<'a>(events: &'a [Value], prefix: &str) -> Vec<&'a Value> {
+    let prefix = format!("aqueduct.{prefix}");
+    events.iter().filter(|event| event["type"].as_str().unwrap().starts_with(&prefix)).collect()
+}
+
+/// Those events as `joined 2, left 2`.
+fn story(events: &[Value], prefix: &str) -> String {
+    let line = |event: &Value| {
+        let last_word = event["type"].as_str().unwrap().rsplit('.').next().unwrap();
+        format!("{last_word} {}", event["subject"].as_str().unwrap())
+    };
+    of(events, prefix).into_iter().map(line).collect::<Vec<_>>().join(", ")
+}
+
+async fn told(http: &Http, prefix: &str, wanted: &str) -> Vec<Value> {
+    until(http, "@system", |events| story(events, prefix) == wanted).await
+}
+
+async fn refused(cluster: &Cluster, token: &str, words: &str, why: &str) {
+    let output = cluster.run_as(token, &words.split(' ').collect::<Vec<_>>()).await;
+    assert_eq!(output.status.code(), Some(3), "{words}: {}", both(&output));
+    assert!(both(&output).contains(why), "{words}: {}", both(&output));
+}
+
+#[tokio::test]
+async fn leaders_and_nodes_are_announced_once() {
+    let mut cluster = cluster(3, &[]).await;
+    let second = http(&cluster, 1);
+    told(&second, "node", "joined 2, joined 3").await;
+    cluster.lines(&["cluster", "transfer", "3"]).await;
+    until(&second, "@system", |events| story(events, "leader").ends_with("elected 3")).await;
+    cluster.replace_leader().await;
+    let status = cluster.until("there is a leader", |s| s["leader"].is_u64()).await;
+    let is_current = |event: &&Value| event["data"]["tenure"] == status["tenure"];
+    let events = until(&second, "@system", |all| of(all, "leader").iter().any(is_current)).await;
+    let elected = of(&events, "leader.elected");
+    let tenures: Vec<_> = elected.iter().map(|event| event["data"]["tenure"].as_u64()).collect();
+    assert!(tenures.len() >= 3 && tenures.is_sorted_by(|a, b| a < b), "{elected:#?}");
+    assert!(elected.iter().any(|e| e["subject"] == "3" && e["data"]["handed_over"] == true));
+    assert_eq!(
+        events[0]["source"],
+        format!("/clusters/{}", status["cluster_id"].as_str().unwrap())
+    );
+
+    let settings =
+        cluster.local.write_private("short.toml", "free_space_floor = \"1000000GiB\"").unwrap();
+    let node = cluster.local.node(3).unwrap();
+    node.terminate().await.unwrap();
+    node.extra.extend(["--config".into(), settings.display().to_string()]);
+    node.restart().await.unwrap();
+    told(&second, "node", "joined 2, joined 3, disk_short 3").await;
+
+    node.terminate().await.unwrap();
+    ["vote.a", "vote.b"].iter().for_each(|v| std::fs::remove_file(node.data_dir.join(v)).unwrap());
+    let mut damaged = tokio::process::Command::new(crate::support::binary());
+    damaged.arg("node").arg("--data-dir").arg(&node.data_dir).args(&node.extra);
+    for flag in ["--listen", "--peer", "--admin", "--http"] {
+        damaged.args([flag, "127.0.0.1:0"]);
+    }
+    let ended = damaged.env("AQUEDUCT_EXIT_IF_QUARANTINED", "true").output().await.unwrap();
+    assert!(both(&ended).contains("Quarantine"), "{}", both(&ended));
+    cluster.lines(&["cluster", "remove", "3"]).await;
+    let wanted = "joined 2, joined 3, disk_short 3, quarantined 3, left 3";
+    let events = told(&second, "node", wanted).await;
+    assert!(of(&events, "node.quarantined")[0]["data"]["reason"].to_string().contains("vote"));
+    cluster.audit().await;
+}
+
+#[tokio::test]
+async fn only_the_cluster_writes_and_only_some_users_read() {
+    let cluster = secured_cluster(2, "").await;
+    let root = http(&cluster, 1).token(CLIENT_TOKEN);
+    let everything = ["--publish", "*", "--consume", "*", "--manage", "*"];
+    let wide = cluster.add_user("wide", &everything).await;
+    let monitor = cluster.add_user("monitor", &["--role", "monitor"]).await;
+    let reader = cluster.add_user("reader", &["--consume", "@system"]).await;
+    for token in [&monitor, &reader] {
+        let output =
+            cluster.run_as(token, &["sub", "@system", "--from", "all", "--max", "1"]).await;
+        assert!(output.status.success(), "{}", both(&output));
+    }
+    refused(&cluster, &wide, "sub @system --max 1", "lacks the right `consume`").await;
+    refused(&cluster, &monitor, "qos set @system history_events=1", "`manage`").await;
+    let listed = http(&cluster, 0).token(&wide).get("/v1/channels").await.json(200);
+    assert_eq!(
+        (listed["channels"].as_array().unwrap().len(), &listed["system"]),
+        (1, &Value::Null)
+    );
+
+    for (words, why) in [
+        ("pub @system forged", "only the cluster itself"),
+        ("bridge add b --to 127.0.0.1:1 --import c --as @system", "only the cluster itself"),
+        ("bridge add b --to 127.0.0.1:1 --export @system", "--export-as"),
+        ("dead replay @system 1", "keeps no dead letters"),
+        ("channel rm @system --yes", "cannot be deleted"),
+        ("channel create @system", "reserved"),
+        ("pub default x --lane @system", "reserved"),
+        ("sub default --name @system", "reserved"),
+    ] {
+        refused(&cluster, CLIENT_TOKEN, words, why).await;
+    }
+    root.send("POST", "/v1/channels/@system/events", "forged").await.json(403);
+    root.send("DELETE", "/v1/channels/%40system", "").await.json(403);
+
+    // The follower refuses these by itself.
+    let stranger = http(&cluster, 1).token("wrong");
+    for _ in 0..60 {
+        stranger.get("/v1/status").await.json(401);
+    }
+    let counted = |events: &[Value]| {
+        let here = of(events, "access.denied").into_iter().filter(|event| event["reporter"] == 2);
+        let counts = here.map(|event| event["data"]["omitted"].as_u64().unwrap_or(1));
+        (counts.clone().count(), counts.sum::<u64>())
+    };
+    let events = until(&root, "@system", |events| counted(events).1 >= 60).await;
+    assert!(counted(&events).0 < 30, "{events:#?}");
+    let denied = of(&events, "access.denied");
+    assert!(denied.iter().any(|e| e["subject"] == "wide" && e["data"]["action"] == "Attach"));
+    assert_eq!(story(&events, "definition"), "changed wide, changed monitor, changed reader");
+    let text = json!(events).to_string();
+    assert!(["forged", &wide[4..], CLIENT_TOKEN].iter().all(|secret| !text.contains(secret)));
+}
+
+#[tokio::test]
+async fn its_events_are_filtered_and_posted_and_the_oldest_go_when_it_is_full() {
+    let cluster = cluster(1, &["--webhook-allow", "127.0.0.1"]).await;
+    let (receiver, node) = (Receiver::accepting().await, http(&cluster, 0));
+    let filter = "type = 'aqueduct.definition.changed' AND data.change = 'removed'";
+    let hook =
+        ["proxy", "create", "@system", "hook", "--webhook", &receiver.url, "--filter", filter];
+    cluster.lines(&hook).await;
+    let created = cluster.lines(&["channel", "create", "orders"]).await.remove(0);
+    assert_eq!(created["id"], 3, "after `default` and the proxy");
+    for _ in 0..2 {
+        cluster.consumer("orders", "billing").await;
+    }
+    cluster.lines(&["channel", "rm", "orders", "--yes"]).await;
+    let posted = receiver.after(1).await.remove(0).json();
+    assert_eq!([&posted["subject"], &posted["data"]["user"]], ["orders", "root"]);
+    told(&node, "definition", "changed @system, changed orders, changed orders, changed orders")
+        .await;
+
+    cluster.lines(&["qos", "set", "@system", "max_queue_length=5", "history_events=5"]).await;
+    cluster.lines(&["proxy", "create", "@system", "stalled"]).await;
+    for number in 1..=20 {
+        node.json("PUT", &format!("/v1/channels/c{number}"), json!({})).await.json(201);
+    }
+    told(&node, "", "changed c16, changed c17, changed c18, changed c19, changed c20").await;
+    let status = cluster.status().await.unwrap();
+    let stalled = &status["system"]["proxies"][1];
+    assert!(stalled["pending"] == 5 && stalled["discarded"].as_u64() >= Some(15), "{stalled}");
+    assert!(!status["channels"].to_string().contains("@system"));
+    assert!(both(&cluster.run(&["channel", "ls"]).await).contains("@system"));
+    let metrics = String::from_utf8(node.get("/metrics").await.body.to_vec()).unwrap();
+    let dropped = status["system"]["accepted"].as_u64().unwrap() - 5;
+    assert!(metrics.contains(&format!("aqueduct_system_dropped_total {dropped}")), "{metrics}");
+    assert!(!metrics.contains("aqueduct_accepted_total{channel=\"@system\"}"));
+    cluster.audit().await;
+}
+
+#[tokio::test]
+async fn it_is_bridged_and_tells_of_bridges() {
+    let [site, mut hub] = clusters([2, 1]).await;
+    let (at_site, at_hub) = (http(&site, 0), http(&hub, 0));
+    hub.lines(&["channel", "create", "sites"]).await;
+    let to = hub.servers();
+    site.lines(&[
+        "bridge",
+        "add",
+        "hq",
+        "--to",
+        &to,
+        "--export",
+        "@system",
+        "--export-as",
+        "sites",
+    ])
+    .await;
+    let copied = until(&at_hub, "sites", |events| story(events, "bridge") == "up hq").await;
+    let original = told(&at_site, "bridge", "up hq").await;
+    assert_eq!(of(&copied, "bridge"), of(&original, "bridge"));
+
+    // The next leader connects anew, which is no news.
+    site.lines(&["cluster", "transfer", "2"]).await;
+    until(&at_hub, "sites", |events| story(events, "leader").ends_with("elected 2")).await;
+    hub.local.nodes[0].kill().await.unwrap();
+    told(&at_site, "bridge", "up hq, down hq").await;
+    hub.restart(1).await;
+    until(&at_hub, "sites", |events| story(events, "bridge") == "up hq, down hq, up hq").await;
+}
+
+#[tokio::test]
+async fn a_cluster_gets_it_when_every_member_is_known_to_speak_version_13() {
+    let mut cluster = cluster(3, &["--protocol-version-max", "12"]).await;
+    cluster.lines(&["channel", "create", "early"]).await;
+    refused(&cluster, "", "channel show @system", "protocol version 13").await;
+    // Node 3 stays down, and the restarted nodes have never met it.
+    for node in &mut cluster.local.nodes {
+        node.terminate().await.unwrap();
+        node.extra[1] = "13".into();
+    }
+    cluster.restart(1).await;
+    cluster.restart(2).await;
+    cluster.leader().await;
+    cluster.lines(&["channel", "create", "meanwhile"]).await;
+    let output = cluster.run(&["sub", "@system"]).await;
+    assert!(both(&output).contains("no channel '@system' yet"), "{}", both(&output));
+    assert_eq!(cluster.status().await.unwrap()["system"], Value::Null);
+    cluster.restart(3).await;
+    let events = until(&http(&cluster, 2), "@system", |events| !events.is_empty()).await;
+    assert_eq!(events[0]["type"], "aqueduct.leader.elected");
+
+    // What a node of an older release would ask.
+    let peer = cluster.local.nodes[0].ready.peer_addr.clone();
+    let older = AdminClient::new(AdminOptions::new([peer])).at_most(12);
+    let addr = || "127.0.0.1:1".to_string();
+    let member =
+        Member { id: NodeId(0), peer_addr: addr(), client_addr: addr(), admin_addr: addr() };
+    let refusal = older.join(member).await.unwrap_err().to_string();
+    assert!(refusal.contains("the joining node speaks 12"), "{refusal}");
+    cluster.audit().await;
+}

@@ -1,0 +1,110 @@
+// Changing things: channels, proxies, users, member clusters, hosts and the leader.
+
+import assert from "node:assert/strict";
+
+import { api, browserTest, exists, nodes, request, until } from "./support.js";
+
+const pressInRow = (tab, row, name) => tab.row(row).getByRole("button", { name, exact: true }).click();
+
+/** Presses Tab until the focus is on `target`. */
+async function tabTo({ page }, target) {
+  await target.waitFor();
+  for (let presses = 0; presses < 60; presses++) {
+    if (await target.evaluate((element) => element === document.activeElement)) return;
+    await page.keyboard.press("Tab");
+  }
+  assert.fail(`Tab does not reach ${target}`);
+}
+
+browserTest("what destroys data asks first", async (open) => {
+  const proxy = "channels/drafts/proxies/editor";
+  await api("PUT", "channels/drafts");
+  await api("PUT", proxy);
+  await api("POST", "channels/drafts/events", "a draft");
+  const tab = await open(proxy);
+  const changes = [];
+  tab.page.on("request", (sent) => sent.method() !== "GET" && changes.push(sent.url()));
+
+  for (const button of [/^Purge/, /^Seek/, /^Delete/]) {
+    await tab.find("button", button).click();
+    await tab.answer("Cancel");
+  }
+  await tab.open("channels/drafts");
+  await tab.find("button", "Delete channel").click();
+  await tab.answer("Delete", { "Name of the channel": "draft" });
+  await tab.alerts("drafts");
+  assert.deepEqual(changes, []);
+  assert.equal((await api("GET", proxy)).pending, 1);
+
+  await tab.answer("Delete", { "Name of the channel": "drafts" });
+  await tab.shows("Channels");
+  assert.equal(await exists("channels/drafts"), false);
+});
+
+browserTest("a channel and its proxy are made by keyboard alone", async (open) => {
+  const tab = await open("");
+  const { keyboard } = tab.page;
+  await keyboard.type("gc");
+  await tabTo(tab, tab.find("button", "New channel"));
+  await keyboard.press("Enter");
+  await tab.find("dialog").waitFor();
+  await keyboard.press("Escape");
+  await tab.find("dialog").waitFor({ state: "detached" });
+
+  // The focus is back on the button.
+  await keyboard.press("Enter");
+  await keyboard.type("typed\n");
+  await tab.shows("typed");
+  await tabTo(tab, tab.find("button", "New proxy"));
+  await keyboard.press("Space");
+  await keyboard.type("by-keys\n");
+  await tabTo(tab, tab.find("link", "by-keys"));
+
+  // The focus survives an update of the table.
+  await api("PUT", "channels/typed/proxies/another");
+  await tab.find("link", "another").waitFor();
+  await keyboard.press("Enter");
+  await tab.shows("by-keys");
+});
+
+browserTest("users and member clusters get a token, and are removed", async (open) => {
+  const tab = await open("users");
+  await tab.find("button", "New user").click();
+  await tab.answer("Create", { Name: "shop", Publish: "orders, shop.*" });
+  const token = await tab.find("dialog").getByLabel("Token", { exact: true }).inputValue();
+  await tab.answer("Done");
+  const asShop = [undefined, { Authorization: `Bearer ${token}` }];
+  assert.deepEqual((await api("GET", "whoami", ...asShop)).rights.publish, ["orders", "shop.*"]);
+  await pressInRow(tab, "shop", "Remove");
+  await tab.answer("Remove");
+  await until(async () => (await request("GET", "whoami", ...asShop)).status, 401);
+
+  const members = async () => (await api("GET", "clusters")).clusters.map(({ name }) => name);
+  await tab.open("clusters");
+  await tab.find("button", "Add member").click();
+  await tab.answer("Add", { Name: "paris", Publish: "orders" });
+  await tab.answer("Done");
+  assert.deepEqual(await members(), ["paris"]);
+  await pressInRow(tab, "paris", "Remove");
+  await tab.answer("Remove");
+  await until(members, []);
+});
+
+browserTest("a host is drained and resumed, and leadership is handed over", async (open) => {
+  const isDrained = async () => (await api("GET", "hosts")).hosts.find(({ name }) => name === "web1").drained;
+  const tab = await open("hosts");
+  await pressInRow(tab, "web1", "Drain");
+  await tab.answer("Drain");
+  await until(isDrained, true);
+  await pressInRow(tab, "web1", "Resume");
+  await until(isDrained, false);
+
+  const leader = async () => (await api("GET", "nodes")).leader;
+  const before = await leader();
+  const { id } = nodes.find((node) => node.id !== before);
+  await tab.open("nodes");
+  await pressInRow(tab, `Node ${id}`, "Make leader");
+  await tab.answer("Hand over");
+  await until(leader, id);
+  await tab.row(`Node ${id}`).getByText(/^leader$/i).waitFor();
+});

@@ -1,0 +1,6 @@
+// The tests that share one cluster of three nodes and a host. The last ones kill nodes.
+
+import "./access.js";
+import "./events.js";
+import "./managing.js";
+import "./failover.js";

@@ -1,0 +1,192 @@
+// What the browser tests share. `tests/cluster/console.rs` starts the cluster, and describes it in
+// CONSOLE_TEST_SETUP. With CONSOLE_TEST_SCREENSHOTS set to a directory, a failed test leaves a
+// picture there. CONSOLE_TEST_WAIT_MS makes it fail sooner.
+
+import assert from "node:assert/strict";
+import { createRequire } from "node:module";
+import { join } from "node:path";
+import { after, test } from "node:test";
+import { setTimeout as pause } from "node:timers/promises";
+
+/** How long a condition may take to come true: a deadline, not an expectation. */
+const SOON_MS = Number(process.env.CONSOLE_TEST_WAIT_MS ?? 45_000);
+
+const setup = JSON.parse(process.env.CONSOLE_TEST_SETUP);
+export const { nodes, token: rootToken } = setup;
+
+const { chromium } = createRequire(join(setup.modules, "/"))("playwright-core");
+const browser = await chromium.launch({
+  executablePath: setup.chromium,
+  args: [
+    "--disable-gpu",
+    "--disable-quic",
+    "--disable-background-networking",
+    "--disable-component-update",
+    "--disable-sync",
+    "--no-proxy-server",
+    "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1",
+  ],
+});
+after(() => browser.close());
+// Tabs share the cache of files, but each has its own token.
+const profile = await browser.newContext({ viewport: { width: 1280, height: 720 }, reducedMotion: "reduce" });
+profile.setDefaultTimeout(SOON_MS);
+
+/** Calls the API as root, and returns the response. */
+export function request(method, route, body, headers = {}) {
+  const isRaw = body === undefined || typeof body === "string" || body instanceof Uint8Array;
+  const type = isRaw ? {} : { "Content-Type": "application/json" };
+  return fetch(`${nodes[0].url}/v1/${route}`, {
+    method,
+    headers: { Authorization: `Bearer ${rootToken}`, ...type, ...headers },
+    body: isRaw ? body : JSON.stringify(body),
+  });
+}
+
+/** Like `request`, which must succeed. Returns the parsed answer. */
+export async function api(method, route, ...rest) {
+  const response = await request(method, route, ...rest);
+  const answer = await response.json();
+  assert.ok(response.ok, `${method} ${route}: ${JSON.stringify(answer)}`);
+  return answer;
+}
+
+export const exists = async (route) => (await request("GET", route)).ok;
+
+/** Waits until `read` returns `expected`. */
+export async function until(read, expected = true) {
+  const deadline = Date.now() + SOON_MS;
+  for (;;) {
+    const actual = await read();
+    try {
+      return assert.deepEqual(actual, expected);
+    } catch (error) {
+      if (Date.now() > deadline) throw error;
+    }
+    await pause(50);
+  }
+}
+
+/** A browser tab. It records everything that no page of the console may do. */
+class Tab {
+  faults = [];
+
+  constructor(page, node) {
+    Object.assign(this, { page, node });
+    page.on("pageerror", (error) => this.faults.push(`uncaught: ${error.stack}`));
+    page.on("dialog", (dialog) => {
+      this.faults.push(`a script opened a dialog: ${dialog.message()}`);
+      return dialog.dismiss();
+    });
+    page.on("request", (sent) => {
+      const isOwn = new URL(sent.url()).origin === node.url;
+      if (!isOwn) this.faults.push(`a request to another origin: ${sent.url()}`);
+      if (sent.url().includes(rootToken)) this.faults.push("the token is in a URL");
+    });
+    page.on("response", (answer) => {
+      const isFile = !new URL(answer.url()).pathname.startsWith("/v1/");
+      if (isFile && answer.status() >= 400) this.faults.push(`a missing file: ${answer.url()}`);
+    });
+    page.on("console", (message) => {
+      // The browser also logs refusals of the API, which pages expect and show.
+      const isError = message.type() === "error" && !/^Failed to load resource/.test(message.text());
+      if (isError) this.faults.push(`logged: ${message.text()}`);
+    });
+  }
+
+  /** Opens an address such as `channels/orders`. */
+  open(route) {
+    return this.page.goto(`${this.node.url}/#/${route}`);
+  }
+
+  async signIn(token) {
+    await this.page.getByLabel("Token", { exact: true }).fill(token);
+    await this.page.keyboard.press("Enter");
+  }
+
+  /** The element with this role and, if one is given, this name. */
+  find(role, name) {
+    return this.page.getByRole(role, { name, exact: true });
+  }
+
+  /** Waits until a page with this heading has loaded all its parts. */
+  async shows(heading) {
+    await this.page.getByRole("heading", { level: 1, name: heading }).waitFor();
+    await until(() => this.page.locator("main .loading").count(), 0);
+  }
+
+  /** The row of a table that has a cell with this text. */
+  row(text) {
+    return this.page.locator("tbody tr").filter({ has: this.page.getByText(text, { exact: true }) });
+  }
+
+  /** The text of the first link in each row of a table. */
+  keys(table) {
+    const read = (rows) => rows.map((row) => row.querySelector("a").textContent);
+    return this.find("table", table).locator("tbody tr").evaluateAll(read);
+  }
+
+  /** Fills the fields of the open dialog, by label, and presses one of its buttons. */
+  async answer(button, fields = {}) {
+    const dialog = this.find("dialog");
+    for (const [label, value] of Object.entries(fields)) {
+      const field = dialog.getByLabel(label, { exact: true });
+      const isChoice = await field.evaluate((element) => element.tagName === "SELECT");
+      await (isChoice ? field.selectOption(value) : field.fill(value));
+    }
+    await dialog.getByRole("button", { name: button, exact: true }).click();
+  }
+
+  /** Waits for an alert with this text. */
+  alerts(text) {
+    return this.find("alert").filter({ hasText: text }).first().waitFor();
+  }
+}
+
+/** A tab of root at the first node that an earlier test has left. A new one takes a new process. */
+let spareTab = null;
+
+async function newTab(route, { token = rootToken, node = nodes[0], colorScheme = "light" }, tabs) {
+  const tab = new Tab(await profile.newPage(), node);
+  tabs.push(tab);
+  await tab.page.emulateMedia({ colorScheme });
+  await tab.open(route);
+  if (token === null) return tab;
+  await tab.signIn(token);
+  await tab.find("navigation", "Main").waitFor();
+  return tab;
+}
+
+/**
+ * A test that gets `open(route, options)`, which returns a tab that is signed in, unless `token` is
+ * null. The test fails if a tab has recorded a fault.
+ */
+export function browserTest(name, body) {
+  test(name, async (context) => {
+    const tabs = [];
+    let rootTab = spareTab;
+    spareTab = null;
+    if (rootTab) tabs.push(rootTab);
+    async function open(route, options) {
+      if (options) return newTab(route, options, tabs);
+      if (rootTab) await rootTab.open(route);
+      return (rootTab ??= await newTab(route, {}, tabs));
+    }
+    try {
+      await body(open, context);
+      assert.deepEqual(tabs.flatMap((tab) => tab.faults), []);
+      spareTab = rootTab;
+    } catch (error) {
+      for (const tab of tabs) await describe(tab, `${name} ${tabs.indexOf(tab)}`, context);
+      throw error;
+    } finally {
+      await Promise.all(tabs.filter((tab) => tab !== spareTab).map((tab) => tab.page.close()));
+    }
+  });
+}
+
+async function describe({ page, faults }, name, context) {
+  context.diagnostic([page.url(), ...faults, await page.locator("body").ariaSnapshot()].join("\n"));
+  const directory = process.env.CONSOLE_TEST_SCREENSHOTS;
+  if (directory) await page.screenshot({ path: join(directory, `${name.replace(/\W+/g, "-")}.png`) });
+}
