@@ -223,6 +223,20 @@ fn nodes_are_listed_and_announced_but_never_enter_the_log() {
 }
 
 #[test]
+fn the_next_leader_announces_a_dead_one_as_down_once() {
+    let mut world = World::new();
+    [1, 2].into_iter().for_each(|node| world.report_node(node));
+    for expected in [&[(Kind::HostDown, "node.1")][..], &[]] {
+        world.fail_over(100);
+        for _ in 0..5 {
+            world.report_node(2);
+            world.wait(1_000);
+        }
+        world.expect("", expected);
+    }
+}
+
+#[test]
 fn a_node_keeps_the_newest_weights_that_it_has_seen() {
     let (mut world, mut last, web) = (World::new(), LastKnown::default(), name("web"));
     let weight = |last: &LastKnown| last.pool(&web).map(|(pool, _)| pool.hosts[0].weight);

@@ -159,9 +159,8 @@ impl Watch {
         let name = host_of_node(node);
         let is_silent = self.is_silent(&name, view.now);
         let Some(sample) = self.samples.get_mut(&name) else { return };
-        // A node that never reported to this leader is the one that it has replaced, whose end the
-        // election has announced, or one that is too old to report.
-        if is_silent && !std::mem::replace(&mut sample.is_down, true) && sample.instance.is_some() {
+        // Without a weight, the node is not known to have been up, and may be announced already.
+        if is_silent && !std::mem::replace(&mut sample.is_down, true) && sample.weight.is_some() {
             events::announce(&self.announcer, &self.node_entry(node, view));
         }
     }

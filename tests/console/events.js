@@ -44,6 +44,17 @@ browserTest("an event is published, decoded and explained", async (open) => {
   assert.match(await body(tab, "Event 1"), /7b 22 69 64/);
 });
 
+browserTest("the list shows bytes as text if they are text, and otherwise as hex", async (open) => {
+  await api("PUT", "channels/raw");
+  const untyped = { "Content-Type": "application/octet-stream" };
+  for (const bytes of [Buffer.from("crème ".repeat(50)), Buffer.from([0, 255, 16])]) {
+    await api("POST", "channels/raw/events", bytes, untyped);
+  }
+  const table = (await open("channels/raw/events")).find("table", "Events");
+  await table.getByText("crème crème").waitFor();
+  await table.getByText("00 ff 10").waitFor();
+});
+
 browserTest("a filter is tried, followed live and applied to a proxy", async (open) => {
   await api("PUT", "channels/orders");
   await api("PUT", "channels/orders/proxies/review");

@@ -12,7 +12,7 @@ use crate::cli::support::{connect, output, token};
 use crate::env::load::LoadMeter;
 use crate::node::telemetry;
 use crate::transport::{Network, destination};
-use crate::types::Name;
+use crate::types::{Code, Name};
 
 /// The line that scripts wait for.
 #[derive(serde::Serialize)]
@@ -33,7 +33,7 @@ pub async fn run(common: &Common, flags: &args::Agent) -> Result<Exit, Failure> 
     let mut shutdown = Shutdown::catch()?;
     let agent = tokio::select! { biased;
         () = shutdown.requested() => return Ok(Exit::Ok),
-        started = Agent::start(settings) => started.map_err(failure)?,
+        started = Agent::start(settings) => started.map_err(|error| failure(error, flags))?,
     };
     let ready = Ready {
         name,
@@ -46,16 +46,26 @@ pub async fn run(common: &Common, flags: &args::Agent) -> Result<Exit, Failure> 
     Ok(Exit::Ok)
 }
 
-fn failure(error: StartError) -> Failure {
+fn failure(error: StartError, flags: &args::Agent) -> Failure {
     match error {
         StartError::Listen(error) => Failure::from(error)
             .hint("give --listen and --agent-check free addresses of this machine"),
+        StartError::Refused(rejection)
+            if rejection.code == Code::NotAllowed && flags.name.is_none() && !flags.no_report =>
+        {
+            let hint = "without --name, the host has this machine's name: give --name the host that \
+                the token is for, or give --no-report if the agent only serves a load balancer";
+            rejection.hint(hint).into()
+        }
         StartError::Refused(rejection) => rejection.into(),
     }
 }
 
 fn settings(common: &Common, flags: &args::Agent) -> Result<agent::Settings, Failure> {
     check_addresses(&common.servers, flags)?;
+    if flags.pool.is_none() && flags.service.is_some() {
+        eprintln!("note: without --pool, no load balancer gets a weight for this host's service");
+    }
     Ok(Settings {
         servers: common.servers.clone(),
         network: connect::network(common)?,

@@ -52,7 +52,7 @@ fn check_token(hello: &mut Hello, config: &ListenerConfig) -> Result<(), Rejecti
         }
         Requires::ClientToken => (
             current.client_token,
-            "present a user's token, or the text of this node's client_token_file",
+            "present a user's token, or the text of this node's client_token_file; commands take it with --token-file",
         ),
         Requires::Nothing => (Secret::default(), ""),
     };

@@ -33,10 +33,22 @@ export function strictText(bytes) {
 const hex = (value, digits) => value.toString(16).padStart(digits, "0");
 const hexBytes = (bytes) => Array.from(bytes, (byte) => hex(byte, 2)).join(" ");
 
-/** The beginning of the body, for one line of a table. */
+/** The beginning of a body as text, or null if it looks binary. It may end inside a character. */
+function beginningAsText(bytes) {
+  try {
+    const text = new TextDecoder("utf-8", { fatal: true }).decode(bytes, { stream: true });
+    return text === "" || /[\x00-\x08\x0e-\x1a\x1c-\x1f]/.test(text) ? null : text;
+  } catch {
+    return null;
+  }
+}
+
+/** The beginning of the body, for one line of a table. A body without a media type may be text. */
 export function preview(event) {
-  if (event.data_base64) return hexBytes(fromBase64(event.data_base64.slice(0, 64)));
-  return visible(dataText(event).slice(0, PREVIEW_CHARACTERS));
+  if (!event.data_base64) return visible(dataText(event).slice(0, PREVIEW_CHARACTERS));
+  const bytes = fromBase64(event.data_base64.slice(0, PREVIEW_CHARACTERS));
+  const text = beginningAsText(bytes);
+  return text === null ? hexBytes(bytes) : visible(text);
 }
 
 export function hexDump(bytes) {

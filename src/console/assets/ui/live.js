@@ -1,12 +1,14 @@
 // Parts of a page that keep themselves up to date.
 
 import { ApiError } from "../lib/api.js";
-import { onClusterChange } from "../lib/cluster.js";
+import { cluster, onClusterChange } from "../lib/cluster.js";
 import { poll } from "../lib/poll.js";
 import { h, patch } from "./dom.js";
 import { errorNote } from "./parts.js";
 
-export const loading = () => h("div", { class: "loading" }, "Loading…");
+export function loading() {
+  return h("div", { class: "loading" }, cluster.hasLeader ? "Loading…" : "Waiting for a leader…");
+}
 
 /**
  * Shows `render(await load())` until `signal` aborts. While the cluster does not answer, the last
@@ -30,6 +32,8 @@ export function live({ signal, load, render, everyMs = 2000 }) {
       if (!hasContent) patch(element, errorNote(error));
     }
   }
+  const isLoading = () => element.querySelector(":scope > .loading") !== null;
+  onClusterChange(() => !hasContent && isLoading() && patch(element, loading()), signal);
   poll(update, { everyMs, signal });
   return element;
 }
