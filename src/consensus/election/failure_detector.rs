@@ -10,7 +10,8 @@
 //!
 //! An election that bypasses the leader's lease would depose a live leader. It therefore needs a
 //! majority of voters, each of which has found out by itself that the leader's process is gone. The
-//! one with the longest log stands first, which avoids split votes. A vanished host, a paused
+//! one with the longest log stands first, which avoids split votes. A voter that has just started may
+//! have had no connection from the leader, so it dials when it is asked. A vanished host, a paused
 //! process or a cut link leaves no such evidence and is detected by the normal timeouts. The fast
 //! path is tried once for each leader; if its election fails, the timeouts take over too.
 //!
@@ -24,6 +25,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use openraft::async_runtime::WatchReceiver;
 use openraft::raft::TransferLeaderRequest;
+use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
 use crate::env::{Watch, WatchSender, watch};
@@ -54,13 +56,14 @@ const ASK_PAUSE: Duration = Duration::from_millis(5);
 /// After this time the fast path gives up and leaves the election to the timeouts.
 const CAMPAIGN_MAX: Duration = Duration::from_millis(600);
 
-/// An inbound connection from a leader has ended.
+/// A reason to dial a leader: its connection has ended, or another voter has found it gone.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct LeaderDisconnect {
     /// The vote under which the leader sent its entries.
     pub vote: RaftVote,
-    /// The leader's incarnation. After a restart it no longer leads under this vote.
-    pub incarnation: u64,
+    /// The leader's incarnation, if a connection has told it. After a restart it no longer leads
+    /// under this vote.
+    pub incarnation: Option<u64>,
 }
 
 /// Records which leader this node has found dead. Clones share the state.
@@ -69,6 +72,8 @@ pub(crate) struct FailureDetector {
     /// The vote of the leader whose process is gone.
     dead_leader: Arc<WatchSender<Option<RaftVote>>>,
     seen: Watch<Option<RaftVote>>,
+    /// The vote that another voter has asked about last.
+    asked_about: Arc<Mutex<Option<RaftVote>>>,
     disconnects: mpsc::Sender<LeaderDisconnect>,
 }
 
@@ -77,7 +82,8 @@ impl FailureDetector {
     pub fn new() -> (FailureDetector, mpsc::Receiver<LeaderDisconnect>) {
         let (dead_leader, seen) = watch(None);
         let (disconnects, heard) = mpsc::channel(DISCONNECTS_MAX);
-        (FailureDetector { dead_leader: Arc::new(dead_leader), seen, disconnects }, heard)
+        let (dead_leader, asked_about) = (Arc::new(dead_leader), Arc::default());
+        (FailureDetector { dead_leader, seen, asked_about, disconnects }, heard)
     }
 
     /// Reports that a connection from a leader has ended, for any reason.
@@ -86,6 +92,14 @@ impl FailureDetector {
             return;
         }
         let _ = self.disconnects.try_send(leader);
+    }
+
+    /// Reports that another voter has found the leader of `vote` gone. Its repeated inquiries cause
+    /// one dial.
+    pub fn suspect(&self, vote: RaftVote) {
+        if self.asked_about.lock().replace(vote) != Some(vote) {
+            self.lost(LeaderDisconnect { vote, incarnation: None });
+        }
     }
 
     /// Stops treating the leader of `vote` as dead: it was heard again, or replacing it took too
@@ -116,10 +130,11 @@ pub(crate) fn voter_report(
     (following, mine): (&RaftVote, &CandidateRank),
     (vote, theirs): (&RaftVote, &CandidateRank),
 ) -> VoterReport {
-    match following == vote && detector.is_leader_gone(vote) {
-        false => VoterReport::Unaware,
-        true if mine > theirs => VoterReport::Outranks,
-        true => VoterReport::Agrees,
+    match following <= vote && detector.is_leader_gone(vote) {
+        true if mine <= theirs => VoterReport::Agrees,
+        // Only a follower of the dead leader can stand at once.
+        true if following == vote => VoterReport::Outranks,
+        _ => VoterReport::Unaware,
     }
 }
 
@@ -180,7 +195,8 @@ impl<N: Net, E: RaftRuntime> DetectorTask<N, E> {
     /// Probes the leader and tries to replace it if it is gone. `None` if openraft has stopped.
     async fn investigate(&self, lost: LeaderDisconnect) -> Option<()> {
         let (following, _) = self.vote_and_rank().await?;
-        if following != lost.vote || self.detector.is_leader_gone(&lost.vote) {
+        let is_current = following <= lost.vote;
+        if !is_current || self.detector.is_leader_gone(&lost.vote) {
             return Some(());
         }
         let Some(leader) = self.leader_of(&lost.vote) else { return Some(()) };
@@ -190,14 +206,17 @@ impl<N: Net, E: RaftRuntime> DetectorTask<N, E> {
         }
         tracing::info!(%leader, "the leader's process is gone");
         self.detector.dead_leader.set(Some(lost.vote));
-        self.replace(lost.vote).await?;
+        match following == lost.vote {
+            true => self.replace(lost.vote).await?,
+            false => self.await_election(following).await?,
+        }
         // From here on timeouts decide.
         self.detector.withdraw(&lost.vote);
         Some(())
     }
 
     /// Dials the leader. It is gone if the connection is refused or a new incarnation answers.
-    async fn is_gone(&self, leader: &Member, incarnation: u64) -> bool {
+    async fn is_gone(&self, leader: &Member, incarnation: Option<u64>) -> bool {
         if planted(Bug::AlarmTrusted) {
             return true;
         }
@@ -205,7 +224,9 @@ impl<N: Net, E: RaftRuntime> DetectorTask<N, E> {
         loop {
             let rest = until.saturating_sub(self.env.monotonic());
             match self.dialer.dial(leader, &self.env, rest).await {
-                Ok((welcome, ..)) => return welcome.incarnation != incarnation,
+                Ok((welcome, ..)) => {
+                    return incarnation.is_some_and(|was| was != welcome.incarnation);
+                }
                 Err(error) if error.is_refused() => return true,
                 Err(error) if error.is_cut() && self.env.monotonic() < until => {
                     self.env.sleep(REDIAL_PAUSE).await;
@@ -235,6 +256,16 @@ impl<N: Net, E: RaftRuntime> DetectorTask<N, E> {
                 }
             }
             self.pause(vote).await?;
+        }
+        Some(())
+    }
+
+    /// Waits while the others replace a leader that this node has never followed. Ends when its vote
+    /// changes, or [`CAMPAIGN_MAX`] has passed.
+    async fn await_election(&self, following: RaftVote) -> Option<()> {
+        let until = self.env.monotonic() + CAMPAIGN_MAX;
+        while self.env.monotonic() < until && self.vote_and_rank().await?.0 == following {
+            self.pause(following).await?;
         }
         Some(())
     }
@@ -333,6 +364,9 @@ mod tests {
         assert_eq!(say(&first, &first, standing(3, None)), VoterReport::Outranks);
         assert_eq!(say(&second, &first, standing(3, Some(9))), VoterReport::Unaware);
         assert_eq!(say(&second, &second, standing(3, Some(9))), VoterReport::Unaware);
+        let earlier = vote(0, NodeId(2), true);
+        assert_eq!(say(&earlier, &first, standing(3, Some(9))), VoterReport::Agrees);
+        assert_eq!(say(&earlier, &first, standing(3, None)), VoterReport::Unaware);
         detector.withdraw(&second);
         assert!(detector.is_leader_gone(&first));
         detector.withdraw(&first);

@@ -56,7 +56,7 @@ pub async fn serve_peer<E: RaftRuntime, S: ByteStream>(
     let done = exchange_frames(&replica, &mut reader, &mut writer, (&mut led, &mut receiver)).await;
     receiver.close().await;
     if let Some(vote) = led {
-        replica.detector().lost(LeaderDisconnect { vote, incarnation: hello.incarnation });
+        replica.detector().lost(LeaderDisconnect { vote, incarnation: Some(hello.incarnation) });
     }
     done
 }
@@ -145,6 +145,7 @@ async fn answer<E: RaftRuntime>(
         }
         Request::Inquiry { vote, standing } => match vote_and_rank(raft, replica.me()).await {
             Some((following, mine)) => {
+                replica.detector().suspect(vote);
                 let (ours, theirs) = ((&following, &mine), (&vote, &standing));
                 Response::Found(voter_report(replica.detector(), ours, theirs))
             }

@@ -50,6 +50,27 @@ async fn a_leader_that_comes_back_at_once_is_replaced_all_the_same() {
     rig.stop().await;
 }
 
+/// The restarted voter has lost no connection. As a former leader it does not even know the term.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_is_replaced_that_died_before_it_reached_a_restarted_voter() {
+    for has_led in [false, true] {
+        let mut rig = Rig::with_timing(3, 64 << 20, PATIENT).await;
+        let first = rig.leader().await.me().0;
+        let restarted = if has_led { first } else { first % 3 + 1 };
+        rig.agree().await;
+        rig.kill(restarted).await;
+        let leader = rig.leader().await;
+        Supplier::open(&leader).await.send(&leader, 8, 100).await.unwrap();
+        let dead = leader.me().0;
+        rig.net.cut(&host(dead), &host(restarted));
+        rig.start(restarted).await;
+        rig.net.heal(&host(dead), &host(restarted));
+        rig.kill(dead).await;
+        assert_ne!(rig.leader().await.me().0, dead);
+        rig.stop().await;
+    }
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn voters_far_away_are_heard_too() {
     let mut rig = Rig::with_timing(3, 64 << 20, PATIENT).await;
