@@ -18,8 +18,8 @@ const LAYERS: &[&[&str]] = &[
     &["cli"],
 ];
 
-/// Sources that are crate roots or crates of their own.
-const NOT_MODULES: &[&str] = &["lib", "main", "heap", "patches"];
+/// Sources that are crate roots, or belong to the program and not the library.
+const NOT_MODULES: &[&str] = &["lib", "main", "heap"];
 
 fn repository() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR"))

@@ -17,6 +17,7 @@ mod table;
 
 pub mod invariants;
 pub mod report;
+pub mod trend;
 pub mod verdict;
 
 pub mod faults;

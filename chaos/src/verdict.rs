@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use crate::history::{DropReason, Ending, Outcome, Record, Stage, What};
+use crate::trend::Trend;
 
 /// A violation of an invariant.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -13,6 +14,15 @@ pub struct Violation {
     /// When it was seen: microseconds since the run began.
     pub at: u64,
     pub detail: String,
+}
+
+/// How a node's use of resources developed during a run.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NodeTrends {
+    pub node: u64,
+    /// How often its process was started again meanwhile.
+    pub restarts: u64,
+    pub trends: Vec<Trend>,
 }
 
 /// The overall result of a run.
@@ -81,6 +91,9 @@ pub struct Verdict {
     /// From the start of each damaged node until it was a voter again by itself, in milliseconds.
     #[serde(default)]
     pub rejoin_ms: Vec<u64>,
+    /// The samples and figures of `resources-flat`, where that is required.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub resources: Vec<NodeTrends>,
     /// What went wrong with the run itself, if anything.
     pub error: Option<String>,
     /// The command that reproduces the run.

@@ -13,7 +13,6 @@ use tokio::sync::oneshot;
 
 use super::backups::Backups;
 use super::clusters::Reports;
-use super::rejections::unknown_channel;
 use super::report;
 use super::system::SystemPublisher;
 use crate::access::{Access, Client, Principal, unknown_user};
@@ -23,15 +22,15 @@ use crate::consensus::{
     ClientRoute, LEADER_WAIT, Leadership, Member, MemberInfo, ProposeError, Replica, Timing, route,
 };
 use crate::delivery::{self, BestEffort, Cluster, MachinePair};
-use crate::env::{Runtime, TokioRuntime, Watch};
+use crate::env::{OneAtATime, Runtime, TokioRuntime, Watch};
 use crate::machine::{Command, Reply};
 use crate::session;
 use crate::transport::Net;
-use crate::types::{ClusterId, Code, Name, NodeId, Rejection, Timestamp, TokenDigest};
+use crate::types::{ClusterId, Code, NodeId, Rejection, Timestamp, TokenDigest};
 use crate::webhook;
 use crate::wire::admin::{
-    AdminServiceClient, AdminServiceRequest, AdminServiceResponse, Answer, ChannelReport,
-    ClusterStatus, NodeReport, Role, SnapshotReport,
+    AdminServiceClient, AdminServiceRequest, AdminServiceResponse, Answer, ClusterStatus,
+    NodeReport, Role, SnapshotReport,
 };
 use crate::wire::{ClientOrigin, Hello, Service};
 
@@ -44,9 +43,6 @@ pub(super) const MEMBER_WAIT: Duration = Duration::from_millis(800);
 const DIAL_WAIT: Duration = Duration::from_millis(800);
 /// The shortest wait for a leader.
 const LEADER_WAIT_MIN: Duration = Duration::from_millis(100);
-/// `status` releases the state machine's lock after this many proxies, so that the log can be
-/// applied.
-const PROXIES_PER_READ: usize = 5_000;
 
 /// The parts of the enclosing node that the admin service uses.
 pub trait LocalNode: Send + Sync + 'static {
@@ -101,6 +97,7 @@ struct Inner<N> {
     reports: Reports,
     system: SystemPublisher,
     hosts: super::hosts::Hosts,
+    long_reads: OneAtATime,
 }
 
 impl<N> Clone for AdminContext<N> {
@@ -139,6 +136,7 @@ impl<N: Net> AdminContext<N> {
             reports: Reports::default(),
             system: SystemPublisher::default(),
             hosts: Default::default(),
+            long_reads: OneAtATime::default(),
         }));
         admin.clone().watch_leader();
         admin
@@ -240,6 +238,10 @@ impl<N: Net> AdminContext<N> {
 
     pub(super) fn host_state(&self) -> &super::hosts::Hosts {
         &self.0.hosts
+    }
+
+    pub(super) fn long_reads(&self) -> &OneAtATime {
+        &self.0.long_reads
     }
 
     pub(super) fn system_publisher(&self) -> &SystemPublisher {
@@ -519,60 +521,11 @@ impl<N: Net> AdminContext<N> {
         }
     }
 
-    /// Reports all channels but `@system`, by name. Each channel is read at one log index, but in a large
-    /// cluster not all at the same one.
-    async fn channel_reports(&self) -> Vec<ChannelReport> {
-        let (mut reports, mut ids) = (Vec::new(), None);
-        loop {
-            let (first, mut proxies) = (reports.len(), 0);
-            self.read_state(|machines| {
-                let listed = || machines.all_channels().filter(|c| !c.is_system());
-                let all = || listed().map(|c| c.id()).collect::<Vec<_>>().into_iter();
-                for report in
-                    ids.get_or_insert_with(all).filter_map(|id| report::channel(&machines, id))
-                {
-                    proxies += report.proxies.len();
-                    reports.push(report);
-                    if proxies >= PROXIES_PER_READ {
-                        break;
-                    }
-                }
-            });
-            self.add_soft_state(&mut reports[first..]).await;
-            if proxies < PROXIES_PER_READ {
-                reports.sort_by(|a, b| a.name.cmp(&b.name));
-                return reports;
-            }
-        }
-    }
-
     /// Reads the replicated state together with the leader's in-memory state of best-effort
-    /// channels.
+    /// channels. Keep the closure short: no entries are applied while it runs.
     pub fn read_state<T>(&self, read: impl FnOnce(MachinePair<'_>) -> T) -> T {
         let moment = || (self.leadership().tenure, self.replica().now());
         self.replica().read(|facts| self.0.options.transient.see(facts, moment, read))
-    }
-
-    /// Reports one channel from this node's state machine.
-    pub async fn channel(&self, name: &Name) -> Result<ChannelReport, Rejection> {
-        let found = self.read_state(|machines| {
-            let channel = machines.facts.channel_by_name(name)?;
-            let report = report::channel(&machines, channel.id())?;
-            let lane_turns = |lanes: &[_]| self.replica().lane_turns(lanes);
-            let connected = &self.0.options.suppliers;
-            let suppliers = report::suppliers(&machines, channel, connected, lane_turns);
-            Some(ChannelReport { suppliers, ..report })
-        });
-        let mut reports = [found.ok_or_else(|| unknown_channel(name))?];
-        self.add_soft_state(&mut reports).await;
-        let [report] = reports;
-        Ok(report)
-    }
-
-    async fn add_soft_state(&self, channels: &mut [ChannelReport]) {
-        let ids = channels.iter().flat_map(|c| &c.proxies).map(|proxy| proxy.id).collect();
-        let stats = self.0.options.delivery.stats(ids).await;
-        report::add_soft_state(channels, &stats);
     }
 
     /// Tells the node that it has left the cluster.

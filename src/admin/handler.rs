@@ -9,7 +9,6 @@ use tarpc::context::Context;
 
 use super::context::{AdminContext, after_change};
 use super::rejections::unknown_proxy;
-use super::report;
 use crate::access::{self, Client, DefinitionChange, Need, Principal, Visibility};
 use crate::consensus::ClientRoute;
 use crate::machine::Command;
@@ -18,7 +17,7 @@ use crate::transport::Net;
 use crate::types::{Code, Name, Rejection, TokenDigest};
 use crate::wire::admin::{
     AdminServiceRequest as Request, AdminServiceResponse as Response, Answer, BackupBegun,
-    CallerReport, ChannelList, ChannelReport, Members, RequestHandler, mismatched_response,
+    CallerReport, ChannelReport, Members, RequestHandler, mismatched_response,
 };
 
 /// Who is at the other end of an admin connection.
@@ -194,8 +193,8 @@ impl<N: Net> AdminHandler<N> {
                 false => self.read(async { Ok(admin.cluster_status().await) }).await,
             }),
             Request::Overview { query } => Response::Overview(match query.stale {
-                true => Ok(admin.answer(None, admin.overview(principal, &query))),
-                false => self.read(async { Ok(admin.overview(principal, &query)) }).await,
+                true => Ok(admin.answer(None, admin.overview(principal, &query).await)),
+                false => self.read(async { Ok(admin.overview(principal, &query).await) }).await,
             }),
             Request::Nodes {} => Response::Nodes(Ok(admin.answer(None, admin.node_list().await))),
             Request::HttpUrl {} => Response::HttpUrl(Ok(admin.http_url())),
@@ -220,9 +219,7 @@ impl<N: Net> AdminHandler<N> {
             Request::Transfer { to } => Response::Transfer(self.changed(admin.transfer(to).await)),
 
             Request::Channels {} => {
-                let list =
-                    || ChannelList { channels: admin.read_state(|state| report::entries(&state)) };
-                Response::Channels(self.read(async { Ok(list()) }).await)
+                Response::Channels(self.read(async { Ok(admin.channel_list().await) }).await)
             }
             Request::Channel { name } => Response::Channel(self.read(admin.channel(&name)).await),
             Request::CreateChannel { name, qos } => {

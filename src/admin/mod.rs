@@ -18,6 +18,7 @@
 mod audit;
 mod backups;
 mod bridges;
+mod channels;
 mod clusters;
 mod connections;
 mod context;

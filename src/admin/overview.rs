@@ -2,6 +2,7 @@
 
 use std::cmp::Reverse;
 use std::net::SocketAddr;
+use std::time::Duration;
 
 use super::context::{AdminContext, MEMBER_WAIT, unreachable_report};
 use super::report::last_seq;
@@ -18,21 +19,9 @@ use crate::wire::admin::{
 
 impl<N: Net> AdminContext<N> {
     /// Reports the totals and one page of the channels that `principal` may see.
-    pub fn overview(&self, principal: &Principal, query: &OverviewQuery) -> Overview {
-        let mut overview = Overview::default();
-        overview.time_ms = self.env().wall().as_millis() as u64;
-        let mut channels: Vec<_> = self.read_state(|machines| {
-            let visible = machines.all_channels().filter(|c| is_listed(&machines, principal, c));
-            visible.map(|channel| summary(&machines, channel)).collect()
-        });
-        channels.iter().for_each(|channel| add(&mut overview.totals, channel));
-        let search = query.search.trim().to_ascii_lowercase();
-        if !search.is_empty() {
-            channels.retain(|channel| channel.name.as_str().to_ascii_lowercase().contains(&search));
-        }
-        overview.matched = channels.len() as u64;
-        overview.channels = page(channels, query);
-        overview
+    pub async fn overview(&self, principal: &Principal, query: &OverviewQuery) -> Overview {
+        let (principal, query, env) = (principal.clone(), query.clone(), self.env().clone());
+        self.read_copy(move |machines| overview(&machines, &principal, &query, env.wall())).await
     }
 
     /// Reports all members, which are asked in parallel.
@@ -63,6 +52,26 @@ impl<N: Net> AdminContext<N> {
         let (scheme, bound) = self.local().http_port()?;
         Some(format!("{scheme}://{}", reachable(bound, &self.replica().member().client_addr)))
     }
+}
+
+fn overview(
+    machines: &MachinePair,
+    principal: &Principal,
+    query: &OverviewQuery,
+    wall: Duration,
+) -> Overview {
+    let mut overview = Overview::default();
+    overview.time_ms = wall.as_millis() as u64;
+    let visible = machines.all_channels().filter(|channel| is_listed(machines, principal, channel));
+    let mut channels: Vec<_> = visible.map(|channel| summary(machines, channel)).collect();
+    channels.iter().for_each(|channel| add(&mut overview.totals, channel));
+    let search = query.search.trim().to_ascii_lowercase();
+    if !search.is_empty() {
+        channels.retain(|channel| channel.name.as_str().to_ascii_lowercase().contains(&search));
+    }
+    overview.matched = channels.len() as u64;
+    overview.channels = page(channels, query);
+    overview
 }
 
 /// The address of a port for other machines. One that is bound to all interfaces takes the host that the

@@ -5,7 +5,7 @@ mod target;
 use self::target::unknown_admin;
 pub(super) use self::target::{ResolvedTarget, find_channel};
 use super::context::{AdminContext, after_change};
-use super::rejections::{unexpected_reply, unknown_proxy};
+use super::rejections::unexpected_reply;
 use super::report;
 use crate::filter;
 use crate::machine::{self, Channel, Command, Machine, Proxy, Reply};
@@ -173,9 +173,7 @@ impl<N: Net> AdminContext<N> {
         };
         match self.propose(command).await? {
             Reply::ProxyReady { start_seq, created, .. } => {
-                let report = self.channel(channel).await.map_err(after_change)?;
-                let proxy = report.proxies.into_iter().find(|proxy| proxy.name == known);
-                let proxy = proxy.ok_or_else(|| after_change(unknown_proxy(channel, &known)))?;
+                let proxy = self.proxy_report(channel, &known).await.map_err(after_change)?;
                 Ok(ProxyCreated { channel: channel.clone(), created, start_seq, proxy })
             }
             other => Err(unexpected_reply(&other)),

@@ -3,14 +3,14 @@
 use super::context::{AdminContext, after_change};
 use super::events::position;
 use super::qos::find_channel;
-use super::rejections::{find_proxy, unexpected_reply, unknown_proxy};
+use super::rejections::{find_proxy, unexpected_reply};
 use super::report;
 use super::scan::{Candidates, Criteria, Selected};
 use crate::machine::{Channel, Command, Machine, Proxy, Reply};
 use crate::transport::Net;
 use crate::types::{Code, Name, Rejection, Seq, SeqRange, SeqRanges, Start, limits};
 use crate::wire::FILTERS_SINCE;
-use crate::wire::admin::{ProxyMoved, ProxyReport, PurgeCursor, Purged};
+use crate::wire::admin::{ProxyMoved, PurgeCursor, Purged};
 
 impl<N: Net> AdminContext<N> {
     /// Purges one page of a proxy's pending events: the first, or the one at `cursor`.
@@ -107,11 +107,6 @@ impl<N: Net> AdminContext<N> {
             let channel = find_channel(machine, channel)?;
             read(machine, channel, find_proxy(machine, channel, proxy)?)
         })
-    }
-
-    async fn proxy_report(&self, channel: &Name, name: &Name) -> Result<ProxyReport, Rejection> {
-        let mut proxies = self.channel(channel).await?.proxies.into_iter();
-        proxies.find(|proxy| proxy.name == *name).ok_or_else(|| unknown_proxy(channel, name))
     }
 }
 

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 
+use super::channels::PAGE_ITEMS;
 use crate::consensus;
 use crate::delivery::{MachinePair, ProxyStats, Stats};
 use crate::intake::LaneTurns;
@@ -21,6 +22,8 @@ pub fn channel(machines: &MachinePair, id: ChannelId) -> Option<ChannelReport> {
     let (machine, defined) = (machines.of(id), machines.facts.channel(id)?);
     let channel = machine.channel(id)?;
     let history = channel.admission().history;
+    let mut proxies = Vec::with_capacity(channel.proxies().count());
+    proxies.extend(machine.proxies(id).map(|found| proxy(machine, found)));
     Some(ChannelReport {
         id: channel.id(),
         name: channel.name().clone(),
@@ -41,7 +44,7 @@ pub fn channel(machines: &MachinePair, id: ChannelId) -> Option<ChannelReport> {
         subscribers: 0,
         subscriber_turns: Turns::default(),
         dead_letters: dead_letters(machine, channel),
-        proxies: machine.proxies(channel.id()).map(|p| proxy(machine, p)).collect(),
+        proxies,
         suppliers: Suppliers::default(),
         best_effort: channel.admission().best_effort,
     })
@@ -76,18 +79,15 @@ fn dead_letters(machine: &Machine, channel: &Channel) -> Option<DeadLetterLedger
 
 /// Reports a channel's consumer admins, then its supplier admins, each sorted by name.
 pub fn admins(machine: &Machine, channel: &Channel) -> Vec<AdminReport> {
+    let mut counts = BTreeMap::<_, u64>::new();
+    let consumers = machine.proxies(channel.id()).map(|proxy| (Side::Consumer, proxy.admin()));
+    let suppliers = machine.lanes_of(channel.id()).map(|lane| (Side::Supplier, lane.admin()));
+    consumers.chain(suppliers).for_each(|admin| *counts.entry(admin).or_default() += 1);
     let report = |side: Side, (name, admin): (Name, Admin)| {
-        let members = match side {
-            Side::Consumer => {
-                machine.proxies(channel.id()).filter(|proxy| *proxy.admin() == name).count()
-            }
-            Side::Supplier => {
-                machine.lanes_of(channel.id()).filter(|lane| *lane.admin() == name).count()
-            }
-        };
+        let proxies = counts.get(&(side, &name)).copied().unwrap_or(0);
         let Admin { qos, suspended, types } = admin;
         let types = types.without_filter();
-        AdminReport { name, side, qos, suspended, types, proxies: members as u64 }
+        AdminReport { name, side, qos, suspended, types, proxies }
     };
     let of = |side: Side| channel.admins().iter(side).map(move |admin| report(side, admin));
     of(Side::Consumer).chain(of(Side::Supplier)).collect()
@@ -103,10 +103,13 @@ pub fn suppliers(
     let machine = machines.facts;
     let ids: Vec<_> =
         machine.lanes_of(channel.id()).map(|lane| (channel.id(), lane.id())).collect();
+    // Each page takes a lock that publishes need too.
+    let pages = || ids.chunks(PAGE_ITEMS);
     let lane_turns: BTreeMap<_, _> =
-        ids.iter().map(|(_, lane)| *lane).zip(lane_turns(&ids)).collect();
+        ids.iter().map(|(_, lane)| *lane).zip(pages().flat_map(lane_turns)).collect();
     let turns = |lane: &Lane| lane_turns.get(&lane.id()).copied().unwrap_or_default();
-    let connected = connected.of(machine.lanes_of(channel.id()).map(Lane::id));
+    let connected: BTreeMap<_, _> =
+        pages().flat_map(|page| connected.of(page.iter().map(|(_, lane)| *lane))).collect();
     let now = |lane: &Lane| connected.get(&lane.id());
     let shares = |lane: &&Lane| {
         lane.name().is_none()
@@ -186,22 +189,23 @@ pub fn proxy(machine: &Machine, proxy: &Proxy) -> ProxyReport {
     }
 }
 
-/// Adds the leader's soft state.
-pub fn add_soft_state(channels: &mut [ChannelReport], stats: &Stats) {
-    for channel in channels.iter_mut() {
-        let all = stats.subscribers.get(&channel.id).cloned().unwrap_or_default();
-        let ProxyStats { clients, turns, waiting_ms, longest_wait_ms, .. } = all;
+/// Adds the leader's soft state of plain subscribers.
+pub fn add_subscribers(channels: &mut [ChannelReport], stats: &Stats) {
+    for channel in channels {
+        let Some(all) = stats.subscribers.get(&channel.id) else { continue };
+        let ProxyStats { clients, turns, waiting_ms, longest_wait_ms, .. } = *all;
         channel.subscribers = clients;
         channel.subscriber_turns = Turns { turns, waiting_ms, longest_wait_ms };
     }
-    for proxy in channels.iter_mut().flat_map(|channel| &mut channel.proxies) {
-        let stats = stats.proxies.get(&proxy.id).cloned().unwrap_or_default();
-        (proxy.in_flight, proxy.clients) = (stats.in_flight, stats.clients);
-        (proxy.turns, proxy.waiting_ms) = (stats.turns, stats.waiting_ms);
-        proxy.longest_wait_ms = stats.longest_wait_ms;
-        if proxy.exclusive {
-            proxy.standby = stats.standby.iter().map(ToString::to_string).collect();
-        }
+}
+
+/// Adds the leader's soft state of a durable proxy.
+pub fn add_stats(proxy: &mut ProxyReport, stats: &ProxyStats) {
+    (proxy.in_flight, proxy.clients) = (stats.in_flight, stats.clients);
+    (proxy.turns, proxy.waiting_ms) = (stats.turns, stats.waiting_ms);
+    proxy.longest_wait_ms = stats.longest_wait_ms;
+    if proxy.exclusive {
+        proxy.standby = stats.standby.iter().map(ToString::to_string).collect();
     }
 }
 

@@ -24,6 +24,7 @@ mod error;
 mod event;
 mod extract;
 pub mod limits;
+mod long_answer;
 mod openapi;
 mod peer;
 mod publish;
@@ -46,9 +47,11 @@ use utoipa_axum::router::OpenApiRouter;
 use self::accounts::Accounts;
 use self::caller::Caller;
 pub use self::error::ApiError;
+pub(crate) use self::long_answer::in_pieces;
 pub use self::peer::Peer;
 use self::peer::Places;
 use crate::access::{AccessLog, Principal};
+use crate::env::OneAtATime;
 use crate::transport::Network;
 use crate::types::{ClusterId, Code, Rejection, TokenDigest};
 
@@ -105,6 +108,7 @@ struct Shared {
     options: Arc<Options>,
     accounts: Accounts,
     places: Places,
+    long_answers: OneAtATime,
     /// A permit for each byte of request bodies that may be in memory.
     body_bytes: Arc<Semaphore>,
     /// Turns true when the node stops. Each request in progress has a receiver.
@@ -137,6 +141,7 @@ impl Api {
         Api(Arc::new(Shared {
             accounts: Accounts::new(options.clone()),
             places: Places::new(options.connections_max),
+            long_answers: OneAtATime::default(),
             body_bytes: Arc::new(Semaphore::new(limits::BODIES_BYTES_MAX)),
             stopping: watch::Sender::new(false),
             state: accounts::StateMap::default(),

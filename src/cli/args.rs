@@ -16,6 +16,7 @@ mod offline;
 mod publish;
 mod qos;
 mod receive;
+mod shell;
 mod users;
 mod webhook;
 
@@ -39,6 +40,7 @@ pub use self::node_adapters::NodeAdapters;
 pub use self::offline::{Backup, Log, LogDump, Recover, Restore, Snapshot, SnapshotDump};
 pub use self::publish::*;
 pub use self::receive::*;
+pub use self::shell::{Completions, Manual, Shell};
 pub use self::users::{Cert, CertInit, ConnectionLimit, Connections, RoleChoice, User, UserRights};
 pub use self::webhook::{ModeChoice, NewWebhook, Webhook, WebhookSet};
 pub use super::support::options::Common;
@@ -183,6 +185,10 @@ full batch. With --file and --lane, a later run resumes after the last accepted 
     /// Measure throughput, latency and failover
     #[command(subcommand)]
     Bench(Bench),
+    /// Print a script that completes commands and flags in a shell
+    Completions(Completions),
+    /// Write a manual page for each command
+    Manual(Manual),
 }
 
 #[derive(Debug, Args)]

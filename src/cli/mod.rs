@@ -26,7 +26,7 @@ use self::args::{Cli, Command, Common, Format};
 use self::commands::{
     admins, agent, backup, bridge, cert, channel, cluster, clusters, connections, dead, dump,
     events, explain, filter, hosts, node, proxies, publish, qos, receive, recover, scheduler,
-    serve, status, users, webhook,
+    serve, shell, status, users, webhook,
 };
 use self::support::exit::{Exit, Failure};
 use self::support::expression::QUOTING_HINT;
@@ -195,6 +195,8 @@ async fn dispatch(common: &Common, command: &Command) -> Result<Exit, Failure> {
         }
         Command::Restore(flags) => return backup::restore(common, flags),
         Command::Recover(flags) => return recover::run(common, flags),
+        Command::Completions(flags) => return shell::completions(flags),
+        Command::Manual(flags) => return shell::manual(common, flags),
         Command::Bench(command) => {
             unless_interrupted(bench::run(common, command).boxed_local()).boxed_local()
         }

@@ -35,6 +35,7 @@ pub(super) enum QueuedInput {
     Request(Request),
     Leave(SessionId, Departure),
     Stats(Vec<ProxyId>, oneshot::Sender<Stats>),
+    ProxyStats(Vec<ProxyId>, oneshot::Sender<Vec<ProxyStats>>),
     Explain(Vec<ProxyId>, Option<Seq>, oneshot::Sender<BTreeMap<ProxyId, Explanation>>),
     FilterErrors(oneshot::Sender<BTreeMap<ChannelId, FilterErrors>>),
     Purged(ProxyId),
@@ -116,6 +117,13 @@ impl Handle {
     pub async fn stats(&self, proxies: Vec<ProxyId>) -> Stats {
         let (answer, stats) = oneshot::channel();
         let _ = self.queued.send(QueuedInput::Stats(proxies, answer)).await;
+        stats.await.unwrap_or_default()
+    }
+
+    /// The statistics of these proxies, in their order. Empty on a node that does not serve.
+    pub(crate) async fn proxy_stats(&self, proxies: Vec<ProxyId>) -> Vec<ProxyStats> {
+        let (answer, stats) = oneshot::channel();
+        let _ = self.queued.send(QueuedInput::ProxyStats(proxies, answer)).await;
         stats.await.unwrap_or_default()
     }
 

@@ -248,6 +248,13 @@ impl<C: Cluster, E: Runtime> Task<C, E> {
                 // The caller may have gone.
                 let _ = answer.send(Stats { proxies, subscribers, consumers });
             }
+            QueuedInput::ProxyStats(proxies, answer) => {
+                if let Some(driver) = &self.driver {
+                    let now = self.cluster.now();
+                    let stats = proxies.into_iter().map(|proxy| driver.proxy_stats(proxy, now));
+                    let _ = answer.send(stats.collect());
+                }
+            }
             QueuedInput::Explain(proxies, seq, answer) => {
                 let _ = answer.send(self.explain(proxies, seq));
             }

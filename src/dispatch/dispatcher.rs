@@ -515,6 +515,11 @@ impl Dispatcher {
         self.queues.get(&proxy).map_or(0, |queue| queue.window.len() as u64)
     }
 
+    /// How many consumers are attached to a durable proxy.
+    pub fn clients(&self, proxy: ProxyId) -> u64 {
+        self.queues.get(&proxy).map_or(0, |queue| queue.attached.len() as u64)
+    }
+
     /// Events whose settlement waits or is on its way.
     #[cfg(test)]
     pub(super) fn settling(&self, proxy: ProxyId) -> SeqRanges {

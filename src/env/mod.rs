@@ -4,6 +4,7 @@
 mod busy_poll;
 pub mod disk;
 pub mod load;
+mod one_at_a_time;
 pub mod private;
 mod steal;
 #[cfg(test)]
@@ -12,6 +13,7 @@ mod watch;
 
 pub use aqueduct_client::runtime::{Runtime, TokioRuntime};
 pub use busy_poll::BusyPoll;
+pub(crate) use one_at_a_time::OneAtATime;
 pub use steal::Ticks;
 pub use watch::{Watch, WatchSender, watch};
 

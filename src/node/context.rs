@@ -37,6 +37,8 @@ pub struct NodeContext {
     pub config: Config,
     /// The configured addresses of the optional listeners, and from the first run on the bound ones.
     adapters: WatchSender<AdapterAddresses>,
+    /// Set when the ports are first bound, which is after an existing data directory was opened.
+    listening: WatchSender<bool>,
     pub ports: Ports,
     pub env: TokioRuntime,
     /// Limit on concurrent connections, per listener.
@@ -61,12 +63,14 @@ impl NodeContext {
         config: Config,
         credentials: Credentials,
         adapters: WatchSender<AdapterAddresses>,
+        listening: WatchSender<bool>,
         stopping: Watch<bool>,
     ) -> NodeContext {
         let connections_max = connections_max();
         NodeContext {
             config,
             adapters,
+            listening,
             ports: Ports::new(credentials, connections_max)
                 .sharing(shared_descriptors(connections_max)),
             env: TokioRuntime::new(),
@@ -92,6 +96,7 @@ impl NodeContext {
                     let (listeners, optional) = bound?;
                     listeners.pin(&mut self.config);
                     self.adapters.set(optional.addresses());
+                    self.listening.set(true);
                     return Ok((listeners, optional));
                 }
             }

@@ -1,6 +1,8 @@
 //! A node's health, for `/readyz`, `/metrics` and the node's own entry in `status`.
 
 mod filters;
+mod proxies;
+mod state;
 mod webhooks;
 
 use std::net::SocketAddr;
@@ -10,6 +12,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 
+use self::state::State;
 use super::http::HealthSource;
 use super::metrics::Sample;
 use super::ports::Ports;
@@ -17,14 +20,10 @@ use super::process;
 use super::router::Services;
 use crate::admin::LocalNode;
 use crate::consensus::ReplicaStatus;
-use crate::delivery::MachinePair;
-use crate::env::{Watch, WatchSender, watch};
+use crate::env::{OneAtATime, Watch, WatchSender, watch};
 use crate::handover;
-use crate::machine::Channel;
 use crate::tls::TlsMode;
 use crate::transport::Net;
-use crate::types::Outcome;
-use crate::wire::admin::BridgeReport;
 
 /// A node that lags by more log entries than this is not ready.
 const BEHIND_MAX: u64 = 10_000;
@@ -45,6 +44,7 @@ struct Inner<N> {
     stopping: AtomicBool,
     left: WatchSender<bool>,
     left_seen: Watch<bool>,
+    scrapes: OneAtATime,
 }
 
 enum Phase<N> {
@@ -65,8 +65,17 @@ impl<N> Health<N> {
         let phase = Mutex::new(Phase::Unavailable("starting".into()));
         let (left, left_seen) = watch(false);
         let (http_addr, stopping) = (Mutex::default(), AtomicBool::new(false));
-        let handover = handover::Handle::default();
-        Health(Arc::new(Inner { phase, ports, handover, http_addr, stopping, left, left_seen }))
+        let (handover, scrapes) = (handover::Handle::default(), OneAtATime::default());
+        Health(Arc::new(Inner {
+            phase,
+            ports,
+            handover,
+            http_addr,
+            stopping,
+            left,
+            left_seen,
+            scrapes,
+        }))
     }
 
     /// Records where the HTTP port is bound.
@@ -127,7 +136,7 @@ impl<N: Net> LocalNode for Health<N> {
     }
 
     fn rss_bytes(&self) -> u64 {
-        process::usage().rss_bytes
+        process::rss_bytes()
     }
 
     fn http_port(&self) -> Option<(&'static str, SocketAddr)> {
@@ -148,22 +157,31 @@ impl<N: Net> HealthSource for Health<N> {
 
     fn metrics(&self) -> BoxFuture<'_, String> {
         Box::pin(async move {
+            let turn = self.0.scrapes.turn().await;
             let mut sample = Sample::default();
-            process_metrics(&mut sample);
             self.0.ports.metrics(&mut sample);
-            webhooks::metrics(self.0.ports.credentials.webhooks(), &mut sample);
             sample.gauge("up", "Whether the node takes part.", self.services().is_ok().into());
             let short = match self.services() {
                 Ok(services) => services.replica.room().short,
                 Err(why) => why.starts_with(DISK_FULL),
             };
             sample.gauge("disk_short", "Whether the disk has too little room.", short.into());
+            let mut state = None;
             if let Ok(services) = self.services() {
                 let timings = services.replica.timings();
                 super::handover::metrics(&self.0.handover, &timings, &mut sample);
                 services.gather(&mut sample).await;
+                state = Some(State::of(&services).await);
             }
-            sample.into_text()
+            let credentials = self.0.ports.credentials.clone();
+            let text = turn.run(move || {
+                process_metrics(&mut sample);
+                if let Some(state) = state {
+                    state.metrics(credentials.settings().metrics_proxies_max, &mut sample);
+                }
+                sample.into_text()
+            });
+            text.await
         })
     }
 }
@@ -201,13 +219,6 @@ impl<N: Net> Services<N> {
     async fn gather(&self, sample: &mut Sample) {
         self.replica_metrics(sample);
         self.connection_metrics(sample);
-        super::hosts::metrics(&self.admin_context, sample);
-        self.admin_context.read_state(|machines| channel_metrics(&machines, sample));
-        if self.admin_context.leadership().tenure.is_some() {
-            bridge_metrics(&self.admin_context.bridges().bridges, sample);
-        }
-        let errors = self.sessions.delivery.subscriber_filter_errors().await;
-        self.replica.read(|machine| filters::subscriber_metrics(machine, &errors, sample));
         let stats = self.sessions.delivery.stats(Vec::new()).await;
         sample.gauge("consumers", "Consumers attached here.", stats.consumers as f64);
     }
@@ -263,102 +274,10 @@ impl<N: Net> Services<N> {
     }
 }
 
-fn channel_metrics(machines: &MachinePair, sample: &mut Sample) {
-    let lanes = machines.facts.lanes().count() as f64;
-    sample.gauge("lanes", "Lanes remembered.", lanes);
-    // Best-effort channels exist only in the leader's memory, so followers omit them.
-    let is_known =
-        |channel: &&Channel| !channel.admission().best_effort || machines.transient.is_some();
-    for channel in machines.all_channels().filter(is_known) {
-        match channel.is_system() {
-            true => super::system::channel_metrics(channel, sample),
-            false => channel_counters(channel, sample),
-        }
-        let machine = machines.of(channel.id());
-        for proxy in machine.proxies(channel.id()) {
-            let (name, of) = (proxy.name().as_str(), channel.name().as_str());
-            let labels = [("channel", of), ("consumer", name)];
-            let offered = machine.offered(proxy) as f64;
-            sample.counter_of("offered", "Events offered to a durable consumer.", &labels, offered);
-            let pending = machine.pending(proxy) as f64;
-            sample.gauge_of(
-                "pending",
-                "Events a durable consumer has not settled.",
-                &labels,
-                pending,
-            );
-            filters::proxy_metrics(machine, proxy, labels, sample);
-            for outcome in Outcome::ALL {
-                let labels = [labels[0], labels[1], ("outcome", outcome.as_str())];
-                let ended = proxy.counts().get(outcome) as f64;
-                sample.counter_of("settled", "Events settled, by outcome.", &labels, ended);
-            }
-        }
-    }
-}
-
-/// Only the leader reports these, because bridges run there.
-fn bridge_metrics(bridges: &[BridgeReport], sample: &mut Sample) {
-    for bridge in bridges {
-        let labels = [("bridge", bridge.name.as_str())];
-        for (name, help, value) in [
-            (
-                "bridge_running",
-                "Whether all legs carry events, or stand by.",
-                matches!(bridge.state.as_str(), "running" | "standby").into(),
-            ),
-            ("bridge_lag_events", "Events that wait to be carried.", bridge.lag_events as f64),
-            ("bridge_lag_seconds", "How long the oldest of them has waited.", bridge.lag_s),
-        ] {
-            sample.gauge_of(name, help, &labels, value);
-        }
-        for (name, help, value) in [
-            ("bridge_sent", "Events given to the destination.", bridge.sent),
-            ("bridge_settled", "Events that the destination has.", bridge.settled),
-            ("bridge_deduplicated", "Of these, those it had before.", bridge.deduplicated),
-            ("bridge_echo_refused", "Events not sent where they had been.", bridge.echo_refused),
-            ("bridge_dead_lettered", "Events refused for good.", bridge.dead_lettered),
-            ("bridge_proxies_lost", "Imports that found their proxy gone.", bridge.proxies_lost),
-            ("bridge_saved_bytes", "Bytes of events of other types.", bridge.bytes_saved),
-        ] {
-            sample.counter_of(name, help, &labels, value as f64);
-        }
-    }
-}
-
-fn channel_counters(channel: &Channel, sample: &mut Sample) {
-    let labels = [("channel", channel.name().as_str())];
-    let accepted = channel.accepted() as f64;
-    sample.counter_of("accepted", "Events accepted.", &labels, accepted);
-    let no_interest = channel.no_interest() as f64;
-    let help = "Events accepted while no durable consumer existed.";
-    sample.counter_of("no_interest", help, &labels, no_interest);
-    let help = "Proxies deleted because they had no client for too long";
-    sample.counter_of("proxies_expired", help, &labels, channel.expired_proxies() as f64);
-    let retained = channel.retained().bytes as f64;
-    sample.gauge_of("retained_bytes", "Bytes of events retained.", &labels, retained);
-    let pending = channel.pending().bytes as f64;
-    let help = "Bytes of events that some durable consumer has not settled.";
-    sample.gauge_of("pending_bytes", help, &labels, pending);
-    let dedup = channel.dedup_usage();
-    sample.gauge_of("dedup_ids", "Ids remembered to detect repeats.", &labels, dedup.keys as f64);
-    let help = "Ids forgotten before the end of dedup_window, because dedup_ids was reached.";
-    sample.counter_of("dedup_ids_forgotten_early", help, &labels, dedup.forgotten_early as f64);
-    if channel.is_dead_letters() {
-        let kept = channel.dead_letter_count() as f64;
-        let help = "Dead letters that nobody has replayed or dropped.";
-        sample.gauge_of("dead_letters", help, &labels, kept);
-        let pushed_out = channel.dead_letter_counts().pushed_out as f64;
-        let help = "Dead letters that later ones pushed out.";
-        sample.counter_of("dead_letters_pushed_out", help, &labels, pushed_out);
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::consensus::{DiskSpace, Role, SnapshotCounts};
-    use crate::machine::Machine;
     use crate::storage::Damage;
 
     #[test]
@@ -395,16 +314,6 @@ mod tests {
             (status(6, Some("disk gone")), true, Err("failed: disk gone")),
         ] {
             assert_eq!(readiness(&status, leader), wanted.map_err(str::to_string));
-        }
-    }
-
-    #[test]
-    fn channels_and_their_ledgers_are_counted() {
-        let mut sample = Sample::default();
-        channel_metrics(&MachinePair::of_facts(&Machine::new()), &mut sample);
-        let text = sample.into_text();
-        for line in ["aqueduct_accepted_total{channel=\"default\"} 0.0", "aqueduct_lanes 0.0"] {
-            assert!(text.contains(line), "{line} is missing in:\n{text}");
         }
     }
 }

@@ -10,8 +10,9 @@ use tracing::debug;
 use super::metrics::Sample;
 use crate::admin::AdminContext;
 use crate::env::load::LoadMeter;
-use crate::transport::{Net, Network};
+use crate::transport::Network;
 use crate::types::{HOST_REPORT_EVERY_MS, HostLoad};
+use crate::wire::admin::HostEntry;
 
 const REPORT_EVERY: Duration = Duration::from_millis(HOST_REPORT_EVERY_MS);
 /// A host is found to be down at most this much too late.
@@ -68,8 +69,8 @@ async fn review(admin: &AdminContext<Network>) {
 }
 
 /// Adds the series of each host. Only the leader has them.
-pub fn metrics<N: Net>(admin: &AdminContext<N>, sample: &mut Sample) {
-    for host in admin.hosts().unwrap_or_default().hosts {
+pub fn metrics(hosts: &[HostEntry], sample: &mut Sample) {
+    for host in hosts {
         let pool = host.pool.as_ref().map_or("", |pool| pool.as_str());
         let labels = [("host", host.name.as_str()), ("pool", pool)];
         let help = "The traffic weight of a host, from 0 to 100.";

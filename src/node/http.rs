@@ -210,7 +210,9 @@ async fn without_token(request: &Parts, health: &dyn HealthSource) -> Response {
             Ok(()) => plain(StatusCode::OK, "ok\n".into()),
             Err(reason) => plain(StatusCode::SERVICE_UNAVAILABLE, format!("{reason}\n")),
         },
-        "/metrics" => with_type(StatusCode::OK, health.metrics().await, METRICS_TYPE),
+        "/metrics" => {
+            api::in_pieces(with_type(StatusCode::OK, health.metrics().await, METRICS_TYPE))
+        }
         _ => {
             let known =
                 "the console at /, /livez, /readyz, /metrics, and the routes in /v1/openapi.json";

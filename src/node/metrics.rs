@@ -1,135 +1,105 @@
-//! Collects plain values at scrape time and encodes them as OpenMetrics text. Lower layers know
-//! nothing of metrics; they keep plain counters.
+//! Collects plain values at scrape time as OpenMetrics text. Lower layers know nothing of metrics;
+//! they keep plain counters.
 
-use std::fmt;
+use std::fmt::Write;
 
-use prometheus_client::collector::Collector;
-use prometheus_client::encoding::{
-    DescriptorEncoder, EncodeLabel, EncodeLabelSet, EncodeMetric, LabelSetEncoder, MetricEncoder,
-    text,
-};
-use prometheus_client::metrics::MetricType;
-use prometheus_client::metrics::counter::ConstCounter;
-use prometheus_client::metrics::gauge::ConstGauge;
-use prometheus_client::registry::Registry;
+const PREFIX: &str = "aqueduct_";
+const END: &str = "# EOF\n";
 
 /// Labels of one series, name and value.
-type Labels = Vec<(&'static str, String)>;
+type Labels<'a> = &'a [(&'static str, &'a str)];
 
-/// One metric with all its series.
+#[derive(Debug, Clone, Copy)]
+enum Kind {
+    Gauge,
+    Counter,
+}
+
+/// One metric, whose series must follow each other in the text.
 #[derive(Debug)]
 struct Family {
     name: &'static str,
-    help: &'static str,
-    kind: MetricType,
-    series: Vec<(Labels, f64)>,
+    text: String,
 }
 
-/// Values gathered for one scrape.
+/// Values gathered for one scrape. Series of different metrics may be added in any order.
 #[derive(Debug, Default)]
 pub struct Sample(Vec<Family>);
 
 impl Sample {
     /// Adds a gauge without labels.
     pub fn gauge(&mut self, name: &'static str, help: &'static str, value: f64) {
-        self.series(name, help, MetricType::Gauge, Labels::new(), value);
+        self.series(name, help, Kind::Gauge, &[], value);
     }
 
     /// Adds a counter without labels.
     pub fn counter(&mut self, name: &'static str, help: &'static str, value: f64) {
-        self.series(name, help, MetricType::Counter, Labels::new(), value);
+        self.series(name, help, Kind::Counter, &[], value);
     }
 
-    /// Adds one labelled series of a gauge. Series of different metrics may be added in any order.
-    pub fn gauge_of(
-        &mut self,
-        name: &'static str,
-        help: &'static str,
-        labels: &[(&'static str, &str)],
-        value: f64,
-    ) {
-        self.series(name, help, MetricType::Gauge, owned(labels), value);
+    /// Adds one labelled series of a gauge.
+    pub fn gauge_of(&mut self, name: &'static str, help: &'static str, labels: Labels, value: f64) {
+        self.series(name, help, Kind::Gauge, labels, value);
     }
 
-    /// Adds one labelled series of a counter. Series of different metrics may be added in any
-    /// order.
+    /// Adds one labelled series of a counter.
     pub fn counter_of(
         &mut self,
         name: &'static str,
         help: &'static str,
-        labels: &[(&'static str, &str)],
-        value: f64,
-    ) {
-        self.series(name, help, MetricType::Counter, owned(labels), value);
-    }
-
-    fn series(
-        &mut self,
-        name: &'static str,
-        help: &'static str,
-        kind: MetricType,
         labels: Labels,
         value: f64,
     ) {
-        match self.0.iter_mut().find(|family| family.name == name) {
-            Some(family) => family.series.push((labels, value)),
-            None => self.0.push(Family { name, help, kind, series: vec![(labels, value)] }),
-        }
+        self.series(name, help, Kind::Counter, labels, value);
+    }
+
+    fn series(&mut self, name: &'static str, help: &str, kind: Kind, labels: Labels, value: f64) {
+        let (kind, suffix) = match kind {
+            Kind::Gauge => ("gauge", ""),
+            Kind::Counter => ("counter", "_total"),
+        };
+        // The metrics with many series are added last.
+        let at = self.0.iter().rposition(|family| family.name == name).unwrap_or_else(|| {
+            let text = format!("# HELP {PREFIX}{name} {help}\n# TYPE {PREFIX}{name} {kind}\n");
+            self.0.push(Family { name, text });
+            self.0.len() - 1
+        });
+        let text = &mut self.0[at].text;
+        text.extend([PREFIX, name, suffix]);
+        push_labels(text, labels);
+        push_value(text, value);
     }
 
     /// The sample as OpenMetrics text, every name prefixed with `aqueduct_`.
     pub fn into_text(self) -> String {
-        let mut registry = Registry::with_prefix("aqueduct");
-        registry.register_collector(Box::new(self));
-        let mut out = String::new();
-        // Writing to a string fails only where a collector does, and ours does not.
-        match text::encode(&mut out, &registry) {
-            Ok(()) => out,
-            Err(fmt::Error) => "# EOF\n".into(),
+        let families = self.0.iter().map(|family| family.text.as_str());
+        families.chain([END]).collect::<Vec<_>>().concat()
+    }
+}
+
+fn push_labels(text: &mut String, labels: Labels) {
+    for (at, (name, value)) in labels.iter().enumerate() {
+        text.extend([if at == 0 { "{" } else { "," }, name, "=\""]);
+        if value.bytes().any(|byte| matches!(byte, b'\\' | b'"' | b'\n')) {
+            text.push_str(&value.replace('\\', r"\\").replace('"', "\\\"").replace('\n', r"\n"));
+        } else {
+            text.push_str(value);
         }
+        text.push('"');
+    }
+    if !labels.is_empty() {
+        text.push('}');
     }
 }
 
-fn owned(labels: &[(&'static str, &str)]) -> Labels {
-    labels.iter().map(|(name, value)| (*name, value.to_string())).collect()
-}
-
-impl Collector for Sample {
-    fn encode(&self, mut encoder: DescriptorEncoder) -> Result<(), fmt::Error> {
-        for family in &self.0 {
-            let mut metric =
-                encoder.encode_descriptor(family.name, family.help, None, family.kind)?;
-            for (labels, value) in &family.series {
-                if !labels.is_empty() {
-                    encode_value(metric.encode_family(&LabelSet(labels))?, family.kind, *value)?;
-                    continue;
-                }
-                // An unlabelled metric has one series, which consumes the encoder.
-                encode_value(metric, family.kind, *value)?;
-                break;
-            }
-        }
-        Ok(())
-    }
-}
-
-fn encode_value(encoder: MetricEncoder, kind: MetricType, value: f64) -> Result<(), fmt::Error> {
-    match kind {
-        MetricType::Counter => ConstCounter::new(value).encode(encoder),
-        _ => ConstGauge::new(value).encode(encoder),
-    }
-}
-
-/// Adapts [`Labels`] to the encoder's trait.
-struct LabelSet<'a>(&'a Labels);
-
-impl EncodeLabelSet for LabelSet<'_> {
-    fn encode(&self, encoder: &mut LabelSetEncoder) -> Result<(), fmt::Error> {
-        for (name, value) in self.0 {
-            (*name, value.as_str()).encode(encoder.encode_label())?;
-        }
-        Ok(())
-    }
+fn push_value(text: &mut String, value: f64) {
+    // Most values are counts, and an integer is formatted several times faster than a float.
+    let whole = value as i64;
+    // Writing to a string cannot fail.
+    let _ = match whole as f64 == value {
+        true => writeln!(text, " {whole}.0"),
+        false => writeln!(text, " {value:?}"),
+    };
 }
 
 #[cfg(test)]
@@ -141,19 +111,20 @@ mod tests {
         let mut sample = Sample::default();
         sample.gauge("term", "Raft term.", 7.0);
         sample.counter_of("accepted", "Events accepted.", &[("channel", "a")], 3.0);
-        sample.gauge_of("pending", "Events pending.", &[("channel", "a")], 1.0);
-        sample.counter_of("accepted", "Events accepted.", &[("channel", "b\"\n")], 4.0);
-        let text = sample.into_text();
-        for line in [
-            "# TYPE aqueduct_term gauge",
-            "aqueduct_term 7.0",
-            "# TYPE aqueduct_accepted counter",
-            "aqueduct_accepted_total{channel=\"a\"} 3.0",
-            "aqueduct_accepted_total{channel=\"b\\\"\\n\"} 4.0",
-            "aqueduct_pending{channel=\"a\"} 1.0",
-            "# EOF",
-        ] {
-            assert!(text.contains(line), "{line} is missing in:\n{text}");
-        }
+        sample.gauge_of("lag", "Seconds.", &[("channel", "a"), ("consumer", "b")], 0.25);
+        sample.counter_of("accepted", "Events accepted.", &[("channel", "b\"\n\\")], 4e12);
+        let wanted = r#"# HELP aqueduct_term Raft term.
+# TYPE aqueduct_term gauge
+aqueduct_term 7.0
+# HELP aqueduct_accepted Events accepted.
+# TYPE aqueduct_accepted counter
+aqueduct_accepted_total{channel="a"} 3.0
+aqueduct_accepted_total{channel="b\"\n\\"} 4000000000000.0
+# HELP aqueduct_lag Seconds.
+# TYPE aqueduct_lag gauge
+aqueduct_lag{channel="a",consumer="b"} 0.25
+# EOF
+"#;
+        assert_eq!(sample.into_text(), wanted);
     }
 }

@@ -22,6 +22,7 @@ mod known_peers;
 mod listener;
 mod local;
 mod metrics;
+pub(crate) mod notify;
 mod ports;
 mod process;
 mod quarantine;

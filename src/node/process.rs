@@ -13,11 +13,19 @@ pub struct Usage {
     pub threads: u64,
 }
 
-/// Reads `/proc/self`.
+/// Reads `/proc/self`, which takes long with many connections.
 pub fn usage() -> Usage {
-    let stat = std::fs::read_to_string("/proc/self/stat").unwrap_or_default();
     let open_fds = std::fs::read_dir("/proc/self/fd").map_or(0, |all| all.count() as u64);
-    Usage { open_fds, ..parse_stat(&stat) }
+    Usage { open_fds, ..read_stat() }
+}
+
+/// [`Usage::rss_bytes`], without counting the file descriptors.
+pub fn rss_bytes() -> u64 {
+    read_stat().rss_bytes
+}
+
+fn read_stat() -> Usage {
+    parse_stat(&std::fs::read_to_string("/proc/self/stat").unwrap_or_default())
 }
 
 /// Parses the needed fields of `proc_pid_stat(5)`.

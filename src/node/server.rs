@@ -4,6 +4,7 @@ use super::config::{Config, ConfigError, Settings};
 use super::context::NodeContext;
 use super::credentials::{Credentials, Reloader};
 use super::error::NodeError;
+use super::notify::Notifier;
 use super::ready::{AdapterAddresses, Announcement};
 use super::{signals, supervisor};
 use crate::env::{Watch, WatchSender, watch};
@@ -13,6 +14,7 @@ pub struct Server {
     settings: Settings,
     credentials: Credentials,
     adapters: (WatchSender<AdapterAddresses>, Watch<AdapterAddresses>),
+    listening: (WatchSender<bool>, Watch<bool>),
 }
 
 impl Server {
@@ -20,7 +22,8 @@ impl Server {
     pub fn new(settings: Settings) -> Result<Server, NodeError> {
         let Settings { quic, rpc, udp, .. } = settings.clone();
         let adapters = watch(AdapterAddresses { quic_addr: quic, rpc_addr: rpc, udp_addr: udp });
-        Ok(Server { credentials: Credentials::new(settings.clone())?, settings, adapters })
+        let credentials = Credentials::new(settings.clone())?;
+        Ok(Server { credentials, settings, adapters, listening: watch(false) })
     }
 
     /// Returns a function that tells where the node listens for QUIC, RPC and datagrams. Its answer
@@ -37,6 +40,7 @@ impl Server {
 
     /// Runs the node until SIGTERM or SIGINT, and prints its [`Announcement`]s on standard output. A
     /// second signal exits the process immediately. SIGHUP reloads the settings that `reread` returns.
+    /// With `NOTIFY_SOCKET` in the environment, it tells systemd when it is ready and when it stops.
     pub async fn run(
         self,
         reread: impl Fn() -> Result<Settings, ConfigError> + Send + Sync + 'static,
@@ -50,7 +54,16 @@ impl Server {
         };
         let signals = tokio::spawn(signals::handle(stop, std::sync::Arc::new(reload)));
         let adapters = self.adapter_addresses();
-        let ended = self.run_until(stopping, |line| line.print_with(&adapters())).await;
+        let notifier = Notifier::default();
+        let joining = notifier.ready_while_joining(self.listening.1.clone());
+        let running = self.run_until(stopping, |line| {
+            line.print_with(&adapters());
+            notifier.announce(&line);
+        });
+        let ended = tokio::select! { biased;
+            never = joining => match never {},
+            ended = running => ended,
+        };
         signals.abort();
         ended
     }
@@ -63,7 +76,8 @@ impl Server {
         announce: impl Fn(Announcement),
     ) -> Result<(), NodeError> {
         let (adapters, _read) = self.adapters;
-        let context = NodeContext::new(self.settings.config, self.credentials, adapters, stopping);
+        let (config, listening) = (self.settings.config, self.listening.0);
+        let context = NodeContext::new(config, self.credentials, adapters, listening, stopping);
         supervisor::supervise(context, announce).await
     }
 }

@@ -36,6 +36,7 @@ async fn handle_stop(stop: WatchSender<bool>) {
     };
     either(&mut terminate, &mut interrupt).await;
     info!("told to stop; a second signal ends the process at once");
+    super::notify::stopping();
     stop.set(true);
     either(&mut terminate, &mut interrupt).await;
     warn!("second signal received; exiting immediately");

@@ -65,11 +65,6 @@ impl Handle {
         Some(self.records.lock().get(&proxy)?.lock().status.clone())
     }
 
-    /// The status of every webhook that runs on this node.
-    pub fn statuses(&self) -> Vec<Status> {
-        self.records.lock().values().map(|record| record.lock().status.clone()).collect()
-    }
-
     /// The last failure of a pending event, if this leader remembers one. `proxy` is as for
     /// [`Handle::status`].
     pub fn last_failure_of(&self, proxy: ProxyId, seq: Seq) -> Option<Answer> {

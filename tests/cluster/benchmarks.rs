@@ -1,4 +1,4 @@
-//! The benchmarks that secure their clusters or use adapters, at sizes too small to measure anything.
+//! The benchmarks of security, adapters and workloads, at sizes too small to measure anything.
 
 use serde_json::Value;
 use tokio::process::Command;
@@ -19,7 +19,7 @@ async fn bench(words: &str) -> Result<Value, (Option<i32>, String)> {
 
 #[tokio::test]
 async fn a_load_runs_under_tls_as_a_user() {
-    for kind in ["publish", "consume", "latency"] {
+    for kind in ["publish", "consume", "pipeline", "latency"] {
         let words = format!("{kind} --spawn 1 --count 100 --via tls --as-user");
         let figures = bench(&words).await.unwrap();
         assert_eq!((&figures["events"], &figures["errors"]), (&100.into(), &0.into()), "{kind}");
@@ -39,7 +39,7 @@ async fn security_reports_a_ratio_for_each_row() {
 async fn a_load_runs_through_each_adapter() {
     for via in ["quic", "rpc", "http"] {
         let batched = (via == "http").then_some("publish --batch 30 --connections 2 --json");
-        for kind in ["publish", "consume", "latency"].into_iter().chain(batched) {
+        for kind in ["publish", "consume", "pipeline", "latency"].into_iter().chain(batched) {
             let words = format!("{kind} --spawn 1 --count 100 --via {via} --as-user");
             let figures = bench(&words).await.unwrap();
             assert!(figures["events"] == 100 && figures["errors"] == 0, "{words}: {figures}");
@@ -61,6 +61,30 @@ async fn adapters_reports_each_row() {
 }
 
 #[tokio::test]
+async fn workloads_reports_each_row_with_its_memory() {
+    let report = bench("workloads --spawn 1 --rounds 1 --scale 0.005").await.unwrap();
+    let rows = report["rows"].as_array().unwrap();
+    let names: Vec<_> = rows.iter().map(|row| row["name"].as_str().unwrap()).collect();
+    let expected = "kept kept_memory pipeline pipeline_memory channels channels_memory metrics \
+                    metrics_max metrics_memory status status_max status_memory";
+    assert_eq!(names.join(" "), expected);
+    assert!(rows.iter().all(|row| row["ratio"].as_f64().unwrap() > 0.0), "{report}");
+}
+
+#[tokio::test]
+async fn a_pipeline_accounts_for_each_event_at_the_smallest_backlog() {
+    for (flags, events, passed) in [
+        ("--count 50 --connections 3", 50, Value::Null),
+        ("--count 50 --via http --batch 7", 50, Value::Null),
+        ("--count 3000 --filter number=999", 3000, 3.into()),
+    ] {
+        let figures = bench(&format!("pipeline --spawn 1 --backlog 1 {flags}")).await.unwrap();
+        let is_right = figures["events"] == events && figures["passed"] == passed;
+        assert!(is_right && figures["p99_ms"].as_f64() > Some(0.0), "{flags}: {figures}");
+    }
+}
+
+#[tokio::test]
 async fn flags_that_contradict_the_servers_are_refused() {
     let ours = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let addr = ours.local_addr().unwrap();
@@ -68,6 +92,8 @@ async fn flags_that_contradict_the_servers_are_refused() {
         (format!("publish --servers {addr} --as-user"), "--token-file"),
         (format!("publish --servers tcp://{addr} --via tls"), "another scheme"),
         (format!("publish --servers {addr} --batch 10"), "--via http"),
+        (format!("publish --servers {addr} --channels 2 --proxies 1"), "one channel only"),
+        (format!("publish --servers {addr} --channels 5000"), "--connections 2"),
         (format!("security --servers {addr}"), "clusters of its own"),
     ] {
         let (code, said) = bench(&words).await.unwrap_err();

@@ -44,7 +44,7 @@ enum Command {
     Sim(SimArgs),
     /// Run one scenario on real processes
     Run(RunArgs),
-    /// Run all scenarios, one after the other
+    /// Run all scenarios, one after the other, with at most 200 s of faults each by default
     All(AllArgs),
     /// List the scenarios with their purpose and requirements
     List,

@@ -64,6 +64,8 @@ pub struct AllArgs {
 
 /// The duration of the fault phase in smoke runs, in seconds.
 const SMOKE_SECONDS: u64 = 10;
+/// The longest default duration of a fault phase in `all`, in seconds.
+const ALL_SECONDS_MAX: u64 = 200;
 
 /// A single-cluster or multi-cluster scenario.
 #[derive(Clone, Copy)]
@@ -82,6 +84,13 @@ impl Run {
         match self {
             Run::Cluster(scenario) => scenario.name,
             Run::Global(scenario) => scenario.name,
+        }
+    }
+
+    fn seconds(self) -> u64 {
+        match self {
+            Run::Cluster(scenario) => scenario.seconds,
+            Run::Global(scenario) => scenario.seconds,
         }
     }
 
@@ -158,7 +167,8 @@ pub fn all(args: &AllArgs, output: Output) -> Result<u8> {
     let seconds = args.common.seconds.or(args.smoke.then_some(SMOKE_SECONDS));
     for scenario in Run::all().filter(|run| run.is_smoke() || !args.smoke) {
         let out = args.out.join(scenario.name());
-        let (verdict, received) = one(scenario, &args.common, seconds, seed, &out)?;
+        let seconds = seconds.unwrap_or(scenario.seconds().min(ALL_SECONDS_MAX));
+        let (verdict, received) = one(scenario, &args.common, Some(seconds), seed, &out)?;
         interrupted = received.exit_code();
         if output == Output::Table {
             print(&verdict, &out, output)?;

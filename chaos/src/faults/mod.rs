@@ -24,6 +24,7 @@ pub mod failing_sync;
 pub mod flip;
 pub mod flood;
 pub mod frames;
+pub mod handover;
 pub mod kill;
 pub mod layout;
 pub mod link;
@@ -154,6 +155,7 @@ faults! {
     Flip(flip),
     Flood(flood),
     Frames(frames),
+    Handover(handover),
     Kill(kill),
     Link(link),
     LostQuorum(lost_quorum),

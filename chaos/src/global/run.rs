@@ -62,6 +62,7 @@ pub async fn run(
         faults_failed: Vec::new(),
         failover_ms: Vec::new(),
         rejoin_ms: Vec::new(),
+        resources: Vec::new(),
         error: None,
         reproduce: format!(
             "aqueduct-chaos run {} --seconds {seconds} --seed {}",

@@ -1,11 +1,10 @@
 //! Sets up the three clusters with their gateways and bridges.
 
 use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
-use tokio::process::Command;
 
 use crate::testbed::network::Gateway;
 use crate::testbed::{DiskKind, Host, NetworkKind, Testbed, TestbedOptions};
@@ -26,7 +25,6 @@ pub const NAMES: [&str; 3] = ["global", "north", "south"];
 pub struct World {
     testbeds: Vec<Testbed>,
     gateways: Vec<Gateway>,
-    binary: PathBuf,
 }
 
 impl World {
@@ -48,17 +46,17 @@ impl World {
             }
             testbeds.push(testbed);
         }
-        let world = World { testbeds, gateways, binary: binary.into() };
+        let world = World { testbeds, gateways };
         for (testbed, name) in world.testbeds.iter().zip(NAMES) {
-            world.command(testbed, &["channel", "create", CHANNEL]).await?;
+            testbed.command(&["channel", "create", CHANNEL]).await?;
             let reader = ["proxy", "create", CHANNEL, READER];
-            world.command(testbed, &reader).await.with_context(|| format!("prepare {name}"))?;
+            testbed.command(&reader).await.with_context(|| format!("prepare {name}"))?;
         }
         let global = world.testbeds[0].servers().join(",");
         for testbed in world.members() {
             let add =
                 ["bridge", "add", "up", "--to", &global, "--export", CHANNEL, "--import", CHANNEL];
-            world.command(testbed, &add).await?;
+            testbed.command(&add).await?;
         }
         Ok(world)
     }
@@ -87,22 +85,21 @@ impl World {
     /// Runs a bridge command (`pause`, `resume`) on every member.
     pub async fn bridges(&self, verb: &str) -> Result<()> {
         for testbed in self.members() {
-            self.command(testbed, &["bridge", verb, "up"]).await?;
+            testbed.command(&["bridge", verb, "up"]).await?;
         }
         Ok(())
     }
 
     /// Fills the global channel: it holds one unconsumed event and refuses all others.
     pub async fn fill_global(&self) -> Result<()> {
-        self.command(&self.testbeds[0], &["proxy", "suspend", CHANNEL, READER]).await?;
-        self.command(&self.testbeds[0], &["qos", "set", CHANNEL, "max_queue_length=1"]).await
+        self.testbeds[0].command(&["proxy", "suspend", CHANNEL, READER]).await?;
+        self.testbeds[0].command(&["qos", "set", CHANNEL, "max_queue_length=1"]).await
     }
 
     /// Lets the global channel accept events again.
     pub async fn unfill_global(&self) -> Result<()> {
-        self.command(&self.testbeds[0], &["qos", "set", CHANNEL, "max_queue_length=inherit"])
-            .await?;
-        self.command(&self.testbeds[0], &["proxy", "resume", CHANNEL, READER]).await
+        self.testbeds[0].command(&["qos", "set", CHANNEL, "max_queue_length=inherit"]).await?;
+        self.testbeds[0].command(&["proxy", "resume", CHANNEL, READER]).await
     }
 
     /// Verifies that a member reaches only the one open port of the global cluster: not its other
@@ -128,17 +125,6 @@ impl World {
                     if wanted { "out of reach" } else { "reached" }
                 );
             }
-        }
-        Ok(())
-    }
-
-    async fn command(&self, testbed: &Testbed, words: &[&str]) -> Result<()> {
-        let mut command = Command::new(&self.binary);
-        command.args(words).arg("--servers").arg(testbed.servers().join(",")).kill_on_drop(true);
-        let done = command.output().await.context("run a command")?;
-        if !done.status.success() {
-            let said = String::from_utf8_lossy(&done.stderr);
-            bail!("aqueduct {}: {}", words.join(" "), said.trim());
         }
         Ok(())
     }

@@ -308,6 +308,11 @@ pub enum What {
         closed: Vec<(u64, u16)>,
         terms: [u64; 2],
     },
+    /// A violation by events that are not in the history: those that cross a bridge.
+    Violated {
+        invariant: String,
+        detail: String,
+    },
     /// A remark for readers, or a coverage count.
     Note {
         key: String,

@@ -37,6 +37,7 @@ mod reload_harmless;
 mod reload_in_force;
 mod replaced_in_time;
 mod resources_bounded;
+mod resources_flat;
 mod room_spared;
 mod rot_repaired;
 mod rules;
@@ -55,7 +56,7 @@ mod testing;
 pub use rules::Rules;
 
 use crate::history::{Record, What};
-use crate::verdict::{Coverage, Violation};
+use crate::verdict::{Coverage, NodeTrends, Violation};
 
 /// The most violations kept per invariant. Further ones are only counted.
 const KEPT_EACH: u64 = 10;
@@ -83,6 +84,11 @@ pub trait Invariant: Send {
 
     /// Counters for the report. Called after [`Invariant::finish`].
     fn figures(&self) -> Vec<(&'static str, u64)> {
+        Vec::new()
+    }
+
+    /// The trends of resources that it judged, for the verdict.
+    fn trends(&self) -> Vec<NodeTrends> {
         Vec::new()
     }
 }
@@ -125,6 +131,7 @@ pub fn all(rules: &Rules) -> Vec<Box<dyn Invariant>> {
         Box::new(no_client_starves::NoClientStarves::new(rules)),
         Box::new(explicit_outcome::ExplicitOutcome::default()),
         Box::new(resources_bounded::ResourcesBounded::new(rules)),
+        Box::new(resources_flat::ResourcesFlat::new(rules)),
     ]
 }
 
@@ -158,6 +165,7 @@ pub struct Conclusion {
     pub figures: Coverage,
     /// Names of the invariants that saw no relevant record.
     pub nothing_to_judge: Vec<String>,
+    pub resources: Vec<NodeTrends>,
 }
 
 impl Judge {
@@ -205,7 +213,8 @@ impl Judge {
         }
         let idle = self.invariants.iter().filter(|judged| !judged.saw);
         let nothing_to_judge = idle.map(|judged| judged.one.name().into()).collect();
-        Conclusion { violations: self.violations, figures, nothing_to_judge }
+        let resources = self.invariants.iter().flat_map(|judged| judged.one.trends()).collect();
+        Conclusion { violations: self.violations, figures, nothing_to_judge, resources }
     }
 }
 

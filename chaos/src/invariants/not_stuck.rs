@@ -1,5 +1,5 @@
 //! After all faults have ended, a consumer with pending events and an attached client makes
-//! progress at least every `stuck_after`.
+//! progress at least every `stuck_after`. If the rules say so, that holds between faults too.
 //!
 //! Progress is a delivery, a confirmed settlement, or an event that a filter settles. One `ack_wait`
 //! is added if all pending events are in flight or the in-flight limit is reached, because nothing
@@ -16,12 +16,15 @@ use super::definitions::Definitions;
 use super::rules::micros;
 use super::{Invariant, Rules};
 use crate::history::{
-    ClusterView, Definition, Outcome, Phase, ProxyView, Record, What, is_exclusive,
+    ClusterView, Definition, Outcome, Phase, ProxyView, Record, Stage, What, is_exclusive,
 };
 use crate::table::entry;
 
 pub(super) struct NotStuck {
     stuck_after: u64,
+    heals_between_faults: bool,
+    /// The number of active faults.
+    faults: u64,
     healed: bool,
     definitions: Definitions,
     consumers: BTreeMap<String, Consumer>,
@@ -50,6 +53,8 @@ impl NotStuck {
     pub fn new(rules: &Rules) -> NotStuck {
         NotStuck {
             stuck_after: micros(rules.stuck_after),
+            heals_between_faults: rules.heals_between_faults,
+            faults: 0,
             healed: false,
             definitions: Definitions::default(),
             consumers: BTreeMap::new(),
@@ -57,6 +62,13 @@ impl NotStuck {
             starts: BTreeMap::new(),
             longest: 0,
         }
+    }
+
+    fn set_healed(&mut self, at: u64, healed: bool) {
+        if healed && !self.healed {
+            self.consumers.values_mut().for_each(|consumer| consumer.fine = at);
+        }
+        self.healed = healed;
     }
 
     /// A consumer made progress.
@@ -117,12 +129,13 @@ impl Invariant for NotStuck {
         let at = record.at;
         self.definitions.observe(at, &record.what);
         match &record.what {
-            What::Phase { phase } => {
-                let healed = *phase >= Phase::Heal;
-                if healed && !self.healed {
-                    self.consumers.values_mut().for_each(|consumer| consumer.fine = at);
-                }
-                self.healed = healed;
+            What::Phase { phase } => self.set_healed(at, *phase >= Phase::Heal),
+            What::Fault { stage, .. } if self.heals_between_faults => {
+                self.faults = match stage {
+                    Stage::Begin => self.faults + 1,
+                    Stage::End => self.faults.saturating_sub(1),
+                };
+                self.set_healed(at, self.faults == 0);
             }
             What::Subscribed { consumer, ack_wait_ms, max_in_flight, qos, .. } => {
                 let consumer = entry(&mut self.consumers, consumer);
@@ -220,6 +233,17 @@ mod tests {
         catches(one(), healed().wait(31_001).status(view(1, &[leased])), "1 of them in flight");
         let room = ProxyView { in_flight: 4_095, ..proxy(0, 9_000) };
         catches(one(), healed().wait(1_001).status(view(1, &[room])), "4095 of them in flight");
+    }
+
+    #[test]
+    fn catches_a_wait_between_faults_where_the_rules_ask() {
+        let strict = || NotStuck::new(&Rules { heals_between_faults: true, ..Rules::default() });
+        let faulty = || story().subscribed(0).attached().phase(Phase::Faults).fault(Stage::Begin);
+        let after = |ms| waits(faulty().wait(9000).fault(Stage::End).wait(ms));
+        catches(strict(), after(3001), "w got nothing for 3001 ms");
+        holds(strict(), after(2999));
+        holds(one(), after(3001));
+        holds(strict(), waits(faulty().fault(Stage::Begin).fault(Stage::End).wait(9000)));
     }
 
     #[test]

@@ -9,6 +9,8 @@ pub struct Rules {
     /// After healing, a consumer with events waiting and a client attached gets one at least this
     /// often.
     pub stuck_after: Duration,
+    /// Each fault is wholly undone at its end, so `stuck_after` applies between faults too.
+    pub heals_between_faults: bool,
     /// The longest delay between sending a delivery and its client recording it. Unread deliveries
     /// wait in buffers while leases expire and leaders change.
     pub delivery_lag: Duration,
@@ -33,6 +35,8 @@ pub struct Rules {
     pub disk_bytes_max: u64,
     /// The disk limit that applies within a minute after everything is settled.
     pub drained_disk_bytes_max: Option<u64>,
+    /// Memory, descriptors and disk usage must not grow once the nodes are warm.
+    pub resources_flat: bool,
     /// A filled disk stays below its node's free-space floor until the fault ends, but has space
     /// for settlements.
     pub filled_is_short: bool,
@@ -53,6 +57,7 @@ impl Default for Rules {
     fn default() -> Rules {
         Rules {
             stuck_after: Duration::from_secs(3),
+            heals_between_faults: false,
             delivery_lag: Duration::from_secs(15),
             observe_lag: Duration::from_secs(2),
             attach_lag: Duration::from_secs(2),
@@ -64,6 +69,7 @@ impl Default for Rules {
             descriptors_growth: 256,
             disk_bytes_max: 8 << 30,
             drained_disk_bytes_max: None,
+            resources_flat: false,
             filled_is_short: false,
             leader_stays: false,
             failover_ms_max: None,

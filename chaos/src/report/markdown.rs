@@ -5,7 +5,8 @@ use std::fmt::Write;
 use super::gather::{FaultSpan, Gathered};
 use super::text::{count, list, moment, span};
 use super::{NO_VIOLATIONS, figures, nothing_to_judge};
-use crate::verdict::Verdict;
+use crate::trend::Levels;
+use crate::verdict::{NodeTrends, Verdict};
 
 /// Violations listed.
 pub const VIOLATIONS: usize = 100;
@@ -47,6 +48,7 @@ pub fn render(run: &Verdict, gathered: &Gathered) -> String {
     }
     let _ = writeln!(text, "\nDo it again: `{}`\n", run.reproduce);
     violations(&mut text, run);
+    resources(&mut text, run);
     coverage(&mut text, run);
     left_out(&mut text, run);
     faults(&mut text, gathered);
@@ -79,6 +81,30 @@ fn violations(text: &mut String, run: &Verdict) {
     for violation in run.violations.iter().take(VIOLATIONS) {
         let (at, detail) = (moment(violation.at), cell(&violation.detail));
         let _ = writeln!(text, "| {at} | {} | {detail} |", violation.invariant);
+    }
+    text.push('\n');
+}
+
+fn resources(text: &mut String, run: &Verdict) {
+    if run.resources.is_empty() {
+        return;
+    }
+    let _ = writeln!(
+        text,
+        "## Resources\n\n| node | restarts | what | early | late | rise | allowed |"
+    );
+    let _ = writeln!(text, "|---|---:|---|---:|---:|---:|---:|");
+    let range = |Levels { low, high }| format!("{} to {}", count(low), count(high));
+    for NodeTrends { node, restarts, trends } in &run.resources {
+        for trend in trends {
+            let (unit, early, late) =
+                (trend.resource.unit(), range(trend.early), range(trend.late));
+            let (rise, allowed) = (count(trend.rise()), count(trend.allowed));
+            let _ = writeln!(
+                text,
+                "| {node} | {restarts} | {unit} | {early} | {late} | {rise} | {allowed} |"
+            );
+        }
     }
     text.push('\n');
 }

@@ -187,6 +187,7 @@ fn summary(verdict: RunResult) -> Judged {
         reproduce: "aqueduct-chaos run everything-at-once --seed 42".into(),
         failover_ms: vec![901, 1_250, 980],
         rejoin_ms: Vec::new(),
+        resources: Vec::new(),
         error: None,
         faults_failed: vec!["begin kill(leader): nobody leads".into()],
         nothing_to_judge: vec!["stored-whole".into()],

@@ -27,6 +27,8 @@ pub mod note {
     pub const DRAINED: &str = "drained";
     /// Text: a fault that went wrong, and how.
     pub const FAULT_FAILED: &str = "fault_failed";
+    /// Count: acknowledged events that never crossed the bridge.
+    pub const CROSSED_LOST: &str = "crossed_lost";
     /// Text: the scenario's name.
     pub const SCENARIO: &str = "scenario";
 }
@@ -155,6 +157,9 @@ impl Evaluation {
                 }
                 _ => cover(&mut self.coverage, record),
             },
+            What::Violated { invariant, detail } => {
+                return Some(self.object(record.at, invariant, detail.clone()));
+            }
             _ => cover(&mut self.coverage, record),
         }
         self.judge.observe(record)
@@ -186,6 +191,7 @@ impl Evaluation {
         }
         let figure = |key: &str| conclusion.figures.get(key).copied().unwrap_or_default();
         let (acked, lost, unknown) = (figure("acked"), figure("lost"), figure("unknown"));
+        let lost = lost + self.coverage.get(note::CROSSED_LOST).unwrap_or(&0);
         for (key, count) in conclusion.figures {
             self.coverage.insert(key, count);
         }
@@ -214,6 +220,7 @@ impl Evaluation {
             faults_failed: self.faults_failed,
             failover_ms: self.failovers.times_ms,
             rejoin_ms: self.rejoin_ms,
+            resources: conclusion.resources,
             error: self.error,
             reproduce: format!(
                 "aqueduct-chaos run {name} --nodes {nodes} --seconds {seconds} --seed {seed}"
@@ -316,6 +323,18 @@ mod tests {
         assert!(verdict.violations.is_empty());
         let verdict = judged(&[(80, REJOINED, 60_001)]);
         assert_eq!(verdict.violations[0].invariant, REJOINS);
+    }
+
+    #[test]
+    fn an_event_that_never_crossed_is_lost() {
+        let mut evaluation = Evaluation::new(find("endurance").unwrap());
+        let violated = What::Violated { invariant: "crossed-kept".into(), detail: "x".into() };
+        let lost = What::Note { key: note::CROSSED_LOST.into(), count: 2, text: String::new() };
+        for what in [violated, lost] {
+            evaluation.observe(&Record { at: 1, by: "bridge".into(), what });
+        }
+        let verdict = evaluation.conclude();
+        assert_eq!((verdict.verdict, verdict.lost), (RunResult::Fail, 2));
     }
 
     #[test]

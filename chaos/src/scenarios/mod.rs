@@ -18,6 +18,7 @@ mod plan;
 mod probe;
 mod quorum;
 mod recording;
+mod remote;
 mod report;
 mod run;
 mod stall_monitor;
@@ -43,6 +44,8 @@ pub struct Scenario {
     pub nodes_min: usize,
     /// The default duration of the fault phase.
     pub seconds: u64,
+    /// The pauses of a short run are cut so that about this many rounds fit; 0: they are not.
+    pub rounds_min: u64,
     /// Whether `all --smoke` runs it.
     pub smoke: bool,
     pub testbed: TestbedNeeds,
@@ -75,6 +78,8 @@ pub struct TestbedNeeds {
     pub rejoins: bool,
     /// Whether all connections use TLS.
     pub tls: bool,
+    /// Whether there is a second cluster, and a bridge to it that carries events both ways.
+    pub bridged: bool,
     /// Further lines of the nodes' configuration. Empty: default settings.
     pub config: &'static str,
 }

@@ -66,6 +66,14 @@ impl Plan {
         self
     }
 
+    /// Cuts the pauses so that `rounds` of them last at most `seconds`, unless `rounds` is 0.
+    pub fn fitted(mut self, rounds: u64, seconds: u64) -> Plan {
+        if let Some(most) = seconds.saturating_mul(1_000).checked_div(rounds) {
+            self.pause = Span::ms(self.pause.least.min(most), self.pause.most.min(most));
+        }
+        self
+    }
+
     /// All faults, in the order of the rounds.
     pub fn faults(&self) -> impl Iterator<Item = &Fault> {
         self.rounds.iter().flat_map(|round| &round.acts).map(|act| &act.fault)
@@ -119,6 +127,14 @@ mod tests {
     use crate::faults::kill::Kill;
     use crate::faults::pause::Pause;
     use crate::faults::target::Target;
+
+    #[test]
+    fn only_a_short_run_has_its_pauses_cut() {
+        let pause =
+            |rounds, seconds| Plan::of(Span::ms(900, 1_100), []).fitted(rounds, seconds).pause;
+        assert_eq!(pause(10, 5), Span::ms(500, 500));
+        assert_eq!([pause(10, 60), pause(0, 5)], [Span::ms(900, 1_100); 2]);
+    }
 
     #[test]
     fn what_begins_ends_later_and_a_seed_repeats_it() {

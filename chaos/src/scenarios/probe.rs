@@ -173,7 +173,7 @@ fn proxy(report: &ProxyReport) -> ProxyView {
 }
 
 /// The resource usage of a process; `None` if it has exited.
-fn usage(node: u64, pid: u32, data: &Path) -> Option<What> {
+pub fn usage(node: u64, pid: u32, data: &Path) -> Option<What> {
     let statm = std::fs::read_to_string(format!("/proc/{pid}/statm")).ok()?;
     let pages: u64 = statm.split_whitespace().nth(1)?.parse().ok()?;
     let descriptors = std::fs::read_dir(format!("/proc/{pid}/fd")).ok()?.count() as u64;

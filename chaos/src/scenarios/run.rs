@@ -17,6 +17,7 @@ use super::evaluation::{Evaluation, note};
 use super::nemesis::Nemesis;
 use super::probe::AdminProbe;
 use super::recording::Recording;
+use super::remote::Remote;
 use super::report::{self, HISTORY};
 use super::stall_monitor::StallMonitor;
 use super::{Plan, Scenario, members};
@@ -169,12 +170,13 @@ pub async fn run(
     let _ours = options.lock_dir()?;
     let mut rng = fastrand::Rng::with_seed(options.seed);
     let load = (scenario.load)(&mut rng);
-    let plan = (scenario.plan)(&mut rng);
+    let seconds = options.seconds.unwrap_or(scenario.seconds);
+    let plan = (scenario.plan)(&mut rng).fitted(scenario.rounds_min, seconds);
     let recording = Recording::start(&dir.join(HISTORY), Evaluation::new(scenario))?;
     let run = Run {
         scenario,
         nodes: options.nodes.unwrap_or(scenario.nodes),
-        seconds: options.seconds.unwrap_or(scenario.seconds),
+        seconds,
         seed: options.seed,
         next_binary: options.next_binary.clone(),
         recorder: recording.recorder(),
@@ -248,21 +250,7 @@ impl Run<'_> {
         self.phase(Phase::Setup);
         let _machine = StallMonitor::watch(dir, self.recorder.clone())?;
         let needs = &self.scenario.testbed;
-        let mut testbed = Testbed::start(TestbedOptions {
-            network: needs.network,
-            disks: needs.disks,
-            disk_bytes: needs.disk_bytes,
-            shim: needs.shim,
-            node_config: needs.config.into(),
-            rejoins: needs.rejoins,
-            tls: needs.tls,
-            seed: self.seed,
-            next_binary: self.next_binary.clone(),
-            ..TestbedOptions::new(self.nodes, dir, binary)
-        })
-        .await
-        .context("start the nodes")?;
-        testbed.voters(self.nodes).await.context("form a cluster")?;
+        let (mut testbed, remote) = self.start_clusters(dir, binary).await?;
         let mut nemesis = Nemesis { testbed: &mut testbed, rng, recorder: self.recorder.clone() };
         let had_faults = !plan.rounds.is_empty();
         for what in nemesis.leave_out(&mut plan) {
@@ -297,7 +285,38 @@ impl Run<'_> {
             () = self.play(&mut nemesis, &plan, recording) => {}
             () = watching.follow(&running) => {}
         }
-        self.heal_and_drain(&mut nemesis, running, watching).await
+        self.heal_and_drain(&mut nemesis, running, remote, watching).await
+    }
+
+    /// Starts the cluster, and the second one if the scenario has a bridge.
+    async fn start_clusters(
+        &self,
+        dir: &Path,
+        binary: PathBuf,
+    ) -> Result<(Testbed, Option<Remote>)> {
+        let needs = &self.scenario.testbed;
+        let mut options = TestbedOptions {
+            network: needs.network,
+            disks: needs.disks,
+            disk_bytes: needs.disk_bytes,
+            shim: needs.shim,
+            node_config: needs.config.into(),
+            rejoins: needs.rejoins,
+            tls: needs.tls,
+            seed: self.seed,
+            next_binary: self.next_binary.clone(),
+            ..TestbedOptions::new(self.nodes, dir, binary)
+        };
+        let mut remote = match needs.bridged {
+            true => Some(Remote::start(&mut options, self.recorder.clone()).await?),
+            false => None,
+        };
+        let testbed = Testbed::start(options).await.context("start the nodes")?;
+        testbed.voters(self.nodes).await.context("form a cluster")?;
+        if let Some(remote) = &mut remote {
+            remote.connect(&testbed).await.context("connect the clusters")?;
+        }
+        Ok((testbed, remote))
     }
 
     async fn begin_load(
@@ -306,6 +325,10 @@ impl Run<'_> {
         load: Load,
         probe: &Arc<AdminProbe>,
     ) -> Result<RealLoad> {
+        let channels: BTreeSet<&str> = load.suppliers.iter().map(|spec| &*spec.channel).collect();
+        for channel in channels.into_iter().filter(|channel| *channel != "default") {
+            testbed.command(&["channel", "create", channel]).await?;
+        }
         let network = testbed.registry().dialer();
         let world = World {
             net: Arc::new(move |_: &str| network.clone()),
@@ -350,6 +373,7 @@ impl Run<'_> {
         &self,
         nemesis: &mut Nemesis<'_>,
         mut running: RealLoad,
+        remote: Option<Remote>,
         mut watching: NodeWatcher,
     ) -> Result<()> {
         if let Err(what) = nemesis.heal().await {
@@ -375,6 +399,9 @@ impl Run<'_> {
                 );
                 self.note(note::UNRECOVERED, 1, text);
             }
+        }
+        if let Some(remote) = remote {
+            remote.drain().await.context("drain the bridge")?;
         }
         if let Some(most) = self.scenario.rules().drained_disk_bytes_max {
             let usage = watching.probe.usage_once_within(most, SPACE_WITHIN).await;

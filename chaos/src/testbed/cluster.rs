@@ -6,6 +6,7 @@ use anyhow::{Context, Result, bail};
 use aqueduct::client::AdminError;
 use aqueduct::types::NodeId;
 use aqueduct::wire::admin::ClusterStatus;
+use tokio::process::Command;
 
 use super::registry::{Admin, NodeInfo, State};
 use super::testbed::Testbed;
@@ -35,6 +36,21 @@ impl Testbed {
     /// An admin client that uses only this node.
     pub fn admin_at(&self, id: u64) -> Result<Admin> {
         Ok(self.registry().admin(NAME, [&self.node(id)?], PATIENCE))
+    }
+
+    /// Runs a command of `aqueduct` against this cluster.
+    pub async fn command(&self, words: &[&str]) -> Result<()> {
+        let mut command = Command::new(&self.options().binary);
+        command.args(words).arg("--servers").arg(self.servers().join(",")).kill_on_drop(true);
+        if let Some(file) = self.ca_file() {
+            command.arg("--ca-file").arg(file);
+        }
+        let done = command.output().await.context("run a command")?;
+        if !done.status.success() {
+            let said = String::from_utf8_lossy(&done.stderr);
+            bail!("aqueduct {}: {}", words.join(" "), said.trim());
+        }
+        Ok(())
     }
 
     /// The node that leads, as a linearizable status says; waits for one.

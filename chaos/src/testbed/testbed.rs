@@ -139,6 +139,11 @@ impl Testbed {
         self.certificates.as_mut().context("this bed was started without TLS")
     }
 
+    /// A file with the CAs of the nodes' certificates, under TLS.
+    pub fn ca_file(&self) -> Option<PathBuf> {
+        self.certificates.as_ref().map(|all| all.files(Host(1)).ca)
+    }
+
     /// The open connections at a node's client and peer ports.
     pub fn sockets(&self, id: u64) -> Result<Vec<Socket>> {
         sockets::accepted(&self.node(id)?, &self.slot(id)?.addresses.listen[..2])

@@ -107,7 +107,7 @@ impl Running<Network, TokioRuntime> {
     /// # Errors
     /// A webhook cannot be defined.
     pub async fn begin_http(&self, addresses: &[String]) -> anyhow::Result<()> {
-        let nodes = |first: u32| Nodes::new(addresses, first as usize);
+        let nodes = |first: u32| Nodes::new((self.world.net)("http"), addresses, first as usize);
         for spec in self.load.consumers.iter().filter(|spec| spec.mode == Mode::Webhook) {
             let actor = self.actor(format!("{}/1", spec.name));
             self.spawn(Receiver::start(actor, spec.clone(), nodes(0)).await?.run());

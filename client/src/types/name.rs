@@ -13,8 +13,8 @@ use super::limits;
 /// A name has 1 to [`limits::NAME_BYTES_MAX`] characters from `A-Z a-z 0-9 . _ -` and does not
 /// start with `.` or `-`. It is therefore safe in a path, a URL, a metric label and a shell word.
 /// The one exception is [`Name::system`], which only the cluster's own channel can have.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-#[serde(into = "String", try_from = "String")]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Deserialize)]
+#[serde(try_from = "String")]
 pub struct Name(String);
 
 const OWN_PREFIX: &str = "own.";
@@ -132,6 +132,12 @@ impl TryFrom<String> for Name {
             }
             _ => Name::new(text),
         }
+    }
+}
+
+impl Serialize for Name {
+    fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_str(&self.0)
     }
 }
 

@@ -6,7 +6,7 @@ use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use super::input::{QosInput, other_qos};
-use super::{Reply, has_code, made, ok, repeated, split, with};
+use super::{Reply, has_code, listing, made, ok, repeated, split, with};
 use crate::api::extract::{Json, Path, Query};
 use crate::api::{Api, Caller};
 use crate::types::{Code, Level, Name, Rejection};
@@ -28,14 +28,14 @@ pub fn routes() -> OpenApiRouter<Api> {
 #[utoipa::path(get, path = "/v1/channels", tag = "channels",
     responses((status = 200, description = "The channels.", body = Answer<ChannelsWithSystem>)))]
 async fn list_channels(caller: Caller) -> Reply {
-    ok(&caller.admin().channels_with_system().await?)
+    listing(&caller, caller.admin().channels_with_system().await?).await
 }
 
 /// Report a channel with its ledger, admins and proxies
 #[utoipa::path(get, path = "/v1/channels/{channel}", tag = "channels",
     responses((status = 200, description = "The channel.", body = Answer<ChannelReport>)))]
 async fn get_channel(caller: Caller, Path(channel): Path<Name>) -> Reply {
-    ok(&caller.admin().channel(&channel).await?)
+    listing(&caller, caller.admin().channel(&channel).await?).await
 }
 
 #[derive(Deserialize, ToSchema)]
@@ -99,7 +99,7 @@ struct LaneList {
     responses((status = 200, description = "The lanes.", body = Answer<LaneList>)))]
 async fn list_lanes(caller: Caller, Path(channel): Path<Name>) -> Reply {
     let (head, report) = split(caller.admin().channel(&channel).await?);
-    ok(&with(&head, LaneList { channel, suppliers: report.suppliers }))
+    listing(&caller, with(&head, LaneList { channel, suppliers: report.suppliers })).await
 }
 
 #[derive(Deserialize, IntoParams)]
@@ -120,5 +120,5 @@ async fn explain(
     Path(channel): Path<Name>,
     Query(query): Query<ExplainQuery>,
 ) -> Reply {
-    ok(&caller.admin().explain(&channel, query.seq, query.proxy.as_ref()).await?)
+    listing(&caller, caller.admin().explain(&channel, query.seq, query.proxy.as_ref()).await?).await
 }

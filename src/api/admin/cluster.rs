@@ -5,7 +5,7 @@ use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-use super::{Reply, has_code, not_found_if, ok};
+use super::{Reply, has_code, listing, not_found_if, ok};
 use crate::api::extract::{Json, Path, Query};
 use crate::api::{Api, ApiError, Caller};
 use crate::types::{Code, NodeId, parse};
@@ -40,7 +40,7 @@ struct StatusQuery {
 async fn get_status(caller: Caller, Query(query): Query<StatusQuery>) -> Reply {
     let stale = query.stale.as_deref().map_or(Ok(false), parse::flag);
     let stale = stale.map_err(|why| ApiError::malformed(format!("stale: {why}")))?;
-    ok(&caller.admin().status_with_system(stale).await?)
+    listing(&caller, caller.admin().status_with_system(stale).await?).await
 }
 
 /// Report the node that answers

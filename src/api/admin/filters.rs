@@ -6,7 +6,7 @@ use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use super::target::{ADMIN, Named, PROXY, below};
-use super::{Admin, Reply, if_supported, ok};
+use super::{Admin, Reply, if_supported, listing, ok};
 use crate::api::extract::{Json, Path};
 use crate::api::{Api, Caller};
 use crate::client::AdminError;
@@ -32,7 +32,7 @@ pub async fn lookup(admin: &Admin, channel: &Name) -> Result<ChannelFilters, Adm
 #[utoipa::path(get, path = "/v1/channels/{channel}/filters", tag = "filters",
     responses((status = 200, description = "The filters.", body = Answer<ChannelFilters>)))]
 async fn list_filters(caller: Caller, Path(channel): Path<Name>) -> Reply {
-    ok(&caller.admin().filters(&channel).await?)
+    listing(&caller, caller.admin().filters(&channel).await?).await
 }
 
 #[derive(Deserialize, ToSchema)]

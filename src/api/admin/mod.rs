@@ -30,7 +30,7 @@ use serde::Serialize;
 use utoipa_axum::router::OpenApiRouter;
 
 use super::error::json_response;
-use super::{Api, ApiError};
+use super::{Api, ApiError, Caller};
 use crate::client::{AdminClient, AdminError};
 use crate::transport::Network;
 use crate::types::Code;
@@ -60,6 +60,11 @@ pub(super) fn routes() -> OpenApiRouter<Api> {
 
 fn ok(value: &impl Serialize) -> Reply {
     Ok(json_response(StatusCode::OK, value))
+}
+
+/// Like [`ok`], for a value that grows with the number of channels, proxies, lanes or connections.
+async fn listing(caller: &Caller, value: impl Serialize + Send + 'static) -> Reply {
+    Ok(caller.api().long_answer(value).await)
 }
 
 /// 201 if the request has made `value`, and otherwise 200.

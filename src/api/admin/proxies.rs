@@ -1,5 +1,7 @@
 //! Durable proxies: creating, reporting, purging and moving them.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 use utoipa_axum::router::OpenApiRouter;
@@ -7,7 +9,7 @@ use utoipa_axum::routes;
 
 use super::input::{Position, QosInput, subscription};
 use super::webhooks::WebhookInput;
-use super::{Admin, Reply, filters, if_supported, made, ok, split, uncached, with};
+use super::{Admin, Reply, filters, if_supported, listing, made, ok, split, uncached, with};
 use crate::api::extract::{Json, Path};
 use crate::api::{Api, Caller};
 use crate::client::AdminError;
@@ -79,6 +81,9 @@ async fn views(admin: &Admin, channel: Name) -> Result<Answer<ProxyViews>, Admin
     let filters = filters::lookup(admin, &channel).await?;
     let webhooks = if_supported(admin.webhooks(&channel).await)?;
     let webhooks = webhooks.map(|list| list.webhooks).unwrap_or_default();
+    let webhooks: BTreeMap<_, _> = webhooks.iter().map(|found| (&found.proxy, found)).collect();
+    let filters: BTreeMap<_, _> =
+        filters.proxies.iter().map(|found| (&found.name, found)).collect();
     let proxies = std::mem::take(&mut report.proxies).into_iter().map(|proxy| {
         let group = report.admin(Side::Consumer, &proxy.admin);
         ProxyView {
@@ -88,8 +93,8 @@ async fn views(admin: &Admin, channel: Name) -> Result<Answer<ProxyViews>, Admin
                 (false, false) => "active",
             },
             admin_types: group.map(|group| group.types.clone()).unwrap_or_default(),
-            filters: filters.proxy(&proxy.name).map(FilterFields::of).unwrap_or_default(),
-            webhook: webhooks.iter().find(|webhook| webhook.proxy == proxy.name).cloned(),
+            filters: filters.get(&proxy.name).copied().map(FilterFields::of).unwrap_or_default(),
+            webhook: webhooks.get(&proxy.name).copied().cloned(),
             proxy,
         }
     });
@@ -101,7 +106,7 @@ async fn views(admin: &Admin, channel: Name) -> Result<Answer<ProxyViews>, Admin
 #[utoipa::path(get, path = "/v1/channels/{channel}/proxies", tag = "proxies",
     responses((status = 200, description = "The proxies.", body = Answer<ProxyViews>)))]
 async fn list_proxies(caller: Caller, Path(channel): Path<Name>) -> Reply {
-    ok(&views(&caller.admin(), channel).await?)
+    listing(&caller, views(&caller.admin(), channel).await?).await
 }
 
 /// A durable proxy with its effective QoS properties.

@@ -8,7 +8,7 @@ use utoipa::ToSchema;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-use super::{Reply, made, not_found_if, ok, split, uncached, with};
+use super::{Reply, listing, made, not_found_if, ok, split, uncached, with};
 use crate::api::extract::{Json, Path};
 use crate::api::{Api, ApiError, Caller};
 use crate::client::AdminError;
@@ -199,7 +199,7 @@ async fn remove_user(caller: Caller, Path(name): Path<Name>) -> Reply {
 #[utoipa::path(get, path = "/v1/connections", tag = "users",
     responses((status = 200, description = "The connections.", body = Answer<ConnectionList>)))]
 async fn list_connections(caller: Caller) -> Reply {
-    ok(&caller.admin().connections().await?)
+    listing(&caller, caller.admin().connections().await?).await
 }
 
 /// Close a client's connection

@@ -9,7 +9,7 @@ use utoipa::{PartialSchema, ToSchema};
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-use super::{Reply, made, ok, split, uncached, with};
+use super::{Reply, listing, made, ok, split, uncached, with};
 use crate::access::new_webhook_secret;
 use crate::api::extract::{Json, Path};
 use crate::api::{Api, ApiError, Caller};
@@ -82,7 +82,7 @@ impl ToSchema for WebhookInput {}
 #[utoipa::path(get, path = "/v1/channels/{channel}/webhooks", tag = "proxies",
     responses((status = 200, description = "The webhooks.", body = Answer<WebhookList>)))]
 async fn list_webhooks(caller: Caller, Path(channel): Path<Name>) -> Reply {
-    ok(&caller.admin().webhooks(&channel).await?)
+    listing(&caller, caller.admin().webhooks(&channel).await?).await
 }
 
 /// Report a proxy's webhook, with its last answer

@@ -11,6 +11,8 @@ pub enum Bench {
     Publish(BenchPublish),
     /// Measure consume throughput: events per second delivered and acknowledged
     Consume(BenchConsume),
+    /// Measure publishing and consuming at once: events per second kept, delivered and acknowledged
+    Pipeline(BenchPipeline),
     /// Measure the time from publish to delivery at a steady rate
     Latency(BenchLatency),
     /// Measure the time from losing the leader to the next acknowledged publish
@@ -29,6 +31,40 @@ pub enum Bench {
     Security(BenchSecurity),
     /// Measure HTTP, QUIC, RPC and webhooks, as ratios to the native client
     Adapters(BenchAdapters),
+    /// Measure kept events, the pipeline, many channels and monitoring, as ratios to plain publishing
+    Workloads(BenchWorkloads),
+}
+
+#[derive(Debug, Args)]
+pub struct BenchWorkloads {
+    /// Number of nodes of the temporary local clusters [default: 3].
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=9))]
+    pub spawn: Option<u64>,
+    /// Comparisons to run [default: all].
+    #[arg(long, value_enum, ignore_case = true, value_name = "ROW,...", value_delimiter = ',')]
+    pub rows: Vec<WorkloadRow>,
+    /// How often to measure each side. The sides take turns, and the ratio is that of their medians.
+    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=1000))]
+    pub rounds: u32,
+    /// Multiply the numbers of events, channels and proxies by this factor, from 0.0001 to 10.
+    #[arg(long, default_value_t = 1.0, value_name = "FACTOR", value_parser = scale)]
+    pub scale: f64,
+}
+
+/// A comparison of `bench workloads`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+#[non_exhaustive]
+pub enum WorkloadRow {
+    /// Publish 1,000,000 events while a durable proxy keeps them, and without a proxy.
+    Kept,
+    /// Publish 1,000,000 events while a durable consumer acknowledges them, and without a consumer.
+    Pipeline,
+    /// Publish 1,000,000 events to 1,000 channels in turn, and to one.
+    Channels,
+    /// Time steady publishing beside 10,000 proxies while /metrics is read, and while it is not.
+    Metrics,
+    /// Time steady publishing beside 10,000 proxies while the status is read, and while it is not.
+    Status,
 }
 
 /// How a benchmark's load connects, and as whom.
@@ -221,6 +257,27 @@ pub struct BenchLength {
 
 #[derive(Debug, Args)]
 pub struct BenchPublish {
+    #[command(flatten)]
+    pub supply: BenchSupply,
+    /// Number of channels: --channel, and temporary ones for the rest. Each event goes to the next
+    /// channel. A cluster has at most 10,000, including `default`.
+    #[arg(long, default_value_t = 1, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=10_000))]
+    pub channels: u64,
+}
+
+#[derive(Debug, Args)]
+pub struct BenchPipeline {
+    #[command(flatten)]
+    pub supply: BenchSupply,
+    /// Maximum number of events that were sent and whose ack is not confirmed; at the limit,
+    /// publishing waits. With --filter it is an estimate [default: 8 times --inflight].
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=100_000_000))]
+    pub backlog: Option<u64>,
+}
+
+/// Publishing in a closed loop.
+#[derive(Debug, Args)]
+pub struct BenchSupply {
     #[command(flatten)]
     pub target: BenchTarget,
     #[command(flatten)]

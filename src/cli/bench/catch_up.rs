@@ -1,23 +1,21 @@
 //! `bench catch-up`: a follower that was down until the log was purged receives a snapshot under
 //! steady load. Measures the time, the bytes sent, and the effect on publish latency.
 
-use std::collections::VecDeque;
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use hdrhistogram::Histogram;
-use parking_lot::Mutex;
 
 use super::consume::fill;
 use super::details::CatchUp;
-use super::figures::{Figures, histogram, record};
+use super::figures::Figures;
 use super::harness::{BenchCluster, event, progress, wait_until_healthy};
 use super::publish::open;
+use super::steady::SteadyLoad;
 use crate::cli::args::{BenchCatchUp, BenchTarget, Common};
 use crate::cli::support::connect;
 use crate::cli::support::exit::Failure;
-use crate::client::{PublishOutcome, Publisher, SubscribeOptions};
-use crate::types::{EventBytes, Name, Start, limits};
+use crate::client::SubscribeOptions;
+use crate::types::{Name, Start, limits};
 use crate::wire::admin::{ClusterStatus, NodeReport};
 
 /// The default number of nodes.
@@ -153,77 +151,4 @@ async fn node_and_leader(
     let ClusterStatus { leader, nodes, .. } = admin.status(false).await.ok()?.value;
     let find = |id: u64| nodes.iter().find(|node| node.id.0 == id).cloned();
     Some((find(follower)?, find(leader?.0)?))
-}
-
-/// Publishes at a steady rate, and times the answers.
-struct SteadyLoad {
-    seen: Arc<Mutex<Samples>>,
-    task: tokio::task::JoinHandle<()>,
-}
-
-struct Samples {
-    /// Due times of the unanswered events.
-    sent: VecDeque<Instant>,
-    latencies: Histogram<u64>,
-    errors: u64,
-}
-
-impl SteadyLoad {
-    fn start(lane: Publisher, rate: u64, event: EventBytes) -> SteadyLoad {
-        let seen = Samples { sent: VecDeque::new(), latencies: histogram(), errors: 0 };
-        let seen = Arc::new(Mutex::new(seen));
-        let supplied = seen.clone();
-        let task = tokio::spawn(async move {
-            tokio::join!(supply(&lane, rate, event, &supplied), answers(&lane, &supplied));
-        });
-        SteadyLoad { seen, task }
-    }
-
-    /// Collects latencies for the given time.
-    async fn over(&self, time: Duration) -> Histogram<u64> {
-        self.take();
-        tokio::time::sleep(time).await;
-        self.take()
-    }
-
-    /// Takes the latencies collected since the last call.
-    fn take(&self) -> Histogram<u64> {
-        std::mem::replace(&mut self.seen.lock().latencies, histogram())
-    }
-
-    /// Stops publishing. Returns the number of events that failed.
-    fn stop(self) -> u64 {
-        self.task.abort();
-        self.seen.lock().errors
-    }
-}
-
-/// Publishes until aborted. Latency counts from when an event was due, even if it was sent late.
-async fn supply(lane: &Publisher, rate: u64, event: EventBytes, seen: &Mutex<Samples>) {
-    let base = Instant::now();
-    for n in 0u64.. {
-        let due = base + Duration::from_nanos(n.saturating_mul(1_000_000_000 / rate));
-        tokio::time::sleep_until(due.into()).await;
-        seen.lock().sent.push_back(due);
-        if lane.publish_many([event.clone()]).await.is_err() {
-            seen.lock().errors += 1;
-            return;
-        }
-    }
-}
-
-async fn answers(lane: &Publisher, seen: &Mutex<Samples>) {
-    while let Some(ranges) = lane.acks().await {
-        let mut seen = seen.lock();
-        for range in ranges {
-            let accepted = matches!(range.fate, PublishOutcome::Accepted { .. });
-            for _ in 0..range.count {
-                let Some(due) = seen.sent.pop_front() else { return };
-                match accepted {
-                    true => record(&mut seen.latencies, due.elapsed(), 1),
-                    false => seen.errors += 1,
-                }
-            }
-        }
-    }
 }

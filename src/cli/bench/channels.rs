@@ -73,7 +73,8 @@ async fn create(
     Ok(latencies)
 }
 
-fn name(run: u32, number: u64) -> Result<Name, Failure> {
+/// The name of a temporary channel.
+pub fn name(run: u32, number: u64) -> Result<Name, Failure> {
     Name::new(format!("bench-{run:08x}-{number}")).map_err(|e| Failure::usage(e.to_string()))
 }
 

@@ -110,7 +110,8 @@ async fn start_consumers(
     if let (Some(endpoint), Some(proxy)) = (endpoint, &options.name) {
         for _ in 0..flags.connections.max(1) {
             let consumer = Consumer::connect(endpoint, &flags.target.channel, proxy).await?;
-            let consuming = consumer.run(flags.batch, bar.clone(), |_| ());
+            let bar = bar.clone();
+            let consuming = consumer.run(flags.batch, move |count| bar.inc(count), |_| ());
             tasks.push(tokio::spawn(async {
                 consuming
                     .await

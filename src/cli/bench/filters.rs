@@ -12,7 +12,7 @@ use super::meter::Usage;
 use super::publish::{self, create_proxy};
 use super::ratios::{BODY_BYTES, Backlog, Comparison, Plan, expect, millis};
 use super::selection::until_settled;
-use crate::cli::args::{BenchContent, BenchFilters, BenchPublish, Common, FilterRow, LossBy};
+use crate::cli::args::{BenchContent, BenchFilters, BenchSupply, Common, FilterRow, LossBy};
 use crate::cli::support::exit::{Exit, Failure};
 use crate::cli::support::{connect, output};
 use crate::client::{SubscribeOptions, Subscriber};
@@ -74,19 +74,13 @@ async fn proxies(plan: &Plan<'_>) -> Result<Comparison, Failure> {
     let mut rates = [Vec::new(), Vec::new()];
     for side in plan.turns() {
         let filter = [None, Some("customer = 'c{n}'".into())][side].clone();
-        let mut flags = BenchPublish {
-            batch: None,
-            target: plan.target(BODY_BYTES),
-            access: Default::default(),
-            length: Default::default(),
-            connections: 4,
-            inflight: 512,
+        let mut flags = BenchSupply {
             proxies: CYCLE as u64,
             types: CYCLE as u64,
             pick: filter.is_none(),
             content: BenchContent { filter, attributes: true, json: false },
+            ..plan.supply(plan.scaled(200_000))
         };
-        flags.length.count = Some(plan.scaled(200_000));
         flags.target.channel = Name::new("proxies").map_err(anyhow::Error::from)?;
         admin.create_channel(&flags.target.channel, &[]).await?;
         let (figures, _) = publish::measure(&bench, &flags).await?;

@@ -212,11 +212,15 @@ async fn receive(mut subscriber: Subscriber, arrived: Sender<Batch>) -> Result<(
 
 /// Like [`receive`], by long polling.
 async fn pull(consumer: Consumer, arrived: Sender<Batch>) -> Result<(), Failure> {
-    let pulling = consumer.run(PULL_EVENTS_MAX, ProgressBar::hidden(), |batch| {
-        let (now, new) = (Instant::now(), batch.iter().filter(|d| d.delivery == 1));
-        let events = new.filter_map(|d| Event::from_cloud_event(d.event.get().as_bytes()).ok());
-        let _ = arrived.send((now, events.map(|event| event.body).collect()));
-    });
+    let pulling = consumer.run(
+        PULL_EVENTS_MAX,
+        |_| (),
+        |batch| {
+            let (now, new) = (Instant::now(), batch.iter().filter(|d| d.delivery == 1));
+            let events = new.filter_map(|d| Event::from_cloud_event(d.event.get().as_bytes()).ok());
+            let _ = arrived.send((now, events.map(|event| event.body).collect()));
+        },
+    );
     Ok(pulling.await?)
 }
 

@@ -15,15 +15,22 @@ mod failover;
 mod fanout;
 mod figures;
 mod filters;
+mod goal;
 mod harness;
 mod http;
 mod latency;
+mod loops;
 mod meter;
+mod pace;
+mod pipeline;
 mod publish;
 mod ratios;
 mod security;
 mod selection;
+mod spread;
+mod steady;
 mod waiting;
+mod workloads;
 
 use futures::FutureExt;
 
@@ -38,6 +45,7 @@ pub async fn run(common: &Common, command: &Bench) -> Result<Exit, Failure> {
     let running = match command {
         Bench::Publish(flags) => publish::run(common, flags).boxed_local(),
         Bench::Consume(flags) => consume::run(common, flags).boxed_local(),
+        Bench::Pipeline(flags) => pipeline::run(common, flags).boxed_local(),
         Bench::Latency(flags) => latency::run(common, flags).boxed_local(),
         Bench::Failover(flags) => failover::run(common, flags).boxed_local(),
         Bench::Backlog(flags) => backlog::run(common, flags).boxed_local(),
@@ -47,6 +55,7 @@ pub async fn run(common: &Common, command: &Bench) -> Result<Exit, Failure> {
         Bench::Filters(flags) => return filters::run(common, flags).boxed_local().await,
         Bench::Security(flags) => return security::run(common, flags).boxed_local().await,
         Bench::Adapters(flags) => return adapters::run(common, flags).boxed_local().await,
+        Bench::Workloads(flags) => return workloads::run(common, flags).boxed_local().await,
     };
     let figures = running.await?;
     output::result(common.output, &figures, Figures::table);

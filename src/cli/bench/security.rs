@@ -7,9 +7,7 @@ use super::failover::kill_once;
 use super::harness::{BenchCluster, event};
 use super::publish;
 use super::ratios::{BODY_BYTES, Backlog, Comparison, Plan, expect, millis};
-use crate::cli::args::{
-    BenchAccess, BenchContent, BenchLength, BenchPublish, BenchSecurity, Common, SecurityRow, Via,
-};
+use crate::cli::args::{BenchAccess, BenchSecurity, Common, SecurityRow, Via};
 use crate::cli::support::exit::{Exit, Failure};
 use crate::client::LaneChoice;
 use crate::types::{Name, Right};
@@ -100,19 +98,7 @@ async fn start(
 /// Publishes at full load. Returns events per second.
 async fn publish_rate(plan: &Plan<'_>, bench: &BenchCluster) -> Result<f64, Failure> {
     let count = plan.scaled(PUBLISHED);
-    let flags = BenchPublish {
-        target: plan.target(BODY_BYTES),
-        access: BenchAccess::default(),
-        length: BenchLength { count: Some(count), seconds: None },
-        connections: 4,
-        inflight: 512,
-        batch: None,
-        proxies: 0,
-        types: 0,
-        pick: false,
-        content: BenchContent::default(),
-    };
-    let (figures, _) = publish::measure(bench, &flags).await?;
+    let (figures, _) = publish::measure(bench, &plan.supply(count)).await?;
     expect("accepted", figures.events, count)?;
     Ok(figures.rate)
 }

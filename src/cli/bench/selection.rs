@@ -67,6 +67,11 @@ impl Selection {
         Ok(selection)
     }
 
+    /// The number of events after which the selection repeats.
+    pub fn cycle(&self) -> u64 {
+        self.0.len() as u64
+    }
+
     /// The number of subscriptions that select event `n`, counted from 0.
     pub fn at(&self, n: u64) -> u64 {
         self.0[(n % self.0.len() as u64) as usize]
@@ -74,7 +79,7 @@ impl Selection {
 
     /// The sum of [`Selection::at`] over the first `count` events.
     pub fn among(&self, count: u64) -> u64 {
-        let cycle = self.0.len() as u64;
+        let cycle = self.cycle();
         let rest: u64 = self.0[..(count % cycle) as usize].iter().sum();
         count / cycle * self.0.iter().sum::<u64>() + rest
     }

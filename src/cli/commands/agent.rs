@@ -10,6 +10,7 @@ use crate::cli::support::exit::{Exit, Failure};
 use crate::cli::support::interrupt::Shutdown;
 use crate::cli::support::{connect, output, token};
 use crate::env::load::LoadMeter;
+use crate::node::notify::{self, Notifier};
 use crate::node::telemetry;
 use crate::transport::{Network, destination};
 use crate::types::{Code, Name};
@@ -42,7 +43,12 @@ pub async fn run(common: &Common, flags: &args::Agent) -> Result<Exit, Failure> 
         pid: std::process::id(),
     };
     output::say(output::to_json(&ready, false));
-    agent.run(shutdown.requested()).await;
+    Notifier::default().ready(&format!("listening on {}", agent.client_addr));
+    let stop = async {
+        shutdown.requested().await;
+        notify::stopping();
+    };
+    agent.run(stop).await;
     Ok(Exit::Ok)
 }
 

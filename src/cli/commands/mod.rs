@@ -25,6 +25,7 @@ pub mod recover;
 pub mod repair;
 pub mod scheduler;
 pub mod serve;
+pub mod shell;
 pub mod status;
 pub mod users;
 pub mod webhook;

@@ -24,25 +24,20 @@ impl Driver {
 
     /// Statistics of these durable proxies.
     pub fn stats(&self, proxies: &[ProxyId], now: Timestamp) -> BTreeMap<ProxyId, ProxyStats> {
-        let of = |id: &ProxyId| {
-            let TurnStats { turns, longest_wait_ms, waiting_since } =
-                self.dispatcher.turn_stats(*id);
-            let waiting_ms = waiting_since.map_or(0, |since| now.millis_since(since));
-            let in_flight = self.dispatcher.in_flight(*id);
-            let standby = self.dispatcher.standby(*id);
-            let stats =
-                ProxyStats { in_flight, turns, waiting_ms, longest_wait_ms, standby, clients: 0 };
-            (*id, stats)
-        };
-        let mut stats: BTreeMap<_, _> = proxies.iter().map(of).collect();
-        for bound in self.consumers.values() {
-            if let Attachment::Durable(proxy) = bound.attachment
-                && let Some(stats) = stats.get_mut(&proxy)
-            {
-                stats.clients += 1;
-            }
+        proxies.iter().map(|id| (*id, self.proxy_stats(*id, now))).collect()
+    }
+
+    /// Statistics of one durable proxy.
+    pub(in crate::delivery) fn proxy_stats(&self, id: ProxyId, now: Timestamp) -> ProxyStats {
+        let TurnStats { turns, longest_wait_ms, waiting_since } = self.dispatcher.turn_stats(id);
+        ProxyStats {
+            in_flight: self.dispatcher.in_flight(id),
+            clients: self.dispatcher.clients(id),
+            turns,
+            waiting_ms: waiting_since.map_or(0, |since| now.millis_since(since)),
+            longest_wait_ms,
+            standby: self.dispatcher.standby(id),
         }
-        stats
     }
 
     /// Statistics of the plain subscribers, summed by channel.

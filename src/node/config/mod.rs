@@ -30,7 +30,7 @@ pub(super) use check_tls::tls_finding;
 pub use load::{ConfigError, Loaded, LoadedSettings, load, load_settings, variables};
 pub use occupied::{occupied, occupied_of_settings};
 pub(super) use reload::check_reload;
-pub use settings::Settings;
+pub use settings::{SeriesLimit, Settings};
 pub use size::ByteSize;
 
 use crate::wire::PROTOCOL_VERSION;

@@ -16,6 +16,7 @@ const RELOADED: &[&str] = &[
     "cluster_token_file",
     "cluster_token_also_file",
     "log",
+    "metrics_proxies_max",
     "stay_if_overloaded",
     "tls_bridge_ca_file",
     "tls_ca_file",
@@ -95,6 +96,20 @@ pub struct Settings {
     /// Whether this node keeps the leadership although it is several times slower than another
     /// voter.
     pub stay_if_overloaded: bool,
+
+    /// The most durable proxies that have series of their own in `/metrics`.
+    pub metrics_proxies_max: SeriesLimit,
+}
+
+/// The most objects that have series of their own in `/metrics`. The default is 10,000.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct SeriesLimit(pub u32);
+
+impl Default for SeriesLimit {
+    fn default() -> SeriesLimit {
+        SeriesLimit(10_000)
+    }
 }
 
 impl From<Config> for Settings {

@@ -18,8 +18,7 @@ pub(super) fn proxy_metrics(
     if proxy.content_filter().is_none() && errors.count == 0 {
         return;
     }
-    let help = "Pending events that a durable consumer's filter has not evaluated.";
-    sample.gauge_of("filter_unevaluated", help, &labels, unevaluated(machine, proxy) as f64);
+    unevaluated_metric(labels, unevaluated(machine, proxy), sample);
     let help = "Events for which a durable consumer's filter failed.";
     sample.counter_of("filter_errors", help, &labels, errors.count as f64);
     if let Some(latest) = &errors.latest {
@@ -28,6 +27,15 @@ pub(super) fn proxy_metrics(
         let help = "The latest event for which a durable consumer's filter failed.";
         sample.gauge_of("filter_latest_error_seq", help, &labels, latest.seq as f64);
     }
+}
+
+pub(super) fn unevaluated_metric(
+    labels: [(&'static str, &str); 2],
+    events: u64,
+    sample: &mut Sample,
+) {
+    let help = "Pending events that a durable consumer's filter has not evaluated.";
+    sample.gauge_of("filter_unevaluated", help, &labels, events as f64);
 }
 
 /// Adds the series of each channel's plain subscribers.

@@ -26,7 +26,7 @@ pub const ALL: &[Scenario] = &[Scenario {
 }];
 
 /// Native clients take part, so that events pass from each way in to each way out.
-fn over_http(_: &mut fastrand::Rng) -> Load {
+pub fn over_http(_: &mut fastrand::Rng) -> Load {
     let native = SupplierSpec { rate: 50, ..SupplierSpec::default() };
     let single = SupplierSpec { lane: LaneKind::Http, in_flight: 1, ..native.clone() };
     let batches = SupplierSpec { rate: 100, in_flight: 20, ..single.clone() };

@@ -4,6 +4,7 @@ mod consumers;
 mod crashes;
 mod damage;
 mod elections;
+mod endurance;
 mod http;
 mod links;
 mod members;
@@ -30,6 +31,7 @@ pub fn all() -> impl Iterator<Item = &'static Scenario> {
         quality::ALL,
         tls::ALL,
         http::ALL,
+        endurance::ALL,
     ];
     tables.into_iter().flatten()
 }
@@ -47,6 +49,7 @@ const PLAIN: TestbedNeeds = TestbedNeeds {
     shim: false,
     rejoins: false,
     tls: false,
+    bridged: false,
     config: "",
 };
 
@@ -63,6 +66,7 @@ const DEFAULT: Scenario = Scenario {
     nodes: 3,
     nodes_min: 3,
     seconds: 60,
+    rounds_min: 0,
     smoke: false,
     testbed: PLAIN,
     load: mixed,

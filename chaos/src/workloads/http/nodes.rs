@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result};
+use aqueduct::transport::{Net, Network};
 use bytes::Bytes;
 use http_body_util::{BodyExt, Full};
 use hyper::client::conn::http1::{self, SendRequest};
 use hyper::{Method, Request, StatusCode};
 use hyper_util::rt::TokioIo;
 use serde_json::Value;
-use tokio::net::TcpStream;
 
 use crate::history::Outcome;
 
@@ -35,6 +35,8 @@ impl Message {
 
 /// The HTTP ports of a cluster.
 pub struct Nodes {
+    /// It dials with TLS if the cluster has that.
+    network: Network,
     addresses: Vec<String>,
     current: usize,
     connection: Option<SendRequest<Full<Bytes>>>,
@@ -42,8 +44,8 @@ pub struct Nodes {
 
 impl Nodes {
     /// Begins with the node at index `first`, modulo their number.
-    pub fn new(addresses: &[String], first: usize) -> Nodes {
-        Nodes { addresses: addresses.to_vec(), current: first, connection: None }
+    pub fn new(network: Network, addresses: &[String], first: usize) -> Nodes {
+        Nodes { network, addresses: addresses.to_vec(), current: first, connection: None }
     }
 
     /// Sends further requests to the next node.
@@ -75,7 +77,7 @@ impl Nodes {
         let address = &self.addresses[index];
         let mut connection = match self.connection.take() {
             Some(connection) => connection,
-            None => connect(address).await?,
+            None => connect(&self.network, address).await?,
         };
         let mut request = Request::builder().method(&message.method).uri(&message.path);
         for (name, value) in &message.headers {
@@ -90,9 +92,8 @@ impl Nodes {
     }
 }
 
-async fn connect(address: &str) -> Result<SendRequest<Full<Bytes>>> {
-    let socket = TcpStream::connect(address).await?;
-    socket.set_nodelay(true)?;
+async fn connect(network: &Network, address: &str) -> Result<SendRequest<Full<Bytes>>> {
+    let socket = network.dial(address).await?;
     let (sender, connection) = http1::handshake(TokioIo::new(socket)).await?;
     // It ends when the sender is dropped.
     tokio::spawn(connection);

@@ -34,6 +34,8 @@ type Reply = Response<AdminServiceResponse>;
 const MORE: u8 = b'+';
 /// First byte of the last page of an answer.
 const LAST: u8 = b'=';
+/// A longer answer is encoded and decoded on a blocking thread.
+const SHORT_BYTES_MAX: usize = 32 << 10;
 
 /// The client's tarpc transport over a stream whose handshake is done.
 pub fn client_transport<S>(
@@ -175,7 +177,7 @@ async fn write_reply(
     reply: Reply,
     pages: bool,
 ) -> io::Result<()> {
-    let text = match encode_reply(&reply, limits::ADMIN_PAGE_BYTES as u64) {
+    let text = match encode_reply(&reply, SHORT_BYTES_MAX as u64) {
         Some(text) => text,
         None => {
             let max = match pages {
@@ -196,6 +198,7 @@ async fn write_reply(
     while let Some(page) = pages.next() {
         let mark = if pages.len() > 0 { MORE } else { LAST };
         out.send([&[mark][..], page].concat().into()).await?;
+        tokio::task::yield_now().await;
     }
     Ok(())
 }
@@ -269,14 +272,15 @@ async fn read_reply(
         if is_last {
             break;
         }
+        tokio::task::yield_now().await;
     }
-    let is_short = text.len() <= limits::ADMIN_PAGE_BYTES;
+    let is_short = text.len() <= SHORT_BYTES_MAX;
     let decode = move || serde_json::from_slice::<Reply>(&text);
     Ok(Some(if is_short { decode()? } else { off_runtime(decode).await?? }))
 }
 
 /// Runs `work` on a blocking thread. Encoding or decoding a long answer takes too long for a thread
-/// that also sends Raft's heartbeats.
+/// that also moves events.
 async fn off_runtime<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> io::Result<T> {

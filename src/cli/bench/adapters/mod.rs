@@ -14,9 +14,7 @@ use super::harness::{BenchCluster, event};
 use super::http::{Consumer, Endpoint};
 use super::publish::{self, create_proxy};
 use super::ratios::{BODY_BYTES, Backlog, Comparison, Plan, expect};
-use crate::cli::args::{
-    AdapterRow, BenchAccess, BenchAdapters, BenchContent, BenchLength, BenchPublish, Common, Via,
-};
+use crate::cli::args::{AdapterRow, BenchAccess, BenchAdapters, BenchSupply, Common, Via};
 use crate::cli::support::connect;
 use crate::cli::support::exit::{Exit, Failure};
 use crate::client::SubscribeOptions;
@@ -132,17 +130,12 @@ async fn publish_rate(
     count: u64,
 ) -> Result<f64, Failure> {
     let count = plan.scaled(count);
-    let flags = BenchPublish {
-        target: plan.target(BODY_BYTES),
+    let flags = BenchSupply {
         access: if is_http { BenchAccess::via(Via::Http) } else { BenchAccess::default() },
-        length: BenchLength { count: Some(count), seconds: None },
         connections,
         inflight: connections * window,
         batch: is_http.then_some(window as u64),
-        proxies: 0,
-        types: 0,
-        pick: false,
-        content: BenchContent::default(),
+        ..plan.supply(count)
     };
     let (figures, _) = publish::measure(bench, &flags).await?;
     expect("accepted", figures.events, count)?;
@@ -157,10 +150,8 @@ async fn pull_rate(backlog: &Backlog, is_http: bool) -> Result<f64, Failure> {
     let (client, bar) = (bench.client().await?, ProgressBar::hidden());
     let consuming = if is_http {
         let endpoint = Endpoint::of(bench, None).await?;
-        Consumer::connect(&endpoint, channel, &proxy)
-            .await?
-            .run(PULLED, bar.clone(), |_| ())
-            .boxed()
+        let (consumer, bar) = (Consumer::connect(&endpoint, channel, &proxy).await?, bar.clone());
+        consumer.run(PULLED, move |count| bar.inc(count), |_| ()).boxed()
     } else {
         let options = SubscribeOptions {
             credit_bytes: limits::CREDIT_BYTES_MAX,

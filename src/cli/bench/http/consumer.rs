@@ -2,7 +2,6 @@
 //! its acks before the next pull; that takes a second connection.
 
 use anyhow::Result;
-use indicatif::ProgressBar;
 use serde::Deserialize;
 use serde_json::json;
 use serde_json::value::RawValue;
@@ -57,11 +56,11 @@ impl Consumer {
     }
 
     /// Pulls up to `batch` events at a time, shows them to `receive` and acknowledges them, until an
-    /// error. The bar counts the confirmed acks.
+    /// error. Tells `confirmed` how many acks each answer confirms.
     pub async fn run(
         mut self,
         batch: u32,
-        bar: ProgressBar,
+        mut confirmed: impl FnMut(u64),
         mut receive: impl FnMut(&[Delivery]),
     ) -> Result<()> {
         let (pull_path, settle_path) = (self.path.clone() + "/pull", self.path + "/settle");
@@ -74,7 +73,7 @@ impl Consumer {
                     let body =
                         self.settling.exchange(settle_request.as_bytes()).await?.success()?;
                     let Settled { results } = serde_json::from_slice(&body)?;
-                    bar.inc(results.iter().filter(|result| result.ok).count() as u64);
+                    confirmed(results.iter().filter(|result| result.ok).count() as u64);
                 }
                 anyhow::Ok(())
             };

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use anyhow::{Context, Result};
 
 use super::{Connection, Endpoint};
+use crate::cli::bench::pace::{Position, Sender};
 use crate::types::{CloudDefaults, Event, Name};
 
 /// Stands for the id in a template, and has its length.
@@ -66,6 +67,25 @@ impl Supplier {
         let head = endpoint.head("POST", &format!("/v1/channels/{channel}/events"));
         let connection = endpoint.connect().await?;
         Ok(Supplier { connection, head, request: Vec::new(), prefix: fastrand::u64(..), sent: 0 })
+    }
+
+    /// The position of the next event.
+    pub fn position(&self) -> Position {
+        (Sender::Http(self.prefix), self.sent as u64)
+    }
+
+    /// The position of a CloudEvent in JSON, if a supplier has made its id.
+    pub fn position_of(event: &str) -> Option<Position> {
+        #[derive(serde::Deserialize)]
+        struct Identified<'a> {
+            id: &'a str,
+        }
+        let Identified { id } = serde_json::from_str(event).ok()?;
+        let (prefix, number) = id.split_at_checked(ID.len() / 2)?;
+        u64::from_str_radix(prefix, 16)
+            .ok()
+            .map(Sender::Http)
+            .zip(u64::from_str_radix(number, 16).ok())
     }
 
     /// Publishes the next `count` events of the cycle in one request, and waits for the answer.

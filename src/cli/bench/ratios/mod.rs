@@ -13,7 +13,7 @@ use clap::ValueEnum;
 pub use self::backlog::Backlog;
 pub use self::report::Comparison;
 use self::report::Report;
-use crate::cli::args::{BenchTarget, Common};
+use crate::cli::args::{BenchLength, BenchSupply, BenchTarget, Common};
 use crate::cli::support::exit::{Exit, Failure};
 use crate::cli::support::output;
 use crate::env::Ticks;
@@ -91,6 +91,22 @@ impl Plan<'_> {
     /// A new cluster, for events of `size` bytes.
     pub fn target(&self, size: usize) -> BenchTarget {
         BenchTarget { spawn: Some(self.nodes), size, channel: Name::default_channel() }
+    }
+
+    /// Plain publishing at full load: `count` events, with 512 in flight on 4 connections.
+    pub fn supply(&self, count: u64) -> BenchSupply {
+        BenchSupply {
+            target: self.target(BODY_BYTES),
+            access: Default::default(),
+            length: BenchLength { count: Some(count), seconds: None },
+            connections: 4,
+            inflight: 512,
+            batch: None,
+            proxies: 0,
+            types: 0,
+            pick: false,
+            content: Default::default(),
+        }
     }
 }
 

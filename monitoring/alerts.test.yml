@@ -1,0 +1,370 @@
+# promtool test rules alerts.test.yml
+# Each alert has series for which it fires in the job "aqueduct", and similar ones for which it does
+# not in "aqueduct-quiet". There is one value a minute.
+rule_files: [alerts.yml]
+evaluation_interval: 1m
+tests:
+  - name: AqueductNodeDown
+    interval: 1m
+    input_series:
+      - {series: 'up{job="aqueduct",instance="n1"}', values: 0x60}
+      - {series: 'up{job="aqueduct-quiet",instance="n1"}', values: 1x60}
+    alert_rule_test:
+      - alertname: AqueductNodeDown
+        eval_time: 45m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: aqueduct, instance: n1}
+            exp_annotations: {summary: "n1 does not answer"}
+  - name: AqueductNodeOutOfService
+    interval: 1m
+    input_series:
+      - {series: 'aqueduct_up{job="aqueduct",instance="n1"}', values: 0x60}
+      - {series: 'aqueduct_up{job="aqueduct-quiet",instance="n1"}', values: 1x60}
+    alert_rule_test:
+      - alertname: AqueductNodeOutOfService
+        eval_time: 45m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: aqueduct, instance: n1}
+            exp_annotations: {summary: "n1 runs and takes no part; its /readyz says why"}
+  - name: AqueductNoLeader
+    interval: 1m
+    input_series:
+      - {series: 'aqueduct_leader{job="aqueduct",instance="n1"}', values: 0x60}
+      - {series: 'aqueduct_leader{job="aqueduct",instance="n2"}', values: 0x60}
+      - {series: 'aqueduct_leader{job="aqueduct-quiet",instance="n1"}', values: 1x60}
+      - {series: 'aqueduct_leader{job="aqueduct-quiet",instance="n2"}', values: 0x60}
+    alert_rule_test:
+      - alertname: AqueductNoLeader
+        eval_time: 45m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: aqueduct}
+            exp_annotations: {summary: "aqueduct has no leader, or more than one"}
+  - name: AqueductNodeBehind
+    interval: 1m
+    input_series:
+      - {series: 'aqueduct_applied_index{job="aqueduct",instance="n1"}', values: 7x60}
+      - {series: 'aqueduct_committed_index{job="aqueduct",instance="n2"}', values: 50+100x60}
+      - {series: 'aqueduct_applied_index{job="aqueduct-quiet",instance="n1"}', values: 0+100x60}
+      - {series: 'aqueduct_committed_index{job="aqueduct-quiet",instance="n2"}', values: 50+100x60}
+    alert_rule_test:
+      - alertname: AqueductNodeBehind
+        eval_time: 45m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: aqueduct, instance: n1}
+            exp_annotations: {summary: "n1 lacks log entries that were committed a minute ago"}
+  - name: AqueductSnapshotsRepeated
+    interval: 1m
+    input_series:
+      - {series: 'aqueduct_snapshots_sent_total{job="aqueduct",instance="n1"}', values: 0+1x60}
+      - {series: 'aqueduct_snapshots_sent_total{job="aqueduct-quiet",instance="n1"}', values: 5x40 6x20}
+    alert_rule_test:
+      - alertname: AqueductSnapshotsRepeated
+        eval_time: 45m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: aqueduct, instance: n1}
+            exp_annotations: {summary: "n1 sends snapshots again and again"}
+  - name: AqueductLeaderOverloaded
+    interval: 1m
+    input_series:
+      - {series: 'aqueduct_leader_overloaded{job="aqueduct",instance="n1",cause="sync"}', values: 1x60}
+      - {series: 'aqueduct_leader_overloaded{job="aqueduct-quiet",instance="n1",cause="sync"}', values: 0x60}
+    alert_rule_test:
+      - alertname: AqueductLeaderOverloaded
+        eval_time: 45m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: aqueduct, instance: n1, cause: sync}
+            exp_annotations: {summary: "The leader n1 is overloaded (sync) and stays"}
+  - name: AqueductOverloadHandover
+    interval: 1m
+    input_series:
+      - {series: 'aqueduct_overload_handovers_total{job="aqueduct",instance="n1",cause="sync"}', values: 5x40 6x20}
+      - {series: 'aqueduct_overload_handovers_total{job="aqueduct-quiet",instance="n1",cause="sync"}', values: 5x60}
+    alert_rule_test:
+      - alertname: AqueductOverloadHandover
+        eval_time: 45m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: aqueduct, instance: n1, cause: sync}
+            exp_annotations: {summary: "n1 was overloaded (sync) and handed over"}
+  - name: AqueductDiskLow
+    interval: 1m
+    input_series:
+      - {series: 'aqueduct_disk_free_bytes{job="aqueduct",instance="n1"}', values: 900x60}
+      - {series: 'aqueduct_disk_floor_bytes{job="aqueduct",instance="n1"}', values: 500x60}
+      - {series: 'aqueduct_disk_free_bytes{job="aqueduct-quiet",instance="n1"}', values: 1100x60}
+      - {series: 'aqueduct_disk_floor_bytes{job="aqueduct-quiet",instance="n1"}', values: 500x60}
+    alert_rule_test:
+      - alertname: AqueductDiskLow
+        eval_time: 45m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: aqueduct, instance: n1}
+            exp_annotations: {summary: "The free space of n1 nears its floor"}
+  - name: AqueductDiskShort
+    interval: 1m
+    input_series:
+      - {series: 'aqueduct_disk_short{job="aqueduct",instance="n1"}', values: 1x60}
+      - {series: 'aqueduct_disk_short{job="aqueduct-quiet",instance="n1"}', values: 0x60}
+    alert_rule_test:
+      - alertname: AqueductDiskShort
+        eval_time: 45m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: aqueduct, instance: n1}
+            exp_annotations: {summary: "n1 has too little disk space"}
+  - name: AqueductPublishesRefused
+    interval: 1m
+    input_series:
+      - {series: 'aqueduct_publishes_refused{job="aqueduct",instance="n1"}', values: 1x60}
+      - {series: 'aqueduct_publishes_refused{job="aqueduct-quiet",instance="n1"}', values: 0x60}
+    alert_rule_test:
+      - alertname: AqueductPublishesRefused
+        eval_time: 45m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: aqueduct, instance: n1}
+            exp_annotations: {summary: "n1 refuses publishes for want of disk space on a majority"}
+  - name: AqueductDamageFound
+    interval: 1m
+    input_series:
+      - {series: 'aqueduct_damage_found_total{job="aqueduct",instance="n1"}', values: 5x40 6x20}
+      - {series: 'aqueduct_damage_found_total{job="aqueduct-quiet",instance="n1"}', values: 5x60}
+    alert_rule_test:
+      - alertname: AqueductDamageFound
+        eval_time: 45m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: aqueduct, instance: n1}
+            exp_annotations: {summary: "The disk of n1 returned other bytes than were written"}
+  - name: AqueductEventsDamaged
+    interval: 1m
+    input_series:
+      - {series: 'aqueduct_damaged_events{job="aqueduct",instance="n1"}', values: 1x60}
+      - {series: 'aqueduct_damaged_events{job="aqueduct-quiet",instance="n1"}', values: 0x60}
+    alert_rule_test:
+      - alertname: AqueductEventsDamaged
+        eval_time: 45m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: aqueduct, instance: n1}
+            exp_annotations: {summary: "n1 has damaged events that no member could replace"}
+  - name: AqueductBacklogGrowing
+    interval: 1m
+    input_series:
+      - {series: 'aqueduct_pending{job="aqueduct",instance="n1",channel="orders",consumer="billing"}', values: 0+10x60}
+      - {series: 'aqueduct_pending{job="aqueduct-quiet",instance="n1",channel="orders",consumer="billing"}', values: 0 900 300 0 900 300 0 900 300 0 900 300 0 900 300 0 900 300 0 900 300 0 900 300 0 900 300 0 900 300 0 900 300 0 900 300 0 900 300 0 900 300 0 900 300 0 900 300 0 900 300 0 900 300 0 900 300 0 900 300}
+    alert_rule_test:
+      - alertname: AqueductBacklogGrowing
+        eval_time: 45m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: aqueduct, channel: orders, consumer: billing}
+            exp_annotations: {summary: "The backlog of orders/billing keeps growing"}
+  - name: AqueductChannelNearlyFull
+    interval: 1m
+    input_series:
+      - {series: 'aqueduct_pending_bytes{job="aqueduct",instance="n1",channel="orders"}', values: 90x60}
+      - {series: 'aqueduct_max_queue_bytes{job="aqueduct",instance="n1",channel="orders"}', values: 100x60}
+      - {series: 'aqueduct_pending_bytes{job="aqueduct-quiet",instance="n1",channel="orders"}', values: 70x60}
+      - {series: 'aqueduct_max_queue_bytes{job="aqueduct-quiet",instance="n1",channel="orders"}', values: 100x60}
+    alert_rule_test:
+      - alertname: AqueductChannelNearlyFull
+        eval_time: 45m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: aqueduct, channel: orders}
+            exp_annotations: {summary: "orders is over 80 % full"}
+  - name: AqueductEventsDeadLettered
+    interval: 1m
+    input_series:
+      - {series: 'aqueduct_settled_total{job="aqueduct",instance="n1",channel="orders",consumer="billing",outcome="dead_lettered"}', values: 5x40 6x20}
+      - {series: 'aqueduct_settled_total{job="aqueduct",instance="n1",channel="orders",consumer="billing",outcome="acked"}', values: 0+9x60}
+      - {series: 'aqueduct_settled_total{job="aqueduct-quiet",instance="n1",channel="orders",consumer="billing",outcome="dead_lettered"}', values: 5x39 stale 2 5x19}
+      - {series: 'aqueduct_settled_total{job="aqueduct-quiet",instance="n1",channel="orders",consumer="billing",outcome="acked"}', values: 0+9x60}
+    alert_rule_test:
+      - alertname: AqueductEventsDeadLettered
+        eval_time: 45m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: aqueduct, channel: orders, consumer: billing}
+            exp_annotations: {summary: "orders/billing gave up events"}
+  - name: AqueductDeadLettersWaiting
+    interval: 1m
+    input_series:
+      - {series: 'aqueduct_dead_letters{job="aqueduct",instance="n1",channel="orders.dead"}', values: 1x60}
+      - {series: 'aqueduct_dead_letters{job="aqueduct-quiet",instance="n1",channel="orders.dead"}', values: 0x30 2x30}
+    alert_rule_test:
+      - alertname: AqueductDeadLettersWaiting
+        eval_time: 45m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: aqueduct, channel: orders.dead}
+            exp_annotations: {summary: "orders.dead has dead letters"}
+  - name: AqueductDeadLettersPushedOut
+    interval: 1m
+    input_series:
+      - {series: 'aqueduct_dead_letters_pushed_out_total{job="aqueduct",instance="n1",channel="orders.dead"}', values: 5x40 6x20}
+      - {series: 'aqueduct_dead_letters_pushed_out_total{job="aqueduct-quiet",instance="n1",channel="orders.dead"}', values: 5x60}
+    alert_rule_test:
+      - alertname: AqueductDeadLettersPushedOut
+        eval_time: 45m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: aqueduct, channel: orders.dead}
+            exp_annotations: {summary: "orders.dead lost letters that nobody looked at"}
+  - name: AqueductProxiesExpired
+    interval: 1m
+    input_series:
+      - {series: 'aqueduct_proxies_expired_total{job="aqueduct",instance="n1",channel="orders"}', values: 5x40 6x20}
+      - {series: 'aqueduct_proxies_expired_total{job="aqueduct-quiet",instance="n1",channel="orders"}', values: 5x60}
+    alert_rule_test:
+      - alertname: AqueductProxiesExpired
+        eval_time: 45m
+        exp_alerts:
+          - exp_labels: {severity: info, job: aqueduct, channel: orders}
+            exp_annotations: {summary: "orders deleted proxies that had no client for too long"}
+  - name: AqueductNoInterest
+    interval: 1m
+    input_series:
+      - {series: 'aqueduct_no_interest_total{job="aqueduct",instance="n1",channel="orders"}', values: 5x40 6x20}
+      - {series: 'aqueduct_no_interest_total{job="aqueduct-quiet",instance="n1",channel="orders"}', values: 5x60}
+    alert_rule_test:
+      - alertname: AqueductNoInterest
+        eval_time: 45m
+        exp_alerts:
+          - exp_labels: {severity: info, job: aqueduct, channel: orders}
+            exp_annotations: {summary: "orders accepts events while it has no durable consumer"}
+  - name: AqueductDedupIdsForgotten
+    interval: 1m
+    input_series:
+      - {series: 'aqueduct_dedup_ids_forgotten_early_total{job="aqueduct",instance="n1",channel="orders"}', values: 5x40 6x20}
+      - {series: 'aqueduct_dedup_ids_forgotten_early_total{job="aqueduct-quiet",instance="n1",channel="orders"}', values: 5x60}
+    alert_rule_test:
+      - alertname: AqueductDedupIdsForgotten
+        eval_time: 45m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: aqueduct, channel: orders}
+            exp_annotations: {summary: "orders forgets ids within its dedup_window"}
+  - name: AqueductProxiesOmitted
+    interval: 1m
+    input_series:
+      - {series: 'aqueduct_metrics_proxies_omitted{job="aqueduct",instance="n1"}', values: 1x60}
+      - {series: 'aqueduct_metrics_proxies_omitted{job="aqueduct-quiet",instance="n1"}', values: 0x60}
+    alert_rule_test:
+      - alertname: AqueductProxiesOmitted
+        eval_time: 45m
+        exp_alerts:
+          - exp_labels: {severity: info, job: aqueduct}
+            exp_annotations: {summary: "aqueduct has more proxies than metrics_proxies_max"}
+  - name: AqueductFilterErrors
+    interval: 1m
+    input_series:
+      - {series: 'aqueduct_filter_errors_total{job="aqueduct",instance="n1",channel="orders",consumer="billing"}', values: 5x40 6x20}
+      - {series: 'aqueduct_filter_errors_total{job="aqueduct-quiet",instance="n1",channel="orders",consumer="billing"}', values: 5x60}
+    alert_rule_test:
+      - alertname: AqueductFilterErrors
+        eval_time: 45m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: aqueduct, channel: orders, consumer: billing}
+            exp_annotations: {summary: "The filter of orders/billing fails for some events"}
+  - name: AqueductSubscriberFilterErrors
+    interval: 1m
+    input_series:
+      - {series: 'aqueduct_subscriber_filter_errors_total{job="aqueduct",instance="n1",channel="orders"}', values: _x41 1x19}
+      - {series: 'aqueduct_subscriber_filter_errors_total{job="aqueduct-quiet",instance="n1",channel="orders"}', values: 5x60}
+    alert_rule_test:
+      - alertname: AqueductSubscriberFilterErrors
+        eval_time: 45m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: aqueduct, channel: orders}
+            exp_annotations: {summary: "Filters of plain subscribers of orders fail for some events"}
+  - name: AqueductFilterBehind
+    interval: 1m
+    input_series:
+      - {series: 'aqueduct_filter_unevaluated{job="aqueduct",instance="n1",channel="orders",consumer="billing"}', values: 0+10x60}
+      - {series: 'aqueduct_filter_unevaluated{job="aqueduct-quiet",instance="n1",channel="orders",consumer="billing"}', values: 5x60}
+    alert_rule_test:
+      - alertname: AqueductFilterBehind
+        eval_time: 45m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: aqueduct, channel: orders, consumer: billing}
+            exp_annotations: {summary: "The filter of orders/billing does not keep up"}
+  - name: AqueductBridgeStopped
+    interval: 1m
+    input_series:
+      - {series: 'aqueduct_bridge_running{job="aqueduct",instance="n1",bridge="hub"}', values: 0x60}
+      - {series: 'aqueduct_bridge_running{job="aqueduct-quiet",instance="n1",bridge="hub"}', values: 1x60}
+    alert_rule_test:
+      - alertname: AqueductBridgeStopped
+        eval_time: 45m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: aqueduct, bridge: hub}
+            exp_annotations: {summary: "The bridge hub does not run"}
+  - name: AqueductBridgeLagging
+    interval: 1m
+    input_series:
+      - {series: 'aqueduct_bridge_lag_seconds{job="aqueduct",instance="n1",bridge="hub"}', values: 0+60x60}
+      - {series: 'aqueduct_bridge_lag_seconds{job="aqueduct-quiet",instance="n1",bridge="hub"}', values: 5x60}
+    alert_rule_test:
+      - alertname: AqueductBridgeLagging
+        eval_time: 45m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: aqueduct, bridge: hub}
+            exp_annotations: {summary: "Events wait for the bridge hub for over 5 minutes"}
+  - name: AqueductDatagramsDropped
+    interval: 1m
+    input_series:
+      - {series: 'aqueduct_datagrams_dropped_total{job="aqueduct",instance="n1",reason="queue_full"}', values: 5x40 6x20}
+      - {series: 'aqueduct_datagrams_dropped_total{job="aqueduct-quiet",instance="n1",reason="queue_full"}', values: 5x60}
+    alert_rule_test:
+      - alertname: AqueductDatagramsDropped
+        eval_time: 45m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: aqueduct, instance: n1, reason: queue_full}
+            exp_annotations: {summary: "n1 drops datagrams (queue_full)"}
+  - name: AqueductDatagramsDroppedByKernel
+    interval: 1m
+    input_series:
+      - {series: 'aqueduct_datagrams_kernel_dropped_total{job="aqueduct",instance="n1"}', values: 5x40 6x20}
+      - {series: 'aqueduct_datagrams_kernel_dropped_total{job="aqueduct-quiet",instance="n1"}', values: 5x60}
+    alert_rule_test:
+      - alertname: AqueductDatagramsDroppedByKernel
+        eval_time: 45m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: aqueduct, instance: n1}
+            exp_annotations: {summary: "The kernel of n1 drops datagrams"}
+  - name: AqueductHttpUnavailable
+    interval: 1m
+    input_series:
+      - {series: 'aqueduct_http_requests_total{job="aqueduct",instance="n1",code="503"}', values: 0+5x60}
+      - {series: 'aqueduct_http_requests_total{job="aqueduct",instance="n1",code="200"}', values: 0+5x60}
+      - {series: 'aqueduct_http_requests_total{job="aqueduct-quiet",instance="n1",code="503"}', values: 5x40 6x20}
+      - {series: 'aqueduct_http_requests_total{job="aqueduct-quiet",instance="n1",code="200"}', values: 0+5x60}
+    alert_rule_test:
+      - alertname: AqueductHttpUnavailable
+        eval_time: 45m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: aqueduct, instance: n1}
+            exp_annotations: {summary: "n1 keeps answering with 429, 503 or 504"}
+  - name: AqueductCertificateExpiring
+    interval: 1m
+    input_series:
+      - {series: 'aqueduct_certificate_expiry_timestamp_seconds{job="aqueduct",instance="n1",setting="tls_cert_file"}', values: 2500000x60}
+      - {series: 'aqueduct_certificate_expiry_timestamp_seconds{job="aqueduct-quiet",instance="n1",setting="tls_cert_file"}', values: 2700000x60}
+    alert_rule_test:
+      - alertname: AqueductCertificateExpiring
+        eval_time: 45m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: aqueduct, instance: n1, setting: tls_cert_file}
+            exp_annotations: {summary: "The tls_cert_file of n1 expires within 30 days"}
+  - name: AqueductReloadFailed
+    interval: 1m
+    input_series:
+      - {series: 'aqueduct_last_reload_successful{job="aqueduct",instance="n1"}', values: 0x60}
+      - {series: 'aqueduct_last_reload_successful{job="aqueduct-quiet",instance="n1"}', values: 1x60}
+    alert_rule_test:
+      - alertname: AqueductReloadFailed
+        eval_time: 45m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: aqueduct, instance: n1}
+            exp_annotations: {summary: "n1 could not reload, and runs with its old files"}
+  - name: AqueductAccessRefused
+    interval: 1m
+    input_series:
+      - {series: 'aqueduct_access_refusals_total{job="aqueduct",instance="n1"}', values: 0+5x60}
+      - {series: 'aqueduct_access_refusals_total{job="aqueduct-quiet",instance="n1"}', values: 5x40 6x20}
+    alert_rule_test:
+      - alertname: AqueductAccessRefused
+        eval_time: 45m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: aqueduct, instance: n1}
+            exp_annotations: {summary: "n1 keeps refusing connections or requests"}

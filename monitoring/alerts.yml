@@ -1,0 +1,190 @@
+# Prometheus alert rules. docs/MONITORING.md says what to do about each.
+# Each cluster is one job, whose name begins with "aqueduct".
+#
+# All nodes report the replicated counts of channels and proxies, so the rules take their maximum.
+# They compare it with an earlier one, because increase() would take a node that restarts from its
+# snapshot for a burst.
+groups:
+  - name: aqueduct-cluster
+    rules:
+      - alert: AqueductNodeDown
+        expr: up{job=~"aqueduct.*"} == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations: {summary: "{{ $labels.instance }} does not answer"}
+      - alert: AqueductNodeOutOfService
+        expr: aqueduct_up == 0
+        for: 2m
+        labels: {severity: critical}
+        annotations: {summary: "{{ $labels.instance }} runs and takes no part; its /readyz says why"}
+      - alert: AqueductNoLeader
+        expr: sum by (job) (aqueduct_leader) != 1
+        for: 30s
+        labels: {severity: critical}
+        annotations: {summary: "{{ $labels.job }} has no leader, or more than one"}
+      - alert: AqueductNodeBehind
+        expr: |
+          aqueduct_applied_index
+            < on (job) group_left max by (job) (aqueduct_committed_index offset 1m)
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "{{ $labels.instance }} lacks log entries that were committed a minute ago"}
+      - alert: AqueductSnapshotsRepeated
+        expr: increase(aqueduct_snapshots_sent_total[1h]) > 3
+        labels: {severity: warning}
+        annotations: {summary: "{{ $labels.instance }} sends snapshots again and again"}
+      - alert: AqueductLeaderOverloaded
+        expr: aqueduct_leader_overloaded == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations: {summary: "The leader {{ $labels.instance }} is overloaded ({{ $labels.cause }}) and stays"}
+      - alert: AqueductOverloadHandover
+        expr: increase(aqueduct_overload_handovers_total[10m]) > 0
+        labels: {severity: warning}
+        annotations: {summary: "{{ $labels.instance }} was overloaded ({{ $labels.cause }}) and handed over"}
+
+  - name: aqueduct-disk
+    rules:
+      - alert: AqueductDiskLow
+        expr: aqueduct_disk_free_bytes < 2 * aqueduct_disk_floor_bytes
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "The free space of {{ $labels.instance }} nears its floor"}
+      - alert: AqueductDiskShort
+        expr: aqueduct_disk_short == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations: {summary: "{{ $labels.instance }} has too little disk space"}
+      - alert: AqueductPublishesRefused
+        expr: aqueduct_publishes_refused == 1
+        labels: {severity: critical}
+        annotations: {summary: "{{ $labels.instance }} refuses publishes for want of disk space on a majority"}
+      - alert: AqueductDamageFound
+        expr: increase(aqueduct_damage_found_total[10m]) > 0
+        labels: {severity: warning}
+        annotations: {summary: "The disk of {{ $labels.instance }} returned other bytes than were written"}
+      - alert: AqueductEventsDamaged
+        expr: aqueduct_damaged_events > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations: {summary: "{{ $labels.instance }} has damaged events that no member could replace"}
+
+  - name: aqueduct-channels
+    rules:
+      - alert: AqueductBacklogGrowing
+        expr: |
+          max by (job, channel, consumer) (min_over_time(aqueduct_pending[5m]))
+            > max by (job, channel, consumer) (max_over_time(aqueduct_pending[5m] offset 10m))
+        for: 15m
+        labels: {severity: warning}
+        annotations: {summary: "The backlog of {{ $labels.channel }}/{{ $labels.consumer }} keeps growing"}
+      - alert: AqueductChannelNearlyFull
+        expr: max by (job, channel) (aqueduct_pending_bytes / aqueduct_max_queue_bytes) > 0.8
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "{{ $labels.channel }} is over 80 % full"}
+      - alert: AqueductEventsDeadLettered
+        expr: |
+          max by (job, channel, consumer) (aqueduct_settled_total{outcome="dead_lettered"})
+            > max by (job, channel, consumer) (aqueduct_settled_total{outcome="dead_lettered"} offset 10m)
+        labels: {severity: warning}
+        annotations: {summary: "{{ $labels.channel }}/{{ $labels.consumer }} gave up events"}
+      - alert: AqueductDeadLettersWaiting
+        expr: max by (job, channel) (aqueduct_dead_letters) > 0
+        for: 30m
+        labels: {severity: warning}
+        annotations: {summary: "{{ $labels.channel }} has dead letters"}
+      - alert: AqueductDeadLettersPushedOut
+        expr: |
+          max by (job, channel) (aqueduct_dead_letters_pushed_out_total)
+            > max by (job, channel) (aqueduct_dead_letters_pushed_out_total offset 10m)
+        labels: {severity: critical}
+        annotations: {summary: "{{ $labels.channel }} lost letters that nobody looked at"}
+      - alert: AqueductProxiesExpired
+        expr: |
+          max by (job, channel) (aqueduct_proxies_expired_total)
+            > max by (job, channel) (aqueduct_proxies_expired_total offset 10m)
+        labels: {severity: info}
+        annotations: {summary: "{{ $labels.channel }} deleted proxies that had no client for too long"}
+      - alert: AqueductNoInterest
+        expr: |
+          max by (job, channel) (aqueduct_no_interest_total)
+            > max by (job, channel) (aqueduct_no_interest_total offset 10m)
+        labels: {severity: info}
+        annotations: {summary: "{{ $labels.channel }} accepts events while it has no durable consumer"}
+      - alert: AqueductDedupIdsForgotten
+        expr: max by (job, channel) (increase(aqueduct_dedup_ids_forgotten_early_total[10m])) > 0
+        labels: {severity: warning}
+        annotations: {summary: "{{ $labels.channel }} forgets ids within its dedup_window"}
+      - alert: AqueductProxiesOmitted
+        expr: max by (job) (aqueduct_metrics_proxies_omitted) > 0
+        for: 15m
+        labels: {severity: info}
+        annotations: {summary: "{{ $labels.job }} has more proxies than metrics_proxies_max"}
+
+  - name: aqueduct-filters
+    rules:
+      - alert: AqueductFilterErrors
+        expr: |
+          max by (job, channel, consumer) (aqueduct_filter_errors_total)
+            > max by (job, channel, consumer) (aqueduct_filter_errors_total offset 10m)
+        labels: {severity: warning}
+        annotations: {summary: "The filter of {{ $labels.channel }}/{{ $labels.consumer }} fails for some events"}
+      - alert: AqueductSubscriberFilterErrors
+        expr: |
+          sum by (job, channel) (
+            increase(aqueduct_subscriber_filter_errors_total[10m]) > 0
+            or aqueduct_subscriber_filter_errors_total unless aqueduct_subscriber_filter_errors_total offset 10m
+          )
+        labels: {severity: warning}
+        annotations: {summary: "Filters of plain subscribers of {{ $labels.channel }} fail for some events"}
+      - alert: AqueductFilterBehind
+        expr: |
+          max by (job, channel, consumer) (min_over_time(aqueduct_filter_unevaluated[5m]))
+            > max by (job, channel, consumer) (max_over_time(aqueduct_filter_unevaluated[5m] offset 10m))
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "The filter of {{ $labels.channel }}/{{ $labels.consumer }} does not keep up"}
+
+  - name: aqueduct-adapters
+    rules:
+      - alert: AqueductBridgeStopped
+        expr: max by (job, bridge) (aqueduct_bridge_running) == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "The bridge {{ $labels.bridge }} does not run"}
+      - alert: AqueductBridgeLagging
+        expr: max by (job, bridge) (aqueduct_bridge_lag_seconds) > 300
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "Events wait for the bridge {{ $labels.bridge }} for over 5 minutes"}
+      - alert: AqueductDatagramsDropped
+        expr: increase(aqueduct_datagrams_dropped_total[10m]) > 0
+        labels: {severity: warning}
+        annotations: {summary: "{{ $labels.instance }} drops datagrams ({{ $labels.reason }})"}
+      - alert: AqueductDatagramsDroppedByKernel
+        expr: increase(aqueduct_datagrams_kernel_dropped_total[10m]) > 0
+        labels: {severity: warning}
+        annotations: {summary: "The kernel of {{ $labels.instance }} drops datagrams"}
+      - alert: AqueductHttpUnavailable
+        expr: sum by (job, instance) (rate(aqueduct_http_requests_total{code=~"429|503|504"}[5m])) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations: {summary: "{{ $labels.instance }} keeps answering with 429, 503 or 504"}
+
+  - name: aqueduct-security
+    rules:
+      - alert: AqueductCertificateExpiring
+        expr: aqueduct_certificate_expiry_timestamp_seconds - time() < 30 * 86400
+        labels: {severity: warning}
+        annotations: {summary: "The {{ $labels.setting }} of {{ $labels.instance }} expires within 30 days"}
+      - alert: AqueductReloadFailed
+        expr: aqueduct_last_reload_successful == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "{{ $labels.instance }} could not reload, and runs with its old files"}
+      - alert: AqueductAccessRefused
+        expr: rate(aqueduct_access_refusals_total[5m]) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations: {summary: "{{ $labels.instance }} keeps refusing connections or requests"}

@@ -1,0 +1,70 @@
+//! Answers that grow with the cluster. They are encoded on a blocking thread, one at a time, and sent
+//! in pieces, so that the runtime's thread keeps moving events.
+
+use std::convert::Infallible;
+
+use axum::body::Body;
+use axum::http::StatusCode;
+use axum::http::header::CONTENT_LENGTH;
+use axum::response::Response;
+use bytes::Bytes;
+use futures::{StreamExt, stream};
+use http_body_util::BodyDataStream;
+use hyper::body::Body as _;
+use serde::Serialize;
+
+use super::Api;
+use super::error::json_response;
+
+/// The most bytes that are written before other tasks run.
+const PIECE_BYTES: usize = 256 << 10;
+
+impl Api {
+    /// The answer 200 with the JSON of `value`.
+    pub(super) async fn long_answer(&self, value: impl Serialize + Send + 'static) -> Response {
+        let turn = self.0.long_answers.turn().await;
+        in_pieces(turn.run(move || json_response(StatusCode::OK, &value)).await)
+    }
+}
+
+/// Makes the connection's task yield between the pieces of a long body.
+pub(crate) fn in_pieces(mut response: Response) -> Response {
+    let length = response.body().size_hint().exact();
+    let Some(length) = length.filter(|length| *length > PIECE_BYTES as u64) else {
+        return response;
+    };
+    response.headers_mut().insert(CONTENT_LENGTH, length.into());
+    response.map(|body| {
+        // A body of known length is in memory, and cannot fail.
+        let whole = BodyDataStream::new(body).map(Result::unwrap_or_default);
+        Body::from_stream(whole.flat_map(|bytes| stream::unfold(bytes, next_piece)))
+    })
+}
+
+async fn next_piece(mut rest: Bytes) -> Option<(Result<Bytes, Infallible>, Bytes)> {
+    if rest.is_empty() {
+        return None;
+    }
+    tokio::task::yield_now().await;
+    Some((Ok(rest.split_to(rest.len().min(PIECE_BYTES))), rest))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_body_keeps_its_bytes_and_its_length() {
+        for (length, count) in [(1, 1), (PIECE_BYTES, 1), (2 * PIECE_BYTES + 1, 3)] {
+            let bytes: Vec<u8> = (0..length).map(|at| (at % 251) as u8).collect();
+            let (head, body) = in_pieces(Response::new(bytes.clone().into())).into_parts();
+            let stated = head.headers.get(CONTENT_LENGTH).map(|n| n.to_str().unwrap().parse());
+            assert_eq!(
+                stated.map(Result::unwrap).or(body.size_hint().exact()),
+                Some(length as u64)
+            );
+            let pieces: Vec<_> = BodyDataStream::new(body).map(Result::unwrap).collect().await;
+            assert_eq!((pieces.len(), pieces.concat()), (count, bytes));
+        }
+    }
+}

@@ -1,0 +1,102 @@
+//! `bench workloads`: kept events, the pipeline, many channels and monitoring, as ratios to plain
+//! publishing. Each row also reports the peak memory of the node that needed most.
+
+mod monitoring;
+
+use futures::FutureExt;
+
+use self::monitoring::Source;
+use super::figures::Figures;
+use super::harness::{BenchCluster, wait_until_healthy};
+use super::meter::Usage;
+use super::ratios::{Comparison, Plan, expect};
+use super::{pipeline, publish, spread};
+use crate::cli::args::{BenchSupply, BenchWorkloads, Common, WorkloadRow};
+use crate::cli::support::exit::{Exit, Failure};
+use crate::cli::support::output;
+
+/// The events of one turn: enough for the nodes to take snapshots meanwhile.
+const EVENTS: u64 = 1_000_000;
+const CHANNELS: u64 = 1000;
+
+/// What is compared with plain publishing.
+#[derive(Clone, Copy)]
+enum Work {
+    Plain,
+    Kept,
+    Pipeline,
+    Channels(u64),
+}
+
+/// Runs the comparisons and prints them.
+pub async fn run(common: &Common, flags: &BenchWorkloads) -> Result<Exit, Failure> {
+    let plan = Plan::new("workloads", common, flags.spawn, flags.rounds, flags.scale)?;
+    let channels = plan.scaled(CHANNELS);
+    let many = format!("{} channels", output::count(channels));
+    let measure = async |row| {
+        let comparisons = match row {
+            WorkloadRow::Kept => {
+                let row = ("kept", "kept_memory", "at least 0.8");
+                throughput(&plan, row, Work::Kept, "kept").boxed_local()
+            }
+            WorkloadRow::Pipeline => {
+                let row = ("pipeline", "pipeline_memory", "at least 0.7");
+                throughput(&plan, row, Work::Pipeline, "pipeline").boxed_local()
+            }
+            WorkloadRow::Channels => {
+                let row = ("channels", "channels_memory", "at least 0.6");
+                throughput(&plan, row, Work::Channels(channels), &many).boxed_local()
+            }
+            WorkloadRow::Metrics => monitoring::measure(&plan, Source::Metrics).boxed_local(),
+            WorkloadRow::Status => monitoring::measure(&plan, Source::Status).boxed_local(),
+        };
+        comparisons.await
+    };
+    plan.run(&flags.rows, None, measure).await
+}
+
+/// Each turn has a new cluster, so that the peak of memory and the snapshots are its own.
+async fn throughput(
+    plan: &Plan<'_>,
+    (name, memory_name, aim): (&'static str, &'static str, &'static str),
+    work: Work,
+    label: &str,
+) -> Result<Vec<Comparison>, Failure> {
+    let (count, labels) = (plan.scaled(EVENTS), ["plain", label]);
+    let (mut rates, mut peaks) = ([Vec::new(), Vec::new()], [Vec::new(), Vec::new()]);
+    for side in plan.turns() {
+        let flags = plan.supply(count);
+        let bench = BenchCluster::new(plan.common, &flags.target).await?;
+        wait_until_healthy(&bench, plan.nodes as usize).await?;
+        let figures = [Work::Plain, work][side].measure(&bench, flags).await?;
+        expect("counted", figures.events, count)?;
+        expect("in error", figures.errors, 0)?;
+        rates[side].push(figures.rate);
+        peaks[side].extend(peak_megabytes(&bench));
+    }
+    let rate = Comparison::new((name, "events/s", aim), labels, rates);
+    Ok([rate].into_iter().chain(memory(memory_name, labels, peaks)).collect())
+}
+
+impl Work {
+    async fn measure(self, bench: &BenchCluster, flags: BenchSupply) -> Result<Figures, Failure> {
+        match self {
+            Work::Plain => Ok(publish::measure(bench, &flags).await?.0),
+            Work::Kept => {
+                Ok(publish::measure(bench, &BenchSupply { proxies: 1, ..flags }).await?.0)
+            }
+            Work::Pipeline => pipeline::measure(bench, &flags, None).await,
+            Work::Channels(channels) => spread::measure(bench, &flags, channels).await,
+        }
+    }
+}
+
+/// The most memory that any node has had since its start. `None` without `/proc`.
+fn peak_megabytes(bench: &BenchCluster) -> Option<f64> {
+    let usages = bench.processes().filter_map(|(_, pid)| Usage::of(pid));
+    usages.map(|usage| usage.rss_peak_bytes).max().map(|bytes| bytes as f64 / 1e6)
+}
+
+fn memory(name: &'static str, labels: [&str; 2], peaks: [Vec<f64>; 2]) -> Option<Comparison> {
+    (!peaks[0].is_empty()).then(|| Comparison::new((name, "MB, a node's peak", ""), labels, peaks))
+}

@@ -1,0 +1,125 @@
+//! The metrics whose number grows with the cluster. What they need is copied in one moment, and
+//! turned into text on a blocking thread.
+
+use std::collections::BTreeMap;
+
+use super::filters;
+use super::proxies::Selection;
+use crate::delivery::{MachinePair, StateCopy};
+use crate::machine::Channel;
+use crate::node::config::SeriesLimit;
+use crate::node::metrics::Sample;
+use crate::node::router::Services;
+use crate::node::{hosts, system};
+use crate::transport::Net;
+use crate::types::{ChannelId, FilterErrors};
+use crate::webhook;
+use crate::wire::admin::{BridgeReport, HostEntry};
+
+/// The state of a node in service, as one scrape sees it.
+pub(super) struct State {
+    copy: StateCopy,
+    hosts: Vec<HostEntry>,
+    bridges: Vec<BridgeReport>,
+    subscriber_errors: BTreeMap<ChannelId, FilterErrors>,
+    webhooks: webhook::Handle,
+}
+
+impl State {
+    pub async fn of<N: Net>(services: &Services<N>) -> State {
+        let subscriber_errors = services.sessions.delivery.subscriber_filter_errors().await;
+        let admin = &services.admin_context;
+        let leads = admin.leadership().tenure.is_some();
+        State {
+            copy: admin.read_state(StateCopy::of),
+            hosts: admin.hosts().unwrap_or_default().hosts,
+            bridges: if leads { admin.bridges().bridges } else { Vec::new() },
+            subscriber_errors,
+            webhooks: admin.webhook_handle().clone(),
+        }
+    }
+
+    pub fn metrics(&self, limit: SeriesLimit, sample: &mut Sample) {
+        let machines = self.copy.machines();
+        hosts::metrics(&self.hosts, sample);
+        bridge_metrics(&self.bridges, sample);
+        filters::subscriber_metrics(machines.facts, &self.subscriber_errors, sample);
+        let proxies = Selection::new(machines.facts, limit, sample);
+        proxies.webhook_metrics(&self.webhooks, sample);
+        channel_metrics(&machines, &proxies, sample);
+    }
+}
+
+fn channel_metrics(machines: &MachinePair, proxies: &Selection, sample: &mut Sample) {
+    let lanes = machines.facts.lanes().count() as f64;
+    sample.gauge("lanes", "Lanes remembered.", lanes);
+    // Best-effort channels exist only in the leader's memory, so followers omit them.
+    let is_known =
+        |channel: &&Channel| !channel.admission().best_effort || machines.transient.is_some();
+    for channel in machines.all_channels().filter(is_known) {
+        match channel.is_system() {
+            true => system::channel_metrics(channel, sample),
+            false => channel_counters(channel, sample),
+        }
+        proxies.channel_metrics(machines.of(channel.id()), channel, sample);
+    }
+}
+
+/// Only the leader reports these, because bridges run there.
+fn bridge_metrics(bridges: &[BridgeReport], sample: &mut Sample) {
+    for bridge in bridges {
+        let labels = [("bridge", bridge.name.as_str())];
+        for (name, help, value) in [
+            (
+                "bridge_running",
+                "Whether all legs carry events, or stand by.",
+                matches!(bridge.state.as_str(), "running" | "standby").into(),
+            ),
+            ("bridge_lag_events", "Events that wait to be carried.", bridge.lag_events as f64),
+            ("bridge_lag_seconds", "How long the oldest of them has waited.", bridge.lag_s),
+        ] {
+            sample.gauge_of(name, help, &labels, value);
+        }
+        for (name, help, value) in [
+            ("bridge_sent", "Events given to the destination.", bridge.sent),
+            ("bridge_settled", "Events that the destination has.", bridge.settled),
+            ("bridge_deduplicated", "Of these, those it had before.", bridge.deduplicated),
+            ("bridge_echo_refused", "Events not sent where they had been.", bridge.echo_refused),
+            ("bridge_dead_lettered", "Events refused for good.", bridge.dead_lettered),
+            ("bridge_proxies_lost", "Imports that found their proxy gone.", bridge.proxies_lost),
+            ("bridge_saved_bytes", "Bytes of events of other types.", bridge.bytes_saved),
+        ] {
+            sample.counter_of(name, help, &labels, value as f64);
+        }
+    }
+}
+
+fn channel_counters(channel: &Channel, sample: &mut Sample) {
+    let labels = [("channel", channel.name().as_str())];
+    let accepted = channel.accepted() as f64;
+    sample.counter_of("accepted", "Events accepted.", &labels, accepted);
+    let no_interest = channel.no_interest() as f64;
+    let help = "Events accepted while no durable consumer existed.";
+    sample.counter_of("no_interest", help, &labels, no_interest);
+    let help = "Proxies deleted because they had no client for too long";
+    sample.counter_of("proxies_expired", help, &labels, channel.expired_proxies() as f64);
+    let retained = channel.retained().bytes as f64;
+    sample.gauge_of("retained_bytes", "Bytes of events retained.", &labels, retained);
+    let pending = channel.pending().bytes as f64;
+    let help = "Bytes of events that some durable consumer has not settled.";
+    sample.gauge_of("pending_bytes", help, &labels, pending);
+    let help = "The limit on those bytes.";
+    sample.gauge_of("max_queue_bytes", help, &labels, channel.admission().max_queue_bytes as f64);
+    let dedup = channel.dedup_usage();
+    sample.gauge_of("dedup_ids", "Ids remembered to detect repeats.", &labels, dedup.keys as f64);
+    let help = "Ids forgotten before the end of dedup_window, because dedup_ids was reached.";
+    sample.counter_of("dedup_ids_forgotten_early", help, &labels, dedup.forgotten_early as f64);
+    if channel.is_dead_letters() {
+        let kept = channel.dead_letter_count() as f64;
+        let help = "Dead letters that nobody has replayed or dropped.";
+        sample.gauge_of("dead_letters", help, &labels, kept);
+        let pushed_out = channel.dead_letter_counts().pushed_out as f64;
+        let help = "Dead letters that later ones pushed out.";
+        sample.counter_of("dead_letters_pushed_out", help, &labels, pushed_out);
+    }
+}

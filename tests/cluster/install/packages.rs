@@ -1,0 +1,134 @@
+//! The contents of the Debian package, the tarball and cargo's packages.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+
+use tokio::process::Command;
+
+use super::{repository, stdout};
+use crate::real_clients::tools::on_path;
+use crate::support::binary;
+
+/// What both the Debian package and the tarball have under their prefix.
+const FILES: &[&str] = &[
+    "lib/sysusers.d/aqueduct.conf",
+    "share/bash-completion/completions/aqueduct",
+    "share/fish/vendor_completions.d/aqueduct.fish",
+    "share/man/man1/aqueduct.1.gz",
+    "share/man/man1/aqueduct-channel-create.1.gz",
+    "share/doc/aqueduct/INSTALL.md",
+    "share/doc/aqueduct/images/console.png",
+    "share/doc/aqueduct/examples/node.toml",
+    "share/doc/aqueduct/monitoring/alerts.yml",
+    "share/doc/aqueduct/monitoring/dashboard.json",
+];
+
+fn read(path: impl AsRef<Path>) -> String {
+    let path = path.as_ref();
+    std::fs::read_to_string(path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
+}
+
+/// Checks what was unpacked under `root`, for an installation under `prefix`.
+async fn check_tree(root: &Path, prefix: &str, own: &[&str], settings: &str) {
+    let inside = |path: &str| root.join(path.trim_start_matches('/'));
+    let tree = inside(prefix);
+    for file in FILES.iter().chain(own) {
+        assert!(tree.join(file).metadata().is_ok_and(|file| file.len() > 0), "{prefix}/{file}");
+    }
+    let licences = read(tree.join("share/doc/aqueduct/THIRD-PARTY-LICENSES"));
+    assert!(licences.contains("\nopenraft v") && licences.contains("Permission is hereby granted"));
+
+    let program = tree.join("bin/aqueduct");
+    assert!(program.metadata().unwrap().len() < binary().metadata().unwrap().len(), "not stripped");
+    let version = stdout(Command::new(program).arg("--version")).await;
+    assert_eq!(version.trim(), concat!("aqueduct ", env!("CARGO_PKG_VERSION")));
+
+    let units = ["aqueduct", "aqueduct-agent"];
+    let units = units.map(|unit| read(tree.join(format!("lib/systemd/system/{unit}.service"))));
+    for unit in &units {
+        assert!(unit.contains("\nType=notify\n"), "{unit}");
+        assert!(unit.contains(&format!("\nExecStart={prefix}/bin/aqueduct ")), "{unit}");
+    }
+    let [node, agent] = ["node.toml", "agent.env"].map(|name| inside(settings).join(name));
+    for text in units.into_iter().chain([read(&node), read(agent)]) {
+        let paths =
+            text.split_whitespace().filter_map(|word| word.find("/usr/").map(|at| &word[at..]));
+        for path in paths {
+            assert!(inside(path.trim_end_matches('.')).is_file(), "{path} is not in the package");
+        }
+    }
+
+    // The settings that are commented out are real ones.
+    let all = read(&node).replace("\n# ", "\n## ").replace("\n#\n", "\n").replace("\n#", "\n");
+    std::fs::write(&node, all).unwrap();
+    let config =
+        aqueduct::node::config::load_settings(Some(&node), [], &[]).unwrap().settings.config;
+    assert_eq!(config.data_dir, Path::new("/var/lib/aqueduct/node"));
+    assert!(config.bootstrap && config.cluster_token_file.is_some());
+}
+
+#[tokio::test]
+async fn the_debian_package_and_the_tarball_are_complete() {
+    if ["dpkg-shlibdeps", "jq", "strip"].iter().any(|tool| on_path(tool).is_none()) {
+        return;
+    }
+    let dir = tempfile::tempdir().unwrap();
+    let mut package = Command::new(repository().join("scripts/package"));
+    package
+        .args(["--level", "1", "--revision", "7", "--out", "with space", "--binary"])
+        .arg(binary());
+    let made = stdout(package.current_dir(&dir).env("DEBEMAIL", "packager@example.org")).await;
+    let [tarball, deb] = made.lines().collect::<Vec<_>>()[..] else { panic!("{made}") };
+
+    let (root, control) = (dir.path().join("deb"), dir.path().join("deb/DEBIAN"));
+    stdout(Command::new("dpkg-deb").args(["--raw-extract", deb]).arg(&root)).await;
+    let own = ["share/zsh/vendor-completions/_aqueduct", "share/doc/aqueduct/copyright"];
+    check_tree(&root, "/usr", &own, "/etc/aqueduct").await;
+    let fields = read(control.join("control"));
+    assert!(fields.contains(concat!("\nVersion: ", env!("CARGO_PKG_VERSION"), "-7\n")), "{fields}");
+    assert!(fields.contains("\nDepends: libc6 (>= ") && !fields.contains(" @"), "{fields}");
+    // dpkg keeps the changes to a conffile, and removes only what the package has.
+    let listing = stdout(Command::new("dpkg-deb").args(["--contents", deb])).await;
+    assert!(listing.lines().all(|line| line.contains(" root/root ") && !line.contains(" ./var")));
+    let files = listing.lines().filter(|line| line.starts_with('-'));
+    let settings = files.filter_map(|line| line.find("/etc/").map(|at| &line[at..]));
+    let conffiles = read(control.join("conffiles"));
+    assert_eq!(settings.collect::<BTreeSet<_>>(), conffiles.lines().collect());
+
+    let (root, local) = (dir.path().join("tar"), dir.path().join("tar/usr/local"));
+    std::fs::create_dir_all(&local).unwrap();
+    stdout(Command::new("tar").args(["--strip-components=1", "-xf", tarball, "-C"]).arg(local))
+        .await;
+    let own = ["share/zsh/site-functions/_aqueduct", "share/doc/aqueduct/LICENSE-MIT"];
+    check_tree(&root, "/usr/local", &own, "/usr/local/share/aqueduct").await;
+}
+
+/// The files under `dir`, by their paths from `package`.
+fn files(package: &Path, dir: &Path) -> Vec<String> {
+    let paths = std::fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path());
+    let name = |path: &Path| path.strip_prefix(package).unwrap().to_str().unwrap().to_owned();
+    paths
+        .flat_map(|path| if path.is_dir() { files(package, &path) } else { vec![name(&path)] })
+        .collect()
+}
+
+#[tokio::test]
+async fn cargo_packages_build_what_the_checkout_builds() {
+    assert!(!read(repository().join("Cargo.toml")).contains("\n[patch"), "a package drops patches");
+    for package in [repository(), &repository().join("client")] {
+        let mut list = Command::new(env!("CARGO"));
+        list.args(["package", "--list", "--allow-dirty", "--locked"]).current_dir(package);
+        let listed = stdout(&mut list).await;
+        let listed: BTreeSet<&str> = listed.lines().collect();
+        let is_left_out = |file: &String| {
+            let name = file.rsplit('/').next().unwrap();
+            file.contains("/tests/") || name.starts_with(['.', '#']) || name.ends_with('~')
+        };
+        let sources =
+            files(package, &package.join("src")).into_iter().filter(|file| !is_left_out(file));
+        for file in sources.chain(["README.md", "LICENSE-MIT", "LICENSE-APACHE"].map(String::from))
+        {
+            assert!(listed.contains(file.as_str()), "`include` in Cargo.toml lacks {file}");
+        }
+    }
+}

@@ -1,0 +1,95 @@
+//! The alert rules and the dashboard in `monitoring/`, against `promtool` and a real node.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+use std::process::Command;
+
+use serde_json::{Value, json};
+
+use super::{http, scrape_until};
+use crate::real_clients::tools;
+use crate::support::{both, tls_cluster};
+
+const ALERTS: &str = include_str!("../../../monitoring/alerts.yml");
+const CASES: &str = include_str!("../../../monitoring/alerts.test.yml");
+const DASHBOARD: &str = include_str!("../../../monitoring/dashboard.json");
+const MANUAL: &str = include_str!("../../../docs/MONITORING.md");
+
+/// The words of `text` that begin with `prefix` and are whole: `aqueduct_system_…` is not.
+fn words<'a>(text: &'a str, prefix: &str) -> BTreeSet<&'a str> {
+    let all = text.split(|c: char| !c.is_ascii_alphanumeric() && c != '_');
+    all.filter(|word| word.starts_with(prefix) && *word != prefix && !word.ends_with('_')).collect()
+}
+
+#[test]
+fn promtool_takes_the_rules_their_cases_and_the_dashboards_queries() {
+    let Some(promtool) = tools::on_path("promtool") else { return };
+    let dashboard: Value = serde_json::from_str(DASHBOARD).unwrap();
+    let panels = dashboard["panels"].as_array().unwrap().iter();
+    let targets = panels.flat_map(|panel| panel["targets"].as_array()).flatten();
+    let rule = |(at, target): (usize, &Value)| {
+        let query = target["expr"].as_str().unwrap().replace("$__rate_interval", "1m");
+        json!({"record": format!("query{at}"), "expr": query})
+    };
+    let rules: Vec<_> = targets.enumerate().map(rule).collect();
+    assert!(rules.len() > 20);
+    let queries = tempfile::NamedTempFile::new().unwrap();
+    let groups = json!({"groups": [{"name": "dashboard", "rules": rules}]});
+    std::fs::write(&queries, groups.to_string()).unwrap();
+    let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("monitoring");
+    for arguments in [
+        ["check", "rules", "alerts.yml"],
+        ["check", "rules", queries.path().to_str().unwrap()],
+        ["test", "rules", "alerts.test.yml"],
+    ] {
+        let output = Command::new(&promtool).args(arguments).current_dir(&dir).output().unwrap();
+        assert!(output.status.success(), "{arguments:?}: {}", both(&output));
+    }
+}
+
+#[test]
+fn each_alert_has_a_case_and_a_row_in_the_manual() {
+    let alerts = words(ALERTS, "Aqueduct");
+    assert!(alerts.len() > 20);
+    assert_eq!(words(CASES, "Aqueduct"), alerts);
+    assert_eq!(words(MANUAL, "Aqueduct"), alerts);
+}
+
+#[tokio::test]
+async fn a_node_has_every_metric_that_is_named() {
+    let settings = "tls_mode = 'optional'\nwebhook_allow = ['127.0.0.1']\n\
+                    udp = '127.0.0.1:0'\nudp_allow = '127.0.0.1'\n";
+    let cluster = tls_cluster(1, settings).await;
+    // The other end of the bridge and of the webhook, which never answers.
+    let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let (addr, failing) = (silent.local_addr().unwrap().to_string(), "data.n / 0 = 1");
+    for command in [
+        &["proxy", "create", "default", "filtered", "--filter", failing][..],
+        &["proxy", "create", "default", "hook", "--webhook", &format!("http://{addr}/")],
+        &["proxy", "create", "default", "work"],
+        &["bridge", "add", "hub", "--to", &addr, "--export", "default"],
+        &["pub", "default", r#"{"n": 1}"#],
+    ] {
+        cluster.lines(command).await;
+    }
+    let pulled = cluster.lines(&["pull", "default", "--name", "work", "--ack", "manual"]).await;
+    let token = pulled[0]["token"].as_str().unwrap();
+    cluster.lines(&["nack", "default", "work", token, "--give-up", "a test"]).await;
+    let _subscriber = cluster.spawn(&["sub", "default", "--from", "all", "--filter", failing]);
+    let _consumer = cluster.spawn(&["sub", "default", "--name", "filtered"]);
+    let http = http(&cluster, 0);
+    http.get("/v1/node").await.json(200);
+
+    let mut named: BTreeSet<_> =
+        [ALERTS, DASHBOARD, MANUAL].iter().flat_map(|text| words(text, "aqueduct_")).collect();
+    assert!(named.len() > 50);
+    if !cfg!(target_os = "linux") {
+        named.remove("aqueduct_datagrams_kernel_dropped_total");
+    }
+    scrape_until(&http, |series| {
+        let found = series.keys().map(|name| name.split('{').next().unwrap()).collect();
+        let missing: Vec<_> = named.difference(&found).collect();
+        (!missing.is_empty()).then(|| format!("the node has no {missing:?}"))
+    })
+    .await;
+}
