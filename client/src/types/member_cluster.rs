@@ -139,6 +139,7 @@ impl ChannelSet {
     }
 
     /// Removes the pattern `@system`.
+    #[cfg(feature = "admin")]
     pub(crate) fn remove_system(&mut self) {
         self.0.remove(&ChannelPattern(Name::system().into()));
     }
