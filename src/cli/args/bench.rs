@@ -187,7 +187,7 @@ pub struct BenchContent {
     /// the filtering, so use this flag for the run to compare a --filter with.
     #[arg(long)]
     pub attributes: bool,
-    /// Make the bodies JSON, with data.region, data.customer, data.items[N].sku (as many items as
+    /// Make the bodies JSON, with data.region, data.customer, `data.items[N].sku` (as many items as
     /// fit in --size) and, at the end, data.total (0.5 to 999.5); implies --attributes.
     #[arg(long)]
     pub json: bool,

@@ -4,7 +4,7 @@
 //! frames ◄─► pipe ◄─► client ── send(frames), receive() ──► server ◄─► pipe ◄─► frames
 //! ```
 //!
-//! Both sides begin with [`PREFACE`]. A call carries as many frames as are waiting, up to
+//! Both sides begin with `PREFACE`. A call carries as many frames as are waiting, up to
 //! [`CALL_BYTES_MAX`]; a longer frame spans several calls. The server takes calls in order, and
 //! answers each only when its pipe is ready. So a side that does not read stops the other one after
 //! [`CALLS_MAX`] calls.

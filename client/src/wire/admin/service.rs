@@ -102,7 +102,7 @@ operations! {
     /// Sets or unsets QoS properties. If one change is invalid, none is applied.
     fn set_qos(target: Target, wish: QosSpec) -> Answer<QosSet> = SetQos(Change, Leader);
 
-    /// Checks whether [`set_qos`](AdminService::set_qos) would succeed, and changes nothing.
+    /// Checks whether `set_qos` would succeed, and changes nothing.
     fn validate_qos(target: Target, wish: QosSpec) -> Answer<QosValidation>
         = ValidateQos(Read, Leader);
 
