@@ -13,9 +13,6 @@ use serde::{Deserialize, Serialize};
 
 /// The warm-up is a quarter of the series, and at least this long, in microseconds.
 const WARM_UP_MIN: u64 = 60_000_000;
-/// A shorter window may hold only a part of a sawtooth, so its allowance is larger by the factor.
-const SHORT_WINDOW: u64 = 120_000_000;
-const SHORT_FACTOR: u64 = 3;
 /// A window with fewer samples has no levels.
 const SAMPLES_MIN: usize = 10;
 /// The number of values in a summary of the samples.
@@ -35,12 +32,12 @@ pub enum Resource {
 
 impl Resource {
     /// The rise that is noise: a tenth of the level, and at least what the allocator holds back,
-    /// the connections of a few clients, or three databases of the log.
+    /// the connections of a few clients, or two databases of the log.
     fn allowance(self, level: u64) -> u64 {
         let least = match self {
             Resource::RssBytes => 8 << 20,
             Resource::Descriptors => 12,
-            Resource::DiskBytes => 24 << 20,
+            Resource::DiskBytes => 16 << 20,
         };
         least.max(level / 10)
     }
@@ -95,8 +92,7 @@ impl Trend {
         let late = Levels::of(samples, last - window, last)?;
         let parts = samples.chunks(samples.len().div_ceil(SUMMARY));
         let samples = parts.filter_map(|part| part.iter().map(|(_, value)| *value).max()).collect();
-        let factor = if window < SHORT_WINDOW { SHORT_FACTOR } else { 1 };
-        let allowed = factor * resource.allowance(early.high);
+        let allowed = resource.allowance(early.high);
         Some(Trend { resource, early, late, allowed, samples })
     }
 
@@ -139,8 +135,7 @@ mod tests {
         ("rising peaks", DiskBytes, HOUR, |s| s % 60 * s * MIB / 1_000, Some(false)),
         ("a rising floor", RssBytes, HOUR, |s| (s / 60).max(s % 2 * 99) * MIB, Some(false)),
         ("a leak that begins late", RssBytes, HOUR, |s| s.saturating_sub(3_300) * MIB, Some(false)),
-        ("half a tooth in a short run", RssBytes, 120, |s| s * MIB / 2, Some(true)),
-        ("a fast leak in a short run", RssBytes, 120, |s| s * MIB, Some(false)),
+        ("a leak in a short run", RssBytes, 120, |s| s * MIB / 2, Some(false)),
         ("only a warm-up", RssBytes, 50, |s| s * MIB, None),
         ("too few samples", RssBytes, 80, |s| s * MIB, None),
         ("no samples", RssBytes, 0, |_| 0, None),

@@ -16,7 +16,7 @@ pub const ALL: &[Scenario] = &[Scenario {
     plan: |_| Plan::of(Span::ms(600, 1_800), [(kill(Target::Leader), Span::ms(0, 1_200))]),
     required: &[
         ("fault:kill(leader)", 2),
-        ("http_publishes", 20),
+        ("http_publishes", 100),
         ("http_repeats", 1),
         ("duplicate_answers", 1),
         ("http_settlements", 10),
