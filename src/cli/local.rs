@@ -1,6 +1,7 @@
 //! A cluster of node processes on this machine, for `demo`, `bench --spawn` and the cluster tests.
 
 use std::io::Write;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
@@ -10,6 +11,7 @@ use anyhow::{Context, Result, bail};
 use rustix::process::{Pid, Signal, kill_process};
 use serde::Deserialize;
 use tokio::io::{AsyncBufReadExt, BufReader};
+use tokio::net::TcpSocket;
 use tokio::process::{Child, Command};
 
 use super::support::options::Common;
@@ -69,6 +71,8 @@ pub struct LocalNode {
     child: Option<Child>,
     /// Extra flags that the node is started with.
     pub extra: Vec<String>,
+    /// Keep the node's TCP ports from other programs while it is stopped.
+    _reservations: Vec<TcpSocket>,
 }
 
 /// Node processes on free loopback ports.
@@ -152,7 +156,7 @@ impl LocalCluster {
             let peers: Vec<_> = self.nodes.iter().map(|n| n.ready.peer_addr.clone()).collect();
             arguments.extend(["--join".into(), peers.join(",")]);
         }
-        let addresses = ["127.0.0.1:0"; 4].map(String::from);
+        let (addresses, reservations) = reserve_ports().context("reserve ports on 127.0.0.1")?;
         let (child, ready, adapters) =
             launch(&self.binary, &data_dir, &addresses, &arguments).await?;
         let node = LocalNode {
@@ -162,6 +166,7 @@ impl LocalCluster {
             adapters,
             child: Some(child),
             extra: arguments,
+            _reservations: reservations,
         };
         self.nodes.push(node);
         self.nodes.last_mut().context("the node just added")
@@ -273,6 +278,24 @@ impl LocalNode {
         (self.child, self.ready, self.adapters) = (Some(child), ready, adapters);
         Ok(())
     }
+}
+
+/// Four addresses for a node, and the sockets that reserve them. The system gives a reserved port to
+/// nobody who asks for a free one, so a restart finds it unused. Only Linux lets the node listen
+/// on a port that another socket has bound; elsewhere nothing is reserved.
+fn reserve_ports() -> std::io::Result<([String; 4], Vec<TcpSocket>)> {
+    let any = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
+    let (mut addresses, mut sockets) = ([any; 4], Vec::new());
+    if cfg!(target_os = "linux") {
+        for address in &mut addresses {
+            let socket = TcpSocket::new_v4()?;
+            socket.set_reuseaddr(true)?;
+            socket.bind(any)?;
+            *address = socket.local_addr()?;
+            sockets.push(socket);
+        }
+    }
+    Ok((addresses.map(|address| address.to_string()), sockets))
 }
 
 /// Whether this line reports a full disk, in which case the ready line comes later.

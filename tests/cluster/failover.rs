@@ -174,3 +174,21 @@ async fn a_lone_node_killed_again_and_again_keeps_its_word() {
     assert_eq!(seqs(&deliveries).len(), 24_000, "published twice or not at all");
     cluster.audit().await;
 }
+
+/// Otherwise a node of another test can take one, and the restart fails.
+#[cfg(target_os = "linux")]
+#[tokio::test]
+async fn the_ports_of_a_killed_node_stay_reserved_and_refuse_connections() {
+    use std::io::ErrorKind::{AddrInUse, ConnectionRefused};
+
+    let mut cluster = cluster(1, &[]).await;
+    cluster.kill_leader().await;
+    let ready = cluster.local.nodes[0].ready.clone();
+    for address in [ready.client_addr, ready.peer_addr, ready.admin_addr, ready.http_addr] {
+        let bound = tokio::net::TcpSocket::new_v4().unwrap().bind(address.parse().unwrap());
+        assert_eq!(bound.unwrap_err().kind(), AddrInUse, "{address}");
+        assert_eq!(TcpStream::connect(&address).await.unwrap_err().kind(), ConnectionRefused);
+    }
+    cluster.restart(1).await;
+    cluster.audit().await;
+}
