@@ -55,6 +55,7 @@ pub struct LaneIdentity {
 pub enum LaneOutput {
     Publish { identity: LaneIdentity, first_sequence: u64, events: EventsBlock },
     Skip { identity: LaneIdentity, through: u64 },
+    Serve { identity: LaneIdentity },
     Polled { identity: LaneIdentity, poll: u32, count: u32 },
 }
 

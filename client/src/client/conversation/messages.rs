@@ -2,6 +2,7 @@
 
 mod subject;
 
+use std::ops::Bound::{Excluded, Unbounded};
 use std::time::Duration;
 
 use super::lane::{Lane, LaneOutput};
@@ -116,18 +117,14 @@ impl Conversation {
 
     /// Lanes take turns.
     fn next_publish(&mut self, now: Duration) -> Option<ClientMessage> {
-        let later = self.lanes.range(Key(self.last_lane.0 + 1)..).map(|(&key, _)| key);
-        let earlier = self.lanes.range(..=self.last_lane).map(|(&key, _)| key);
-        let turns: Vec<Key> = later.chain(earlier).collect();
-        for key in turns {
-            let source = self.lanes.get_mut(&key).and_then(Lane::tell_of_source);
-            if let Some(LaneIdentity { lane, epoch }) = source {
-                let request = self.request(RequestPurpose::Serve(key));
-                return Some(Serve { request, lane, epoch }.into());
-            }
-            let Some(said) = self.lanes.get_mut(&key).and_then(|lane| lane.say(now)) else {
-                continue;
+        loop {
+            let turn = |(&key, lane): (&Key, &mut Lane)| match lane.tell_of_source() {
+                Some(identity) => Some((key, LaneOutput::Serve { identity })),
+                None => Some((key, lane.say(now)?)),
             };
+            let last = self.last_lane;
+            let later = self.lanes.range_mut((Excluded(last), Unbounded)).find_map(turn);
+            let (key, said) = later.or_else(|| self.lanes.range_mut(..=last).find_map(turn))?;
             let version = self.link.welcome().map_or(0, |welcome| welcome.version);
             if version < ROUTES_SINCE
                 && matches!(&said, LaneOutput::Publish { events, .. } if events.is_routed())
@@ -147,12 +144,15 @@ impl Conversation {
                     let request = self.request(RequestPurpose::Skip(key));
                     Skip { request, lane, epoch, through }.into()
                 }
+                LaneOutput::Serve { identity: LaneIdentity { lane, epoch } } => {
+                    let request = self.request(RequestPurpose::Serve(key));
+                    Serve { request, lane, epoch }.into()
+                }
                 LaneOutput::Polled { identity: LaneIdentity { lane, epoch }, poll, count } => {
                     Polled { lane, epoch, poll, count }.into()
                 }
             });
         }
-        None
     }
 
     /// Handles a message. A protocol violation ends the connection: see
@@ -215,6 +215,7 @@ impl Conversation {
         };
         self.lane_refusals.remove(&key);
         self.lanes_opened += 1;
+        self.holders.insert(answer.lane, key);
         for (&other, lane) in &mut self.lanes {
             if other != key && lane.overtaken(&answer) {
                 self.news.insert(other);
@@ -229,10 +230,8 @@ impl Conversation {
 
     fn publish_ack(&mut self, answer: PublishAck, now: Duration) -> Result<(), ProtocolViolation> {
         let PublishAck { lane, epoch, .. } = answer;
-        let user = Some(LaneIdentity { lane, epoch });
-        let mut users = self.lanes.iter_mut().filter(|(_, lane)| lane.failed().is_none());
-        // The lane may have been released, or taken over by another handle.
-        let Some((&key, lane)) = users.find(|(_, lane)| lane.identity() == user) else {
+        let Some(key) = self.holder(LaneIdentity { lane, epoch }) else { return Ok(()) };
+        let Some(lane) = self.lanes.get_mut(&key).filter(|lane| lane.failed().is_none()) else {
             return Ok(());
         };
         self.news.insert(key);
@@ -245,13 +244,18 @@ impl Conversation {
     }
 
     fn polled(&mut self, poll: Poll) {
-        let user = Some(LaneIdentity { lane: poll.lane, epoch: poll.epoch });
-        let asked = |(_, lane): &(&Key, &mut Lane)| lane.identity() == user;
-        // The lane may have been released.
-        if let Some((&key, lane)) = self.lanes.iter_mut().find(asked) {
+        if let Some(key) = self.holder(LaneIdentity { lane: poll.lane, epoch: poll.epoch })
+            && let Some(lane) = self.lanes.get_mut(&key)
+        {
             lane.asked(poll.poll, poll.most);
             self.news.insert(key);
         }
+    }
+
+    /// The key of the lane with this identity, unless it was released or taken over by another handle.
+    fn holder(&self, identity: LaneIdentity) -> Option<Key> {
+        let key = *self.holders.get(&identity.lane)?;
+        (self.lanes.get(&key)?.identity() == Some(identity)).then_some(key)
     }
 
     /// Drops the connection if `code` means that this server cannot serve.

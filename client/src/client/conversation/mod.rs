@@ -48,7 +48,7 @@ pub use link::{Dial, Step};
 pub use settling::{Settlements, Settling, Verdict};
 
 use super::{ConnectionEvent, DeliveryToken, Options, PublishOptions, SubscribeOptions};
-use crate::types::{ClusterId, Code, Name, Opener, Rejection, Seq};
+use crate::types::{ClusterId, Code, LaneId, Name, Opener, Rejection, Seq};
 use crate::wire::{ClientMessage, Nack, Welcome};
 use link::Link;
 
@@ -92,6 +92,8 @@ pub struct Conversation {
     asked: BTreeMap<u32, RequestPurpose>,
     /// Messages ready to send.
     ready: VecDeque<ClientMessage>,
+    /// For each lane that was opened on the current connection, the key that opened it last.
+    holders: BTreeMap<LaneId, Key>,
     /// The number of lanes opened on the current connection.
     lanes_opened: usize,
     /// Consumers whose detach the server has not confirmed.
@@ -133,6 +135,7 @@ impl Conversation {
             tokens: BTreeMap::new(),
             asked: BTreeMap::new(),
             ready: VecDeque::new(),
+            holders: BTreeMap::new(),
             lanes_opened: 0,
             leaving: BTreeSet::new(),
             news: BTreeSet::new(),
@@ -314,6 +317,7 @@ impl Conversation {
             self.cluster_replaced();
         }
         self.leave = None;
+        self.holders.clear();
         self.lanes_opened = 0;
         self.connect_by = None;
         self.lanes_to_ask = self.lanes.keys().map(|&key| (key, Duration::ZERO)).collect();
