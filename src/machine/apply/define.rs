@@ -115,7 +115,7 @@ impl Machine {
         self.touched.insert(channel);
         let revision = proxy.revision();
         self.proxies.insert(id, Arc::new(proxy));
-        self.resolve(channel);
+        self.resolve_proxy(id);
         if let Some(proxy) = self.proxies.get_mut(&id) {
             Arc::make_mut(proxy).begin_filter_revision();
         }

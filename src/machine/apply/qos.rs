@@ -295,18 +295,18 @@ impl Machine {
             false => self.best_effort.remove(&id),
         };
         for proxy in channel.proxies.values() {
-            let Some(proxy) = self.proxies.get_mut(proxy) else { continue };
-            let admin = channel.admins.get(Side::Consumer, &proxy.admin).unwrap_or_default();
-            let service = ProxyQos::new(&proxy.qos, &admin.qos, &channel.qos);
-            let delivery_suspended = proxy.suspended || admin.suspended;
-            if (proxy.service, proxy.delivery_suspended) != (service, delivery_suspended) {
-                let proxy = Arc::make_mut(proxy);
-                (proxy.service, proxy.delivery_suspended) = (service, delivery_suspended);
+            if let Some(proxy) = self.proxies.get_mut(proxy) {
+                inherit(proxy, channel);
             }
-            let on_error = OnFilterError::resolve(&[&proxy.qos, &admin.qos, &channel.qos]);
-            if let Some(selection) = proxy.changed_selection(admin.types, on_error) {
-                Arc::make_mut(proxy).selection = selection;
-            }
+        }
+    }
+
+    /// Recomputes the effective settings of one proxy.
+    pub(super) fn resolve_proxy(&mut self, id: ProxyId) {
+        if let Some(proxy) = self.proxies.get_mut(&id)
+            && let Some(channel) = self.channels.get(&proxy.channel())
+        {
+            inherit(proxy, channel);
         }
     }
 
@@ -315,6 +315,22 @@ impl Machine {
         if let Some(channel) = self.channels.get_mut(&id) {
             Arc::make_mut(channel).definitions += 1;
         }
+    }
+}
+
+/// Gives a proxy the settings that follow from its own, its admin's and its channel's. A proxy that a
+/// snapshot shares is copied only if they change.
+fn inherit(proxy: &mut Arc<Proxy>, channel: &Channel) {
+    let admin = channel.admins.get(Side::Consumer, &proxy.admin).unwrap_or_default();
+    let service = ProxyQos::new(&proxy.qos, &admin.qos, &channel.qos);
+    let delivery_suspended = proxy.suspended || admin.suspended;
+    if (proxy.service, proxy.delivery_suspended) != (service, delivery_suspended) {
+        let proxy = Arc::make_mut(proxy);
+        (proxy.service, proxy.delivery_suspended) = (service, delivery_suspended);
+    }
+    let on_error = OnFilterError::resolve(&[&proxy.qos, &admin.qos, &channel.qos]);
+    if let Some(selection) = proxy.changed_selection(admin.types, on_error) {
+        Arc::make_mut(proxy).selection = selection;
     }
 }
 

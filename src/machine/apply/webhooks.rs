@@ -31,7 +31,7 @@ impl Machine {
         if let Reply::ProxyReady { proxy, .. } = reply {
             self.webhooks.insert(proxy, Arc::new(webhook.clone()));
             self.set_webhook_defaults(proxy);
-            self.resolve(channel);
+            self.resolve_proxy(proxy);
         }
         Ok(reply)
     }
