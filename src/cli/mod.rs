@@ -226,6 +226,16 @@ mod tests {
     }
 
     #[test]
+    fn the_flag_for_cloud_events_is_taken_in_singular_and_plural() {
+        for command in ["pub", "sub", "pull --name worker", "events ls"] {
+            for flag in ["--cloud-event", "--cloud-events"] {
+                let line = format!("aqueduct {command} orders {flag}");
+                assert!(Cli::try_parse_from(line.split(' ')).is_ok(), "{line}");
+            }
+        }
+    }
+
+    #[test]
     fn help_lists_global_options_apart_for_every_command() {
         let options = |text: &str| -> Vec<String> {
             let entries =

@@ -68,7 +68,7 @@ pub struct EventSelection {
 #[derive(Debug, Args)]
 pub struct EventOutput {
     /// Print each event as CloudEvents 1.0 JSON.
-    #[arg(long)]
+    #[arg(long, alias = "cloud-event")]
     pub cloud_events: bool,
     /// Print only the bodies, byte for byte, each followed by a line feed. With `show` or --max 1
     /// there is no line feed.

@@ -23,7 +23,7 @@ pub struct Serve {
     #[arg(long, value_name = "NAME")]
     pub admin: Option<Name>,
     /// Read the input as CloudEvents 1.0 JSON: one per line, pretty-printed, or in batches.
-    #[arg(long)]
+    #[arg(long, alias = "cloud-events")]
     pub cloud_event: bool,
     /// Print only the summary, not a line per event.
     #[arg(long, short)]
@@ -106,6 +106,7 @@ pub struct Publish {
     /// batches. Type, headers and times then come from each CloudEvent.
     #[arg(
         long,
+        alias = "cloud-events",
         conflicts_with_all = [
             "key", "to", "domain", "kind", "event_name", "header", "field", "size", "priority", "event_timeout",
             "start_time", "stop_time"

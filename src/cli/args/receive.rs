@@ -32,7 +32,7 @@ pub struct Subscribe {
     #[arg(long, value_name = "DURATION", value_parser = seconds)]
     pub idle_exit: Option<f64>,
     /// Print each event as CloudEvents 1.0 JSON.
-    #[arg(long)]
+    #[arg(long, alias = "cloud-event")]
     pub cloud_events: bool,
     /// Event types to receive: 'domain::type', or 'type' in any domain; `*` matches any text.
     /// Repeatable. Must match the types of an existing durable consumer [default: all].
@@ -128,7 +128,7 @@ pub struct Pull {
     #[arg(long, default_value_t = 1.0, value_name = "DURATION", value_parser = seconds)]
     pub wait: f64,
     /// Print each event as CloudEvents 1.0 JSON; needs --ack auto.
-    #[arg(long)]
+    #[arg(long, alias = "cloud-event")]
     pub cloud_events: bool,
     /// Event types to receive: 'domain::type', or 'type' in any domain; `*` matches any text.
     /// Repeatable. Must match the types of an existing durable consumer [default: all].

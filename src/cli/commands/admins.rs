@@ -52,9 +52,10 @@ async fn create(common: &Common, flags: &AdminCreate) -> Result<(), Failure> {
     let report = admin_client.create_admin_with(channel, side, name, &qos, &wanted).await?;
     let added = json!({"filter": wanted.filter()});
     output::result(common.output, &Extended { report, added }, |created| {
-        let (what, set) = (level(side), brief(&created.report.value.admin.qos));
+        let (what, qos) = (level(side), &created.report.value.admin.qos);
+        let set = if qos.is_empty() { String::new() } else { format!(": {}", brief(qos)) };
         let filter = wanted.filter().map(|text| format!("filter     {}", output::escape(text)));
-        format!("created {what} {name} of channel {channel}: {set}\n{}", filter.unwrap_or_default())
+        format!("created {what} {name} of channel {channel}{set}\n{}", filter.unwrap_or_default())
     });
     Ok(())
 }

@@ -35,7 +35,7 @@ pub async fn run(common: &Common, command: &Bridge) -> Result<Exit, Failure> {
             let mut document = json!(answer);
             add_leg_filters(&mut document, &answer.value, &filters);
             output::result(common.output, &document, |_| {
-                format!("bridge {name} begins; `aqueduct bridge ls` shows how it fares")
+                format!("added bridge {name}; `aqueduct bridge ls` shows its state")
             });
         }
         Bridge::Ls => {

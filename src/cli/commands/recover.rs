@@ -81,9 +81,9 @@ fn recovery_text(recovery: &Recovery) -> String {
 /// One line about a recovered or restored channel.
 pub fn channel(channel: &RecoveredChannel) -> String {
     format!(
-        "channel   {}: {} events accepted, {} pending for {} durable consumers",
+        "channel   {}: {} accepted, {} pending for {} durable consumers",
         channel.name,
-        output::count(channel.accepted),
+        output::events(channel.accepted),
         output::count(channel.pending),
         channel.consumers
     )
