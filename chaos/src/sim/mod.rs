@@ -38,6 +38,6 @@ mod site;
 mod stream;
 
 pub use command::{Failure, SimArgs, Summary, shown, simulate};
-pub use global::draw as draw_world;
+pub use global::{Plan as WorldPlan, draw as draw_world};
 pub use plan_file::UsageError;
 pub use run::{RunOutcome, Simulation, run, watch_panics};

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use aqueduct_chaos::sim::coverage::OF_CLUSTERS;
 use aqueduct_chaos::sim::plan::{self, Plan};
-use aqueduct_chaos::sim::{Simulation, draw_world, run, watch_panics};
+use aqueduct_chaos::sim::{Simulation, WorldPlan, draw_world, run, watch_panics};
 use aqueduct_chaos::verdict::Coverage;
 use parking_lot::Mutex;
 
@@ -92,6 +92,12 @@ fn plans_in<P: Simulation>(dir: &str) -> Vec<P> {
 #[test]
 fn plans_that_found_something_hold() {
     let failed = run_all(&plans_in::<Plan>("regressions")).failed;
+    assert!(failed.is_empty(), "{}", failed.join("\n"));
+}
+
+#[test]
+fn plans_of_several_clusters_that_found_something_hold() {
+    let failed = run_all(&plans_in::<WorldPlan>("regressions/global")).failed;
     assert!(failed.is_empty(), "{}", failed.join("\n"));
 }
 

@@ -255,7 +255,7 @@ impl<N: Net, E: RaftRuntime> DetectorTask<N, E> {
                     tracing::info!(%refused, "no election can be called now");
                 }
             }
-            self.pause(vote).await?;
+            self.pause().await?;
         }
         Some(())
     }
@@ -265,21 +265,20 @@ impl<N: Net, E: RaftRuntime> DetectorTask<N, E> {
     async fn await_election(&self, following: RaftVote) -> Option<()> {
         let until = self.env.monotonic() + CAMPAIGN_MAX;
         while self.env.monotonic() < until && self.vote_and_rank().await?.0 == following {
-            self.pause(following).await?;
+            self.pause().await?;
         }
         Some(())
     }
 
-    /// Waits for [`ASK_PAUSE`], or until openraft's state changes.
-    async fn pause(&self, vote: RaftVote) -> Option<()> {
+    /// Waits for [`ASK_PAUSE`], or until openraft's state changes. The vote in its metrics is no
+    /// reason to return early: it lags behind until the new vote is synced.
+    async fn pause(&self) -> Option<()> {
         let mut metrics = self.raft.server_metrics();
-        if metrics.borrow_and_update().vote == vote {
-            tokio::select! { biased;
-                changed = metrics.changed() => changed.ok()?,
-                () = self.env.sleep(ASK_PAUSE) => {}
-            }
+        drop(metrics.borrow_and_update());
+        tokio::select! { biased;
+            changed = metrics.changed() => changed.ok(),
+            () = self.env.sleep(ASK_PAUSE) => Some(()),
         }
-        Some(())
     }
 
     /// Asks the other voters for their reports. A voter that does not answer is not asked again.

@@ -16,4 +16,4 @@ mod plan;
 mod run;
 mod world;
 
-pub use plan::draw;
+pub use plan::{Plan, draw};
