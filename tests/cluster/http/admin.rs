@@ -4,12 +4,14 @@ mod generated;
 mod overview;
 mod script;
 
+use std::time::Instant;
+
 use serde_json::{Value, json};
 use tokio::net::TcpListener;
 
 use self::script::run;
 use super::client::Http;
-use crate::support::{CLIENT_TOKEN, Cluster, cluster, clusters, secured_cluster};
+use crate::support::{CLIENT_TOKEN, Cluster, SOON, cluster, clusters, secured_cluster};
 
 fn node(cluster: &Cluster, id: u64) -> Http {
     Http::new(&cluster.local.http_addrs()[id as usize - 1])
@@ -100,10 +102,16 @@ async fn answers_have_the_json_of_the_commands() {
         ("qos properties", "qos/properties"),
         ("user whoami", "whoami"),
     ] {
-        let printed = cluster.lines(&words.split(' ').collect::<Vec<_>>()).await.remove(0);
-        let answer = http.get(&format!("/v1/{path}")).await.json(200);
-        for (field, value) in printed.as_object().unwrap() {
-            assert!(field == "applied" || answer.get(field) == Some(value), "{words}: {field}");
+        // The leader may give the new proxy a turn between the two reads.
+        let deadline = Instant::now() + SOON;
+        loop {
+            let printed = cluster.lines(&words.split(' ').collect::<Vec<_>>()).await.remove(0);
+            let answer = http.get(&format!("/v1/{path}")).await.json(200);
+            let mut fields = printed.as_object().unwrap().iter();
+            let differing = fields
+                .find(|(field, value)| *field != "applied" && answer.get(field) != Some(value));
+            let Some((field, _)) = differing else { break };
+            assert!(Instant::now() < deadline, "{words}: {field}");
         }
     }
 }
