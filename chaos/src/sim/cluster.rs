@@ -395,6 +395,13 @@ impl Cluster {
         });
     }
 
+    /// Whether this is the only founder that is an undamaged member. Clients know only the
+    /// founders' addresses, so it must stay.
+    pub fn is_last_founder(&self, slot: Slot) -> bool {
+        let (members, damaged) = (self.slots(), self.damaged());
+        self.founders().filter(|at| members.contains(at) && !damaged.contains(at)).eq([slot])
+    }
+
     /// Whether this disk may be damaged too: damaged members must stay a minority. If so it counts
     /// as damaged from now on.
     pub fn may_damage(&self, slot: Slot) -> bool {
@@ -403,7 +410,7 @@ impl Cluster {
             **other == slot || self.host(**other, |host| host.damaged) == Some(true)
         };
         let may = members.iter().filter(damaged).count() <= (members.len() - 1) / 2;
-        may && self.host(slot, |host| host.damaged = true).is_some()
+        may && !self.is_last_founder(slot) && self.host(slot, |host| host.damaged = true).is_some()
     }
 
     /// Records whether the node can repair the damage by itself.
