@@ -5,11 +5,14 @@
 //! leader acknowledged; without a leader the check is deferred. An event excluded by the bridge's
 //! filter is settled without arriving, so such cases are resolved at the end, when the readers have
 //! reported the contents of each channel.
+//!
+//! An export must also skip the events that have been at its destination. Only its ledger shows
+//! that, because the destination would drop them as duplicates.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use aqueduct::consensus::Replica;
-use aqueduct::types::{ClusterId, Direction, Name, ProxyId, Route, Seq, Timestamp};
+use aqueduct::types::{ClusterId, Direction, Name, Outcome, ProxyId, Route, Seq, Timestamp};
 
 use super::plan::Plan;
 use super::world::{World, name};
@@ -40,6 +43,8 @@ struct Leg {
     seen: Seq,
     /// Settled events that were absent from the destination when checked.
     missing: Vec<(Seq, u64)>,
+    /// The highest count of skipped events seen on any node of the source.
+    skipped: u64,
 }
 
 impl Cursors {
@@ -60,6 +65,7 @@ impl Cursors {
                     channel,
                     seen: 0,
                     missing: Vec::new(),
+                    skipped: 0,
                 }
             }));
         }
@@ -73,16 +79,30 @@ impl Cursors {
             .map(|(replicas, term)| authority(replicas, term))
             .collect();
         for leg in &mut self.legs {
+            leg.count_skipped(&replicas[leg.from]);
             let Some(leader) = leaders[leg.to] else { continue };
             let path = vec![world.clusters[leg.from].site().cluster];
             leg.look(&replicas[leg.from], leader, path);
         }
     }
 
-    /// Reports events that should have been forwarded and were settled before they arrived.
+    /// Reports events that were settled before they arrived, and events that were exported back.
     pub fn judge(&self, plan: &Plan, reads: &[Read]) -> Vec<Violation> {
         let events: Vec<BTreeMap<Seq, Event>> = reads.iter().map(by_place).collect();
-        let judge = |leg: &Leg| {
+        let sent_back = |leg: &Leg| {
+            let exports = plan.clusters[leg.from].exports;
+            let returns = |event: &&Event| {
+                exports.has(event.number) && event.path.contains(&reads[leg.to].home)
+            };
+            let returning = events[leg.from].values().filter(returns).count() as u64;
+            let (skipped, from, to) = (leg.skipped, name(leg.from), name(leg.to));
+            (skipped < returning).then(|| Violation {
+                invariant: "crossed-not-back".into(),
+                at: now().as_micros() as u64,
+                detail: format!("{from} got {returning} from {to}; its export skipped {skipped}"),
+            })
+        };
+        let settled_early = |leg: &Leg| {
             let early = leg.missing.iter().filter_map(|(seq, at)| {
                 let event = events[leg.from].get(seq)?;
                 let selections = match leg.from {
@@ -103,11 +123,22 @@ impl Cursors {
             let invariant = "crossed-before-settled".into();
             early.first().map(|(at, _)| Violation { invariant, at: *at, detail })
         };
-        self.legs.iter().filter_map(judge).collect()
+        let exports = self.legs.iter().filter(|leg| leg.to == 0);
+        self.legs.iter().filter_map(settled_early).chain(exports.filter_map(sent_back)).collect()
     }
 }
 
 impl Leg {
+    fn count_skipped(&mut self, source: &[Replica<SimEnv>]) {
+        let skipped = |replica: &Replica<SimEnv>| {
+            replica.read(|machine| {
+                let proxy = machine.channel_by_name(&self.channel)?.proxy(&self.proxy)?;
+                Some(machine.proxy(proxy)?.counts().get(Outcome::Skipped))
+            })
+        };
+        self.skipped = source.iter().filter_map(skipped).fold(self.skipped, u64::max);
+    }
+
     fn look(&mut self, source: &[Replica<SimEnv>], there: &Replica<SimEnv>, path: Vec<ClusterId>) {
         let cursor = |replica: &Replica<SimEnv>| {
             replica.read(|machine| {

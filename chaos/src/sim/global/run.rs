@@ -90,6 +90,7 @@ impl Simulation for Plan {
         SimRuntime::sleep(AFTERMATH).await;
         phase(Phase::End);
         traffic.judge(self, &scribe);
+        lock(&cursors).look(&world);
         let broken = lock(&cursors).judge(self, &traffic.reads());
         broken.into_iter().for_each(|broken| scribe.report_violation(broken));
         if scribe.has_violation() {
