@@ -140,9 +140,9 @@ bugs! {
     EventCrcIgnored, "event-crc-ignored", Simulation,
         "The checksum of a relocated event is not compared.",
         "nothing is delivered that was not published";
-    SnapshotCrcIgnored, "snapshot-crc-ignored", Simulation,
+    SnapshotCrcIgnored, "snapshot-crc-ignored", Test("storage::tests::damage::every_flipped_bit_and_every_truncation"),
         "A snapshot's checksums and state hash are not compared.",
-        "equal hashes at equal index";
+        "a flipped bit in any file is detected";
     RepairUnchecked, "repair-unchecked", Simulation,
         "A member sends the event next to the one asked for, and what arrives is taken as it comes.",
         "every node stores what was published";
@@ -296,7 +296,7 @@ bugs! {
         "events arrive in the order of their supplier";
     OriginOnly, "origin-only", World,
         "An event came from where it was published: nothing else counts as a cluster it has been in.",
-        "no event comes back to a cluster";
+        "no event is sent back to a cluster";
 
     // Quality of service.
     StartForgotten, "start-forgotten", Simulation,
