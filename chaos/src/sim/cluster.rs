@@ -64,7 +64,8 @@ struct Host {
     damaged: bool,
     /// Only relocated events were damaged, which peers can supply again. They are in these files.
     repairable: bool,
-    wounds: Vec<String>,
+    /// The paths and contents of its damaged files.
+    damaged_files: Vec<(String, Vec<u8>)>,
     /// The last committed entry that was looked at.
     seen: u64,
     hashed: u64,
@@ -158,7 +159,7 @@ impl Cluster {
             failing_sync: 0,
             damaged: false,
             repairable: false,
-            wounds: Vec::new(),
+            damaged_files: Vec::new(),
             seen: 0,
             hashed: 0,
             received: 0,
@@ -420,13 +421,19 @@ impl Cluster {
 
     /// Records a damaged file that must be repaired.
     pub fn mark_file_damaged(&self, slot: Slot, file: &str) {
-        self.host(slot, |host| host.wounds.push(file.to_owned()));
+        self.host(slot, |host| {
+            let content = host.disk.read_all(file).unwrap_or_default();
+            host.damaged_files.push((file.to_owned(), content));
+        });
     }
 
-    /// Whether all damaged files are gone. A repair writes a new file.
+    /// Whether all damaged files are gone. A repair writes a new file. Contents are compared,
+    /// because a start deletes the segments that no manifest lists, and reuses their names.
     pub fn is_repaired(&self, slot: Slot) -> bool {
-        let is_gone = |disk: &MemDisk, file: &String| !disk.paths().contains(file);
-        self.host(slot, |host| host.wounds.iter().all(|file| is_gone(&host.disk, file)))
+        let is_gone = |disk: &MemDisk, (path, content): &(String, Vec<u8>)| {
+            !disk.paths().contains(path) || disk.read_all(path).is_ok_and(|now| now != *content)
+        };
+        self.host(slot, |host| host.damaged_files.iter().all(|file| is_gone(&host.disk, file)))
             == Some(true)
     }
 
@@ -439,7 +446,7 @@ impl Cluster {
     pub fn mark_repaired(&self, slot: Slot) {
         self.host(slot, |host| {
             host.damaged = false;
-            host.wounds.clear();
+            host.damaged_files.clear();
         });
     }
 
