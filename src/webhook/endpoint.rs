@@ -52,17 +52,19 @@ impl Endpoint {
         idle: Option<Connection>,
         step: &mut &'static str,
     ) -> Result<(Connection, Response<Incoming>), Outcome> {
-        let request = || {
-            let request = message.request(&self.webhook, SystemTime::now());
+        let request = |was_sent| {
+            let request = message.request(&self.webhook, SystemTime::now(), was_sent);
             request.map_err(|error| Outcome::unanswered(&format!("invalid request: {error}")))
         };
         let invalid = |error| Outcome::unanswered(&describe(&error));
+        let mut was_sent = false;
         if let Some(mut connection) = idle {
-            match connection.send(request()?).await {
+            match connection.send(request(false)?).await {
                 Ok(answer) => return Ok((connection, answer)),
                 Err(error) if error.is_parse() => return Err(invalid(error)),
-                // An endpoint may close an idle connection at any moment. That is no failure.
-                Err(_) => {}
+                // An endpoint may close an idle connection at any moment. That is no failure, but
+                // the endpoint may have read the request first.
+                Err(_) => was_sent = true,
             }
         }
         *step = "no address from DNS";
@@ -70,7 +72,7 @@ impl Endpoint {
         *step = "no connection";
         let mut connection = self.connect(&addrs).await.map_err(|why| Outcome::unanswered(&why))?;
         *step = "no answer";
-        let answer = connection.send(request()?).await.map_err(invalid)?;
+        let answer = connection.send(request(was_sent)?).await.map_err(invalid)?;
         Ok((connection, answer))
     }
 

@@ -70,11 +70,12 @@ impl Message {
         self.body.len() + headers.sum::<usize>()
     }
 
-    /// The request, signed with the time `now`.
+    /// The request, signed with the time `now`. `was_sent`: this attempt has sent it once already.
     pub fn request(
         &self,
         Webhook { url, secret, .. }: &Webhook,
         now: SystemTime,
+        was_sent: bool,
     ) -> Result<Request<Full<Bytes>>, hyper::http::Error> {
         let timestamp = now.duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs());
         let mut request = Request::post(url.path_and_query())
@@ -86,7 +87,7 @@ impl Message {
             .header("webhook-signature", signature(secret.key(), &self.id, timestamp, &self.body))
             .header("aqueduct-seq", self.seq)
             .header("aqueduct-delivery", self.delivery)
-            .header("aqueduct-maybe-redelivered", self.maybe_redelivered.to_string());
+            .header("aqueduct-maybe-redelivered", (self.maybe_redelivered || was_sent).to_string());
         for (name, value) in &self.headers {
             request = request.header(name, value);
         }

@@ -35,11 +35,12 @@ async fn endpoint(allow: &str) -> (TcpListener, Endpoint) {
     (listener, Endpoint { webhook, policy, resolver })
 }
 
-async fn read_request(socket: &mut TcpStream) {
+async fn read_request(socket: &mut TcpStream) -> String {
     let mut request = Vec::new();
     while !request.ends_with(BODY) {
         request.push(socket.read_u8().await.unwrap());
     }
+    String::from_utf8(request).unwrap()
 }
 
 /// Answers one request, and leaves its connection open.
@@ -78,18 +79,24 @@ async fn an_odd_answer_is_read_within_limits() {
 }
 
 #[tokio::test]
-async fn a_kept_connection_that_the_endpoint_closes_is_no_failure() {
+async fn a_kept_connection_that_the_endpoint_closes_is_no_failure_and_the_repeat_is_marked() {
     const OK: &str = "HTTP/1.1 204 OK\r\n\r\n";
     let ((listener, endpoint), message) = (endpoint("127.0.0.1").await, message());
     let ((_, kept), mut socket) =
         tokio::join!(endpoint.post(&message, None, LONG), answer(&listener, OK));
     let close_and_answer = async {
-        read_request(&mut socket).await;
+        let first = read_request(&mut socket).await;
         drop(socket);
-        answer(&listener, OK).await
+        let (mut socket, _) = listener.accept().await.unwrap();
+        let second = read_request(&mut socket).await;
+        socket.write_all(OK.as_bytes()).await.unwrap();
+        (first, second, socket)
     };
-    let ((outcome, _), _) = tokio::join!(endpoint.post(&message, kept, LONG), close_and_answer);
+    let ((outcome, _), (first, second, _socket)) =
+        tokio::join!(endpoint.post(&message, kept, LONG), close_and_answer);
     assert_eq!(outcome.kind, Kind::Accepted);
+    assert!(first.contains("aqueduct-maybe-redelivered: false\r\n"), "{first}");
+    assert!(second.contains("aqueduct-maybe-redelivered: true\r\n"), "{second}");
 }
 
 #[tokio::test]
