@@ -17,6 +17,9 @@ use super::outcome::Outcome;
 use super::resolve::Resolver;
 use crate::types::Webhook;
 
+/// The last step of a request, in which the endpoint has it.
+const NO_ANSWER: &str = "no answer";
+
 /// A webhook with the means to call it.
 pub(super) struct Endpoint {
     pub webhook: Arc<Webhook>,
@@ -33,14 +36,15 @@ impl Endpoint {
         idle: Option<Connection>,
         time_limit: Duration,
     ) -> (Outcome, Option<Connection>) {
-        let mut step = "no answer";
+        let mut step = NO_ANSWER;
         let exchanged = timeout(time_limit, self.exchange(message, idle, &mut step)).await;
         match exchanged {
             Ok(Ok((connection, answer))) => connection.finish(answer).await,
             Ok(Err(outcome)) => (outcome, None),
             Err(_) => {
                 let limit = humantime::format_duration(time_limit);
-                (Outcome::unanswered(&format!("{step} within {limit}")), None)
+                let outcome = if step == NO_ANSWER { Outcome::unanswered } else { Outcome::unsent };
+                (outcome(&format!("{step} within {limit}")), None)
             }
         }
     }
@@ -70,8 +74,8 @@ impl Endpoint {
         *step = "no address from DNS";
         let addrs = self.addresses().await?;
         *step = "no connection";
-        let mut connection = self.connect(&addrs).await.map_err(|why| Outcome::unanswered(&why))?;
-        *step = "no answer";
+        let mut connection = self.connect(&addrs).await.map_err(|why| Outcome::unsent(&why))?;
+        *step = NO_ANSWER;
         let answer = connection.send(request(was_sent)?).await.map_err(invalid)?;
         Ok((connection, answer))
     }
@@ -82,7 +86,7 @@ impl Endpoint {
         let not_allowed = |refusal| Outcome::not_allowed(&refusal);
         allow.check_host(url.host(), url.port()).map_err(not_allowed)?;
         let ips = self.resolver.resolve(url.host()).await;
-        let ips = ips.map_err(|why| Outcome::unanswered(&why))?;
+        let ips = ips.map_err(|why| Outcome::unsent(&why))?;
         allow.select(url.host(), url.port(), &ips).map_err(not_allowed)
     }
 

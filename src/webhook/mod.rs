@@ -7,8 +7,8 @@
 //! ```
 //!
 //! A worker is an ordinary consumer, and has no state that must survive it. Redelivery, its delays,
-//! order by key, rate limits and dead letters are those of the proxy. `pace` only decides when the
-//! endpoint as a whole gets its next request.
+//! order by key, rate limits and dead letters are those of the proxy. `pace` decides when the endpoint
+//! as a whole gets its next request, and lengthens the delays while nothing succeeds.
 //!
 //! Invariants:
 //! - An event is acknowledged only after an answer of 2xx.

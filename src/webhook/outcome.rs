@@ -14,6 +14,8 @@ pub(super) struct Outcome {
     pub kind: Kind,
     /// The status code, if there was an answer.
     pub status: Option<u16>,
+    /// Whether the request can have reached the endpoint.
+    pub was_sent: bool,
     /// How long the endpoint wants no request.
     pub retry_after: Option<Duration>,
     /// One line for people.
@@ -59,16 +61,32 @@ impl Outcome {
             None => one_line(&format!("{head}: {said}")),
         };
         let retry_after = retry_after(headers, now).filter(|_| kind != Kind::Accepted);
-        Outcome { kind, status: Some(status.as_u16()), retry_after, text }
+        Outcome { kind, status: Some(status.as_u16()), was_sent: true, retry_after, text }
     }
 
     /// The outcome of a request that got no answer.
     pub fn unanswered(why: &str) -> Outcome {
-        Outcome { kind: Kind::Unavailable, status: None, retry_after: None, text: one_line(why) }
+        Outcome { was_sent: true, ..Outcome::unsent(why) }
+    }
+
+    /// The outcome of an attempt that got no connection.
+    pub fn unsent(why: &str) -> Outcome {
+        let (kind, text) = (Kind::Unavailable, one_line(why));
+        Outcome { kind, status: None, was_sent: false, retry_after: None, text }
     }
 
     pub fn not_allowed(refusal: &Rejection) -> Outcome {
-        Outcome { kind: Kind::NotAllowed, ..Outcome::unanswered(&refusal.message) }
+        Outcome { kind: Kind::NotAllowed, ..Outcome::unsent(&refusal.message) }
+    }
+
+    /// Whether the endpoint says that the fault is in this event.
+    pub fn blames_event(&self) -> bool {
+        matches!(self.status, Some(400 | 409 | 413 | 415 | 422))
+    }
+
+    /// Whether any other event would have failed too.
+    pub fn blames_endpoint(&self) -> bool {
+        !self.was_sent || self.status == Some(503)
     }
 }
 

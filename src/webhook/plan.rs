@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::Policy;
 use super::limits::{CONNECTIONS_EACH_MAX, CONNECTIONS_MAX, REQUEST_BYTES_MAX, REQUEST_TIME_MAX};
 use crate::machine::{Machine, Proxy};
-use crate::types::{ChannelId, Name, ProxyId, Webhook};
+use crate::types::{ChannelId, Name, ProxyId, RedeliveryDelays, Webhook};
 
 /// The instructions for one worker.
 #[derive(Clone, PartialEq)]
@@ -24,6 +24,7 @@ pub(super) struct Plan {
     /// Why no event may be posted.
     pub blocked: Option<String>,
     pub max_deliveries: u32,
+    pub delays: RedeliveryDelays,
     pub time_limit: Duration,
     /// Its shares of [`CONNECTIONS_MAX`] and [`REQUEST_BYTES_MAX`].
     pub connections: usize,
@@ -55,6 +56,7 @@ pub(super) fn plans(machine: &Machine, policy: &Arc<Policy>) -> BTreeMap<ProxyId
             suspended: proxy.is_delivery_suspended(),
             blocked: obstacle(machine, proxy, webhook, policy),
             max_deliveries: service.max_deliveries,
+            delays: service.backoff,
             time_limit: Duration::from_millis(service.ack_wait_ms).min(REQUEST_TIME_MAX),
             connections: (CONNECTIONS_MAX / count).clamp(1, CONNECTIONS_EACH_MAX),
             bytes: REQUEST_BYTES_MAX / count,

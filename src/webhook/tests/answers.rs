@@ -69,11 +69,11 @@ fn an_endpoint_that_always_fails_gets_few_requests_and_recovers_at_its_first_suc
         while now < start + Duration::from_secs(3600) {
             requests += 1;
             assert!(requests <= in_an_hour, "{outcome:?}");
-            pace.record(&outcome, now);
+            pace.record(&outcome, false, now);
             now = pace.not_before(now).unwrap_or(now);
         }
         assert_eq!(pace.window(), 1);
-        (0..100).for_each(|_| pace.record(&answer(204, &[], ""), now));
+        (0..100).for_each(|_| pace.record(&answer(204, &[], ""), false, now));
         assert_eq!((pace.window(), pace.not_before(now)), (CONNECTIONS_EACH_MAX, None));
     }
 }
@@ -82,13 +82,66 @@ fn an_endpoint_that_always_fails_gets_few_requests_and_recovers_at_its_first_suc
 fn occasional_failures_cause_no_pause_and_no_success_ends_a_requested_wait() {
     let (mut pace, now) = (Pace::default(), Instant::now());
     for status in [500, 500, 503, 400, 200].repeat(10) {
-        pace.record(&answer(status, &[], ""), now);
+        pace.record(&answer(status, &[], ""), false, now);
         assert_eq!(pace.not_before(now), None);
     }
-    pace.record(&answer(429, &[("retry-after", "9")], ""), now);
-    pace.record(&answer(429, &[("retry-after", "2")], ""), now);
-    pace.record(&answer(200, &[], ""), now);
+    pace.record(&answer(429, &[("retry-after", "9")], ""), false, now);
+    pace.record(&answer(429, &[("retry-after", "2")], ""), false, now);
+    pace.record(&answer(200, &[], ""), false, now);
     assert_eq!(pace.not_before(now), Some(now + Duration::from_secs(9)));
+}
+
+#[test]
+fn refused_events_pause_nothing_however_often_they_fail() {
+    for (status, events) in [(422, 5000), (400, 5000), (500, 250), (404, 250)] {
+        let (mut pace, now) = (Pace::default(), Instant::now());
+        let window = pace.window();
+        for attempt in 0..10 * events {
+            pace.record(&answer(status, &[], ""), attempt >= events, now);
+            assert_eq!((pace.window(), pace.not_before(now)), (window, None), "{status}");
+        }
+    }
+}
+
+#[test]
+fn retries_show_an_outage_only_if_the_event_cannot_be_the_cause() {
+    for (outcome, is_outage) in [
+        (Outcome::unsent("refused"), true),
+        (answer(503, &[], ""), true),
+        (answer(429, &[], ""), true),
+        (Outcome::unanswered("no answer"), false),
+        (answer(502, &[], ""), false),
+    ] {
+        let (mut pace, now) = (Pace::default(), Instant::now());
+        (0..200).for_each(|_| pace.record(&outcome, true, now));
+        let pause = pace.not_before(now).map(|until| until - now);
+        assert_eq!(pause, is_outage.then_some(Duration::from_secs(10)), "{outcome:?}");
+    }
+}
+
+#[test]
+fn an_outage_lasts_through_retries_and_ends_with_a_refusal() {
+    let (mut pace, now) = (Pace::default(), Instant::now());
+    (0..200).for_each(|_| pace.record(&answer(502, &[], ""), false, now));
+    let later = pace.not_before(now).unwrap();
+    pace.record(&answer(502, &[], ""), true, later);
+    assert_eq!(pace.not_before(later), Some(later + Duration::from_secs(10)));
+    pace.record(&answer(500, &[], ""), true, later);
+    assert_eq!((pace.window(), pace.not_before(later)), (2, None));
+}
+
+#[test]
+fn the_retries_of_an_event_slow_down_until_something_succeeds() {
+    let (mut pace, now) = (Pace::default(), Instant::now());
+    let (mut elapsed, mut requests) = (Duration::ZERO, 0);
+    while elapsed < Duration::from_secs(3600) {
+        requests += 1;
+        assert!(requests <= 900);
+        pace.record(&answer(422, &[], ""), true, now);
+        elapsed += pace.retry_delay();
+    }
+    pace.record(&answer(200, &[], ""), false, now);
+    assert_eq!(pace.retry_delay(), Duration::ZERO);
 }
 
 proptest! {

@@ -17,7 +17,7 @@ impl Worker {
         settler: &Settler,
         Finished { message, outcome, took }: Finished,
     ) -> Result<(), Rejection> {
-        self.adjust_pace(&outcome);
+        self.adjust_pace(&outcome, self.is_retry(outcome.kind, &message));
         let Outcome { kind, status, text, .. } = outcome;
         let (at, seq) = (self.context.facts.time(), message.seq);
         let answer = Answer { at, seq, status, text, took_ms: took.as_millis() as u64 };
@@ -51,7 +51,19 @@ impl Worker {
             return Some(Verdict::Terminate { reason });
         }
         // Without a delay of its own, the proxy's `redelivery_delay` applies.
-        counts.then_some(Verdict::Nack { delay_ms: 0 })
+        let least = self.pace.retry_delay().as_millis() as u64;
+        let is_longer = attempts > 1 && least > self.plan.delays.after(attempts);
+        counts.then_some(Verdict::Nack { delay_ms: if is_longer { least } else { 0 } })
+    }
+
+    /// Whether an event that failed with `kind` has failed before.
+    fn is_retry(&self, kind: Kind, message: &Message) -> bool {
+        match kind {
+            // A new leader must notice an outage in which every event has failed already.
+            Kind::Unavailable => self.record.lock().attempts(message.seq) > 0,
+            Kind::Refused => self.earlier_attempts(message) > 0,
+            _ => false,
+        }
     }
 
     /// The failed attempts before this one. The log may not have the latest yet, and after a failover
@@ -62,9 +74,9 @@ impl Worker {
         remembered.max(recorded.min(message.delivery.saturating_sub(1)))
     }
 
-    fn adjust_pace(&mut self, outcome: &Outcome) {
+    fn adjust_pace(&mut self, outcome: &Outcome, is_retry: bool) {
         let (now, window) = (Instant::now(), self.pace.window());
-        self.pace.record(outcome, now);
+        self.pace.record(outcome, is_retry, now);
         let pause = self.pace.not_before(now).map(|until| until - now);
         let waits = outcome.kind == Kind::Throttled || outcome.retry_after.is_some();
         let health = match outcome.kind {

@@ -134,3 +134,40 @@ async fn endpoints_that_are_down_get_few_requests_and_hold_up_no_other() {
     cluster.lines(&["webhook", "set", "default", "hung", "--url", &healthy.url]).await;
     acked(&cluster, "hung", EVENTS).await;
 }
+
+#[tokio::test]
+async fn refused_events_hold_up_no_new_one_and_are_not_repeated_in_a_tight_loop() {
+    const REFUSED: usize = 200;
+    let cluster = calling_cluster(1).await;
+    let mut hooks = Vec::new();
+    for (name, refusal, flags) in [
+        ("invalid", 422, &[][..]),
+        ("crashing", 500, &[]),
+        ("impatient", 422, &["--qos", "redelivery_delay=0"]),
+    ] {
+        let script =
+            move |post: &Post, _| status(if post.seq() > REFUSED as u64 { 200 } else { refusal });
+        let receiver = Receiver::start(script).await;
+        create(&cluster, name, &receiver.url, flags).await;
+        hooks.push((name, receiver));
+    }
+    let start = Instant::now();
+    publish(&cluster, REFUSED).await;
+    for (_, receiver) in &hooks {
+        receiver.after(3 * REFUSED).await;
+    }
+    for (name, receiver) in &hooks {
+        // Each event twice, and then less than once a second.
+        let (posts, few) = (receiver.posts().len(), 3 + start.elapsed().as_secs() as usize);
+        assert!(posts <= few * REFUSED, "{name} got {posts} requests");
+    }
+
+    publish(&cluster, 1).await;
+    let published = Instant::now();
+    for (name, receiver) in &hooks {
+        shown(&cluster, name, |proxy| proxy["acked"] == 1 && proxy["pending"] == REFUSED).await;
+        let new = receiver.posts().into_iter().find(|post| post.seq() > REFUSED as u64).unwrap();
+        let waited = new.at.saturating_duration_since(published);
+        assert!(waited < Duration::from_secs(5), "{name} got the new event after {waited:?}");
+    }
+}
