@@ -41,6 +41,7 @@ pub mod handover;
 pub mod hosts;
 #[doc(hidden)]
 pub mod intake;
+mod leases;
 #[doc(hidden)]
 pub mod machine;
 pub mod node;

@@ -259,6 +259,12 @@ bugs! {
     NackLosesEvent, "nack-loses-event", Simulation,
         "A negative acknowledgement ends a delivery, and nobody makes another.",
         "no consumer is stuck";
+    LeasesUnrecorded, "leases-unrecorded", Simulation,
+        "Leases need records only before a handover: after a crash their consumers claim them.",
+        "a lease outlives its leader";
+    HandoverUnprepared, "handover-unprepared", Simulation,
+        "Leases that last have records, so a planned handover needs no step of its own.",
+        "a lease outlives its leader";
     LeasesNeverEnd, "leases-never-end", Simulation,
         "A lease that ran out is not acted on: its consumer will come back.",
         "no consumer is stuck";

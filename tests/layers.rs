@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 const LAYERS: &[&[&str]] = &[
     &["planted", "runtime", "console"],
     &["types"],
-    &["schedule", "env", "filter", "system"],
+    &["schedule", "env", "filter", "system", "leases"],
     &["machine", "dispatch", "intake", "wire", "transport", "storage"],
     &["consensus", "client", "access", "tls"],
     &["hosts", "delivery", "handover"],

@@ -59,12 +59,16 @@ impl<'a> Need<'a> {
             | ClientMessage::SettleDelivery(SettleDelivery { settle, .. }) => {
                 Need::Proxy(settle.proxy)
             }
+            ClientMessage::TouchDelivery(touch) => Need::Proxy(touch.delivery.settle.proxy),
+            ClientMessage::Claim(claim) => Need::Proxy(claim.proxy),
             ClientMessage::Publish(_)
             | ClientMessage::Skip(_)
             | ClientMessage::Serve(_)
             | ClientMessage::Polled(_)
             | ClientMessage::Credit(_)
             | ClientMessage::Pull(_)
+            | ClientMessage::PullLeased(_)
+            | ClientMessage::Hangup(_)
             | ClientMessage::Detach(_)
             | ClientMessage::Ping(_) => Need::Nothing,
         }

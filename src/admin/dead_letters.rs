@@ -89,7 +89,11 @@ impl<N: Net> AdminContext<N> {
     ) -> Result<DeadLettersDone, Rejection> {
         let (channel, dead) = self.dead_channel(name)?;
         let to = if to_all { ReplayTo::All } else { ReplayTo::Proxy };
-        self.replay_or_drop(dead, Command::ReplayLetters { channel, sequences, to }).await
+        let command = match self.replica().may_log_version_14() {
+            true => Command::ReplayLettersWithIds { channel, sequences, to },
+            false => Command::ReplayLetters { channel, sequences, to },
+        };
+        self.replay_or_drop(dead, command).await
     }
 
     /// Deletes dead letters.

@@ -88,6 +88,8 @@ struct Candidate {
     slot: Slot,
     event_type: Option<Arc<EventType>>,
     dead_letter: Option<DeadLetter>,
+    /// The first sequence of a replayed dead letter.
+    first_seq: Option<Seq>,
 }
 
 impl Candidates {
@@ -109,7 +111,8 @@ impl Candidates {
             if let Some(slot) = channel.slot(next) {
                 let event_type = channel.event_type(slot.kind).cloned();
                 let dead_letter = dead_letter(machine, channel, next);
-                events.push(Candidate { seq: next, slot, event_type, dead_letter });
+                let first_seq = channel.first_seq_of_replay(next);
+                events.push(Candidate { seq: next, slot, event_type, dead_letter, first_seq });
                 bytes += u64::from(slot.size);
             }
             next = after(next + 1).unwrap_or(range.end);
@@ -197,7 +200,11 @@ fn select(
             Ok(payload) => {
                 let subject = Subject::new(&payload.event, &candidates.origin, seq);
                 if criteria.matches(&subject, seq, &mut selected.filter_errors) {
-                    selected.events.push(as_delivered(candidate, payload.clone()));
+                    selected.events.push(as_delivered(
+                        candidate,
+                        payload.clone(),
+                        &candidates.origin,
+                    ));
                 }
             }
             Err(reason) => selected.unreadable.push(UnreadableEvent::new(seq, reason)),
@@ -207,11 +214,15 @@ fn select(
 }
 
 /// The event as a consumer receives it: replays and dead letters lose the times of their original.
-fn as_delivered(candidate: Candidate, payload: Payload) -> RetainedEvent {
+fn as_delivered(candidate: Candidate, payload: Payload, origin: &Origin) -> RetainedEvent {
     let event = match (candidate.slot.mark.again, &candidate.dead_letter) {
         (true, _) => payload.event.untimed().undated(),
         (false, Some(_)) => payload.event.undated(),
         (false, None) => payload.event,
+    };
+    let event = match candidate.first_seq {
+        Some(first) => origin.identified(event, first),
+        None => event,
     };
     let payload = Payload { accepted: candidate.slot.accepted, event, ..payload };
     let mut retained = RetainedEvent::new(candidate.seq, payload);

@@ -11,6 +11,7 @@ use crate::system::limits::{BATCH_MAX, DATA_BYTES_MAX};
 use crate::system::{EventParts, Kind};
 use crate::transport::Net;
 use crate::types::{ChannelId, Code, EventBytes, LaneId, Name, Rejection, Tenure};
+use crate::wire::RECORDED_LEASES_SINCE;
 use crate::wire::admin::{AdminServiceRequest, SYSTEM_SINCE, SystemEvent, SystemReport};
 
 /// What this node has published as leader. The lock keeps the events in order.
@@ -50,15 +51,20 @@ impl<N: Net> AdminContext<N> {
         Err(no_system_channel())
     }
 
-    /// Refuses a joining node that cannot read the channel's log entries. It would get a vote, and fail
-    /// when it applies the first of them.
+    /// Refuses a joining node that cannot read the log entries of the channel, or those of leases. It
+    /// would get a vote, and fail when it applies the first of them.
     pub(super) fn check_new_node(&self, version: u16) -> Result<(), Rejection> {
-        if version >= SYSTEM_SINCE || !self.has_system_channel() {
+        let needs_14 = self.replica().read(|machine| machine.needs_version_14());
+        let (feature, since) = if version < SYSTEM_SINCE && self.has_system_channel() {
+            ("the channel '@system'", SYSTEM_SINCE)
+        } else if version < RECORDED_LEASES_SINCE && needs_14 {
+            ("lease records in its log", RECORDED_LEASES_SINCE)
+        } else {
             return Ok(());
-        }
+        };
         let message = format!(
-            "this cluster has the channel '@system', which needs protocol version {SYSTEM_SINCE}, \
-             and the joining node speaks {version}"
+            "this cluster has {feature}, which needs protocol version {since}, and the joining node \
+             speaks {version}"
         );
         Err(Rejection::new(Code::VersionMismatch, message).hint("upgrade the node first"))
     }

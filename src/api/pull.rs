@@ -19,8 +19,8 @@ use super::event::{ANSWER_BYTES, CloudEvent, EVENTS_DEFAULT, EVENTS_MAX};
 use super::extract::{Json, Path};
 use super::{Api, ApiError, Caller, limits};
 use crate::access::Need;
-use crate::client::{Delivery, SubscribeOptions};
-use crate::types::limits::PULL_WAIT_MS_MAX;
+use crate::client::{Delivery, LeaseTerms, SubscribeOptions};
+use crate::types::limits::{LEASE_MS_MAX, PULL_WAIT_MS_MAX};
 use crate::types::{Code, Name, Seq, Start};
 use crate::wire::DeadLetter;
 
@@ -38,6 +38,12 @@ struct PullRequest {
     /// How long to wait for a first event, in milliseconds. Default: 0.
     #[schema(maximum = 60000)]
     wait_ms: Option<u64>,
+    /// The length of the leases, in milliseconds. Default: the proxy's `ack_wait`. A lease of 0 ends at
+    /// once, and its delivery counts as a failed attempt.
+    #[schema(maximum = 43200000)]
+    lease_ms: Option<u64>,
+    /// Answer only after the leases are committed, so that no change of leader can end them. Default: false.
+    commit_lease: Option<bool>,
     /// The worker's name. An exclusive proxy needs it to tell its holder from those who stand by.
     consumer: Option<Name>,
 }
@@ -48,7 +54,7 @@ struct Pulled {
     deliveries: Vec<PulledEvent>,
 }
 
-/// An event that is leased to the caller until it is settled, or until the proxy's `ack_wait` has passed.
+/// An event that is leased to the caller until it is settled, or until its lease ends.
 #[derive(Debug, Serialize, ToSchema)]
 struct PulledEvent {
     /// Settles this delivery, at any node.
@@ -87,13 +93,21 @@ async fn pull(
     caller.require(Need::of_proxy(&channel, &proxy, None)).await?;
     let max = in_range("max", request.max.unwrap_or(EVENTS_DEFAULT), 1, EVENTS_MAX)?;
     let wait_ms = in_range("wait_ms", request.wait_ms.unwrap_or(0), 0, PULL_WAIT_MS_MAX)?;
+    let mut terms = LeaseTerms::default().commit(request.commit_lease.unwrap_or(false));
+    terms.length_ms = lease_ms(request.lease_ms)?;
     let _waiting = Waiting::admit(&caller)?;
     let until = Instant::now() + Duration::from_millis(wait_ms);
-    let poll = Poll { caller: &caller, channel, proxy, worker: request.consumer, max, until };
+    let poll =
+        Poll { caller: &caller, channel, proxy, worker: request.consumer, max, terms, until };
     tokio::select! { biased;
         reason = caller.ended() => Err(reason.into()),
         deliveries = poll.run() => Ok(Json(Pulled { deliveries: deliveries? })),
     }
+}
+
+/// Checks the field `lease_ms`.
+pub(super) fn lease_ms(value: Option<u64>) -> Result<Option<u64>, ApiError> {
+    value.map(|ms| in_range("lease_ms", ms, 0, LEASE_MS_MAX)).transpose()
 }
 
 /// Refuses a number outside `least..=most`.
@@ -115,6 +129,7 @@ struct Poll<'a> {
     proxy: Name,
     worker: Option<Name>,
     max: u32,
+    terms: LeaseTerms,
     until: Instant,
 }
 
@@ -151,7 +166,7 @@ impl Poll<'_> {
         }
         let Some(consumer) = &mut turn.consumer else { return Ok(None) };
         let wait = self.until.saturating_duration_since(Instant::now());
-        let deliveries = match consumer.puller.fetch(self.max, wait).await {
+        let deliveries = match consumer.puller.fetch_with(self.max, wait, self.terms).await {
             Ok(deliveries) => deliveries,
             Err(why) if is_gone(why.code) => return Ok(None),
             Err(why) => return Err(why.into()),
@@ -162,7 +177,8 @@ impl Poll<'_> {
             return Ok(None);
         }
         let events = deliveries.into_iter().map(|delivery| pulled(consumer, delivery)).collect();
-        turn.finish(fencing.map(|fencing| (fencing, known.ack_wait)));
+        let lease = self.terms.length_ms.map_or(known.ack_wait, Duration::from_millis);
+        turn.finish(fencing.map(|fencing| (fencing, lease)));
         Ok(Some(events))
     }
 

@@ -1,5 +1,8 @@
 //! Settling deliveries by token.
 
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 use utoipa::ToSchema;
@@ -8,7 +11,7 @@ use utoipa_axum::routes;
 
 use super::extract::{Json, Path};
 use super::pull::pool::Pool;
-use super::pull::{in_range, proxies};
+use super::pull::{in_range, lease_ms, proxies};
 use super::{Api, ApiError, Caller, limits};
 use crate::access::Need;
 use crate::client::{Client, DeliveryToken, Verdict};
@@ -17,6 +20,8 @@ use crate::types::{Code, Name, ProxyId, Rejection};
 
 /// Tokens per request. A request with more is refused with 400.
 pub const TOKENS_MAX: usize = 10_000;
+/// The earlier proxy ids per request about which the leader is asked. Each costs a round trip.
+const SEEKS_MAX: usize = 16;
 
 pub(super) fn routes() -> OpenApiRouter<Api> {
     OpenApiRouter::new().routes(routes!(settle))
@@ -30,12 +35,16 @@ struct SettleRequest {
     ack: Vec<String>,
     /// Failed: delivered again after `delay_ms`.
     nack: Vec<String>,
-    /// Still being processed: the lease restarts.
+    /// Still being processed: the lease restarts, and lasts `lease_ms`.
     touch: Vec<String>,
     /// Can never be processed: moved to the dead-letter channel with `reason`.
     give_up: Vec<String>,
     #[schema(maximum = 3600000)]
     delay_ms: Option<u64>,
+    /// The new length of the leases in `touch`, in milliseconds. It may shorten them, and 0 ends them as
+    /// failed attempts. Default: the proxy's `ack_wait`, or the rest of a longer lease.
+    #[schema(maximum = 43200000)]
+    lease_ms: Option<u64>,
     reason: Option<String>,
 }
 
@@ -92,14 +101,18 @@ async fn settle(
     Json(request): Json<SettleRequest>,
 ) -> Result<Json<Settled>, ApiError> {
     caller.require(Need::of_proxy(&channel, &proxy, None)).await?;
+    let lease = request.lease()?;
     let mut lists = request.into_lists()?;
     let mut known = proxies::recent(&caller, &channel, &proxy).await?;
     if lists.iter().flat_map(List::valid).any(|token| token.proxy != known.id) {
         known = proxies::current(&caller, &channel, &proxy).await?;
     }
-    lists.iter_mut().for_each(|list| list.keep_to(known.id, &proxy));
     let client = caller.account().client().await?;
-    let settled = futures::future::join_all(lists.iter_mut().map(|list| list.settle(&client)));
+    let settled = async {
+        let seeks = seeks(&client, &lists, known.id).await;
+        lists.iter_mut().for_each(|list| list.keep_to(known.id, &proxy, &seeks));
+        futures::future::join_all(lists.iter_mut().map(|list| list.settle(&client, lease))).await
+    };
     timeout(limits::WAIT_MAX, settled).await.map_err(|_| {
         ApiError::unknown("no leader has confirmed the settlement in time").hint("send it again")
     })?;
@@ -109,14 +122,34 @@ async fn settle(
     }
     let touched = lists.iter().filter(|list| list.action == Action::Touch).flat_map(List::valid);
     if let Some(fencing) = touched.map(|token| token.fencing).max().filter(|fencing| *fencing > 0) {
-        caller.account().state::<Pool>().touched(&channel, &proxy, fencing, known.ack_wait);
+        caller.account().state::<Pool>().touched(
+            &channel,
+            &proxy,
+            fencing,
+            lease.unwrap_or(known.ack_wait),
+        );
     }
     Ok(Json(Settled { results: lists.into_iter().flat_map(List::into_results).collect() }))
 }
 
+/// The refusals for the tokens of other proxies than `current`, as far as a seek has ended those.
+async fn seeks(client: &Client, lists: &[List], current: ProxyId) -> BTreeMap<ProxyId, Rejection> {
+    let earlier =
+        lists.iter().flat_map(List::valid).map(|token| token.proxy).filter(|id| *id < current);
+    let mut seeks = BTreeMap::new();
+    for id in earlier.collect::<BTreeSet<_>>().into_iter().rev().take(SEEKS_MAX) {
+        seeks.extend(client.ended_by_seek(id).await.map(|refusal| (id, refusal)));
+    }
+    seeks
+}
+
 impl SettleRequest {
+    fn lease(&self) -> Result<Option<Duration>, ApiError> {
+        Ok(lease_ms(self.lease_ms)?.map(Duration::from_millis))
+    }
+
     fn into_lists(self) -> Result<[List; 4], ApiError> {
-        let SettleRequest { ack, nack, touch, give_up, delay_ms, reason } = self;
+        let SettleRequest { ack, nack, touch, give_up, delay_ms, reason, .. } = self;
         let count = ack.len() + nack.len() + touch.len() + give_up.len();
         if count > TOKENS_MAX {
             return Err(ApiError::malformed(format!("the request has {count} tokens"))
@@ -150,20 +183,24 @@ impl List {
     }
 
     /// Refuses the tokens of other proxies.
-    fn keep_to(&mut self, id: ProxyId, name: &Name) {
+    fn keep_to(&mut self, id: ProxyId, name: &Name, seeks: &BTreeMap<ProxyId, Rejection>) {
         for (_, token) in &mut self.tokens {
-            if token.as_ref().is_ok_and(|token| token.proxy != id) {
+            if let Some(other) = token.as_ref().ok().map(|t| t.proxy).filter(|of| *of != id) {
                 let message = format!("the token is not one of proxy '{name}' as it is now");
                 let hint =
                     "settle it at the proxy that delivered it; a seek or a restore ends all tokens";
-                *token = Err(Rejection::new(Code::UnknownProxy, message).hint(hint));
+                let unknown = || Rejection::new(Code::UnknownProxy, message).hint(hint);
+                *token = Err(seeks.get(&other).cloned().unwrap_or_else(unknown));
             }
         }
     }
 
-    async fn settle(&mut self, client: &Client) {
+    async fn settle(&mut self, client: &Client, lease: Option<Duration>) {
         let valid: Vec<DeliveryToken> = self.valid().collect();
-        let results = client.settle_tokens(&valid, self.verdict.clone()).await;
+        let results = match lease.filter(|_| self.action == Action::Touch) {
+            Some(lease) => client.touch_tokens(&valid, lease).await,
+            None => client.settle_tokens(&valid, self.verdict.clone()).await,
+        };
         let sent = self.tokens.iter_mut().map(|(_, token)| token).filter(|token| token.is_ok());
         for (token, result) in sent.zip(results) {
             if let Err(why) = result {

@@ -85,7 +85,12 @@ pub enum Command {
     Ack(Token),
     /// Reject an event that was received with --ack manual: redeliver it, or dead-letter it
     Nack(Nack),
-    /// Renew the lease of an event that was received with --ack manual
+    /// Renew or shorten the lease of an event that was received with --ack manual
+    #[command(name = "touch")]
+    TouchWithLease(Touch),
+    /// `touch` without its flags. It is never parsed, and kept for programs that build it.
+    #[doc(hidden)]
+    #[command(skip)]
     Touch(Token),
     /// Act as a pull supplier: the cluster polls for the lines of a file or of stdin
     #[command(after_help = "Examples:

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::{Fatal, LinearizableReadError, RaftError};
 use openraft::{LogIdOptionExt, ReadPolicy, ServerState};
@@ -27,6 +28,7 @@ use super::disk::monitor::{DiskMonitor, SpaceOptions};
 use super::disk::space::DiskSpace;
 use super::election::failure_detector::{DetectorTask, FailureDetector};
 use super::election::leadership::{Handover, LeadershipMonitor};
+use super::election::preparation::Preparation;
 use super::error::{ProposeError, StartError};
 use super::member::{Leadership, Member, ReplicaStatus, Role};
 use super::payload::lookup::{PayloadError, Payloads};
@@ -36,6 +38,7 @@ use super::peer::addresses::Addresses;
 use super::peer::dial::{Dialer, PeerIdentity};
 use super::peer::link::Link;
 use super::peer::network::Peers;
+use super::peer::rpc::Request;
 use super::peer::token::SharedToken;
 use super::peer::versions::Versions;
 use super::propose::clock::LogClock;
@@ -127,6 +130,7 @@ struct Inner<E: RaftRuntime> {
     changing: Arc<Mutex<()>>,
     inbox: Inbox,
     handover: Handover,
+    preparation: Preparation,
     timings: TimingsRecorder,
     /// Opens a link to a member. A closure, so that this type does not name the network.
     link_to: Box<dyn Fn(Member) -> Link<E> + Send + Sync>,
@@ -136,6 +140,9 @@ struct Inner<E: RaftRuntime> {
     storage: parking_lot::Mutex<Option<Storage>>,
     env: E,
 }
+
+/// Asks a member an empty question, and says whether it was answered.
+pub(crate) type RoundTrip = Box<dyn Fn() -> BoxFuture<'static, bool> + Send + Sync>;
 
 impl<E: RaftRuntime> Clone for Replica<E> {
     fn clone(&self) -> Self {
@@ -187,6 +194,7 @@ pub async fn start_with_protocol<N: Net, E: RaftRuntime>(
             dialer.clone(),
             env.clone(),
             SnapshotSender { shared: Arc::downgrade(&shared), bytes_per_s },
+            timing,
         ),
         RaftLog::new(log, env.clone()),
         StateMachine::new(shared.clone(), clock.clone(), env.clone()),
@@ -235,6 +243,7 @@ pub async fn start_with_protocol<N: Net, E: RaftRuntime>(
         changing: Arc::default(),
         inbox: Inbox::default(),
         handover: handover.clone(),
+        preparation: Preparation::default(),
         timings: TimingsRecorder::default(),
         link_to: Box::new(move |member| Link::new(member, link_dialer.clone(), link_env.clone())),
         patience: timing.patience(),
@@ -260,6 +269,7 @@ pub async fn start_with_protocol<N: Net, E: RaftRuntime>(
         options: options.space,
         space,
         write_block,
+        preparation: replica.preparation().clone(),
         env: env.clone(),
     };
     let compaction = SnapshotScheduler {
@@ -373,6 +383,11 @@ impl<E: RaftRuntime> Replica<E> {
         self.0.leadership.clone()
     }
 
+    /// The step before every planned change of leader.
+    pub(crate) fn preparation(&self) -> &Preparation {
+        &self.0.preparation
+    }
+
     pub(super) fn versions(&self) -> &Versions {
         &self.0.versions
     }
@@ -385,6 +400,15 @@ impl<E: RaftRuntime> Replica<E> {
     /// The newest protocol version that all members speak, as far as this node has met them.
     pub fn common_version(&self) -> u16 {
         self.0.versions.common(self.membership().nodes().map(|(id, _)| NodeId(*id)))
+    }
+
+    /// Whether every member can read the commands of protocol version 14. A member that this node has
+    /// not met may be older, unless the log has such commands already.
+    pub(crate) fn may_log_version_14(&self) -> bool {
+        let is_met = |id: NodeId| id == self.me() || self.0.versions.knows(id);
+        let has_met_all = || self.membership().nodes().all(|(id, _)| is_met(NodeId(*id)));
+        self.common_version() >= crate::wire::RECORDED_LEASES_SINCE
+            && (self.read(Machine::needs_version_14) || has_met_all())
     }
 
     /// Refuses `feature`, with the reason, while a member that this node has met speaks less than
@@ -578,6 +602,15 @@ impl<E: RaftRuntime> Replica<E> {
 
     pub(super) fn link_to(&self, member: Member) -> Link<E> {
         (self.0.link_to)(member)
+    }
+
+    /// Makes round trips to a member, on a connection of their own. Each ends within a second.
+    pub(crate) fn round_trips_to(&self, member: Member) -> RoundTrip {
+        let (link, patience) = (self.link_to(member), self.patience());
+        Box::new(move || {
+            let link = link.clone();
+            Box::pin(async move { link.call(&Request::Room, Vec::new(), patience).await.is_ok() })
+        })
     }
 
     pub(super) fn patience(&self) -> Duration {

@@ -7,6 +7,7 @@ use std::future::Future;
 use super::cluster::{Changes, Cluster, Done};
 use super::transient::Transient;
 use super::view::MachinePair;
+use crate::consensus::Prepare;
 use crate::machine::{Command, Machine, Reply};
 use crate::types::{
     ChannelId, ClusterId, LaneId, Payload, PayloadKey, ProxyId, Rejection, Tenure, Timestamp,
@@ -120,6 +121,14 @@ impl<C: Cluster> Cluster for BestEffort<C> {
 
     fn check_version(&self, since: u16, feature: &str) -> Result<(), Rejection> {
         self.cluster.check_version(since, feature)
+    }
+
+    fn may_record_leases(&self) -> bool {
+        self.cluster.may_record_leases()
+    }
+
+    fn before_handover(&self, prepare: Prepare) {
+        self.cluster.before_handover(prepare);
     }
 
     fn cluster_id(&self) -> ClusterId {

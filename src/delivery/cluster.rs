@@ -5,9 +5,10 @@ use std::collections::BTreeSet;
 use std::future::Future;
 
 use super::view::MachinePair;
-use crate::consensus::needs_version;
+use crate::consensus::{Prepare, needs_version};
 use crate::machine::{Command, Machine, Reply};
 use crate::types::{ChannelId, ClusterId, Payload, PayloadKey, Rejection, Tenure, Timestamp};
+use crate::wire::RECORDED_LEASES_SINCE;
 
 /// Called with a command's reply, or with the reason why it was not or may not have been applied.
 /// Must be quick.
@@ -34,6 +35,14 @@ pub trait Cluster: Clone + Send + Sync + 'static {
             _ => Ok(()),
         }
     }
+
+    /// Whether all members are known to read lease records.
+    fn may_record_leases(&self) -> bool {
+        self.common_version() >= RECORDED_LEASES_SINCE
+    }
+
+    /// Registers the step that precedes every planned change of leader.
+    fn before_handover(&self, _prepare: Prepare) {}
 
     /// The cluster's id.
     fn cluster_id(&self) -> ClusterId {

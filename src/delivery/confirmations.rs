@@ -63,6 +63,11 @@ impl Confirmations {
         self.flights.insert(token, flight);
     }
 
+    /// Whether all proposals with a lower token have their reply.
+    pub fn is_answered_before(&self, token: u64) -> bool {
+        self.flights.range(..token).next().is_none()
+    }
+
     /// Removes the proposal with this token, whose reply has come.
     pub fn finish(&mut self, token: u64) -> Option<ProposalInFlight> {
         self.flights.remove(&token)

@@ -1,27 +1,31 @@
 //! The sans-I/O core of delivery.
 
 mod filters;
+mod handover;
+mod leases;
+mod settle;
 mod stats;
 mod users;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use self::handover::Handover;
+use self::leases::Leases;
 pub(super) use self::users::SessionUser;
-use self::users::{Users, check_own, leave_alone};
-use super::confirmations::{Confirmations, ProposalInFlight, Waiter};
+use self::users::Users;
+use super::confirmations::{Confirmations, ProposalInFlight};
 use super::outbox::Heads;
-use super::request::{ConsumerId, Request, SessionId, has_verdict, is_ack};
+use super::request::{ConsumerId, Request, SessionId};
 use crate::dispatch::{
     Action, Attachment, ConsumerKey, Departure, Dispatcher, FilterJob, Mode, Pull, Settlement,
-    StateView,
+    StateView, Terms,
 };
 use crate::machine::{Command, Reply, Settle, SettlePart, Settled};
 use crate::planted::{Bug, planted};
 use crate::types::{
-    ChannelId, Code, ConsumerIdentity, Lease, ProxyId, Rejection, SeqRanges, Tenure, Timestamp,
-    limits,
+    ChannelId, Code, ConsumerIdentity, ProxyId, Rejection, Tenure, Timestamp, limits,
 };
-use crate::wire::{self, Backlog, Closed, Failed, Gap, PullDone, ServerMessage, SettleConfirmed};
+use crate::wire::{Backlog, Closed, Failed, Gap, PullDone, ServerMessage};
 
 /// An action for the delivery task. Outputs must be carried out in order.
 #[derive(Debug, PartialEq)]
@@ -45,6 +49,8 @@ pub struct Driver {
     next_key: u64,
     users: Users,
     confirmations: Confirmations,
+    leases: Leases,
+    handover: Option<Handover>,
     /// The proxies of `Hold` proposals in flight, by token.
     holds: BTreeMap<u64, ProxyId>,
     /// The proxy and filter revision of filter reports in flight, by token.
@@ -56,23 +62,14 @@ pub struct Driver {
     outputs: Vec<Output>,
 }
 
-/// The result of passing a settlement's acks and terminations to the dispatcher.
-#[derive(Debug, Default)]
-struct SettleResult {
-    /// How many of its events the proxy was offered.
-    offered: u64,
-    /// The events that it settles.
-    sequences: SeqRanges,
-    /// Events that it could not settle, because another consumer or user has them now.
-    late: SeqRanges,
-}
-
 /// An attached consumer.
 #[derive(Debug)]
 struct AttachedConsumer {
     id: ConsumerId,
     attachment: Attachment,
+    identity: ConsumerIdentity,
     pulls: bool,
+    is_webhook: bool,
     dead_letters: bool,
 }
 
@@ -92,6 +89,8 @@ impl Driver {
             next_key: 1,
             users: Users::new(),
             confirmations: Confirmations::default(),
+            leases: Leases::default(),
+            handover: None,
             holds: BTreeMap::new(),
             filter_reports: BTreeMap::new(),
             filter_jobs: Vec::new(),
@@ -126,10 +125,10 @@ impl Driver {
             Request::Pull { consumer, request, events_max, bytes_max, wait_ms } => {
                 let deadline = now.plus_millis(wait_ms);
                 let pull = Pull { request: request.into(), events_max, bytes_max, deadline };
-                self.pull(state, (consumer, request), pull, now);
+                self.pull(state, (consumer, request), (pull, Terms::default()), now);
             }
             Request::Settle { session, settle, lease } => {
-                self.settle(state, session, (settle, lease), now);
+                self.settle(state, session, (settle, lease), None, now);
             }
             Request::Unreadable { consumer, proxy, sequences, bytes } => {
                 // A detached consumer has already returned its deliveries.
@@ -158,8 +157,7 @@ impl Driver {
         mode: Mode,
         dead_letters: bool,
     ) {
-        let key = ConsumerKey(self.next_key);
-        self.next_key += 1;
+        let key = self.key_for(id, &attachment);
         if let Err(rejection) =
             self.dispatcher.attach(state, (key, member), attachment.clone(), mode)
         {
@@ -172,14 +170,18 @@ impl Driver {
         self.dispatcher.set_user(key, self.users.of(id.session));
         self.bound.insert(id, key);
         let pulls = matches!(mode, Mode::Pull);
-        self.consumers.insert(key, AttachedConsumer { id, attachment, pulls, dead_letters });
+        let (identity, is_webhook) = (member, false);
+        self.consumers.insert(
+            key,
+            AttachedConsumer { id, attachment, identity, pulls, is_webhook, dead_letters },
+        );
     }
 
     fn pull(
         &mut self,
         state: &impl StateView,
         (consumer, request): (ConsumerId, u32),
-        pull: Pull,
+        (pull, terms): (Pull, Terms),
         now: Timestamp,
     ) {
         let Some(key) = self.bound.get(&consumer) else {
@@ -187,117 +189,10 @@ impl Driver {
             let done = PullDone { request, consumer: consumer.handle, delivered: 0 };
             return self.send(consumer.session, done);
         };
-        if let Err(rejection) = self.dispatcher.pull_evaluated(state, *key, pull, now) {
-            self.send(consumer.session, Failed { request, rejection });
+        match self.dispatcher.pull_evaluated(state, *key, pull, now) {
+            Ok(()) => self.dispatcher.set_terms(*key, terms),
+            Err(rejection) => self.send(consumer.session, Failed { request, rejection }),
         }
-    }
-
-    /// Handles a settlement. Acks, terminations and delays are confirmed when they commit; anything
-    /// else is confirmed at once.
-    fn settle(
-        &mut self,
-        state: &impl StateView,
-        session: SessionId,
-        (mut settle, lease): (wire::Settle, Option<Lease>),
-        now: Timestamp,
-    ) {
-        let proxy = settle.proxy;
-        let batch = settle.batch;
-        let confirm =
-            |refused| SettleConfirmed { batch, proxy, settled: 0, already: Vec::new(), refused };
-        let answered = lease.is_some() || has_verdict(&settle);
-        let foreign = self.foreign_events(session, &settle);
-        let allowed = lease
-            .map_or(Ok(()), |_| check_own(&foreign))
-            .and_then(|()| self.dispatcher.check_fencing(state, proxy, settle.fencing))
-            .and_then(|()| self.check_lease(state, &settle, lease));
-        if let Err(refusal) = allowed {
-            if answered {
-                self.send(session, confirm(Some(refusal)));
-            }
-            return;
-        }
-        let late = leave_alone(&mut settle, &foreign);
-        let settle = &settle;
-        // A settlement by lease may come from a client other than the one that got the delivery.
-        let holders = match lease {
-            Some(_) => vec![None],
-            // An ack counts whoever has the event.
-            None if is_ack(settle) => Vec::new(),
-            None => self.holders(session, proxy),
-        };
-        for from in &holders {
-            self.dispatcher.touch(proxy, *from, &settle.touches, now);
-        }
-        let ends = !settle.acks.is_empty() || !settle.terms.is_empty();
-        let concluded = match ends {
-            true => self.conclude(state, settle, &holders, late),
-            false => Ok(SettleResult { late, ..SettleResult::default() }),
-        };
-        // A refused batch is sent again whole, so skip its nacks: each must count once.
-        for from in holders.into_iter().filter(|_| concluded.is_ok()) {
-            for nack in &settle.nacks {
-                match (nack.delay_ms, from) {
-                    (wire::Nack::RELEASE, Some(from)) => {
-                        self.dispatcher.postpone(proxy, from, &nack.sequences, now);
-                    }
-                    _ => self.dispatcher.nack(proxy, from, &nack.sequences, nack.delay_ms, now),
-                }
-            }
-        }
-        let delays = !settle.nacks.is_empty() && self.dispatcher.has_delays(proxy);
-        match concluded {
-            Ok(SettleResult { offered: 0, late, .. }) if !delays => {
-                if answered {
-                    let already = late.iter().map(|range| (range, None)).collect();
-                    self.send(session, SettleConfirmed { already, ..confirm(None) });
-                }
-            }
-            Ok(SettleResult { offered, sequences, late }) => {
-                let waiter = Waiter { session, batch, sequences, offered, late };
-                self.confirmations.wait(proxy, waiter);
-            }
-            Err(rejection) => self.send(session, confirm(Some(rejection))),
-        }
-    }
-
-    /// Checks that `lease` is still the event's current delivery. A settlement by lease names one
-    /// event.
-    fn check_lease(
-        &self,
-        state: &impl StateView,
-        settle: &wire::Settle,
-        lease: Option<Lease>,
-    ) -> Result<(), Rejection> {
-        let Some(lease) = lease else { return Ok(()) };
-        let given_back = settle.nacks.iter().map(|nack| &nack.sequences).chain([&settle.touches]);
-        let ended = settle.terms.iter().map(|term| &term.sequences);
-        let first = |set: &SeqRanges| set.first();
-        match (given_back.filter_map(first).next(), ended.filter_map(first).next()) {
-            (Some(seq), _) => self.dispatcher.check_out(state, settle.proxy, seq, lease),
-            (_, Some(seq)) => self.dispatcher.check_latest(settle.proxy, seq, lease),
-            // The work was done, whoever has the event now.
-            _ => Ok(()),
-        }
-    }
-
-    /// The consumers whose deliveries a session may nack or extend. These are its own, so that a
-    /// late nack cannot take an event from its new holder. A session without consumers (it resumed,
-    /// or settles for another client) acts for departed consumers and for undelivered events.
-    fn holders(&self, session: SessionId, proxy: ProxyId) -> Vec<Option<ConsumerKey>> {
-        let attached = |key: &ConsumerKey| {
-            let bound = self.consumers.get(key);
-            bound.is_some_and(|bound| bound.attachment == Attachment::Durable(proxy))
-        };
-        let own = self.of_session(session).map(|(_, key)| key).filter(|key| attached(key));
-        let own: Vec<ConsumerKey> = own.collect();
-        if !own.is_empty() {
-            // A pull consumer keeps the leases of its earlier connections.
-            let former = self.dispatcher.former_of_all(proxy, &own);
-            return own.iter().copied().chain(former).map(Some).collect();
-        }
-        let departed = self.dispatcher.departed(proxy).into_iter();
-        departed.chain([ConsumerKey::NOBODY]).map(Some).collect()
     }
 
     fn of_session(&self, session: SessionId) -> impl Iterator<Item = (ConsumerId, ConsumerKey)> {
@@ -306,33 +201,9 @@ impl Driver {
         self.bound.range(first..=last).map(|(id, key)| (*id, *key))
     }
 
-    /// Passes acks and terminations to the dispatcher. An ack counts no matter who has the event
-    /// now; a termination does not apply to an event that another consumer has. `late` has the events
-    /// that were left out already.
-    fn conclude(
-        &mut self,
-        state: &impl StateView,
-        settle: &wire::Settle,
-        holders: &[Option<ConsumerKey>],
-        late: SeqRanges,
-    ) -> Result<SettleResult, Rejection> {
-        let proxy = settle.proxy;
-        let offered = self.dispatcher.ack(state, proxy, &settle.acks)?;
-        let sequences = settle.acks.clone();
-        let mut concluded = SettleResult { offered, sequences, late };
-        for term in &settle.terms {
-            let late = self.dispatcher.out_elsewhere(proxy, &term.sequences, holders);
-            let mut which = term.sequences.clone();
-            which.remove_all(&late);
-            concluded.offered += self.dispatcher.term(state, proxy, &which, &term.reason)?;
-            concluded.sequences.insert_all(&which);
-            concluded.late.insert_all(&late);
-        }
-        Ok(concluded)
-    }
-
     fn detach(&mut self, consumer: ConsumerId, departure: Departure) {
         let Some(key) = self.bound.remove(&consumer) else { return };
+        self.cancel_deferred(key);
         let bound = self.consumers.remove(&key);
         if let Some(AttachedConsumer { attachment: Attachment::Durable(proxy), .. }) = bound {
             // The proxy was in use until now.
@@ -351,6 +222,7 @@ impl Driver {
     pub fn disconnect(&mut self, session: SessionId, departure: Departure) {
         let gone: Vec<ConsumerId> = self.of_session(session).map(|(id, _)| id).collect();
         gone.into_iter().for_each(|consumer| self.detach(consumer, departure));
+        self.abandon_claims(session, departure);
         self.confirmations.forget(session);
         self.users.remove_session(session);
     }
@@ -370,6 +242,9 @@ impl Driver {
     pub fn completed(&mut self, token: u64, outcome: Result<Reply, Rejection>, now: Timestamp) {
         if let Some(proxy) = self.holds.remove(&token) {
             return self.dispatcher.held(proxy, matches!(outcome, Ok(Reply::Held { .. })), now);
+        }
+        if let Some(proxy) = self.leases.proposals.remove(&token) {
+            return self.dispatcher.recorded(proxy, outcome == Ok(Reply::Done), now);
         }
         if let Some((proxy, revision)) = self.filter_reports.remove(&token) {
             let applied = outcome.is_ok_and(|reply| !matches!(reply, Reply::Rejected(_)));
@@ -399,17 +274,22 @@ impl Driver {
 
     /// Delivers whatever can go now. Returns everything to be done since the last call.
     pub fn poll(&mut self, state: &impl StateView, now: Timestamp) -> Vec<Output> {
+        self.end_draining(now);
         let actions = self.dispatcher.poll(state, now);
+        self.release_deferred();
+        // Records go first, so that a settlement's confirmation covers them.
+        let deferred = self.propose_records();
         for action in self.dispatcher.take_filter_actions() {
             self.act_on_filter(action);
         }
-        actions.into_iter().for_each(|action| self.act(action));
+        actions.into_iter().for_each(|action| self.act_or_defer(action, &deferred));
+        self.end_committing();
         std::mem::take(&mut self.outputs)
     }
 
     /// When to poll next if no input arrives. A time in the past means at once.
     pub fn next_wakeup(&self) -> Option<Timestamp> {
-        self.dispatcher.next_wakeup()
+        self.dispatcher.next_wakeup().into_iter().chain(self.handover_due()).min()
     }
 
     fn act(&mut self, action: Action) {

@@ -10,7 +10,8 @@ use tokio::sync::{mpsc, oneshot};
 use super::consumers::{ConsumerSource, Page};
 use super::driver::SessionUser;
 use super::outbox::Outbox;
-use super::request::{ConsumerId, Request, SessionId};
+use super::request::{ConsumerId, LeaseRequest, Request, SessionId, SessionKind};
+use crate::consensus::Prepare;
 use crate::dispatch::{Departure, Explanation};
 use crate::types::{ChannelId, ConsumerIdentity, FilterErrors, Name, ProxyId, Seq};
 
@@ -33,7 +34,10 @@ pub(super) struct Shared {
 /// An input that is handled in order, through the bounded queue.
 pub(super) enum QueuedInput {
     Request(Request),
+    LeaseRequest(SessionId, LeaseRequest),
     Leave(SessionId, Departure),
+    /// The session is about to leave through no fault of its client.
+    AwaitClaims(SessionId),
     Stats(Vec<ProxyId>, oneshot::Sender<Stats>),
     ProxyStats(Vec<ProxyId>, oneshot::Sender<Vec<ProxyStats>>),
     Explain(Vec<ProxyId>, Option<Seq>, oneshot::Sender<BTreeMap<ProxyId, Explanation>>),
@@ -48,6 +52,11 @@ pub(super) enum UrgentInput {
     Connect(SessionId, Outbox),
     Describe(SessionId, String),
     User(SessionId, SessionUser),
+    Kind(SessionId, SessionKind),
+    /// Prepares a handover, and answers when the node is ready for it.
+    BeginHandover(oneshot::Sender<()>),
+    /// Follows each `BeginHandover`. Deliveries resume when none is left.
+    EndHandover,
     /// A session's task was dropped without calling [`Connection::leave`].
     Drop(SessionId),
 }
@@ -102,6 +111,23 @@ impl Handle {
         let _ = self.queued.send(QueuedInput::Request(request)).await;
     }
 
+    /// Like [`Handle::ask`], for a request of protocol version 14.
+    pub(crate) async fn ask_about_leases(&self, session: SessionId, request: LeaseRequest) {
+        self.enqueue(QueuedInput::LeaseRequest(session, request)).await;
+    }
+
+    /// The step before a planned change of leader. It does not keep the delivery task alive.
+    pub(super) fn handover_step(&self) -> Prepare {
+        let urgent = self.urgent.downgrade();
+        Box::new(move || {
+            let (ready, is_ready) = oneshot::channel();
+            if let Some(urgent) = urgent.upgrade() {
+                let _ = urgent.send(UrgentInput::BeginHandover(ready));
+            }
+            (Box::new(HandoverGuard(urgent.clone())), is_ready)
+        })
+    }
+
     /// Queues an input. It is dropped if the delivery task is gone.
     pub(super) async fn enqueue(&self, input: QueuedInput) {
         let _ = self.queued.send(input).await;
@@ -152,6 +178,17 @@ impl Handle {
     }
 }
 
+/// Keeps deliveries stopped for a handover until it is dropped.
+struct HandoverGuard(mpsc::WeakUnboundedSender<UrgentInput>);
+
+impl Drop for HandoverGuard {
+    fn drop(&mut self) {
+        if let Some(urgent) = self.0.upgrade() {
+            let _ = urgent.send(UrgentInput::EndHandover);
+        }
+    }
+}
+
 impl Shared {
     pub fn set_subscribers(&self, subscribers: BTreeMap<ChannelId, usize>) {
         *self.subscribers() = subscribers;
@@ -191,6 +228,17 @@ impl Connection {
     pub fn restrict_to(&self, user: Name) {
         let user = SessionUser { name: user, restricted: true };
         let _ = self.handle.urgent.send(UrgentInput::User(self.session, user));
+    }
+
+    /// Says which leases of the session outlive the leader. Call it before the first request.
+    pub(crate) fn set_kind(&self, kind: SessionKind) {
+        let _ = self.handle.urgent.send(UrgentInput::Kind(self.session, kind));
+    }
+
+    /// Keeps the events of the session's consumers for their claims. Call it before
+    /// [`Connection::leave`], if the session ends through no fault of its client.
+    pub(crate) async fn await_claims(&self) {
+        self.handle.enqueue(QueuedInput::AwaitClaims(self.session)).await;
     }
 
     /// Detaches the session's consumers, after all of its earlier requests.

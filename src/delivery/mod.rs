@@ -22,6 +22,8 @@
 //!   machine that lasts as long as the tenure.
 //! - A delivery belongs to the user who got it, until the event is settled or delivered again. A
 //!   restricted session ([`Connection::restrict_to`]) changes nothing about those of other users.
+//! - Before a planned change of leader, deliveries stop and all open leases are committed
+//!   (`driver/handover.rs`).
 //! - Order, leases and retries are decided by `dispatch`.
 //!
 //! Filters are evaluated in tasks of their own (`filter_job`). Loading the payloads of deliveries and
@@ -56,6 +58,7 @@ pub use driver::{Driver, Output};
 pub use handle::{Connection, Handle, ProxyStats, Stats};
 pub use outbox::{Heads, Outbox, Outgoing};
 pub use request::{ConsumerId, Request, SessionId};
+pub(crate) use request::{LeaseRequest, SessionKind};
 pub use task::start;
 pub use transient::Transient;
 pub use view::MachinePair;

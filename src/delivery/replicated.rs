@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::future::Future;
 
 use super::cluster::{Changes, Cluster, Done};
-use crate::consensus::{self, ProposeError, RaftRuntime, Replica};
+use crate::consensus::{self, Prepare, ProposeError, RaftRuntime, Replica};
 use crate::machine::{Command, Machine};
 use crate::types::{
     ChannelId, ClusterId, Payload, PayloadKey, Rejection, Tenure, Timestamp, limits,
@@ -24,6 +24,14 @@ impl<E: RaftRuntime> Cluster for Replica<E> {
 
     fn check_version(&self, since: u16, feature: &str) -> Result<(), Rejection> {
         Replica::check_version(self, since, feature)
+    }
+
+    fn may_record_leases(&self) -> bool {
+        self.may_log_version_14()
+    }
+
+    fn before_handover(&self, prepare: Prepare) {
+        self.preparation().register(prepare);
     }
 
     fn cluster_id(&self) -> ClusterId {

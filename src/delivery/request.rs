@@ -2,7 +2,7 @@
 
 use crate::dispatch::{Attachment, Mode};
 use crate::types::{ConsumerIdentity, Lease, ProxyId, Seq};
-use crate::wire::Settle;
+use crate::wire::{Claim, PullLeased, Settle, TouchDelivery};
 
 /// A session of this node; never reused while the node runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -40,6 +40,30 @@ pub enum Request {
     Unreadable { consumer: ConsumerId, proxy: Option<ProxyId>, sequences: Vec<Seq>, bytes: u64 },
     /// The client detaches the consumer. Answered by `Closed`.
     Detach { consumer: ConsumerId },
+}
+
+/// A request of protocol version 14. It keeps its order among the session's other requests.
+#[derive(Debug, Clone, PartialEq)]
+pub(crate) enum LeaseRequest {
+    /// Keeps the leases of a consumer that is about to attach. Not answered.
+    Claim(Claim),
+    /// Like [`Request::Pull`].
+    Pull(PullLeased),
+    /// Like [`Request::Settle`] with a lease.
+    Touch(TouchDelivery),
+}
+
+/// Which leases of a session's consumers outlive the leader.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum SessionKind {
+    /// Those of pulled events. The client cannot claim pushed ones.
+    #[default]
+    Older,
+    /// All of them.
+    Claiming,
+    /// None: the client is a part of this leader, such as a webhook. A handover waits for the events
+    /// that it has pulled.
+    Internal,
 }
 
 impl Request {

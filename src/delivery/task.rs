@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, oneshot};
 
 use super::cluster::{Changes, Cluster};
 use super::consumers::PAGE_ITEMS;
@@ -12,7 +12,7 @@ use super::driver::{Driver, Output, SessionUser};
 use super::filter_job;
 use super::handle::{Handle, QueuedInput, Shared, Stats, UrgentInput};
 use super::outbox::Outbox;
-use super::request::{Request, SessionId};
+use super::request::{LeaseRequest, Request, SessionId, SessionKind};
 use super::sweep::Sweep;
 use crate::dispatch::{Departure, Explanation, FilterJobResult};
 use crate::env::Runtime;
@@ -25,10 +25,13 @@ use crate::wire::DELAYS_SINCE;
 const SOURCE: u64 = u64::MAX;
 /// Requests taken before the next poll.
 const ROUND_REQUESTS: usize = 1024;
+/// How often the members' versions are checked for whether leases may be recorded.
+const VERSION_CHECK_MS: u64 = 100;
 
 /// Starts the delivery task of a node. It ends when every handle is gone.
 pub fn start<C: Cluster, E: Runtime>(cluster: C, env: E) -> Handle {
     let (task, handle) = create(cluster, env.clone());
+    task.cluster.before_handover(handle.handover_step());
     env.spawn(task.run());
     handle
 }
@@ -50,6 +53,10 @@ fn create<C: Cluster, E: Runtime>(cluster: C, env: E) -> (Task<C, E>, Handle) {
         outboxes: BTreeMap::new(),
         labels: BTreeMap::new(),
         users: BTreeMap::new(),
+        kinds: BTreeMap::new(),
+        handovers: 0,
+        handover_waiters: Vec::new(),
+        version_check: Timestamp(0),
         driver: None,
         overtaken: false,
         next_token: 1,
@@ -80,6 +87,12 @@ struct Task<C: Cluster, E> {
     labels: BTreeMap<SessionId, String>,
     /// Kept for the next driver: a session may connect before the task has seen its tenure.
     users: BTreeMap<SessionId, SessionUser>,
+    kinds: BTreeMap<SessionId, SessionKind>,
+    /// The handovers that are under way, and those of them that wait until the node is ready.
+    handovers: usize,
+    handover_waiters: Vec<oneshot::Sender<()>>,
+    /// When the members' versions are checked next.
+    version_check: Timestamp,
     /// Set while this node serves.
     driver: Option<Driver>,
     /// The machine has applied a later tenure, so another leader delivers now.
@@ -119,6 +132,10 @@ impl<C: Cluster, E: Runtime> Task<C, E> {
             }
             self.drain_inputs();
             self.round();
+            if self.overtaken || self.driver.as_ref().is_none_or(Driver::is_ready_to_hand_over) {
+                // A caller may have given up.
+                self.handover_waiters.drain(..).for_each(|waiter| _ = waiter.send(()));
+            }
         }
     }
 
@@ -173,12 +190,26 @@ impl<C: Cluster, E: Runtime> Task<C, E> {
         self.driver = tenure.map(|tenure| Driver::new(tenure, self.next_token, handed_over));
         if let Some(driver) = &mut self.driver {
             self.users.iter().for_each(|(session, user)| driver.set_user(*session, user));
+            let now = self.cluster.now();
+            self.cluster.see(|machines| driver.inherit(&machines, now));
+            if self.handovers > 0 {
+                driver.begin_handover(now);
+            }
         }
+        self.check_versions();
         self.overtaken = false;
         // Reading the state drops the best-effort events of the previous tenure.
         self.cluster.see(|_| ());
         self.sweep = Sweep::new(self.cluster.now());
         self.shared.set_subscribers(BTreeMap::new());
+    }
+
+    /// Lets the driver record leases if all members can read the records.
+    fn check_versions(&mut self) {
+        let Some(driver) = &mut self.driver else { return };
+        let (is_on, now) = (self.cluster.may_record_leases(), self.cluster.now());
+        self.cluster.see(|machines| driver.set_recording(&machines, is_on, now));
+        self.version_check = now.plus_millis(VERSION_CHECK_MS);
     }
 
     fn notice(&mut self, notice: UrgentInput) {
@@ -197,6 +228,24 @@ impl<C: Cluster, E: Runtime> Task<C, E> {
                     self.users.insert(session, user);
                 }
             }
+            UrgentInput::Kind(session, kind) => {
+                if self.outboxes.contains_key(&session) {
+                    self.kinds.insert(session, kind);
+                }
+            }
+            UrgentInput::BeginHandover(waiter) => {
+                self.handovers += 1;
+                self.handover_waiters.push(waiter);
+                self.check_versions();
+                self.driver.iter_mut().for_each(|driver| driver.begin_handover(self.cluster.now()));
+            }
+            UrgentInput::EndHandover => {
+                self.handovers = self.handovers.saturating_sub(1);
+                if self.handovers == 0 {
+                    self.handover_waiters.clear();
+                    self.driver.iter_mut().for_each(Driver::cancel_handover);
+                }
+            }
             UrgentInput::Drop(session) => self.leave(session, Departure::Lost),
         }
     }
@@ -205,6 +254,7 @@ impl<C: Cluster, E: Runtime> Task<C, E> {
         self.outboxes.remove(&session);
         self.labels.remove(&session);
         self.users.remove(&session);
+        self.kinds.remove(&session);
         if let Some(driver) = &mut self.driver {
             driver.disconnect(session, departure);
             self.shared.set_subscribers(driver.subscribers());
@@ -239,7 +289,12 @@ impl<C: Cluster, E: Runtime> Task<C, E> {
         }
         match ask {
             QueuedInput::Request(request) => self.request(request),
+            QueuedInput::LeaseRequest(session, request) => self.lease_request(session, request),
             QueuedInput::Leave(session, departure) => self.leave(session, departure),
+            QueuedInput::AwaitClaims(session) => {
+                let now = self.cluster.now();
+                self.driver.iter_mut().for_each(|driver| driver.await_claims(session, now));
+            }
             QueuedInput::Stats(proxies, answer) => {
                 let (driver, now) = (self.driver.as_ref(), self.cluster.now());
                 let proxies = driver.map(|d| d.stats(&proxies, now)).unwrap_or_default();
@@ -310,15 +365,40 @@ impl<C: Cluster, E: Runtime> Task<C, E> {
             _ => false,
         };
         let now = self.cluster.now();
-        self.cluster.see(|machines| driver.request(&machines, request, now));
+        let new =
+            if let Request::Attach { consumer, .. } = request { Some(consumer) } else { None };
+        self.cluster.see(|machines| {
+            driver.request(&machines, request, now);
+            if let Some(consumer) = new {
+                let kind = self.kinds.get(&consumer.session).copied().unwrap_or_default();
+                driver.classify(&machines, consumer, kind);
+            }
+        });
         if attach {
             self.shared.set_subscribers(driver.subscribers());
         }
     }
 
-    fn round(&mut self) {
-        let Some(driver) = &mut self.driver else { return };
+    fn lease_request(&mut self, session: SessionId, request: LeaseRequest) {
         let now = self.cluster.now();
+        if self.version_check <= now {
+            self.check_versions();
+        }
+        // A session without a kind has been dropped.
+        let (Some(driver), Some(kind)) = (&mut self.driver, self.kinds.get(&session)) else {
+            return;
+        };
+        if *kind != SessionKind::Internal || !matches!(request, LeaseRequest::Claim(_)) {
+            self.cluster.see(|machines| driver.lease_request(&machines, session, request, now));
+        }
+    }
+
+    fn round(&mut self) {
+        let now = self.cluster.now();
+        if self.version_check <= now {
+            self.check_versions();
+        }
+        let Some(driver) = &mut self.driver else { return };
         let outputs = self.cluster.see(|machines| {
             let is_current = machines.facts.tenure() <= driver.tenure();
             is_current.then(|| driver.poll(&machines, now))
@@ -366,6 +446,10 @@ impl<C: Cluster, E: Runtime> Task<C, E> {
                     // leader.
                     Command::Delay { .. } if self.cluster.common_version() < DELAYS_SINCE => {
                         done(Ok(Reply::Done))
+                    }
+                    // An older node has joined since the last check.
+                    Command::RecordLeases { .. } if !self.cluster.may_record_leases() => {
+                        done(Err(self.cluster.not_serving()))
                     }
                     _ => self.cluster.submit(proxy.0, command, Box::new(done)),
                 }

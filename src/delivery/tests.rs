@@ -15,6 +15,7 @@ use crate::wire::{Nack, ServerMessage, Settle, SettleConfirmed, Terminate};
 
 mod best_effort;
 mod consumers;
+mod failover;
 mod filters;
 mod leases;
 mod refused;

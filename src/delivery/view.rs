@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use crate::dispatch::{FilterView, ProxyView, SlotView, StateView};
-use crate::machine::{Channel, ContentFilter, Machine, Proxy, Slot};
+use crate::leases::LeaseTable;
+use crate::machine::{Channel, ContentFilter, Machine, Proxy, Slot, is_of_bridge};
 use crate::planted::{Bug, planted};
 use crate::types::{
     ChannelId, Delay, Discard, EventType, Interest, LaneId, OnFilterError, ProxyId, Scheduling,
@@ -200,6 +201,21 @@ impl StateView for MachinePair<'_> {
 
     fn delay(&self, proxy: ProxyId, seq: Seq) -> Option<Delay> {
         self.of_proxy(proxy).proxy(proxy)?.delay(seq)
+    }
+
+    /// A bridge needs no lease, because its destination recognizes repeats.
+    fn leases(&self, proxy: ProxyId) -> Option<&LeaseTable> {
+        let proxy = self.facts.proxy(proxy).filter(|proxy| !is_of_bridge(proxy.name()))?;
+        let is_persistent = !self.facts.channel(proxy.channel())?.admission().best_effort;
+        is_persistent.then(|| proxy.leases())
+    }
+
+    fn seek_end(&self, proxy: ProxyId) -> Seq {
+        self.of_proxy(proxy).proxy(proxy).map_or(0, Proxy::seek_end)
+    }
+
+    fn was_moved(&self, proxy: ProxyId) -> bool {
+        self.facts.moved_proxy(proxy).is_some()
     }
 
     fn attempts(&self, proxy: ProxyId, seq: Seq) -> u32 {

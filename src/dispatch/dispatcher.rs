@@ -9,6 +9,7 @@ use super::content::FilterWork;
 use super::content::subscriber::SubscriberFilter;
 use super::fanout::Cursor;
 use super::flow::consumers::{Consumers, Origin};
+use super::leases::LeaseActions;
 use super::owner::Owner;
 use super::proxy::queue::Queue;
 use super::proxy::serve::DispatchContext;
@@ -49,6 +50,9 @@ pub struct Dispatcher {
     pub(super) indexes: BTreeMap<ChannelId, EventIndex>,
     pub(super) channel_timers: ChannelTimers,
     pub(super) filter_work: FilterWork,
+    /// Whether leases are recorded.
+    pub(super) is_recording: bool,
+    pub(super) lease_actions: LeaseActions,
     /// Channels whose replicated state changed since their last refresh.
     pub(super) stale: BTreeSet<ChannelId>,
     /// Whether every channel was refreshed once.
@@ -72,6 +76,8 @@ impl Dispatcher {
             indexes: BTreeMap::new(),
             channel_timers: ChannelTimers::default(),
             filter_work: FilterWork::default(),
+            is_recording: false,
+            lease_actions: LeaseActions::default(),
             stale: BTreeSet::new(),
             initialized: false,
         }
@@ -133,7 +139,14 @@ impl Dispatcher {
         let known = view.proxy(proxy).ok_or_else(unknown_proxy)?;
         self.by_channel.entry(known.channel).or_default().insert(Owner::Proxy(proxy));
         let (tenure, handed_over) = (self.tenure, self.handed_over);
-        let make = || Queue::new(proxy, known.clone(), tenure, handed_over);
+        let make = || {
+            let mut queue = Queue::new(proxy, known.clone(), tenure, handed_over);
+            let records = view.leases(proxy);
+            queue.records.is_on = self.is_recording && records.is_some();
+            queue.records.has_earlier = records.is_some_and(|records| !records.is_empty());
+            queue.seek_end = view.seek_end(proxy);
+            queue
+        };
         let queue = self.queues.entry(proxy).or_insert_with(make);
         // A change of holder takes effect only when the proxy is served.
         if queue.definition.fencing == known.fencing {
@@ -178,6 +191,11 @@ impl Dispatcher {
         Ok(())
     }
 
+    /// Ends the leases of a consumer that has claimed events and never attached.
+    pub(crate) fn abandon_claim(&mut self, proxy: ProxyId, key: ConsumerKey, departure: Departure) {
+        self.report(proxy, |queue| queue.leave(key, departure));
+    }
+
     /// Queues a pull request. Refused for a push consumer, or if too many are waiting.
     pub fn pull(&mut self, consumer: ConsumerKey, pull: Pull) -> Result<(), Rejection> {
         self.consumers.request(consumer, pull)?;
@@ -185,7 +203,7 @@ impl Dispatcher {
         Ok(())
     }
 
-    fn wake(&mut self, consumer: ConsumerKey) {
+    pub(super) fn wake(&mut self, consumer: ConsumerKey) {
         let Some(origin) = self.consumers.origin(consumer) else { return };
         let owner = match origin.proxy {
             Some(proxy) => {
@@ -333,7 +351,7 @@ impl Dispatcher {
         self.change(proxy, ranges, |queue, range| queue.postpone(range, from, until));
     }
 
-    /// Renews the leases of these events. `from` is as for [`Dispatcher::nack`].
+    /// Restarts the leases of these events. `from` is as for [`Dispatcher::nack`].
     pub fn touch(
         &mut self,
         proxy: ProxyId,
@@ -382,7 +400,11 @@ impl Dispatcher {
         self.report(proxy, |queue| ranges.iter().for_each(|range| apply(queue, range)));
     }
 
-    fn report<T>(&mut self, proxy: ProxyId, apply: impl FnOnce(&mut Queue) -> T) -> Option<T> {
+    pub(super) fn report<T>(
+        &mut self,
+        proxy: ProxyId,
+        apply: impl FnOnce(&mut Queue) -> T,
+    ) -> Option<T> {
         let queue = self.queues.get_mut(&proxy)?;
         self.run_queue.wake(Owner::Proxy(proxy));
         Some(apply(queue))
@@ -548,6 +570,10 @@ impl Dispatcher {
         let context = DispatchContext { view, index, now };
         let given = queue.serve(&context, turn, &mut self.consumers, out);
         self.filter_work.after_turn(view, queue, &mut index.filters, now);
+        queue.record_lasting(now);
+        let records = queue.records.propose(now);
+        self.lease_actions.proposals.extend(records.map(|records| (proxy, records)));
+        self.lease_actions.deferred.append(&mut queue.records.deferred);
         queue.flush(now, out);
         queue.resume_batching(index);
         out.extend(queue.propose_holder(now));

@@ -2,8 +2,9 @@
 //!
 //! The replicated state says only which events exist and which are settled for each durable proxy.
 //! Everything else about delivery is *soft state* of the leader and lives here: attached consumers,
-//! events in flight, leases, delays, credit and waiting pulls. Each tenure starts with none of it,
-//! so every unsettled event is delivered again, at its own position in the order.
+//! events in flight, leases, delays, credit and waiting pulls. Each tenure starts with only the leases
+//! that have a record (`leases`). Every other unsettled event is delivered again, at its own position in
+//! the order.
 //!
 //! The driver (`delivery`) feeds inputs in, calls [`Dispatcher::poll`] after inputs or when
 //! [`Dispatcher::next_wakeup`] has passed, and carries out the returned [`Action`]s.
@@ -14,7 +15,7 @@
 //! Invariants:
 //! - An event is in flight at no more than one consumer of a proxy.
 //! - A proxy delivers in its current order: by sequence, priority or deadline. A redelivered event
-//!   keeps its position. Competing consumers take turns, one event each.
+//!   keeps its position, until it has failed twice: see `proxy/retries.rs`. Competing consumers take turns, one event each.
 //! - An event that has expired (stop time or timeout) or was discarded is not delivered; if it is
 //!   in flight at that moment, it is left to its consumer. No event is delivered before its start
 //!   time.
@@ -54,6 +55,7 @@ mod dispatcher;
 mod explain;
 mod fanout;
 mod flow;
+mod leases;
 mod owner;
 mod proxy;
 mod settle;
@@ -68,6 +70,8 @@ pub use channel::run_queue::TurnStats;
 pub use content::job::{FilterAction, FilterJob, FilterJobResult, FilterReport, JobKind};
 pub use dispatcher::Dispatcher;
 pub use explain::{EventState, Explanation, Wait};
+pub(crate) use flow::demand::Terms;
+pub(crate) use proxy::{claims::Claim, records::Protected};
 pub use view::{FilterView, ProxyView, SlotView, StateView};
 
 // Former names, for programs that use them.

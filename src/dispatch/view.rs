@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use crate::leases::LeaseTable;
 use crate::types::{
     ChannelId, ConsumerIdentity, Delay, Discard, EventType, Interest, OnFilterError, OrderKey,
     PayloadKey, ProxyId, ProxyQos, Scheduling, Seq, SeqRange, SeqRanges, Timestamp, TypeId,
@@ -115,6 +116,21 @@ pub trait StateView {
 
     /// The latest delay on record of an unsettled event, over or not.
     fn delay(&self, proxy: ProxyId, seq: Seq) -> Option<Delay>;
+
+    /// The lease records of a proxy's unsettled events. `None` if its leases end with their leader.
+    fn leases(&self, _proxy: ProxyId) -> Option<&LeaseTable> {
+        None
+    }
+
+    /// The sequence before which a proxy's events may have been delivered before a seek.
+    fn seek_end(&self, _proxy: ProxyId) -> Seq {
+        0
+    }
+
+    /// Whether a seek has given the proxy of this id another one.
+    fn was_moved(&self, _proxy: ProxyId) -> bool {
+        false
+    }
 }
 
 /// One retained event.

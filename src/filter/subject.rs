@@ -16,7 +16,7 @@ use super::syntax::{Attribute, Place, Segment};
 use super::value::Scalar;
 use crate::types::{
     ChannelId, CloudDefaults, ClusterId, DedupKey, EventBytes, Header, Name, OrderKey, Seq,
-    TypeRef, limits,
+    TypeRef, Value, limits,
 };
 
 const BYTE_ORDER_MARK: char = '\u{feff}';
@@ -37,6 +37,30 @@ impl Origin {
     /// The origin of the events of a channel.
     pub fn new(cluster: ClusterId, channel: &Name, id: ChannelId) -> Origin {
         Origin { source: format!("/clusters/{cluster}/channels/{channel}/{id}") }
+    }
+
+    /// Writes into an event the `id` and `source` that it has by default at sequence `first`, so
+    /// that it keeps them under another sequence. An event that has no room for them is unchanged.
+    pub(crate) fn identified(&self, event: EventBytes, first: Seq) -> EventBytes {
+        let Ok(mut decoded) = event.decode() else { return event };
+        let variable = &mut decoded.header.variable;
+        let has = |wanted: &str| {
+            variable.iter().any(|(name, value)| {
+                let is_valid =
+                    |text: &str| !text.is_empty() && Header::is_valid_attribute(name, text);
+                name == wanted && matches!(value, Value::Text(text) if is_valid(text))
+            })
+        };
+        // With an id of its own, nothing depends on the sequence.
+        if has("id") {
+            return event;
+        }
+        if !has("source") {
+            variable.push(("source".into(), Value::Text(self.source.clone())));
+        }
+        variable.push(("id".into(), Value::Text(first.to_string())));
+        let fits = |encoded: &EventBytes| encoded.len() <= limits::EVENT_BYTES_CEILING;
+        decoded.encode().ok().filter(fits).unwrap_or(event)
     }
 }
 

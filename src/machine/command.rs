@@ -4,6 +4,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::{ReporterId, RightsChange, WebhookUpdate};
+use crate::leases::LeaseTable;
 use crate::types::{
     BridgeId, BridgeSpec, ChannelId, ChannelSet, ClusterId, ConsumerIdentity, Delay, FilterError,
     LaneId, MemberCluster, Name, NodeId, Opener, Outcome, PinnedClusters, ProxyId, Qos, QosChange,
@@ -334,6 +335,20 @@ pub enum Command {
     /// Appends the cluster's own events to `@system`, and creates that channel if it is missing.
     /// The lane is no stored one, and only labels the events.
     Announce(Publish),
+    /// Replaces the lease records of those of these events that are pending, for the next leader. At
+    /// most [`limits::ATTEMPTS_PER_COMMAND_MAX`](crate::types::limits::ATTEMPTS_PER_COMMAND_MAX) runs.
+    /// Needs protocol version 14.
+    RecordLeases {
+        proxy: ProxyId,
+        leases: LeaseTable,
+    },
+    /// Like `ReplayLetters`, and each replay keeps the CloudEvents `id` of its event. Needs protocol
+    /// version 14.
+    ReplayLettersWithIds {
+        channel: ChannelId,
+        sequences: SeqRanges,
+        to: ReplayTo,
+    },
 }
 
 impl Command {
@@ -377,8 +392,13 @@ impl Command {
             | Command::ExpireHosts { .. }
             | Command::ChangeUserWithHosts { .. }
             | Command::RemoveWebhook { .. } => true,
-            _ => false,
+            _ => self.needs_version_14(),
         }
+    }
+
+    /// Whether only nodes of protocol version 14 can read it.
+    pub(super) fn needs_version_14(&self) -> bool {
+        matches!(self, Command::RecordLeases { .. } | Command::ReplayLettersWithIds { .. })
     }
 }
 

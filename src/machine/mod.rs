@@ -6,8 +6,8 @@
 //!
 //! It holds users, hosts, channels, durable proxies, webhooks and lanes; a *slot* for each retained event (payload
 //! key, size, number of waiting proxies); and each proxy's settlements. It holds no event bytes, and
-//! nothing that the leader alone can derive: delivery order, leases or credit. It stores filters as
-//! text and never evaluates them.
+//! nothing that the leader alone can derive, such as delivery order or credit. It stores filters as
+//! text and leases as records, and evaluates neither.
 //!
 //! Invariants:
 //! - *Refusals are replies.* A refused command changes nothing; apply has no other failure.

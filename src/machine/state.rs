@@ -38,6 +38,8 @@ pub struct Machine {
     /// Whether a command that needs protocol version 13 was applied. This decides only the version
     /// of snapshots, and is not hashed.
     pub(super) extended: bool,
+    /// Whether a command that needs protocol version 14 was applied. Not hashed.
+    pub(super) needs_version_14: bool,
     /// Channels by name; derived.
     pub(super) names: BTreeMap<Name, ChannelId>,
     /// Best-effort channels, whose events stay in the leader's memory; derived.
@@ -75,6 +77,7 @@ impl Machine {
             bridges: BTreeMap::new(),
             spared: BTreeMap::new(),
             extended: false,
+            needs_version_14: false,
             names: BTreeMap::new(),
             best_effort: BTreeSet::new(),
             is_transient: false,
@@ -124,6 +127,16 @@ impl Machine {
     /// The durable proxy of this id.
     pub fn proxy(&self, id: ProxyId) -> Option<&Proxy> {
         self.proxies.get(&id).map(|proxy| &**proxy)
+    }
+
+    /// The proxy that had this id before a seek, as far as this node remembers.
+    pub(crate) fn moved_proxy(&self, former: ProxyId) -> Option<&Proxy> {
+        self.proxies.range(former..).map(|(_, proxy)| &**proxy).find(|proxy| proxy.had_id(former))
+    }
+
+    /// Whether the log has ever had a command that only nodes of protocol version 14 can read.
+    pub(crate) fn needs_version_14(&self) -> bool {
+        self.needs_version_14
     }
 
     /// All durable proxies, by id.

@@ -47,6 +47,7 @@ pub(super) enum HashKind {
     LaneOwner = 40,
     Webhook = 41,
     Host = 42,
+    Lease = 43,
 }
 
 /// The most words in a numeric term.

@@ -23,6 +23,7 @@ mod listener;
 mod local;
 mod metrics;
 pub(crate) mod notify;
+mod pacing;
 mod ports;
 mod process;
 mod quarantine;

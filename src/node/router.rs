@@ -9,6 +9,7 @@ use tokio::sync::Semaphore;
 use tracing::{debug, warn};
 
 use super::listener::{Connection, ConnectionHandler};
+use super::pacing::{Direction, Pacers};
 use crate::access::{Access, Client, Kind, Principal};
 use crate::admin::{self, AdminContext, AdminHandler, Caller, UnavailableHandler};
 use crate::consensus::{ClientRoute, Member, Replica, route, serve_peer};
@@ -17,7 +18,7 @@ use crate::env::{Runtime, TokioRuntime};
 use crate::relay::{RELAYED_WAIT, Relay};
 use crate::session;
 use crate::storage::Identity;
-use crate::transport::{ByteStream, Net, reunite};
+use crate::transport::{ByteStream, Net, Stream, reunite, split};
 use crate::types::{ClusterId, Code, NodeId, Rejection, limits};
 use crate::wire::admin::{NodeReport, Role, SnapshotReport};
 use crate::wire::{ClientOrigin, Greeting, Hello, Service, Welcome};
@@ -40,6 +41,7 @@ pub struct Services<N> {
     pub access: Access,
     /// Has [`limits::VERIFICATIONS_MAX`] permits.
     pub verifications: Semaphore,
+    pub pacers: Pacers,
 }
 
 /// Open connections by kind.
@@ -111,7 +113,7 @@ impl<N: Net> Services<N> {
         }
     }
 
-    async fn relay_to<S: ByteStream>(
+    async fn relay_to<S: ByteStream + Sync>(
         &self,
         leader: &Member,
         connection: Connection<S>,
@@ -124,6 +126,9 @@ impl<N: Net> Services<N> {
         };
         let _counted = ConnectionGuard::of(&self.connections.relayed);
         let (relay, leadership) = (self.relay(), self.replica.leadership());
+        let Some(connection) = self.paced(connection, Some(leader.id), Direction::Read) else {
+            return;
+        };
         let client = (connection.hello, connection.reader, connection.writer);
         let mut shutdown = self.sessions.shutdown.clone();
         tokio::select! { biased;
@@ -144,7 +149,12 @@ impl<N: Net> Services<N> {
                 // Check again: many clients may have waited for the tenure to begin.
                 Some(rejection) => connection.refuse(rejection).await,
                 None => match self.authenticate(&connection).await {
-                    Ok(client) => self.serve_session(connection, client).await,
+                    Ok(client) => {
+                        let relay = connection.hello.node;
+                        if let Some(connection) = self.paced(connection, relay, Direction::Write) {
+                            self.serve_session(connection, client).await;
+                        }
+                    }
                     Err(rejection) => connection.refuse(rejection).await,
                 },
             },
@@ -154,6 +164,23 @@ impl<N: Net> Services<N> {
             }
             Err(rejection) => connection.refuse(rejection).await,
         }
+    }
+
+    /// Paces the bytes of a connection that go on to the node `to`. `None` if the connection is lost.
+    fn paced<S: ByteStream + Sync>(
+        &self,
+        connection: Connection<S>,
+        to: Option<NodeId>,
+        direction: Direction,
+    ) -> Option<Connection<Stream>> {
+        let Connection { hello, reader, writer, from, listener, adapter, origin } = connection;
+        let stream = Stream::local_for(reunite(reader, writer).ok()?, adapter);
+        let stream = match to.and_then(|to| self.pacers.to(to, &self.replica)) {
+            Some(pacer) => Stream::local_for(pacer.pace(stream, direction), adapter),
+            None => stream,
+        };
+        let (reader, writer) = split(stream, limits::HANDSHAKE_BYTES_MAX);
+        Some(Connection { hello, reader, writer, from, listener, adapter, origin })
     }
 
     /// The refusal for a relayed client, if this node is at its session limit.

@@ -3,7 +3,7 @@
 //!
 //! ```text
 //! start:  accept connections ─► register (addresses, vote) ─► announce ready
-//! stop:   stop accepting ─► transfer leadership ─► end sessions ─► close consensus and the log
+//! stop:   stop accepting ─► record leases ─► transfer leadership ─► end sessions ─► close consensus and the log
 //! ```
 
 use std::future::Future;
@@ -179,6 +179,7 @@ impl RunningNode {
             sessions_max: context.connections_max,
             access: access.clone(),
             verifications: Semaphore::new(limits::VERIFICATIONS_MAX),
+            pacers: Default::default(),
         });
         seed_peers.extend_from_slice(&config.join);
         Ok(RunningNode {
@@ -427,6 +428,8 @@ impl RunningNode {
         tasks.closing.set(true);
         let api_drained = context.ports.api.drain();
         let _ = tokio::time::timeout(FLUSH_MAX, context.ports.access.announcer().flushed()).await;
+        // Also without another voter: the leases then outlast the restart.
+        let _prepared = self.replica.preparation().run(&context.env).await;
         self.transfer_leadership(&context.env).await;
         // HTTP requests in progress need their sessions, now with the next leader.
         let _ = tokio::time::timeout(API_GRACE, api_drained).await;

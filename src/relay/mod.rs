@@ -2,7 +2,8 @@
 //!
 //! After the handshake the two streams are spliced, and the relay does not parse what passes. When
 //! the leader changes or is lost, the relay closes both ends and the client reconnects. A stream is
-//! never moved to another leader.
+//! never moved to another leader. When the client goes, the relay says so with `Hangup`, because
+//! the leader keeps the client's leases for a while if it is the relay that has gone.
 //!
 //! Admin connections are not relayed. [`crate::admin`] forwards their requests one by one, because
 //! some are meant for the receiving node.
@@ -14,9 +15,9 @@ use tracing::debug;
 use crate::access::unknown_user;
 use crate::consensus::{Leadership, Member};
 use crate::env::{Runtime, Watch};
-use crate::transport::{ByteStream, Net, Reader, Writer, exchange, splice};
+use crate::transport::{ByteStream, Net, Reader, Writer, exchange, splice_with_last};
 use crate::types::{ClusterId, Code, NodeId, Rejection, TokenDigest, debug_without_token, limits};
-use crate::wire::{ClientOrigin, Greeting, Hello, Service};
+use crate::wire::{ClientOrigin, Greeting, Hangup, Hello, Payload, RECORDED_LEASES_SINCE, Service};
 
 /// The time limit for connecting to the leader, including the handshake.
 const DIAL_MAX: Duration = Duration::from_secs(1);
@@ -82,7 +83,10 @@ impl<N: Net> Relay<N> {
         };
         let carried = async {
             writer.write([welcome.encode().into()]).await.ok()?;
-            Some(splice((reader, writer), upstream).await)
+            let is_known =
+                matches!(&welcome, Greeting::Welcome(w) if w.version >= RECORDED_LEASES_SINCE);
+            let hangup = is_known.then(|| Hangup::default().encode().into());
+            Some(splice_with_last((reader, writer), upstream, hangup).await)
         };
         let mut leadership = leadership.clone();
         let moved = leadership.wait_for(|now| now.leader.as_ref().map(|l| l.id) != Some(leader.id));

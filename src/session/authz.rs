@@ -14,7 +14,7 @@ use crate::types::{
     TokenDigest,
 };
 use crate::wire::{
-    Attach, AttachTarget, ClientMessage, LaneTarget, OpenLane, SettleConfirmed, SettleDelivery,
+    Attach, AttachTarget, ClientMessage, LaneTarget, OpenLane, SettleDelivery, TouchDelivery,
 };
 
 /// The authenticated client of a session, and the log of its refusals.
@@ -78,6 +78,10 @@ impl Session {
         view: &impl View,
     ) -> bool {
         let Err(refusal) = decide(principal, message, view) else { return true };
+        if matches!(message, ClientMessage::Claim(_)) {
+            // It has no answer. The attach that follows is refused for the same reason.
+            return false;
+        }
         if let Principal::Cluster(member) = principal {
             self.refusals.count(member.token, &refusal);
         }
@@ -91,19 +95,16 @@ impl Session {
                 self.fail(attach.request, refusal);
             }
             ClientMessage::Settle(settle)
-            | ClientMessage::SettleDelivery(SettleDelivery { settle, .. }) => {
+            | ClientMessage::SettleDelivery(SettleDelivery { settle, .. })
+            | ClientMessage::TouchDelivery(TouchDelivery {
+                delivery: SettleDelivery { settle, .. },
+                ..
+            }) => {
                 // The writer logs `not_allowed`, with which delivery refuses settlements too.
                 if refusal.code != Code::NotAllowed {
                     self.log_refusal("Settle", &refusal);
                 }
-                let (batch, proxy, refused) = (settle.batch, settle.proxy, Some(refusal));
-                self.send(SettleConfirmed {
-                    batch,
-                    proxy,
-                    settled: 0,
-                    already: Vec::new(),
-                    refused,
-                });
+                self.refuse_settle(settle, refusal);
             }
             _ => self.close(refusal),
         }
@@ -201,6 +202,8 @@ fn decide(
         }
         _ => return principal.decide(need),
     };
+    // Whoever may consume from a proxy may hear that a seek has moved it.
+    let proxy = view.moved_to(proxy).unwrap_or(proxy);
     let place = view.place_of(proxy).zip(view.proxy_name(proxy));
     let may_know = |channel: &Name| {
         principal.meets(Need::View(channel)) || principal.meets(Need::Data(Right::Consume, channel))

@@ -280,7 +280,7 @@ impl Session {
         self.effect(Effect::Ask(ask));
     }
 
-    fn check_pull(&self, pull: &Pull) -> Result<(), Rejection> {
+    pub(super) fn check_pull(&self, pull: &Pull) -> Result<(), Rejection> {
         let bad = |message: String, hint: String| {
             Err(Rejection::new(Code::BadRequest, message).hint(hint))
         };
@@ -321,14 +321,13 @@ impl Session {
                 let session = self.id;
                 self.effect(Effect::Ask(Request::Settle { session, settle, lease }));
             }
-            Err(rejection) => self.send(SettleConfirmed {
-                batch: settle.batch,
-                proxy: settle.proxy,
-                settled: 0,
-                already: Vec::new(),
-                refused: Some(rejection),
-            }),
+            Err(rejection) => self.refuse_settle(&settle, rejection),
         }
+    }
+
+    pub(super) fn refuse_settle(&mut self, settle: &Settle, rejection: Rejection) {
+        let (batch, proxy, refused) = (settle.batch, settle.proxy, Some(rejection));
+        self.send(SettleConfirmed { batch, proxy, settled: 0, already: Vec::new(), refused });
     }
 
     /// Detaches a consumer. One that is already closed gets no second answer.
@@ -355,7 +354,7 @@ fn check_credit(events: u32, bytes: u64) -> Result<(), Rejection> {
     Err(Rejection::new(Code::BadRequest, message).hint(hint))
 }
 
-fn check_settle(settle: &Settle, of_one: bool) -> Result<(), Rejection> {
+pub(super) fn check_settle(settle: &Settle, of_one: bool) -> Result<(), Rejection> {
     let bad =
         |message: String, hint: String| Err(Rejection::new(Code::BadRequest, message).hint(hint));
     let named = (settle.nacks.iter().map(|n| &n.sequences))

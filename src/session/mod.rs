@@ -27,6 +27,7 @@
 mod authz;
 mod consumers;
 mod lane;
+mod leases;
 mod moves;
 mod protocol;
 mod publishing;

@@ -15,7 +15,7 @@ use super::supplier_limit::SupplierKey;
 use super::suppliers::Suppliers;
 use super::view::View;
 use crate::access::{Need, Principal};
-use crate::delivery::{Request, SessionId};
+use crate::delivery::{LeaseRequest, Request, SessionId};
 use crate::machine::{Command, Reply};
 use crate::types::{
     ChannelId, ClusterId, Code, LaneId, MemberCluster, Name, Rejection, Tenure, TokenDigest, limits,
@@ -60,8 +60,19 @@ pub struct Session {
     pub(super) publish_bytes: usize,
     /// The number of proposals in flight, other than publishes.
     pub(super) requests: usize,
-    effects: Vec<Effect>,
+    /// The handles of the consumers that have claimed events.
+    pub(super) claims: BTreeSet<u32>,
+    /// Whether the relaying node has said that the client is gone.
+    pub(super) has_hung_up: bool,
+    steps: Vec<Step>,
     closed: bool,
+}
+
+/// An [`Effect`], or a request that the released list of effects lacks.
+#[derive(Debug, PartialEq)]
+pub(super) enum Step {
+    Effect(Effect),
+    Ask(LeaseRequest),
 }
 
 /// An action for the session's task. Effects must be carried out in order.
@@ -129,7 +140,9 @@ impl Session {
             proxies: AttachedProxies::default(),
             publish_bytes: 0,
             requests: 0,
-            effects: Vec::new(),
+            claims: BTreeSet::new(),
+            has_hung_up: false,
+            steps: Vec::new(),
             closed: false,
         }
     }
@@ -172,6 +185,15 @@ impl Session {
             ClientMessage::Settle(settle) => self.settle(settle, None),
             ClientMessage::SettleDelivery(one) => self.settle(one.settle, Some(one.lease)),
             ClientMessage::Detach(detach) => self.detach(detach.consumer),
+            ClientMessage::Claim(mut claim) => {
+                if let Principal::User(user) = &principal {
+                    claim.identity.client = user.scoped_client(claim.identity.client);
+                }
+                self.claim(claim);
+            }
+            ClientMessage::PullLeased(pull) => self.pull_leased(pull),
+            ClientMessage::TouchDelivery(touch) => self.touch(touch),
+            ClientMessage::Hangup(_) => self.has_hung_up = true,
             ClientMessage::Ping(ping) => self.send(Pong { nonce: ping.nonce }),
         }
     }
@@ -218,14 +240,21 @@ impl Session {
         if !self.closed {
             self.collect_answers();
             self.closed = true;
-            self.effects.push(Effect::Close(reason));
+            self.steps.push(Step::Effect(Effect::Close(reason)));
         }
     }
 
     /// Takes the effects since the last call. The pending answers of each lane are merged.
+    /// Requests of protocol version 14 are left out.
     pub fn take_effects(&mut self) -> Vec<Effect> {
+        let effect = |step| if let Step::Effect(effect) = step { Some(effect) } else { None };
+        self.take_steps().into_iter().filter_map(effect).collect()
+    }
+
+    /// Takes all steps since the last call.
+    pub(super) fn take_steps(&mut self) -> Vec<Step> {
         self.collect_answers();
-        std::mem::take(&mut self.effects)
+        std::mem::take(&mut self.steps)
     }
 
     /// Bytes of publishes in flight.
@@ -251,8 +280,12 @@ impl Session {
     }
 
     pub(super) fn effect(&mut self, effect: Effect) {
+        self.step(Step::Effect(effect));
+    }
+
+    pub(super) fn step(&mut self, step: Step) {
         if !self.closed {
-            self.effects.push(effect);
+            self.steps.push(step);
         }
     }
 
@@ -264,7 +297,7 @@ impl Session {
             Pending::Publish { bytes, .. } => self.publish_bytes += bytes,
             _ => self.requests += 1,
         }
-        self.effects.push(Effect::Propose { command, pending });
+        self.effect(Effect::Propose { command, pending });
     }
 
     pub(super) fn send(&mut self, message: impl Into<ServerMessage>) {
@@ -289,7 +322,7 @@ pub(super) fn goodbye(reason: Rejection) -> ServerMessage {
 
 /// Whether the client must resume elsewhere after this error: the outcome is unknown, or this node
 /// can commit nothing more. A full disk does not end the session, so its consumers continue.
-fn ends_session(code: Code) -> bool {
+pub(super) fn ends_session(code: Code) -> bool {
     matches!(code, Code::NoLeader | Code::TenureLost | Code::ShuttingDown | Code::Quarantined)
 }
 

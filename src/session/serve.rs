@@ -12,7 +12,7 @@ use tokio::sync::mpsc;
 
 use super::authz::Caller;
 use super::moves::AttachedProxies;
-use super::protocol::{Effect, Pending, Session, SessionParams, goodbye};
+use super::protocol::{Effect, Pending, Session, SessionParams, Step, ends_session, goodbye};
 use super::refusals::Refusals;
 use super::subscriber_limit::SubscriberCount;
 use super::supplier_filter::Failure;
@@ -22,7 +22,7 @@ use super::view::{
 };
 use super::writer::Writer;
 use crate::access::{Need, Principal};
-use crate::delivery::{Cluster, Connection, Handle, Outbox};
+use crate::delivery::{Cluster, Connection, Handle, LeaseRequest, Outbox, SessionKind};
 use crate::dispatch::Departure;
 use crate::env::{Runtime, Watch};
 use crate::machine::Reply;
@@ -31,7 +31,8 @@ use crate::types::{
     ChannelId, ClusterId, Code, LaneId, LaneQos, MemberCluster, Name, ProxyId, Rejection, Seq,
     Tenure, Timestamp, TokenDigest, limits,
 };
-use crate::wire::{ClientMessage, Hello, OpenLane};
+use crate::wire::admin::ConnectionReport;
+use crate::wire::{ClientMessage, Hello, OpenLane, RECORDED_LEASES_SINCE, Service};
 
 /// Set in the source ids of sessions, to keep them apart from delivery's, which are proxy ids.
 const SOURCE_BIT: u64 = 1 << 63;
@@ -133,13 +134,14 @@ where
         unreadable: BTreeSet::new(),
     };
     let mut write = pin!(writer.run());
+    let mut is_client_gone = hello.service != Service::RelayData;
     let end = match cluster.tenure() {
         Some(tenure) => {
             let mut session =
                 Session::new(connection.id(), tenure, params, (suppliers, audience, refusals));
             (session.proxies, session.caller) = (proxies, caller);
             let (replies_in, replies) = mpsc::unbounded_channel();
-            let read_loop = ReadLoop {
+            let mut read_loop = ReadLoop {
                 session,
                 reader,
                 outbox: outbox.clone(),
@@ -149,10 +151,12 @@ where
                 replies_in,
                 replies,
             };
-            tokio::select! { biased;
+            let end = tokio::select! { biased;
                 end = &mut write => end,
                 end = read_loop.run(tenure, shutdown) => end,
-            }
+            };
+            is_client_gone |= read_loop.session.has_hung_up;
+            end
         }
         None => End::Closed(cluster.not_serving()),
     };
@@ -161,6 +165,17 @@ where
         outbox.finish();
         let patience = env.sleep(Duration::from_millis(limits::SESSION_FAREWELL_MS));
         tokio::select! { biased; _ = write => {}, () = patience => {} }
+    }
+    let may_return = match &end {
+        // An operator closes a connection to free its events.
+        End::Closed(reason) if reason.message == ConnectionReport::CLOSED_BY_OPERATOR => false,
+        End::Closed(reason) => ends_session(reason.code),
+        // Otherwise the node that relayed the client has gone.
+        End::PeerGone => !is_client_gone && version >= RECORDED_LEASES_SINCE,
+        End::Broken(_) | End::Stalled => false,
+    };
+    if may_return {
+        connection.await_claims().await;
     }
     let departure = match &end {
         // The server is stopping, so the open deliveries do not count as failed attempts.
@@ -173,6 +188,11 @@ where
 
 /// Tells delivery who the client is.
 fn introduce(connection: &Connection, hello: &Hello, caller: Option<&Caller>) {
+    connection.set_kind(match caller.map(|caller| &*caller.registration.client().adapter) {
+        Some("local") => SessionKind::Internal,
+        _ if hello.version() >= RECORDED_LEASES_SINCE => SessionKind::Claiming,
+        _ => SessionKind::Older,
+    });
     let name = if hello.name.is_empty() { "a client" } else { &hello.name };
     let Some(Caller { registration, .. }) = caller else {
         return connection.describe(name.to_string());
@@ -205,7 +225,7 @@ struct ReadLoop<R, C, E> {
 type Answer = (Pending, Result<Reply, Rejection>);
 
 impl<R: AsyncRead + Unpin, C: Cluster, E: Runtime> ReadLoop<R, C, E> {
-    async fn run(mut self, tenure: Tenure, mut shutdown: Watch<bool>) -> End {
+    async fn run(&mut self, tenure: Tenure, mut shutdown: Watch<bool>) -> End {
         let cluster = self.cluster.clone();
         let mut stopping = pin!(shutdown.wait_for(|stop| *stop));
         let mut tenure_over = pin!(cluster.tenure_after(Some(tenure)));
@@ -247,7 +267,10 @@ impl<R: AsyncRead + Unpin, C: Cluster, E: Runtime> ReadLoop<R, C, E> {
                 }
                 frame = self.reader.read(), if may_read => match frame {
                     Ok(Some(frame)) => self.handle_frames(frame),
-                    Ok(None) | Err(FrameError::Io(_) | FrameError::Truncated { .. }) => {
+                    Ok(None) | Err(FrameError::Io(_)) => return End::PeerGone,
+                    Err(FrameError::Truncated { .. }) => {
+                        // A relay's `Hangup` is lost in the frame that its client did not finish.
+                        self.session.has_hung_up = true;
                         return End::PeerGone;
                     }
                     Err(error) => self.session.close(bad_frame(&error)),
@@ -322,7 +345,17 @@ impl<R: AsyncRead + Unpin, C: Cluster, E: Runtime> ReadLoop<R, C, E> {
     }
 
     async fn carry_out(&mut self) -> Option<End> {
-        for effect in self.session.take_effects() {
+        for step in self.session.take_steps() {
+            let effect = match step {
+                Step::Effect(effect) => effect,
+                Step::Ask(request) => {
+                    if matches!(request, LeaseRequest::Touch(_)) {
+                        self.outbox.expect_confirmation();
+                    }
+                    self.delivery.ask_about_leases(self.session.id(), request).await;
+                    continue;
+                }
+            };
             match effect {
                 Effect::Propose { command, pending } => {
                     let replies = self.replies_in.clone();
@@ -451,6 +484,10 @@ impl<C: Cluster> View for LazyView<'_, C> {
 
     fn first_proxy_id(&self, channel: ChannelId, name: &Name) -> Option<ProxyId> {
         self.cluster.read(|machine| View::first_proxy_id(machine, channel, name))
+    }
+
+    fn moved_to(&self, former: ProxyId) -> Option<ProxyId> {
+        self.cluster.read(|machine| View::moved_to(machine, former))
     }
 
     fn supplier_filter(&self, lane: LaneId) -> Option<SupplierFilterView> {

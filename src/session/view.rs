@@ -82,6 +82,11 @@ pub trait View {
         self.proxy(channel, name).map(|proxy| proxy.id)
     }
 
+    /// The id that a seek has given the proxy of this former id.
+    fn moved_to(&self, _former: ProxyId) -> Option<ProxyId> {
+        None
+    }
+
     /// The own filter of the durable proxy of this name, if it has one.
     fn proxy_filter(&self, _channel: ChannelId, _name: &Name) -> Option<String> {
         None
@@ -261,6 +266,11 @@ impl View for Machine {
     fn first_proxy_id(&self, channel: ChannelId, name: &Name) -> Option<ProxyId> {
         let id = Machine::channel(self, channel)?.proxy(name)?;
         Some(Machine::proxy(self, id)?.first_id())
+    }
+
+    fn moved_to(&self, former: ProxyId) -> Option<ProxyId> {
+        let is_gone = Machine::proxy(self, former).is_none();
+        is_gone.then(|| self.moved_proxy(former)).flatten().map(|proxy| proxy.id())
     }
 
     fn supplier_filter(&self, lane: LaneId) -> Option<SupplierFilterView> {

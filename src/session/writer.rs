@@ -14,6 +14,7 @@ use super::serve::End;
 use crate::delivery::{Cluster, ConsumerId, Handle, Heads, Outbox, Outgoing, Request, SessionId};
 use crate::dispatch;
 use crate::env::Runtime;
+use crate::filter::Origin;
 use crate::machine::Machine;
 use crate::planted::{Bug, planted};
 use crate::transport::{FrameError, FrameWriter};
@@ -146,6 +147,9 @@ impl<W: AsyncWrite + Unpin, C: Cluster, E: Runtime> Writer<W, C, E> {
                 false => BTreeMap::new(),
             };
             let (mut message, missing) = assemble(&heads, &frame, payloads, origins);
+            if frame.iter().any(|delivery| delivery.again) {
+                identify_replays(&self.cluster, heads.channel, &mut message.events);
+            }
             if self.version < DATED_SINCE {
                 let undated = |delivery: Delivery| {
                     let event = delivery.event.undated();
@@ -310,6 +314,22 @@ fn assemble(
         }
     }
     (Deliver { consumer: heads.consumer, tenure: heads.tenure, events }, missing)
+}
+
+/// Gives replayed dead letters the CloudEvents `source` and `id` of their first publication.
+fn identify_replays(cluster: &impl Cluster, id: ChannelId, deliveries: &mut [Delivery]) {
+    let cluster_id = cluster.cluster_id();
+    let found = cluster.read(|machine| {
+        let channel = machine.channel(id)?;
+        let firsts = deliveries.iter().map(|delivery| channel.first_seq_of_replay(delivery.seq));
+        Some((Origin::new(cluster_id, channel.name(), id), firsts.collect::<Vec<_>>()))
+    });
+    let Some((origin, firsts)) = found else { return };
+    for (delivery, first) in deliveries.iter_mut().zip(firsts) {
+        if let Some(first) = first {
+            delivery.event = origin.identified(delivery.event.clone(), first);
+        }
+    }
 }
 
 /// The origin of each dead letter in the frame.

@@ -2,17 +2,19 @@
 
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use tokio::sync::{Mutex, oneshot};
 
 use super::Handle;
 use super::limits::FETCH_BYTES_MAX;
+use super::message::Published;
 use crate::client::{Client, Options, Puller, SubscribeOptions};
 use crate::delivery::Cluster;
 use crate::dispatch::StateView;
 use crate::env::TokioRuntime;
 use crate::machine::{Command, Reply, Target};
 use crate::transport::Network;
-use crate::types::{ClusterId, Code, Name, ProxyId, Rejection, Seq, Start, Timestamp};
+use crate::types::{ChannelId, ClusterId, Code, Name, ProxyId, Rejection, Seq, Start, Timestamp};
 
 /// The intake's source id for commands of webhooks, distinct from those of bridges, sessions, proxies
 /// and the admin service.
@@ -49,6 +51,12 @@ pub(super) trait Facts: Send + Sync {
     fn time(&self) -> Timestamp;
     /// The attempts that the log has recorded for an event.
     fn recorded_attempts(&self, proxy: ProxyId, seq: Seq) -> u32;
+    /// How a replayed dead letter was first published. `None` for other events.
+    fn first_published(
+        &self,
+        channel: ChannelId,
+        seq: Seq,
+    ) -> BoxFuture<'_, Result<Option<Published>, Rejection>>;
     fn propose(&self, command: Command) -> oneshot::Receiver<Result<Reply, Rejection>>;
 }
 
@@ -59,6 +67,24 @@ impl<C: Cluster> Facts for C {
 
     fn recorded_attempts(&self, proxy: ProxyId, seq: Seq) -> u32 {
         self.see(|machines| machines.attempts(proxy, seq))
+    }
+
+    fn first_published(
+        &self,
+        channel: ChannelId,
+        seq: Seq,
+    ) -> BoxFuture<'_, Result<Option<Published>, Rejection>> {
+        let replay = self.read(|machine| {
+            let channel = machine.channel(channel)?;
+            Some((channel.first_seq_of_replay(seq)?, channel.slot(seq)?.key()))
+        });
+        Box::pin(async move {
+            let Some((seq, key)) = replay else { return Ok(None) };
+            // A replay shares the payload of the first event, with its time.
+            let payload = self.payloads(vec![key]).await.pop().transpose();
+            let payload = payload.map_err(|why| Rejection::new(Code::StorageFailed, why))?;
+            Ok(payload.map(|payload| Published { seq, accepted: payload.accepted }))
+        })
     }
 
     fn propose(&self, command: Command) -> oneshot::Receiver<Result<Reply, Rejection>> {

@@ -15,7 +15,9 @@ use hyper::Request;
 use hyper::header::{AUTHORIZATION, CACHE_CONTROL, CONTENT_TYPE, HOST, USER_AGENT};
 use ring::hmac;
 
-use crate::types::{ChannelId, CloudDefaults, ClusterId, Name, Seq, Webhook, WebhookMode};
+use crate::types::{
+    ChannelId, CloudDefaults, ClusterId, Name, Seq, Timestamp, Webhook, WebhookMode,
+};
 use crate::wire::Delivery;
 
 const STRUCTURED: &str = "application/cloudevents+json; charset=utf-8";
@@ -25,6 +27,12 @@ pub(super) struct Source {
     pub cluster: ClusterId,
     pub channel: Name,
     pub channel_id: ChannelId,
+}
+
+/// Where and when an event entered its channel.
+pub(super) struct Published {
+    pub seq: Seq,
+    pub accepted: Timestamp,
 }
 
 /// One attempt to post an event.
@@ -41,13 +49,20 @@ pub(super) struct Message {
 
 impl Message {
     /// Converts a delivery. The defaults of its CloudEvent are those that filters and `sub` use.
-    pub fn new(source: &Source, mode: WebhookMode, delivery: &Delivery) -> Result<Message, String> {
+    /// A replayed dead letter has the ids of its `first` publication.
+    pub fn new(
+        source: &Source,
+        mode: WebhookMode,
+        delivery: &Delivery,
+        first: Option<Published>,
+    ) -> Result<Message, String> {
         let Source { cluster, channel, channel_id } = source;
         let Delivery { seq, accepted, maybe_redelivered, .. } = *delivery;
+        let first = first.unwrap_or(Published { seq, accepted });
         let event = delivery.event.decode();
         let event = event.map_err(|error| format!("the event cannot be decoded: {error}"))?;
         let source = format!("/clusters/{cluster}/channels/{channel}/{channel_id}");
-        let defaults = CloudDefaults::in_channel(&event, seq, &source);
+        let defaults = CloudDefaults::in_channel(&event, first.seq, &source);
         let (mut headers, body) = match mode {
             WebhookMode::Binary => event.to_http_message(defaults),
             _ => {
@@ -60,7 +75,7 @@ impl Message {
             headers.push((CONTENT_TYPE.to_string(), "application/octet-stream".into()));
         }
         // The time tells events apart where sequences are reused, as after disks were rolled back.
-        let id = format!("msg_{cluster}_{channel_id}_{seq}_{accepted}");
+        let id = format!("msg_{cluster}_{channel_id}_{}_{}", first.seq, first.accepted);
         Ok(Message { id, seq, delivery: delivery.delivery, maybe_redelivered, headers, body })
     }
 

@@ -151,7 +151,17 @@ impl Worker {
             if self.requests.seqs().contains(&delivery.seq) {
                 continue;
             }
-            match Message::new(&source, self.plan.webhook.mode, &delivery) {
+            let first = match delivery.maybe_redelivered {
+                true => self.context.facts.first_published(channel_id, delivery.seq).await,
+                false => Ok(None),
+            };
+            let Ok(first) = first else {
+                // Under another id the endpoint would not recognize it.
+                self.unprocessed.push(delivery.seq);
+                self.is_leaving = true;
+                continue;
+            };
+            match Message::new(&source, self.plan.webhook.mode, &delivery, first) {
                 Ok(message) => {
                     let time_limit = self.plan.time_limit;
                     self.requests.start(endpoint.clone(), message, time_limit, lease.clone());

@@ -132,8 +132,10 @@ async fn the_next_leader_keeps_to_the_delay_of_a_nack() {
     cluster.lines(&["pub", "default", "--count", "2"]).await;
     let pull = ["pull", "default", "--name", "p", "--batch", "2", "--wait", "9", "--ack", "manual"];
     let events = cluster.lines(&pull).await;
-    let token = events[0]["token"].as_str().expect("a token");
-    cluster.lines(&["nack", "default", "p", token, "--delay", "600"]).await;
+    for (event, delay) in events.iter().zip(["600", "0"]) {
+        let token = event["token"].as_str().expect("a token");
+        cluster.lines(&["nack", "default", "p", token, "--delay", delay]).await;
+    }
     cluster.replace_leader().await;
     assert_eq!(seqs(&cluster.lines(&pull).await), [2].into());
 }

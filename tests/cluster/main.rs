@@ -37,6 +37,7 @@ mod inactivity;
 mod input;
 mod install;
 mod interrupt;
+mod leases;
 mod member_clusters;
 mod membership;
 mod monitoring;

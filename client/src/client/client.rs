@@ -197,8 +197,8 @@ impl Client {
     /// # Errors
     /// The cluster's rejection, such as `unknown_proxy`, which is also the answer to a token from
     /// before a restore or recovery. `lease_ended` or `already_settled` if the verdict changed
-    /// nothing. A cluster before protocol version 10 does not report these two, and applies the
-    /// verdict to the event's current delivery.
+    /// nothing, as after a seek. A cluster before protocol version 10 does not report these two,
+    /// and applies the verdict to the event's current delivery.
     pub async fn settle_token(
         &self,
         token: DeliveryToken,

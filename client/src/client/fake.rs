@@ -11,7 +11,7 @@ use crate::types::{
 use crate::wire::{
     AckRun, Attach, AttachTarget, Attached, ClientMessage, Closed, Credit, Deliver, Delivery, Done,
     EventsBlock, Failed, FlowMode, Gap, LaneOpened, LaneTarget, OpenLane, Poll, Polled, Pong,
-    Publish, PublishAck, Pull, PullDone, Serve, ServerMessage, Settle, SettleConfirmed,
+    Publish, PublishAck, Pull, PullDone, PullLeased, Serve, ServerMessage, Settle, SettleConfirmed,
     SettleDelivery, Skip, Welcome,
 };
 
@@ -287,7 +287,7 @@ impl FakeSession {
                 }
                 vec![]
             }
-            ClientMessage::Pull(pull) => {
+            ClientMessage::Pull(pull) | ClientMessage::PullLeased(PullLeased { pull, .. }) => {
                 if let Some(consumer) = self.consumers.get_mut(&pull.consumer) {
                     consumer.pull = Some((pull, now + Duration::from_millis(pull.wait_ms)));
                     consumer.credit = u64::from(pull.events_max);
@@ -299,6 +299,9 @@ impl FakeSession {
                 self.requeue(&settle);
                 cluster.settle(settle).into_iter().collect()
             }
+            ClientMessage::TouchDelivery(touch) => self.hear(cluster, touch.delivery.into(), now),
+            // No lease outlives a connection here.
+            ClientMessage::Claim(_) | ClientMessage::Hangup(_) => vec![],
             ClientMessage::Detach(detach) => {
                 self.consumers.remove(&detach.consumer);
                 vec![Closed { consumer: detach.consumer, reason: None }.into()]

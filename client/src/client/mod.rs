@@ -92,6 +92,7 @@ pub use token::{DeliveryToken, TokenError};
 
 /// An event delivered to a consumer.
 pub use crate::wire::Delivery;
+pub use crate::wire::LeaseTerms;
 
 // Former names, kept for compatibility.
 #[doc(hidden)]

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::SubscribeOptions;
 use super::client::{Attachment, ClientGuard};
 use super::conversation::Mode;
 use super::subscriber::Settler;
+use super::{LeaseTerms, SubscribeOptions};
 use crate::types::{Name, Rejection, Seq, limits};
 use crate::wire::Delivery;
 
@@ -66,6 +66,32 @@ impl Puller {
     /// The consumer has ended, or `no_leader` if no server answered within `wait` plus
     /// [`SubscribeOptions::deadline`].
     pub async fn fetch(&mut self, max: u32, wait: Duration) -> Result<Vec<Delivery>, Rejection> {
+        self.fetch_with(max, wait, LeaseTerms::default()).await
+    }
+
+    /// Like [`Puller::fetch`], with terms for the leases of the events. Events that were sent for a
+    /// dropped call have the terms of that call.
+    ///
+    /// ```no_run
+    /// # use std::time::Duration;
+    /// # use aqueduct_client::client::{LeaseTerms, Puller};
+    /// # async fn work(mut puller: Puller) -> Result<(), aqueduct_client::types::Rejection> {
+    /// let terms = LeaseTerms::default().length(Duration::from_secs(1800)).commit(true);
+    /// let jobs = puller.fetch_with(1, Duration::from_secs(20), terms).await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// As [`Puller::fetch`], and `bad_request` for a lease that is too long. A cluster before protocol
+    /// version 14 ends the consumer with `version_mismatch`, unless the terms are the default.
+    pub async fn fetch_with(
+        &mut self,
+        max: u32,
+        wait: Duration,
+        terms: LeaseTerms,
+    ) -> Result<Vec<Delivery>, Rejection> {
+        let terms = terms.check()?;
         let attachment = &self.settler.attachment;
         let shared = &attachment.client_guard.shared;
         {
@@ -74,6 +100,7 @@ impl Puller {
             if let Some(consumer) = state.conversation.consumer(attachment.key)
                 && !consumer.has_received()
             {
+                consumer.set_terms(terms);
                 consumer.fetch(max, self.bytes_max, until);
             }
         }

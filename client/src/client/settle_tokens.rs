@@ -2,17 +2,20 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use tokio::sync::Notify;
 
 use super::conversation::{Conversation, Key, Settlements, Verdict};
 use super::shared::Shared;
-use super::{Client, DeliveryToken};
+use super::{Client, DeliveryToken, LeaseTerms};
 use crate::types::{Code, Lease, ProxyId, Rejection, Seq, SeqRanges, Tenure, limits};
 
 /// Verdicts with a message of their own that wait at a time. The client's work per message grows with
 /// their number.
 const SINGLES_MAX: usize = 256;
+/// Makes a settlement one by token, where it does not matter which delivery it names.
+const ANY_LEASE: Option<Lease> = Some(Lease { tenure: Tenure(0), delivery: 0 });
 
 impl Client {
     /// Gives one verdict on many deliveries, waits for the commit, and returns a result for each token,
@@ -26,7 +29,7 @@ impl Client {
         verdict: Verdict,
     ) -> Vec<Result<(), Rejection>> {
         if verdict != Verdict::Ack {
-            return self.settle_singly(tokens, &verdict).await;
+            return self.settle_singly(tokens, &verdict, None).await;
         }
         let mut groups = BTreeMap::<(ProxyId, u64), Vec<Seq>>::new();
         for token in tokens {
@@ -45,24 +48,62 @@ impl Client {
         tokens.iter().map(|token| refusal(token).map_or(Ok(()), Err)).collect()
     }
 
+    /// Lets the leases of these deliveries end after `length` from now, which may be sooner than
+    /// before. Waits for the commit, and returns a result for each token, in order. A length of 0 ends
+    /// a lease at once, as a failed attempt.
+    ///
+    /// The errors are those of [`Client::settle_token`], `bad_request` for more than
+    /// [`limits::LEASE_MS_MAX`], and `version_mismatch` before protocol version 14.
+    pub async fn touch_tokens(
+        &self,
+        tokens: &[DeliveryToken],
+        length: Duration,
+    ) -> Vec<Result<(), Rejection>> {
+        let length_ms = match LeaseTerms::default().length(length).check() {
+            Ok(terms) => terms.length_ms,
+            Err(why) => return vec![Err(why); tokens.len()],
+        };
+        let named: Vec<_> = tokens.iter().copied().filter(|t| t.lease.is_some()).collect();
+        let mut results = self.settle_singly(&named, &Verdict::Touch, length_ms).await.into_iter();
+        let unnamed = || Err(Rejection::new(Code::BadRequest, "the token names no delivery"));
+        tokens
+            .iter()
+            .map(|t| t.lease.and_then(|_| results.next()).unwrap_or_else(unnamed))
+            .collect()
+    }
+
+    /// The refusal for the tokens of `proxy`, if a seek has ended them. Changes nothing.
+    #[doc(hidden)]
+    pub async fn ended_by_seek(&self, proxy: ProxyId) -> Option<Rejection> {
+        // No event has the sequence 0, so a proxy that exists answers with another code.
+        let token = DeliveryToken { proxy, seq: 0, lease: ANY_LEASE, fencing: 0 };
+        let refusal = self.settle_token(token, Verdict::Touch).await.err();
+        refusal.filter(|refusal| refusal.code == Code::LeaseEnded)
+    }
+
     /// Acknowledges distinct events in one message. Returns those for which that had no effect.
     async fn ack_together(&self, group: (ProxyId, u64), seqs: &[Seq]) -> Vec<(Seq, Rejection)> {
         let queued = Queued::new(&self.client_guard.shared, |c| c.ack_elsewhere(group, seqs));
         let (totals, late) = match queued.confirmed().await {
             Ok((totals, _)) if totals.settled == seqs.len() as u64 => return Vec::new(),
             Ok(confirmed) => confirmed,
-            Err(why) => return seqs.iter().map(|seq| (*seq, why.clone())).collect(),
+            Err(mut why) => {
+                if why.code == Code::UnknownProxy {
+                    why = self.ended_by_seek(group.0).await.unwrap_or(why);
+                }
+                return seqs.iter().map(|seq| (*seq, why.clone())).collect();
+            }
         };
         // The answer does not tell another user's events from settled ones, and only counts the events
         // that the proxy was never offered. A second ack of each doubtful event finds the reason.
         let is_complete = totals.settled + totals.already == seqs.len() as u64;
         let (proxy, fencing) = group;
         // Any lease will do for an ack. With one, the leader refuses another user's event.
-        let lease = Some(Lease { tenure: Tenure(0), delivery: 0 });
+        let lease = ANY_LEASE;
         let doubtful = seqs.iter().filter(|seq| !is_complete || late.contains(**seq));
         let doubtful: Vec<_> =
             doubtful.map(|&seq| DeliveryToken { proxy, seq, lease, fencing }).collect();
-        let results = self.settle_singly(&doubtful, &Verdict::Ack).await;
+        let results = self.settle_singly(&doubtful, &Verdict::Ack, None).await;
         let refusals = doubtful.iter().zip(results).filter_map(|(t, r)| Some((t.seq, r.err()?)));
         refusals
             .filter(|(seq, why)| why.code != Code::AlreadySettled || late.contains(*seq))
@@ -75,10 +116,11 @@ impl Client {
         &self,
         tokens: &[DeliveryToken],
         verdict: &Verdict,
+        length_ms: Option<u64>,
     ) -> Vec<Result<(), Rejection>> {
         let shared = &self.client_guard.shared;
         let queue = |token: &DeliveryToken| {
-            Queued::new(shared, |c| c.settle_elsewhere(*token, verdict.clone()))
+            Queued::new(shared, |c| c.settle_with_length(*token, verdict.clone(), length_ms))
         };
         let mut results = Vec::with_capacity(tokens.len());
         for tokens in tokens.chunks(SINGLES_MAX) {

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::client::{Attachment, ClientGuard};
 use super::conversation::{Mode, Settlements, Verdict};
-use super::{DeliveryToken, SubscribeOptions};
+use super::{Client, DeliveryToken, SubscribeOptions};
 use crate::types::{
     ChannelId, FilterErrors, Lease, Name, ProxyId, Rejection, Seq, SeqRange, Timestamp,
 };
@@ -93,6 +93,22 @@ impl Subscriber {
         self.settler.clone()
     }
 
+    /// Says that the program will take only `events` more, so that no further ones are taken away from
+    /// other consumers. Credit that was granted stays: subscribe with no more than that.
+    pub fn stop_after(&self, events: u64) {
+        let attachment = &self.settler.attachment;
+        let mut state = attachment.client_guard.shared.lock();
+        state.conversation.consumer(attachment.key).into_iter().for_each(|c| c.stop_after(events));
+    }
+
+    /// Counts the events that the program has taken towards `credit_events` until it asks for the next.
+    /// With a credit of 1, a worker then holds no event besides the one that it works on.
+    pub fn withhold_credit(&self) {
+        let attachment = &self.settler.attachment;
+        let mut state = attachment.client_guard.shared.lock();
+        state.conversation.consumer(attachment.key).into_iter().for_each(|c| c.withhold_credit());
+    }
+
     /// Waits for the next event. Cancel-safe.
     ///
     /// # Errors
@@ -144,6 +160,9 @@ impl Subscriber {
     async fn take(&self, max: usize) -> Result<VecDeque<Delivery>, Rejection> {
         let attachment = &self.settler.attachment;
         let taken = attachment.wait(|consumer| {
+            if consumer.release_credit() {
+                attachment.client_guard.shared.wake.notify_one();
+            }
             if consumer.has_received() {
                 return Some(Ok((consumer.take(max), consumer.has_word())));
             }
@@ -377,6 +396,21 @@ impl Settler {
     /// As [`Settler::settle`].
     pub async fn touch(&self, seqs: &[Seq]) -> Result<(), Rejection> {
         self.settle(seqs, Verdict::Touch).await
+    }
+
+    /// Lets the leases of `deliveries` end after `length` from now, and waits for the commit.
+    ///
+    /// # Errors
+    /// The first error of [`Client::touch_tokens`].
+    pub async fn touch_for(
+        &self,
+        deliveries: &[Delivery],
+        length: Duration,
+    ) -> Result<(), Rejection> {
+        let tokens: Vec<_> =
+            deliveries.iter().filter_map(|delivery| self.token(delivery)).collect();
+        let client = Client { client_guard: self.attachment.client_guard.clone() };
+        client.touch_tokens(&tokens, length).await.into_iter().collect()
     }
 
     /// Renews the leases of these deliveries in the background until the guard is dropped. Use it

@@ -48,6 +48,8 @@ pub use mem::{MemListener, MemNet, MemStream};
 pub use net::{ByteStream, Listener, Net, TcpNet};
 pub use network::{Dialer, Dialing, Network, PlainListener, destination};
 pub use reader::FrameReader;
+#[doc(hidden)]
+pub use splice::splice_with_last;
 pub use splice::{Rejoined, Side, SpliceEnd, reunite, splice};
 pub use stream::Stream;
 pub use tls_error::TlsError;

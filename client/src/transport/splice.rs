@@ -1,7 +1,7 @@
 //! Turns framed streams back into plain bytes after a handshake, to relay them or to run another
 //! protocol on them.
 
-use std::io;
+use std::io::{self, IoSlice};
 use std::pin::{Pin, pin};
 use std::task::{Context, Poll};
 
@@ -9,7 +9,7 @@ use bytes::{Buf, Bytes, BytesMut};
 use futures::future::{Either, join, select};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadBuf, ReadHalf, WriteHalf};
 
-use super::{ByteStream, FrameError, Reader, Writer};
+use super::{ByteStream, FrameError, FrameOut, FrameWriter, Reader, Writer};
 
 /// The copy buffer size for each direction.
 const SPLICE_BYTES: usize = 64 << 10;
@@ -41,6 +41,15 @@ pub async fn splice<A: ByteStream, B: ByteStream>(
     a: (Reader<A>, Writer<A>),
     b: (Reader<B>, Writer<B>),
 ) -> SpliceEnd {
+    splice_with_last(a, b, None).await
+}
+
+/// Like [`splice()`]. If A ends first, B gets the frame `last` before it is closed.
+pub async fn splice_with_last<A: ByteStream, B: ByteStream>(
+    a: (Reader<A>, Writer<A>),
+    b: (Reader<B>, Writer<B>),
+    last: Option<FrameOut>,
+) -> SpliceEnd {
     let (mut a, mut b) = (a, b);
     if let Err((side, error)) = flush_both(&mut a.1, &mut b.1).await {
         return SpliceEnd { side, bytes: [0, 0], result: Err(error) };
@@ -55,6 +64,10 @@ pub async fn splice<A: ByteStream, B: ByteStream>(
             Either::Left((ended, _)) | Either::Right((ended, _)) => ended,
         }
     };
+    if matches!(ended, Ok(Side::A) | Err((Side::A, _))) && last.is_some() {
+        // A failed write means that B is gone too.
+        let _ = FrameWriter::new(&mut b_write, SPLICE_BYTES).write(last).await;
+    }
     // A failed shutdown means only that the peer is gone. With TLS a shutdown waits for room to
     // write, and that must not delay the other stream's.
     let _ = join(a_write.shutdown(), b_write.shutdown()).await;
@@ -139,6 +152,18 @@ impl<S: ByteStream> AsyncWrite for Rejoined<S> {
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
         Pin::new(&mut self.write).poll_write(cx, bytes)
+    }
+
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        slices: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.write).poll_write_vectored(cx, slices)
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        self.write.is_write_vectored()
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {

@@ -8,7 +8,7 @@ use super::Tenure;
 /// deliveries of the same event.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Lease {
-    /// The tenure of the leader that made the delivery. Each leader counts deliveries afresh.
+    /// The tenure of the leader that made the delivery.
     pub tenure: Tenure,
     /// The delivery number that the consumer received with the event.
     pub delivery: u32,

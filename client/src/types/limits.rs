@@ -68,6 +68,11 @@ pub const FILTER_BYTES_MAX: usize = 8192;
 pub const START_AHEAD_MS_MAX: u64 = 5_000;
 /// The default lease of a delivery. An event that is not settled in this time is redelivered.
 pub const ACK_WAIT_MS: u64 = 30_000;
+/// The longest lease that a pull or a touch may ask for: 12 hours. A longer one is refused.
+pub const LEASE_MS_MAX: u64 = 43_200_000;
+/// How long a push consumer that lost its leader or its relay has to come back and claim its events.
+/// A lease of less than two seconds shortens it, to that lease plus three seconds.
+pub const CLAIM_WAIT_MS: u64 = 5_000;
 /// The default limit on unsettled deliveries per proxy.
 pub const PROXY_IN_FLIGHT: u32 = 32_768;
 /// The longest delay that a nack may request.

@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use super::block::EventsBlock;
 use super::codec::{Payload, WireError, messages, put_head, take_head};
+use super::leases::{Claim, Hangup, PullLeased, TouchDelivery};
 use crate::types::{
     LaneId, Lease, Name, Opener, ProxyId, Qos, Seq, SeqRanges, Start, Subscription, limits,
 };
@@ -24,6 +25,10 @@ messages! {
         0x1c Detach head,
         0x1d SettleDelivery head,
         0x1f Ping head,
+        0x20 Claim head,
+        0x21 PullLeased head,
+        0x22 TouchDelivery head,
+        0x23 Hangup head,
     }
 }
 

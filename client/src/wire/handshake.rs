@@ -13,9 +13,9 @@ use super::codec::{Encoded, WireError, put_head, take_head, whole_head};
 use crate::types::{ClusterId, NodeId, Rejection, TokenDigest, debug_without_token, limits};
 
 /// The newest protocol version that this build speaks. Version 10 added routes for bridged events,
-/// 11 acceptance times in routes, 12 further log commands, and 13 filters, users and the release of
-/// deliveries.
-pub const PROTOCOL_VERSION: u16 = 13;
+/// 11 acceptance times in routes, 12 further log commands, 13 filters, users and the release of
+/// deliveries, and 14 leases that outlive a leader.
+pub const PROTOCOL_VERSION: u16 = 14;
 /// The oldest protocol version that this build speaks. Earlier builds replicate different state,
 /// and cannot share a cluster with this one.
 pub const PROTOCOL_VERSION_MIN: u16 = 9;
@@ -40,6 +40,8 @@ pub const FILTERS_SINCE: u16 = 13;
 pub const USERS_SINCE: u16 = 13;
 /// The first version with webhooks.
 pub const WEBHOOKS_SINCE: u16 = 13;
+/// The version since which leases are recorded in the log, can be claimed, and have a chosen length.
+pub const RECORDED_LEASES_SINCE: u16 = 14;
 
 /// The `version_max` of [`Hello::new`].
 static NEWEST: AtomicU16 = AtomicU16::new(PROTOCOL_VERSION);

@@ -59,7 +59,7 @@ impl Case<'_> {
         delivery: u32,
     ) -> ProxyExplanation {
         let now = self.channel.now;
-        let (at, ms) = (consumer.unwrap_or("a consumer that has left"), now.millis_since(since));
+        let (at, ms) = (consumer.unwrap_or("a detached consumer"), now.millis_since(since));
         let reason = format!(
             "{subject} has been in flight at {at} for {}, as delivery {delivery}. Its lease ends in \
              {} unless it is settled or extended.",

@@ -87,7 +87,7 @@ impl Pool {
     }
 
     /// Keeps the holder of an exclusive proxy attached for leases that were renewed.
-    pub fn touched(&self, channel: &Name, proxy: &Name, fencing: u64, ack_wait: Duration) {
+    pub fn touched(&self, channel: &Name, proxy: &Name, fencing: u64, lease: Duration) {
         let first = PollKey { channel: channel.clone(), proxy: proxy.clone(), worker: None };
         let mut state = self.0.lock();
         let groups = state.groups.range_mut(first..);
@@ -95,7 +95,7 @@ impl Pool {
             groups.take_while(|(key, _)| key.channel == *channel && key.proxy == *proxy)
         {
             if let Some((_, until)) = group.hold.as_mut().filter(|(token, _)| *token == fencing) {
-                *until = Instant::now() + ack_wait;
+                *until = (Instant::now() + lease).max(*until);
             }
         }
     }
@@ -140,7 +140,8 @@ impl Turn {
         else {
             return;
         };
-        group.hold = hold.map(|(fencing, ack_wait)| (fencing, now + ack_wait)).or(group.hold);
+        // An earlier lease under the same token may be longer.
+        group.hold = hold.map(|(fencing, lease)| (fencing, now + lease)).max(group.hold);
         if state.unused >= UNUSED_CONSUMERS_MAX * (1 + usize::from(group.hold.is_some())) {
             return;
         }

@@ -1,9 +1,11 @@
 //! Arguments of `sub`, `pull`, `ack`, `nack` and `touch`.
 
+use std::time::Duration;
+
 use clap::builder::{ArgPredicate, NonEmptyStringValueParser};
 use clap::{Args, ValueEnum};
 
-use crate::cli::support::values::{property_value, seconds, start, type_pattern};
+use crate::cli::support::values::{lease, property_value, seconds, start, type_pattern};
 use crate::types::{Name, QosSetting, Start, TypePattern};
 
 #[derive(Debug, Args)]
@@ -22,8 +24,8 @@ pub struct Subscribe {
     #[arg(long, value_name = "N")]
     pub max: Option<u64>,
     /// Number of events to buffer in this client. Other clients of the same --name cannot receive
-    /// them, and if this one crashes each counts as a failed delivery. With --exec the default is
-    /// 1.
+    /// them, and if this one crashes each counts as a failed delivery. With --exec the running
+    /// event counts too, and the default is 1.
     #[arg(long, value_name = "N", default_value_t = 256, value_parser = clap::value_parser!(u32).range(1..))]
     #[arg(default_value_if("exec", ArgPredicate::IsPresent, "1"))]
     pub prefetch: u32,
@@ -141,6 +143,14 @@ pub struct Pull {
     /// How to settle the fetched events.
     #[arg(long, value_enum, ignore_case = true, default_value_t = PullAck::Auto)]
     pub ack: PullAck,
+    /// How long the fetched events stay leased, in seconds or with a unit (500ms, 30m), at most 12h; 0
+    /// ends the lease at once, as a failed delivery [default: the consumer's ack_wait].
+    #[arg(long, value_name = "DURATION", value_parser = lease, allow_hyphen_values = true)]
+    pub lease: Option<Duration>,
+    /// Take the events only after their leases are committed, so that no change of leader gives them
+    /// to another client. It has no effect on a best-effort channel.
+    #[arg(long)]
+    pub commit_lease: bool,
     #[command(flatten)]
     pub handling: Handling,
     #[command(flatten)]
@@ -164,6 +174,17 @@ pub struct Token {
     pub name: Name,
     /// Delivery token that `pull` or `sub` printed.
     pub token: String,
+}
+
+#[derive(Debug, Args)]
+#[non_exhaustive]
+pub struct Touch {
+    #[command(flatten)]
+    pub token: Token,
+    /// The lease ends this long from now, in seconds or with a unit (500ms, 30m), at most 12h; 0 ends
+    /// it as a failed delivery [default: the consumer's ack_wait, or the rest of a longer lease].
+    #[arg(long, value_name = "DURATION", value_parser = lease, allow_hyphen_values = true)]
+    pub lease: Option<Duration>,
 }
 
 #[derive(Debug, Args)]

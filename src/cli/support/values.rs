@@ -1,7 +1,7 @@
 //! Parses and checks argument values without contacting a cluster: QoS properties, durations,
 //! times, sizes and addresses.
 
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use super::exit::Failure;
 use super::output;
@@ -166,6 +166,19 @@ pub fn seconds(text: &str) -> Result<f64, ParseError> {
         _ => parse::duration(text)?.as_secs_f64(),
     };
     Ok(seconds.min(FOREVER_SECS))
+}
+
+/// Parses the length of a lease.
+pub fn lease(text: &str) -> Result<Duration, String> {
+    let length = Duration::from_secs_f64(seconds(text).map_err(|why| why.to_string())?);
+    match length <= Duration::from_millis(limits::LEASE_MS_MAX) {
+        true => Ok(length),
+        false => {
+            Err("a lease lasts at most 12h, and a bare number is seconds; renew the lease with \
+                      `aqueduct touch` for longer work"
+                .into())
+        }
+    }
 }
 
 /// Parses the size of an event body into bytes.

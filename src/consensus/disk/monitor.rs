@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use openraft::LogIdOptionExt;
+use openraft::ServerState;
 use openraft::async_runtime::WatchReceiver;
 
 use crate::env::WatchSender;
@@ -23,6 +24,8 @@ use crate::types::limits;
 use super::space::{
     ClusterSpace, DiskSpace, HandoverAttempts, SpaceNeeds, VoterSpace, shortage, successor,
 };
+use crate::consensus::election::membership::TRANSFER_MAX;
+use crate::consensus::election::preparation::Preparation;
 use crate::consensus::member::Member;
 use crate::consensus::peer::dial::Dialer;
 use crate::consensus::peer::link::{CallError, Link};
@@ -61,6 +64,7 @@ pub(crate) struct DiskMonitor<N, E: RaftRuntime> {
     pub space: WatchSender<DiskSpace>,
     /// The reason why publishes are blocked, if they are.
     pub write_block: WatchSender<Option<String>>,
+    pub preparation: Preparation,
     pub env: E,
 }
 
@@ -210,7 +214,7 @@ impl<N: Net, E: RaftRuntime> DiskMonitor<N, E> {
                 && state.handover.try_begin(now)
             {
                 tracing::info!(to, "low on disk space: handing leadership to another voter");
-                let _ends_with_openraft = self.raft.trigger().transfer_leader(to).await;
+                self.hand_over(to);
             }
             if !state.handover.is_in_progress(now) {
                 let alone = [[self.me()].into()];
@@ -221,6 +225,23 @@ impl<N: Net, E: RaftRuntime> DiskMonitor<N, E> {
             tracing::warn!(lack, "publishes are refused for want of disk space");
         }
         self.write_block.set(lack);
+    }
+
+    /// Hands over in a task of its own, so that the checks go on.
+    fn hand_over(&self, to: u64) {
+        let (raft, preparation, env) =
+            (self.raft.clone(), self.preparation.clone(), self.env.clone());
+        self.env.spawn(async move {
+            let _prepared = preparation.run(&env).await;
+            let _ends_with_openraft = raft.trigger().transfer_leader(to).await;
+            let mut metrics = raft.server_metrics();
+            let deposed = async {
+                while metrics.borrow_watched().state == ServerState::Leader {
+                    let Ok(()) = metrics.changed().await else { return };
+                }
+            };
+            tokio::select! { biased; () = deposed => {}, () = env.sleep(TRANSFER_MAX) => {} }
+        });
     }
 
     /// The lag in entries of each voter that is close enough to take over.

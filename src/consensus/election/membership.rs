@@ -27,7 +27,7 @@ const CAUGHT_UP_ENTRIES: u64 = 256;
 /// How long a promotion waits for its learner.
 const CATCH_UP_MAX: Duration = Duration::from_secs(120);
 /// Longest wait for a leadership transfer.
-const TRANSFER_MAX: Duration = Duration::from_secs(5);
+pub(in crate::consensus) const TRANSFER_MAX: Duration = Duration::from_secs(5);
 
 impl<E: RaftRuntime> Replica<E> {
     /// The members of the effective configuration, by id. One that has moved has the peer address
@@ -177,6 +177,8 @@ impl<E: RaftRuntime> Replica<E> {
                 None => MembershipError::LastVoter(me),
             });
         };
+        let _prepared = self.preparation().run(self.env()).await;
+        self.check_leading()?;
         let started = self.raft().trigger().transfer_leader(target.0).await;
         started.map_err(|error| MembershipError::Failed(error.to_string()))?;
         let mut leadership = self.leadership();

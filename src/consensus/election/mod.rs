@@ -4,3 +4,4 @@ pub mod failure_detector;
 pub mod leadership;
 pub mod log_regression;
 pub mod membership;
+pub mod preparation;

@@ -5,15 +5,17 @@
 //! has restarted ([`PeerRun`]). The link then fails all pending requests and redials for the next
 //! one.
 //!
-//! On a slow network a large request can take longer than any sensible timeout for a dead peer. Its
-//! timeout is therefore twice the time that the previous large request took, answered or not, so
-//! that retries eventually succeed.
+//! A request that would occupy the network for long goes in [parts](super::parts). An older peer
+//! gets it whole, which can take longer than any sensible timeout for a dead peer. The timeout of a
+//! large request is therefore twice the time that the previous one took, answered or not, so that
+//! retries eventually succeed.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::future::join;
 use parking_lot::{Mutex, MutexGuard};
 use thiserror::Error;
 use tokio::sync::{Notify, mpsc, oneshot};
@@ -25,9 +27,11 @@ use crate::types::limits::{SLOWEST_SHARE_BYTES_PER_S, SMALL_MESSAGE_BYTES};
 use crate::wire::Welcome;
 
 use super::dial::Dialer;
+use super::parts::{PART_BYTES_MIN, PartSize, take_front};
 use super::restarts::PeerRun;
-use super::rpc::{self, Request, Response};
+use super::rpc::{self, PartHead, Request, Response};
 use crate::consensus::member::Member;
+use crate::consensus::raft::config::Timing;
 
 /// Frame kinds of the peer protocol.
 pub(crate) const REQUEST: u8 = 0x40;
@@ -67,9 +71,9 @@ struct Call {
 
 type Answer = Result<(Response, Bytes), CallError>;
 
-#[derive(Default)]
 struct Shared {
     inner: Mutex<Inner>,
+    part_size: Mutex<PartSize>,
     /// Notified by a caller that timed out on a silent connection.
     silent: Notify,
 }
@@ -82,6 +86,13 @@ struct Inner {
     asked_at: Option<Duration>,
     /// How long the last large request was waited for.
     large_took: Duration,
+}
+
+impl Inner {
+    fn take_id(&mut self) -> u64 {
+        self.next_id += 1;
+        self.next_id
+    }
 }
 
 impl Shared {
@@ -125,41 +136,111 @@ impl Drop for CallGuard<'_> {
 impl<E: Runtime> Link<E> {
     /// A link to `target`; nothing is dialled before the first request.
     pub fn new<N: Net>(target: Member, dialer: Dialer<N>, env: E) -> Link<E> {
-        Link::sharing(PeerRun::new(), target, dialer, env)
+        Link::sharing(PeerRun::new(), target, dialer, Timing::default(), env)
     }
 
-    /// Like [`Link::new`], but shares `peer_run` with other links to the peer to learn of its restarts.
+    /// Like [`Link::new`], but shares `peer_run` with other links to the peer to learn of its restarts,
+    /// and sizes its parts for the heartbeats of `timing`.
     pub fn sharing<N: Net>(
         peer_run: PeerRun,
         target: Member,
         dialer: Dialer<N>,
+        timing: Timing,
         env: E,
     ) -> Link<E> {
         let (calls, queue) = mpsc::channel(QUEUE_MAX);
-        let shared = Arc::new(Shared::default());
+        let part_size = Mutex::new(PartSize::new(Duration::from_millis(timing.heartbeat_ms)));
+        let shared = Arc::new(Shared { inner: Mutex::default(), part_size, silent: Notify::new() });
         let task =
             Task { target, peer_run, dialer, env: env.clone(), shared: shared.clone(), queue };
         env.spawn(task.run());
         Link { calls, shared, env }
     }
 
-    /// Sends a request and waits up to `ttl` for the response. A large `bulk` may extend the wait
-    /// by its transfer time on the slowest supported link. The bulk follows the head in the frame
-    /// and is not copied.
+    /// Sends a request and waits up to `ttl` for the response, or as long for each of its parts. A
+    /// large `bulk` may extend the wait by its transfer time on the slowest supported link. The bulk
+    /// follows the head in the frame and is not copied.
     pub async fn call(&self, request: &Request, bulk: Vec<Bytes>, ttl: Duration) -> Answer {
-        let bytes: usize = bulk.iter().map(Bytes::len).sum();
-        if bytes <= SMALL_MESSAGE_BYTES {
+        let bytes = length(&bulk);
+        if bytes <= PART_BYTES_MIN || planted(Bug::PatienceIsFlat) {
             return self.call_within(request, bulk, ttl).await;
         }
-        let mut slowest = Duration::from_secs_f64(bytes as f64 / SLOWEST_SHARE_BYTES_PER_S as f64);
-        if planted(Bug::PatienceIsFlat) {
-            slowest = Duration::ZERO;
-        }
-        let ttl = (2 * self.shared.lock().large_took).clamp(ttl, ttl + slowest);
-        let began = self.env.monotonic();
-        let answer = self.call_within(request, bulk, ttl).await;
-        if !matches!(answer, Err(CallError::Unreachable(_))) {
+        let is_large = bytes > SMALL_MESSAGE_BYTES;
+        let slowest = Duration::from_secs_f64(bytes as f64 / SLOWEST_SHARE_BYTES_PER_S as f64);
+        let ttl = match is_large {
+            true => (2 * self.shared.lock().large_took).clamp(ttl, ttl + slowest),
+            false => ttl,
+        };
+        let mut began = self.env.monotonic();
+        let answer = if bytes <= self.next_part_bytes() {
+            self.call_measured(request, bulk, ttl).await
+        } else {
+            match self.send_all_but_last_part(request, &bulk, ttl).await {
+                Ok((last, part)) => {
+                    began = self.env.monotonic();
+                    self.call_measured(&last, part, ttl).await
+                }
+                Err(CallError::Unspoken) => self.call_measured(request, bulk, ttl).await,
+                Err(error) => Err(error),
+            }
+        };
+        if is_large && !matches!(answer, Err(CallError::Unreachable(_))) {
             self.shared.lock().large_took = self.env.monotonic().saturating_sub(began).min(ttl);
+        }
+        answer
+    }
+
+    /// Sends parts of a request, one at a time, until the rest fits in one. Returns that last part.
+    async fn send_all_but_last_part(
+        &self,
+        request: &Request,
+        bulk: &[Bytes],
+        ttl: Duration,
+    ) -> Result<(Request, Vec<Bytes>), CallError> {
+        let id = self.shared.lock().take_id();
+        let head = rpc::encode(id, request).map_err(|e| CallError::Unreachable(e.to_string()))?;
+        let total = u32::try_from(head.len() + length(bulk))
+            .map_err(|_| CallError::Unreachable("the request is too large".into()))?;
+        let mut rest: VecDeque<_> = std::iter::once(head).chain(bulk.iter().cloned()).collect();
+        let mut offset = 0;
+        loop {
+            let part = Request::Part(PartHead { request: id, offset, total });
+            let bytes = self.next_part_bytes();
+            if (total - offset) as usize <= bytes {
+                return Ok((part, rest.into()));
+            }
+            let began = self.env.monotonic();
+            let probe = async {
+                self.call_within(&part, Vec::new(), ttl).await?;
+                self.shared.part_size.lock().probed(self.env.monotonic().saturating_sub(began));
+                Ok(())
+            };
+            let sent = self.call_measured(&part, take_front(&mut rest, bytes), ttl);
+            // `join` polls in order, so the probe is sent first.
+            let (probed, sent): (Result<(), CallError>, _) = join(probe, sent).await;
+            match probed.and(sent)?.0 {
+                Response::Stored => offset += bytes as u32,
+                other => return Err(CallError::Unreachable(format!("a part got {other:?}"))),
+            }
+        }
+    }
+
+    fn next_part_bytes(&self) -> usize {
+        self.shared.part_size.lock().next(self.env.monotonic())
+    }
+
+    /// Sends one message, and adjusts the size of parts to the time that it takes.
+    async fn call_measured(&self, request: &Request, bulk: Vec<Bytes>, ttl: Duration) -> Answer {
+        let (bytes, began) = (length(&bulk), self.env.monotonic());
+        let answer = self.call_within(request, bulk, ttl).await;
+        let (now, mut size) = (self.env.monotonic(), self.shared.part_size.lock());
+        match answer {
+            // The time of a few bytes is that of the peer's disk, not of the link.
+            Ok(_) if bytes >= PART_BYTES_MIN => {
+                size.answered(bytes, now.saturating_sub(began), now)
+            }
+            Err(CallError::Timeout(_)) => size.timed_out(),
+            _ => {}
         }
         answer
     }
@@ -168,8 +249,7 @@ impl<E: Runtime> Link<E> {
         let (tell, told) = oneshot::channel();
         let id = {
             let mut inner = self.shared.lock();
-            inner.next_id += 1;
-            let id = inner.next_id;
+            let id = inner.take_id();
             inner.waiting.insert(id, tell);
             inner.asked_at.get_or_insert(self.env.monotonic());
             id
@@ -197,6 +277,10 @@ impl<E: Runtime> Link<E> {
             self.shared.silent.notify_one();
         }
     }
+}
+
+fn length(bulk: &[Bytes]) -> usize {
+    bulk.iter().map(Bytes::len).sum()
 }
 
 impl<E: Clone> Clone for Link<E> {

@@ -5,6 +5,7 @@ pub mod appending;
 pub mod dial;
 pub mod link;
 pub mod network;
+mod parts;
 pub mod restarts;
 pub mod rpc;
 pub mod serve;

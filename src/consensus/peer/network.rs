@@ -35,7 +35,7 @@ use super::restarts::PeerRun;
 use super::rpc::{AppendHead, Appended, EntryHead, Request, Response};
 use crate::consensus::election::log_regression::Confirmed;
 use crate::consensus::member::Member;
-use crate::consensus::raft::config::{RaftEntry, RaftLogId, RaftRuntime, RaftVote, Types};
+use crate::consensus::raft::config::{RaftEntry, RaftLogId, RaftRuntime, RaftVote, Timing, Types};
 use crate::consensus::raft::entry::{is_unread, pack};
 use crate::consensus::raft::log_store::RaftLog;
 use crate::consensus::snapshot::build::{RaftSnapshot, SnapshotData};
@@ -62,12 +62,13 @@ pub(crate) struct Peers<N, E> {
     peer_runs: BTreeMap<u64, PeerRun>,
     confirmed: Confirmed,
     sender: SnapshotSender,
+    timing: Timing,
 }
 
 impl<N: Net, E: RaftRuntime> Peers<N, E> {
-    pub fn new(dialer: Dialer<N>, env: E, sender: SnapshotSender) -> Peers<N, E> {
+    pub fn new(dialer: Dialer<N>, env: E, sender: SnapshotSender, timing: Timing) -> Peers<N, E> {
         let (links, peer_runs, confirmed) = Default::default();
-        Peers { dialer, env, links, peer_runs, confirmed, sender }
+        Peers { dialer, env, links, peer_runs, confirmed, sender, timing }
     }
 
     fn link(&mut self, target: u64, member: &Member, link_kind: LinkKind) -> Link<E> {
@@ -76,7 +77,7 @@ impl<N: Net, E: RaftRuntime> Peers<N, E> {
             _ => {
                 let peer_run = self.peer_runs.entry(target).or_insert_with(PeerRun::new).clone();
                 let (dialer, env) = (self.dialer.clone(), self.env.clone());
-                let link = Link::sharing(peer_run, member.clone(), dialer, env);
+                let link = Link::sharing(peer_run, member.clone(), dialer, self.timing, env);
                 self.links.insert((target, link_kind), (member.clone(), link.clone()));
                 link
             }

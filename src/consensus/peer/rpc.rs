@@ -30,6 +30,8 @@ use crate::consensus::timings::Timings;
 const FIXED_BYTES: usize = 16;
 /// The protocol version that introduced [`Request::Timings`].
 const TIMINGS_SINCE: u16 = 13;
+/// The protocol version that introduced [`Request::Part`].
+pub(crate) const PARTS_SINCE: u16 = 14;
 /// The only group of a cluster.
 pub(crate) const GROUP: GroupId = GroupId(0);
 
@@ -84,6 +86,9 @@ pub(crate) enum Request {
     Time,
     /// Asks for the peer's measurements of its speed. Answered by [`Response::Timings`].
     Timings,
+    /// The bulk is a part of another request's frame body. The last part gets that request's answer,
+    /// and the others [`Response::Stored`]. An empty part changes nothing.
+    Part(PartHead),
 }
 
 impl Request {
@@ -93,6 +98,7 @@ impl Request {
         match self {
             Request::Time => DATED_SINCE,
             Request::Timings => TIMINGS_SINCE,
+            Request::Part(_) => PARTS_SINCE,
             _ => PROTOCOL_VERSION_MIN,
         }
     }
@@ -115,6 +121,16 @@ pub(crate) struct EntryHead {
     pub id: EntryId,
     pub kind: u8,
     pub len: u32,
+}
+
+/// The place of a part in its request.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct PartHead {
+    /// The same in all parts of a request.
+    pub request: u64,
+    pub offset: u32,
+    /// The length of all parts together.
+    pub total: u32,
 }
 
 /// A peer's answer.
@@ -343,6 +359,7 @@ mod tests {
             Request::Room,
             Request::Time,
             Request::Timings,
+            Request::Part(PartHead { request: 4, offset: 300, total: 900 }),
         ];
         let wanted = FileRequest { name: "seg-1-2".into(), arrived: 5 };
         let responses = [

@@ -15,6 +15,7 @@ use crate::types::{PayloadKey, limits};
 use crate::wire::Hello;
 
 use super::link::{REQUEST, RESPONSE};
+use super::parts::Assembler;
 use super::rpc::{self, AppendHead, Appended, Request, Response, RpcError};
 use crate::consensus::election::failure_detector::{LeaderDisconnect, vote_and_rank, voter_report};
 use crate::consensus::election::log_regression::check_confirmed;
@@ -69,6 +70,7 @@ async fn exchange_frames<E: RaftRuntime, S: ByteStream>(
 ) -> Result<(), PeerError> {
     reader.set_frame_bytes_max(limits::PEER_FRAME_BYTES_MAX);
     writer.set_frame_bytes_max(limits::PEER_FRAME_BYTES_MAX);
+    let mut parts = Assembler::default();
     loop {
         let frame = tokio::select! { biased;
             () = replica.stopped() => return Ok(()),
@@ -78,7 +80,18 @@ async fn exchange_frames<E: RaftRuntime, S: ByteStream>(
         if frame.kind != REQUEST {
             return Err(PeerError::Kind(frame.kind));
         }
-        let (id, request, bulk) = rpc::decode(frame.body)?;
+        let (id, mut request, mut bulk) = rpc::decode(frame.body)?;
+        if let Request::Part(head) = request {
+            match parts.add(head, &bulk) {
+                Ok(Some(whole)) => (_, request, bulk) = rpc::decode(whole)?,
+                unfinished => {
+                    let response = unfinished.map_or_else(Response::Failed, |_| Response::Stored);
+                    let head = rpc::encode(id, &response)?;
+                    writer.write([FrameOut::new(RESPONSE, vec![head])]).await?;
+                    continue;
+                }
+            }
+        }
         if let Request::Append(head) = &request
             && Some(head.vote) > *led
         {
@@ -151,6 +164,7 @@ async fn answer<E: RaftRuntime>(
             }
             None => failed("consensus has stopped".to_string()),
         },
+        Request::Part(_) => failed("a request in parts is itself a part".to_string()),
         Request::Room => Response::Room(replica.room()),
         Request::Time => Response::Time(replica.wall()),
         Request::Timings => Response::Timings(replica.timings()),

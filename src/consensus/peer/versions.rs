@@ -37,6 +37,11 @@ impl Versions {
         self.peers.lock().insert(peer, newest);
     }
 
+    /// Whether there was a handshake with `peer`.
+    pub fn knows(&self, peer: NodeId) -> bool {
+        self.peers.lock().contains_key(&peer)
+    }
+
     /// The newest version that this node and all `members` speak. Members never contacted are
     /// ignored; a leader has heard from a majority.
     pub fn common(&self, members: impl Iterator<Item = NodeId>) -> u16 {

@@ -445,8 +445,10 @@ fn command_bytes(command: &Command) -> usize {
         }
         Command::CountAttempts { sequences, .. }
         | Command::ReplayLetters { sequences, .. }
+        | Command::ReplayLettersWithIds { sequences, .. }
         | Command::DropLetters { sequences, .. } => 16 * sequences.range_count(),
         Command::Delay { events, .. } => 16 * events.len(),
+        Command::RecordLeases { leases, .. } => 48 * leases.run_count(),
         Command::ExpireLanes { lanes } => 12 * lanes.len(),
         _ => 0,
     }

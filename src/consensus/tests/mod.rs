@@ -1,6 +1,7 @@
 mod cluster;
 mod damage;
 mod elections;
+mod narrow;
 mod reading;
 pub mod rig;
 mod snapshots;

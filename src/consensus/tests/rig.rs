@@ -22,6 +22,7 @@ use crate::wire::{Greeting, Hello, PROTOCOL_VERSION, Service, Welcome};
 use super::super::{
     Member, Options, Pace, PayloadError, ProposeError, Replica, Timing, serve_peer, start,
 };
+use super::narrow::NarrowLinks;
 
 pub type Node = Replica<TokioRuntime>;
 
@@ -54,11 +55,12 @@ pub struct Rig {
     pub timing: Timing,
     /// How long it takes from now on to make a connection, in milliseconds.
     pub dial_ms: Arc<AtomicU64>,
+    pub links: Arc<NarrowLinks>,
 }
 
 /// A network of nodes that are far from each other.
 #[derive(Clone)]
-struct Distant(MemNet, Arc<AtomicU64>);
+struct Distant(MemNet, Arc<AtomicU64>, Arc<NarrowLinks>);
 
 impl Net for Distant {
     type Stream = <MemNet as Net>::Stream;
@@ -66,7 +68,7 @@ impl Net for Distant {
 
     async fn dial(&self, addr: &str) -> io::Result<Self::Stream> {
         tokio::time::sleep(Duration::from_millis(self.1.load(Ordering::Relaxed))).await;
-        self.0.dial(addr).await
+        self.2.clone().carry(addr, self.0.dial(addr).await?).await
     }
 
     async fn listen(&self, addr: &str) -> io::Result<Self::Listener> {
@@ -107,6 +109,7 @@ impl Rig {
             scrub,
             timing,
             dial_ms: Arc::default(),
+            links: Arc::default(),
         };
         rig.start(1).await.bootstrap().await.unwrap();
         for id in 2..=size {
@@ -127,7 +130,7 @@ impl Rig {
     /// Starts a node on its disk.
     pub async fn start(&mut self, id: u64) -> Node {
         let storage = self.open(id).healthy().unwrap();
-        let net = Distant(self.net.host(host(id)), self.dial_ms.clone());
+        let net = Distant(self.net.host(host(id)), self.dial_ms.clone(), self.links.clone());
         let (timing, snapshot_log_bytes) = (self.timing, self.snapshot_log_bytes);
         let payload_cache_bytes = self.payload_cache_bytes;
         let defaults = Options::new(member(id));

@@ -41,7 +41,7 @@ impl Rig {
         self.say_of(settle, lease)
     }
 
-    fn say_of(&mut self, settle: Settle, lease: Lease) -> Said {
+    pub(super) fn say_of(&mut self, settle: Settle, lease: Lease) -> Said {
         self.ask(Request::Settle { session: SessionId(3), settle, lease: Some(lease) });
         let (delivered, messages) = self.run();
         let [ServerMessage::SettleConfirmed(answer)] = &messages[..] else {

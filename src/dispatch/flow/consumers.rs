@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::demand::{Demand, OpenPull, RequestError};
+use super::demand::{Demand, OpenPull, RequestError, Terms};
 use crate::dispatch::owner::Owner;
 use crate::dispatch::{Action, ConsumerKey, Delivery, Mode, Pull, UserKey};
 use crate::types::{ChannelId, Code, ProxyId, Rejection, Timestamp, limits};
@@ -20,6 +20,8 @@ struct Consumer {
     origin: Origin,
     user: UserKey,
     demand: Demand,
+    /// It gets no events, because the leader is about to hand over.
+    is_paused: bool,
     batch: Vec<Delivery>,
     batch_bytes: usize,
     /// The size limit of the latest batch.
@@ -41,8 +43,16 @@ impl Consumers {
         let demand = Demand::new(mode);
         let (batch, batch_max) = (Vec::new(), limits::FRAME_EVENTS_MAX);
         let user = UserKey::UNNAMED;
-        let consumer =
-            Consumer { origin, user, demand, batch, batch_bytes: 0, batch_max, in_round: false };
+        let consumer = Consumer {
+            origin,
+            user,
+            demand,
+            is_paused: false,
+            batch,
+            batch_bytes: 0,
+            batch_max,
+            in_round: false,
+        };
         self.all.insert(key, consumer);
     }
 
@@ -61,12 +71,22 @@ impl Consumers {
 
     /// Whether an event may go to this consumer now.
     pub fn wants(&self, key: ConsumerKey) -> bool {
-        self.all.get(&key).is_some_and(|c| c.demand.wants())
+        self.demand(key).is_some()
     }
 
-    /// The consumer's user, if an event may go to it now.
-    pub fn user_with_demand(&self, key: ConsumerKey) -> Option<UserKey> {
-        self.all.get(&key).filter(|c| c.demand.wants()).map(|c| c.user)
+    /// The consumer's user and the terms of its next lease, if an event may go to it now.
+    pub fn demand(&self, key: ConsumerKey) -> Option<(UserKey, Terms)> {
+        let consumer = self.all.get(&key).filter(|c| c.demand.wants() && !c.is_paused)?;
+        Some((consumer.user, consumer.demand.terms()))
+    }
+
+    pub fn set_paused(&mut self, key: ConsumerKey, is_paused: bool) {
+        self.all.get_mut(&key).into_iter().for_each(|c| c.is_paused = is_paused);
+    }
+
+    /// Sets the terms of the consumer's latest pull.
+    pub fn set_terms(&mut self, key: ConsumerKey, terms: Terms) {
+        self.all.get_mut(&key).into_iter().for_each(|c| c.demand.set_terms(terms));
     }
 
     pub fn set_user(&mut self, key: ConsumerKey, user: UserKey) {

@@ -17,11 +17,21 @@ pub(crate) enum Demand {
     Pull(VecDeque<OpenPull>),
 }
 
+/// What a pull asks of the leases of its events.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Terms {
+    /// Their length in milliseconds, instead of the proxy's `ack_wait`.
+    pub length_ms: Option<u32>,
+    /// The events are sent only after their records are committed.
+    pub commit: bool,
+}
+
 /// A pull request under way.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct OpenPull {
     pub pull: Pull,
     pub delivered: u32,
+    terms: Terms,
     bytes_left: i64,
 }
 
@@ -61,7 +71,8 @@ impl Demand {
             return Err(RequestError::Duplicate);
         }
         let pull = Pull { events_max: pull.events_max.clamp(1, limits::CREDIT_EVENTS_MAX), ..pull };
-        open.push_back(OpenPull { pull, delivered: 0, bytes_left: bytes(pull.bytes_max).max(1) });
+        let (terms, bytes_left) = (Terms::default(), bytes(pull.bytes_max).max(1));
+        open.push_back(OpenPull { pull, delivered: 0, terms, bytes_left });
         Ok(())
     }
 
@@ -71,6 +82,18 @@ impl Demand {
             Demand::Push { events, bytes } => *events > 0 && *bytes > 0,
             Demand::Pull(open) => !open.is_empty(),
         }
+    }
+
+    /// Sets the terms of the latest pull.
+    pub fn set_terms(&mut self, terms: Terms) {
+        if let Demand::Pull(open) = self {
+            open.back_mut().into_iter().for_each(|latest| latest.terms = terms);
+        }
+    }
+
+    /// The terms of the next event's lease.
+    pub fn terms(&self) -> Terms {
+        self.pulls().next().map(|open| open.terms).unwrap_or_default()
     }
 
     /// Accounts for one delivered event; returns the pull that it completes, if any.

@@ -22,6 +22,8 @@ pub(crate) struct HolderState {
     /// After a leader change, the time by which the holder must return. Set when a standby first
     /// waits.
     return_deadline: Option<Timestamp>,
+    /// That time is over, and the holder stays only because it has leases.
+    has_leases: bool,
     /// The holder sent an ack, nack or touch since the last `pass_time`.
     spoke: bool,
     /// When it last did.
@@ -47,7 +49,12 @@ impl HolderState {
 
     /// The next due time. The return deadline counts only if a standby `waits`.
     pub fn next_due(&self, waits: bool) -> Option<Timestamp> {
-        self.pause.max(self.return_deadline.filter(|_| waits))
+        self.pause.max(self.return_deadline.filter(|_| waits && !self.has_leases))
+    }
+
+    /// Gives the holder time to return, as after a change of leader.
+    pub fn expect_return(&mut self) {
+        (self.seen, self.return_deadline) = (false, None);
     }
 
     /// Records a sign of life from the holder.
@@ -90,6 +97,7 @@ impl Queue {
                 ..HolderState::default()
             };
             self.attached.keys().for_each(|consumer| self.turns.insert(*consumer));
+            self.ready.append(&mut self.retries.ready);
         }
         self.find_active();
     }
@@ -175,9 +183,11 @@ impl Queue {
 
     /// Proposes a new holder if one is needed. A holder that detached is replaced at once by the
     /// earliest standby, and a silent one by its successor. A holder that a new leader has not seen
-    /// yet gets time to return; that time keeps running while standbys come and go.
+    /// yet gets time to return; that time keeps running while standbys come and go. It also stays for
+    /// as long as it has protected leases.
     pub fn propose_holder(&mut self, now: Timestamp) -> Option<Action> {
         self.holder_state.pause = self.holder_state.pause.filter(|pause| *pause > now);
+        self.holder_state.has_leases = false;
         if !self.definition.service.exclusive
             || self.holder_state.proposed
             || self.holder_state.pause.is_some()
@@ -195,10 +205,11 @@ impl Queue {
                 return None;
             }
             (Some(_), None) if !self.holder_state.seen => return None,
-            (Some(_), Some(_)) if !self.holder_state.seen => {
+            (Some(holder), Some(_)) if !self.holder_state.seen => {
                 let deadline = now.plus_millis(limits::HOLDER_RETURN_MS);
                 let until = *self.holder_state.return_deadline.get_or_insert(deadline);
-                if until > now {
+                self.holder_state.has_leases = until <= now && self.has_leases(holder);
+                if until > now || self.holder_state.has_leases {
                     return None;
                 }
             }

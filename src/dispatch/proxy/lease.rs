@@ -13,13 +13,21 @@ impl Dispatcher {
     pub fn check_latest(&self, proxy: ProxyId, seq: Seq, lease: Lease) -> Result<(), Rejection> {
         let slot = self.queues.get(&proxy).and_then(|queue| queue.window.get(seq));
         let Some(slot) = slot else { return Ok(()) };
-        let latest = Lease { tenure: self.tenure, delivery: slot.delivery };
-        if lease == latest {
-            return Ok(());
+        if lease == slot.lease() { Ok(()) } else { Err(delivered_again(seq)) }
+    }
+
+    /// Refuses a lease if a record shows that an earlier leader delivered the event again.
+    pub(crate) fn check_record(
+        &self,
+        view: &impl StateView,
+        proxy: ProxyId,
+        seq: Seq,
+        lease: Lease,
+    ) -> Result<(), Rejection> {
+        match view.leases(proxy).and_then(|records| records.get(seq)) {
+            Some(record) if record.lease > lease => Err(delivered_again(seq)),
+            _ => Ok(()),
         }
-        let message = format!("event {seq} was delivered again since");
-        Err(Rejection::new(Code::LeaseEnded, message)
-            .hint("leave it to whoever has it now; an ack would still count"))
     }
 
     /// Those of `events` that are in flight at a consumer not in `senders`. A `None` in `senders`
@@ -64,4 +72,9 @@ impl Dispatcher {
         Err(Rejection::new(Code::LeaseEnded, message)
             .hint("its lease ended or it was given back; pull to receive it again"))
     }
+}
+
+fn delivered_again(seq: Seq) -> Rejection {
+    Rejection::new(Code::LeaseEnded, format!("event {seq} was delivered again since"))
+        .hint("leave it to whoever has it now; an ack would still count")
 }

@@ -1,10 +1,13 @@
 //! The delivery state of one durable proxy: which events are in flight, and which goes next.
 
+pub mod claims;
 pub mod exclusive;
 pub mod key_order;
 pub mod lease;
 pub mod progress;
 pub mod queue;
+pub mod records;
+pub mod retries;
 pub mod ring;
 pub mod serve;
 pub mod timers;

@@ -5,6 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::exclusive::HolderState;
 use super::key_order::KeyOrder;
 use super::progress::{PassedEvents, Progress};
+use super::records::Records;
+use super::retries::Retries;
 use super::window::{State, Window, WindowEntry};
 use crate::dispatch::channel::index::Rank;
 use crate::dispatch::content::proxy::ProxyFilter;
@@ -44,8 +46,12 @@ pub(crate) struct Queue {
     pub(crate) window: Window,
     /// If set, no event in the window was delivered to another user than this one.
     pub(crate) sole_user: Option<UserKey>,
-    /// The slots of the window in state `Ready`, in order.
+    /// The slots of the window in state `Ready`, in order, except those in `retries`.
     pub(crate) ready: BTreeSet<(Rank, Seq)>,
+    pub(crate) retries: Retries,
+    pub(crate) records: Records,
+    /// Events before this sequence may have been delivered before a seek.
+    pub(crate) seek_end: Seq,
     /// The slots of the window in state `Delayed`.
     delayed: BTreeSet<(Timestamp, Seq)>,
     pub(crate) passed: PassedEvents,
@@ -77,7 +83,7 @@ pub(crate) struct Queue {
     pub(crate) heads_to_count: u32,
     pub(crate) attached: BTreeMap<ConsumerKey, ConsumerIdentity>,
     /// Detached consumers that still have events in flight.
-    left: BTreeMap<ConsumerKey, ConsumerIdentity>,
+    pub(crate) left: BTreeMap<ConsumerKey, ConsumerIdentity>,
     /// The size of `left` after those without events in flight were last removed.
     left_pruned: usize,
     pub(crate) holder_state: HolderState,
@@ -104,6 +110,9 @@ impl Queue {
             window: Window::default(),
             sole_user: None,
             ready: BTreeSet::new(),
+            retries: Retries::default(),
+            records: Records::default(),
+            seek_end: 0,
             delayed: BTreeSet::new(),
             passed: PassedEvents::default(),
             key_order: KeyOrder::default(),
@@ -135,6 +144,9 @@ impl Queue {
 
     pub fn join(&mut self, consumer: ConsumerKey, identity: ConsumerIdentity) {
         self.attached.insert(consumer, identity);
+        // It may have claimed events under this key.
+        self.left.remove(&consumer);
+        self.records.awaited.remove(&consumer);
         self.turns.insert(consumer);
         self.find_active();
     }
@@ -160,6 +172,7 @@ impl Queue {
             && self.filter.is_none()
             && self.unproposed.is_empty()
             && self.proposals.is_empty()
+            && self.records.is_idle()
     }
 
     /// Whether so many settlements wait for a pause to end that new ones are refused. The limit
@@ -179,12 +192,13 @@ impl Queue {
             self.left.extend(identity.map(|identity| (consumer, identity)));
             // Pruning visits the whole window, and thousands of pull consumers may leave at once.
             if self.left.len() > self.left_pruned + self.window.len() / 16 {
-                let departed = self.departed();
-                self.left.retain(|consumer, _| departed.contains(consumer));
-                self.left_pruned = self.left.len();
+                self.prune_left();
             }
             return;
         }
+        self.left.remove(&consumer);
+        self.records.protected.remove(&consumer);
+        self.records.awaited.remove(&consumer);
         let held: Vec<Seq> =
             self.window.iter().filter(|s| s.state.is_at(consumer)).map(|s| s.seq).collect();
         for seq in held {
@@ -194,6 +208,16 @@ impl Queue {
                 self.requeue(seq, None);
             }
         }
+    }
+
+    /// Forgets the detached consumers that have no events any more.
+    fn prune_left(&mut self) {
+        let departed = self.departed();
+        let is_used = |key: &ConsumerKey| departed.contains(key) || self.attached.contains_key(key);
+        self.records.protected.retain(|consumer, _| is_used(consumer));
+        self.records.awaited.retain(is_used);
+        self.left.retain(|consumer, _| departed.contains(consumer));
+        self.left_pruned = self.left.len();
     }
 
     /// Acknowledges events, even undelivered ones: an earlier leader may have delivered them.
@@ -336,10 +360,12 @@ impl Queue {
         mut see: impl FnMut(Seq),
     ) {
         let (ready, delayed) = (&mut self.ready, &mut self.delayed);
+        let retries = &mut self.retries.ready;
         self.window.vacate(ranges, |slot| {
             match slot.state {
                 State::Ready => {
                     ready.remove(&(slot.rank, slot.seq));
+                    retries.remove(&(slot.rank, slot.seq));
                 }
                 State::Delayed { until } => {
                     delayed.remove(&(until, slot.seq));
@@ -393,24 +419,54 @@ impl Queue {
         seqs.into_iter().for_each(|seq| self.requeue(seq, Some(until)));
     }
 
-    /// Renews the leases of these events.
+    /// Restarts the leases of these events, each with its own length.
     pub fn touch(&mut self, range: SeqRange, from: Option<ConsumerKey>, now: Timestamp) {
         self.hear_from(from);
-        let due_now = self.lease_from(now);
+        let is_pulled = |key| self.records.protected.get(&key).is_some_and(|by| by.pulls);
+        let pulls = from.is_none_or(is_pulled);
+        let usual = self.lease_from(now);
         let theirs: Vec<Seq> = self.window.range(range).map(|slot| slot.seq).collect();
         for seq in theirs {
             let Some(slot) = self.window.get_mut(seq) else { continue };
             if let State::InFlight { consumer, due, .. } = &mut slot.state
                 && from.is_none_or(|c| c == *consumer)
             {
-                *due = due_now;
+                *due = slot.length_ms.map_or(usual, |ms| now.plus_millis(ms.into()));
+                if slot.has_record && (pulls || slot.length_ms.is_some()) {
+                    self.record(seq);
+                }
             }
         }
     }
 
-    /// The end of a lease granted now; also schedules the lease scan.
+    /// Lets a lease end in `length_ms`, and records that. Without a length it lasts the proxy's
+    /// `ack_wait`, or as long as before if a longer time was chosen.
+    pub fn touch_by_token(&mut self, seq: Seq, length_ms: Option<u32>, now: Timestamp) {
+        self.hear_from(None);
+        let end = self.lease_of(length_ms, now);
+        let Some(slot) = self.window.get_mut(seq) else { return };
+        let State::InFlight { consumer, due, .. } = &mut slot.state else { return };
+        if length_ms.is_some() || slot.length_ms.is_none() || *due < end {
+            (*due, slot.length_ms) = (end, length_ms);
+        }
+        if self.records.protected.contains_key(consumer) {
+            self.record(seq);
+        }
+    }
+
+    /// The end of a lease of the proxy's `ack_wait` that is granted now.
     pub fn lease_from(&mut self, now: Timestamp) -> Timestamp {
-        let due = now.plus_millis(self.definition.service.ack_wait_ms);
+        self.lease_of(None, now)
+    }
+
+    /// The end of a lease that is granted now, of this length or else of the proxy's `ack_wait`.
+    pub fn lease_of(&mut self, length_ms: Option<u32>, now: Timestamp) -> Timestamp {
+        let length_ms = length_ms.map_or(self.definition.service.ack_wait_ms, u64::from);
+        self.lease_until(now.plus_millis(length_ms))
+    }
+
+    /// Schedules the lease scan for a lease that ends at `due`, and returns that time.
+    pub fn lease_until(&mut self, due: Timestamp) -> Timestamp {
         self.lease_check = Some(self.lease_check.map_or(due, |check| check.min(due)));
         due
     }
@@ -439,6 +495,8 @@ impl Queue {
             return self.retry(seq, until);
         }
         let unrecorded = slot.unrecorded.into();
+        // The lease is over, even if the dead letter is lost with this leader.
+        self.requeue(seq, None);
         self.record_attempts(seq, unrecorded);
         self.exhaust(SeqRange::one(seq));
     }
@@ -463,10 +521,12 @@ impl Queue {
         if let State::Delayed { until } = slot.state {
             self.delayed.remove(&(until, seq));
         }
+        let ends_record = slot.has_record && matches!(slot.state, State::InFlight { .. });
         match until {
             Some(until) => {
                 slot.state = State::Delayed { until };
                 self.ready.remove(&(slot.rank, seq));
+                self.retries.ready.remove(&(slot.rank, seq));
                 self.delayed.insert((until, seq));
                 self.given_back.insert(seq);
             }
@@ -475,9 +535,15 @@ impl Queue {
                 if planted(Bug::PriorityLost) {
                     slot.rank = Rank::MAX;
                 }
-                self.ready.insert((slot.rank, seq));
+                match Retries::is_for(slot.failed, &self.definition.service) {
+                    true => self.retries.ready.insert((slot.rank, seq)),
+                    false => self.ready.insert((slot.rank, seq)),
+                };
                 self.given_back.insert(seq);
             }
+        }
+        if ends_record {
+            self.record(seq);
         }
     }
 
@@ -497,18 +563,20 @@ impl Queue {
             own.iter().filter_map(|key| Some((*self.attached.get(key)?, *key))).collect();
         // Older clients do not say who they are.
         let clients: BTreeSet<_> = own.keys().map(|id| id.client).filter(|id| *id > 0).collect();
-        let is_earlier = |key, identity| own.get(identity).is_some_and(|own| key < own);
+        let is_earlier = |key: &ConsumerKey, identity| {
+            own.get(identity).is_some_and(|own| key < own || key.is_inherited())
+        };
         let left = self.left.iter().filter(|(key, identity)| match own.contains_key(identity) {
-            true => is_earlier(*key, *identity),
+            true => is_earlier(key, *identity),
             false => clients.contains(&identity.client),
         });
-        let here = self.attached.iter().filter(|(key, id)| id.client > 0 && is_earlier(*key, *id));
+        let here = self.attached.iter().filter(|(key, id)| id.client > 0 && is_earlier(key, *id));
         left.chain(here).map(|(key, _)| *key).collect()
     }
 
-    /// Whether delivery is stopped: the proxy is suspended or waits for a new holder.
+    /// Whether delivery is stopped: the proxy is suspended, or waits for a new holder or a claim.
     pub fn is_halted(&self) -> bool {
-        self.definition.rests || self.successor().is_some()
+        self.definition.rests || self.successor().is_some() || self.awaits_claim()
     }
 
     /// When the next timer is due.
@@ -518,11 +586,12 @@ impl Queue {
         let holder_state = self.holder_state.next_due(!self.attached.is_empty());
         let report = self.filter.as_ref().and_then(|filter| filter.next_due());
         let own = [self.lease_check, delay, pause, self.timeout_due, holder_state, report];
+        let own = own.into_iter().chain([self.records.next_due()]);
         // These timers are moot while delivery is stopped; serving sets them again.
         let limits = [self.pacing.next_due(), self.rate.next_due()];
         let awaits_filter = self.filter.as_ref().is_some_and(|filter| filter.awaits_barrier());
         let limits = limits.into_iter().filter(|_| !self.is_halted() && !awaits_filter);
-        own.into_iter().chain(limits).flatten().min()
+        own.chain(limits).flatten().min()
     }
 
     /// Ends the delays and leases that are due.
@@ -536,6 +605,9 @@ impl Queue {
         }
         if self.lease_check.is_some_and(|check| check <= now) {
             self.expire_leases(now);
+        }
+        if self.awaits_claim() {
+            self.prune_left();
         }
     }
 

@@ -10,17 +10,23 @@ use super::queue::Queue;
 use super::window::{State, WindowEntry};
 use crate::dispatch::channel::index::{EventIndex, Rank};
 use crate::dispatch::flow::consumers::Consumers;
+use crate::dispatch::flow::demand::Terms;
 use crate::dispatch::flow::pacing::Pacing;
 use crate::dispatch::{Action, ConsumerKey, Delivery, SlotView, StateView, UserKey};
 use crate::planted::{Bug, planted};
-use crate::types::{Outcome, ProxyQos, Seq, SeqRange, Timestamp, limits};
+use crate::types::{Lease, Outcome, ProxyQos, Seq, SeqRange, Timestamp, limits};
 
 /// The next event in order, not yet checked for being deliverable.
+#[derive(Default)]
 struct Next {
     seq: Seq,
     rank: Rank,
-    /// Number of its latest delivery in this tenure; 0 if there was none.
+    /// Number of its latest delivery, if it is or was in the window; otherwise 0.
     delivered: u32,
+    /// Its latest delivery, if that was in an earlier tenure and has a record.
+    earlier: Option<Lease>,
+    /// See [`WindowEntry::has_record`].
+    has_record: bool,
     /// Attempts that failed in this tenure.
     failed: u32,
     /// See [`WindowEntry::counted`].
@@ -138,7 +144,8 @@ impl Queue {
             self.pacing = Pacing::default();
             return u64::MAX;
         }
-        let out = self.window.len() - self.ready.len() + self.key_order.waiting();
+        let ready = self.ready.len() + self.retries.ready.len();
+        let out = self.window.len() - ready + self.key_order.waiting();
         let unwanted = self.unwanted_at_most(context.view);
         let elsewhere = out as u64 + self.settling.count() - settled + unwanted;
         let early = match service.start_time_supported {
@@ -160,13 +167,13 @@ impl Queue {
         let mut given = 0;
         while given < events_max {
             let Some(consumer) = self.turns.front() else { break };
-            let user = consumers.user_with_demand(consumer);
-            let Some(user) = user.filter(|_| self.is_active(consumer)) else {
+            let demand = consumers.demand(consumer);
+            let Some((user, terms)) = demand.filter(|_| self.is_active(consumer)) else {
                 self.turns.pop();
                 continue;
             };
             let Some(candidate) = self.candidate(context) else { break };
-            let delivery = self.lease(candidate, (consumer, user), context.now);
+            let delivery = self.lease(candidate, (consumer, user), terms, context.now);
             if consumers.give(consumer, delivery, batch_max, out) {
                 self.round.push(consumer);
             }
@@ -201,19 +208,33 @@ impl Queue {
         };
         // After a change of the filter, even an event that was delivered must pass again.
         let first = again.into_iter().chain(fresh).min();
-        let (rank, seq) = first.filter(|(_, seq)| *seq < scope.end)?;
-        if ready == Some((rank, seq)) {
+        let first = first.filter(|(_, seq)| *seq < scope.end);
+        let retry = self.retries.take(first, scope.end);
+        let (rank, seq) = retry.or(first)?;
+        if retry.is_some() || ready == Some((rank, seq)) {
             self.ready.remove(&(rank, seq));
-            let slot = self.window.get_mut(seq)?;
-            let WindowEntry { delivery, failed, counted, unrecorded, .. } = *slot;
-            return Some(Next { seq, rank, delivered: delivery, failed, counted, unrecorded });
+            let slot = self.window.get(seq)?;
+            let WindowEntry {
+                delivery: delivered, failed, counted, unrecorded, has_record, ..
+            } = *slot;
+            let earlier = Some(slot.lease()).filter(|lease| lease.tenure < self.tenure);
+            return Some(Next {
+                seq,
+                rank,
+                delivered,
+                earlier,
+                has_record,
+                failed,
+                counted,
+                unrecorded,
+            });
         }
         let delivered = u32::from(self.was_delivered(seq));
         match passed == Some((rank, seq)) {
             true => self.passed.remove(SeqRange::one(seq)),
             false => self.progress.pass(seq),
         }
-        Some(Next { seq, rank, delivered, failed: 0, counted: false, unrecorded: 0 })
+        Some(Next { seq, rank, delivered, ..Next::default() })
     }
 
     /// The first of the passed events. Those found to be settled release their keys.
@@ -314,9 +335,16 @@ impl Queue {
         }
         let is_inherited = slot.key.index < self.tenure.0 && !self.window.holds(seq);
         let delay = is_inherited.then(|| view.delay(self.id, seq)).flatten().unwrap_or_default();
-        next.failed = next.failed.max(delay.failed);
-        if delay.failed > 0 {
-            let unrecorded = delay.failed.saturating_sub(view.attempts(self.id, seq));
+        let records =
+            (is_inherited && self.records.has_earlier).then(|| view.leases(self.id)).flatten();
+        let record = records.and_then(|records| records.get(seq));
+        if let Some(record) = record {
+            (next.earlier, next.has_record) = (Some(record.lease), true);
+        }
+        let failed_before = delay.failed.max(record.map_or(0, |record| record.failed));
+        next.failed = next.failed.max(failed_before);
+        if failed_before > 0 {
+            let unrecorded = failed_before.saturating_sub(view.attempts(self.id, seq));
             next.unrecorded = unrecorded.try_into().unwrap_or(u8::MAX);
         }
         let max = self.definition.service.max_deliveries;
@@ -345,14 +373,26 @@ impl Queue {
 
     /// Honours a delay that an earlier leader recorded.
     fn keep_delay(&mut self, next: &Next, event: &SlotView, until: Timestamp) {
-        let Next { seq, rank, failed, counted, unrecorded, .. } = *next;
+        let Next { seq, rank, earlier, has_record, failed, counted, unrecorded, .. } = *next;
         if self.definition.service.by_key {
             self.key_order.mark_outstanding(seq, event.order_key);
         }
-        let delivery = failed.max(1);
-        let (user, state) = (UserKey::UNKNOWN, State::Ready);
-        let slot = WindowEntry { seq, delivery, failed, counted, unrecorded, rank, user, state };
-        self.window.put(slot);
+        let tenure = earlier.map_or(self.tenure, |lease| lease.tenure);
+        let delivery = failed.max(earlier.map_or(1, |lease| lease.delivery));
+        let (user, state, length_ms) = (UserKey::UNKNOWN, State::Ready, None);
+        self.window.put(WindowEntry {
+            seq,
+            tenure,
+            delivery,
+            failed,
+            counted,
+            unrecorded,
+            length_ms,
+            has_record,
+            rank,
+            user,
+            state,
+        });
         self.requeue(seq, Some(until));
     }
 
@@ -361,33 +401,60 @@ impl Queue {
         &mut self,
         candidate: Candidate,
         (consumer, user): (ConsumerKey, UserKey),
+        Terms { length_ms, commit }: Terms,
         now: Timestamp,
     ) -> Delivery {
         let Candidate { next, event } = candidate;
-        let Next { seq, rank, delivered, failed, counted, unrecorded } = next;
+        let Next { seq, rank, delivered, earlier, has_record, failed, counted, unrecorded } = next;
         let mut earlier_tenure = event.key.index < self.tenure.0;
         let counted = counted || (delivered == 0 && earlier_tenure && self.count_head(seq));
-        let delivery = delivered.max(failed).saturating_add(1);
+        let before = earlier.map_or(0, |lease| lease.delivery);
+        let delivery = delivered.max(before).max(failed).saturating_add(1);
         if self.definition.service.by_key {
             self.key_order.mark_outstanding(seq, event.order_key);
         }
-        let due = self.lease_from(now);
-        let state = State::InFlight { consumer, since: now, due };
-        let slot = WindowEntry { seq, delivery, failed, counted, unrecorded, rank, user, state };
-        if self.sole_user != Some(user) {
-            self.sole_user = self.window.is_empty().then_some(user);
-        }
+        let due = self.lease_of(length_ms, now);
+        let (tenure, state) = (self.tenure, State::InFlight { consumer, since: now, due });
+        let slot = WindowEntry {
+            seq,
+            tenure,
+            delivery,
+            failed,
+            counted,
+            unrecorded,
+            length_ms,
+            has_record,
+            rank,
+            user,
+            state,
+        };
+        self.note_user(user);
         match delivered {
             0 => self.window.add(slot),
             _ => self.window.put(slot),
         }
+        self.records.lease_begins(now);
+        if has_record || commit {
+            self.record(seq);
+        }
+        if commit {
+            self.records.deferred.insert(consumer);
+        }
         if planted(Bug::RedeliveryUnmarked) {
             earlier_tenure = false;
         }
-        let maybe_redelivered = earlier_tenure || event.again || delivery > 1;
+        let maybe_redelivered =
+            earlier_tenure || event.again || delivery > 1 || seq < self.seek_end;
         let SlotView { key, size, again, accepted, .. } = event;
         let fencing = self.definition.fencing;
         Delivery { seq, key, size, delivery, maybe_redelivered, again, accepted, fencing }
+    }
+
+    /// Keeps `sole_user` true for an event that is about to go to this user.
+    pub fn note_user(&mut self, user: UserKey) {
+        if self.sole_user != Some(user) {
+            self.sole_user = self.window.is_empty().then_some(user);
+        }
     }
 
     /// After a failover, records an attempt for each event of the first window before it fails: an

@@ -1,16 +1,18 @@
-//! A proxy's window: the events that were delivered in this tenure and are not settled.
+//! A proxy's window: the events that were delivered and are not settled, as far as this leader knows.
 
 use std::collections::BTreeMap;
 
 use super::ring::Ring;
 use crate::dispatch::channel::index::Rank;
 use crate::dispatch::{ConsumerKey, UserKey};
-use crate::types::{Seq, SeqRange, Timestamp};
+use crate::types::{Lease, Seq, SeqRange, Tenure, Timestamp};
 
 /// One delivered, unsettled event.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct WindowEntry {
     pub seq: Seq,
+    /// The tenure of its latest delivery.
+    pub tenure: Tenure,
     /// Number of its latest delivery.
     pub delivery: u32,
     /// Failed attempts known before that delivery, or after it if it failed.
@@ -20,11 +22,22 @@ pub(crate) struct WindowEntry {
     /// Failed attempts that were not put on record, because deliveries had no limit then. They are
     /// recorded if the event becomes a dead letter.
     pub unrecorded: u8,
+    /// The length that a pull or a touch has chosen for its lease, in milliseconds.
+    pub length_ms: Option<u32>,
+    /// The log has, or will have, a lease record of it.
+    pub has_record: bool,
     /// Its rank in the proxy's order.
     pub rank: Rank,
     /// The user that its latest delivery went to.
     pub user: UserKey,
     pub state: State,
+}
+
+impl WindowEntry {
+    /// Its latest delivery.
+    pub fn lease(&self) -> Lease {
+        Lease { tenure: self.tenure, delivery: self.delivery }
+    }
 }
 
 /// The state of an event in the window.
@@ -167,7 +180,10 @@ mod tests {
     fn slot(seq: Seq) -> WindowEntry {
         WindowEntry {
             seq,
+            tenure: Tenure(1),
             delivery: 1,
+            length_ms: None,
+            has_record: false,
             failed: 0,
             counted: false,
             unrecorded: 0,

@@ -6,7 +6,8 @@ use crate::dispatch::channel::index::{EventIndex, rank};
 use crate::dispatch::owner::Owner;
 use crate::dispatch::proxy::progress::Progress;
 use crate::dispatch::proxy::queue::Queue;
-use crate::dispatch::proxy::window::State;
+use crate::dispatch::proxy::retries::Retries;
+use crate::dispatch::proxy::window::{State, WindowEntry};
 use crate::dispatch::{SlotView, StateView};
 use crate::planted::{Bug, planted};
 use crate::types::{Outcome, ProxyId, Seq, SeqRange, SeqRanges, Timestamp, limits};
@@ -44,7 +45,10 @@ impl Queue {
             }
         }
         let ready = self.window.iter().filter(|slot| slot.state == State::Ready);
-        self.ready = ready.map(|slot| (slot.rank, slot.seq)).collect();
+        let (retries, ready): (Vec<&WindowEntry>, _) =
+            ready.partition(|slot| Retries::is_for(slot.failed, &service));
+        let places = |slots: Vec<&WindowEntry>| slots.iter().map(|s| (s.rank, s.seq)).collect();
+        (self.ready, self.retries.ready) = (places(ready), places(retries));
         self.rebuild_key_order(view);
     }
 

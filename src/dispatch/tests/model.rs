@@ -577,7 +577,8 @@ impl ProxyModel {
     }
 
     /// What was delivered goes before what was not: nothing of a lower place is left that could have
-    /// gone. One that went again may have gone before new ones for which there was no room.
+    /// gone. One that went again may have gone before new ones for which there was no room. Any event
+    /// may go before one that takes turns.
     fn nothing_before(
         &self,
         facts: &FakeFacts,
@@ -589,6 +590,7 @@ impl ProxyModel {
         let could_go = |left: &Seq| match self.events.get(left).map(|e| e.place) {
             _ if self.is_spent(*left, max) => false,
             None | Some(Place::Returned) => !again && has_started(facts, id, *left, now),
+            Some(Place::Waiting { .. }) if self.takes_turns(facts, id, *left) => false,
             Some(Place::Waiting { not_before }) => not_before <= now,
             _ => false,
         };
@@ -600,6 +602,12 @@ impl ProxyModel {
         let left = left.filter(|left| may_go(left) && could_go(left) && !waits(left));
         let first = left.map(|left| key(facts, id, left)).min();
         assert!(first.is_none_or(|first| first > key(facts, id, seq)), "{seq} before {first:?}");
+    }
+
+    /// Whether an event has failed twice on a proxy that is not exclusive.
+    fn takes_turns(&self, facts: &FakeFacts, id: ProxyId, seq: Seq) -> bool {
+        let failed = self.events.get(&seq).map_or(0, |event| event.failed);
+        failed >= 2 && !facts.proxies[&id].facts.service.exclusive
     }
 
     /// What is not wanted is on its way out of here, soon after it came.
@@ -700,13 +708,19 @@ impl Model {
                     };
                     let early = &self.consumers[consumer].early;
                     let went_back = |seq| early.contains(&seq);
+                    let takes_turns = |d: &Delivery| {
+                        let known = proxy.and_then(|id| Some((id, self.proxies.get(&id)?)));
+                        known.is_some_and(|(id, model)| model.takes_turns(facts, id, d.seq))
+                    };
+                    let ordered: Vec<Delivery> =
+                        events.iter().copied().filter(|d| !takes_turns(d)).collect();
                     let in_order = |pair: &[Delivery]| match proxy {
                         Some(id) if again(id, &pair[0]) && !again(id, &pair[1]) => true,
                         Some(id) => key(facts, *id, pair[0].seq) < key(facts, *id, pair[1].seq),
                         // Those that had to wait for their start time go first.
                         None => pair[0].seq < pair[1].seq || went_back(pair[0].seq),
                     };
-                    assert!(events.windows(2).all(in_order), "{action:?}");
+                    assert!(ordered.windows(2).all(in_order), "{action:?}");
                     let model = self.consumers.get_mut(consumer).unwrap();
                     assert_eq!(model.proxy, *proxy);
                     for event in events {

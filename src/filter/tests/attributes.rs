@@ -62,3 +62,17 @@ fn an_identifier_is_the_attribute_of_the_cloud_event_or_else_a_field() {
         }
     });
 }
+
+#[test]
+fn an_identified_event_is_the_same_cloud_event_under_another_sequence() {
+    let written = |event: &EventBytes, seq| {
+        let event = event.decode().unwrap();
+        let source = format!("/clusters/{}/channels/orders/3", ClusterId(0xab));
+        event.to_cloud_event(CloudDefaults::in_channel(&event, seq, &source))
+    };
+    let mut rng = Rng::with_seed(1);
+    for _ in 0..2000 {
+        let event = random_event(&mut rng).encode().unwrap();
+        assert_eq!(written(&origin().identified(event.clone(), 7), 20), written(&event, 7));
+    }
+}

@@ -27,6 +27,8 @@ struct Work {
     replayed: BTreeMap<(ChannelId, Option<ProxyId>), SeqRanges>,
     /// Set once a channel is full. The remaining dead letters are refused too, to keep their order.
     full: Option<Rejection>,
+    /// Whether replays remember their first sequence, which is their default CloudEvents `id`.
+    keeps_ids: bool,
 }
 
 impl Machine {
@@ -35,9 +37,10 @@ impl Machine {
         id: ChannelId,
         sequences: &SeqRanges,
         to: ReplayTo,
+        keeps_ids: bool,
     ) -> Answer {
         self.check_dead_letter_request(id, sequences)?;
-        let mut work = Work::default();
+        let mut work = Work { keeps_ids, ..Work::default() };
         for seq in sequences.iter().flat_map(|range| range.first..=range.last) {
             let fate = match self.letter(id, seq).filter(|_| !work.taken.contains(seq)) {
                 None => DeadLetterEffect::Unknown,
@@ -123,7 +126,9 @@ impl Machine {
         if origin.proxies.is_empty() {
             return Err(no_proxy_to_replay_to(origin));
         }
-        let first = origin.append_replayed((&slot, kind.borrow()), now).map_err(|exceeded| {
+        let failed = work.keeps_ids.then_some(letter.seq);
+        let appended = origin.append_replayed((&slot, kind.borrow()), failed, now);
+        let first = appended.map_err(|exceeded| {
             let refusal = limit_rejection(origin, exceeded);
             work.full = Some(refusal.clone());
             refusal

@@ -48,6 +48,7 @@ impl Machine {
         for command in &batch.commands {
             let answer = system::check(command).and_then(|()| self.step(place, command));
             self.extended = self.extended || (answer.is_ok() && command.needs_filters());
+            self.needs_version_14 |= answer.is_ok() && command.needs_version_14();
             replies.push(answer.unwrap_or_else(Reply::Rejected));
             place.command = place.command.saturating_add(1);
             if let Some(publish) = command.events() {
@@ -118,9 +119,13 @@ impl Machine {
             Command::Settle(settle) => self.settle(settle),
             Command::CountAttempts { proxy, sequences } => self.count_attempts(*proxy, sequences),
             Command::Delay { proxy, events } => self.delay(*proxy, events),
+            Command::RecordLeases { proxy, leases } => self.record_leases(*proxy, leases),
             Command::Checkpoint => Ok(Reply::Checkpoint { index: place.index, hash: self.hash() }),
             Command::ReplayLetters { channel, sequences, to } => {
-                self.replay_dead_letters(*channel, sequences, *to)
+                self.replay_dead_letters(*channel, sequences, *to, false)
+            }
+            Command::ReplayLettersWithIds { channel, sequences, to } => {
+                self.replay_dead_letters(*channel, sequences, *to, true)
             }
             Command::DropLetters { channel, sequences } => {
                 self.drop_dead_letters(*channel, sequences)

@@ -3,11 +3,15 @@
 use std::sync::Arc;
 
 use super::step::Answer;
+use crate::machine::proxy::Seeks;
 use crate::machine::rejections::{unknown_channel, unknown_proxy};
 use crate::machine::{Channel, Machine, Proxy, Reply, SettlePart, Settled, is_of_bridge};
 use crate::types::{
     Code, Name, Outcome, ProxyId, Rejection, SeqRange, SeqRanges, Start, Timestamp,
 };
+
+/// The earlier ids that a proxy remembers, to tell the holders of their tokens of the seek.
+const FORMER_IDS_MAX: usize = 16;
 
 impl Machine {
     pub(super) fn purge(&mut self, id: ProxyId, sequences: &SeqRanges) -> Answer {
@@ -24,11 +28,13 @@ impl Machine {
         let channel = self.channel(old.channel()).ok_or_else(unknown_channel)?;
         check_seek(&old, channel, start, self.stamp)?;
         let (position, dead_letters) = (channel.start_seq(start), channel.name().dead_letter());
-        let first = position.min(old.floor());
+        let (first, end) = (position.min(old.floor()), channel.next_seq());
         let place = (old.channel(), old.admin.clone());
         let mut new = Proxy::new(ProxyId(self.next_id()), place, old.name().clone(), first);
         (new.qos, new.types, new.suspended) = (old.qos.clone(), old.types.clone(), old.suspended);
         new.first_id = Some(old.first_id());
+        let former_ids = [id].into_iter().chain(old.seeks.former_ids.iter().copied());
+        new.seeks = Seeks { end, former_ids: former_ids.take(FORMER_IDS_MAX).collect() };
         if first < position {
             new.settled.settle(SeqRange { first, last: position - 1 }, Outcome::Skipped);
         }

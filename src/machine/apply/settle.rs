@@ -1,8 +1,9 @@
-//! Commands that settle events and record delivery attempts and delays.
+//! Commands that settle events and record delivery attempts, delays and leases.
 
 use std::sync::Arc;
 
 use super::step::Answer;
+use crate::leases::LeaseTable;
 use crate::machine::rejections::{unknown_channel, unknown_proxy};
 use crate::machine::{
     Channel, DeadLetter, Machine, Proxy, Reply, Settle, SettlePart, Settled, Slot,
@@ -118,6 +119,18 @@ impl Machine {
             if is_offered && !proxy.settled.is_settled(seq) {
                 let known = proxy.delays.entry(seq).or_default();
                 *known = delay.max(*known);
+            }
+        }
+        Ok(Reply::Done)
+    }
+
+    pub(super) fn record_leases(&mut self, id: ProxyId, leases: &LeaseTable) -> Answer {
+        check_attempts(leases.run_count() as u64)?;
+        let (proxy, channel) = self.proxy_and_channel(id)?;
+        for (range, record) in leases.iter() {
+            let Some(range) = offered(proxy, channel, range) else { continue };
+            for pending in proxy.settled.unsettled(range.first, range.last) {
+                proxy.leases.set(pending, *record);
             }
         }
         Ok(Reply::Done)

@@ -177,6 +177,12 @@ impl Channel {
         self.slots.get(seq)
     }
 
+    /// The sequence under which a retained replay of a dead letter was first published.
+    pub(crate) fn first_seq_of_replay(&self, seq: Seq) -> Option<Seq> {
+        let slot = self.slot(seq).filter(|slot| slot.mark.again && slot.since_first() > 0)?;
+        seq.checked_sub(slot.since_first())
+    }
+
     /// The first event retained at or after `from`.
     pub fn next_retained(&self, from: Seq) -> Option<Seq> {
         self.slots.iter_from(from).next().map(|(seq, _)| seq)
@@ -365,8 +371,11 @@ impl Channel {
         let waiting = self.proxies.len() as u32;
         let seq = self.next_seq();
         self.letters.insert(seq, letter);
-        let mark =
-            DeliveryAttributes { priority: slot.mark.priority, ..DeliveryAttributes::default() };
+        let mark = DeliveryAttributes {
+            priority: slot.mark.priority,
+            start: Timestamp(if slot.mark.again { slot.since_first() } else { 0 }),
+            ..DeliveryAttributes::default()
+        };
         let arrival = std::iter::once(slot.arrival(mark, kind));
         let room = QueueLimit { bytes: u64::MAX, events: 0, types: true };
         self.slots.append((slot.key(), now), waiting, room, arrival);
@@ -378,21 +387,20 @@ impl Channel {
     }
 
     /// Appends a replayed dead letter as a new event if there is room; the caller trims. The event
-    /// keeps its priority and key, loses its own times, and gets the channel's timeout.
+    /// keeps its priority and key, loses its own times, and gets the channel's timeout. With
+    /// `failed`, the sequence that became the dead letter, it remembers its first sequence.
     pub(super) fn append_replayed(
         &mut self,
         (slot, kind): (&Slot, TypeRef),
+        failed: Option<Seq>,
         now: Timestamp,
     ) -> Result<Seq, ExceededLimit> {
         let (waiting, seq) = (self.proxies.len() as u32, self.next_seq());
         let timeout = Qos::resolve(&[&self.qos], Property::Timeout).unsigned_abs();
         let stop = if timeout > 0 { now.plus_millis(timeout) } else { Timestamp(0) };
-        let mark = DeliveryAttributes {
-            priority: slot.mark.priority,
-            again: true,
-            stop,
-            ..DeliveryAttributes::default()
-        };
+        let first = failed.map_or(seq, |failed| failed.saturating_sub(slot.since_first()));
+        let start = Timestamp(seq.saturating_sub(first));
+        let mark = DeliveryAttributes { priority: slot.mark.priority, start, stop, again: true };
         let arrival = std::iter::once(slot.arrival(mark, kind));
         let (count, exceeded) =
             self.slots.append((slot.key(), now), waiting, self.room(0), arrival);

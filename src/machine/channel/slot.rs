@@ -28,7 +28,8 @@ pub struct Slot {
 pub struct DeliveryAttributes {
     /// Greater is more urgent.
     pub priority: i16,
-    /// Not to be delivered before; 0: at once.
+    /// Not to be delivered before; 0: at once. Dead letters and replays have no start time, and
+    /// keep [`Slot::since_first`] here, which as a time is long past.
     pub start: Timestamp,
     /// The earlier of its stop time and its timeout; 0: never.
     pub stop: Timestamp,
@@ -93,6 +94,12 @@ impl Slot {
     /// This event as an arrival in another channel, with new attributes.
     pub(crate) fn arrival<'a>(&self, mark: DeliveryAttributes, kind: TypeRef<'a>) -> Arrival<'a> {
         Arrival { size: self.size, mark, kind, order_key: self.order_key }
+    }
+
+    /// For a replay, how far its sequence is above that of the event as it was published; 0 if that
+    /// is unknown. A dead letter has the value of the event that it was made of.
+    pub(super) fn since_first(&self) -> u64 {
+        self.mark.start.0
     }
 
     /// Where the event's bytes are found.

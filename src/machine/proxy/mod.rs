@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 use self::filter::{FilterState, Selection};
 use self::settled::Settled;
 use super::state_hash::{self, HashKind, HashSum};
+use crate::leases::LeaseTable;
 use crate::types::{
     ChannelId, ConsumerIdentity, Counts, Delay, Name, ProxyId, ProxyQos, Qos, Seq, SeqRange,
     Subscription, Timestamp,
@@ -66,6 +67,23 @@ pub struct Proxy {
     /// After a seek, the id that it was created with. Serialized like `filter`.
     #[serde(skip)]
     pub(super) first_id: Option<ProxyId>,
+    /// The lease records of unsettled events. Serialized in a separate snapshot section, which builds
+    /// before protocol version 14 lack.
+    #[serde(skip)]
+    pub(super) leases: LeaseTable,
+    /// Not replicated: the seeks that this process has applied.
+    #[serde(skip)]
+    pub(super) seeks: Seeks,
+}
+
+/// What a node remembers of a proxy's seeks. A leader has applied those of its own tenure, and after a
+/// change of leader all earlier events are marked anyway.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Seeks {
+    /// The channel's next sequence at the latest seek.
+    pub end: Seq,
+    /// The proxy's latest ids before this one.
+    pub former_ids: Vec<ProxyId>,
 }
 
 impl Proxy {
@@ -97,6 +115,8 @@ impl Proxy {
             delays: BTreeMap::new(),
             filter: FilterState::default(),
             first_id: None,
+            leases: LeaseTable::default(),
+            seeks: Seeks::default(),
         }
     }
 
@@ -210,6 +230,21 @@ impl Proxy {
         self.delays.get(&seq).copied()
     }
 
+    /// The lease records of its unsettled events.
+    pub(crate) fn leases(&self) -> &LeaseTable {
+        &self.leases
+    }
+
+    /// Events before this sequence may have been delivered before a seek.
+    pub(crate) fn seek_end(&self) -> Seq {
+        self.seeks.end
+    }
+
+    /// Whether it is known to have had this id before a seek.
+    pub(super) fn had_id(&self, id: ProxyId) -> bool {
+        self.first_id == Some(id) || self.seeks.former_ids.contains(&id)
+    }
+
     /// Counts one delivery of an unsettled event.
     pub(super) fn count_attempt(&mut self, seq: Seq) {
         let count = self.attempts.entry(seq).or_insert(0);
@@ -220,9 +255,9 @@ impl Proxy {
         self.attempts_sum.add(attempts_term(self.id, seq, *count));
     }
 
-    /// Forgets attempts and delays of events that were just settled.
+    /// Forgets attempts, delays and leases of events that were just settled.
     pub(super) fn drop_attempts(&mut self, ranges: impl IntoIterator<Item = SeqRange>) {
-        if self.attempts.is_empty() && self.delays.is_empty() {
+        if self.attempts.is_empty() && self.delays.is_empty() && self.leases.is_empty() {
             return;
         }
         for range in ranges.into_iter().filter(|range| !range.is_empty()) {
@@ -233,6 +268,7 @@ impl Proxy {
             while let Some((&seq, _)) = self.delays.range(range.first..=range.last).next() {
                 self.delays.remove(&seq);
             }
+            self.leases.remove(range);
         }
     }
 
@@ -256,7 +292,10 @@ impl Proxy {
         };
         let first_id =
             |first: ProxyId| state_hash::of_words(HashKind::FirstId, [self.id.0, first.0]);
+        let leases =
+            self.leases.iter().map(|run| state_hash::of_value(HashKind::Lease, &(self.id, run)));
         state_hash::of_value(HashKind::ProxyDefinition, &definition)
+            .wrapping_add(leases.collect::<HashSum>().value())
             .wrapping_add(hold)
             .wrapping_add(activity)
             .wrapping_add(state_hash::of_value(HashKind::ProxyQos, &qos))
@@ -267,11 +306,12 @@ impl Proxy {
             .wrapping_add(self.delays.iter().map(delay).collect::<HashSum>().value())
     }
 
-    /// Gives it other ids.
+    /// Gives it other ids. That voids its tokens, so its leases go.
     pub(super) fn renumber(&mut self, moved: impl Fn(ProxyId) -> ProxyId) {
         let id = moved(self.id);
         self.first_id = self.first_id.map(moved);
         (self.id, self.settled.proxy) = (id, id);
+        (self.leases, self.seeks) = Default::default();
         self.resum();
     }
 

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! 0  4    magic "AQMS"
-//! 4  u8   version: 5, or 7 to 12 if the state needs their sections
+//! 4  u8   version: 5, or 7 to 13 if the state needs their sections
 //! 5  u64  state hash, little endian
 //! 13 ..   postcard: globals; then count and items of channels, proxies and lanes;
 //!         from version 7: bridges, member clusters, reports and hop dedup;
@@ -10,7 +10,8 @@
 //!         from version 9: delays and import bindings;
 //!         from version 10: the state of protocol version 13, see `extension`;
 //!         from version 11: webhooks;
-//!         from version 12: hosts, and the rights of users may name hosts
+//!         from version 12: hosts, and the rights of users may name hosts;
+//!         from version 13: lease records
 //! ```
 //!
 //! Derived state is not written. Decoding recomputes it and the state hash, and refuses a snapshot
@@ -29,6 +30,7 @@ use super::federation::hop_dedup::{Dated, HopDedup};
 use super::{
     Bridge, Channel, ClusterReportRecord, ImportBinding, Lane, Machine, Proxy, ReporterId,
 };
+use crate::leases::LeaseTable;
 use crate::planted::{Bug, planted};
 use crate::types::{
     ChannelId, Delay, MemberCluster, Name, ProxyId, Seq, Tenure, Timestamp, Webhook,
@@ -47,7 +49,9 @@ const RETRIED: u8 = 9;
 const EXTENDED: u8 = 10;
 /// The latest version that builds without hosts can read.
 const WITH_WEBHOOKS: u8 = 11;
+/// The latest version that builds before protocol version 14 can read.
 const WITH_HOSTS: u8 = 12;
+const WITH_LEASES: u8 = 13;
 
 /// Why bytes cannot be decoded as a machine.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
@@ -55,7 +59,7 @@ pub enum SnapshotError {
     #[error("the snapshot state is cut short or does not begin with its magic bytes")]
     Magic,
     #[error(
-        "the snapshot state has version {0}, this build reads versions {PLAIN} and {BRIDGED} to {WITH_HOSTS}: \
+        "the snapshot state has version {0}, this build reads versions {PLAIN} and {BRIDGED} to {WITH_LEASES}: \
          another build wrote it; use that build"
     )]
     Version(u8),
@@ -162,6 +166,25 @@ impl WebhookSection {
     }
 }
 
+/// The section of version 13: lease records by proxy.
+#[derive(Serialize, Deserialize)]
+struct LeaseSection(BTreeMap<ProxyId, LeaseTable>);
+
+impl LeaseSection {
+    fn of(machine: &Machine) -> LeaseSection {
+        let leased = machine.all_proxies().filter(|proxy| !proxy.leases.is_empty());
+        LeaseSection(leased.map(|proxy| (proxy.id(), proxy.leases.clone())).collect())
+    }
+
+    /// Entries without a proxy are dropped, which the hash check then detects.
+    fn restore(mut self, machine: &mut Machine) {
+        machine.needs_version_14 = true;
+        for (id, proxy) in &mut machine.proxies {
+            Arc::make_mut(proxy).leases = self.0.remove(id).unwrap_or_default();
+        }
+    }
+}
+
 impl Machine {
     /// Encodes the replicated state.
     pub fn encode(&self) -> Vec<u8> {
@@ -174,6 +197,7 @@ impl Machine {
         let dated: BTreeMap<ChannelId, &Dated> = dated.filter(|(_, of)| !of.is_empty()).collect();
         let retried = RetrySection::of(self);
         let version = match bridged {
+            _ if self.needs_version_14 => WITH_LEASES,
             _ if self.uses_hosts() => WITH_HOSTS,
             _ if !self.webhooks.is_empty() => WITH_WEBHOOKS,
             _ if self.extended => EXTENDED,
@@ -210,6 +234,9 @@ impl Machine {
         if version >= WITH_HOSTS {
             put(&mut out, &*self.hosts);
         }
+        if version >= WITH_LEASES {
+            put(&mut out, &LeaseSection::of(self));
+        }
         out
     }
 
@@ -217,8 +244,7 @@ impl Machine {
     pub fn decode(bytes: &[u8]) -> Result<Machine, SnapshotError> {
         let rest = bytes.strip_prefix(MAGIC).ok_or(SnapshotError::Magic)?;
         let (version, rest) = rest.split_first().ok_or(SnapshotError::Magic)?;
-        if ![PLAIN, BRIDGED, DATED, RETRIED, EXTENDED, WITH_WEBHOOKS, WITH_HOSTS].contains(version)
-        {
+        if *version != PLAIN && !(BRIDGED..=WITH_LEASES).contains(version) {
             return Err(SnapshotError::Version(*version));
         }
         let (stored, mut rest) = rest.split_first_chunk().ok_or(SnapshotError::Magic)?;
@@ -243,6 +269,9 @@ impl Machine {
         }
         if *version >= WITH_HOSTS {
             machine.hosts = Arc::new(take(&mut rest)?);
+        }
+        if *version >= WITH_LEASES {
+            take::<LeaseSection>(&mut rest)?.restore(&mut machine);
         }
         if !rest.is_empty() {
             return Err(SnapshotError::Parse(format!("{} bytes follow its end", rest.len())));

@@ -642,7 +642,7 @@ impl Runner {
                 let proxy = self.proxy(path)?.id();
                 Command::CountAttempts { proxy, sequences: parse_ranges(ranges)? }
             }
-            Line::Replay { channel, ranges, to_all } => Command::ReplayLetters {
+            Line::Replay { channel, ranges, to_all } => Command::ReplayLettersWithIds {
                 channel: self.channel(channel)?.id(),
                 sequences: parse_ranges(ranges)?,
                 to: if to_all.unwrap_or(false) { ReplayTo::All } else { ReplayTo::Proxy },

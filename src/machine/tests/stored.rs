@@ -1,5 +1,5 @@
-//! The stored samples of snapshot versions 10 to 12, and of log entries with the commands of
-//! protocol version 13.
+//! The stored samples of snapshot versions 10 to 13, and of log entries with the commands of
+//! protocol versions 13 and 14.
 //!
 //! `UPDATE_GOLDENFILES=1 cargo test machine::tests::stored` writes a sample that is missing. An
 //! existing one never changes, because data directories hold its format.
@@ -10,13 +10,15 @@ use super::batch;
 use super::filters::{PROXY, World};
 use super::random_users::token;
 use super::random_webhooks::{create, secret, url};
+use crate::leases::{Holder, LeaseRecord, LeaseTable};
 use crate::machine::{
-    Batch, Command, FilterResults, HostHealth, LaneTarget, Machine, RecordedOutcome, Reply,
-    RightsChange, Target, WebhookUpdate,
+    Batch, Command, FilterResults, HostHealth, LaneTarget, Machine, RecordedOutcome, ReplayTo,
+    Reply, RightsChange, Target, WebhookUpdate,
 };
 use crate::types::{
-    ChannelId, FilterError, Name, OnFilterError, Opener, Outcome, ProxyId, Qos, Rights, SeqRanges,
-    Side, Start, Subscription, Tenure, Timestamp, User, UserRole, Webhook, WebhookMode,
+    ChannelId, ConsumerIdentity, FilterError, Lease, Name, OnFilterError, Opener, Outcome, ProxyId,
+    Qos, Rights, SeqRange, SeqRanges, Side, Start, Subscription, Tenure, Timestamp, User, UserRole,
+    Webhook, WebhookMode,
 };
 
 /// The id of the proxy after its seek.
@@ -206,4 +208,43 @@ fn the_stored_entry_and_snapshot_with_hosts_are_read() {
     let rights = machine.users().map(|of| (of.rights.hosts.to_string(), of.rights.max_connections));
     assert_eq!(rights.collect::<Vec<_>>(), [("a".into(), Some(3)), ("web*".into(), Some(3))]);
     assert_eq!(stored[4], 12);
+}
+
+/// The record of a second delivery, which is open if it has a holder.
+fn lease_record(is_held: bool) -> LeaseRecord {
+    let identity = ConsumerIdentity { client: 400, consumer: 9 };
+    let (until, length_ms) = (Timestamp(60_000_008), Some(60_000));
+    let holder = Holder { identity, pulled: true, fencing: 0, until, length_ms };
+    let lease = Lease { tenure: Tenure(3), delivery: 2 };
+    LeaseRecord { lease, failed: 1, holder: is_held.then_some(holder) }
+}
+
+/// Follows [`entry`], which leaves the events 4, 7 and 8 pending, and a dead letter of event 5.
+fn lease_entry() -> Batch {
+    let mut leases = LeaseTable::default();
+    leases.set(SeqRange { first: 1, last: 7 }, lease_record(true));
+    leases.set(SeqRange { first: 8, last: 20 }, lease_record(false));
+    let (channel, sequences) = (ChannelId(5), SeqRanges::from_iter([1]));
+    let commands = vec![
+        Command::RecordLeases { proxy: MOVED, leases },
+        Command::ReplayLettersWithIds { channel, sequences, to: ReplayTo::Proxy },
+    ];
+    batch(Tenure(0), Timestamp(8), commands)
+}
+
+#[test]
+fn the_stored_entry_and_snapshot_with_leases_are_read() {
+    let entry = sample("entry-protocol-14", &lease_entry().encode());
+    assert_eq!(Batch::decode(entry.into()), Ok(lease_entry()));
+    let mut written = machine();
+    let replies = written.apply(6, &lease_entry());
+    assert!(!replies.iter().any(|reply| matches!(reply, Reply::Rejected(_))), "{replies:?}");
+    let stored = sample("machine-version-13", &written.encode());
+    let machine = Machine::decode(&stored).unwrap();
+    let leases = machine.proxy(MOVED).unwrap().leases();
+    let recorded: Vec<_> = (1..=20).filter_map(|seq| Some((seq, *leases.get(seq)?))).collect();
+    let (held, ended) = (lease_record(true), lease_record(false));
+    assert_eq!(recorded, [(4, held), (7, held), (8, ended)]);
+    assert_eq!(machine.channel(ChannelId(2)).unwrap().first_seq_of_replay(9), Some(5));
+    assert_eq!(stored[4], 13);
 }

@@ -186,7 +186,7 @@ async fn no_user_is_added_while_a_member_speaks_protocol_12() {
         node.extra.drain(..2);
         cluster.restart(id).await;
         let is_back =
-            |node: &serde_json::Value| node["protocol"] == 13 && node["state"] == "healthy";
+            |node: &serde_json::Value| node["protocol"] != 12 && node["state"] == "healthy";
         cluster.until("it is back", |status| is_back(&status["nodes"][id as usize - 1])).await;
         cluster.lines(&["cluster", "transfer", "1"]).await;
         let output = cluster.run(&["user", "add", "ann"]).await;

@@ -5,8 +5,9 @@
 
 use aqueduct::types::{Code, Lease, ProxyId, Rejection, Tenure};
 use aqueduct::wire::{
-    Attach, AttachTarget, ClientMessage, Credit, Detach, LaneOpened, LaneTarget, OpenLane, Ping,
-    Polled, Pull, Serve, ServerMessage as Answer, SettleDelivery, Skip,
+    Attach, AttachTarget, Claim, ClientMessage, Credit, Detach, Hangup, LaneOpened, LaneTarget,
+    LeaseTerms, OpenLane, Ping, Polled, Pull, PullLeased, Serve, ServerMessage as Answer,
+    SettleDelivery, Skip, TouchDelivery,
 };
 
 use super::principals::Who::*;
@@ -109,14 +110,26 @@ pub fn table() -> Vec<Row> {
         "Attach in a member's admin", Nothing, |ids| in_members_admin(ids), Attached, CONSUME_BRIDGED;
         "Credit", Subscriber, |_| Credit { consumer: 1, events: 1, bytes: 0 }, Deliver, CONSUME;
         "Detach", Subscriber, |_| Detach { consumer: 1 }, Closed, CONSUME;
-        "Pull", Proxy,
-            |_| Pull { request: 2, consumer: 1, events_max: 1, bytes_max: 1, wait_ms: 0 },
-            PullDone, CONSUME;
+        "Pull", Proxy, |_| PULL, PullDone, CONSUME;
+        "PullLeased", Proxy, |_| PullLeased::new(PULL, LeaseTerms::default()), PullDone, CONSUME;
         "Settle", Proxy, |ids| ack(ids.proxy), SettleConfirmed, CONSUME;
-        "SettleDelivery", Proxy,
-            |ids| SettleDelivery { lease: Lease { tenure: Tenure(1), delivery: 1 }, settle: ack(ids.proxy) },
-            SettleConfirmed, CONSUME;
+        "SettleDelivery", Proxy, |ids| by_token(ids), SettleConfirmed, CONSUME;
+        "TouchDelivery", Proxy, |ids| TouchDelivery::new(by_token(ids), 1000), SettleConfirmed, CONSUME;
+        "Claim", Nothing, |ids| claim(ids), Attached, CONSUME;
+        "Hangup", Nothing, |_| Hangup::default(), Pong, ANYBODY;
     }
+}
+
+const PULL: Pull = Pull { request: 2, consumer: 1, events_max: 1, bytes_max: 1, wait_ms: 0 };
+
+fn by_token(ids: &Ids) -> SettleDelivery {
+    SettleDelivery { lease: Lease { tenure: Tenure(1), delivery: 1 }, settle: ack(ids.proxy) }
+}
+
+fn claim(ids: &Ids) -> Claim {
+    let mut claim = Claim::default();
+    claim.proxy = ids.proxy;
+    claim
 }
 
 fn fresh() -> OpenLane {
@@ -149,7 +162,15 @@ impl Row {
             message,
             ClientMessage::Polled(_) | ClientMessage::Credit(_) | ClientMessage::Detach(_)
         );
-        wire.send(message).await;
+        // These have no answer, so the message that follows them shows the outcome.
+        let next: Option<ClientMessage> = match message {
+            ClientMessage::Claim(_) => Some(durable("orders", &ids.own).into()),
+            ClientMessage::Hangup(_) => Some(Ping { nonce: 1 }.into()),
+            _ => None,
+        };
+        for message in [message].into_iter().chain(next) {
+            wire.send(message).await;
+        }
         if opened.is_err() && may_be_ignored {
             return if wire.drain().await.iter().any(self.effect) { Ok(()) } else { opened };
         }

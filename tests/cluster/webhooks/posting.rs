@@ -112,3 +112,33 @@ async fn keys_stay_in_order_through_failures_and_the_death_of_the_leader() {
     shown(&cluster, "hook", |proxy| proxy["webhook"]["state"] == "running").await;
     cluster.audit().await;
 }
+
+#[tokio::test]
+async fn a_dead_letter_keeps_its_ids_through_two_replays() {
+    let cluster = calling_cluster(1).await;
+    let refusing = Receiver::start(|_, _| status(422)).await;
+    let binary = Receiver::accepting().await;
+    create(&cluster, "refusing", &refusing.url, &["--max-deliveries", "1"]).await;
+    create(&cluster, "binary", &binary.url, &["--webhook-mode", "binary"]).await;
+    publish(&cluster, 1).await;
+    for round in 1..=2 {
+        shown(&cluster, "refusing", |proxy| proxy["dead_lettered"] == round).await;
+        cluster.lines(&["dead", "replay", "default", "--all", "--to-all"]).await;
+    }
+
+    let posts = refusing.after(3).await;
+    let (event, id) = (posts[0].json(), posts[0].header("webhook-id"));
+    assert_eq!(posts.iter().map(Post::seq).collect::<Vec<_>>(), [1, 2, 3]);
+    for post in &posts {
+        assert_eq!((&post.json(), post.header("webhook-id")), (&event, id));
+    }
+    for post in binary.after(3).await {
+        assert_eq!((post.header("ce-id"), post.header("webhook-id")), ("1", id));
+        assert_eq!(post.header("ce-source"), event["source"]);
+    }
+    let http = Http::new(&cluster.local.http_addrs()[0]);
+    for seq in 1..=3 {
+        let browsed = http.get(&format!("/v1/channels/default/events/{seq}")).await.json(200);
+        assert_eq!(browsed["event"], event);
+    }
+}

@@ -1,5 +1,6 @@
 //! The state of one consumer: its attachment, its credit, and its buffered deliveries.
 
+mod leases;
 mod moves;
 mod plain;
 
@@ -18,7 +19,7 @@ use crate::types::{
     Subscription, Timestamp, limits, needs_filters,
 };
 use crate::wire::{
-    AttachTarget, Attached, Backlog, Credit, Delivery, FlowMode, Pull, SettleConfirmed,
+    AttachTarget, Attached, Backlog, Credit, Delivery, FlowMode, LeaseTerms, Pull, SettleConfirmed,
 };
 
 /// How a consumer gets its events.
@@ -84,8 +85,13 @@ pub struct Consumer {
     /// Events taken since credit was last returned.
     taken_events: u32,
     taken_bytes: u64,
+    /// How many more events the application will take, if it has said so.
+    wanted: Option<u64>,
+    /// Events taken whose credit is returned when the application asks for more. `None`: at once.
+    withheld: Option<u32>,
     fetch: Option<Fetch>,
-    /// Buffered sequences from an earlier connection, which the server will send again.
+    terms: LeaseTerms,
+    /// Buffered sequences from an earlier connection, which the server may send again.
     stale: BTreeSet<Seq>,
     /// Whether an earlier connection left verdicts unconfirmed, whose events may also be sent
     /// again.
@@ -130,7 +136,10 @@ impl Consumer {
             event_bytes_max: u64::MAX,
             taken_events: 0,
             taken_bytes: 0,
+            wanted: None,
+            withheld: None,
             fetch: None,
+            terms: LeaseTerms::default(),
             stale: BTreeSet::new(),
             had_unconfirmed: false,
             is_held: true,
@@ -214,10 +223,11 @@ impl Consumer {
         };
         // Buffered events count against the new connection's credit.
         let held_bytes: u64 = self.received.iter().map(|d| d.event.len() as u64).sum();
+        let held_events = self.received.len() as u32 + self.withheld.unwrap_or(0);
         let mode = match self.mode {
             Mode::Pull => FlowMode::Pull,
             Mode::Push => FlowMode::Push {
-                credit_events: options.credit_events.saturating_sub(self.received.len() as u32),
+                credit_events: options.credit_events.saturating_sub(held_events),
                 credit_bytes: options.credit_bytes.saturating_sub(held_bytes),
             },
         };
@@ -452,6 +462,7 @@ impl Consumer {
             events.iter_mut().for_each(told);
         }
         self.track_fencing_tokens(&events);
+        self.hold(&events);
         let held = self.received.len();
         if self.options.name.is_none() {
             let copies = events.iter().filter(|delivery| self.position.see(delivery));
@@ -523,12 +534,42 @@ impl Consumer {
             false => std::mem::take(&mut self.received),
         };
         taken.iter().for_each(|delivery| self.return_credit(delivery));
+        if let Some(withheld) = &mut self.withheld {
+            *withheld += taken.len() as u32;
+            self.taken_events -= taken.len() as u32;
+        }
+        if let Some(wanted) = self.wanted {
+            self.stop_after(wanted.saturating_sub(taken.len() as u64));
+        }
         self.moves.taken(taken.iter().map(|delivery| delivery.seq));
         self.rouse();
         if self.received.is_empty() {
             self.stale.clear();
         }
         taken
+    }
+
+    /// Shrinks the credit, as far as it has not been granted, to the `wanted` events that the
+    /// application will still take.
+    pub(in crate::client) fn stop_after(&mut self, wanted: u64) {
+        let wanted_now = u32::try_from(wanted).unwrap_or(u32::MAX);
+        let excess = self.options.credit_events.saturating_sub(wanted_now).min(self.taken_events);
+        self.options.credit_events -= excess;
+        self.taken_events -= excess;
+        self.wanted = Some(wanted);
+    }
+
+    /// From now on, returns the credit of taken events only at [`Self::release_credit`].
+    pub(in crate::client) fn withhold_credit(&mut self) {
+        self.withheld.get_or_insert(0);
+    }
+
+    /// Returns the withheld credit, and whether there was any.
+    pub(in crate::client) fn release_credit(&mut self) -> bool {
+        let released = self.withheld.as_mut().map_or(0, std::mem::take);
+        self.taken_events += released;
+        self.wanted.into_iter().for_each(|wanted| self.stop_after(wanted));
+        released > 0
     }
 
     /// Whether there is anything to take.

@@ -12,7 +12,8 @@ use crate::types::{Code, Rejection, limits};
 use crate::wire::{
     Attach, Attached, ClientMessage, Closed, Deliver, Detach, FILTERS_SINCE, Failed, Gap,
     LEASES_SINCE, LaneOpened, LaneTarget, OpenLane, Poll, Polled, Publish, PublishAck, PullDone,
-    REOPENED_SINCE, ROUTES_SINCE, Serve, ServerMessage, SettleConfirmed, SettleDelivery, Skip,
+    PullLeased, RECORDED_LEASES_SINCE, REOPENED_SINCE, ROUTES_SINCE, Serve, ServerMessage,
+    SettleConfirmed, SettleDelivery, Skip, TouchDelivery,
 };
 
 /// The description of a message that violates the protocol.
@@ -23,7 +24,8 @@ impl Conversation {
     /// write buffer is full.
     pub fn transmit(&mut self, now: Duration) -> Option<ClientMessage> {
         let event_bytes_max = u64::from(self.welcome()?.event_bytes_max);
-        self.next_settle(now)
+        (self.claims.pop().map(ClientMessage::from))
+            .or_else(|| self.next_settle(now))
             .or_else(|| self.ready.pop_front())
             .or_else(|| self.next_open(now))
             .or_else(|| self.next_consumer_message(now, event_bytes_max))
@@ -38,18 +40,26 @@ impl Conversation {
 
     /// Verdicts go first, so that settled events are not redelivered.
     fn next_settle(&mut self, now: Duration) -> Option<ClientMessage> {
-        let knows_leases = self.welcome()?.version >= LEASES_SINCE;
+        let version = self.welcome()?.version;
         let consumers = self.consumers.iter_mut().map(|(key, c)| (*key, &mut c.settling));
         let mut all = consumers.chain(self.tokens.iter_mut().map(|(key, s)| (*key, s)));
         all.find_map(|(key, settling)| {
+            if settling.length_ms.is_some() && version < RECORDED_LEASES_SINCE {
+                settling.give_up(&no_lease_terms(version));
+                self.news.insert(key);
+            }
             let settle = settling.say(now, &mut self.last_batch)?;
             if settling.is_idle() {
                 // Touches are done with once they are sent.
                 self.news.insert(key);
             }
-            Some(match settling.lease.filter(|_| knows_leases) {
-                Some(lease) => SettleDelivery { lease, settle }.into(),
-                None => settle.into(),
+            let Some(lease) = settling.lease.filter(|_| version >= LEASES_SINCE) else {
+                return Some(settle.into());
+            };
+            let delivery = SettleDelivery { lease, settle };
+            Some(match settling.length_ms {
+                Some(length_ms) => TouchDelivery::new(delivery, length_ms).into(),
+                None => delivery.into(),
             })
         })
     }
@@ -105,8 +115,19 @@ impl Conversation {
                 return Some(Attach { request, consumer, channel, target, mode, client }.into());
             }
             if let Some(pull) = consumer.pull(request, key.0, now) {
+                let message = match consumer.terms() {
+                    None => pull.into(),
+                    Some(terms) if version >= RECORDED_LEASES_SINCE => {
+                        PullLeased::new(pull, terms).into()
+                    }
+                    Some(_) => {
+                        consumer.fail(no_lease_terms(version));
+                        self.news.insert(key);
+                        continue;
+                    }
+                };
                 self.request(RequestPurpose::Pull(key));
-                return Some(pull.into());
+                return Some(message);
             }
             if let Some(credit) = consumer.credit(key.0, event_bytes_max) {
                 return Some(credit.into());
@@ -433,4 +454,8 @@ fn too_old(version: u16, what: &str, since: u16) -> Rejection {
     let message = format!("the cluster speaks protocol {version}; {what} from {since} on");
     Rejection::new(Code::VersionMismatch, message)
         .hint("upgrade its nodes and lift their protocol_version_max")
+}
+
+fn no_lease_terms(version: u16) -> Rejection {
+    too_old(version, "leases can be committed or given a length", RECORDED_LEASES_SINCE)
 }

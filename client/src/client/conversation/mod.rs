@@ -20,6 +20,7 @@
 //!   resent in order, and the server detects duplicates.
 //! - Open requests are numbered, so a delayed one from an old connection has no effect.
 //! - A lane has one publisher, even within a conversation: the handle that opened it last.
+//! - A durable consumer claims its unsettled deliveries before anything else on a new connection.
 //! - A verdict is resent on every new connection until it is confirmed.
 //! - All buffers are bounded: events by the lane's limits, deliveries by credit, and verdicts by
 //!   the consumer's limit. Callers check for space first.
@@ -48,8 +49,8 @@ pub use link::{Dial, Step};
 pub use settling::{Settlements, Settling, Verdict};
 
 use super::{ConnectionEvent, DeliveryToken, Options, PublishOptions, SubscribeOptions};
-use crate::types::{ClusterId, Code, LaneId, Name, Opener, Rejection, Seq};
-use crate::wire::{ClientMessage, Nack, Welcome};
+use crate::types::{ClusterId, Code, ConsumerIdentity, LaneId, Name, Opener, Rejection, Seq};
+use crate::wire::{Claim, ClientMessage, Nack, RECORDED_LEASES_SINCE, Welcome};
 use link::Link;
 
 /// Identifies a lane, a consumer or a settlement by token. A conversation never reuses a key.
@@ -92,6 +93,8 @@ pub struct Conversation {
     asked: BTreeMap<u32, RequestPurpose>,
     /// Messages ready to send.
     ready: VecDeque<ClientMessage>,
+    /// The claims that open the current connection.
+    claims: Vec<Claim>,
     /// For each lane that was opened on the current connection, the key that opened it last.
     holders: BTreeMap<LaneId, Key>,
     /// The number of lanes opened on the current connection.
@@ -135,6 +138,7 @@ impl Conversation {
             tokens: BTreeMap::new(),
             asked: BTreeMap::new(),
             ready: VecDeque::new(),
+            claims: Vec::new(),
             holders: BTreeMap::new(),
             lanes_opened: 0,
             leaving: BTreeSet::new(),
@@ -316,6 +320,12 @@ impl Conversation {
         if self.cluster.replace(welcome.cluster).is_some_and(|before| before != welcome.cluster) {
             self.cluster_replaced();
         }
+        if welcome.version >= RECORDED_LEASES_SINCE {
+            let identity =
+                |key: &Key| ConsumerIdentity { client: self.opener.client, consumer: key.0 };
+            let claims = self.consumers.iter().filter_map(|(key, c)| c.claim(identity(key)));
+            self.claims = claims.collect();
+        }
         self.leave = None;
         self.holders.clear();
         self.lanes_opened = 0;
@@ -362,6 +372,7 @@ impl Conversation {
     pub fn disconnected(&mut self, reason: String, now: Duration) {
         self.asked.clear();
         self.ready.clear();
+        self.claims.clear();
         self.lanes_to_ask.clear();
         self.leave = None;
         self.lanes.values_mut().for_each(Lane::disconnected);

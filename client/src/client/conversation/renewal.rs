@@ -15,6 +15,8 @@ const INTERVAL_MIN: Duration = Duration::from_millis(5);
 pub struct Renewals {
     /// `None` until the server has named a lease duration.
     interval: Option<Duration>,
+    /// The shortest lease that a pull has asked for.
+    shortest: Option<Duration>,
     /// The next renewal; zero before the timer has started.
     due: Duration,
     /// Deliveries that the application is working on, by guard number.
@@ -25,10 +27,16 @@ pub struct Renewals {
 impl Renewals {
     /// Sets the lease duration of the deliveries that follow.
     pub fn set_lease(&mut self, lease: Duration, now: Duration) {
+        let lease = self.shortest.map_or(lease, |shortest| lease.min(shortest));
         let interval = (lease / RENEWALS_PER_LEASE).max(INTERVAL_MIN);
         self.interval = (!lease.is_zero()).then_some(interval);
         // The lease may be shorter than it was.
         self.due = self.due.min(now + interval);
+    }
+
+    /// Notes that later deliveries may have a lease of this length, whatever the server names.
+    pub fn expect_lease(&mut self, lease: Duration) {
+        self.shortest = Some(self.shortest.map_or(lease, |shortest| lease.min(shortest)));
     }
 
     /// When the next renewal is due, if deliveries have leases.

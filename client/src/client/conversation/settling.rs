@@ -3,13 +3,15 @@
 //! Verdicts accumulate until the next frame is sent. They then form a numbered batch, which is
 //! resent on each new connection until the server confirms it.
 
+mod held;
 mod tokens;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use self::held::HeldDeliveries;
 use crate::types::{Lease, Outcome, ProxyId, Rejection, Seq, SeqRange, SeqRanges, limits};
-use crate::wire::{Nack, Settle, SettleConfirmed, Terminate};
+use crate::wire::{Claim, Delivery, Nack, Settle, SettleConfirmed, Terminate};
 
 /// A consumer's decision about a delivery.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -73,6 +75,9 @@ pub struct Settling {
     fencing: u64,
     /// For a settlement by token, the delivery that it names.
     pub lease: Option<Lease>,
+    /// For a touch by token, the length that it asks for.
+    pub(super) length_ms: Option<u64>,
+    held: HeldDeliveries,
     acks: SeqRanges,
     nacks: BTreeMap<u64, SeqRanges>,
     terms: BTreeMap<String, SeqRanges>,
@@ -139,6 +144,9 @@ impl Settling {
         let news = token != self.fence.token;
         if news {
             self.fence = Fence { token, ..Fence::default() };
+            if token > 0 {
+                self.held = HeldDeliveries::default();
+            }
         }
         if token > 0 {
             self.fence.sequences.insert(seq);
@@ -146,8 +154,22 @@ impl Settling {
         news
     }
 
+    /// Remembers deliveries until a verdict on them is confirmed, in up to `ranges_max` ranges.
+    pub(super) fn hold(&mut self, deliveries: &[Delivery], ranges_max: usize) {
+        if self.proxy.is_some() {
+            self.held.add(deliveries, ranges_max);
+        }
+    }
+
+    /// The claim of those deliveries, without the consumer's part. `None` without a durable proxy.
+    pub(super) fn claim(&self) -> Option<Claim> {
+        let (proxy, (held, from)) = (self.proxy?, self.held.claim());
+        Some(Claim { proxy, fencing: self.fence.token, from, held, ..Claim::default() })
+    }
+
     /// Records that the proxy has settled every sequence below `seq`.
     pub fn settled_below(&mut self, seq: Seq) {
+        self.held.remove_below(seq);
         if self.fence.token > 0 && seq > self.fence.settled_below {
             self.fence.settled_below = seq;
             self.fence.sequences.remove_range(SeqRange { first: 0, last: seq - 1 });
@@ -376,6 +398,12 @@ impl Settling {
             return;
         }
         let verdicts = batch.verdicts;
+        if answer.refused.is_none() {
+            let Settle { acks, nacks, terms, .. } = &batch.message;
+            let nacks = nacks.iter().map(|nack| &nack.sequences);
+            let terms = terms.iter().map(|term| &term.sequences);
+            nacks.chain(terms).chain([acks]).for_each(|seqs| self.held.remove(seqs));
+        }
         self.batches.remove(&answer.batch);
         match answer.refused {
             Some(rejection) => {

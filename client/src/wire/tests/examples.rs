@@ -3,9 +3,9 @@
 use bytes::Bytes;
 
 use crate::types::{
-    ClusterId, Code, Event, EventBytes, FilterError, FilterErrors, LaneId, Lease, Name, NodeId,
-    Opener, Outcome, Property, ProxyId, Qos, Rejection, SeqRange, SeqRanges, Start, Subscription,
-    Tenure, Timestamp,
+    ClusterId, Code, ConsumerIdentity, Event, EventBytes, FilterError, FilterErrors, LaneId, Lease,
+    Name, NodeId, Opener, Outcome, Property, ProxyId, Qos, Rejection, SeqRange, SeqRanges, Start,
+    Subscription, Tenure, Timestamp,
 };
 use crate::wire::*;
 
@@ -91,6 +91,15 @@ pub fn client() -> Vec<(&'static str, ClientMessage)> {
         ..settle.clone()
     };
     let lease = Lease { tenure: Tenure(20), delivery: 3 };
+    let pull = Pull { request: 4, consumer: 9, events_max: 64, bytes_max: 4096, wait_ms: 500 };
+    let terms = LeaseTerms { length_ms: Some(1000), commit: true };
+    let touch = Settle { nacks: Vec::new(), touches: settle.touches.clone(), ..give_back.clone() };
+    let claim = Claim {
+        identity: ConsumerIdentity { client: 400, consumer: 9 },
+        proxy: ProxyId(77),
+        held: vec![Held::new(lease, settle.acks.clone())],
+        ..Claim::default()
+    };
     vec![
         ("open lane, fresh", lane(LaneTarget::Fresh).into()),
         (
@@ -108,14 +117,18 @@ pub fn client() -> Vec<(&'static str, ClientMessage)> {
             attach(durable, FlowMode::Push { credit_events: 256, credit_bytes: 65536 }).into(),
         ),
         ("credit", Credit { consumer: 9, events: 100, bytes: 1000 }.into()),
-        (
-            "pull",
-            Pull { request: 4, consumer: 9, events_max: 64, bytes_max: 4096, wait_ms: 500 }.into(),
-        ),
+        ("pull", pull.into()),
         ("settle", settle.into()),
         ("detach", Detach { consumer: 9 }.into()),
         ("settle delivery", SettleDelivery { lease, settle: give_back }.into()),
         ("ping", Ping { nonce: 7 }.into()),
+        ("claim", claim.into()),
+        ("pull leased", PullLeased::new(pull, terms).into()),
+        (
+            "touch delivery",
+            TouchDelivery::new(SettleDelivery { lease, settle: touch }, 1000).into(),
+        ),
+        ("hangup", Hangup {}.into()),
     ]
 }
 

@@ -126,8 +126,10 @@ proptest! {
         let (_, kind, body) = &examples[which % examples.len()];
         let mut bytes = body.to_vec();
         for (at, value) in edits {
-            let at = at % bytes.len();
-            bytes[at] = value;
+            match at.checked_rem(bytes.len()) {
+                Some(at) => bytes[at] = value,
+                None => bytes.push(value),
+            }
         }
         bytes.truncate(bytes.len().saturating_sub(cut.saturating_sub(100)));
         let _ = decode(*kind, bytes.into());

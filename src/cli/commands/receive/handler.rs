@@ -119,10 +119,17 @@ impl Handler {
                     if shutdown.is_requested() {
                         break;
                     }
+                    let proxy = settler.token(delivery).map(|token| token.proxy);
                     let status = exec::run(script, &self.channel, delivery, shutdown).await;
                     let status = status.map_err(|error| failure("cannot run `sh`", &error))?;
                     let Some(status) = status else { break };
                     let seq = self.unhandled.remove(0);
+                    if proxy != settler.proxy() {
+                        notes::say(format_args!(
+                            "warning: a seek has moved the consumer while the command ran for event {seq}; \
+                             the event comes again, unless the seek passed over it"
+                        ));
+                    }
                     if status.success() {
                         settler.ack(&[seq]).await?;
                         continue;

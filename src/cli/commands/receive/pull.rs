@@ -10,7 +10,7 @@ use crate::cli::args::{Common, Pull, PullAck, SubAck};
 use crate::cli::support::exit::{Exit, Failure};
 use crate::cli::support::interrupt::Shutdown;
 use crate::cli::support::{connect, expression};
-use crate::client::SubscribeOptions;
+use crate::client::{LeaseTerms, SubscribeOptions};
 use crate::types::Start;
 
 /// Runs `pull`.
@@ -37,6 +37,10 @@ pub async fn pull(common: &Common, flags: &Pull) -> Result<Exit, Failure> {
         single: flags.batch == 1,
     };
     plan.check()?;
+    if flags.lease == Some(Duration::ZERO) && plan.ack != SubAck::Manual {
+        let message = "--lease 0 ends the lease at once, before the event can be acknowledged";
+        return Err(Failure::usage(message).hint("give a longer lease, or add --ack manual"));
+    }
     let client = connect::client(common).await?;
     let mut handler = Handler::new(common, &client, plan).await?;
     let (note, earlier) = tokio::join!(
@@ -50,7 +54,9 @@ pub async fn pull(common: &Common, flags: &Pull) -> Result<Exit, Failure> {
     handler.check_channel(common, &client).await?;
 
     let mut shutdown = Shutdown::catch()?;
-    let fetched = shutdown.allow(Duration::ZERO, puller.fetch(flags.batch, wait)).await;
+    let terms = LeaseTerms::default().commit(flags.commit_lease);
+    let terms = flags.lease.map_or(terms, |length| terms.length(length));
+    let fetched = shutdown.allow(Duration::ZERO, puller.fetch_with(flags.batch, wait, terms)).await;
     let handled = match &fetched {
         None => Ok(()),
         Some(Err(rejection)) => Err(rejection.clone().into()),

@@ -1,11 +1,13 @@
 //! `ack`, `nack` and `touch`: settle or renew a delivery by its token.
 
+use std::time::Duration;
+
 use serde_json::json;
 
 use crate::cli::args::{Common, Format, Nack, Token};
 use crate::cli::support::exit::{Exit, Failure};
 use crate::cli::support::{connect, output};
-use crate::client::{self, Client, Verdict};
+use crate::client::{self, Client, Settlements, Verdict};
 use crate::types::{Code, Rejection, limits};
 use crate::wire::LEASES_SINCE;
 
@@ -23,25 +25,31 @@ pub fn unconfirmed() -> Failure {
 
 /// Runs `ack`.
 pub async fn ack(common: &Common, flags: &Token) -> Result<Exit, Failure> {
-    settle(common, flags, Verdict::Ack, "acknowledged").await
+    settle(common, flags, (Verdict::Ack, None), "acknowledged").await
 }
 
 /// Runs `nack`.
 pub async fn nack(common: &Common, flags: &Nack) -> Result<Exit, Failure> {
     if let Some(reason) = flags.give_up.clone() {
-        return settle(common, &flags.token, Verdict::Terminate { reason }, "given up").await;
+        return settle(common, &flags.token, (Verdict::Terminate { reason }, None), "given up")
+            .await;
     }
     let delay_ms = connect::seconds("--delay", flags.delay)?.as_millis() as u64;
     if delay_ms > limits::NACK_DELAY_MS_MAX {
         let most = limits::NACK_DELAY_MS_MAX / 1000;
         return Err(Failure::usage(format!("--delay is {most} seconds at most")));
     }
-    settle(common, &flags.token, Verdict::Nack { delay_ms }, "given back").await
+    settle(common, &flags.token, (Verdict::Nack { delay_ms }, None), "given back").await
 }
 
 /// Runs `touch`.
-pub async fn touch(common: &Common, flags: &Token) -> Result<Exit, Failure> {
-    settle(common, flags, Verdict::Touch, "has a new lease").await
+pub async fn touch(
+    common: &Common,
+    flags: &Token,
+    lease: Option<Duration>,
+) -> Result<Exit, Failure> {
+    let done = if lease == Some(Duration::ZERO) { "given back" } else { "has a new lease" };
+    settle(common, flags, (Verdict::Touch, lease), done).await
 }
 
 /// Checks that the token belongs to the named consumer.
@@ -54,6 +62,15 @@ async fn check_token_owner(
     let proxies = &answer.value.proxies;
     if proxies.iter().any(|p| p.name == flags.name && p.id == token.proxy) {
         return Ok(());
+    }
+    let is_earlier = proxies.iter().any(|p| p.name == flags.name && p.id > token.proxy);
+    if is_earlier {
+        let client = connect::client(common).await?;
+        let asking =
+            tokio::time::timeout(connect::timeout(common)?, client.ended_by_seek(token.proxy));
+        if let Ok(Some(seek)) = asking.await {
+            return Err(seek.into());
+        }
     }
     let message = format!(
         "token {} does not belong to consumer '{}' of channel '{}'",
@@ -68,7 +85,7 @@ async fn check_token_owner(
 async fn settle(
     common: &Common,
     flags: &Token,
-    verdict: Verdict,
+    (verdict, lease): (Verdict, Option<Duration>),
     done: &str,
 ) -> Result<Exit, Failure> {
     let token: client::DeliveryToken = flags.token.parse().map_err(|e: client::TokenError| {
@@ -78,7 +95,12 @@ async fn settle(
     check_token_owner(common, flags, token).await?;
     let client: Client = connect::client(common).await?;
     let settles = matches!(verdict, Verdict::Ack | Verdict::Terminate { .. });
-    let settling = client.settle_token(token, verdict);
+    let settling = async {
+        let Some(lease) = lease else { return client.settle_token(token, verdict).await };
+        let touched: Result<(), _> =
+            client.touch_tokens(&[token], lease).await.into_iter().collect();
+        touched.map(|()| Settlements { given: 1, confirmed: 1, ..Settlements::default() })
+    };
     let outcome = tokio::time::timeout(connect::timeout(common)?, settling).await;
     let totals = outcome.map_err(|_| unconfirmed())??;
     // A late nack or touch is refused, so success means that it took effect. That does not hold for

@@ -63,6 +63,13 @@ pub async fn subscribe(common: &Common, flags: &Subscribe) -> Result<Exit, Failu
     // Let the attach finish after a signal: events may have been sent, and must be released.
     let Some(source) = shutdown.allow(DETACH_TIMEOUT, attach).await else { return Ok(Exit::Ok) };
     let mut source = source?;
+    if let Source::Push(subscriber) = &source {
+        flags.max.into_iter().for_each(|max| subscriber.stop_after(max));
+        if handling.exec.is_some() {
+            // The next job is for a worker that is free.
+            subscriber.withhold_credit();
+        }
+    }
     let settler = source.settler();
     note.print(channel, settler.is_best_effort());
     let filter_notes = FilterNotes::start(common, channel, flags.name.as_ref(), &settler, earlier);

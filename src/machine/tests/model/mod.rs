@@ -466,6 +466,7 @@ impl Model {
             Command::CreateWebhookProxy { .. } => self.create_webhook_proxy(command),
             Command::SetWebhook { proxy, update } => self.set_webhook(*proxy, update),
             Command::RemoveWebhook { proxy } => self.remove_webhook(*proxy),
+            Command::RecordLeases { .. } => unreachable!("leases have tests of their own"),
             Command::Announce(_) => unreachable!("`system.rs` has a model of its own"),
             Command::SetHost { .. }
             | Command::SilenceHosts { .. }
@@ -508,7 +509,8 @@ impl Model {
                 Ok(Reply::Done)
             }
             Command::Checkpoint => Ok(Reply::Checkpoint { index: place.0.index, hash: 0 }),
-            Command::ReplayLetters { channel, sequences, to } => {
+            Command::ReplayLetters { channel, sequences, to }
+            | Command::ReplayLettersWithIds { channel, sequences, to } => {
                 self.end_letters(*channel, sequences, Some(*to))
             }
             Command::DropLetters { channel, sequences } => {

@@ -168,3 +168,24 @@ async fn a_stream_ends_with_the_right_to_it() {
     assert_eq!((name.as_str(), &data["error"]["code"]), ("end", &json!("unauthorized")));
     assert_eq!(stream.next().await, None);
 }
+
+#[tokio::test]
+async fn a_replayed_dead_letter_is_the_same_cloud_event_for_every_consumer() {
+    let cluster = cluster(1, &[]).await;
+    for command in ["channel create jobs", "proxy create jobs work", "pub jobs body"] {
+        run(&cluster, command).await;
+    }
+    let http = &nodes(&cluster)[0];
+    let first = http.get(&format!("{EVENTS}/1")).await.json(200)["event"].take();
+    let mut stream = Stream::open(http, "from=all").await;
+    for seq in 1..=3 {
+        let pulled = http.json("POST", super::PULL, json!({"wait_ms": 20_000})).await.json(200);
+        let delivery = &pulled["deliveries"][0];
+        assert_eq!((&delivery["seq"], &delivery["event"]), (&json!(seq), &first));
+        assert_eq!(stream.next().await.expect("an event").1["event"], first);
+        http.json("POST", super::SETTLE, json!({"give_up": [delivery["token"]]})).await.json(200);
+        run(&cluster, "dead replay jobs --all").await;
+    }
+    let words = ["sub", "jobs", "--from", "all", "--max", "4", "--cloud-events"];
+    assert_eq!(cluster.lines(&words).await, vec![first; 4]);
+}

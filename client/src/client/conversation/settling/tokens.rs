@@ -1,6 +1,7 @@
-//! Acknowledging many deliveries by token in one message.
+//! Settlements by token beyond a single plain verdict: many acks in one message, and touches with a length.
 
 use super::{Settling, Verdict};
+use crate::client::DeliveryToken;
 use crate::client::conversation::{Conversation, Key};
 use crate::types::{ProxyId, Seq, SeqRanges};
 
@@ -20,6 +21,18 @@ impl Conversation {
         }
         settling.settle(seqs, Verdict::Ack, &mut self.last_batch);
         self.tokens.insert(key, settling);
+        key
+    }
+
+    /// Like [`Conversation::settle_elsewhere`]. A touch gives the lease the length `length_ms`.
+    pub(in crate::client) fn settle_with_length(
+        &mut self,
+        token: DeliveryToken,
+        verdict: Verdict,
+        length_ms: Option<u64>,
+    ) -> Key {
+        let key = self.settle_elsewhere(token, verdict);
+        self.tokens.entry(key).and_modify(|settling| settling.length_ms = length_ms);
         key
     }
 }

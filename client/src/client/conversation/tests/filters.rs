@@ -64,6 +64,9 @@ impl Scene {
     fn reconnect(&mut self) {
         self.conversation.disconnected("lost".into(), NOW);
         self.conversation.connected("a:1", welcome(), NOW);
+        if self.consumer().proxy().is_some() {
+            assert!(matches!(self.conversation.transmit(NOW), Some(ClientMessage::Claim(_))));
+        }
     }
 
     fn deliver(&mut self, seqs: &[Seq]) {
