@@ -47,6 +47,8 @@ struct Consumer {
     excluded: u64,
     /// The last time that it made progress or was not required to.
     fine: u64,
+    /// The last time that a status showed it waiting for a lease.
+    leased_at: u64,
 }
 
 impl NotStuck {
@@ -91,11 +93,16 @@ impl NotStuck {
                 consumer.fine = at;
                 continue;
             }
-            let gap = at.saturating_sub(consumer.fine);
             let full = consumer.in_flight_max > 0 && proxy.in_flight >= consumer.in_flight_max;
             let leased = full || consumer.exclusive || proxy.pending <= proxy.in_flight;
             let allowed = self.stuck_after + if leased { consumer.ack_wait } else { 0 };
-            if !leased {
+            // A status can show the room that an ack has made before the ack is confirmed. The wait
+            // for that ack was not the cluster's.
+            let since = if leased { consumer.fine } else { consumer.fine.max(consumer.leased_at) };
+            let gap = at.saturating_sub(since);
+            if leased {
+                consumer.leased_at = at;
+            } else {
                 self.longest = self.longest.max(gap);
             }
             if gap > allowed {
@@ -233,6 +240,14 @@ mod tests {
         catches(one(), healed().wait(31_001).status(view(1, &[leased])), "1 of them in flight");
         let room = ProxyView { in_flight: 4_095, ..proxy(0, 9_000) };
         catches(one(), healed().wait(1_001).status(view(1, &[room])), "4095 of them in flight");
+    }
+
+    #[test]
+    fn the_wait_for_a_delivery_begins_when_a_full_window_has_room() {
+        let status = |in_flight| view(1, &[ProxyView { in_flight, ..proxy(0, 9_000) }]);
+        let full = healed().wait(3_000).status(status(4_096));
+        holds(one(), full.clone().wait(500).status(status(512)));
+        catches(one(), full.wait(3_001).status(status(512)), "got nothing for 3001 ms");
     }
 
     #[test]
