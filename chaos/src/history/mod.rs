@@ -126,6 +126,19 @@ pub enum What {
         #[serde(default, skip_serializing_if = "is_none")]
         fencing: u64,
     },
+    /// Follows the `Delivered` of a consumer with long leases: its client begins a job on the event.
+    Leased {
+        consumer: String,
+        seq: u64,
+        /// The tenure of the delivery; 0 for a webhook.
+        tenure: u64,
+        delivery: u32,
+        kind: LeaseKind,
+    },
+    /// A client of such a consumer has a connection again, after so long without one.
+    Reconnected {
+        away_ms: u64,
+    },
     /// A client is about to settle events.
     Settle {
         consumer: String,
@@ -377,6 +390,18 @@ pub enum Verdict {
     Ack,
     Nack,
     Terminate,
+}
+
+/// How a client got an event.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum LeaseKind {
+    Pushed,
+    Pulled,
+    /// By a pull that was answered after its leases were committed.
+    Committed,
+    /// In a request of a webhook.
+    Posted,
 }
 
 /// A node's own view.

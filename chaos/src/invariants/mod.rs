@@ -22,6 +22,7 @@ mod filter_exact;
 mod judged_rightly;
 mod lane_once;
 mod leader_stays;
+mod lease_kept;
 mod ledger_exact;
 mod newer_refused;
 mod no_client_starves;
@@ -100,6 +101,7 @@ pub fn all(rules: &Rules) -> Vec<Box<dyn Invariant>> {
         Box::new(nothing_invented::NothingInvented::default()),
         Box::new(ack_settled::AckSettled::new(rules)),
         Box::new(duplicates_justified::DuplicatesJustified::new(rules)),
+        Box::new(lease_kept::LeaseKept::new(rules)),
         Box::new(order_at_dequeue::OrderAtDequeue::default()),
         Box::new(within_its_time::WithinItsTime::default()),
         Box::new(suspended_silent::SuspendedSilent::default()),

@@ -55,6 +55,7 @@ const MUST_HAPPEN: &[&str] = &[
     "filter_edits_unknown",
     "filter_edits_before_failover",
     "holders",
+    "jobs_outliving_a_leader",
     "late_verdicts_judged",
     "consumers_vanished",
     "fault:kill",

@@ -249,7 +249,7 @@ pub fn draw(seed: u64) -> Plan {
         seed,
         cluster: founding(rng, nodes),
         weather: baseline,
-        load: exclusive(qualified(load(rng), seed), seed),
+        load: with_jobs(exclusive(qualified(load(rng), seed), seed), seed),
         steps: steps(rng),
     })
 }
@@ -336,6 +336,18 @@ fn exclusive(mut load: Load, seed: u64) -> Load {
             consumer.clients += 1;
             consumer.qos.insert("exclusive_consumer".into(), "true".into());
         }
+    }
+    load
+}
+
+/// Adds a consumer with slow jobs and long leases to two seeds of three.
+fn with_jobs(mut load: Load, seed: u64) -> Load {
+    if !seed.is_multiple_of(3) {
+        let rng = &mut fastrand::Rng::with_seed(seed ^ 0x10_b5_1e_a5);
+        let mode = *pick(rng, &[Mode::Push, Mode::Pull]);
+        let mut jobs = ConsumerSpec::of_jobs("jobs", mode, 1_500);
+        jobs.commit_leases = mode == Mode::Pull && rng.u8(..3) == 0;
+        load.consumers.push(jobs);
     }
     load
 }

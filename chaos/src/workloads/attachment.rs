@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use aqueduct::client::{Client, Delivery, Puller, Settler, SubscribeOptions, Subscriber};
+use aqueduct::client::{
+    Client, Delivery, LeaseTerms, Puller, Settler, SubscribeOptions, Subscriber,
+};
 use aqueduct::types::{Property, Qos, Rejection, Start, Subscription};
 
 use super::operator::changes;
@@ -13,7 +15,7 @@ use crate::history::Predicate;
 /// A push or pull attachment to a durable consumer.
 pub enum Attachment {
     Push(Subscriber),
-    Pull(Puller, u32),
+    Pull(Puller, u32, LeaseTerms),
 }
 
 /// How long one pull waits for events.
@@ -62,7 +64,8 @@ impl Attachment {
             Mode::Push => Attachment::Push(client.subscribe(channel, options).await?),
             // A consumer that uses HTTP is only created here.
             Mode::Pull | Mode::HttpPull | Mode::Webhook => {
-                Attachment::Pull(client.puller(channel, options).await?, spec.credit)
+                let terms = LeaseTerms::default().commit(spec.commit_leases);
+                Attachment::Pull(client.puller(channel, options).await?, spec.credit, terms)
             }
         })
     }
@@ -71,14 +74,16 @@ impl Attachment {
     pub async fn next(&mut self) -> Result<Vec<Delivery>, Rejection> {
         match self {
             Attachment::Push(subscriber) => subscriber.next_batch().await,
-            Attachment::Pull(puller, max) => puller.fetch(*max, PULL_WAIT).await,
+            Attachment::Pull(puller, max, terms) => {
+                puller.fetch_with(*max, PULL_WAIT, *terms).await
+            }
         }
     }
 
     pub fn settler(&self) -> Settler {
         match self {
             Attachment::Push(subscriber) => subscriber.settler(),
-            Attachment::Pull(puller, _) => puller.settler(),
+            Attachment::Pull(puller, ..) => puller.settler(),
         }
     }
 }

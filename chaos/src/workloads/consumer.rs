@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use aqueduct::client::{self, Delivery, Settler};
+use aqueduct::client::{self, ConnectionEvent, Delivery, Settler};
 use aqueduct::env::Runtime;
 use aqueduct::transport::Net;
 use aqueduct::types::Rejection;
@@ -65,8 +65,10 @@ impl<N: Net, E: Runtime> ConsumerClient<N, E> {
             };
             let vanish = vanish.map(|span| span.draw_ms(&mut self.actor.rng));
             let (env, stop) = (self.actor.world.env.clone(), self.actor.until(LoadPhase::Stop));
+            let absences = self.record_absences(&client);
             let why = tokio::select! {
                 biased;
+                () = absences => "its client was closed".to_string(),
                 () = stop => "the load stops".to_string(),
                 () = after(&env, vanish) => {
                     self.actor.note("consumers_vanished", "");
@@ -85,6 +87,27 @@ impl<N: Net, E: Runtime> ConsumerClient<N, E> {
         }
     }
 
+    /// Records the client's times without a connection, if its leases are judged. Ends with the client.
+    fn record_absences(&self, client: &client::Client) -> impl Future<Output = ()> + use<N, E> {
+        let events = self.spec.lease_kind().map(|_| client.observe());
+        let (world, by) = (self.actor.world.clone(), self.actor.by.clone());
+        async move {
+            let Some(mut events) = events else { return std::future::pending().await };
+            let mut left = None;
+            while let Some(event) = events.recv().await {
+                let now = world.env.monotonic();
+                match event {
+                    ConnectionEvent::Reconnecting { .. } => left = left.or(Some(now)),
+                    ConnectionEvent::Connected { .. } => {
+                        let away_ms = (now - left.take().unwrap_or(now)).as_millis() as u64;
+                        world.recorder.record(&by, What::Reconnected { away_ms });
+                    }
+                    _ => {}
+                }
+            }
+        }
+    }
+
     /// Receives and settles events until the client is no longer usable.
     async fn life(&mut self, client: &client::Client) -> Result<(), Rejection> {
         let mut attachment = Attachment::open(client, &self.spec).await?;
@@ -100,6 +123,11 @@ impl<N: Net, E: Runtime> ConsumerClient<N, E> {
             };
             for delivery in &batch {
                 self.actor.record(delivered(&self.spec.name, &self.spec.channel, delivery));
+                if let Some(kind) = self.spec.lease_kind() {
+                    let (consumer, tenure) = (self.spec.name.clone(), delivery.tenure.0);
+                    let Delivery { seq, delivery, .. } = *delivery;
+                    self.actor.record(What::Leased { consumer, seq, tenure, delivery, kind });
+                }
             }
             self.work(&batch, &settler).await?;
         }

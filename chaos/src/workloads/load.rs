@@ -4,7 +4,10 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::history::{EventQos, Predicate, QosProperties};
+use crate::history::{EventQos, LeaseKind, Predicate, QosProperties};
+
+/// A lease of this length outlasts the faults of a run, and the time that a client takes to read it.
+const LONG_LEASE_MS: u64 = 30_000;
 
 /// The suppliers and consumers of a run, and their behaviour.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -202,9 +205,9 @@ pub struct OperatorSpec {
 pub enum Mode {
     Push,
     Pull,
-    /// Long polls over HTTP. Of its behaviour only nacks and holding apply.
+    /// Long polls over HTTP. Of its behaviour only work, nacks and holding apply.
     HttpPull,
-    /// One receiver of a webhook. Of its behaviour only the share of nacks applies.
+    /// One receiver of a webhook. Of its behaviour only work and the share of nacks apply.
     Webhook,
 }
 
@@ -224,6 +227,9 @@ pub struct ConsumerSpec {
     pub max_in_flight: u32,
     /// The most unread events that a client buffers, or the size of one pull.
     pub credit: u32,
+    /// Whether its pulls are answered only after their leases are committed.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub commit_leases: bool,
     pub behaviour: Behaviour,
     /// The initial QoS of its proxy.
     #[serde(default, skip_serializing_if = "QosProperties::is_empty")]
@@ -245,10 +251,27 @@ impl ConsumerSpec {
             max_deliveries: 0,
             max_in_flight: 4_096,
             credit: 512,
+            commit_leases: false,
             behaviour: Behaviour::default(),
             qos: QosProperties::new(),
             filter: None,
         }
+    }
+
+    /// A consumer whose three clients work for up to `work_ms` on each batch, and then acknowledge it.
+    pub fn of_jobs(name: &str, mode: Mode, work_ms: u64) -> ConsumerSpec {
+        let behaviour = Behaviour { work: Span::ms(0, work_ms), ..Behaviour::good() };
+        ConsumerSpec { mode, clients: 3, ack_wait_ms: 60_000, behaviour, ..ConsumerSpec::new(name) }
+    }
+
+    /// How its clients get their leases, if those are long enough for `lease-kept` to judge them.
+    pub fn lease_kind(&self) -> Option<LeaseKind> {
+        (self.ack_wait_ms >= LONG_LEASE_MS).then_some(match self.mode {
+            Mode::Push => LeaseKind::Pushed,
+            Mode::Webhook => LeaseKind::Posted,
+            Mode::Pull | Mode::HttpPull if self.commit_leases => LeaseKind::Committed,
+            Mode::Pull | Mode::HttpPull => LeaseKind::Pulled,
+        })
     }
 }
 

@@ -6,6 +6,7 @@ mod damage;
 mod elections;
 mod endurance;
 mod http;
+mod jobs;
 mod links;
 mod members;
 mod overload;
@@ -28,6 +29,7 @@ pub fn all() -> impl Iterator<Item = &'static Scenario> {
         links::ALL,
         members::ALL,
         consumers::ALL,
+        jobs::ALL,
         quality::ALL,
         tls::ALL,
         http::ALL,

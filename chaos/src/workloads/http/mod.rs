@@ -40,7 +40,16 @@ struct Delivery {
 }
 
 impl Delivery {
-    fn record(&self, spec: &ConsumerSpec) -> What {
+    /// Records the delivery, and the lease that a leader of this tenure has granted.
+    fn record(&self, actor: &Actor, spec: &ConsumerSpec, tenure: u64) {
+        actor.record(self.delivered(spec));
+        if let Some(kind) = spec.lease_kind() {
+            let (consumer, seq, delivery) = (spec.name.clone(), self.seq, self.delivery);
+            actor.record(What::Leased { consumer, seq, tenure, delivery, kind });
+        }
+    }
+
+    fn delivered(&self, spec: &ConsumerSpec) -> What {
         // A body that cannot be read is empty, which `nothing-invented` reports.
         let body = self.event["data_base64"].as_str().map(|text| BASE64_STANDARD.decode(text));
         let body = body.and_then(Result::ok).unwrap_or_default();

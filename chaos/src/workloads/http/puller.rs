@@ -1,5 +1,6 @@
 //! One client of a durable consumer that pulls at one node and settles at another.
 
+use aqueduct::client::DeliveryToken;
 use hyper::Method;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -51,7 +52,13 @@ impl HttpPuller {
             let draining = self.actor.reached(LoadPhase::Drain);
             let behaviour = &self.spec.behaviour;
             for pulled in &batch {
-                self.actor.record(pulled.delivery.record(&self.spec));
+                let lease =
+                    pulled.token.parse::<DeliveryToken>().ok().and_then(|token| token.lease);
+                pulled.delivery.record(
+                    &self.actor,
+                    &self.spec,
+                    lease.map_or(0, |lease| lease.tenure.0),
+                );
                 match if draining { 1.0 } else { self.actor.rng.f64() } {
                     drawn if drawn < behaviour.nack => nacks.push(pulled),
                     // It comes again when its lease ends.
@@ -59,13 +66,21 @@ impl HttpPuller {
                     _ => acks.push(pulled),
                 }
             }
+            if !batch.is_empty() {
+                let work = self.spec.behaviour.work.draw_ms(&mut self.actor.rng);
+                self.actor.pause(work, LoadPhase::Drain).await;
+            }
             self.settle(Verdict::Ack, &acks).await;
             self.settle(Verdict::Nack, &nacks).await;
         }
     }
 
     async fn pull(&mut self) -> Result<Vec<Pulled>, String> {
-        let message = self.post("pull", &json!({ "max": self.spec.credit, "wait_ms": WAIT_MS }));
+        let mut request = json!({ "max": self.spec.credit, "wait_ms": WAIT_MS });
+        if self.spec.commit_leases {
+            request["commit_lease"] = true.into();
+        }
+        let message = self.post("pull", &request);
         match self.pull_at.send(&message).await {
             Outcome::Ok(mut answer) => {
                 serde_json::from_value(answer["deliveries"].take()).map_err(|e| e.to_string())

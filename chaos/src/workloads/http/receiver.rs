@@ -69,9 +69,14 @@ impl Receiver {
     async fn answer(self: Arc<Self>, request: Request<Incoming>) -> Result<Response<Empty<Bytes>>> {
         let (head, body) = request.into_parts();
         let delivery = read(&head.headers, &body.collect().await?.to_bytes())?;
+        let work = {
+            let mut actor = self.actor.lock();
+            delivery.record(&actor, &self.spec, 0);
+            actor.note("webhook_calls", "");
+            self.spec.behaviour.work.draw_ms(&mut actor.rng)
+        };
+        tokio::time::sleep(work).await;
         let mut actor = self.actor.lock();
-        actor.record(delivery.record(&self.spec));
-        actor.note("webhook_calls", "");
         let fails = !actor.reached(LoadPhase::Drain) && actor.rng.f64() < self.spec.behaviour.nack;
         let (verdict, status) = match fails {
             true => (Verdict::Nack, StatusCode::INTERNAL_SERVER_ERROR),

@@ -1,0 +1,59 @@
+//! Scenarios with slow jobs, whose leases outlive leaders.
+
+use super::crashes::kill;
+use super::{DEFAULT, PLAIN};
+use crate::faults::Fault;
+use crate::faults::handover::Handover;
+use crate::faults::pause::Pause;
+use crate::faults::rolling_restart::RollingRestart;
+use crate::faults::target::Target;
+use crate::scenarios::{Plan, Scenario, TestbedNeeds};
+use crate::workloads::{ConsumerSpec, Load, Mode, Span, SupplierSpec};
+
+pub const ALL: &[Scenario] = &[Scenario {
+    name: "slow-jobs",
+    guards: "jobs that outlast their leader, by push, pull, HTTP and webhook: a handover or a rolling \
+             restart starts none twice, and a kill or a pause only the youngest",
+    testbed: TestbedNeeds { config: "webhook_allow = [\"127.0.0.1\"]\n", ..PLAIN },
+    load: slow_jobs,
+    plan: |_| {
+        let handover = |leads| (Fault::Handover(Handover { node: 1, leads }), Span::ms(0, 0));
+        let faults = [
+            handover(false),
+            (kill(Target::Leader), Span::ms(300, 1_500)),
+            (Fault::RollingRestart(RollingRestart {}), Span::ms(0, 0)),
+            (Fault::Pause(Pause { whom: Target::Leader }), Span::ms(3_000, 4_000)),
+            handover(true),
+        ];
+        // Far enough apart for `lease-kept` to tell which fault has ended a tenure.
+        Plan::of(Span::ms(3_000, 4_000), faults)
+    },
+    required: &[
+        ("fault:kill(leader)", 1),
+        ("fault:rolling_restart", 1),
+        ("webhook_calls", 10),
+        ("http_settlements", 10),
+        ("jobs_outliving_a_leader", 10),
+    ],
+    ..DEFAULT
+}];
+
+fn slow_jobs(_: &mut fastrand::Rng) -> Load {
+    let jobs = |name, mode| ConsumerSpec { credit: 16, ..ConsumerSpec::of_jobs(name, mode, 2_000) };
+    let consumers = vec![
+        jobs("pushed", Mode::Push),
+        jobs("pulled", Mode::Pull),
+        ConsumerSpec { commit_leases: true, ..jobs("committed", Mode::Pull) },
+        // An answer that is lost with its node holds its events for one lease, and the drain waits for that.
+        ConsumerSpec { ack_wait_ms: 30_000, ..jobs("http", Mode::HttpPull) },
+        ConsumerSpec::of_jobs("hook", Mode::Webhook, 1_000),
+        // Its quick deliveries show when the log has committed a record.
+        ConsumerSpec {
+            clients: 1,
+            ack_wait_ms: 2_000,
+            ..ConsumerSpec::of_jobs("quick", Mode::Push, 0)
+        },
+    ];
+    let suppliers = vec![SupplierSpec { rate: 20, ..SupplierSpec::default() }];
+    Load { suppliers, consumers, listeners: Vec::new(), ..Load::default() }
+}
