@@ -4,10 +4,11 @@
 //! consumers: one push, one pull, and one with a filter. Leaders are killed with SIGKILL and
 //! restarted. At the end, every acknowledged event must have reached the first two, exactly the
 //! matching ones the third, and the nodes' states must be equal. A second channel shows priority
-//! order and dead letters (`alerts`).
+//! order and dead letters (`alerts`), and a third a slow job that runs once (`job`).
 
 mod alerts;
 mod global;
+mod job;
 mod tally;
 mod traffic;
 mod view;
@@ -17,6 +18,7 @@ use std::time::{Duration, Instant};
 use tokio::sync::watch;
 
 use self::alerts::AlertReport;
+use self::job::{JobReport, SlowJob};
 use self::tally::{FilterReport, Report};
 use self::traffic::{FILTERED, Outage, PULL, PUSH, Plan, SharedTally};
 use self::view::{View, ViewState};
@@ -51,7 +53,7 @@ pub async fn run(common: &Common, flags: &Demo) -> Result<Exit, Failure> {
     let mut cluster = LocalCluster::of_this_binary(flags.nodes as usize, outlives_us).await?;
     let common = cluster.options(common);
     let report = run_scenario(&common, flags, &mut cluster, &mut view).await?;
-    let passed = report.passed(flags.kills);
+    let passed = report.passed(flags.kills) && report.slow_job.passed();
     print(&common, &report, passed);
     if flags.keep {
         say_what_to_try(&cluster);
@@ -81,6 +83,7 @@ async fn run_scenario(
     let reviewer = client.subscribe(channel.clone(), options).await?;
     let lane = client.publisher(channel, LaneChoice::Fresh).await?;
     alerts::publish(common, &client).await?;
+    let job = SlowJob::start(common, &client).await?;
 
     let (stop, stopped) = watch::channel(false);
     let pushed = tokio::spawn(traffic::consume_pushed(subscriber, PUSH, tally.clone()));
@@ -102,13 +105,14 @@ async fn run_scenario(
     context.view.say("\nstopping the supplier; consumers receive the rest ...");
     stop.send_replace(true);
     supply.await.map_err(anyhow::Error::from)?;
+    let slow_job = job.finish().await;
     let audit_equal = context.drain_and_audit().await;
     pushed.abort();
     pulled.abort();
     reviewed.abort();
     let alerts = alerts::consume(&client).await?;
     let report = tally.lock().report(audit_equal, alerts, cluster.servers());
-    Ok(report)
+    Ok(Report { slow_job, ..report })
 }
 
 /// The state of a running demo.
@@ -235,7 +239,7 @@ fn print(common: &Common, report: &Report, passed: bool) {
          lost                {}\n\
          duplicates          {} ({} of them unmarked)\nrefused, unknown    {}, {}\n\
          leaders killed      {}{}\nnodes' states       {}\n\
-         alerts by priority  {}\ndead letter         {}\n\n{}",
+         alerts by priority  {}\ndead letter         {}\nslow job            {}\n\n{}",
         output::count(report.acked),
         delivered.join(", "),
         filtered(&report.filtered),
@@ -249,6 +253,7 @@ fn print(common: &Common, report: &Report, passed: bool) {
         if report.audit_equal { "equal, ledgers add up" } else { "NOT EQUAL" },
         priorities(&report.alerts),
         report.alerts.dead_letter.as_deref().unwrap_or("NONE"),
+        slow_job(&report.slow_job),
         if passed { "PASSED: nothing acknowledged was lost" } else { "FAILED" },
     ));
 }
@@ -261,6 +266,16 @@ fn filtered(report: &FilterReport) -> String {
     }
     let (missing, unexpected) = (report.missing, report.unexpected);
     format!("{FILTERED} {delivered}: {missing} MISSING and {unexpected} UNEXPECTED for {filter}")
+}
+
+fn slow_job(job: &JobReport) -> String {
+    match (job.starts, job.seconds) {
+        (1, Some(seconds)) => {
+            format!("ran once, for {seconds:.1} s; the other worker never got it")
+        }
+        (starts, Some(_)) => format!("STARTED {starts} TIMES"),
+        (_, None) => "NOT FINISHED".into(),
+    }
 }
 
 /// How many alerts of each priority came, in the order in which they came.

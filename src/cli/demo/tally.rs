@@ -6,6 +6,7 @@ use roaring::RoaringTreemap;
 use serde::Serialize;
 
 use super::alerts::AlertReport;
+use super::job::JobReport;
 use crate::types::Seq;
 
 /// One consumer's view of the run.
@@ -75,6 +76,7 @@ pub struct Report {
     /// Whether all nodes have equal state and their ledgers add up.
     pub audit_equal: bool,
     pub alerts: AlertReport,
+    pub slow_job: JobReport,
     pub filtered: FilterReport,
     pub servers: Vec<String>,
 }
@@ -137,6 +139,7 @@ impl Tally {
             failover_ms: self.failover_ms.clone(),
             audit_equal,
             alerts,
+            slow_job: JobReport::default(),
             filtered: self.filter_report(),
             servers,
         }
