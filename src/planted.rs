@@ -262,7 +262,7 @@ bugs! {
     LeasesUnrecorded, "leases-unrecorded", Simulation,
         "Leases need records only before a handover: after a crash their consumers claim them.",
         "a lease outlives its leader";
-    HandoverUnprepared, "handover-unprepared", Simulation,
+    HandoverUnprepared, "handover-unprepared", Scenario("slow-jobs"),
         "Leases that last have records, so a planned handover needs no step of its own.",
         "a lease outlives its leader";
     LeasesNeverEnd, "leases-never-end", Simulation,
