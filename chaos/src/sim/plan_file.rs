@@ -6,6 +6,7 @@ use anyhow::Result;
 use serde_json::Value;
 
 use super::run::Simulation;
+use crate::workloads::ConsumerSpec;
 
 /// The command line or the plan that it names is invalid.
 #[derive(Debug, thiserror::Error)]
@@ -102,7 +103,8 @@ fn faults(plan: &impl Simulation) -> Vec<String> {
 fn walk(path: &str, value: &Value, faults: &mut Vec<String>) {
     match value {
         Value::Object(fields) => {
-            for (key, value) in fields {
+            let is_checked = |key: &str| key != "ack_wait_ms" || !has_job_leases(value);
+            for (key, value) in fields.iter().filter(|(key, _)| is_checked(key)) {
                 let dot = if path.is_empty() { "" } else { "." };
                 walk(&format!("{path}{dot}{key}"), value, faults);
             }
@@ -142,6 +144,16 @@ fn walk(path: &str, value: &Value, faults: &mut Vec<String>) {
         }
         _ => {}
     }
+}
+
+/// Whether this is a consumer with the long leases of jobs, whose clients settle every event. A run
+/// never waits for such a lease to end.
+fn has_job_leases(consumer: &Value) -> bool {
+    let behaviour = &consumer["behaviour"];
+    consumer["ack_wait_ms"] == ConsumerSpec::JOB_LEASE_MS
+        && behaviour["hold"] == 0.0
+        && behaviour["stall"] == 0.0
+        && behaviour["vanish_every"].is_null()
 }
 
 /// Whether the path ends with these names; a number behind the last one does not count.
@@ -185,6 +197,8 @@ mod tests {
             ("/cluster/sizes/pump_us", 0.into(), "pump_us is 0"),
             ("/weather/loss_per_mille", 5_000.into(), "weather.loss_per_mille is 5000; 0 to 50"),
             ("/load/suppliers/0/rate", 0.into(), "load.suppliers[0].rate is 0; 1 to 10000"),
+            ("/load/consumers/0/ack_wait_ms", 60_000.into(), "is 60000; 100 to 3000"),
+            ("/load/consumers/1/behaviour/hold", 0.5.into(), "is 60000; 100 to 3000"),
             ("/load/suppliers", Value::Array(vec![]), "load.suppliers has 0 entries; 1 to 16"),
             ("/load/consumers", Value::Array(vec![]), "load.consumers has 0 entries"),
             ("/cluster/drift_ppm", Value::Array(vec![]), "drift_ppm has 0 values"),

@@ -258,10 +258,14 @@ impl ConsumerSpec {
         }
     }
 
+    /// The `ack_wait` of a consumer of jobs.
+    pub(crate) const JOB_LEASE_MS: u64 = 60_000;
+
     /// A consumer whose three clients work for up to `work_ms` on each batch, and then acknowledge it.
     pub fn of_jobs(name: &str, mode: Mode, work_ms: u64) -> ConsumerSpec {
         let behaviour = Behaviour { work: Span::ms(0, work_ms), ..Behaviour::good() };
-        ConsumerSpec { mode, clients: 3, ack_wait_ms: 60_000, behaviour, ..ConsumerSpec::new(name) }
+        let ack_wait_ms = ConsumerSpec::JOB_LEASE_MS;
+        ConsumerSpec { mode, clients: 3, ack_wait_ms, behaviour, ..ConsumerSpec::new(name) }
     }
 
     /// How its clients get their leases, if those are long enough for `lease-kept` to judge them.
