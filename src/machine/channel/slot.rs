@@ -29,7 +29,7 @@ pub struct DeliveryAttributes {
     /// Greater is more urgent.
     pub priority: i16,
     /// Not to be delivered before; 0: at once. Dead letters and replays have no start time, and
-    /// keep [`Slot::since_first`] here, which as a time is long past.
+    /// keep `Slot::since_first` here, which as a time is long past.
     pub start: Timestamp,
     /// The earlier of its stop time and its timeout; 0: never.
     pub stop: Timestamp,
