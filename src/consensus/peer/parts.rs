@@ -17,10 +17,9 @@ use crate::types::limits::{PEER_FRAME_BYTES_MAX, SMALL_MESSAGE_BYTES};
 
 use super::rpc::PartHead;
 
-/// The smallest part. A request of up to this size always goes whole.
-pub(super) const PART_BYTES_MIN: usize = 1 << 10;
-/// The size of a part while nothing is known about the link.
-const PART_BYTES_FIRST: usize = 8 << 10;
+/// The smallest part. A request of up to this size always goes whole. It takes about 130 ms on the
+/// slowest supported link; smaller parts would starve a link with long round trips.
+pub(super) const PART_BYTES_MIN: usize = 16 << 10;
 
 /// The size of the parts on one link. It follows the measured transfer times.
 #[derive(Debug)]
@@ -37,7 +36,7 @@ impl PartSize {
     /// For a link that heartbeats cross at this interval.
     pub fn new(heartbeat: Duration) -> PartSize {
         let (round_trip, large_at) = Default::default();
-        PartSize { heartbeat, bytes: PART_BYTES_FIRST, round_trip, large_at }
+        PartSize { heartbeat, bytes: SMALL_MESSAGE_BYTES, round_trip, large_at }
     }
 
     /// The size of the next part. After a pause it starts small, because the link may have changed.
@@ -56,8 +55,7 @@ impl PartSize {
     /// Records that a message of `bytes` was answered after `took`.
     pub fn answered(&mut self, bytes: usize, took: Duration, now: Duration) {
         let transfer = took.saturating_sub(self.round_trip);
-        // The round trip includes the wait behind parts for other peers on a shared link.
-        let allowed = (self.heartbeat / 2).saturating_sub(self.round_trip).max(self.heartbeat / 8);
+        let allowed = self.heartbeat / 2;
         let fits = bytes as u128 * allowed.as_nanos() / transfer.as_nanos().max(1);
         // One measurement may be off: a packet was lost, or a rate limiter let a burst through.
         let fits = fits.clamp(bytes as u128 / 4, bytes as u128 * 2) as usize;
@@ -72,7 +70,7 @@ impl PartSize {
 
     /// Records that a message got no answer in time.
     pub fn timed_out(&mut self) {
-        self.bytes = self.bytes.min(PART_BYTES_FIRST);
+        self.bytes = PART_BYTES_MIN;
     }
 }
 
@@ -157,23 +155,21 @@ mod tests {
     #[test]
     fn a_part_takes_half_a_heartbeat_interval_whatever_the_rate() {
         let mut sender = Sender::new();
-        for bytes_per_s in [400_000, 125_000_000, 125_000, 10_000_000] {
+        for bytes_per_s in [500_000, 125_000_000, 1_000_000, 10_000_000] {
             assert_eq!(sender.send(12, bytes_per_s, 0) as u64, bytes_per_s * 40 / 1000);
         }
         assert_eq!(sender.send(12, 1_000, 0), PART_BYTES_MIN);
     }
 
     #[test]
-    fn latency_leaves_a_part_at_least_an_eighth_of_the_interval() {
+    fn latency_makes_no_part_smaller() {
         let after = |round_trip_ms| Sender::new().send(12, 100_000_000, round_trip_ms);
-        assert_eq!([10, 30, 500].map(after), [3_000_000, 1_000_000, 1_000_000]);
+        assert_eq!([10, 30, 500].map(after), [4_000_000; 3]);
     }
 
     #[test]
     fn a_pause_or_a_timeout_makes_parts_small_but_never_larger() {
-        for (bytes_per_s, paused, timed_out) in
-            [(100_000_000, SMALL_MESSAGE_BYTES, PART_BYTES_FIRST), (100_000, 4_000, 4_000)]
-        {
+        for (bytes_per_s, paused) in [(100_000_000, SMALL_MESSAGE_BYTES), (500_000, 20_000)] {
             let mut sender = Sender::new();
             sender.send(12, bytes_per_s, 0);
             let later = sender.now + 2 * HEARTBEAT;
@@ -181,7 +177,7 @@ mod tests {
             sender.size.answered(2_000, Duration::from_millis(20), later);
             assert_eq!(sender.size.next(later), paused);
             sender.size.timed_out();
-            assert_eq!(sender.size.next(later), timed_out);
+            assert_eq!(sender.size.next(later), PART_BYTES_MIN);
         }
     }
 
