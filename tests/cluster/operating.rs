@@ -236,7 +236,7 @@ async fn a_quarantined_node_tells_member_clusters_nothing_and_is_not_restarted()
 
     let ended = node().env("AQUEDUCT_EXIT_IF_QUARANTINED", "true").output().await.unwrap();
     assert!(both(&ended).contains("Quarantine"), "{}", both(&ended));
-    let unit = include_str!("../../scripts/aqueduct.service");
+    let unit = include_str!("../../deploy/systemd/aqueduct.service");
     let codes = unit.lines().find_map(|line| line.strip_prefix("RestartPreventExitStatus="));
     let code = ended.status.code().unwrap().to_string();
     assert!(codes.unwrap().split(' ').any(|listed| listed == code), "exit code {code}");

@@ -41,7 +41,7 @@ pub async fn run(common: &Common, flags: &Node) -> Result<Exit, Failure> {
     Ok(Exit::Ok)
 }
 
-/// `scripts/aqueduct.service` decides by these codes whether to start the node again.
+/// `deploy/systemd/aqueduct.service` decides by these codes whether to start the node again.
 fn exit_of(error: &NodeError) -> Exit {
     match error {
         NodeError::Config(_) | NodeError::Token(_) | NodeError::Nowhere { .. } => Exit::Usage,
@@ -162,7 +162,7 @@ mod tests {
 
     #[test]
     fn systemd_does_not_restart_a_node_whose_disk_has_failed() {
-        let unit = include_str!("../../../scripts/aqueduct.service");
+        let unit = include_str!("../../../deploy/systemd/aqueduct.service");
         let (general, service) = unit.split_once("\n[Service]\n").unwrap();
         // systemd reads the interval only in the section [Unit].
         for key in ["\nStartLimitIntervalSec=", "\nStartLimitBurst="] {

@@ -1,4 +1,4 @@
-//! The alert rules and the dashboard in `monitoring/`, against `promtool` and a real node.
+//! The alert rules and the dashboard in `deploy/monitoring/`, against `promtool` and a real node.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -10,9 +10,9 @@ use super::{http, scrape_until};
 use crate::real_clients::tools;
 use crate::support::{both, tls_cluster};
 
-const ALERTS: &str = include_str!("../../../monitoring/alerts.yml");
-const CASES: &str = include_str!("../../../monitoring/alerts.test.yml");
-const DASHBOARD: &str = include_str!("../../../monitoring/dashboard.json");
+const ALERTS: &str = include_str!("../../../deploy/monitoring/alerts.yml");
+const CASES: &str = include_str!("../../../deploy/monitoring/alerts.test.yml");
+const DASHBOARD: &str = include_str!("../../../deploy/monitoring/dashboard.json");
 const MANUAL: &str = include_str!("../../../docs/MONITORING.md");
 
 /// The words of `text` that begin with `prefix` and are whole: `aqueduct_system_…` is not.
@@ -36,7 +36,7 @@ fn promtool_takes_the_rules_their_cases_and_the_dashboards_queries() {
     let queries = tempfile::NamedTempFile::new().unwrap();
     let groups = json!({"groups": [{"name": "dashboard", "rules": rules}]});
     std::fs::write(&queries, groups.to_string()).unwrap();
-    let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("monitoring");
+    let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("deploy/monitoring");
     for arguments in [
         ["check", "rules", "alerts.yml"],
         ["check", "rules", queries.path().to_str().unwrap()],
