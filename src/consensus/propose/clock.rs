@@ -21,13 +21,32 @@ const SLEW_PARTS: u64 = 10;
 pub struct Clock {
     stamp: Timestamp,
     at: Duration,
+    /// The newest timestamp from the log, and when it was observed.
+    logged: Option<(Timestamp, Duration)>,
 }
 
 impl Clock {
     /// Advances the clock to at least a timestamp from the log.
     pub fn observe(&mut self, stamp: Timestamp, monotonic: Duration) {
+        if stamp > self.logged.unwrap_or_default().0 {
+            self.logged = Some((stamp, monotonic));
+        }
         if stamp > self.stamp {
-            *self = Clock { stamp, at: monotonic };
+            (self.stamp, self.at) = (stamp, monotonic);
+        }
+    }
+
+    /// The newest timestamp from the log plus the time since, which no wall clock has affected.
+    fn by_log(&self, monotonic: Duration) -> Option<Timestamp> {
+        let (stamp, at) = self.logged?;
+        Some(Timestamp(stamp.0.saturating_add(micros(monotonic.saturating_sub(at)))))
+    }
+
+    /// Goes back to `time`, if that is earlier, but not to before the log's newest timestamp.
+    fn hold_back(&mut self, time: Timestamp, monotonic: Duration, wall: Duration) {
+        let time = time.max(self.logged.unwrap_or_default().0);
+        if time < self.now(monotonic, wall) {
+            (self.stamp, self.at) = (time, monotonic);
         }
     }
 
@@ -35,7 +54,7 @@ impl Clock {
     pub fn now(&mut self, monotonic: Duration, wall: Duration) -> Timestamp {
         let wall = micros(wall);
         if self.stamp == Timestamp(0) {
-            *self = Clock { stamp: Timestamp(wall.max(1)), at: monotonic };
+            (self.stamp, self.at) = (Timestamp(wall.max(1)), monotonic);
             return self.stamp;
         }
         let elapsed = micros(monotonic.saturating_sub(self.at));
@@ -44,7 +63,7 @@ impl Clock {
         let leaned = wall.clamp(straight - lean, straight.saturating_add(lean));
         // Let intervals that are too short to slew accumulate.
         if lean > 0 {
-            *self = Clock { stamp: Timestamp(leaned), at: self.at.max(monotonic) };
+            (self.stamp, self.at) = (Timestamp(leaned), self.at.max(monotonic));
         }
         Timestamp(leaned)
     }
@@ -52,7 +71,7 @@ impl Clock {
     /// Jumps forward to `time`, if that is later than log time.
     pub fn catch_up(&mut self, time: Timestamp, monotonic: Duration, wall: Duration) {
         if time > self.now(monotonic, wall) {
-            *self = Clock { stamp: time, at: monotonic };
+            (self.stamp, self.at) = (time, monotonic);
         }
     }
 }
@@ -81,6 +100,16 @@ impl<E: Runtime> LogClock<E> {
     /// This node's wall-clock time.
     pub fn wall(&self) -> Timestamp {
         Timestamp(micros(self.env.wall()))
+    }
+
+    /// Log time by the log alone. `None` until an entry has been applied.
+    pub fn by_log(&self) -> Option<Timestamp> {
+        self.lock().by_log(self.env.monotonic())
+    }
+
+    /// Goes back to `time`, if that is earlier. Only for a node that does not serve as leader yet.
+    pub fn hold_back(&self, time: Timestamp) {
+        self.lock().hold_back(time, self.env.monotonic(), self.env.wall());
     }
 
     /// How far log time is behind the wall clock here.
@@ -146,6 +175,19 @@ mod tests {
         assert_eq!(clock.now(ms(0), ms(5_000)), Timestamp(5_000_000));
         clock.catch_up(Timestamp(9_000_000), ms(0), ms(5_000));
         assert_eq!(clock.now(ms(10), ms(9_010)), Timestamp(9_010_000));
+    }
+
+    #[test]
+    fn a_wrong_start_is_taken_back_as_far_as_the_log_allows() {
+        let (mut clock, wrong) = (Clock::default(), ms(900_000));
+        clock.now(ms(0), wrong);
+        assert_eq!(clock.by_log(ms(0)), None);
+        clock.observe(Timestamp(5_000_000), ms(100));
+        assert_eq!(clock.by_log(ms(300)), Some(Timestamp(5_200_000)));
+        for (limit, time) in [(5_200_000, 5_200_000), (7_000_000, 5_200_000), (1, 5_000_000)] {
+            clock.hold_back(Timestamp(limit), ms(300), wrong);
+            assert_eq!(clock.now(ms(300), wrong), Timestamp(time));
+        }
     }
 
     proptest! {

@@ -1,4 +1,7 @@
-//! Moves a new leader's log clock forward after the whole cluster was down.
+//! Sets a new leader's log clock, so that one wrong wall clock cannot make log time jump.
+//!
+//! A follower's log clock follows its own wall clock, and may have started from it. Log time never
+//! goes back, so a new leader first drops what it has gained over the log.
 //!
 //! Log time slews towards wall time by only 10 %, and after an outage or a rollback of the disks
 //! it can be hours behind. A new leader then asks the voters for their wall clocks and jumps to the
@@ -20,7 +23,7 @@ use crate::consensus::peer::rpc::{Request, Response};
 use crate::consensus::raft::config::RaftRuntime;
 use crate::consensus::raft::instance::Raft;
 
-/// A lag up to this is left to slewing.
+/// A difference up to this is left to slewing.
 const LAG_MAX: Duration = Duration::from_secs(1);
 /// Longest wait for a voter's time.
 const ASK_MAX: Duration = Duration::from_millis(300);
@@ -35,12 +38,26 @@ pub(crate) struct ClockSync<N, E: RaftRuntime> {
 }
 
 impl<N: Net, E: RaftRuntime> ClockSync<N, E> {
-    /// Jumps to the voters' median time. Sends nothing if log time is close to the local wall
-    /// clock, and changes nothing unless a majority answers.
+    /// Continues from the log's time, or jumps to the voters' median time if that is later. Sends
+    /// nothing if the log's time is known and close to the local wall clock.
     pub async fn catch_up(&self) {
-        if self.clock.lag() <= LAG_MAX {
-            return;
+        // After a restart, the first leader may not have applied anything yet.
+        let known = match self.clock.by_log() {
+            None => self.voters_time().await,
+            known => known,
+        };
+        if let Some(time) = known {
+            self.clock.hold_back(Timestamp(time.0.saturating_add(LAG_MAX.as_micros() as u64)));
         }
+        if self.clock.lag() > LAG_MAX
+            && let Some(time) = self.voters_time().await
+        {
+            self.clock.catch_up(time);
+        }
+    }
+
+    /// The median of the voters' wall clocks, if a majority answers.
+    async fn voters_time(&self) -> Option<Timestamp> {
         let server = self.raft.server_metrics().borrow_watched().clone();
         let membership = server.membership_config.membership();
         let voters = membership.voter_ids().count();
@@ -55,9 +72,7 @@ impl<N: Net, E: RaftRuntime> ClockSync<N, E> {
         };
         let answers = join_all(others.filter_map(|id| membership.get_node(&id)).map(ask)).await;
         let own = std::iter::once(self.clock.wall());
-        if let Some(time) = agreed(own.chain(answers.into_iter().flatten()).collect(), voters) {
-            self.clock.catch_up(time);
-        }
+        agreed(own.chain(answers.into_iter().flatten()).collect(), voters)
     }
 }
 
