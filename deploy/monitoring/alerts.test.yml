@@ -26,6 +26,21 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, job: aqueduct, instance: n1}
             exp_annotations: {summary: "n1 runs and takes no part; its /readyz says why"}
+  - name: AqueductNodeNotReady
+    interval: 1m
+    input_series:
+      - {series: 'aqueduct_ready{job="aqueduct",instance="n1"}', values: 0x60}
+      - {series: 'aqueduct_up{job="aqueduct",instance="n1"}', values: 1x60}
+      - {series: 'aqueduct_ready{job="aqueduct-quiet",instance="n1"}', values: 1x39 0x20}
+      - {series: 'aqueduct_up{job="aqueduct-quiet",instance="n1"}', values: 1x60}
+      - {series: 'aqueduct_ready{job="aqueduct-quiet",instance="n2"}', values: 0x60}
+      - {series: 'aqueduct_up{job="aqueduct-quiet",instance="n2"}', values: 0x60}
+    alert_rule_test:
+      - alertname: AqueductNodeNotReady
+        eval_time: 45m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: aqueduct, instance: n1}
+            exp_annotations: {summary: "n1 runs and is not ready; its /readyz says why"}
   - name: AqueductNoLeader
     interval: 1m
     input_series:
@@ -85,6 +100,32 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: aqueduct, instance: n1, cause: sync}
             exp_annotations: {summary: "n1 was overloaded (sync) and handed over"}
+  - name: AqueductClockWrong and AqueductClusterTimeWrong
+    interval: 1m
+    input_series:
+      - {series: 'aqueduct_clock_offset_seconds{job="aqueduct",instance="n1"}', values: 0x60}
+      - {series: 'aqueduct_clock_offset_seconds{job="aqueduct",instance="n2"}', values: 0x60}
+      - {series: 'aqueduct_clock_offset_seconds{job="aqueduct",instance="n3"}', values: -60x60}
+      - {series: 'aqueduct_clock_offset_seconds{job="aqueduct-ahead",instance="n1"}', values: -7200x60}
+      - {series: 'aqueduct_clock_offset_seconds{job="aqueduct-ahead",instance="n2"}', values: -7201x60}
+      - {series: 'aqueduct_clock_offset_seconds{job="aqueduct-ahead",instance="n3"}', values: -7200x60}
+      - {series: 'aqueduct_clock_offset_seconds{job="aqueduct-behind",instance="n1"}', values: 90x60}
+      - {series: 'aqueduct_clock_offset_seconds{job="aqueduct-quiet",instance="n1"}', values: 0x60}
+      - {series: 'aqueduct_clock_offset_seconds{job="aqueduct-quiet",instance="n2"}', values: 3x60}
+      - {series: 'aqueduct_clock_offset_seconds{job="aqueduct-quiet",instance="n3"}', values: -2x60}
+    alert_rule_test:
+      - alertname: AqueductClockWrong
+        eval_time: 45m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: aqueduct, instance: n3}
+            exp_annotations: {summary: "The clock of n3 differs from those of the other nodes"}
+      - alertname: AqueductClusterTimeWrong
+        eval_time: 45m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: aqueduct-ahead}
+            exp_annotations: {summary: "The time of aqueduct-ahead is 2h 0m 0s off the clocks of all its nodes"}
+          - exp_labels: {severity: warning, job: aqueduct-behind}
+            exp_annotations: {summary: "The time of aqueduct-behind is 1m 30s off the clocks of all its nodes"}
   - name: AqueductDiskLow
     interval: 1m
     input_series:
@@ -300,6 +341,17 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: aqueduct, bridge: hub}
             exp_annotations: {summary: "Events wait for the bridge hub for over 5 minutes"}
+  - name: AqueductWebhookFailing
+    interval: 1m
+    input_series:
+      - {series: 'aqueduct_webhook_state{job="aqueduct",instance="n1",channel="c",consumer="p",state="failing"}', values: 1x60}
+      - {series: 'aqueduct_webhook_state{job="aqueduct-quiet",instance="n1",channel="c",consumer="p",state="running"}', values: 1x60}
+    alert_rule_test:
+      - alertname: AqueductWebhookFailing
+        eval_time: 45m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: aqueduct, channel: c, consumer: p}
+            exp_annotations: {summary: "The webhook of c/p is failing or blocked"}
   - name: AqueductDatagramsDropped
     interval: 1m
     input_series:

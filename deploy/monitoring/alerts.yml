@@ -17,6 +17,11 @@ groups:
         for: 2m
         labels: {severity: critical}
         annotations: {summary: "{{ $labels.instance }} runs and takes no part; its /readyz says why"}
+      - alert: AqueductNodeNotReady
+        expr: aqueduct_ready == 0 and aqueduct_up == 1
+        for: 10m
+        labels: {severity: warning}
+        annotations: {summary: "{{ $labels.instance }} runs and is not ready; its /readyz says why"}
       - alert: AqueductNoLeader
         expr: sum by (job) (aqueduct_leader) != 1
         for: 30s
@@ -42,6 +47,20 @@ groups:
         expr: increase(aqueduct_overload_handovers_total[10m]) > 0
         labels: {severity: warning}
         annotations: {summary: "{{ $labels.instance }} was overloaded ({{ $labels.cause }}) and handed over"}
+      - alert: AqueductClockWrong
+        expr: |
+          abs(aqueduct_clock_offset_seconds
+            - on (job) group_left quantile by (job) (0.5, aqueduct_clock_offset_seconds)) > 5
+        for: 2m
+        labels: {severity: warning}
+        annotations: {summary: "The clock of {{ $labels.instance }} differs from those of the other nodes"}
+      - alert: AqueductClusterTimeWrong
+        expr: |
+          -max by (job) (aqueduct_clock_offset_seconds) > 5
+            or min by (job) (aqueduct_clock_offset_seconds) > 5
+        for: 2m
+        labels: {severity: warning}
+        annotations: {summary: "The time of {{ $labels.job }} is {{ $value | humanizeDuration }} off the clocks of all its nodes"}
 
   - name: aqueduct-disk
     rules:
@@ -158,6 +177,11 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations: {summary: "Events wait for the bridge {{ $labels.bridge }} for over 5 minutes"}
+      - alert: AqueductWebhookFailing
+        expr: max by (job, channel, consumer) (aqueduct_webhook_state{state=~"failing|blocked"}) == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "The webhook of {{ $labels.channel }}/{{ $labels.consumer }} is failing or blocked"}
       - alert: AqueductDatagramsDropped
         expr: increase(aqueduct_datagrams_dropped_total[10m]) > 0
         labels: {severity: warning}

@@ -3,7 +3,7 @@
 
 use std::future::Future;
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use futures::future::join_all;
@@ -13,6 +13,7 @@ use tokio::sync::oneshot;
 
 use super::backups::Backups;
 use super::clusters::Reports;
+use super::deployment::Deployment;
 use super::report;
 use super::system::SystemPublisher;
 use crate::access::{Access, Client, Principal, unknown_user};
@@ -98,6 +99,8 @@ struct Inner<N> {
     system: SystemPublisher,
     hosts: super::hosts::Hosts,
     long_reads: OneAtATime,
+    deployment: OnceLock<Deployment>,
+    clock_offset_ms: parking_lot::Mutex<Option<i64>>,
 }
 
 impl<N> Clone for AdminContext<N> {
@@ -137,6 +140,8 @@ impl<N: Net> AdminContext<N> {
             system: SystemPublisher::default(),
             hosts: Default::default(),
             long_reads: OneAtATime::default(),
+            deployment: OnceLock::new(),
+            clock_offset_ms: parking_lot::Mutex::default(),
         }));
         admin.clone().watch_leader();
         admin
@@ -170,6 +175,20 @@ impl<N: Net> AdminContext<N> {
 
     pub fn replica(&self) -> &Replica<TokioRuntime> {
         &self.0.options.replica
+    }
+
+    /// Sets the node's settings, once and before it serves.
+    pub(crate) fn set_deployment(&self, deployment: Deployment) {
+        self.0.deployment.get_or_init(|| deployment);
+    }
+
+    pub(super) fn deployment(&self) -> Option<&Deployment> {
+        self.0.deployment.get()
+    }
+
+    /// This node's clock minus the cluster's time, if the last comparison had a result.
+    pub(crate) fn clock_offset_ms(&self) -> &parking_lot::Mutex<Option<i64>> {
+        &self.0.clock_offset_ms
     }
 
     pub(super) fn access(&self) -> &Access {

@@ -1,9 +1,12 @@
 //! The admin operations that report totals, a page of channels, and the nodes without any channel.
 
+mod clocks;
+
 use std::cmp::Reverse;
 use std::net::SocketAddr;
-use std::time::Duration;
+use std::time::Instant;
 
+use self::clocks::Reading;
 use super::context::{AdminContext, MEMBER_WAIT, unreachable_report};
 use super::report::last_seq;
 use crate::access::{Need, Principal};
@@ -12,56 +15,101 @@ use crate::env::Runtime;
 use crate::machine::Channel;
 use crate::transport::Net;
 use crate::types::{Name, Outcome, limits};
+use crate::webhook::{self, State};
 use crate::wire::admin::{
-    AdminServiceClient, ChannelCounts, ChannelOrder, ChannelSummary, ChannelTotals, NodeEntry,
-    NodeList, OVERVIEW_CHANNELS_MAX, OVERVIEW_SINCE, Overview, OverviewQuery,
+    AdminServiceClient, ChannelCounts, ChannelOrder, ChannelSummary, ChannelTotals, FailingWebhook,
+    NodeEntry, NodeList, OVERVIEW_CHANNELS_MAX, OVERVIEW_SINCE, OVERVIEW_WEBHOOKS_MAX, Overview,
+    OverviewQuery,
 };
+
+/// The first protocol version with [`OverviewQuery::times_only`].
+const TIMES_SINCE: u16 = 14;
 
 impl<N: Net> AdminContext<N> {
     /// Reports the totals and one page of the channels that `principal` may see.
     pub async fn overview(&self, principal: &Principal, query: &OverviewQuery) -> Overview {
-        let (principal, query, env) = (principal.clone(), query.clone(), self.env().clone());
-        self.read_copy(move |machines| overview(&machines, &principal, &query, env.wall())).await
+        if query.times_only {
+            return self.times();
+        }
+        let (principal, query, admin) = (principal.clone(), query.clone(), self.clone());
+        let read = move |machines: MachinePair<'_>| {
+            let mut overview = admin.times();
+            add_channels(&mut overview, &machines, &principal, &query);
+            add_webhooks(&mut overview, &machines, &principal, admin.webhook_handle());
+            overview
+        };
+        self.read_copy(read).await
     }
 
-    /// Reports all members, which are asked in parallel.
+    /// An overview with nothing but the times.
+    fn times(&self) -> Overview {
+        let mut overview = Overview::default();
+        overview.time_ms = self.env().wall().as_millis() as u64;
+        overview.cluster_time_ms = self.leadership().tenure.map(|_| self.replica().now().0 / 1000);
+        overview
+    }
+
+    /// Reports all members and their clocks. They are asked in parallel.
     pub async fn node_list(&self) -> NodeList {
-        let here = std::future::ready(Ok(NodeEntry::new(self.node_report(), self.http_url())));
+        let began = Instant::now();
+        let reading = Reading::new(&self.times(), began, began);
+        let here = NodeEntry::new(self.node_report(), self.http_url());
         let ask = |service: AdminServiceClient, context| async move {
-            let status = service.node_status(context).await?;
-            let http_url = match &status {
-                // An older node would drop the connection.
-                Ok(node) if node.protocol >= OVERVIEW_SINCE => {
-                    service.http_url(context).await?.ok()
-                }
-                _ => None,
+            let node = match service.node_status(context).await? {
+                Ok(node) => node,
+                Err(why) => return Ok(Err(why)),
             };
-            Ok(status.map(|node| NodeEntry::new(node, http_url.flatten())))
+            // An older node would drop the connection.
+            let http_url = async {
+                match node.protocol >= OVERVIEW_SINCE {
+                    true => service.http_url(context).await.map(|url| url.ok().flatten()),
+                    false => Ok(None),
+                }
+            };
+            let reading = async {
+                if node.protocol < TIMES_SINCE {
+                    return None;
+                }
+                let (mut query, sent) = (OverviewQuery::default(), Instant::now());
+                (query.stale, query.times_only) = (true, true);
+                let times = service.overview(context, query).await.ok()?.ok()?;
+                Reading::new(&times.value, began, sent)
+            };
+            let (http_url, reading) = futures::join!(http_url, reading);
+            Ok(Ok((NodeEntry::new(node, http_url?), reading)))
         };
-        let answers = self.ask_all(MEMBER_WAIT, here, ask).await;
-        let nodes = answers.into_iter().map(|(info, answer)| {
-            answer.unwrap_or_else(|why| NodeEntry::new(unreachable_report(&info, &why), None))
-        });
+        let (mut nodes, mut readings) = (Vec::new(), Vec::new());
+        let here = std::future::ready(Ok((here, reading)));
+        for (info, answer) in self.ask_all(MEMBER_WAIT, here, ask).await {
+            let silent = |why| (NodeEntry::new(unreachable_report(&info, &why), None), None);
+            let (node, reading) = answer.unwrap_or_else(silent);
+            nodes.push(node);
+            readings.extend(reading.map(|reading| (info.member.id, reading)));
+        }
         let leadership = self.leadership();
         let leader = leadership.leader.map(|leader| leader.id);
-        NodeList::new(self.cluster(), leader, leadership.term, nodes.collect())
+        let mut list = NodeList::new(self.cluster(), leader, leadership.term, nodes);
+        list.clocks = clocks::report(&readings);
+        list
     }
 
     /// Where this node serves HTTP.
     pub fn http_url(&self) -> Option<String> {
         let (scheme, bound) = self.local().http_port()?;
-        Some(format!("{scheme}://{}", reachable(bound, &self.replica().member().client_addr)))
+        let address = match self.deployment().and_then(|known| known.advertise_host.as_ref()) {
+            Some(host) => format!("{host}:{}", bound.port()),
+            None => reachable(bound, &self.replica().member().client_addr),
+        };
+        Some(format!("{scheme}://{address}"))
     }
 }
 
-fn overview(
+fn add_channels(
+    overview: &mut Overview,
     machines: &MachinePair,
     principal: &Principal,
     query: &OverviewQuery,
-    wall: Duration,
-) -> Overview {
-    let mut overview = Overview::default();
-    overview.time_ms = wall.as_millis() as u64;
+) {
     let visible = machines.all_channels().filter(|channel| is_listed(machines, principal, channel));
     let mut channels: Vec<_> = visible.map(|channel| summary(machines, channel)).collect();
     channels.iter().for_each(|channel| add(&mut overview.totals, channel));
@@ -71,7 +119,30 @@ fn overview(
     }
     overview.matched = channels.len() as u64;
     overview.channels = page(channels, query);
-    overview
+}
+
+fn add_webhooks(
+    overview: &mut Overview,
+    machines: &MachinePair,
+    principal: &Principal,
+    webhooks: &webhook::Handle,
+) {
+    let all = machines.facts.webhooks().filter_map(|(proxy, _)| webhooks.status(proxy.first_id()));
+    let failing = all.filter(|status| matches!(status.state, State::Failing | State::Blocked));
+    for status in failing.filter(|status| principal.meets(Need::View(&status.channel))) {
+        overview.totals.failing_webhooks += 1;
+        if overview.failing_webhooks.len() < OVERVIEW_WEBHOOKS_MAX {
+            // The text of an endpoint's answer can quote an event.
+            let failure = status.last_failure.map(|answer| match answer.status {
+                Some(code) => format!("HTTP {code}"),
+                None => answer.text,
+            });
+            let reason = status.reason.or(failure).unwrap_or_default();
+            let state = status.state.as_str().into();
+            let webhook = FailingWebhook::new(status.channel, status.proxy, state, reason);
+            overview.failing_webhooks.push(webhook);
+        }
+    }
 }
 
 /// The address of a port for other machines. One that is bound to all interfaces takes the host that the

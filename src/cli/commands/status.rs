@@ -5,7 +5,7 @@ use super::proxies::state;
 use crate::cli::args::{Common, Format, Status};
 use crate::cli::support::exit::{Exit, Failure};
 use crate::cli::support::{connect, output};
-use crate::wire::admin::{Answer, Audit, ClusterStatus, StatusWithSystem};
+use crate::wire::admin::{Answer, Audit, ClockWarning, StatusWithSystem};
 
 /// Refresh interval of `--watch`.
 const WATCH_EVERY: std::time::Duration = std::time::Duration::from_secs(1);
@@ -41,13 +41,19 @@ fn status_text(answer: &Answer<StatusWithSystem>) -> String {
         [] => String::new(),
         bridges => format!("\n\n{}", bridge::table(bridges)),
     };
-    format!("{head}\n\n{}\n\n{}{bridges}", nodes(status), channels(&answer.value))
+    let warnings: String = answer.value.clocks.warnings.iter().map(warning).collect();
+    let (nodes, channels) = (nodes(&answer.value), channels(&answer.value));
+    format!("{head}\n\n{nodes}{warnings}\n\n{channels}{bridges}")
 }
 
-fn nodes(status: &ClusterStatus) -> String {
+fn warning(ClockWarning { message, hint, .. }: &ClockWarning) -> String {
+    format!("\n\nwarning: {}\n  hint: {}", output::escape(message), output::escape(hint))
+}
+
+fn nodes(StatusWithSystem { status, clocks, .. }: &StatusWithSystem) -> String {
     let mut table = output::table(&[
         "node", "address", "role", "state", "applied", "snapshot", "log", "store", "free",
-        "memory", "release",
+        "memory", "release", "clock",
     ]);
     for node in &status.nodes {
         table.add_row(vec![
@@ -62,9 +68,15 @@ fn nodes(status: &ClusterStatus) -> String {
             output::bytes(node.free_bytes),
             output::bytes(node.rss_bytes),
             node.release.clone(),
+            clocks.offset_ms(node.id).map(offset).unwrap_or_default(),
         ]);
     }
     table.to_string()
+}
+
+/// An offset in seconds. A few milliseconds are the measurement's own error, and show as zero.
+fn offset(ms: i64) -> String {
+    format!("{:+.1}s", (ms / 100) as f64 / 10.0)
 }
 
 fn channels(all: &StatusWithSystem) -> String {

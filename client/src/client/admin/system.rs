@@ -21,14 +21,20 @@ impl<N: Net> AdminClient<N> {
         }
     }
 
-    /// Like [`status`](Self::status), with `@system`.
+    /// Like [`status`](Self::status), with `@system` and the nodes' clocks.
     pub async fn status_with_system(
         &self,
         stale: bool,
     ) -> Result<Answer<StatusWithSystem>, AdminError> {
         let answer = self.status(stale).await?;
         let system = self.system_channel(stale).await?;
-        Ok(map(answer, |status| StatusWithSystem { status, system }))
+        let clocks = match self.nodes().await {
+            Err(AdminError::Refused(why)) if why.code == Code::VersionMismatch => {
+                Default::default()
+            }
+            nodes => nodes?.value.clocks,
+        };
+        Ok(map(answer, |status| StatusWithSystem { status, system, clocks }))
     }
 
     /// Like [`channels`](Self::channels), with `@system`.

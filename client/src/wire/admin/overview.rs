@@ -9,6 +9,8 @@ use crate::types::{ClusterId, Name, NodeId, Seq};
 pub const OVERVIEW_SINCE: u16 = 13;
 /// The most channels in one [`Overview`].
 pub const OVERVIEW_CHANNELS_MAX: u64 = 1_000;
+/// The most failing webhooks that one [`Overview`] lists.
+pub const OVERVIEW_WEBHOOKS_MAX: usize = 20;
 
 /// Selects one page of channels. The default is the first 50 by name.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -24,12 +26,14 @@ pub struct OverviewQuery {
     pub max: u64,
     /// Answer from the receiving node's own state, which works without a leader.
     pub stale: bool,
+    /// Answer with the times alone, without reading any channel.
+    pub times_only: bool,
 }
 
 impl Default for OverviewQuery {
     fn default() -> OverviewQuery {
-        let order = ChannelOrder::Name;
-        OverviewQuery { search: String::new(), order, offset: 0, max: 50, stale: false }
+        let (search, order) = (String::new(), ChannelOrder::Name);
+        OverviewQuery { search, order, offset: 0, max: 50, stale: false, times_only: false }
     }
 }
 
@@ -56,12 +60,38 @@ pub enum ChannelOrder {
 pub struct Overview {
     /// When the counts were read, in milliseconds since the Unix epoch on the answering node.
     pub time_ms: u64,
+    /// The cluster's time at that moment. `None` unless the leader answers.
+    #[serde(default)]
+    pub cluster_time_ms: Option<u64>,
     /// The sums over all channels, whatever the search.
     pub totals: ChannelTotals,
     /// How many channels match the search.
     pub matched: u64,
     /// The requested page of them.
     pub channels: Vec<ChannelSummary>,
+    /// The first 20 webhooks that are failing or blocked, whatever the search. Only the leader knows them.
+    #[serde(default)]
+    pub failing_webhooks: Vec<FailingWebhook>,
+}
+
+/// A webhook in an [`Overview`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[non_exhaustive]
+pub struct FailingWebhook {
+    pub channel: Name,
+    pub proxy: Name,
+    /// `failing` or `blocked`.
+    pub state: String,
+    /// Why it is blocked, or how its last request failed.
+    pub reason: String,
+}
+
+impl FailingWebhook {
+    /// Creates the entry.
+    pub fn new(channel: Name, proxy: Name, state: String, reason: String) -> FailingWebhook {
+        FailingWebhook { channel, proxy, state, reason }
+    }
 }
 
 /// The sums of the counts of channels. They fall when a channel or a proxy is removed.
@@ -72,6 +102,9 @@ pub struct ChannelTotals {
     pub channels: u64,
     /// How many channels have reached their limit on pending events.
     pub full_channels: u64,
+    /// How many webhooks are failing or blocked.
+    #[serde(default)]
+    pub failing_webhooks: u64,
     #[serde(flatten)]
     pub counts: ChannelCounts,
 }
@@ -136,6 +169,8 @@ pub struct NodeList {
     /// The current Raft term.
     pub term: u64,
     pub nodes: Vec<NodeEntry>,
+    #[serde(default)]
+    pub clocks: ClockReport,
 }
 
 impl NodeList {
@@ -146,7 +181,7 @@ impl NodeList {
         term: u64,
         nodes: Vec<NodeEntry>,
     ) -> NodeList {
-        NodeList { cluster_id: id, leader, term, nodes }
+        NodeList { cluster_id: id, leader, term, nodes, clocks: ClockReport::default() }
     }
 }
 
@@ -166,4 +201,51 @@ impl NodeEntry {
     pub fn new(report: NodeReport, http_url: Option<String>) -> NodeEntry {
         NodeEntry { report, http_url }
     }
+}
+
+/// How the nodes' clocks compare with the cluster's time. Empty unless the leader answers.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[non_exhaustive]
+pub struct ClockReport {
+    /// One for each node that has told its time.
+    pub offsets: Vec<ClockOffset>,
+    pub warnings: Vec<ClockWarning>,
+}
+
+impl ClockReport {
+    /// The offset of one node, in milliseconds.
+    pub fn offset_ms(&self, node: NodeId) -> Option<i64> {
+        self.offsets.iter().find(|offset| offset.node == node).map(|offset| offset.offset_ms)
+    }
+}
+
+/// One node's clock in a [`ClockReport`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[non_exhaustive]
+pub struct ClockOffset {
+    pub node: NodeId,
+    /// The node's clock minus the cluster's time: negative if the cluster's time is ahead.
+    pub offset_ms: i64,
+}
+
+impl ClockOffset {
+    /// Creates the entry.
+    pub fn new(node: NodeId, offset_ms: i64) -> ClockOffset {
+        ClockOffset { node, offset_ms }
+    }
+}
+
+/// A disagreement of clocks that an operator should look at.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[non_exhaustive]
+pub struct ClockWarning {
+    /// The node whose clock differs, or `None` if the cluster's time differs from most clocks.
+    pub node: Option<NodeId>,
+    /// What differs, and by how much.
+    pub message: String,
+    /// What follows from it, and what to do.
+    pub hint: String,
 }

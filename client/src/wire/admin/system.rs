@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::{AdminServiceRequest, ChannelEntry, ChannelReport, ClusterStatus};
+use super::{AdminServiceRequest, ChannelEntry, ChannelReport, ClockReport, ClusterStatus};
 use crate::types::{Name, NodeId, Timestamp};
 
 /// The first protocol version that has the channel `@system`.
@@ -27,6 +27,8 @@ pub struct StatusWithSystem {
     pub status: ClusterStatus,
     /// `None` if the cluster does not have the channel yet.
     pub system: Option<ChannelReport>,
+    #[serde(default)]
+    pub clocks: ClockReport,
 }
 
 /// The list of channels with `@system` beside it, as `channel ls` prints it.
