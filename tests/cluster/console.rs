@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use tokio::process::Command;
 
 use crate::real_clients::tools;
-use crate::support::{CLIENT_TOKEN, Cluster, SOON, both, secured_cluster};
+use crate::support::{CLIENT_TOKEN, Cluster, SOON, binary, both, secured_cluster};
 
 /// The programs and packages that drive a browser.
 struct Browser {
@@ -30,9 +30,11 @@ impl Browser {
     async fn run(&self, file: &str, cluster: &Cluster) -> String {
         let nodes = cluster.local.nodes.iter().map(|node| &node.ready);
         let nodes: Vec<Value> = nodes
-            .map(|n| json!({"id": n.node_id, "pid": n.pid, "url": format!("http://{}", n.http_addr)}))
+            .map(|n| (n, format!("http://{}", n.http_addr)))
+            .map(|(n, url)| json!({"id": n.node_id, "pid": n.pid, "peer": n.peer_addr, "url": url}))
             .collect();
         let setup = json!({
+            "binary": binary(),
             "chromium": self.chromium,
             "modules": self.modules,
             "nodes": nodes,
@@ -53,7 +55,8 @@ impl Browser {
 async fn the_pages_work_in_a_browser() {
     let Some(browser) = Browser::find() else { return };
     // The browser loads the machine, and the leader is to change only when a test says so.
-    let cluster = secured_cluster(3, "stay_if_overloaded = true\n").await;
+    let settings = "stay_if_overloaded = true\nwebhook_allow = ['127.0.0.1']\n";
+    let cluster = secured_cluster(3, settings).await;
     let mut agent = cluster.command(&["agent", "--name", "web1", "--pool", "web"]);
     agent.args(["--listen", "127.0.0.1:0"]).stdout(std::process::Stdio::null());
     let _agent = agent.stderr(std::process::Stdio::null()).kill_on_drop(true).spawn().unwrap();

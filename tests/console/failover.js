@@ -1,10 +1,29 @@
 // Nodes die while pages are open. The cluster has no majority afterwards.
 
 import assert from "node:assert/strict";
+import { spawn } from "node:child_process";
+import { once } from "node:events";
+import { mkdtempSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
 
-import { api, browserTest, nodes, until } from "./support.js";
+import { api, binary, browserTest, nodes, until } from "./support.js";
 
-browserTest("a failover can be watched, and so can the loss of a majority", async (open) => {
+/** Starts a node without data on the ports of a dead one. Returns the function that kills it. */
+function startEmpty({ url, peer }, flags) {
+  const dir = mkdtempSync(join(tmpdir(), "aqueduct-console-"));
+  const ports = ["--http", new URL(url).host, "--peer", peer, "--listen", "127.0.0.1:0", "--admin", "127.0.0.1:0"];
+  const options = { stdio: "ignore", env: { AQUEDUCT_BALLAST: "0" } };
+  const node = spawn(binary, ["node", "--data-dir", dir, ...ports, ...flags], options);
+  const ended = once(node, "exit");
+  return async () => {
+    node.kill("SIGKILL");
+    await ended;
+    rmSync(dir, { recursive: true, force: true });
+  };
+}
+
+browserTest("a failover can be watched, the loss of a majority, and a node that waits", async (open, context) => {
   const { leader: id } = await api("GET", "nodes");
   const leader = nodes.find((node) => node.id === id);
   const [watched, third] = nodes.filter((node) => node !== leader);
@@ -26,7 +45,21 @@ browserTest("a failover can be watched, and so can the loss of a majority", asyn
 
   process.kill(third.pid, "SIGKILL");
   await tab.alerts("The cluster has no leader");
+  // The nodes are shown at once, and not only when the requests that need a leader have failed.
+  await tab.page.route(/\/v1\/overview/, () => {});
   await tab.page.reload();
-  await tab.alerts("The cluster has no leader");
+  await tab.alerts(new RegExp(`The cluster has no leader.*The cluster lacks .*${third.peer}`));
   await until(async () => (await withRole(tab, "down")).length, 2);
+  await tab.find("region", "Alarms").getByText("No leader").waitFor();
+
+  // A node without a cluster says what it waits for, to a page that is open and to a new one.
+  process.kill(watched.pid, "SIGKILL");
+  const stopWaiting = startEmpty(leader, ["--initial-cluster", nodes.map(({ peer }) => peer).join()]);
+  context.after(stopWaiting);
+  await atLeader.alerts(new RegExp(`This node does not serve.*${third.peer}`));
+  const fresh = await open("", { node: leader, token: null });
+  await fresh.alerts(new RegExp(`This node does not serve yet.*${third.peer}`));
+  await stopWaiting();
+  context.after(startEmpty(leader, ["--bootstrap"]));
+  await fresh.shows("Overview");
 });

@@ -3,4 +3,5 @@
 import "./access.js";
 import "./events.js";
 import "./managing.js";
+import "./troubles.js";
 import "./failover.js";

@@ -12,7 +12,7 @@ import { setTimeout as pause } from "node:timers/promises";
 const SOON_MS = Number(process.env.CONSOLE_TEST_WAIT_MS ?? 45_000);
 
 const setup = JSON.parse(process.env.CONSOLE_TEST_SETUP);
-export const { nodes, token: rootToken } = setup;
+export const { binary, nodes, token: rootToken } = setup;
 
 const { chromium } = createRequire(join(setup.modules, "/"))("playwright-core");
 const browser = await chromium.launch({
@@ -84,7 +84,7 @@ class Tab {
       if (sent.url().includes(rootToken)) this.faults.push("the token is in a URL");
     });
     page.on("response", (answer) => {
-      const isFile = !new URL(answer.url()).pathname.startsWith("/v1/");
+      const isFile = !/^\/(v1\/|readyz$)/.test(new URL(answer.url()).pathname);
       if (isFile && answer.status() >= 400) this.faults.push(`a missing file: ${answer.url()}`);
     });
     page.on("console", (message) => {

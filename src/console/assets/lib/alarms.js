@@ -1,6 +1,6 @@
 // What needs an operator's attention, from the state of the cluster.
 
-import { bytes, duration, percent, plural, sentence } from "./format.js";
+import { bytes, capitalized, count, duration, percent, plural, sentence } from "./format.js";
 import { bridgeTone, memberState, nodeTone } from "./health.js";
 
 /** A channel is nearly full from this share of `max_queue_bytes`. */
@@ -14,6 +14,20 @@ function ofNode(node) {
   const [state, ...reason] = node.state.split(": ");
   const text = sentence(reason.join(": ")) || node.addr;
   return alarm(nodeTone(node), `Node ${node.id}: ${state}`, text, ["nodes"]);
+}
+
+function ofClock({ message, hint }) {
+  return alarm("warn", capitalized(message), sentence(hint), ["nodes"]);
+}
+
+function ofWebhook({ channel, proxy, state, reason }) {
+  const page = ["channels", channel, "proxies", proxy];
+  return alarm("bad", `Webhook ${channel}/${proxy} is ${state}`, sentence(reason), page);
+}
+
+function ofMoreWebhooks(more) {
+  const title = `Failing or blocked webhooks: ${count(more)} more`;
+  return more > 0 && alarm("bad", title, "Their channels list them.", ["channels"]);
 }
 
 function ofHost({ name, node, state, drained, reason }) {
@@ -52,11 +66,19 @@ export function alarms({
   bridges = [],
   members = [],
   channels = [],
+  clocks = [],
+  webhooks = [],
+  failingWebhooks,
   deadLetters,
+  hasLeader = true,
 }) {
   const all = [
+    !hasLeader && alarm("bad", "No leader", "Counts are those that this node last knew.", []),
     ...nodes.map(ofNode),
+    ...clocks.map(ofClock),
     ...channels.map(ofChannel),
+    ...webhooks.map(ofWebhook),
+    ofMoreWebhooks(failingWebhooks - webhooks.length),
     ...bridges.map(ofBridge),
     ...members.map(ofMember),
     ...hosts.map(ofHost),

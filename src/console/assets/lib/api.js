@@ -10,6 +10,11 @@ export class ApiError extends Error {
     Object.assign(this, { status, code, hint });
   }
 
+  /** Whether the node itself has answered that it cannot serve now. */
+  get isUnavailable() {
+    return this.status === 503 && this.code !== "no_answer";
+  }
+
   /** Whether the same request may succeed later. */
   get isTemporary() {
     return this.status === 0 || this.status === 429 || this.status >= 500;
@@ -68,6 +73,18 @@ export async function call(method, route, options = {}) {
   const { timeoutMs = TIMEOUT_MS, parse = JSON.parse, ...rest } = options;
   const response = await send(method, route, { ...rest, signal: AbortSignal.timeout(timeoutMs) });
   return parse(await response.text().catch(() => Promise.reject(noAnswer(method))));
+}
+
+/** Why the node is not ready, or "" if it is or does not say. This needs no token. */
+export async function whyNotReady() {
+  try {
+    const response = await fetch("readyz", { cache: "no-store", signal: AbortSignal.timeout(5000) });
+    // A reverse proxy answers with a page of its own.
+    const isText = response.headers.get("Content-Type")?.startsWith("text/plain");
+    return response.status === 503 && isText ? (await response.text()).trim().slice(0, 1000) : "";
+  } catch {
+    return "";
+  }
 }
 
 function withJson(method) {

@@ -1,7 +1,7 @@
 // What is known about the cluster. It is polled on every page, so that the graphs have a history
 // and a failover is noticed anywhere.
 
-import { api } from "./api.js";
+import { api, whyNotReady } from "./api.js";
 import { poll } from "./poll.js";
 import { isMonitor } from "./rights.js";
 import { Samples } from "./samples.js";
@@ -9,15 +9,19 @@ import { session } from "./session.js";
 
 const NODES_EVERY_MS = 500;
 const TOTALS_EVERY_MS = 1000;
+const REASON_EVERY_MS = 1000;
 const RIGHTS_EVERY_MS = 10_000;
 /** A node that takes longer for what needs no leader counts as not answering. */
 const ANSWER_MS = 5000;
 const ELECTIONS_KEPT = 20;
+const TOTALS = { order: "pending", max: 8 };
 
 export const cluster = {
   /** Whether the node that served the page answers. */
   reachable: true,
   hasLeader: true,
+  /** Why the node is not ready, while it does not serve or has no leader. */
+  reason: "",
   /** The answer of `nodes`. Only a monitor gets it. */
   status: null,
   /** The answer of `overview`, with the channels that have the largest backlog. */
@@ -43,6 +47,7 @@ async function askNode(route, query) {
   try {
     const answer = await api.get(route, query, { timeoutMs: ANSWER_MS });
     cluster.reachable = true;
+    cluster.problem = null;
     return answer;
   } catch (error) {
     cluster.reachable = !error.isTemporary;
@@ -65,16 +70,30 @@ async function readNodes() {
   lastLeader = leader?.id ?? lastLeader;
 }
 
+/** The node's own counts. After a restart it has none until there is a leader. */
+async function ownTotals() {
+  const answer = await askNode("overview", { ...TOTALS, stale: true });
+  return answer?.applied > 0 ? answer : null;
+}
+
+/** Without a leader, `readTotals` takes seconds to give up. */
+async function readFirstTotals() {
+  const own = await ownTotals();
+  cluster.overview ??= own;
+}
+
 async function readTotals() {
-  const query = { order: "pending", max: 8 };
-  const fresh = await api.get("overview", query, { timeoutMs: ANSWER_MS }).catch(() => null);
+  const fresh = await api.get("overview", TOTALS, { timeoutMs: ANSWER_MS }).catch(() => null);
   if (fresh) {
     cluster.samples.add(fresh.totals, fresh.answered_by);
     cluster.reachable = true;
   }
-  const answer = fresh ?? (await askNode("overview", { ...query, stale: true }));
-  cluster.overview = answer ?? cluster.overview;
+  cluster.overview = fresh ?? (await ownTotals()) ?? cluster.overview;
   if (!isMonitor()) cluster.hasLeader = fresh !== null;
+}
+
+async function readReason() {
+  cluster.reason = cluster.reachable && cluster.hasLeader ? "" : await whyNotReady();
 }
 
 /** The navigation and the buttons depend on the rights, so the console starts again with new ones. */
@@ -88,6 +107,8 @@ async function readRights() {
 export function watchCluster() {
   const announcing = (read) => () => read().then(() => changes.dispatchEvent(new Event("change")));
   if (isMonitor()) poll(announcing(readNodes), { everyMs: NODES_EVERY_MS });
+  announcing(readFirstTotals)();
   poll(announcing(readTotals), { everyMs: TOTALS_EVERY_MS });
+  poll(readReason, { everyMs: REASON_EVERY_MS });
   poll(readRights, { everyMs: RIGHTS_EVERY_MS });
 }

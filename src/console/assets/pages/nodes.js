@@ -2,7 +2,7 @@
 
 import { api, path } from "../lib/api.js";
 import { cluster } from "../lib/cluster.js";
-import { bytes, count, visible } from "../lib/format.js";
+import { bytes, count, duration, visible } from "../lib/format.js";
 import { nodeTone } from "../lib/health.js";
 import { isOperator } from "../lib/rights.js";
 import { addressAt } from "../ui/banner.js";
@@ -16,8 +16,10 @@ import {
   card,
   detail,
   errorNote,
+  errorText,
   figures,
   muted,
+  note,
   pageHead,
   state,
 } from "../ui/parts.js";
@@ -70,6 +72,15 @@ function nameCell(node) {
   ];
 }
 
+/** A node's clock against the cluster's time. */
+function clockCell({ id }) {
+  const ms = cluster.status.clocks?.offsets.find(({ node }) => node === id)?.offset_ms;
+  if (ms === undefined) return muted("–");
+  if (Math.abs(ms) < 1000) return muted("in step");
+  // An offset of two hours is measured as a little more or less, and `duration` rounds down.
+  return `${duration(Math.abs(ms) * 1.01)} ${ms > 0 ? "ahead" : "behind"}`;
+}
+
 function buttons(node) {
   const about = `Node ${node.id}`;
   return actions(
@@ -96,6 +107,7 @@ function render() {
         `as node ${status.answered_by} sees it`,
       ],
     ),
+    status.clocks?.warnings.map((warning) => note("warn", errorText(warning))),
     card(
       {},
       table({
@@ -110,6 +122,7 @@ function render() {
           ["Data", ifUp(({ log_bytes, store_bytes }) => bytes(log_bytes + store_bytes)), "number"],
           ["Free disk", ifUp(({ free_bytes }) => bytes(free_bytes)), "number"],
           ["Memory", ifUp(({ rss_bytes }) => bytes(rss_bytes)), "number"],
+          ["Clock", clockCell, "number"],
           ["Release", ifUp(({ release }) => release), "number"],
           isOperator() && ["Actions", buttons, "buttons"],
         ],

@@ -22,6 +22,7 @@ import {
   muted,
   note,
   pageHead,
+  prose,
   state,
 } from "../ui/parts.js";
 import { table } from "../ui/table.js";
@@ -46,11 +47,22 @@ function headline({ totals }) {
 }
 
 function alarmsCard() {
-  const deadLetters = cluster.overview.totals.dead_letters;
-  const nodes = cluster.status ? shownNodes(cluster.status) : [];
-  const all = alarms({ ...known, nodes, deadLetters });
+  const { status, overview } = cluster;
+  const all = alarms({
+    ...known,
+    nodes: status ? shownNodes(status) : [],
+    clocks: status?.clocks?.warnings,
+    webhooks: overview?.failing_webhooks,
+    failingWebhooks: overview?.totals.failing_webhooks,
+    deadLetters: overview?.totals.dead_letters,
+    hasLeader: cluster.hasLeader,
+  });
   const item = ({ tone, title, text, page }) =>
-    h("li", { "data-key": title }, note(tone, h("a", { href: href(page) }, title), detail(text)));
+    h(
+      "li",
+      { "data-key": title },
+      note(tone, h("a", { href: href(page) }, title), detail(prose(text))),
+    );
   const calm = h(
     "li",
     {},
@@ -130,11 +142,13 @@ export function overviewPage({ signal }) {
   const columns = (...cards) => h("div", { class: "columns" }, cards);
   function render() {
     const { overview, status, samples, elections } = cluster;
-    if (!overview) return cluster.problem ? errorNote(cluster.problem) : loading();
+    const missing = () => (cluster.problem ? errorNote(cluster.problem) : loading());
     const charts = trafficCharts(samples, elections);
     if (!isMonitor()) {
+      if (!overview) return missing();
       return [headline(overview), charts, columns(backlogCard(overview), alarmsCard())];
     }
+    if (!overview && (!status || cluster.hasLeader)) return missing();
     const nodes = card(
       {
         title: "Nodes",
@@ -142,9 +156,11 @@ export function overviewPage({ signal }) {
       },
       status ? nodeTiles(status) : loading(),
     );
+    const health = h("div", { class: "columns wide-first" }, nodes, alarmsCard());
+    if (!overview) return [health, missing()];
     return [
       headline(overview),
-      h("div", { class: "columns wide-first" }, nodes, alarmsCard()),
+      health,
       charts,
       columns(
         backlogCard(overview),

@@ -1,9 +1,12 @@
-// Asks for a token.
+// Asks for a token, and says what the node waits for if it cannot check one yet.
 
+import { api, whyNotReady } from "../lib/api.js";
+import { sentence } from "../lib/format.js";
+import { poll } from "../lib/poll.js";
 import { signIn, takeExpiry } from "../lib/session.js";
-import { h } from "../ui/dom.js";
+import { h, patch } from "../ui/dom.js";
 import { checkbox, formValues, textField } from "../ui/fields.js";
-import { code, detail, errorNote } from "../ui/parts.js";
+import { code, detail, errorNote, note, prose } from "../ui/parts.js";
 import { brand } from "../ui/shell.js";
 
 const UNKNOWN_TOKEN = {
@@ -12,10 +15,36 @@ const UNKNOWN_TOKEN = {
 };
 const EXPIRED = { message: "your token is no longer valid", hint: "sign in with a new one" };
 
+function waitNote(reason) {
+  const text = [prose(sentence(reason)), " This page goes on by itself."];
+  const title = h("strong", {}, "This node does not serve yet.");
+  return h("div", { role: "alert" }, note("warn", title, " ", text));
+}
+
+/** Keeps the reason in `element` up to date, until the node serves or `waiting` is aborted. */
+function showWait(element, error, waiting, onServing) {
+  patch(element, waitNote(error.message));
+  async function look() {
+    const reason = await whyNotReady();
+    if (reason && !waiting.signal.aborted) patch(element, waitNote(reason));
+    const refusal = await api.get("whoami").catch((error) => error);
+    if (waiting.signal.aborted || refusal.isTemporary) return;
+    waiting.abort();
+    patch(element);
+    onServing();
+  }
+  poll(look, { everyMs: 1000, signal: waiting.signal });
+}
+
 /** `reason` is the error of the attempt without a new token. */
 export function signInPage(reason, onSignedIn) {
   const problem = h("div", { class: "problem" });
+  const wait = h("div", { class: "problem" });
+  const waiting = new AbortController();
+  const field = textField("Token", "token", { type: "password", required: true });
+  const resumeUnlessTyping = () => field.querySelector("input").value === "" && location.reload();
   if (takeExpiry()) problem.append(errorNote(EXPIRED));
+  else if (reason.isUnavailable) showWait(wait, reason, waiting, resumeUnlessTyping);
   else if (reason.status !== 401) problem.append(errorNote(reason));
 
   const submit = h("button", { class: "button primary" }, "Sign in");
@@ -31,6 +60,7 @@ export function signInPage(reason, onSignedIn) {
       event.target.elements.token.select();
       return;
     }
+    waiting.abort();
     onSignedIn();
   }
 
@@ -43,7 +73,8 @@ export function signInPage(reason, onSignedIn) {
       "form",
       { class: "card", onsubmit },
       h("h1", {}, "Sign in"),
-      textField("Token", "token", { type: "password", required: true }),
+      wait,
+      field,
       checkbox("Stay signed in on this device", "keep"),
       problem,
       submit,

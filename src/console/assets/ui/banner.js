@@ -1,8 +1,9 @@
-// Says on every page that the node is gone, or that the cluster has no leader.
+// Says on every page that the node is gone or waits, or that the cluster has no leader.
 
 import { cluster } from "../lib/cluster.js";
+import { sentence } from "../lib/format.js";
 import { h } from "./dom.js";
-import { actions, note } from "./parts.js";
+import { actions, note, prose } from "./parts.js";
 
 /** The address of this page at another node, or null if that node has not told one. */
 export function addressAt({ http_url }) {
@@ -20,7 +21,7 @@ function frame(tone, title, text, links) {
   return h(
     "div",
     { class: `banner ${tone}`, role: "alert", "data-key": title },
-    note(tone, h("strong", {}, title), " ", text),
+    note(tone, h("strong", {}, title), " ", prose(text)),
     actions(links),
   );
 }
@@ -30,11 +31,16 @@ export function banner() {
     const links = otherNodes();
     const advice = links.length > 0 ? "The other nodes may still serve." : "Try another node.";
     const text = `The page shows what it last knew, and goes on when the node is back. ${advice}`;
-    return frame("bad", "This node does not answer.", text, links);
+    if (!cluster.problem?.isUnavailable) {
+      return frame("bad", "This node does not answer.", text, links);
+    }
+    const reason = sentence(cluster.reason || cluster.problem.message);
+    return frame("bad", "This node does not serve.", `${reason} ${text}`, links);
   }
   if (!cluster.hasLeader) {
     const text = "Publishing and delivery wait until a majority of the nodes has elected one.";
-    return frame("warn", "The cluster has no leader.", text);
+    const cause = sentence(cluster.reason.match(/^no leader is known: (.*)/s)?.[1]);
+    return frame("warn", "The cluster has no leader.", `${text} ${cause}`);
   }
   return null;
 }

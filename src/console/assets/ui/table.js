@@ -20,7 +20,7 @@ export function table({ label, columns, rows, key, none, isChosen }) {
     h(
       "tr",
       { "data-key": key(row), "aria-current": isChosen?.(row) && "true" },
-      shown.map(([, cell, kind]) => h("td", { class: kind }, cell(row))),
+      shown.map(([title, cell, kind]) => h("td", { class: kind, "data-title": title }, cell(row))),
     );
   return h(
     "div",
