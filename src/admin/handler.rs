@@ -132,6 +132,7 @@ impl<N: Net> AdminHandler<N> {
         let principal = self.principal()?;
         self.authorize(&principal, &request)?;
         self.admin.check_system(&request)?;
+        self.admin.check_formed_for(&request)?;
         let definition = DefinitionChange::of_request(&request);
         let is_logged = match request {
             // Nodes register themselves at every start, and close connections for the leader.

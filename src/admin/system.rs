@@ -70,13 +70,14 @@ impl<N: Net> AdminContext<N> {
     }
 
     /// Publishes events on the leader, and before them its election if that is not in the channel yet.
-    /// The first call creates the channel, if every member is known to read it.
+    /// The first call creates the channel, if the cluster is formed and every member is known to read it.
     pub async fn announce(&self, events: &[SystemEvent]) -> Result<(), Rejection> {
         if events.len() > BATCH_MAX {
             let message = format!("a node announces at most {BATCH_MAX} events at once");
             return Err(Rejection::new(Code::BadRequest, message));
         }
         if !self.has_system_channel() {
+            self.check_formed()?;
             self.check_all_members().await?;
         }
         let mut published = self.system_publisher().0.lock().await;

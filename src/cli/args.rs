@@ -164,6 +164,8 @@ full batch. With --file and --lane, a later run resumes after the last accepted 
         #[command(subcommand)]
         command: Option<Hosts>,
     },
+    /// Check that the local node is live, or ready; for probes in images without curl
+    Health(Health),
     /// Check a node's configuration file
     #[command(subcommand)]
     Config(Config),
@@ -232,6 +234,20 @@ pub struct Node {
     pub end_with_parent: Option<u32>,
 }
 
+#[derive(Debug, Clone, Args)]
+#[non_exhaustive]
+pub struct Health {
+    /// Succeed only if the node takes part in its cluster (/readyz), and not whenever it runs (/livez).
+    #[arg(long)]
+    pub ready: bool,
+    /// The node's configuration file. Like the node, the command also reads AQUEDUCT_HTTP.
+    #[arg(long, env = "AQUEDUCT_CONFIG", value_name = "FILE")]
+    pub config: Option<PathBuf>,
+    /// The node's HTTP address, if it was started with this flag [default: 127.0.0.1:7403].
+    #[arg(long, value_name = "HOST:PORT")]
+    pub http: Option<String>,
+}
+
 /// Flags that override a node's settings from the environment and the file.
 #[derive(Debug, Clone, Default, Args)]
 pub struct NodeOverrides {
@@ -257,6 +273,14 @@ pub struct NodeOverrides {
     /// Join an existing cluster through any of these peer addresses, separated by commas.
     #[arg(long, value_delimiter = ',', value_name = "HOST:PORT")]
     pub join: Vec<String>,
+    /// The peer addresses of all founding nodes, the same on each, separated by commas. They form a
+    /// cluster once, and a node that has lost its disk joins it again.
+    #[arg(long, value_delimiter = ',', value_name = "HOST:PORT", conflicts_with_all = ["bootstrap", "join"])]
+    pub initial_cluster: Vec<String>,
+    /// The name or IP address at which others reach all ports of this node [default: the addresses
+    /// that it listens on].
+    #[arg(long, value_name = "HOST")]
+    pub advertise_host: Option<String>,
     /// File with the token that nodes authenticate each other with.
     #[arg(long, value_name = "FILE")]
     pub cluster_token_file: Option<PathBuf>,

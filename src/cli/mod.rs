@@ -152,6 +152,7 @@ async fn dispatch(common: &Common, command: &Command) -> Result<Exit, Failure> {
             let all = &args::Hosts::Ls { pool: None };
             hosts::run(common, command.as_ref().unwrap_or(all)).boxed_local()
         }
+        Command::Health(flags) => commands::health::run(common, flags).boxed_local(),
         Command::Config(flags) => return node::config(common, flags),
         Command::Cluster(flags) => {
             cluster::run(common, flags.action.as_ref().unwrap_or(&args::ClusterAction::Ls))

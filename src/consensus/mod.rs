@@ -45,6 +45,7 @@ mod timings;
 pub use changes::Changes;
 pub use disk::monitor::SpaceOptions;
 pub use disk::space::DiskSpace;
+pub(crate) use election::participation::Participation;
 pub(crate) use election::preparation::Prepare;
 pub use error::{MembershipError, ProposeError, StartError};
 pub use member::{Leadership, Member, MemberInfo, ReplicaStatus, Role, SnapshotCounts};

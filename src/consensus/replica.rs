@@ -28,6 +28,7 @@ use super::disk::monitor::{DiskMonitor, SpaceOptions};
 use super::disk::space::DiskSpace;
 use super::election::failure_detector::{DetectorTask, FailureDetector};
 use super::election::leadership::{Handover, LeadershipMonitor};
+use super::election::participation::LeaderContact;
 use super::election::preparation::Preparation;
 use super::error::{ProposeError, StartError};
 use super::member::{Leadership, Member, ReplicaStatus, Role};
@@ -131,6 +132,7 @@ struct Inner<E: RaftRuntime> {
     inbox: Inbox,
     handover: Handover,
     preparation: Preparation,
+    contact: LeaderContact,
     timings: TimingsRecorder,
     /// Opens a link to a member. A closure, so that this type does not name the network.
     link_to: Box<dyn Fn(Member) -> Link<E> + Send + Sync>,
@@ -244,6 +246,7 @@ pub async fn start_with_protocol<N: Net, E: RaftRuntime>(
         inbox: Inbox::default(),
         handover: handover.clone(),
         preparation: Preparation::default(),
+        contact: LeaderContact::default(),
         timings: TimingsRecorder::default(),
         link_to: Box::new(move |member| Link::new(member, link_dialer.clone(), link_env.clone())),
         patience: timing.patience(),
@@ -623,6 +626,10 @@ impl<E: RaftRuntime> Replica<E> {
 
     pub(super) fn handover(&self) -> &Handover {
         &self.0.handover
+    }
+
+    pub(super) fn contact(&self) -> &LeaderContact {
+        &self.0.contact
     }
 
     pub(super) fn detector(&self) -> &FailureDetector {

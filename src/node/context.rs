@@ -1,21 +1,25 @@
 //! Process-wide state that outlives restarts of the node: settings, credentials, runtime, stop signal.
 
+use std::convert::Infallible;
+use std::os::fd::AsFd;
 use std::time::Duration;
 
 use futures::future::OptionFuture;
 use rustix::process::{Resource, getrlimit};
+use tokio::net::TcpListener;
 use tracing::warn;
 
 use super::bind::{BoundListeners, Listeners, OptionalListeners};
-use super::config::Config;
+use super::config::{Config, Settings};
 use super::credentials::Credentials;
 use super::datagrams::Datagrams;
 use super::error::NodeError;
-use super::listener::{self, ListenerConfig, Requires};
+use super::listener::{self, ConnectionHandler, ListenerConfig, Requires};
 use super::ports::Ports;
 use super::ready::AdapterAddresses;
 use super::router::UnavailableRouter;
-use crate::env::{Runtime, TokioRuntime, Watch, WatchSender};
+use crate::env::{Runtime, TokioRuntime, Watch, WatchSender, watch};
+use crate::transport::Stream;
 use crate::types::limits;
 use crate::wire::Service;
 
@@ -35,6 +39,8 @@ const REBIND_PAUSE: Duration = Duration::from_millis(20);
 pub struct NodeContext {
     /// The settings at the start. Those that a reload changes are in `ports.credentials`.
     pub config: Config,
+    /// The setting of that name, sorted and without repeats.
+    pub initial_cluster: Vec<String>,
     /// The configured addresses of the optional listeners, and from the first run on the bound ones.
     adapters: WatchSender<AdapterAddresses>,
     /// Set when the ports are first bound, which is after an existing data directory was opened.
@@ -60,7 +66,7 @@ pub enum RunOutcome {
 impl NodeContext {
     /// Derives the connection limit.
     pub fn new(
-        config: Config,
+        settings: &Settings,
         credentials: Credentials,
         adapters: WatchSender<AdapterAddresses>,
         listening: WatchSender<bool>,
@@ -68,7 +74,8 @@ impl NodeContext {
     ) -> NodeContext {
         let connections_max = connections_max();
         NodeContext {
-            config,
+            config: settings.advertised(),
+            initial_cluster: settings.founders(),
             adapters,
             listening,
             ports: Ports::new(credentials, connections_max)
@@ -108,6 +115,11 @@ impl NodeContext {
         Ok((listeners, OptionalListeners::bind(&self.adapters.get(), &self.ports).await?))
     }
 
+    /// The peer addresses that the settings name.
+    pub fn configured_peers(&self) -> Vec<String> {
+        [&self.config.join[..], &self.initial_cluster].concat()
+    }
+
     /// The limit on authenticated HTTP connections. At least half of the shared file descriptors stay
     /// for the other ports.
     pub fn http_connections_max(&self) -> usize {
@@ -138,6 +150,29 @@ impl NodeContext {
             // quarter stays free for members.
             connections_max: self.connections_max + self.connections_max / 4,
         }
+    }
+
+    /// Serves the client, peer and admin ports until the future is dropped. They stay bound.
+    pub fn serve_borrowed<H: ConnectionHandler<Stream>>(
+        &self,
+        listeners: &BoundListeners,
+        handler: H,
+    ) -> Result<impl Future<Output = Infallible> + use<H>, NodeError> {
+        let (closing, closed) = watch(false);
+        let serve = |key, bound: &TcpListener, config| {
+            let duplicate = bound.as_fd().try_clone_to_owned();
+            let socket = duplicate.and_then(|fd| TcpListener::from_std(fd.into()));
+            let socket = socket.map_err(|error| NodeError::Listen(error, key))?;
+            Ok::<_, NodeError>(listener::serve(socket, config, handler.clone(), closed.clone()))
+        };
+        let client = serve("listen", &listeners.client, self.client_listener(listener::CLIENT))?;
+        let peer = serve("peer", &listeners.peer, self.peer_listener())?;
+        let admin = serve("admin", &listeners.admin, self.client_listener(listener::ADMIN))?;
+        Ok(async move {
+            let _never_set = closing;
+            tokio::join!(client, peer, admin);
+            std::future::pending().await
+        })
     }
 
     /// Serves all ports but HTTP of a node that is out of service.

@@ -21,10 +21,12 @@ pub enum NodeError {
     #[error("{0}; choose another address with the setting '{1}'")]
     Listen(std::io::Error, &'static str),
     #[error(
-        "{dir} holds no node yet: found a new cluster with --bootstrap, or join one with \
-         --join HOST:PEER_PORT"
+        "{dir} holds no node yet: found a new cluster with --bootstrap, join one with \
+         --join HOST:PEER_PORT, or list all its nodes with --initial-cluster"
     )]
     Nowhere { dir: String },
+    /// No longer returned: such a node starts, and warns.
+    #[doc(hidden)]
     #[error(
         "{dir} belongs to a node of cluster {mine}, but a node of --join {through} answers for \
          cluster {other}; give the right --join, or another --data-dir"

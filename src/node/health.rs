@@ -2,6 +2,7 @@
 
 mod filters;
 mod proxies;
+mod readiness;
 mod state;
 mod webhooks;
 
@@ -12,6 +13,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 
+use self::readiness::{Facts, readiness};
 use self::state::State;
 use super::http::HealthSource;
 use super::metrics::Sample;
@@ -19,14 +21,10 @@ use super::ports::Ports;
 use super::process;
 use super::router::Services;
 use crate::admin::LocalNode;
-use crate::consensus::ReplicaStatus;
 use crate::env::{OneAtATime, Watch, WatchSender, watch};
 use crate::handover;
 use crate::tls::TlsMode;
 use crate::transport::Net;
-
-/// A node that lags by more log entries than this is not ready.
-const BEHIND_MAX: u64 = 10_000;
 
 /// State of a node that is in service but has too little disk space for publishes.
 const DISK_SHORT: &str = "disk short";
@@ -41,6 +39,7 @@ struct Inner<N> {
     ports: Ports,
     handover: handover::Handle,
     http_addr: Mutex<Option<SocketAddr>>,
+    outage: Mutex<Option<String>>,
     stopping: AtomicBool,
     left: WatchSender<bool>,
     left_seen: Watch<bool>,
@@ -71,6 +70,7 @@ impl<N> Health<N> {
             ports,
             handover,
             http_addr,
+            outage: Mutex::default(),
             stopping,
             left,
             left_seen,
@@ -101,6 +101,11 @@ impl<N> Health<N> {
     /// Marks the node as in service.
     pub fn set_serving(&self, services: Arc<Services<N>>) {
         self.set(Phase::Serving(services));
+    }
+
+    /// Records why this node hears no leader.
+    pub fn set_outage(&self, why: Option<String>) {
+        *self.0.outage.lock() = why;
     }
 
     /// Marks the node as shutting down.
@@ -151,8 +156,14 @@ impl<N: Net> HealthSource for Health<N> {
             return Err("stopping".into());
         }
         let services = self.services()?;
-        let leader = services.replica.leadership().peek().leader;
-        readiness(&services.replica.status(), leader.is_some())
+        let (replica, outage) = (&services.replica, self.0.outage.lock().clone());
+        readiness(Facts {
+            own: replica.member(),
+            status: &replica.status(),
+            participation: &replica.participation(),
+            outage: outage.as_deref(),
+        })?;
+        services.admin_context.check_formed().map_err(|refusal| refusal.message)
     }
 
     fn metrics(&self) -> BoxFuture<'_, String> {
@@ -161,6 +172,7 @@ impl<N: Net> HealthSource for Health<N> {
             let mut sample = Sample::default();
             self.0.ports.metrics(&mut sample);
             sample.gauge("up", "Whether the node takes part.", self.services().is_ok().into());
+            sample.gauge("ready", "Whether /readyz answers 200.", self.ready().is_ok().into());
             let short = match self.services() {
                 Ok(services) => services.replica.room().short,
                 Err(why) => why.starts_with(DISK_FULL),
@@ -170,6 +182,7 @@ impl<N: Net> HealthSource for Health<N> {
             if let Ok(services) = self.services() {
                 let timings = services.replica.timings();
                 super::handover::metrics(&self.0.handover, &timings, &mut sample);
+                super::clock::metrics(&services.admin_context, &mut sample);
                 services.gather(&mut sample).await;
                 state = Some(State::of(&services).await);
             }
@@ -184,27 +197,6 @@ impl<N: Net> HealthSource for Health<N> {
             text.await
         })
     }
-}
-
-/// Whether a node with this status should be sent clients; if not, the reason.
-fn readiness(status: &ReplicaStatus, leader_known: bool) -> Result<(), String> {
-    if let Some(failure) = &status.failure {
-        return Err(format!("failed: {failure}"));
-    }
-    if !leader_known {
-        return Err("no leader is known".into());
-    }
-    // With large entries, a node can need a snapshot while it lags by fewer than `BEHIND_MAX`.
-    if let Some(percent) = status.snapshots.receiving {
-        return Err(format!("receiving a snapshot, {percent} %"));
-    }
-    // Also count commits that the node has only heard of: it may be waiting for a snapshot.
-    let committed = status.committed.max(status.committed_anywhere);
-    let behind = committed.saturating_sub(status.applied);
-    if behind > BEHIND_MAX {
-        return Err(format!("{behind} log entries behind"));
-    }
-    Ok(())
 }
 
 fn process_metrics(sample: &mut Sample) {
@@ -270,50 +262,6 @@ impl<N: Net> Services<N> {
             ("peer", &connections.peers),
         ] {
             sample.gauge_of("connections", "Connections now.", &[("kind", kind)], count(counter));
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::consensus::{DiskSpace, Role, SnapshotCounts};
-    use crate::storage::Damage;
-
-    #[test]
-    fn only_a_useful_node_is_ready() {
-        let status = |committed, failure: Option<&str>| ReplicaStatus {
-            role: Role::Follower,
-            term: 1,
-            leader: None,
-            tenure: None,
-            applied: 5,
-            committed,
-            committed_anywhere: committed,
-            last_log: 5,
-            purged: 0,
-            snapshot_index: 0,
-            log_bytes: 0,
-            store_bytes: 0,
-            scrubbed_bytes: 0,
-            damage: Damage::default(),
-            room: DiskSpace::default(),
-            snapshots: SnapshotCounts::default(),
-            failure: failure.map(str::to_string),
-        };
-        let snapshots = SnapshotCounts { receiving: Some(29), ..SnapshotCounts::default() };
-        for (status, leader, wanted) in [
-            (
-                ReplicaStatus { snapshots, ..status(6, None) },
-                true,
-                Err("receiving a snapshot, 29 %"),
-            ),
-            (status(6, None), true, Ok(())),
-            (status(6, None), false, Err("no leader is known")),
-            (status(6 + BEHIND_MAX, None), true, Err("10001 log entries behind")),
-            (status(6, Some("disk gone")), true, Err("failed: disk gone")),
-        ] {
-            assert_eq!(readiness(&status, leader), wanted.map_err(str::to_string));
         }
     }
 }

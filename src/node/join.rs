@@ -1,5 +1,4 @@
-//! How a node becomes a member of a cluster (bootstrap or join), and how it registers its addresses
-//! after each start.
+//! How a node that has its id becomes a voter, and how it registers its addresses after each start.
 //!
 //! Joining: the leader adds the node as a learner and assigns its id. The node stores the id,
 //! starts, receives the log, and asks for promotion to voter. A node that crashes on the way asks
@@ -16,22 +15,22 @@ use std::time::Duration;
 use futures::StreamExt;
 use futures::future::join_all;
 use futures::stream::FuturesUnordered;
-use tracing::{debug, info, warn};
+use tracing::{debug, warn};
 
 use super::context::NodeContext;
 use super::error::NodeError;
+use super::formation::probe_all;
 use crate::admin::AdminContext;
 use crate::client::{AdminClient, AdminError, AdminOptions};
 use crate::consensus::Member;
 use crate::env::Runtime;
-use crate::storage::Owner;
 use crate::transport::Network;
 use crate::types::{ClusterId, Code, NodeId, Rejection};
-use crate::wire::admin::{self, Joined};
+use crate::wire::admin;
 
-/// Id of the node that bootstraps a cluster.
+/// Id of the node that founds a cluster.
 pub const BOOTSTRAP_NODE: NodeId = NodeId(1);
-/// Time limit of one round of join attempts. A failed round is logged and repeated.
+/// Time limit of one attempt to register.
 const JOIN_ROUND: Duration = Duration::from_secs(5);
 /// How long a learner may take to catch up before it repeats its request for promotion.
 const PROMOTE_ROUND: Duration = Duration::from_secs(150);
@@ -41,85 +40,18 @@ const REGISTER_PAUSE: Duration = Duration::from_millis(100);
 const SEARCH_PAUSE: Duration = Duration::from_millis(250);
 /// Time limit of one request in such a search.
 const SEARCH_ROUND: Duration = Duration::from_secs(1);
-/// How long a restarted node waits for the `join` addresses to name their cluster.
-const SAME_CLUSTER_MAX: Duration = Duration::from_millis(500);
-/// Pause between rounds of join attempts.
-const JOIN_PAUSE: Duration = Duration::from_millis(500);
 
-/// The result of bootstrapping or joining: the ids to store in the empty data directory.
-pub struct Admission {
-    pub owner: Owner,
-    /// Peer addresses of the cluster's members; empty after a bootstrap.
-    pub seed_peers: Vec<String>,
-}
-
-/// Picks the id of a new cluster, or joins an existing one as a learner, as the settings say.
-pub async fn bootstrap_or_join(
-    context: &NodeContext,
-    member: &Member,
-) -> Result<Admission, NodeError> {
-    let NodeContext { config, env, .. } = context;
-    if config.bootstrap {
-        // A cluster id of zero would read as "no cluster".
-        let cluster = ClusterId(env.random().max(1));
-        info!(%cluster, "founding a new cluster");
-        return Ok(Admission {
-            owner: Owner { cluster, node: BOOTSTRAP_NODE },
-            seed_peers: Vec::new(),
-        });
-    }
-    if config.join.is_empty() {
-        return Err(NodeError::Nowhere { dir: config.data_dir.display().to_string() });
-    }
-    let Joined { cluster_id, node_id, members } = join(context, member).await?;
-    info!(cluster = %cluster_id, node = %node_id, "admitted as a learner");
-    let seed_peers = members.into_iter().map(|member| member.peer_addr).collect();
-    Ok(Admission { owner: Owner { cluster: cluster_id, node: node_id }, seed_peers })
-}
-
-/// Checks that the `join` addresses belong to the same cluster as the data directory. Passes if
-/// none answers in time, because a restart must not depend on other nodes.
-pub async fn check_same_cluster(context: &NodeContext, mine: ClusterId) -> Result<(), NodeError> {
-    let config = &context.config;
-    if config.join.is_empty() {
-        return Ok(());
-    }
-    let client = peer_client(config.join.clone(), context, "a returning node", SAME_CLUSTER_MAX);
-    match client.cluster_info().await {
-        Ok(info) if info.cluster_id != mine => Err(NodeError::OtherCluster {
-            dir: config.data_dir.display().to_string(),
-            mine,
-            through: config.join.join(", "),
-            other: info.cluster_id,
-        }),
-        _ => Ok(()),
-    }
-}
-
-/// Asks to join until a member admits this node or refuses it permanently.
-async fn join(context: &NodeContext, member: &Member) -> Result<Joined, NodeError> {
-    let NodeContext { config, env, .. } = context;
-    loop {
-        // A reload may have changed the token since the last round.
-        let client = peer_client(config.join.clone(), context, "a joining node", JOIN_ROUND);
-        // The cluster must know what this build can read, whatever its `protocol_version_max`.
-        let client = client.at_most(crate::wire::PROTOCOL_VERSION);
-        let error = match client.join(to_wire(member)).await {
-            Ok(joined) => return Ok(joined),
-            Err(error) => error,
-        };
-        if is_final(&error) {
-            return Err(NodeError::Join { through: config.join.join(", "), error });
+/// Warns of configured peer addresses that belong to another cluster. A member with data goes on
+/// all the same: addresses pass to other nodes, and its own cluster may need its vote.
+pub async fn warn_of_other_clusters(context: &NodeContext, mine: ClusterId) {
+    for (addr, peer) in probe_all(context, context.configured_peers()).await {
+        if let Some(other) = peer.cluster().filter(|other| *other != mine) {
+            warn!(
+                "{addr} of `join` or `initial_cluster` belongs to cluster {other}; this node stays in \
+                 cluster {mine}, as its data directory says"
+            );
         }
-        warn!(through = config.join.join(","), %error, "cannot join yet; retrying");
-        env.sleep(JOIN_PAUSE).await;
     }
-}
-
-/// Whether a retry would fail in the same way.
-fn is_final(error: &AdminError) -> bool {
-    let AdminError::Refused(rejection) = error else { return false };
-    !rejection.code.retryable() && rejection.code != Code::MembershipRefused
 }
 
 /// Retries until the cluster lists this node as a voter at its current addresses. For a member that
@@ -175,10 +107,10 @@ async fn try_register(
     // has to learn that address first.
     let requests = servers.iter().map(|server| {
         let client = member_client(admin_context, vec![server.clone()], net, JOIN_ROUND);
-        async move { client.join(to_wire(member)).await }
+        async move { client.join(to_wire(member)).await.map(|joined| (server, joined)) }
     });
     let mut leadership = admin_context.replica().leadership();
-    tokio::select! { biased;
+    let (accepted_by, joined) = tokio::select! { biased;
         accepted = first_accepted(requests.collect()) => accepted?,
         Some(_) = leadership.wait_for(|now| now.tenure.is_some()) => {
             return Err(retry("this node leads now"));
@@ -187,8 +119,11 @@ async fn try_register(
             seed_peers.extend(found);
             return Err(retry("members have moved"));
         }
-    }
-    member_client(admin_context, servers, net, PROMOTE_ROUND).promote(member.id).await?;
+    };
+    // Only members now: a stranger's refusal would end the request.
+    let others = joined.members.into_iter().filter(|other| other.id != member.id);
+    let members = std::iter::once(accepted_by.clone()).chain(others.map(|other| other.peer_addr));
+    member_client(admin_context, members.collect(), net, PROMOTE_ROUND).promote(member.id).await?;
     Ok(())
 }
 
@@ -229,13 +164,13 @@ async fn find_moved_members(
 }
 
 /// Waits until one member accepts the registration or says that this node is not a member.
-async fn first_accepted(
-    mut requests: FuturesUnordered<impl Future<Output = Result<Joined, AdminError>>>,
-) -> Result<(), AdminError> {
+async fn first_accepted<T>(
+    mut requests: FuturesUnordered<impl Future<Output = Result<T, AdminError>>>,
+) -> Result<T, AdminError> {
     let mut failed = AdminError::Unreachable { patience: JOIN_ROUND, last: "nobody to ask".into() };
     while let Some(answer) = requests.next().await {
         match answer {
-            Ok(_) => return Ok(()),
+            Ok(accepted) => return Ok(accepted),
             Err(AdminError::Refused(rejection)) if rejection.code == Code::NotAllowed => {
                 return Err(AdminError::Refused(rejection));
             }
@@ -297,7 +232,8 @@ fn member_client(
     .at_most(admin_context.replica().protocol_version())
 }
 
-fn to_wire(member: &Member) -> admin::Member {
+/// A member as admin requests carry it.
+pub fn to_wire(member: &Member) -> admin::Member {
     let Member { id, peer_addr, client_addr, admin_addr } = member.clone();
     admin::Member { id, peer_addr, client_addr, admin_addr }
 }

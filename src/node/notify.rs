@@ -56,7 +56,7 @@ impl Notifier {
         listening.wait_for(|listening| *listening).await;
         tokio::time::sleep(MEMBERSHIP_WAIT).await;
         if !self.is_ready.load(Ordering::Relaxed) {
-            self.ready("joining: not a voter yet");
+            self.ready("joining: not a voter yet; the log says what it waits for");
         }
         std::future::pending().await
     }

@@ -7,6 +7,7 @@ use parking_lot::Mutex;
 
 use super::api::ApiSlot;
 use super::credentials::Credentials;
+use super::formation::second_cluster::ForeignCalls;
 use super::handshakes::{HANDSHAKES_MAX, Handshakes};
 use super::listener::{ADMIN, CLIENT, PEER};
 use super::metrics::Sample;
@@ -28,6 +29,7 @@ pub struct Ports {
     /// The file descriptors that the client, admin and HTTP ports share.
     pub descriptors: usize,
     pub datagrams: Arc<datagram::Counts>,
+    pub foreign_calls: ForeignCalls,
     handshakes_max: usize,
     open: Counts,
 }
@@ -52,6 +54,7 @@ impl Ports {
             api: ApiSlot::default(),
             descriptors: usize::MAX,
             datagrams: Arc::default(),
+            foreign_calls: ForeignCalls::default(),
             handshakes_max: (connections_max / 8).clamp(HANDSHAKES_MIN, HANDSHAKES_MAX),
             open: Arc::new(Mutex::new(series.into_iter().flatten().collect())),
         }

@@ -78,7 +78,7 @@ pub async fn serve(
 /// is readable and some member's address is known.
 async fn auto_remove(context: &NodeContext, identity: Option<Identity>) -> Vec<String> {
     let config = &context.config;
-    let mut servers = config.join.clone();
+    let mut servers = context.configured_peers();
     servers.extend(known_peers::read(&config.data_dir));
     servers.sort();
     servers.dedup();

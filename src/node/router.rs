@@ -206,7 +206,8 @@ impl<N: Net> Services<N> {
     }
 
     async fn serve_session<S: ByteStream + Sync>(&self, connection: Connection<S>, client: Client) {
-        let registration = match self.register(client, Kind::Data) {
+        let formed = self.admin_context.check_formed();
+        let registration = match formed.and_then(|()| self.register(client, Kind::Data)) {
             Ok(registration) => registration,
             Err(rejection) => return connection.refuse(rejection).await,
         };
@@ -283,7 +284,8 @@ impl<N: Net> Services<N> {
     }
 }
 
-fn welcome(
+/// The answer to an accepted hello.
+pub fn welcome(
     hello: &Hello,
     identity: &Identity,
     leader: bool,

@@ -15,14 +15,15 @@ use tokio::task::JoinHandle;
 use tracing::{info, warn};
 
 use super::bind::{BoundListeners, OptionalListeners};
-use super::context::NodeContext;
+use super::context::{NodeContext, RunOutcome};
 use super::error::NodeError;
+use super::formation::second_cluster;
 use super::health::Health;
-use super::join::{BOOTSTRAP_NODE, register};
+use super::join::{BOOTSTRAP_NODE, register, warn_of_other_clusters};
 use super::ports::Ports;
 use super::ready::Announcement;
 use super::router::{ADMIN_GRACE, ConnectionCounts, Router, Services};
-use super::{authenticate, listener, local};
+use super::{authenticate, leaderless, listener, local};
 use crate::admin::{self, AdminContext};
 use crate::consensus::{self, Member, Replica, SpaceOptions};
 use crate::delivery::{self, BestEffort};
@@ -40,6 +41,8 @@ const TRANSFER_MAX: Duration = Duration::from_secs(2);
 const FLUSH_MAX: Duration = Duration::from_millis(200);
 /// How long HTTP requests in progress may continue when the node stops.
 const API_GRACE: Duration = Duration::from_secs(2);
+/// How often a node of a new cluster looks whether all founders have joined.
+const FORMED_CHECK_EVERY: Duration = Duration::from_millis(20);
 /// After this long without a leader, a node asks whether it is still a member.
 const LEADERLESS_MAX: Duration = Duration::from_secs(3);
 
@@ -48,7 +51,7 @@ pub struct RunningNode {
     services: Arc<Services<Network>>,
     replica: Replica<TokioRuntime>,
     member: Member,
-    /// Peer addresses to register with besides those in the membership: the `join` setting, and
+    /// Peer addresses to register with besides those in the membership: those of the settings, and
     /// those learned by joining.
     seed_peers: Vec<String>,
     health: Health<Network>,
@@ -67,6 +70,8 @@ enum StopReason {
     Left,
     /// It was removed through another node.
     Removed,
+    /// It is the founder of a second cluster; the error if that could not be stored.
+    SecondCluster(Result<(), NodeError>),
     Failed,
 }
 
@@ -118,7 +123,7 @@ impl RunningNode {
                 .await?;
         let fresh = !replica.is_initialized().await;
         if fresh
-            && config.bootstrap
+            && (config.bootstrap || !context.initial_cluster.is_empty())
             && identity.node == BOOTSTRAP_NODE
             && let Err(error) = replica.bootstrap().await
         {
@@ -157,6 +162,10 @@ impl RunningNode {
             access.clone(),
             credentials.webhooks().clone(),
         );
+        admin_context.set_deployment(admin::Deployment {
+            founders: context.initial_cluster.clone(),
+            advertise_host: credentials.settings().advertised_host(),
+        });
         let sessions = session::Options {
             cluster,
             delivery,
@@ -181,7 +190,7 @@ impl RunningNode {
             verifications: Semaphore::new(limits::VERIFICATIONS_MAX),
             pacers: Default::default(),
         });
-        seed_peers.extend_from_slice(&config.join);
+        seed_peers.extend(context.configured_peers());
         Ok(RunningNode {
             services,
             replica,
@@ -269,6 +278,11 @@ impl RunningNode {
         super::system::run(self.services.admin_context.clone(), announcer)
     }
 
+    /// Warns while the cluster's time and this node's clock disagree. Never completes.
+    pub fn run_clock_watch(&self) -> impl Future<Output = ()> + use<> {
+        super::clock::watch(self.services.admin_context.clone())
+    }
+
     /// Serves the HTTP API until the future is dropped.
     pub fn run_api(&self, context: &NodeContext) -> impl Future<Output = ()> + use<> {
         super::api::run(context, self.services.clone())
@@ -281,18 +295,19 @@ impl RunningNode {
         listeners: BoundListeners,
         http_addr: String,
         announce: impl Fn(Announcement),
-    ) -> Result<(), NodeError> {
+    ) -> Result<RunOutcome, NodeError> {
         let tasks = self.spawn_listeners(context, listeners);
         self.health.set_serving(self.services.clone());
         let reason = self.wait_for_stop(context, http_addr, &announce).await;
         let (why, failure) = (self.replica.status().failure, self.replica.failure());
         self.stop(context, tasks).await;
         match reason {
-            StopReason::Requested => Ok(()),
+            StopReason::Requested => Ok(RunOutcome::Stopped),
+            StopReason::SecondCluster(stored) => stored.map(|()| RunOutcome::Restart),
             StopReason::Left => {
                 info!("this node has left its cluster");
                 announce(Announcement::Removed { node_id: self.member.id });
-                Ok(())
+                Ok(RunOutcome::Stopped)
             }
             StopReason::Removed => {
                 announce(Announcement::Removed { node_id: self.member.id });
@@ -342,6 +357,11 @@ impl RunningNode {
     ) -> StopReason {
         let (registered, mut is_registered) = watch(false);
         let mut registering = std::pin::pin!(self.stay_registered(context, registered));
+        let mut second_cluster = std::pin::pin!(second_cluster::detect(context, &self.replica));
+        let mut explaining = std::pin::pin!(async {
+            warn_of_other_clusters(context, self.services.identity.cluster).await;
+            leaderless::explain_outages(context, &self.replica, &self.health).await
+        });
         let mut announced = !self.fresh;
         if announced {
             self.announce_ready(&http_addr, announce);
@@ -363,6 +383,8 @@ impl RunningNode {
                     self.announce_ready(&http_addr, announce);
                 }
                 reason = &mut registering => return reason,
+                stored = &mut second_cluster => return StopReason::SecondCluster(stored),
+                never = &mut explaining => match never {},
             }
         }
     }
@@ -379,6 +401,9 @@ impl RunningNode {
         if register(admin_context, &self.member, &self.seed_peers, net).await.is_err() {
             return StopReason::Removed;
         }
+        if self.fresh {
+            self.wait_until_formed(&context.env).await;
+        }
         if self.fresh && self.member.id == BOOTSTRAP_NODE {
             super::system::wait_for_channel(admin_context).await;
         }
@@ -389,6 +414,18 @@ impl RunningNode {
             if register(admin_context, &self.member, &self.seed_peers, net).await.is_err() {
                 return StopReason::Removed;
             }
+        }
+    }
+
+    /// Waits until a new cluster takes clients, and logs which nodes it lacks.
+    async fn wait_until_formed(&self, env: &TokioRuntime) {
+        let mut said = String::new();
+        while let Err(refusal) = self.services.admin_context.check_formed() {
+            if refusal.message != said {
+                info!("{}", refusal.message);
+                said = refusal.message;
+            }
+            env.sleep(FORMED_CHECK_EVERY).await;
         }
     }
 

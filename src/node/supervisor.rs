@@ -2,7 +2,7 @@
 //! disk or detected damage. One pass through these steps is a *run*:
 //!
 //! ```text
-//! check settings ─► lock and open the directory ─► bind ─► bootstrap or join ─► serve ─► stop
+//! check settings ─► lock and open the directory ─► bind ─► found or join a cluster ─► serve ─► stop
 //! ```
 
 use std::sync::Arc;
@@ -15,8 +15,8 @@ use super::bind::{BoundListeners, Listeners};
 use super::config::Polling;
 use super::context::{NodeContext, RunOutcome};
 use super::error::NodeError;
+use super::formation::{Admission, find_cluster, second_cluster};
 use super::health::Health;
-use super::join::{Admission, bootstrap_or_join, check_same_cluster};
 use super::ready::Announcement;
 use super::serving::RunningNode;
 use super::{disk_full, http, known_peers, quarantine};
@@ -92,7 +92,8 @@ impl Supervisor {
         &mut self,
         announce: &impl Fn(Announcement),
     ) -> Result<RunOutcome, NodeError> {
-        let existing = self.reopen().await?;
+        let second_cluster = second_cluster::stored(&self.context.config)?;
+        let existing = if second_cluster.is_some() { None } else { self.reopen().await? };
         let (listeners, optional) = self.context.bind().await?;
         let unassigned = listeners.member(&self.context.config, NodeId(0));
         let http_addr = Listener::local_addr(&listeners.http);
@@ -104,14 +105,24 @@ impl Supervisor {
         let mut background = JoinSet::new();
         background.spawn(http::serve(http, self.context.ports.clone(), Arc::new(health.clone())));
 
+        if let Some(reason) = second_cluster {
+            health.set_unavailable(format!("quarantined: {reason}"));
+            quarantine::serve(&self.context, &reason, None, listeners, &http_addr, announce)
+                .await?;
+            return Ok(RunOutcome::Stopped);
+        }
         let (opened, seed_peers) = match existing {
             Some(opened) => (opened, Vec::new()),
             None => {
-                health.set_unavailable("joining");
-                match self.init_data_dir(&unassigned).await? {
-                    Some(initialized) => initialized,
-                    None => return Ok(RunOutcome::Stopped),
-                }
+                let mut stopping = self.context.stopping.clone();
+                let found = tokio::select! { biased;
+                    _ = stopping.wait_for(|stop| *stop) => return Ok(RunOutcome::Stopped),
+                    found = find_cluster(&self.context, &unassigned, &listeners, &health) => found?,
+                };
+                let Some(Admission { owner, seed_peers }) = found else {
+                    return Ok(RunOutcome::Restart);
+                };
+                (self.open(Some(owner)).await?, seed_peers)
             }
         };
         let storage = match opened {
@@ -155,6 +166,7 @@ impl Supervisor {
                     background.spawn(serving.run_webhooks(&self.context));
                     background.spawn(serving.run_handover(&self.context));
                     background.spawn(serving.run_hosts(&self.context));
+                    background.spawn(serving.run_clock_watch());
                     background.spawn(serving.run_api(&self.context));
                     background.spawn(serving.follow_access(&self.context));
                     serving.run(&self.context, listeners, http_addr, announce).await
@@ -174,7 +186,7 @@ impl Supervisor {
         } else if tokio::time::timeout(RELEASE_MAX, released.wait()).await.is_err() {
             warn!("the node has stopped, but some of its tasks still hold the data directory");
         }
-        ended.map(|()| RunOutcome::Stopped)
+        ended
     }
 
     /// Opens the data directory if it already belongs to a node; `None` if it does not.
@@ -190,36 +202,12 @@ impl Supervisor {
             Ok(Some(identity)) => {
                 let Identity { cluster, node, .. } = identity;
                 info!(%cluster, %node, "opening an existing data directory");
-                check_same_cluster(&self.context, cluster).await?;
                 self.open(None).await.map(Some)
             }
             // `open` decides whether the damage means quarantine.
             Err(error) if error.is_corruption() => self.open(None).await.map(Some),
             Err(error) => Err(error.into()),
         }
-    }
-
-    /// Bootstraps or joins a cluster and initializes the empty data directory. Returns the storage
-    /// and the peer addresses learned by joining, or `None` if asked to stop before a member
-    /// answered.
-    async fn init_data_dir(
-        &mut self,
-        unassigned: &Member,
-    ) -> Result<Option<(Opened, Vec<String>)>, NodeError> {
-        // Saved peers mean that this directory belonged to a cluster: never bootstrap a second one.
-        let members = known_peers::read(&self.context.config.data_dir);
-        if !members.is_empty() {
-            self.context.config.bootstrap = false;
-            self.context.config.join.extend(members);
-        }
-        let mut stopping = self.context.stopping.clone();
-        let joining = bootstrap_or_join(&self.context, unassigned);
-        let joined = tokio::select! { biased;
-            _ = stopping.wait_for(|stop| *stop) => return Ok(None),
-            joined = joining => joined?,
-        };
-        let Admission { owner, seed_peers } = joined;
-        Ok(Some((self.open(Some(owner)).await?, seed_peers)))
     }
 
     async fn open(&self, owner: Option<Owner>) -> Result<Opened, NodeError> {

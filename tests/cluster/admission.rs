@@ -52,19 +52,6 @@ async fn two_nodes_on_one_directory_are_refused() {
 }
 
 #[tokio::test]
-async fn a_directory_of_another_cluster_does_not_join() {
-    let mut first = cluster(1, &[]).await;
-    let second = cluster(1, &[]).await;
-    let node_of_first = &mut first.local.nodes[0];
-    node_of_first.kill().await.expect("kill");
-    let dir = node_of_first.data_dir.to_str().expect("UTF-8").to_string();
-    let peer = second.local.nodes[0].ready.peer_addr.clone();
-    let output = node(&["--data-dir", &dir, "--join", &peer]).await;
-    assert!(!output.status.success());
-    assert!(both(&output).contains("cluster"), "{}", both(&output));
-}
-
-#[tokio::test]
 async fn open_listeners_need_a_token_or_an_explicit_word() {
     let dir = tempfile::tempdir().expect("make a directory");
     let data = dir.path().join("data");

@@ -44,6 +44,11 @@ pub struct Cluster {
     _slot: Option<SemaphorePermit<'static>>,
 }
 
+/// The right to run a cluster, for a test that starts its nodes by itself.
+pub async fn slot() -> SemaphorePermit<'static> {
+    SLOTS.acquire().await.expect("the semaphore is never closed")
+}
+
 /// Starts `nodes` nodes, each with the `extra` flags.
 pub async fn cluster(nodes: usize, extra: &[&str]) -> Cluster {
     let cluster = unasked_cluster(nodes, extra).await;

@@ -15,6 +15,7 @@ pub mod dump;
 pub mod events;
 pub mod explain;
 pub mod filter;
+pub(crate) mod health;
 pub mod hosts;
 pub mod node;
 pub mod proxies;

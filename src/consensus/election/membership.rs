@@ -50,24 +50,43 @@ impl<E: RaftRuntime> Replica<E> {
         membership.nodes().map(info).collect()
     }
 
-    /// Adds a node as a learner and assigns its id; the id in `member` is ignored. A learner that
-    /// an earlier attempt left at the same peer address is removed first.
+    /// Adds a node as a learner and assigns its id; the id in `member` is ignored.
+    ///
+    /// A member at the same peer address is removed first: a learner is left from an earlier attempt, and
+    /// a voter has lost its disk. Addresses are compared as they are written, because an IP address may
+    /// pass to another node. A voter that still answers stays, and the node is refused.
     pub async fn admit(&self, member: Member) -> Result<NodeId, MembershipError> {
         let mut guard = self.membership_lock().await;
         self.check_leading()?;
-        let stale = self
-            .members()
-            .into_iter()
-            .find(|known| !known.voter && known.member.peer_addr == member.peer_addr);
-        if let Some(stale) = stale {
-            let ids = BTreeSet::from([stale.member.id.0]);
-            guard = self.change(guard, ChangeMembers::RemoveNodes(ids)).await?;
+        let mut replaced = self.members();
+        replaced.retain(|known| known.member.peer_addr == member.peer_addr);
+        for MemberInfo { member: old, voter, .. } in replaced {
+            if voter {
+                self.check_silent(&old).await?;
+                tracing::warn!("{old} has lost its data; a new node takes its place");
+            }
+            guard = self.remove_node(guard, old.id).await?;
         }
         // An id assigned a moment ago may not be applied yet.
         let given_out = self.membership().nodes().map(|(id, _)| *id).max().unwrap_or(0);
         let id = NodeId(self.last_node().max(given_out) + 1);
         self.add_node(guard, Member { id, ..member }).await?;
         Ok(id)
+    }
+
+    /// Fails unless a voter stays silent for as long as a leader waits for its majority. It watches
+    /// instead of looking back, because a new leader has not heard from anybody yet.
+    async fn check_silent(&self, voter: &Member) -> Result<(), MembershipError> {
+        if voter.id != self.me() {
+            self.env().sleep(self.patience()).await;
+            self.check_leading()?;
+            if !self.heard_within(self.patience()).contains(&voter.id.0) {
+                return Ok(());
+            }
+        }
+        Err(MembershipError::Failed(format!(
+            "{voter} still answers, so no other node can advertise that peer address"
+        )))
     }
 
     /// Adds a learner under the id it names, which must be new. Idempotent.
@@ -138,21 +157,29 @@ impl<E: RaftRuntime> Replica<E> {
     pub async fn remove(&self, node: NodeId) -> Result<(), MembershipError> {
         let guard = self.membership_lock().await;
         self.check_leading()?;
+        self.remove_node(guard, node).await.map(drop)
+    }
+
+    async fn remove_node(
+        &self,
+        guard: ChangeGuard,
+        node: NodeId,
+    ) -> Result<ChangeGuard, MembershipError> {
         let membership = self.membership();
         if membership.get_node(&node.0).is_none() {
-            return Ok(());
+            return Ok(guard);
         }
         let voters: BTreeSet<u64> = membership.voter_ids().collect();
         if !voters.contains(&node.0) {
             let learner = ChangeMembers::RemoveNodes(BTreeSet::from([node.0]));
-            return self.change(guard, learner).await.map(drop);
+            return self.change(guard, learner).await;
         }
         if voters.len() == 1 {
             return Err(MembershipError::LastVoter(node));
         }
         self.wait_majority(voters.iter().copied().filter(|id| *id != node.0).collect()).await?;
         let voter = ChangeMembers::RemoveVoters(BTreeSet::from([node.0]));
-        self.change(guard, voter).await.map(drop)
+        self.change(guard, voter).await
     }
 
     /// Hands leadership to `to`, or to the responsive voter with the longest log. Returns the new

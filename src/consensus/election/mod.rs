@@ -4,4 +4,5 @@ pub mod failure_detector;
 pub mod leadership;
 pub mod log_regression;
 pub mod membership;
+pub mod participation;
 pub mod preparation;

@@ -53,6 +53,13 @@ impl Addresses {
         }
     }
 
+    /// Whether a member has moved away from `addr`.
+    pub fn has_left(&self, id: NodeId, addr: &str) -> bool {
+        let all = self.lock();
+        all.get(&id)
+            .is_some_and(|known| known.announced.as_ref().unwrap_or(&known.configured) != addr)
+    }
+
     /// A member of the configuration, with the peer address that it has announced since, if any.
     pub fn current(&self, member: &Member) -> Member {
         let all = self.lock();

@@ -1,9 +1,9 @@
 //! One outbound connection to a peer. It is dialled on demand and matches responses by request id.
 //!
 //! A link never retries a request; openraft does. A connection counts as dead when the stream ends,
-//! a write fails, requests go unanswered for [`SILENCE_MAX`], or another link finds that the peer
-//! has restarted ([`PeerRun`]). The link then fails all pending requests and redials for the next
-//! one.
+//! a write fails, requests go unanswered for [`SILENCE_MAX`], the peer has a new address, or another
+//! link finds that the peer has restarted ([`PeerRun`]). The link then fails all pending requests and
+//! redials for the next one.
 //!
 //! A request that would occupy the network for long goes in [parts](super::parts). An older peer
 //! gets it whole, which can take longer than any sensible timeout for a dead peer. The timeout of a
@@ -301,10 +301,11 @@ struct Task<N, E> {
 impl<N: Net, E: Runtime> Task<N, E> {
     async fn run(mut self) {
         while let Some(first) = self.queue.recv().await {
+            let addr = self.dialer.addresses.of(&self.target);
             let end = match self.dialer.dial(&self.target, &self.env, CONNECT_MAX).await {
                 Ok((welcome, reader, writer)) => {
                     self.peer_run.observe(welcome.incarnation);
-                    self.exchange_frames(first, &welcome, reader, writer).await
+                    self.exchange_frames(first, (&addr, &welcome), reader, writer).await
                 }
                 Err(error) => error.to_string(),
             };
@@ -318,7 +319,7 @@ impl<N: Net, E: Runtime> Task<N, E> {
     async fn exchange_frames(
         &mut self,
         first: Call,
-        welcome: &Welcome,
+        (addr, welcome): (&str, &Welcome),
         mut reader: Reader<N::Stream>,
         mut writer: Writer<N::Stream>,
     ) -> String {
@@ -326,7 +327,9 @@ impl<N: Net, E: Runtime> Task<N, E> {
         // The time it took to connect does not count.
         shared.lock().asked_at = Some(self.env.monotonic());
         let calls = (first, &mut self.queue);
-        let writing = write_calls(calls, welcome.version, shared, &mut writer);
+        // A connection that outlived its address would hide that nobody else can reach the peer.
+        let has_moved = || self.dialer.addresses.has_left(self.target.id, addr);
+        let writing = write_calls(calls, welcome.version, &has_moved, shared, &mut writer);
         tokio::select! { biased;
             end = read_answers(shared, &self.env, &mut reader) => end,
             end = writing => end,
@@ -349,11 +352,15 @@ async fn silence(shared: &Shared, env: &impl Runtime) {
 async fn write_calls<S: crate::transport::ByteStream>(
     (first, queue): (Call, &mut mpsc::Receiver<Call>),
     version: u16,
+    has_moved: &(dyn Fn() -> bool + Sync),
     shared: &Shared,
     writer: &mut Writer<S>,
 ) -> String {
     let mut next = Some(first);
     while let Some(Call { id, since, frame }) = next {
+        if has_moved() {
+            return "the peer has a new address".to_string();
+        }
         if since > version {
             shared.answer(id, Err(CallError::Unspoken));
             next = queue.recv().await;

@@ -132,7 +132,12 @@ async fn answer<E: RaftRuntime>(
                 leader_commit: commit,
             };
             match raft.append_entries(rpc).await {
-                Ok(response) => Response::Appended(appended::<E>(response)),
+                Ok(response) => {
+                    if !matches!(response, AppendEntriesResponse::HigherVote(_)) {
+                        replica.note_contact(commit.map_or(0, |id| id.index));
+                    }
+                    Response::Appended(appended::<E>(response))
+                }
                 Err(error) => failed(error.to_string()),
             }
         }

@@ -9,6 +9,7 @@ use rustix::fs::{Access, access};
 use serde::Serialize;
 
 use super::check_adapters::check_adapters;
+use super::check_cluster::check_cluster;
 use super::check_tls::check_tls;
 use super::{Config, Settings};
 use crate::types::limits;
@@ -53,16 +54,30 @@ pub fn check(config: &Config) -> Vec<Finding> {
 /// Checks `settings`, reading but never changing the file system. Returns the findings, most severe
 /// first; checks of addresses and files also report success.
 pub fn check_settings(settings: &Settings) -> Vec<Finding> {
+    check_all(settings, Level::Error)
+}
+
+/// Like [`check_settings`], for a node that starts or reloads. Earlier releases started with an advertised
+/// address that nobody can dial, which does no harm to a single node. So that is only a warning here,
+/// unless the settings are too new for those releases.
+pub(in crate::node) fn check_for_start(settings: &Settings) -> Vec<Finding> {
+    check_all(
+        settings,
+        if settings.initial_cluster.is_empty() { Level::Warn } else { Level::Error },
+    )
+}
+
+fn check_all(settings: &Settings, undialable: Level) -> Vec<Finding> {
     let (config, mut findings) = (&settings.config, Findings(Vec::new()));
     check_listeners(settings, &mut findings);
     check_exposure(settings, &mut findings);
-    check_advertised(config, &mut findings);
+    check_cluster(settings, undialable, &mut findings);
     check_tokens(settings, &mut findings);
     check_tls(settings, &mut findings);
     check_adapters(settings, &mut findings);
     check_data_dir(&config.data_dir, &mut findings);
     check_sizes(config, &mut findings);
-    check_start(config, &mut findings);
+    check_version(config, &mut findings);
     if let Err(reason) = crate::node::telemetry::check_filter(&config.log) {
         findings.error("log", reason);
     }
@@ -74,7 +89,7 @@ pub fn check_settings(settings: &Settings) -> Vec<Finding> {
 pub(super) struct Findings(Vec<Finding>);
 
 impl Findings {
-    fn add(&mut self, level: Level, key: &str, message: impl Into<String>) {
+    pub(super) fn add(&mut self, level: Level, key: &str, message: impl Into<String>) {
         self.0.push(Finding { level, key: key.into(), message: message.into() });
     }
 
@@ -160,27 +175,6 @@ fn check_exposure(settings: &Settings, findings: &mut Findings) {
             (false, false) => {
                 findings.warn("http", format!("the HTTP API is off, because {exposed}: set one"));
             }
-        }
-    }
-}
-
-/// A wildcard address such as 0.0.0.0 cannot be dialled, so it needs an advertised address.
-fn check_advertised(config: &Config, findings: &mut Findings) {
-    for (key, address, own) in [
-        ("advertise_listen", &config.listen, &config.advertise_listen),
-        ("advertise_peer", &config.peer, &config.advertise_peer),
-        ("advertise_admin", &config.admin, &config.advertise_admin),
-    ] {
-        let unspecified =
-            address.to_socket_addrs().is_ok_and(|mut all| all.any(|a| a.ip().is_unspecified()));
-        if unspecified && own.is_none() {
-            findings.error(
-                key,
-                format!("{address} is not an address that others can connect to: set {key} = \"HOST:PORT\""),
-            );
-        }
-        if own.as_ref().is_some_and(|a| !a.contains(':')) {
-            findings.error(key, "write HOST:PORT");
         }
     }
 }
@@ -279,7 +273,7 @@ fn check_sizes(config: &Config, findings: &mut Findings) {
     }
 }
 
-fn check_start(config: &Config, findings: &mut Findings) {
+fn check_version(config: &Config, findings: &mut Findings) {
     let version = config.protocol_version_max;
     if !(PROTOCOL_VERSION_MIN..=PROTOCOL_VERSION).contains(&version) {
         findings.error(
@@ -288,19 +282,6 @@ fn check_start(config: &Config, findings: &mut Findings) {
                 "this build speaks {PROTOCOL_VERSION_MIN} to {PROTOCOL_VERSION}, not {version}"
             ),
         );
-    }
-    if config.bootstrap && !config.join.is_empty() {
-        findings.error("bootstrap", "bootstrap and join exclude each other: set only one of them");
-    }
-    let called = config.advertise_peer.as_ref().unwrap_or(&config.peer);
-    if is_loopback(called) && config.join.iter().any(|address| is_remote(address)) {
-        let text = format!("other machines cannot connect to {called}: set peer or advertise_peer");
-        findings.warn("peer", text);
-    }
-    for address in &config.join {
-        if address.to_socket_addrs().is_err() {
-            findings.warn("join", format!("'{address}' does not resolve to HOST:PORT now"));
-        }
     }
 }
 

@@ -134,6 +134,9 @@ fn add_default_ports(settings: &mut Settings) {
         }
     }
     config.join.iter_mut().for_each(|member| complete(member, &defaults.peer));
+    // The list is the same on all nodes, so their peer ports are too, unless it names them.
+    let like = if config.peer.ends_with(":0") { &defaults.peer } else { &config.peer };
+    settings.initial_cluster.iter_mut().for_each(|member| complete(member, like));
     // QUIC is on UDP, so it can have the number of the client port.
     for (address, default) in [
         (&mut settings.quic, defaults.listen.as_str()),

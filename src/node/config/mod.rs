@@ -10,6 +10,7 @@
 
 mod check;
 mod check_adapters;
+mod check_cluster;
 mod check_tls;
 mod load;
 mod occupied;
@@ -24,8 +25,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::types::limits;
 
-pub(super) use check::is_loopback;
 pub use check::{Finding, Level, check, check_settings};
+pub(super) use check::{check_for_start, is_loopback};
 pub(super) use check_tls::tls_finding;
 pub use load::{ConfigError, Loaded, LoadedSettings, load, load_settings, variables};
 pub use occupied::{occupied, occupied_of_settings};

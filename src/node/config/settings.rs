@@ -1,5 +1,6 @@
 //! All settings of a node: [`Config`], which cannot grow, and those that were added later.
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
@@ -7,7 +8,7 @@ use toml::Table;
 
 use super::{Config, optional};
 use crate::tls::{TlsFiles, TlsMode};
-use crate::types::{Name, NameError};
+use crate::types::{Name, NameError, parse};
 
 /// The settings that a running node takes over at a reload.
 const RELOADED: &[&str] = &[
@@ -36,6 +37,14 @@ const RELOADED: &[&str] = &[
 pub struct Settings {
     #[serde(flatten)]
     pub config: Config,
+
+    /// The peer addresses of all founding nodes, the same on each. A node whose data directory is empty
+    /// joins their cluster, or founds it if all of them are empty.
+    pub initial_cluster: Vec<String>,
+    /// The name or IP address at which others reach all ports of this node. An `advertise_…` address
+    /// overrides it for its port.
+    #[serde(with = "optional")]
+    pub advertise_host: Option<String>,
 
     /// File with a second cluster token that is accepted, but never presented.
     #[serde(with = "optional")]
@@ -130,6 +139,34 @@ impl Settings {
         ];
         let has_certificate = files.iter().any(|file| file.is_some());
         self.tls_mode.unwrap_or(if has_certificate { TlsMode::Required } else { TlsMode::Off })
+    }
+
+    /// `initial_cluster`, sorted and without repeats.
+    pub(crate) fn founders(&self) -> Vec<String> {
+        let distinct: BTreeSet<_> = self.initial_cluster.iter().cloned().collect();
+        distinct.into_iter().collect()
+    }
+
+    /// `advertise_host` in the form that a port can follow. `None` also if it is not a host.
+    pub(crate) fn advertised_host(&self) -> Option<String> {
+        let host = self.advertise_host.as_deref()?.trim();
+        let with_port = parse::address(host, 0).ok()?;
+        with_port.strip_suffix(":0").filter(|bare| bare.contains(host)).map(String::from)
+    }
+
+    /// The basic settings, in which `advertise_host` fills the advertised addresses that are unset.
+    pub(crate) fn advertised(&self) -> Config {
+        let mut config = self.config.clone();
+        let Some(host) = self.advertised_host() else { return config };
+        for (advertised, bound) in [
+            (&mut config.advertise_listen, &config.listen),
+            (&mut config.advertise_peer, &config.peer),
+            (&mut config.advertise_admin, &config.admin),
+        ] {
+            let port = bound.rsplit_once(':').map_or("0", |(_, port)| port);
+            advertised.get_or_insert_with(|| format!("{host}:{port}"));
+        }
+        config
     }
 
     pub(crate) fn tls_files(&self) -> TlsFiles {

@@ -1,0 +1,132 @@
+//! `health`: asks the local node for `/livez` or `/readyz`. It finds the port in the node's own settings.
+
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Context, Result, anyhow};
+use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls::{ClientConfig, DigitallySignedStruct, SignatureScheme};
+use serde_json::json;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
+
+use super::node::environment;
+use crate::cli::args::{Common, Health};
+use crate::cli::support::exit::{Exit, Failure};
+use crate::cli::support::output;
+use crate::node::config::load_settings;
+use crate::tls::TlsMode;
+use crate::transport::ByteStream;
+use crate::transport::tls::provider;
+
+/// The longest answer that is read.
+const ANSWER_BYTES_MAX: u64 = 16 << 10;
+
+/// Exits with 0 if the node passes, and with 1 otherwise: Docker reserves other codes.
+pub async fn run(common: &Common, flags: &Health) -> Result<Exit, Failure> {
+    let overrides: Vec<_> = flags.http.iter().map(|http| ("http", http.clone())).collect();
+    let loaded = load_settings(flags.config.as_deref(), environment()?, &overrides);
+    let settings = loaded.map_err(|error| Failure::usage(error.to_string()))?.settings;
+    let address = local(&settings.config.http);
+    let path = if flags.ready { "/readyz" } else { "/livez" };
+    let asking = async {
+        let with_tls = settings.effective_tls_mode() == TlsMode::Required;
+        match get(&address, path, with_tls).await? {
+            // The node may have its certificate from flags, which this command does not see.
+            (400, _) if !with_tls => get(&address, path, true).await,
+            answer => Ok(answer),
+        }
+    };
+    let most = Duration::try_from_secs_f64(common.timeout).unwrap_or(Duration::MAX);
+    let late = |_| Err(anyhow!("no answer within {most:?}"));
+    let (ok, state) = match tokio::time::timeout(most, asking).await.unwrap_or_else(late) {
+        Ok((status, text)) => (status == 200, text),
+        Err(error) => (false, format!("no node answers at {address}: {error:#}")),
+    };
+    let text = output::escape(&state);
+    output::result(common.output, &json!({ "ok": ok, "state": state }), |_| text.to_string());
+    Ok(if ok { Exit::Ok } else { Exit::CheckFailed })
+}
+
+/// Where this machine reaches a listen address.
+fn local(listen: &str) -> String {
+    match listen.parse::<SocketAddr>() {
+        Ok(bound) if bound.ip().is_unspecified() => {
+            let ip: IpAddr = if bound.is_ipv4() {
+                Ipv4Addr::LOCALHOST.into()
+            } else {
+                Ipv6Addr::LOCALHOST.into()
+            };
+            SocketAddr::new(ip, bound.port()).to_string()
+        }
+        _ => listen.to_string(),
+    }
+}
+
+/// The status and the text of an answer.
+async fn get(address: &str, path: &str, with_tls: bool) -> Result<(u16, String)> {
+    let socket = TcpStream::connect(address).await?;
+    let mut stream: Box<dyn ByteStream> = if with_tls {
+        let config = ClientConfig::builder_with_provider(provider())
+            .with_safe_default_protocol_versions()?
+            .dangerous()
+            .with_custom_certificate_verifier(Arc::new(AnyCertificate))
+            .with_no_client_auth();
+        let name = ServerName::from(socket.peer_addr()?.ip());
+        Box::new(tokio_rustls::TlsConnector::from(Arc::new(config)).connect(name, socket).await?)
+    } else {
+        Box::new(socket)
+    };
+    stream.write_all(format!("GET {path} HTTP/1.0\r\n\r\n").as_bytes()).await?;
+    stream.flush().await?;
+    let mut answer = Vec::new();
+    stream.take(ANSWER_BYTES_MAX).read_to_end(&mut answer).await?;
+    let answer = String::from_utf8_lossy(&answer);
+    let parsed = answer.strip_prefix("HTTP/").and_then(|answer| {
+        let status = answer.split(' ').nth(1)?.parse().ok()?;
+        Some((status, answer.split_once("\r\n\r\n")?.1.trim().to_string()))
+    });
+    parsed.context("the answer is not HTTP; give the node's `http` address")
+}
+
+/// Takes any certificate, as Kubernetes' own probes do. The request carries no secret, the certificate
+/// rarely names the loopback address, and a restart would not renew one that has expired.
+#[derive(Debug)]
+struct AnyCertificate;
+
+impl ServerCertVerifier for AnyCertificate {
+    fn verify_server_cert(
+        &self,
+        _: &CertificateDer<'_>,
+        _: &[CertificateDer<'_>],
+        _: &ServerName<'_>,
+        _: &[u8],
+        _: UnixTime,
+    ) -> Result<ServerCertVerified, rustls::Error> {
+        Ok(ServerCertVerified::assertion())
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        _: &[u8],
+        _: &CertificateDer<'_>,
+        _: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, rustls::Error> {
+        Ok(HandshakeSignatureValid::assertion())
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        _: &[u8],
+        _: &CertificateDer<'_>,
+        _: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, rustls::Error> {
+        Ok(HandshakeSignatureValid::assertion())
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        provider().signature_verification_algorithms.supported_schemes()
+    }
+}

@@ -1,0 +1,188 @@
+//! Checks the advertised addresses, and the settings by which a node finds its cluster.
+
+use std::net::{IpAddr, ToSocketAddrs};
+
+use super::check::{Findings, is_loopback, is_remote};
+use super::{Config, Level, Settings};
+use crate::types::parse;
+
+/// `undialable` is the severity of an `advertise_…` address that nobody can dial.
+pub(super) fn check_cluster(settings: &Settings, undialable: Level, findings: &mut Findings) {
+    check_host(settings, findings);
+    check_advertised(settings, undialable, findings);
+    let config = settings.advertised();
+    let ways = [
+        ("bootstrap", config.bootstrap),
+        ("join", !config.join.is_empty()),
+        ("initial_cluster", !settings.initial_cluster.is_empty()),
+    ];
+    let mut set = ways.into_iter().filter(|(_, is_set)| *is_set).map(|(key, _)| key);
+    if let (Some(first), Some(second)) = (set.next(), set.next()) {
+        findings
+            .error(first, format!("{first} and {second} exclude each other: set only one of them"));
+    }
+    let called = config.advertise_peer.as_ref().unwrap_or(&config.peer);
+    let mut peers = config.join.iter().chain(&settings.initial_cluster);
+    if is_loopback(called) && peers.any(|address| is_remote(address)) {
+        let text = format!("other machines cannot connect to {called}: set peer or advertise_peer");
+        findings.warn("peer", text);
+    }
+    for address in config.join.iter().filter(|address| address.to_socket_addrs().is_err()) {
+        findings.warn("join", format!("'{address}' does not resolve to HOST:PORT now"));
+    }
+    check_founders(&settings.founders(), &config, findings);
+}
+
+/// Why nobody can dial an address. A name need not resolve yet.
+fn fault(address: &str) -> Option<&'static str> {
+    if address.contains(['$', '{', '%']) && parse::address(address, 0).is_err() {
+        return Some("has a variable that was not expanded");
+    }
+    if address.contains("://") {
+        return Some("is a URL: leave out the scheme");
+    }
+    let Some((host, _)) = address.rsplit_once(':').filter(|_| parse::address(address, 0).is_ok())
+    else {
+        return Some("is not of the form HOST:PORT");
+    };
+    if host.starts_with(['.', '-']) || host.contains("..") {
+        return Some("lacks a part of its name: is a variable empty?");
+    }
+    let ip = host.trim_matches(['[', ']']).parse::<IpAddr>();
+    let is_nobody = host == "0" || ip.is_ok_and(|ip| ip.is_unspecified() || ip.is_multicast());
+    is_nobody.then_some("names no single machine: give this node's own name or IP address")
+}
+
+fn check_host(settings: &Settings, findings: &mut Findings) {
+    let (key, Some(given)) = ("advertise_host", &settings.advertise_host) else { return };
+    let host = settings.advertised_host();
+    let why = match &host {
+        Some(host) => fault(&format!("{host}:1")),
+        None if parse::address(given, 0).is_ok() => Some("has a port: give only the host"),
+        None => fault(given).map(|why| if why.contains("HOST") { "is not a host" } else { why }),
+    };
+    let (None, Some(host)) = (why, host) else {
+        let why = why.unwrap_or("is not a host");
+        return findings.error(key, format!("nobody can dial '{given}', which {why}"));
+    };
+    let listeners = settings.config.listeners();
+    let local: Vec<_> = listeners.iter().filter(|(_, at)| is_loopback(at)).map(|l| l.0).collect();
+    if local.is_empty() || is_loopback(&format!("{host}:1")) {
+        return findings.ok(key, format!("others reach this node at {host}"));
+    }
+    let local = local.join(", ");
+    findings
+        .warn(key, format!("nobody reaches {local} at {host}: listen on 0.0.0.0, not on loopback"));
+}
+
+fn check_advertised(settings: &Settings, undialable: Level, findings: &mut Findings) {
+    let config = &settings.config;
+    for (key, address, own) in [
+        ("advertise_listen", &config.listen, &config.advertise_listen),
+        ("advertise_peer", &config.peer, &config.advertise_peer),
+        ("advertise_admin", &config.admin, &config.advertise_admin),
+    ] {
+        let is_wildcard =
+            address.to_socket_addrs().is_ok_and(|mut all| all.any(|a| a.ip().is_unspecified()));
+        match own {
+            None if is_wildcard && settings.advertise_host.is_none() => findings.error(
+                key,
+                format!(
+                    "{address} is not an address that others can connect to: set advertise_host = \
+                     \"HOST\", or set {key} = \"HOST:PORT\""
+                ),
+            ),
+            None => {}
+            Some(own) => {
+                let Some(why) = fault(own) else { continue };
+                let level = if own.contains(':') { undialable } else { Level::Error };
+                findings.add(level, key, format!("nobody can dial '{own}', which {why}"));
+            }
+        }
+    }
+}
+
+fn check_founders(founders: &[String], config: &Config, findings: &mut Findings) {
+    let key = "initial_cluster";
+    for address in founders {
+        let why = fault(address).or(address.ends_with(":0").then_some("has port 0"));
+        if let Some(why) = why {
+            return findings.error(key, format!("nobody can dial '{address}', which {why}"));
+        }
+    }
+    // Without an advertised address the node goes by the IP address that it binds.
+    let bound = || Some(config.peer.to_socket_addrs().ok()?.next()?.to_string());
+    let own = config.advertise_peer.clone().or_else(bound).unwrap_or_default();
+    match founders.len() {
+        0 => {}
+        _ if !founders.contains(&own) => findings.warn(
+            key,
+            format!(
+                "it lacks {own}, this node's advertised peer address, so the node can only join a \
+                 cluster that exists. For a founder, write the address the same way in both places"
+            ),
+        ),
+        2 => findings.warn(key, "two nodes survive the loss of none: list three"),
+        count => findings.ok(key, format!("lists this node among {count}")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::check::check_for_start;
+    use super::super::{Level, Settings, check_settings, load_settings};
+
+    fn settings(given: &'static str) -> Settings {
+        let pairs = given.split(' ').filter_map(|pair| pair.split_once('='));
+        let flags: Vec<_> = pairs.map(|(key, text)| (key, text.to_string())).collect();
+        load_settings(None, [], &flags).unwrap().settings
+    }
+
+    /// Only checked: nothing listens or dials.
+    #[test]
+    fn faults_of_addresses_are_found() {
+        use Level::{Error, Ok, Warn};
+        for (given, level, key, wanted) in [
+            ("advertise_peer=0.0.0.0:1", Error, "advertise_peer", "no single machine"),
+            ("advertise_listen=[::]:1", Error, "advertise_listen", "no single machine"),
+            ("advertise_peer=:1", Error, "advertise_peer", "HOST:PORT"),
+            ("advertise_peer=$(POD).aq:1", Error, "advertise_peer", "not expanded"),
+            ("advertise_admin=http://a:1", Error, "advertise_admin", "is a URL"),
+            ("advertise_peer=.aq:1", Error, "advertise_peer", "variable empty"),
+            ("advertise_host=0.0.0.0", Error, "advertise_host", "no single machine"),
+            ("advertise_host=${HOSTNAME}", Error, "advertise_host", "not expanded"),
+            ("advertise_host=a:7400", Error, "advertise_host", "has a port"),
+            ("advertise_host=a/b", Error, "advertise_host", "is not a host"),
+            ("advertise_host=10.0.0.1", Warn, "advertise_host", "listen, peer, admin, http"),
+            ("advertise_host=::1", Ok, "advertise_host", "at [::1]"),
+            ("initial_cluster=127.0.0.1,127.0.0.2,127.0.0.3", Ok, "initial_cluster", "among 3"),
+            ("initial_cluster=127.0.0.1,127.0.0.2", Warn, "initial_cluster", "list three"),
+            ("initial_cluster=127.0.0.2", Warn, "initial_cluster", "lacks 127.0.0.1:7401"),
+            ("initial_cluster=n1=http://127.0.0.1:1", Error, "initial_cluster", "is a URL"),
+            ("initial_cluster=127.0.0.1 bootstrap=true", Error, "bootstrap", "exclude each other"),
+        ] {
+            let found = check_settings(&settings(given));
+            let mut about = found.iter().filter(|f| f.level == level && f.key == key);
+            assert!(about.any(|f| f.message.contains(wanted)), "{given}: {found:?}");
+        }
+    }
+
+    #[test]
+    fn a_node_starts_with_the_addresses_that_earlier_releases_took() {
+        let starts =
+            |given| check_for_start(&settings(given)).iter().all(|f| f.level < Level::Error);
+        assert!(starts("advertise_listen=0.0.0.0:7400"));
+        assert!(!starts("advertise_listen=0.0.0.0:7400 initial_cluster=127.0.0.1"));
+    }
+
+    #[test]
+    fn the_host_fills_the_advertised_addresses_that_are_unset() {
+        let settings = settings(
+            "advertise_host=n1 peer=0.0.0.0:9 advertise_admin=a:1 initial_cluster=n2,n1,n1",
+        );
+        let config = settings.advertised();
+        let advertised = [config.advertise_listen, config.advertise_peer, config.advertise_admin];
+        assert_eq!(advertised.map(Option::unwrap), ["n1:7400", "n1:9", "a:1"]);
+        assert_eq!(settings.founders(), ["n1:9", "n2:9"]);
+    }
+}

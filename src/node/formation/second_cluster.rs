@@ -1,0 +1,144 @@
+//! Notices that a founder has lost its disk, and keeps it from serving a second cluster.
+//!
+//! A node with `bootstrap` cannot tell a lost disk from a first start. But the members of its former
+//! cluster still call its peer port, with the cluster token. A founder that is called like that, and has
+//! never had another member, stops serving. It stores the reason in the file `second-cluster`, because the
+//! callers may be down at its next start.
+
+use std::fmt;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use crate::consensus::Replica;
+use crate::env::disk::{Disk, RealDisk};
+use crate::env::{Runtime, TokioRuntime, Watch, WatchSender, watch};
+use crate::node::config::Config;
+use crate::node::context::NodeContext;
+use crate::node::error::NodeError;
+use crate::node::join::BOOTSTRAP_NODE;
+use crate::storage::{self, StorageError};
+use crate::types::{ClusterId, NodeId};
+use crate::wire::{Hello, Service};
+
+const PATH: &str = "second-cluster";
+/// How long a call shows that its cluster exists.
+const RECENT: Duration = Duration::from_secs(5);
+
+/// A consensus connection from a member of a cluster that this node does not belong to.
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub struct ForeignCall {
+    cluster: ClusterId,
+    node: NodeId,
+    at: Instant,
+}
+
+impl fmt::Display for ForeignCall {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "cluster {} calls it as a member", self.cluster)
+    }
+}
+
+/// The latest such call. Clones share it.
+#[derive(Clone)]
+pub struct ForeignCalls {
+    sender: Arc<WatchSender<Option<ForeignCall>>>,
+    latest: Watch<Option<ForeignCall>>,
+}
+
+impl Default for ForeignCalls {
+    fn default() -> ForeignCalls {
+        let (sender, latest) = watch(None);
+        ForeignCalls { sender: Arc::new(sender), latest }
+    }
+}
+
+impl ForeignCalls {
+    /// Looks at a hello that had the right token. `own` is this node's cluster.
+    pub fn note(&self, hello: &Hello, own: Option<ClusterId>) {
+        if let (Service::Peer, Some(cluster), Some(node)) =
+            (hello.service, hello.cluster, hello.node)
+            && own != Some(cluster)
+        {
+            self.sender.set(Some(ForeignCall { cluster, node, at: Instant::now() }));
+        }
+    }
+
+    /// The latest call, unless that was long ago.
+    pub fn recent(&self) -> Option<ForeignCall> {
+        self.latest.peek().filter(|call| call.at.elapsed() < RECENT)
+    }
+
+    /// Waits for a call after this moment.
+    async fn next(&self) -> ForeignCall {
+        let (mut calls, now) = (self.latest.clone(), Instant::now());
+        match calls.wait_for(|call| call.is_some_and(|call| call.at >= now)).await.flatten() {
+            Some(call) => call,
+            // `self` holds the sender, so the watch cannot close.
+            None => std::future::pending().await,
+        }
+    }
+}
+
+/// Listens for `time` before a bootstrap. Returns whether a member has called, and stores that.
+pub async fn is_called_within(context: &NodeContext, time: Duration) -> Result<bool, NodeError> {
+    match tokio::time::timeout(time, context.ports.foreign_calls.next()).await {
+        Ok(call) => store(context, call).await.map(|()| true),
+        Err(_) => Ok(false),
+    }
+}
+
+/// Completes when a founder that has never had another member is called, and that is stored. A node
+/// from `recover` or `restore` is called by its old peers too, but has another id.
+pub async fn detect(
+    context: &NodeContext,
+    replica: &Replica<TokioRuntime>,
+) -> Result<(), NodeError> {
+    loop {
+        let call = context.ports.foreign_calls.next().await;
+        // Only a leader in its tenure has applied the whole log, and so knows all former members.
+        let leads = replica.leadership().peek().tenure.is_some();
+        if replica.me() == BOOTSTRAP_NODE && leads && replica.has_always_been_alone() {
+            return store(context, call).await;
+        }
+    }
+}
+
+async fn store(context: &NodeContext, call: ForeignCall) -> Result<(), NodeError> {
+    let dir = context.config.data_dir.clone();
+    let text =
+        format!("node {} of cluster {} has called it as a member\n", call.node, call.cluster);
+    let unstored =
+        |why: String| format!("{}; this could not be stored: {why}", reason(&dir, &text));
+    let (to, bytes) = (dir.clone(), text.clone());
+    let written = move || RealDisk::open(to)?.replace(PATH, bytes.as_bytes());
+    match context.env.blocking(written).await {
+        Some(Ok(())) => Ok(()),
+        Some(Err(error)) => Err(NodeError::Failed(unstored(error.to_string()))),
+        None => Err(NodeError::Failed(unstored("the node is stopping".into()))),
+    }
+}
+
+/// Why the node must not serve, if an earlier run has stored that. The file is removed from a directory
+/// that is otherwise empty and is no longer to bootstrap.
+pub fn stored(config: &Config) -> Result<Option<String>, StorageError> {
+    let path = config.data_dir.join(PATH);
+    if !path.is_file() {
+        return Ok(None);
+    }
+    if !config.bootstrap && matches!(storage::peek(&config.data_dir), Ok(None)) {
+        let failed = StorageError::io(format!("removing {}", path.display()));
+        return std::fs::remove_file(&path).map(|()| None).map_err(failed);
+    }
+    Ok(Some(reason(&config.data_dir, &std::fs::read_to_string(&path).unwrap_or_default())))
+}
+
+fn reason(dir: &Path, call: &str) -> String {
+    let call: String = call.trim().chars().filter(|c| !c.is_control()).take(200).collect();
+    format!(
+        "this node seems to have lost its disk, and serves no second cluster: {call}. Move the \
+         contents of {} away, and start it with `join` or `initial_cluster` in place of `bootstrap`. \
+         If the caller is the stray one, stop that, and delete the file '{PATH}' there",
+        dir.display()
+    )
+}
