@@ -1,6 +1,7 @@
 //! The contents of the Debian package, the tarball and cargo's packages.
 
 use std::collections::BTreeSet;
+use std::os::unix::process::ExitStatusExt;
 use std::path::Path;
 
 use tokio::process::Command;
@@ -19,13 +20,24 @@ const FILES: &[&str] = &[
     "share/doc/aqueduct/INSTALL.md",
     "share/doc/aqueduct/images/console.png",
     "share/doc/aqueduct/examples/node.toml",
-    "share/doc/aqueduct/monitoring/alerts.yml",
-    "share/doc/aqueduct/monitoring/dashboard.json",
+    "share/doc/aqueduct/deploy/monitoring/alerts.yml",
+    "share/doc/aqueduct/deploy/monitoring/dashboard.json",
+    "share/doc/aqueduct/deploy/kubernetes/aqueduct.yaml",
 ];
 
 fn read(path: impl AsRef<Path>) -> String {
     let path = path.as_ref();
     std::fs::read_to_string(path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
+}
+
+/// A unit's reload sends SIGHUP, with no program but the shell: `/bin/kill` is in a package of its own.
+async fn check_reload(unit: &str) {
+    let script = unit.lines().find_map(|line| line.strip_prefix("ExecReload=/bin/sh -c "));
+    let mut main = Command::new("sleep").arg("60").kill_on_drop(true).spawn().unwrap();
+    let script = script.expect(unit).replace("${MAINPID}", &main.id().unwrap().to_string());
+    let mut shell = Command::new("/bin/sh");
+    stdout(shell.args(["-c", script.trim_matches('\'')]).env("PATH", "/nonexistent")).await;
+    assert_eq!(main.wait().await.unwrap().signal(), Some(libc::SIGHUP));
 }
 
 /// Checks what was unpacked under `root`, for an installation under `prefix`.
@@ -38,6 +50,16 @@ async fn check_tree(root: &Path, prefix: &str, own: &[&str], settings: &str) {
     let licences = read(tree.join("share/doc/aqueduct/THIRD-PARTY-LICENSES"));
     assert!(licences.contains("\nopenraft v") && licences.contains("Permission is hereby granted"));
 
+    let doc = tree.join("share/doc/aqueduct");
+    for page in files(&doc, &doc).iter().filter(|name| name.ends_with(".md")) {
+        let (page, text) = (doc.join(page), read(doc.join(page)));
+        let links = text.split("](").skip(1).filter_map(|rest| rest.split([')', '#']).next());
+        for link in links.filter(|link| !link.contains("://")) {
+            let target = page.parent().unwrap().join(link);
+            assert!(target.exists(), "{} links to {link}, which is not packaged", page.display());
+        }
+    }
+
     let program = tree.join("bin/aqueduct");
     assert!(program.metadata().unwrap().len() < binary().metadata().unwrap().len(), "not stripped");
     let version = stdout(Command::new(program).arg("--version")).await;
@@ -48,6 +70,7 @@ async fn check_tree(root: &Path, prefix: &str, own: &[&str], settings: &str) {
     for unit in &units {
         assert!(unit.contains("\nType=notify\n"), "{unit}");
         assert!(unit.contains(&format!("\nExecStart={prefix}/bin/aqueduct ")), "{unit}");
+        check_reload(unit).await;
     }
     let [node, agent] = ["node.toml", "agent.env"].map(|name| inside(settings).join(name));
     for text in units.into_iter().chain([read(&node), read(agent)]) {
@@ -61,8 +84,10 @@ async fn check_tree(root: &Path, prefix: &str, own: &[&str], settings: &str) {
     // The settings that are commented out are real ones.
     let all = read(&node).replace("\n# ", "\n## ").replace("\n#\n", "\n").replace("\n#", "\n");
     std::fs::write(&node, all).unwrap();
-    let config =
-        aqueduct::node::config::load_settings(Some(&node), [], &[]).unwrap().settings.config;
+    let settings = aqueduct::node::config::load_settings(Some(&node), [], &[]).unwrap().settings;
+    let own = format!("{}:7401", settings.advertise_host.unwrap());
+    assert!(settings.initial_cluster.contains(&own), "{own}");
+    let config = settings.config;
     assert_eq!(config.data_dir, Path::new("/var/lib/aqueduct/node"));
     assert!(config.bootstrap && config.cluster_token_file.is_some());
 }

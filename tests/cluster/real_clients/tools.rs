@@ -40,7 +40,8 @@ fn installed(name: &str) -> Option<PathBuf> {
     }
 }
 
-fn skip(why: &str) -> Option<PathBuf> {
+/// Says why the test is skipped, or fails it.
+pub fn skip<T>(why: &str) -> Option<T> {
     assert!(std::env::var_os("AQUEDUCT_REQUIRE_TOOLS").is_none(), "{why}");
     let thread = std::thread::current();
     // The test harness hides what `eprintln!` writes in a test that passes.

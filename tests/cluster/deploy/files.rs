@@ -1,0 +1,229 @@
+//! Reads the Dockerfile, the Compose file and the manifests as the containers that they describe.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use saphyr_parser::{Event, Parser, ScalarStyle};
+use serde_json::{Map, Value, json};
+
+use super::site::{Container, Mount};
+
+/// The namespace that the manifests are applied to.
+const NAMESPACE: &str = "events";
+
+fn read(name: &str) -> String {
+    std::fs::read_to_string(format!("{}/deploy/{name}", env!("CARGO_MANIFEST_DIR"))).expect(name)
+}
+
+/// The next YAML node, with its aliases and merge keys resolved; `None` at the end of a collection.
+fn node<'a>(
+    yaml: &mut dyn Iterator<Item = Event<'a>>,
+    anchors: &mut BTreeMap<usize, Value>,
+) -> Option<Value> {
+    let (anchor, value) = match yaml.next()? {
+        Event::StreamStart | Event::DocumentStart(..) | Event::DocumentEnd => {
+            return node(yaml, anchors);
+        }
+        Event::Alias(anchor) => return Some(anchors[&anchor].clone()),
+        Event::Scalar(text, ScalarStyle::Plain, anchor, ..) => {
+            (anchor, serde_json::from_str(&text).unwrap_or(json!(text)))
+        }
+        Event::Scalar(text, _, anchor, ..) => (anchor, json!(text)),
+        Event::SequenceStart(anchor, ..) => {
+            (anchor, std::iter::from_fn(|| node(yaml, anchors)).collect())
+        }
+        Event::MappingStart(anchor, ..) => {
+            let mut members = Map::new();
+            while let Some(Value::String(key)) = node(yaml, anchors) {
+                match node(yaml, anchors)? {
+                    Value::Object(merged) if key == "<<" => members.extend(merged),
+                    value => members.extend([(key, value)]),
+                }
+            }
+            (anchor, members.into())
+        }
+        _ => return None,
+    };
+    anchors.insert(anchor, value.clone());
+    Some(value)
+}
+
+fn documents(text: &str) -> Vec<Value> {
+    let mut yaml = Parser::new_from_str(text).map(|event| event.unwrap().0);
+    std::iter::from_fn(|| node(&mut yaml, &mut BTreeMap::new())).collect()
+}
+
+fn text(value: &Value) -> String {
+    value.as_str().unwrap_or_else(|| panic!("{value} is not text")).to_string()
+}
+
+fn items(list: &Value) -> impl Iterator<Item = &Value> {
+    list.as_array().into_iter().flatten()
+}
+
+fn words(list: &Value) -> Vec<String> {
+    items(list).map(text).collect()
+}
+
+fn number<T: std::str::FromStr>(value: &Value, unit: &str) -> T {
+    let number = text(value).strip_suffix(unit).and_then(|number| number.parse().ok());
+    number.unwrap_or_else(|| panic!("{value} is not a number of {unit}"))
+}
+
+/// The arguments of an instruction in the Dockerfile's last stage, for each time that it occurs.
+fn instructions(name: &str) -> Vec<String> {
+    let dockerfile = read("docker/Dockerfile");
+    let lines = dockerfile.rsplit_once("\nFROM ").unwrap().1.lines();
+    lines.filter_map(|line| Some(line.strip_prefix(name)?.strip_prefix(' ')?.into())).collect()
+}
+
+/// The container that the image is by itself, or with other arguments.
+fn image(name: &Value, arguments: &Value) -> Container {
+    assert_eq!(name, concat!("aqueduct:", env!("CARGO_PKG_VERSION")));
+    let exec_form = |text: &str| words(&serde_json::from_str(text).expect(text));
+    let pair = |text: &str, between| {
+        text.split_once(between).map(|(a, b)| (a.to_string(), b.to_string())).expect(text)
+    };
+    let (user, group) = pair(&instructions("USER")[0], ':');
+    let arguments =
+        if arguments.is_null() { exec_form(&instructions("CMD")[0]) } else { words(arguments) };
+    Container {
+        command: [exec_form(&instructions("ENTRYPOINT")[0]), arguments].concat(),
+        environment: instructions("ENV").iter().map(|text| pair(text, '=')).collect(),
+        user: (user.parse().unwrap(), group.parse().unwrap()),
+        live_probes: vec![exec_form(instructions("HEALTHCHECK")[0].split_once("CMD ").unwrap().1)],
+        ..Container::default()
+    }
+}
+
+/// The services of the Compose file.
+pub fn compose() -> Vec<Container> {
+    let file = documents(&read("docker/compose.yaml")).remove(0);
+    let container = |(name, service): (&String, &Value)| {
+        let mut container = image(&service["image"], &service["command"]);
+        let variables = service["environment"].as_object().unwrap().iter();
+        container.environment.extend(variables.map(|(name, value)| (name.clone(), text(value))));
+        let volume = text(&service["volumes"][0]);
+        let (volume, target) = volume.split_once(':').unwrap();
+        assert_eq!(instructions("VOLUME"), [target]);
+        assert!(file["volumes"].get(volume).is_some(), "{volume}");
+        for secret in ["cluster.token", "client.token"] {
+            assert!(words(&service["secrets"]).contains(&secret.into()), "{secret}");
+            assert_eq!(file["secrets"][secret]["file"], format!("secrets/{secret}"));
+        }
+        let mounts = vec![
+            // A new volume takes the owner and the mode that the image has there.
+            Mount::volume(volume, target, container.user, 0o700),
+            Mount::secret("aqueduct-tokens", "/run/secrets", 0, 0o644),
+        ];
+        Container {
+            name: name.clone(),
+            mounts,
+            memory: number::<u64>(&service["mem_limit"], "g") << 30,
+            grace: Duration::from_secs(number(&service["stop_grace_period"], "s")),
+            ready_probe: words(&service["healthcheck"]["test"]).split_off(1),
+            ..container
+        }
+    };
+    file["services"].as_object().unwrap().iter().map(container).collect()
+}
+
+/// The objects of `aqueduct.yaml`.
+pub struct Manifest {
+    set: Value,
+    /// The name and port of the service for clients.
+    pub service: (String, u64),
+}
+
+impl Manifest {
+    /// Reads it, and checks what only Kubernetes acts on.
+    pub fn read(with_tls: bool) -> Manifest {
+        let file = read("kubernetes/aqueduct.yaml");
+        let objects = documents(&if with_tls { file.replace("#- ", "- ") } else { file });
+        let [clients, headless, budget, set] = &objects[..] else { panic!("{objects:?}") };
+        let template = &set["spec"]["template"];
+        for (found, wanted) in [
+            (&clients["spec"]["selector"], &template["metadata"]["labels"]),
+            (&headless["spec"]["selector"], &template["metadata"]["labels"]),
+            (&budget["spec"]["selector"]["matchLabels"], &template["metadata"]["labels"]),
+            (&budget["spec"]["maxUnavailable"], &json!(1)),
+            (&headless["spec"]["clusterIP"], &json!("None")),
+            (&headless["spec"]["publishNotReadyAddresses"], &json!(true)),
+            (&set["spec"]["serviceName"], &headless["metadata"]["name"]),
+            (&set["spec"]["podManagementPolicy"], &json!("Parallel")),
+            (&set["spec"]["replicas"], &json!(3)),
+            (&template["spec"]["enableServiceLinks"], &json!(false)),
+        ] {
+            assert_eq!(found, wanted);
+        }
+        let name = format!("{}.{NAMESPACE}.svc", text(&clients["metadata"]["name"]));
+        let port = clients["spec"]["ports"][0]["port"].as_u64().unwrap();
+        Manifest { set: set.clone(), service: (name, port) }
+    }
+
+    /// The domain of the pods' names.
+    pub fn domain(&self) -> String {
+        format!("{}.{NAMESPACE}.svc", text(&self.set["spec"]["serviceName"]))
+    }
+
+    /// The pod of this ordinal.
+    pub fn pod(&self, ordinal: usize) -> Container {
+        let name = format!("{}-{ordinal}", text(&self.set["metadata"]["name"]));
+        let mut spec = self.set["spec"]["template"]["spec"].clone();
+        let volume = text(&self.set["spec"]["volumeClaimTemplates"][0]["metadata"]["name"]);
+        let claim = json!({ "claimName": format!("{volume}-{name}") });
+        let volume = json!({ "name": volume, "persistentVolumeClaim": claim });
+        spec["volumes"].as_array_mut().unwrap().push(volume);
+        Container { name: format!("{name}.{}", self.domain()), ..pod(&name, &spec) }
+    }
+}
+
+/// The pod of `maintenance.yaml`.
+pub fn maintenance() -> Container {
+    let object = documents(&read("kubernetes/maintenance.yaml")).remove(0);
+    pod(&text(&object["metadata"]["name"]), &object["spec"])
+}
+
+fn pod(name: &str, spec: &Value) -> Container {
+    let container = &spec["containers"][0];
+    let Container { command, mut environment, .. } = image(&container["image"], &container["args"]);
+    let mut earlier: Vec<(String, String)> = Vec::new();
+    for variable in items(&container["env"]) {
+        let value = match variable["valueFrom"]["fieldRef"]["fieldPath"].as_str() {
+            Some("metadata.name") => name.into(),
+            Some("metadata.namespace") => NAMESPACE.into(),
+            _ => earlier.iter().fold(text(&variable["value"]), |text, (name, value)| {
+                text.replace(&format!("$({name})"), value)
+            }),
+        };
+        earlier.push((text(&variable["name"]), value));
+    }
+    environment.extend(earlier);
+
+    let id = |key: &str| spec["securityContext"][key].as_u64().expect(key) as u32;
+    assert_eq!(id("fsGroup"), id("runAsGroup"), "a container has only one group here");
+    // The kubelet leaves everything to root, and gives the group access.
+    let mount = |mount: &Value| {
+        let volume = items(&spec["volumes"]).find(|v| v["name"] == mount["name"]).unwrap();
+        let (target, group) = (text(&mount["mountPath"]), id("fsGroup"));
+        let Some(secret) = volume.get("secret") else {
+            let claim = volume.pointer("/persistentVolumeClaim/claimName");
+            let source = text(claim.unwrap_or(&volume["name"]));
+            return Mount::volume(&source, &target, (0, group), 0o2775);
+        };
+        let mode = u32::from_str_radix(&text(&secret["defaultMode"]), 8).unwrap();
+        Mount::secret(&text(&secret["secretName"]), &target, group, mode)
+    };
+    let probe = |kind: &str| words(&container[kind]["exec"]["command"]);
+    Container {
+        name: name.into(),
+        command: container.get("command").map_or(command, words),
+        environment,
+        user: (id("runAsUser"), id("runAsGroup")),
+        mounts: items(&container["volumeMounts"]).map(mount).collect(),
+        memory: number::<u64>(&container["resources"]["limits"]["memory"], "Gi") << 30,
+        grace: Duration::from_secs(spec["terminationGracePeriodSeconds"].as_u64().unwrap()),
+        live_probes: vec![probe("startupProbe"), probe("livenessProbe")],
+        ready_probe: probe("readinessProbe"),
+    }
+}
