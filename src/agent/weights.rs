@@ -71,11 +71,12 @@ impl Weights {
     }
 }
 
-/// `up` ends an earlier `down`, and `ready` an earlier `drain`.
+/// `up` ends an earlier `down`. A drain is a weight of 0, which the next weight ends. The words
+/// `drain` and `ready` would each end a maintenance that an operator has set in HAProxy.
 fn line(state: HostState, weight: u32) -> String {
     match state {
-        HostState::Up => format!("up ready {weight}%"),
-        HostState::Draining => "drain up 0%".into(),
+        HostState::Up => format!("up {weight}%"),
+        HostState::Draining => "up 0% #drained".into(),
         _ => "down".into(),
     }
 }
@@ -97,14 +98,14 @@ mod tests {
         let weights = Weights::new(Name::new("web1").ok());
         for (is_healthy, reported, answer) in [
             (true, None, "up"),
-            (true, Some((Up, 70, false)), "up ready 70%"),
+            (true, Some((Up, 70, false)), "up 70%"),
             (false, None, "down #the service fails its check"),
             (false, Some((Down, 0, false)), "down #the service fails its check"),
-            (true, None, "up ready 70%"),
-            (true, Some((Draining, 0, true)), "drain up 0%"),
+            (true, None, "up 70%"),
+            (true, Some((Draining, 0, true)), "up 0% #drained"),
             (false, Some((Down, 0, true)), "down #the service fails its check"),
-            (true, None, "drain up 0%"),
-            (true, Some((Up, 9, false)), "up ready 9%"),
+            (true, None, "up 0% #drained"),
+            (true, Some((Up, 9, false)), "up 9%"),
         ] {
             weights.set_healthy(is_healthy);
             if let Some((state, weight, drained)) = reported {
@@ -122,8 +123,8 @@ mod tests {
         let hosts = hosts.map(|(name, state, weight)| entry(name, state, weight, false).into());
         weights.set_pool(PoolWeights::new(Name::new("web").unwrap(), hosts.into()));
         for (name, answer) in [
-            ("a", "up ready 5%"),
-            ("b", "drain up 0%"),
+            ("a", "up 5%"),
+            ("b", "up 0% #drained"),
             ("c", "down"),
             ("d", "down #no such host in the pool"),
             ("", "#name a host with agent-send"),

@@ -106,7 +106,8 @@ async fn an_agent_lends_no_rights_and_reports_only_its_host() {
     let rotate = format!("user rotate web1 --overlap 0 --token-out {}", file.display());
     expect(cluster.command(&words(&rotate)), 0, "").await;
     expect(cluster.command(&words("hosts drain web1")), 0, "web1 is drained").await;
-    until("the drain is known", async || agent.ask("").await, |line| line == "drain up 0%\n").await;
+    until("the drain is known", async || agent.ask("").await, |line| line == "up 0% #drained\n")
+        .await;
 
     assert_eq!(agent.terminate().await, Some(0));
     let listed = expect(cluster.command(&words("hosts ls --pool web")), 0, "down, drained").await;

@@ -21,6 +21,8 @@ const REQUESTS: usize = 60;
 
 struct Haproxy {
     socket: PathBuf,
+    /// Takes an operator's commands.
+    control: PathBuf,
     _child: Child,
 }
 
@@ -28,7 +30,9 @@ impl Haproxy {
     /// Starts the documented configuration, with the addresses of this test.
     async fn start(program: &Path, cluster: &Cluster, hosts: &[WebHost], agent: &Agent) -> Haproxy {
         let (_, rest) = include_str!("../../docs/HOSTS.md").split_once("```haproxy\n").unwrap();
-        let (socket, file) = (cluster.path("www.sock"), cluster.path("haproxy.cfg"));
+        let id = fastrand::u32(..);
+        let [socket, control, file] =
+            ["www", "control", "cfg"].map(|name| cluster.path(&format!("{id:x}.{name}")));
         let port = agent.agent_check_addr.rsplit(':').next().unwrap();
         let mut config = rest.split("```").next().unwrap().to_string();
         config = config.replace("agent-port 7410", &format!("agent-port {port}"));
@@ -39,14 +43,30 @@ impl Haproxy {
         for documented in [" 10.", "bind :", " 7410"] {
             assert!(!config.contains(documented), "an address that is not ours in:\n{config}");
         }
-        std::fs::write(&file, config).unwrap();
+        let global = format!("global\n    stats socket {} level admin\n", control.display());
+        std::fs::write(&file, global + &config).unwrap();
         let mut command = Command::new(program);
         command.args(["-db", "-q", "-n", "100", "-f"]).arg(file).stdin(Stdio::null());
         let child = command.kill_on_drop(true).spawn().unwrap();
         until("HAProxy listens", async || UnixStream::connect(&socket).await, Result::is_ok)
             .await
             .unwrap();
-        Haproxy { socket, _child: child }
+        Haproxy { socket, control, _child: child }
+    }
+
+    /// Runs an operator's command, and returns its answer.
+    async fn tell(&self, command: &str) -> String {
+        let mut socket = UnixStream::connect(&self.control).await.unwrap();
+        socket.write_all(format!("{command}\n").as_bytes()).await.unwrap();
+        let mut answer = String::new();
+        socket.read_to_string(&mut answer).await.unwrap();
+        answer.trim().into()
+    }
+
+    /// Waits until the agent's answer has given a host the weight 0, or another.
+    async fn until_drained(&self, name: &str, is_drained: bool) {
+        let weight = async || self.tell(&format!("get weight web/{name}")).await;
+        until("the weight follows", weight, |weight| weight.starts_with("0 ") == is_drained).await;
     }
 
     /// Sends [`REQUESTS`] requests, and counts the answers of each host.
@@ -90,7 +110,7 @@ async fn requests_leave_a_loaded_a_drained_and_a_dead_host_and_come_back() {
     cluster.lines(&["hosts", "drain", "web2"]).await;
     hosts[2].agent.child.kill().await.unwrap();
     haproxy.until("the drained and the dead host get nothing", |[a, ..]| a == REQUESTS).await;
-    assert_eq!(hosts[1].agent.ask("").await, "drain up 0%\n");
+    assert_eq!(hosts[1].agent.ask("").await, "up 0% #drained\n");
     let peer = &hosts[0].agent;
     until("a peer knows too", async || peer.ask("web3\n").await, |line| line == "down\n").await;
     cluster.lines(&["hosts", "resume", "web2"]).await;
@@ -104,7 +124,7 @@ async fn requests_leave_a_loaded_a_drained_and_a_dead_host_and_come_back() {
     // Two changes of health take as long as a host may be silent.
     let leader = cluster.kill_leader().await;
     cluster.local.node(leader % 3 + 1).unwrap().kill().await.unwrap();
-    for (is_healthy, word) in [(false, "down"), (true, "up ready")] {
+    for (is_healthy, word) in [(false, "down"), (true, "up ")] {
         hosts[0].is_healthy.store(is_healthy, Relaxed);
         let own = async || hosts[0].agent.ask("").await;
         until("the own check counts without a leader", own, |line| line.starts_with(word)).await;
@@ -114,4 +134,39 @@ async fn requests_leave_a_loaded_a_drained_and_a_dead_host_and_come_back() {
     hosts[1].is_healthy.store(true, Relaxed);
     cluster.restart(leader).await;
     haproxy.until("all hosts are back under a new leader", is_even).await;
+}
+
+#[tokio::test]
+async fn a_drain_ends_in_every_haproxy_and_a_maintenance_that_was_set_in_one_stays() {
+    let Some(program) = tools::on_path("haproxy") else { return };
+    let cluster = cluster(1, &[]).await;
+    let hosts = futures::future::join_all(NAMES.map(|n| WebHost::start(&cluster, n))).await;
+    let mut balancer = Agent::start(cluster.command(&AGENT), "--no-report --pool web").await;
+    let first = Haproxy::start(&program, &cluster, &hosts, &balancer).await;
+    let second = Haproxy::start(&program, &cluster, &hosts, &balancer).await;
+    for state in ["web/web1 state maint", "web/web2 state drain"] {
+        assert_eq!(first.tell(&format!("set server {state}")).await, "");
+    }
+    let follow = async |is_drained| {
+        // A server in maintenance takes no weight.
+        for (haproxy, name) in [(&first, "web2"), (&second, "web1"), (&second, "web2")] {
+            haproxy.until_drained(name, is_drained).await;
+        }
+    };
+    for name in &NAMES[..2] {
+        cluster.lines(&["hosts", "drain", name]).await;
+    }
+    follow(true).await;
+    assert_eq!(second.sample().await, [0, 0, REQUESTS]);
+
+    // The next agent has never heard of the drains.
+    balancer.terminate().await;
+    for name in &NAMES[..2] {
+        cluster.lines(&["hosts", "resume", name]).await;
+    }
+    let again = [&AGENT[..4], &[balancer.agent_check_addr.as_str()]].concat();
+    let _balancer = Agent::start(cluster.command(&again), "--no-report --pool web").await;
+    follow(false).await;
+    second.until("all hosts are back", is_even).await;
+    assert_eq!(first.sample().await, [0, 0, REQUESTS]);
 }
