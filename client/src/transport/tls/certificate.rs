@@ -1,12 +1,16 @@
-//! Reads the few fields of an X.509 certificate that errors and metrics name. Verification is left
+//! Reads the few fields of an X.509 certificate that errors and metrics name. Whom to trust is left
 //! to rustls. The reader does not recurse, and allocates only for the names.
 
 use std::net::IpAddr;
 use std::time::{Duration, UNIX_EPOCH};
 
+use super::{algorithm, provider};
+
 const BOOLEAN: u8 = 0x01;
+const INTEGER: u8 = 0x02;
+const BIT_STRING: u8 = 0x03;
 const OCTET_STRING: u8 = 0x04;
-const OID: u8 = 0x06;
+pub(super) const OID: u8 = 0x06;
 const UTC_TIME: u8 = 0x17;
 const GENERALIZED_TIME: u8 = 0x18;
 const SEQUENCE: u8 = 0x30;
@@ -15,10 +19,14 @@ const IP_ADDRESS: u8 = 0x87;
 const VERSION: u8 = 0xa0;
 const EXTENSIONS: u8 = 0xa3;
 
+const COMMON_NAME: &[u8] = &[0x55, 4, 3];
 const SUBJECT_ALT_NAME: &[u8] = &[0x55, 0x1d, 17];
 const BASIC_CONSTRAINTS: &[u8] = &[0x55, 0x1d, 19];
 const EXTENDED_KEY_USAGE: &[u8] = &[0x55, 0x1d, 37];
 const SERVER_AUTH: &[u8] = &[0x2b, 6, 1, 5, 5, 7, 3, 1];
+
+/// The sizes of the RSA keys whose signatures can be verified.
+const RSA_BITS: std::ops::RangeInclusive<usize> = 2048..=8192;
 
 /// The last second of the year 9999, and of what a certificate can state.
 const SECONDS_MAX: u64 = 253_402_300_799;
@@ -41,12 +49,33 @@ pub struct Certificate<'a> {
     pub is_ca: bool,
     /// Whether its extended key usage, if it has one, allows a server.
     pub allows_server: bool,
+    /// The part that the signature covers.
+    signed: &'a [u8],
+    signature: Bits<'a>,
+    key: Bits<'a>,
+}
+
+/// A key or a signature.
+#[derive(Debug, Clone, PartialEq, Eq)]
+struct Bits<'a> {
+    algorithm: &'a [u8],
+    value: &'a [u8],
+}
+
+impl<'a> Bits<'a> {
+    fn read(mut fields: Der<'a>) -> Option<Bits<'a>> {
+        let algorithm = fields.enter(SEQUENCE)?.0;
+        // The first byte counts the unused bits.
+        Some(Bits { algorithm, value: fields.enter(BIT_STRING)?.0.get(1..)? })
+    }
 }
 
 impl<'a> Certificate<'a> {
     /// Reads a certificate in DER. `None` if it is malformed.
     pub fn parse(der: &'a [u8]) -> Option<Certificate<'a>> {
-        let mut fields = Der(der).enter(SEQUENCE)?.enter(SEQUENCE)?;
+        let all = Der(der).enter(SEQUENCE)?.0;
+        let mut rest = Der(all);
+        let mut fields = rest.enter(SEQUENCE)?;
         fields.enter(VERSION);
         let (_serial, _algorithm) = (fields.next()?, fields.next()?);
         let issuer = fields.enter(SEQUENCE)?.0;
@@ -59,6 +88,9 @@ impl<'a> Certificate<'a> {
             names: Vec::new(),
             is_ca: false,
             allows_server: true,
+            signed: &all[..all.len() - rest.0.len()],
+            signature: Bits::read(rest)?,
+            key: Bits::read(fields.enter(SEQUENCE)?)?,
         };
         if let Some((_, extensions)) = fields.find(|(tag, _)| *tag == EXTENSIONS) {
             for (_, extension) in Der(extensions).enter(SEQUENCE)? {
@@ -66,6 +98,59 @@ impl<'a> Certificate<'a> {
             }
         }
         Some(certificate)
+    }
+
+    /// The subject's common name, safe to print.
+    pub fn common_name(&self) -> Option<String> {
+        let mut attributes = Der(self.subject).flat_map(|(_, set)| Der(set));
+        attributes.find_map(|(_, attribute)| {
+            let mut fields = Der(attribute);
+            fields.enter(OID).filter(|id| id.0 == COMMON_NAME)?;
+            Some(String::from_utf8_lossy(fields.next()?.1).escape_debug().to_string())
+        })
+    }
+
+    /// Whether `ca` has the issuer's name and the key that signed. With an algorithm that is not
+    /// supported, the name decides.
+    pub fn is_issued_by(&self, ca: &Certificate<'_>) -> bool {
+        let (signature, key) = (&self.signature, &ca.key);
+        let verifies = || {
+            let all = provider().signature_verification_algorithms.all;
+            let found = all.iter().find(|known| {
+                *known.signature_alg_id() == *signature.algorithm
+                    && *known.public_key_alg_id() == *key.algorithm
+            });
+            found.is_none_or(|known| {
+                known.verify_signature(key.value, self.signed, signature.value).is_ok()
+            })
+        };
+        self.issuer == ca.subject && verifies()
+    }
+
+    /// The kind of its key, such as "ECDSA P-521" or "RSA with 1024 bits".
+    pub fn key_kind(&self) -> String {
+        let name = algorithm::name(self.key.algorithm);
+        match self.rsa_bits() {
+            Some(bits) => format!("{name} with {bits} bits"),
+            None if self.has_compressed_key() => format!("{name} in compressed form"),
+            None => name,
+        }
+    }
+
+    /// Whether its key has a size or form that is not supported, whatever its algorithm is.
+    pub(super) fn has_unusable_key(&self) -> bool {
+        self.rsa_bits().is_some_and(|bits| !RSA_BITS.contains(&bits)) || self.has_compressed_key()
+    }
+
+    fn rsa_bits(&self) -> Option<usize> {
+        let is_rsa = algorithm::name(self.key.algorithm) == algorithm::RSA;
+        let modulus = Der(self.key.value).enter(SEQUENCE).filter(|_| is_rsa)?.enter(INTEGER)?.0;
+        Some(modulus.strip_prefix(&[0]).unwrap_or(modulus).len() * 8)
+    }
+
+    fn has_compressed_key(&self) -> bool {
+        matches!(self.key.value, [2 | 3, ..])
+            && algorithm::name(self.key.algorithm).starts_with("ECDSA")
     }
 
     fn read_extension(&mut self, mut extension: Der<'_>) -> Option<()> {
@@ -117,11 +202,11 @@ fn seconds((tag, value): (u8, &[u8])) -> Option<u64> {
 }
 
 /// Consecutive DER values. Iteration yields the tag and contents of each, up to a malformed one.
-struct Der<'a>(&'a [u8]);
+pub(super) struct Der<'a>(pub &'a [u8]);
 
 impl<'a> Der<'a> {
     /// Takes the next value if it has this tag, and returns its contents.
-    fn enter(&mut self, tag: u8) -> Option<Der<'a>> {
+    pub fn enter(&mut self, tag: u8) -> Option<Der<'a>> {
         if self.0.first() != Some(&tag) {
             return None;
         }

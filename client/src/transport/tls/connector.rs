@@ -103,6 +103,11 @@ impl Connector {
                 let error = TlsError::new(format!("{addr} does not speak TLS"), hint);
                 Some(error.caused_by(Cause::PlainAnswer))
             }
+            Some(Error::AlertReceived(AlertDescription::HandshakeFailure)) => Some(TlsError::new(
+                format!("{addr} has no certificate or cipher that this side supports"),
+                "give it a certificate with a key of RSA (2048 bits or more), ECDSA P-256 or \
+                 P-384, or Ed25519; P-521, Ed448 and RSA-PSS keys are not supported",
+            )),
             Some(Error::AlertReceived(alert)) => refusal(addr, *alert),
             _ => None,
         };

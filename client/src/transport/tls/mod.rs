@@ -3,9 +3,11 @@
 //! Sessions are never resumed, so every connection is checked against the certificates and the time
 //! of that moment.
 
+mod algorithm;
 mod certificate;
 mod connector;
 mod pem;
+mod refusal;
 mod socket;
 mod trust;
 #[cfg(feature = "quic")]
@@ -18,8 +20,9 @@ use rustls::crypto::CryptoProvider;
 pub use certificate::{Certificate, date};
 pub use connector::{Connector, server_name};
 pub use pem::{PEM_BYTES_MAX, Pem};
+pub use refusal::describe;
 pub use socket::{Socket, accepted};
-pub use trust::{Trust, describe};
+pub use trust::Trust;
 
 /// The algorithms in use. The provider is always named, so that a program may install another one
 /// as its default.

@@ -10,11 +10,9 @@ use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
 use rustls::{CertificateError, DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
 
-use super::{Certificate, Pem, date, provider};
+use super::refusal::blame_key;
+use super::{Certificate, Pem, provider};
 use crate::transport::TlsError;
-
-/// The most names of a certificate that an error lists.
-const NAMES_SHOWN: usize = 8;
 
 /// The system's CAs. `SSL_CERT_FILE` and `SSL_CERT_DIR` replace them.
 static SYSTEM: OnceLock<RootCertStore> = OnceLock::new();
@@ -24,7 +22,7 @@ static SYSTEM: OnceLock<RootCertStore> = OnceLock::new();
 #[derive(Clone)]
 pub struct Trust {
     /// Names the certificates in errors.
-    source: String,
+    pub(super) source: String,
     listed: Vec<CertificateDer<'static>>,
     roots: Arc<RootCertStore>,
     with_system: bool,
@@ -110,12 +108,19 @@ impl Trust {
         let against = |roots| {
             verify_server_cert_signed_by_trust_anchor(&parsed, roots, intermediates, now, all)
         };
-        match against(&self.roots) {
+        let verdict = match against(&self.roots) {
             Err(Error::InvalidCertificate(CertificateError::UnknownIssuer)) if self.with_system => {
                 against(system_roots())
             }
             verdict => verdict,
-        }
+        };
+        verdict.map_err(|error| {
+            let shown = intermediates.iter().chain([der]).filter_map(|der| Certificate::parse(der));
+            let issuers: Vec<_> = shown.map(|certificate| certificate.issuer).collect();
+            let known = intermediates.iter().chain(&self.listed);
+            let known = known.filter_map(|der| Certificate::parse(der));
+            blame_key(error, known.filter(|ca| issuers.contains(&ca.subject)))
+        })
     }
 }
 
@@ -157,6 +162,7 @@ impl ServerCertVerifier for Trust {
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
         verify_tls12_signature(message, der, signed, &self.algorithms)
+            .map_err(|error| blame_key(error, Certificate::parse(der).into_iter()))
     }
 
     fn verify_tls13_signature(
@@ -166,57 +172,10 @@ impl ServerCertVerifier for Trust {
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
         verify_tls13_signature(message, der, signed, &self.algorithms)
+            .map_err(|error| blame_key(error, Certificate::parse(der).into_iter()))
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
         self.algorithms.supported_schemes()
-    }
-}
-
-/// Explains why `trust` refused the certificate called `whose`. `ca_advice` is the hint for an
-/// unknown CA.
-pub fn describe(error: &CertificateError, whose: &str, trust: &Trust, ca_advice: &str) -> TlsError {
-    use CertificateError as E;
-    let (problem, hint) = match error {
-        // A CA of the same name with another key gives a bad signature.
-        E::UnknownIssuer | E::BadSignature => {
-            (format!("is not issued by a CA that {} has", trust.source), ca_advice)
-        }
-        E::ExpiredContext { not_after, .. } => (
-            format!("expired at {}", date(not_after.as_secs())),
-            "renew it and send its node SIGHUP, or correct this machine's clock",
-        ),
-        E::NotValidYetContext { not_before, .. } => (
-            format!("is not valid before {}", date(not_before.as_secs())),
-            "check the clocks of this machine and of the one that issued it",
-        ),
-        E::NotValidForNameContext { expected, presented } => (
-            format!("is not valid for {}: it names {}", expected.to_str(), listed(presented)),
-            "connect by a name that it has, or issue one with this name (`aqueduct cert init DIR \
-             --host NAME`)",
-        ),
-        E::InvalidPurposeContext { required: rustls::ExtendedKeyPurpose::ClientAuth, .. } => (
-            "lacks the extended key usage clientAuth, which nodes need to connect to each other"
-                .into(),
-            "issue it with serverAuth and clientAuth, or set tls_peer_cert_file and \
-             tls_peer_key_file to a certificate that has both",
-        ),
-        E::InvalidPurposeContext { .. } => {
-            ("lacks the extended key usage serverAuth".into(), "issue it with serverAuth")
-        }
-        other => (
-            format!("is not accepted: {other}"),
-            "issue an X.509 v3 certificate that is not a CA's, signed with SHA-256 or better, as \
-             `aqueduct cert init` does",
-        ),
-    };
-    TlsError::new(format!("{whose} {problem}"), hint)
-}
-
-fn listed(names: &[String]) -> String {
-    match names.len() {
-        0 => "no host (it has no subjectAltName)".into(),
-        1..=NAMES_SHOWN => names.join(", "),
-        all => format!("{} and {} more", names[..NAMES_SHOWN].join(", "), all - NAMES_SHOWN),
     }
 }
