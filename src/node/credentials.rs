@@ -1,18 +1,20 @@
 //! A node's tokens, certificates and rules for webhooks, and their reload while it runs.
 
+mod renewal;
+
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::Mutex;
 use tracing::{error, info, warn};
 
-use super::config::{Level, Settings, check_reload, check_settings, tls_finding};
+use self::renewal::Renewal;
+use super::config::{Level, Settings, check_for_start, check_reload, tls_finding};
 use super::error::{NodeError, bad_setting};
 use super::telemetry;
 use super::token::Secret;
 use crate::env::{Watch, WatchSender, watch};
 use crate::tls::{NodeTls, TlsError, TlsMode};
-use crate::transport::tls::date;
 use crate::webhook::{self, AllowList, Policy};
 
 /// The tokens and certificates in force. Clones share them.
@@ -24,9 +26,18 @@ struct Inner {
     webhooks: webhook::Handle,
     udp_token: (WatchSender<String>, Watch<String>),
     current: (WatchSender<Current>, Watch<Current>),
-    /// The settings in force. Locked during a reload.
+    /// The settings in force.
     settings: Mutex<Settings>,
-    reload_failed: AtomicBool,
+    /// Locked while files are read, so that reloads take turns.
+    renewal: Mutex<Renewal>,
+    /// Whether the latest reload has failed with other settings than those in force. Only another
+    /// reload shows that they are mended.
+    settings_failed: AtomicBool,
+    /// Whether the files that the settings in force name have failed. They are tried again.
+    files_failed: AtomicBool,
+    /// Whether this node has been called at the peer port as a member of a cluster. If not, nobody
+    /// is known to share its token, and a changed one takes over at once.
+    has_peers: AtomicBool,
 }
 
 /// What connections and dials wait for changes of.
@@ -58,6 +69,7 @@ impl Current {
 impl Credentials {
     /// Checks `settings` and reads the files that they name.
     pub fn new(settings: Settings) -> Result<Credentials, NodeError> {
+        let renewal = Mutex::new(Renewal::of(&settings));
         validate(&settings)?;
         let webhooks = webhook::Handle::default();
         webhooks.set_policy(webhook_policy(&settings)?);
@@ -67,7 +79,10 @@ impl Credentials {
             tls: NodeTls::new(&settings.tls_files()).map_err(unusable)?,
             current: watch(Current::read(&settings)?),
             settings: Mutex::new(settings),
-            reload_failed: AtomicBool::new(false),
+            renewal,
+            settings_failed: AtomicBool::new(false),
+            files_failed: AtomicBool::new(false),
+            has_peers: AtomicBool::new(false),
         })))
     }
 
@@ -99,6 +114,12 @@ impl Credentials {
         self.current().peek().cluster_token.text().to_string()
     }
 
+    /// Notes the token with which another node was admitted to this member of a cluster.
+    pub fn hear_peer(&self, token: &str) {
+        self.0.has_peers.store(true, Ordering::Relaxed);
+        self.0.current.0.modify(|current| current.cluster_token.hear(token));
+    }
+
     /// Completes when plain connections are refused.
     pub async fn plain_refused(&self) {
         self.current().wait_for(|current| current.refuses_plain).await;
@@ -106,15 +127,58 @@ impl Credentials {
 
     /// Whether the latest reload has failed.
     pub fn reload_failed(&self) -> bool {
-        self.0.reload_failed.load(Ordering::Relaxed)
+        self.0.settings_failed.load(Ordering::Relaxed)
+            || self.0.files_failed.load(Ordering::Relaxed)
     }
 
     pub fn reloader(&self) -> Reloader {
         Reloader(self.clone())
     }
+
+    /// Reads the files that `next` names, and puts all of them in force or none. `carry_over` may
+    /// give the new tokens a part of the old.
+    fn put_in_force(
+        &self,
+        running: &Settings,
+        next: &Settings,
+        carry_over: &dyn Fn(&mut Current, &Current),
+    ) -> Result<(), NodeError> {
+        let inner = &self.0;
+        let (mut current, policy) = (Current::read(next)?, webhook_policy(next)?);
+        let udp_token = udp_token(next)?;
+        let in_force = inner.tls.certificates();
+        let new = NodeTls::new(&next.tls_files()).map_err(unusable)?.certificates();
+        let errors = check_reload((running, &in_force), (next, &new));
+        if !errors.is_empty() {
+            return Err(NodeError::Config(errors));
+        }
+        // The last step that can fail.
+        inner.tls.reload(&next.tls_files()).map_err(unusable)?;
+        for certificate in inner.tls.certificates().iter().filter(|new| !in_force.contains(new)) {
+            let (setting, names) = (certificate.setting, certificate.names.join(", "));
+            info!(setting, names, expires = certificate.end(), "a new certificate is in force");
+        }
+        let old = inner.current.0.get();
+        inner.current.0.modify(|old| {
+            carry_over(&mut current, old);
+            *old = current.clone();
+        });
+        for (token, is_new) in [
+            ("client", old.client_token != current.client_token),
+            ("cluster", old.cluster_token != current.cluster_token),
+        ] {
+            if is_new {
+                info!("the accepted {token} tokens have changed");
+            }
+        }
+        inner.webhooks.set_policy(policy);
+        inner.udp_token.0.set(udp_token);
+        Ok(())
+    }
 }
 
-/// Gives a running node new certificates, tokens and a new log level, as SIGHUP does. Cheap to clone.
+/// Gives a running node new settings for certificates, tokens and the log level, as SIGHUP does.
+/// A node notices by itself when only the contents of its files change. Cheap to clone.
 #[derive(Clone)]
 pub struct Reloader(Credentials);
 
@@ -134,8 +198,7 @@ impl Reloader {
     /// # Errors
     /// A bad file or setting. Nothing has changed then.
     pub fn reload(&self, wanted: &Settings) -> Result<Reloaded, NodeError> {
-        let reloaded = self.apply(wanted).inspect_err(|error| self.failed(error))?;
-        self.0.0.reload_failed.store(false, Ordering::Relaxed);
+        let reloaded = self.apply(wanted).inspect_err(|error| log_failure(error))?;
         if !reloaded.needs_restart.is_empty() {
             let settings = reloaded.needs_restart.join(", ");
             warn!(settings, "these settings have changed, but take effect only after a restart");
@@ -144,63 +207,45 @@ impl Reloader {
         Ok(reloaded)
     }
 
-    /// Records a failed reload for the log and the metrics.
+    /// Records for the log and the metrics that the settings cannot be read.
     pub(super) fn failed(&self, error: &dyn std::fmt::Display) {
-        self.0.0.reload_failed.store(true, Ordering::Relaxed);
-        error!(
-            "the reload failed, and the old settings, tokens and certificates stay in force: {error}"
-        );
+        self.0.0.settings_failed.store(true, Ordering::Relaxed);
+        log_failure(error);
     }
 
     fn apply(&self, wanted: &Settings) -> Result<Reloaded, NodeError> {
         let inner = &self.0.0;
-        let mut running = inner.settings.lock();
-        let next = running.reloaded(wanted).map_err(NodeError::Failed)?;
-        validate(&next)?;
-        let (current, policy) = (Current::read(&next)?, webhook_policy(&next)?);
-        let udp_token = udp_token(&next)?;
-        let in_force = inner.tls.certificates();
-        let new = NodeTls::new(&next.tls_files()).map_err(unusable)?.certificates();
-        let errors = check_reload((&running, &in_force), (&next, &new));
-        if !errors.is_empty() {
-            return Err(NodeError::Config(errors));
+        let mut renewal = inner.renewal.lock();
+        let running = self.0.settings();
+        let next = running.reloaded(wanted).map_err(NodeError::Failed);
+        let next = next.inspect_err(|_| inner.settings_failed.store(true, Ordering::Relaxed))?;
+        let following = Renewal::of(&next);
+        let outcome =
+            validate(&next).and_then(|()| self.0.put_in_force(&running, &next, &|_, _| ()));
+        inner.settings_failed.store(outcome.is_err() && next != running, Ordering::Relaxed);
+        if outcome.is_ok() || next == running {
+            inner.files_failed.store(outcome.is_err(), Ordering::Relaxed);
         }
-        // The last step that can fail.
-        inner.tls.reload(&next.tls_files()).map_err(unusable)?;
-        for certificate in inner.tls.certificates().iter().filter(|new| !in_force.contains(new)) {
-            let (setting, names) = (certificate.setting, certificate.names.join(", "));
-            info!(
-                setting,
-                names,
-                expires = date(certificate.not_after),
-                "a new certificate is in force"
-            );
-        }
-        let old = inner.current.0.get();
-        for (token, is_new) in [
-            ("client", old.client_token != current.client_token),
-            ("cluster", old.cluster_token != current.cluster_token),
-        ] {
-            if is_new {
-                info!("the accepted {token} tokens have changed");
-            }
-        }
-        inner.current.0.set(current);
-        inner.webhooks.set_policy(policy);
-        inner.udp_token.0.set(udp_token);
+        outcome?;
         if next.config.log != running.config.log {
             telemetry::set_filter(&next.config.log);
         }
         let (changed, needs_restart) = (running.differences(&next), next.differences(wanted));
-        *running = next;
+        (*inner.settings.lock(), *renewal) = (next, following);
         Ok(Reloaded { changed, needs_restart })
     }
+}
+
+fn log_failure(error: &dyn std::fmt::Display) {
+    error!(
+        "the reload failed, and the old settings, tokens and certificates stay in force: {error}"
+    );
 }
 
 /// Fails on invalid settings, and logs the warnings about valid ones.
 fn validate(settings: &Settings) -> Result<(), NodeError> {
     let (errors, others): (Vec<_>, Vec<_>) =
-        check_settings(settings).into_iter().partition(|finding| finding.level == Level::Error);
+        check_for_start(settings).into_iter().partition(|finding| finding.level == Level::Error);
     for warning in others.iter().filter(|finding| finding.level == Level::Warn) {
         warn!("{warning}");
     }
@@ -218,7 +263,7 @@ fn webhook_policy(settings: &Settings) -> Result<Policy, NodeError> {
         .map_err(|why| bad_setting("webhook_ca_file", why))
 }
 
-/// The error for a TLS file that has changed since [`validate`] read it.
+/// The error for a TLS file that [`validate`] has not seen as it is now.
 fn unusable(error: TlsError) -> NodeError {
     NodeError::Config(vec![tls_finding(&error)])
 }
@@ -262,6 +307,31 @@ mod tests {
             .reload(&Settings { tls_mode: Some(TlsMode::Off), ..running })
             .unwrap();
         assert_eq!(credentials.tls().mode(), TlsMode::Off);
+    }
+
+    #[test]
+    fn mended_files_end_their_failure_but_not_that_of_the_settings() {
+        let dir = tempfile::tempdir().unwrap();
+        let write = |text| std::fs::write(dir.path().join("token"), text).unwrap();
+        write("old");
+        let (data_dir, client_token_file) = (dir.path().into(), Some(dir.path().join("token")));
+        let running = Settings::from(Config { data_dir, client_token_file, ..Config::default() });
+        let credentials = Credentials::new(running.clone()).unwrap();
+        let after = |text| {
+            write(text);
+            (0..2).for_each(|_| credentials.look());
+            (
+                credentials.current().peek().client_token.text().to_string(),
+                credentials.reload_failed(),
+            )
+        };
+        assert_eq!(after(""), ("old".into(), true));
+        assert_eq!(after("old"), ("old".into(), false));
+        write("");
+        credentials.reloader().reload(&running).unwrap_err();
+        assert_eq!(after("old"), ("old".into(), false));
+        credentials.reloader().failed(&"not valid TOML");
+        assert_eq!(after("new"), ("new".into(), true));
     }
 
     #[test]

@@ -6,7 +6,8 @@ use super::credentials::{Credentials, Reloader};
 use super::error::NodeError;
 use super::notify::Notifier;
 use super::ready::{AdapterAddresses, Announcement};
-use super::{signals, supervisor};
+use super::signals::{self, Hangups};
+use super::supervisor;
 use crate::env::{Watch, WatchSender, watch};
 
 /// A node whose settings have been checked, and that does not run yet.
@@ -45,6 +46,20 @@ impl Server {
         self,
         reread: impl Fn() -> Result<Settings, ConfigError> + Send + Sync + 'static,
     ) -> Result<(), NodeError> {
+        self.run_with(Hangups::catch(), reread).await
+    }
+
+    /// Catches SIGHUP before there is a server, whose creation may wait for files and names.
+    pub(crate) fn catch_hangups() -> Hangups {
+        Hangups::catch()
+    }
+
+    /// [`Server::run`], which also handles the SIGHUPs that came before.
+    pub(crate) async fn run_with(
+        self,
+        hangups: Hangups,
+        reread: impl Fn() -> Result<Settings, ConfigError> + Send + Sync + 'static,
+    ) -> Result<(), NodeError> {
         let (stop, stopping) = watch(false);
         let reloader = self.reloader();
         let reload = move || match reread() {
@@ -52,7 +67,7 @@ impl Server {
             Ok(settings) => drop(reloader.reload(&settings)),
             Err(error) => reloader.failed(&error),
         };
-        let signals = tokio::spawn(signals::handle(stop, std::sync::Arc::new(reload)));
+        let signals = tokio::spawn(signals::handle(stop, hangups, std::sync::Arc::new(reload)));
         let adapters = self.adapter_addresses();
         let notifier = Notifier::default();
         let joining = notifier.ready_while_joining(self.listening.1.clone());
@@ -69,23 +84,27 @@ impl Server {
     }
 
     /// Runs the node until `stopping` turns true or the node has left its cluster. Several nodes may
-    /// run in one process.
+    /// run in one process. Changed contents of the token and certificate files take effect meanwhile.
     pub async fn run_until(
         self,
         stopping: Watch<bool>,
         announce: impl Fn(Announcement),
     ) -> Result<(), NodeError> {
         let (adapters, _read) = self.adapters;
-        let (config, listening) = (self.settings.config, self.listening.0);
-        let context = NodeContext::new(config, self.credentials, adapters, listening, stopping);
-        supervisor::supervise(context, announce).await
+        let (settings, listening) = (&self.settings, self.listening.0);
+        let renewing = self.credentials.clone().renew();
+        let context = NodeContext::new(settings, self.credentials, adapters, listening, stopping);
+        tokio::select! { biased;
+            never = renewing => match never {},
+            ended = supervisor::supervise(context, announce) => ended,
+        }
     }
 }
 
 /// [`Server::run`] with only the basic settings. SIGHUP reads the token files again.
 pub async fn run(config: Config) -> Result<(), NodeError> {
-    let settings = Settings::from(config);
-    Server::new(settings.clone())?.run(move || Ok(settings.clone())).await
+    let (settings, hangups) = (Settings::from(config), Hangups::catch());
+    Server::new(settings.clone())?.run_with(hangups, move || Ok(settings.clone())).await
 }
 
 /// [`Server::run_until`] with only the basic settings.

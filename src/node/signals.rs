@@ -11,14 +11,27 @@ use crate::env::WatchSender;
 /// Exit code after a second signal.
 const FORCED_EXIT: i32 = 130;
 
+/// The SIGHUPs since its creation, none of which ends the process.
+pub struct Hangups(Option<Signal>);
+
+impl Hangups {
+    pub fn catch() -> Hangups {
+        Hangups(signal(SignalKind::hangup()).ok())
+    }
+}
+
 /// Sets `stop` at the first signal and exits the process at the second. Never returns.
-pub async fn handle(stop: WatchSender<bool>, reload: Arc<dyn Fn() + Send + Sync>) {
-    tokio::join!(handle_stop(stop), handle_hangups(reload));
+pub async fn handle(
+    stop: WatchSender<bool>,
+    hangups: Hangups,
+    reload: Arc<dyn Fn() + Send + Sync>,
+) {
+    tokio::join!(handle_stop(stop), handle_hangups(hangups, reload));
 }
 
 /// Calls `reload`, which may block, after each SIGHUP.
-async fn handle_hangups(reload: Arc<dyn Fn() + Send + Sync>) {
-    let Ok(mut hangup) = signal(SignalKind::hangup()) else {
+async fn handle_hangups(hangups: Hangups, reload: Arc<dyn Fn() + Send + Sync>) {
+    let Some(mut hangup) = hangups.0 else {
         return error!("SIGHUP cannot be caught here and would end the node");
     };
     while hangup.recv().await.is_some() {

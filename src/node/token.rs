@@ -1,18 +1,24 @@
 //! Shared secrets: read from files, compared in constant time, never printed.
 
-use std::fmt;
 use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+use std::{fmt, io};
 
 use subtle::ConstantTimeEq;
 use thiserror::Error;
 
+use crate::env::secret_files;
 use crate::types::limits::TOKEN_BYTES_MAX;
+
+/// The time within which all nodes must see a changed token file, so that none refuses another.
+/// Kubernetes takes up to a minute and a half to update a mounted secret.
+const SPREAD_MAX: Duration = Duration::from_secs(120);
 
 /// Why a token file cannot be used.
 #[derive(Debug, Error)]
 pub enum SecretError {
     #[error("cannot read the token file {path}: {source}")]
-    Unreadable { path: PathBuf, source: std::io::Error },
+    Unreadable { path: PathBuf, source: io::Error },
     #[error("the token file {path} is empty: write one line of random text into it")]
     Empty { path: PathBuf },
     #[error("the token in {path} is longer than {TOKEN_BYTES_MAX} bytes")]
@@ -25,23 +31,64 @@ pub enum SecretError {
 pub struct Secret {
     token: Option<String>,
     also: Option<String>,
+    former: Option<Former>,
+}
+
+/// A token that has left this node's file, but perhaps not yet those of the others. It is presented
+/// for [`SPREAD_MAX`], and accepted for twice as long, since the last node presents it until then.
+#[derive(Clone, PartialEq)]
+struct Former {
+    token: String,
+    replaced_at: Instant,
+    is_presented: bool,
 }
 
 impl Secret {
     /// Reads the tokens in `file` and `also`. Without `file`, no token is required.
     pub fn of(file: Option<&Path>, also: Option<&Path>) -> Result<Secret, SecretError> {
-        Ok(Secret { token: file.map(read).transpose()?, also: also.map(read).transpose()? })
+        let (token, also) = (file.map(read).transpose()?, also.map(read).transpose()?);
+        Ok(Secret { token, also, former: None })
+    }
+
+    /// Takes over from `old`, while the other nodes may still have that.
+    pub fn succeed(&mut self, old: &Secret, now: Instant) {
+        self.former = if self.token == old.token {
+            old.former.clone()
+        } else if self.token == old.also || self.text() == old.text() {
+            // The operator has prepared the others for this token, or has taken a change back.
+            None
+        } else {
+            Some(Former { token: old.text().into(), replaced_at: now, is_presented: true })
+        };
+    }
+
+    /// Lets the former token run out.
+    pub fn age(&mut self, now: Instant) {
+        self.former.take_if(|former| now >= former.replaced_at + 2 * SPREAD_MAX);
+        if let Some(former) = &mut self.former {
+            former.is_presented &= now < former.replaced_at + SPREAD_MAX;
+        }
+    }
+
+    /// Notes the token of another node. One that presents the new token may have started since the
+    /// change, and then knows no other.
+    pub fn hear(&mut self, presented: &str) {
+        if let Some(former) = &mut self.former {
+            former.is_presented &= !self.token.as_ref().is_some_and(|new| equal(new, presented));
+        }
     }
 
     /// The token to send in a hello; empty if there is none.
     pub fn text(&self) -> &str {
-        self.token.as_deref().unwrap_or_default()
+        let former = self.former.as_ref().filter(|former| former.is_presented);
+        former.map(|former| &former.token).or(self.token.as_ref()).map_or("", String::as_str)
     }
 
-    /// Whether `presented` is one of the two tokens. The timing reveals only their lengths.
+    /// Whether `presented` is one of the tokens. The timing reveals only their lengths.
     pub fn matches(&self, presented: &str) -> bool {
-        let equals = |token: &String| bool::from(unmarked(token).ct_eq(unmarked(presented)));
-        self.token.as_ref().is_some_and(equals) | self.also.as_ref().is_some_and(equals)
+        let former = self.former.iter().map(|former| &former.token);
+        let all = self.token.iter().chain(&self.also).chain(former);
+        all.fold(false, |found, token| found | equal(token, presented))
     }
 
     /// Whether `presented` matches, or no token is required.
@@ -56,6 +103,10 @@ impl fmt::Debug for Secret {
     }
 }
 
+fn equal(token: &str, presented: &str) -> bool {
+    unmarked(token).ct_eq(unmarked(presented)).into()
+}
+
 /// A token without the byte order mark that some editors save. Clients send it or not, by release.
 fn unmarked(token: &str) -> &[u8] {
     token.strip_prefix('\u{feff}').map_or(token, str::trim_start).as_bytes()
@@ -63,7 +114,8 @@ fn unmarked(token: &str) -> &[u8] {
 
 /// The text of a token file without surrounding white space.
 pub fn read(path: &Path) -> Result<String, SecretError> {
-    let text = std::fs::read_to_string(path)
+    let text = secret_files::read(path)
+        .and_then(|bytes| io::read_to_string(bytes.as_slice()))
         .map_err(|source| SecretError::Unreadable { path: path.into(), source })?;
     let text = text.trim();
     if unmarked(text).is_empty() {
@@ -79,9 +131,52 @@ pub fn read(path: &Path) -> Result<String, SecretError> {
 mod tests {
     use super::*;
 
+    fn secret(token: &str) -> Secret {
+        Secret { token: Some(token.into()), ..Secret::default() }
+    }
+
+    #[test]
+    fn nodes_that_see_a_new_token_at_different_moments_accept_each_other() {
+        let (start, spread) = (Instant::now(), SPREAD_MAX.as_secs());
+        for late in [0, 1, spread / 2, spread] {
+            let mut nodes = [(0, secret("old")), (late, secret("old"))];
+            for second in 0..=late + 2 * spread {
+                let now = start + Duration::from_secs(second);
+                for (changes_at, node) in &mut nodes {
+                    // Other files change all the time.
+                    let new = secret(if second < *changes_at { "old" } else { "new" });
+                    let old = std::mem::replace(node, new);
+                    node.succeed(&old, now);
+                    node.age(now);
+                }
+                let [(_, a), (_, b)] = &nodes;
+                assert!(a.admits(b.text()) && b.admits(a.text()), "{late} s late, at {second} s");
+            }
+            assert!(nodes.iter().all(|(_, node)| *node == secret("new")));
+        }
+    }
+
+    #[test]
+    fn a_former_token_is_presented_only_while_the_others_may_lack_the_new_one() {
+        let after = |old: &Secret, token: &str| {
+            let mut new = secret(token);
+            new.succeed(old, Instant::now());
+            new
+        };
+        let mut changing = after(&secret("old"), "new");
+        assert_eq!(after(&changing, "old"), secret("old"));
+        assert_eq!(after(&changing, "newer").text(), "old");
+        for (heard, presented) in [("old", "old"), ("new", "new"), ("old", "new")] {
+            changing.hear(heard);
+            assert_eq!((changing.text(), changing.admits("old")), (presented, true));
+        }
+        let prepared = Secret { also: Some("new".into()), ..secret("old") };
+        assert_eq!(after(&prepared, "new"), secret("new"));
+    }
+
     #[test]
     fn only_the_same_text_is_admitted() {
-        let token = Secret { token: Some("correct horse".into()), also: Some("staple".into()) };
+        let token = Secret { also: Some("staple".into()), ..secret("correct horse") };
         for (presented, admitted) in [
             ("correct horse", true),
             ("staple", true),

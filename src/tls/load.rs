@@ -3,19 +3,21 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use rustls::pki_types::UnixTime;
+use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::server::danger::ClientCertVerifier;
 use rustls::server::{NoClientAuth, NoServerSessionStorage, ResolvesServerCert};
 use rustls::sign::SingleCertAndKey;
 use rustls::{Error, ServerConfig};
 use tokio_rustls::TlsAcceptor;
 
+use super::chain::issuers;
 use super::dial::Warnings;
 use super::identity::{CertificateInfo, Identity};
 use super::peer_verifier::PeerVerifier;
 use super::{TlsError, TlsFiles, TlsMode};
+use crate::env::secret_files;
 use crate::transport::ByScheme;
-use crate::transport::tls::{Certificate, Connector, Pem, Trust, describe, provider};
+use crate::transport::tls::{Connector, Pem, Trust, describe, provider};
 
 const CA_SETTING: &str = "tls_ca_file";
 pub(super) const PEER_CA_ADVICE: &str =
@@ -50,10 +52,10 @@ impl Default for Loaded {
 
 impl Loaded {
     pub fn read(files: &TlsFiles, warnings: &Warnings) -> Result<Loaded, TlsError> {
-        let ca_pem = files.ca.as_deref().map(|path| Pem::read(CA_SETTING, path)).transpose()?;
+        let ca_pem = files.ca.as_deref().map(|path| read_pem(CA_SETTING, path)).transpose()?;
         let ca = ca_pem.as_ref().map(Trust::of).transpose()?;
         let bridge_trust = match &files.bridge_ca {
-            Some(path) => Trust::of(&Pem::read("tls_bridge_ca_file", path)?)?,
+            Some(path) => Trust::of(&read_pem("tls_bridge_ca_file", path)?)?,
             None => ca.clone().map_or_else(Trust::system, Trust::and_system),
         };
         let tls_for_rpc = files.bridge_ca.is_some() || files.mode == TlsMode::Required;
@@ -61,12 +63,11 @@ impl Loaded {
         if files.mode == TlsMode::Off {
             return Ok(Loaded { bridges, ..Loaded::default() });
         }
-        let (own, peer) = identities(files)?;
+        let trusted = ca_pem.as_ref().map(Pem::certificates).transpose()?.unwrap_or_default();
+        let (own, peer) = identities(files, &trusted)?;
         let mut certificates = vec![own.info.clone()];
         certificates.extend(files.peer_cert.as_ref().map(|_| peer.info.clone()));
-        if let Some((pem, path)) = ca_pem.as_ref().zip(files.ca.as_deref()) {
-            certificates.extend(issuer_in(pem, path, &peer));
-        }
+        certificates.extend(files.ca.as_deref().and_then(|path| issuer_in(&trusted, path, &peer)));
         // The system's CAs would let in anybody who owns a domain.
         let peer_trust = ca.unwrap_or_else(|| {
             let source = format!("this node, which sets no {CA_SETTING},");
@@ -77,23 +78,39 @@ impl Loaded {
     }
 }
 
+/// Reads the PEM file of a setting, which may be a pipe.
+pub(crate) fn read_pem(setting: &str, path: &Path) -> Result<Pem, TlsError> {
+    let source = format!("{setting} {}", path.display());
+    match secret_files::read(path) {
+        Ok(bytes) => Pem::parse(source, &bytes),
+        Err(error) => Err(TlsError::new(
+            format!("cannot read {source}: {error}"),
+            "check the path, and that this user may read the file",
+        )),
+    }
+}
+
 fn to_bridges(trust: Trust, tls_for_rpc: bool) -> ByScheme {
     let connector = Connector::new(trust, BRIDGE_CA_ADVICE);
     ByScheme { tls_by_default: false, tls_for_rpc, connector }
 }
 
 /// The node's identities towards clients and towards peers.
-fn identities(files: &TlsFiles) -> Result<(Identity, Identity), TlsError> {
+fn identities(
+    files: &TlsFiles,
+    trusted: &[CertificateDer<'static>],
+) -> Result<(Identity, Identity), TlsError> {
     let Some(cert) = &files.cert else {
         return Err(TlsError::new(
             format!("tls_mode is {}, but tls_cert_file is not set", files.mode),
             "set tls_cert_file, tls_key_file and tls_ca_file; `aqueduct cert init DIR` makes them",
         ));
     };
-    let own = Identity::read(("tls_cert_file", cert), ("tls_key_file", files.key.as_deref()))?;
+    let own =
+        Identity::read(("tls_cert_file", cert), ("tls_key_file", files.key.as_deref()), trusted)?;
     let peer = match (&files.peer_cert, files.peer_key.as_deref()) {
         (Some(cert), key) => {
-            Identity::read(("tls_peer_cert_file", cert), ("tls_peer_key_file", key))?
+            Identity::read(("tls_peer_cert_file", cert), ("tls_peer_key_file", key), trusted)?
         }
         (None, None) => own.clone(),
         (None, Some(_)) => {
@@ -104,14 +121,14 @@ fn identities(files: &TlsFiles) -> Result<(Identity, Identity), TlsError> {
     Ok((own, peer))
 }
 
-/// The CA in `pem` that issued the chain of `peer`. Of several, the one that is valid longest.
-fn issuer_in(pem: &Pem, path: &Path, peer: &Identity) -> Option<CertificateInfo> {
-    let chain: Vec<_> = peer.key.cert.iter().filter_map(|der| Certificate::parse(der)).collect();
-    let is_issuer = |ca: Certificate<'_>| chain.iter().any(|issued| issued.issuer == ca.subject);
-    let all = pem.certificates().ok()?;
-    let issuers = all.iter().filter(|der| Certificate::parse(der).is_some_and(is_issuer));
-    let issuers = issuers.filter_map(|der| CertificateInfo::of(CA_SETTING, path, der));
-    issuers.max_by_key(|info| info.not_after)
+/// The CA in `trusted` that the chain of `peer` ends in. Of a series of them, the first to expire.
+fn issuer_in(
+    trusted: &[CertificateDer<'static>],
+    path: &Path,
+    peer: &Identity,
+) -> Option<CertificateInfo> {
+    let all = issuers(&peer.key.cert, trusted).into_iter().filter(|ca| ca.is_trusted);
+    CertificateInfo::of(CA_SETTING, path, all.min_by_key(|ca| ca.read.not_after)?.der, &[])
 }
 
 impl Endpoints {

@@ -6,6 +6,7 @@
 //! certificate. Clients present no certificate.
 
 mod accept;
+mod chain;
 mod dial;
 mod identity;
 mod init;
@@ -25,6 +26,7 @@ use parking_lot::RwLock;
 pub use accept::{AcceptError, Port};
 pub use identity::CertificateInfo;
 pub use init::{CERTIFICATE_DAYS_MAX, Issued, init_certificates};
+pub(crate) use load::read_pem;
 
 pub use crate::transport::TlsError;
 

@@ -11,7 +11,8 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
 use super::AllowList;
-use crate::transport::tls::{Pem, Trust, describe, provider, server_name};
+use crate::tls::read_pem;
+use crate::transport::tls::{Trust, describe, provider, server_name};
 
 const CA_ADVICE: &str = "add its CA to webhook_ca_file";
 
@@ -34,7 +35,7 @@ impl Policy {
     /// # Errors
     /// The file cannot be read, or has no certificate.
     pub fn new(allow: AllowList, ca_file: Option<&Path>) -> Result<Policy, String> {
-        let read = |path| Trust::of(&Pem::read("webhook_ca_file", path)?).map(Trust::and_system);
+        let read = |path| Trust::of(&read_pem("webhook_ca_file", path)?).map(Trust::and_system);
         let trust = ca_file.map(read).transpose().map_err(|error| error.to_string())?;
         Ok(Policy { allow, trust: Arc::new(trust.unwrap_or_else(Trust::system)) })
     }

@@ -1,14 +1,18 @@
 //! `agent`: checks the flags, and runs an agent until it is told to stop.
 
-use std::net::{SocketAddr, ToSocketAddrs};
-use std::path::Path;
+mod files;
 
+use std::net::{SocketAddr, ToSocketAddrs};
+
+use tokio::signal::unix::SignalKind;
+
+use self::files::Files;
 use super::node::raise_open_file_limit;
-use crate::agent::{self, Agent, Check, Host, Settings, StartError, TokenSource};
+use crate::agent::{self, Agent, Check, Host, Settings, StartError};
 use crate::cli::args::{self, Common};
 use crate::cli::support::exit::{Exit, Failure};
-use crate::cli::support::interrupt::Shutdown;
-use crate::cli::support::{connect, output, token};
+use crate::cli::support::interrupt::{Interrupts, Shutdown};
+use crate::cli::support::{connect, output};
 use crate::env::load::LoadMeter;
 use crate::node::notify::{self, Notifier};
 use crate::node::telemetry;
@@ -27,11 +31,13 @@ struct Ready<'a> {
 
 /// Runs `agent`.
 pub async fn run(common: &Common, flags: &args::Agent) -> Result<Exit, Failure> {
-    let settings = settings(common, flags)?;
+    let (hangups, mut files) = (Interrupts::of(&[SignalKind::hangup()])?, Files::default());
+    let settings = settings(common, flags, &mut files)?;
     let name = settings.host.as_ref().map(|host| host.name.clone());
     telemetry::start(common.log.as_deref().unwrap_or("info,tarpc=off")).map_err(Failure::usage)?;
     raise_open_file_limit();
-    let mut shutdown = Shutdown::catch()?;
+    let mut shutdown = Shutdown::catch_for_service()?;
+    tokio::spawn(files.follow(hangups));
     let agent = tokio::select! { biased;
         () = shutdown.requested() => return Ok(Exit::Ok),
         started = Agent::start(settings) => started.map_err(|error| failure(error, flags))?,
@@ -67,19 +73,28 @@ fn failure(error: StartError, flags: &args::Agent) -> Failure {
     }
 }
 
-fn settings(common: &Common, flags: &args::Agent) -> Result<agent::Settings, Failure> {
+fn settings(
+    common: &Common,
+    flags: &args::Agent,
+    files: &mut Files,
+) -> Result<agent::Settings, Failure> {
     check_addresses(&common.servers, flags)?;
     if flags.pool.is_none() && flags.service.is_some() {
         eprintln!("note: without --pool, no load balancer gets a weight for this host's service");
     }
+    if common.token_file.is_none()
+        && let Some(server) = connect::first_exposed(&common.servers, common.ca_file.is_some())
+    {
+        eprintln!("note: clients' tokens go to {server} unencrypted; use tls:// or --ca-file");
+    }
     Ok(Settings {
         servers: common.servers.clone(),
-        network: connect::network(common)?,
-        token: token_source(common)?,
+        network: files.network(common.ca_file.as_deref(), || connect::network(common))?,
+        token: files.token(common.token_file.as_deref(), || connect::token(common))?,
         listen: flags.listen.clone(),
         agent_check: flags.agent_check.clone(),
         pool: flags.pool.clone(),
-        host: if flags.no_report { None } else { Some(host(flags)?) },
+        host: if flags.no_report { None } else { Some(host(flags, files)?) },
     })
 }
 
@@ -115,29 +130,15 @@ fn reaches(dialled: SocketAddr, listening: SocketAddr) -> bool {
     dialled == listening || listening.ip().is_unspecified() && dialled.ip().is_loopback()
 }
 
-/// Reads the token file anew each time, so that a rotation needs no restart. A pipe is read once.
-fn token_source(common: &Common) -> Result<TokenSource, Failure> {
-    let (first, path) = (connect::token(common)?, common.token_file.clone());
-    if common.token_file.is_none()
-        && let Some(server) = connect::first_exposed(&common.servers, common.ca_file.is_some())
-    {
-        eprintln!("note: clients' tokens go to {server} unencrypted; use tls:// or --ca-file");
-    }
-    let has_text =
-        |path: &&Path| path.metadata().is_ok_and(|file| file.is_file() && file.len() > 0);
-    Ok(Box::new(move || {
-        let read = path.as_deref().filter(has_text).and_then(|path| token::read(path).ok());
-        read.unwrap_or_else(|| first.clone())
-    }))
-}
-
-fn host(flags: &args::Agent) -> Result<Host, Failure> {
+fn host(flags: &args::Agent, files: &mut Files) -> Result<Host, Failure> {
     let stat = flags.proc_dir.as_ref().map(|dir| dir.join("stat"));
     for path in stat.iter().chain([&flags.disk]) {
         path.metadata().map_err(|error| Failure::unreadable(path, &error))?;
     }
     let network = match &flags.check_ca_file {
-        Some(path) => Network::with_ca_file(path).map_err(|error| Failure::usage(error.message))?,
+        Some(path) => files.network(Some(path), || {
+            Network::with_ca_file(path).map_err(|error| Failure::usage(error.message))
+        })?,
         None => Network::default(),
     };
     let get = flags.check.clone().map(|url| Check::Get(url, network));

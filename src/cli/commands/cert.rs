@@ -52,7 +52,7 @@ fn report(issued: Issued) -> Report {
 fn instructions(report: &Report) -> String {
     let Report { ca_file, ca_key_file, cert_file, key_file, kept_ca, hosts, not_after } = report;
     let (made, next) = match kept_ca {
-        true => ("Kept the CA, and made a new certificate", "Running nodes load it at SIGHUP."),
+        true => ("Kept the CA, and made a new certificate", "Running nodes notice the new files."),
         false => ("Made a CA and a certificate", "Keep the CA's key off the nodes."),
     };
     let day = not_after.split('T').next().unwrap_or_default();

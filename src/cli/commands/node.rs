@@ -16,6 +16,7 @@ use crate::node::{self, ConfigError, Finding, Level, NodeError, Server};
 
 /// Runs a node until it is told to stop.
 pub async fn run(common: &Common, flags: &Node) -> Result<Exit, Failure> {
+    let hangups = Server::catch_hangups();
     if let Some(parent) = flags.end_with_parent {
         parent::end_with(parent)?;
     }
@@ -33,7 +34,7 @@ pub async fn run(common: &Common, flags: &Node) -> Result<Exit, Failure> {
     // sled creates its files with the default mode.
     umask(Mode::RWXG | Mode::RWXO);
     let reread = move || Ok(load()?.settings);
-    let running = async { Server::new(loaded.settings)?.run(reread).await };
+    let running = async { Server::new(loaded.settings)?.run_with(hangups, reread).await };
     running.await.map_err(|error| {
         let exit = exit_of(&error);
         Failure { exit, ..Failure::from(anyhow::Error::from(error)) }
@@ -51,7 +52,7 @@ fn exit_of(error: &NodeError) -> Exit {
 }
 
 /// The environment variables that are UTF-8. Fails if the value of an `AQUEDUCT_` variable is not.
-fn environment() -> Result<Vec<(String, String)>, Failure> {
+pub(super) fn environment() -> Result<Vec<(String, String)>, Failure> {
     let ours = |name: &OsString| name.to_string_lossy().starts_with("AQUEDUCT_");
     let mut variables = Vec::new();
     for (name, value) in std::env::vars_os() {
@@ -128,6 +129,8 @@ fn override_settings(flags: &NodeOverrides) -> Vec<(&'static str, String)> {
         ("http", flags.http.clone()),
         ("bootstrap", truth(flags.bootstrap)),
         ("join", list(&flags.join)),
+        ("initial_cluster", list(&flags.initial_cluster)),
+        ("advertise_host", flags.advertise_host.clone()),
         ("cluster_token_file", path(&flags.cluster_token_file)),
         ("client_token_file", path(&flags.client_token_file)),
         ("cluster_token_also_file", path(&flags.cluster_token_also_file)),

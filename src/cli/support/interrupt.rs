@@ -1,6 +1,8 @@
 //! Handles SIGINT, SIGTERM and SIGHUP, each of which asks a command to stop.
 
+use std::future::poll_fn;
 use std::pin::pin;
+use std::task::Poll;
 use std::time::Duration;
 
 use futures::FutureExt;
@@ -9,29 +11,33 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use super::exit::{Exit, Failure};
 
-const SIGNALS: [SignalKind; 3] =
-    [SignalKind::interrupt(), SignalKind::terminate(), SignalKind::hangup()];
+const SIGNALS: &[SignalKind] =
+    &[SignalKind::interrupt(), SignalKind::terminate(), SignalKind::hangup()];
+/// A service takes SIGHUP as a request to read its files again.
+const SIGNALS_OF_SERVICE: &[SignalKind] = &[SignalKind::interrupt(), SignalKind::terminate()];
 
-/// Listens for the three signals. None that arrives after its creation is missed.
-pub struct Interrupts([Signal; 3]);
+/// Listens for signals. None that arrives after its creation is missed.
+pub struct Interrupts(Vec<Signal>);
 
 impl Interrupts {
     /// Installs the signal handlers.
     pub fn catch() -> Result<Interrupts, Failure> {
-        let [Ok(interrupt), Ok(terminate), Ok(hangup)] = SIGNALS.map(signal) else {
-            return Err(anyhow::anyhow!("cannot install signal handlers").into());
-        };
-        Ok(Interrupts([interrupt, terminate, hangup]))
+        Interrupts::of(SIGNALS)
+    }
+
+    /// Installs handlers for these signals only.
+    pub fn of(kinds: &[SignalKind]) -> Result<Interrupts, Failure> {
+        let signals = kinds.iter().copied().map(signal).collect::<Result<_, _>>();
+        Ok(Interrupts(signals.map_err(|_| anyhow::anyhow!("cannot install signal handlers"))?))
     }
 
     /// Waits for any of the signals.
     pub async fn any(&mut self) {
-        let [interrupt, terminate, hangup] = &mut self.0;
-        tokio::select! { biased;
-            _ = interrupt.recv() => {}
-            _ = terminate.recv() => {}
-            _ = hangup.recv() => {}
-        }
+        poll_fn(|cx| match self.0.iter_mut().any(|signal| signal.poll_recv(cx).is_ready()) {
+            true => Poll::Ready(()),
+            false => Poll::Pending,
+        })
+        .await;
     }
 }
 
@@ -48,8 +54,17 @@ impl Shutdown {
     /// Installs the signal handlers. A dedicated thread enforces [`SHUTDOWN_MAX`], because any
     /// other thread may be blocked writing to a full stdout or stderr.
     pub fn catch() -> Result<Shutdown, Failure> {
-        let interrupts = Interrupts::catch()?;
-        std::thread::Builder::new().name("shutdown".into()).spawn(enforce_shutdown)?;
+        Shutdown::at(SIGNALS)
+    }
+
+    /// Like [`Shutdown::catch`], but leaves SIGHUP to the caller.
+    pub fn catch_for_service() -> Result<Shutdown, Failure> {
+        Shutdown::at(SIGNALS_OF_SERVICE)
+    }
+
+    fn at(kinds: &'static [SignalKind]) -> Result<Shutdown, Failure> {
+        let interrupts = Interrupts::of(kinds)?;
+        std::thread::Builder::new().name("shutdown".into()).spawn(|| enforce_shutdown(kinds))?;
         Ok(Shutdown { interrupts, requested: false })
     }
 
@@ -77,10 +92,10 @@ impl Shutdown {
 }
 
 /// Ends the process [`SHUTDOWN_MAX`] after the first signal.
-fn enforce_shutdown() -> Result<(), Failure> {
+fn enforce_shutdown(kinds: &[SignalKind]) -> Result<(), Failure> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_io().build()?;
     let _entered = runtime.enter();
-    runtime.block_on(Interrupts::catch()?.any());
+    runtime.block_on(Interrupts::of(kinds)?.any());
     std::thread::sleep(SHUTDOWN_MAX);
     std::process::exit(Exit::Unknown as i32)
 }

@@ -5,11 +5,6 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use super::check::{Findings, check_private, is_remote};
 use super::{Finding, Level, Settings};
 use crate::tls::{CertificateInfo, NodeTls, TlsError, TlsMode};
-use crate::transport::tls::date;
-
-/// A certificate that expires within this many days gets a warning.
-const EXPIRY_WARNING_DAYS: u64 = 30;
-const DAY_S: u64 = 24 * 60 * 60;
 
 pub(super) fn check_tls(settings: &Settings, findings: &mut Findings) {
     let mode = settings.effective_tls_mode();
@@ -85,13 +80,14 @@ fn check_plain_tokens(settings: &Settings, mode: TlsMode, findings: &mut Finding
 }
 
 fn check_expiry(certificate: &CertificateInfo, findings: &mut Findings) {
-    let CertificateInfo { setting, path, not_after, .. } = certificate;
+    let CertificateInfo { setting, path, .. } = certificate;
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
-    let (shown, end) = (path.display(), date(*not_after));
-    if *not_after < now + EXPIRY_WARNING_DAYS * DAY_S {
-        findings.warn(setting, format!("{shown} expires at {end}: renew it, and send SIGHUP"));
-    } else {
-        findings.ok(setting, format!("{shown} is valid until {end}"));
+    match certificate.expiry_warning(now) {
+        Some(warning) => findings.warn(setting, warning),
+        None => {
+            findings
+                .ok(setting, format!("{} is valid until {}", path.display(), certificate.end()));
+        }
     }
 }
 
@@ -106,7 +102,7 @@ pub struct Shown<'a> {
 
 /// Which of `certificates` is shown at each advertised address.
 pub fn shown<'a>(certificates: &'a [CertificateInfo], settings: &Settings) -> Vec<Shown<'a>> {
-    let config = &settings.config;
+    let config = &settings.advertised();
     let of = |setting| certificates.iter().find(|certificate| certificate.setting == setting);
     let own = of("tls_cert_file");
     let listeners = [

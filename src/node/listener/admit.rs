@@ -33,6 +33,10 @@ pub fn admit(
         ));
     }
     check_token(&mut hello, config)?;
+    if config.requires == Requires::ClusterToken && cluster.is_some() {
+        config.ports.credentials.hear_peer(&hello.token);
+    }
+    config.ports.foreign_calls.note(&hello, cluster);
     match (hello.cluster, cluster) {
         (Some(wanted), Some(ours)) if wanted != ours => {
             let message = format!("this node belongs to cluster {ours}, not to {wanted}");

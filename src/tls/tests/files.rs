@@ -111,6 +111,44 @@ async fn clients_and_peers_may_see_different_certificates() {
     assert!(all[1].names_host(HOST) && !all[1].names_host("localhost"));
 }
 
+#[test]
+fn a_certificate_ends_with_the_first_of_its_chain() {
+    let dir = Ca::new("unused");
+    let params = |name: &str, year| {
+        let mut params = CertificateParams::new([HOST.to_string()]).unwrap();
+        params.distinguished_name.push(DnType::CommonName, name);
+        params.not_after = date_time_ymd(year, 1, 1);
+        if name != "node" {
+            params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        }
+        params
+    };
+    let key = || KeyPair::generate().unwrap();
+    // A CA of the same name with another key, as during a change of the CA.
+    let namesake = CertifiedIssuer::self_signed(params("root", 2900), key()).unwrap();
+    for ([of_node, of_middle, of_root], end) in [
+        ([2100, 2200, 2300], "2100-01-01T00:00:00Z"),
+        ([2300, 2100, 2200], "2100-01-01T00:00:00Z, with the CA 'middle' in that file"),
+        ([2300, 2200, 2100], "2100-01-01T00:00:00Z, with the CA 'root' in tls_ca_file"),
+        ([2300, 2200, 2001], "2001-01-01T00:00:00Z, with the CA 'root' in tls_ca_file"),
+    ] {
+        let (root_key, middle_key, node_key) = (key(), key(), key());
+        let expired = params("root", 2000).self_signed(&root_key).unwrap();
+        let root = CertifiedIssuer::self_signed(params("root", of_root), root_key).unwrap();
+        let middle = params("middle", of_middle);
+        let middle = CertifiedIssuer::signed_by(middle, middle_key, &root).unwrap();
+        let node = params("node", of_node).signed_by(&node_key, &middle).unwrap();
+        dir.write("node.pem", [node.pem(), middle.pem(), node_key.serialize_pem()].concat());
+        dir.write("ca.pem", [expired.pem(), namesake.pem(), root.pem()].concat());
+        let tls = NodeTls::new(&files(dir.dir.path(), "node.pem", "", "ca.pem")).unwrap();
+        let [own, ca] = &tls.certificates()[..] else { panic!("{:?}", tls.certificates()) };
+        assert_eq!(own.end(), end);
+        assert!(ca.end().starts_with(&of_root.to_string()), "{ca:?}");
+        let warning = own.expiry_warning(own.not_after + 1).unwrap();
+        assert!(warning.contains(&format!("node.pem expired at {end}: renew")), "{warning}");
+    }
+}
+
 #[tokio::test]
 async fn a_reload_takes_all_files_or_none() {
     let (old, new) = (Ca::new("old"), Ca::new("new"));
@@ -139,8 +177,10 @@ fn no_damage_to_a_certificate_makes_its_reader_panic() {
         for byte in [0, b'9', 0x7f, 0x83, 0xff] {
             let mut damaged = der.clone();
             damaged[at] = byte;
-            let names = Certificate::parse(&damaged).map(|read| read.names).unwrap_or_default();
-            assert!(!names.concat().contains(char::is_control));
+            let Some(read) = Certificate::parse(&damaged) else { continue };
+            let shown =
+                [read.names.concat(), read.key_kind(), read.common_name().unwrap_or_default()];
+            assert!(!shown.concat().contains(char::is_control));
         }
     }
 }

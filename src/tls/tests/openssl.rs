@@ -5,6 +5,7 @@ use std::process::{Command, Stdio};
 
 use super::*;
 use crate::tls::init_certificates;
+use crate::transport::tls::{Pem, Trust, describe};
 
 const EC: &str = "-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes";
 const SAN: &str = "subjectAltName=IP:127.0.0.1";
@@ -33,11 +34,16 @@ impl Openssl {
 
     /// Has `CA.pem` issue `NAME.pem` for `NAME.key`.
     fn issue(&self, name: &str, ca: &str, extensions: &str) {
+        self.sign(name, ca, extensions, "-days 2");
+    }
+
+    /// Like [`Openssl::issue`], with these options of `openssl x509`.
+    fn sign(&self, name: &str, ca: &str, extensions: &str, options: &str) {
         std::fs::write(self.0.path().join("extensions"), extensions).unwrap();
         let extensions = if extensions.is_empty() { "" } else { "-extfile extensions" };
         self.run(&format!("req -new -key {name}.key -subj /CN={name} -out {name}.csr"));
         self.run(&format!(
-            "x509 -req -in {name}.csr -CA {ca}.pem -CAkey {ca}.key -days 2 {extensions} -text \
+            "x509 -req -in {name}.csr -CA {ca}.pem -CAkey {ca}.key {options} {extensions} -text \
              -out {name}.pem"
         ));
     }
@@ -110,6 +116,59 @@ fn its_usual_mistakes_are_named() {
         ("node.pem", "p521.key", &["p521.key", "P-256 or P-384"]),
     ] {
         assert_refused(&openssl.files(cert, key, "ca.pem"), parts);
+    }
+}
+
+#[test]
+fn what_it_accepts_works_or_is_refused_in_words() {
+    let Some(openssl) = Openssl::find() else { return };
+    let curve = |name| format!("ec -pkeyopt ec_paramgen_curve:{name}");
+    let (p256, pss) = (&*curve("P-256"), "-sigopt rsa_padding_mode:pss -sigopt rsa_pss_saltlen");
+    let critical = format!("{SAN}\ncertificatePolicies=critical,1.2.3");
+    for (ca, key, options, extensions, refusal) in [
+        ("ed25519", p256, "", SAN, ""),
+        ("rsa:2048", p256, &*format!("{pss}:digest"), SAN, ""),
+        ("rsa:2048", p256, &format!("{pss}:max"), SAN, "rsa_pss_saltlen:digest"),
+        ("rsa:2048", p256, "-sha1", SAN, "not supported: RSA with SHA-1"),
+        ("rsa:1024", p256, "", SAN, "not supported: RSA with 1024 bits"),
+        (p256, p256, "-sha512", SAN, "not supported: ECDSA with SHA-512"),
+        ("rsa:2048", p256, "-sha3-384", SAN, "not supported: OID 2.16.840.1.101.3.4.3.15;"),
+        (&curve("P-521"), p256, "", SAN, "not supported: ECDSA P-521"),
+        ("ed448", p256, "", SAN, "not supported: Ed448"),
+        (p256, "ed448", "", SAN, "is for Ed448"),
+        (p256, "rsa:1024", "", SAN, "is for RSA with 1024 bits"),
+        (p256, "rsa-pss", "", SAN, "is for RSA-PSS"),
+        (p256, p256, "", &critical, "critical extension"),
+    ] {
+        openssl
+            .run(&format!("req -x509 -newkey {ca} -nodes -subj /CN=ca -keyout ca.key -out ca.pem"));
+        openssl.run(&format!("req -newkey {key} -nodes -subj /CN=node -keyout node.key -out csr"));
+        openssl.sign("node", "ca", extensions, options);
+        openssl.run("verify -CAfile ca.pem node.pem");
+        let files = openssl.files("node.pem", "node.key", "ca.pem");
+        match refusal {
+            "" => drop(NodeTls::new(&files).unwrap()),
+            _ => drop(assert_refused(&files, &[refusal])),
+        }
+    }
+}
+
+#[test]
+fn a_client_names_what_a_node_would_not_start_with() {
+    let Some(openssl) = Openssl::find() else { return };
+    openssl.run(&format!("req -x509 {EC} -subj /CN=ca -keyout ca.key -out ca.pem"));
+    openssl.run("ecparam -genkey -name prime256v1 -out node.key");
+    let pem = |name| Pem::read("the file", &openssl.0.path().join(name)).unwrap();
+    let trust = Trust::of(&pem("ca.pem")).unwrap();
+    for (extensions, words) in [
+        ("basicConstraints=CA:TRUE", "it is the certificate of a CA"),
+        ("certificatePolicies=critical,1.2.3", "it has a critical extension"),
+    ] {
+        openssl.issue("node", "ca", extensions);
+        let chain = pem("node.pem").certificates().unwrap();
+        let verdict = trust.verify_chain(&chain[0], &[], rustls::pki_types::UnixTime::now());
+        let Err(rustls::Error::InvalidCertificate(why)) = verdict else { panic!("{verdict:?}") };
+        assert!(describe(&why, "it", &trust, "").message.starts_with(words), "{why}");
     }
 }
 
