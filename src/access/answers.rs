@@ -33,6 +33,11 @@ impl<'a> Visibility<'a> {
             Response::Channels(Ok(answer)) => {
                 answer.value.channels.retain(|channel| principal.meets(Need::View(&channel.name)));
             }
+            Response::ClusterInfo(Ok(info)) if !principal.meets(Need::Monitor) => {
+                for member in info.members.iter_mut().chain(&mut info.leader) {
+                    (member.peer_addr, member.admin_addr) = Default::default();
+                }
+            }
             Response::BridgeFilters(Ok(answer)) => {
                 let legs = answer.value.legs.iter_mut().filter(|leg| !reads(principal, &leg.local));
                 legs.filter_map(|leg| leg.errors.as_mut()).for_each(hide);

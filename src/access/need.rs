@@ -8,7 +8,7 @@ use crate::wire::{AttachTarget, ClientMessage, LaneTarget, SettleDelivery};
 /// A condition on the principal of a message or request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Need<'a> {
-    /// None: it concerns only lanes and consumers that the connection has opened.
+    /// None: it concerns only what the connection has opened, or where the cluster takes clients.
     Nothing,
     /// This right on a channel, on a data connection.
     Data(Right, &'a Name),
@@ -69,6 +69,7 @@ impl<'a> Need<'a> {
             | ClientMessage::Pull(_)
             | ClientMessage::PullLeased(_)
             | ClientMessage::Hangup(_)
+            | ClientMessage::WatchMembers(_)
             | ClientMessage::Detach(_)
             | ClientMessage::Ping(_) => Need::Nothing,
         }
@@ -89,6 +90,9 @@ impl<'a> Need<'a> {
         let either = |channel| Need::AnyOf(&[Right::Consume, Right::Manage], channel);
         match request {
             Request::Whoami {} | Request::Channels {} | Request::System { .. } => Need::AnyUser,
+
+            // Every client follows the members. Only a monitor sees more than their client addresses.
+            Request::ClusterInfo {} => Need::Nothing,
 
             Request::Overview { .. } => Need::AnyUser,
             Request::Nodes {} | Request::HttpUrl {} => Need::Monitor,
@@ -147,7 +151,6 @@ impl<'a> Need<'a> {
             | Request::Checkpoint {}
             | Request::NodeAudit { .. }
             | Request::Cluster {}
-            | Request::ClusterInfo {}
             | Request::Bridges {}
             | Request::BridgeFilters {}
             | Request::Clusters {}

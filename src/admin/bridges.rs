@@ -7,7 +7,7 @@ use futures::future::join_all;
 
 use super::context::{AdminContext, after_change};
 use super::rejections::unexpected_reply;
-use crate::bridge::{BridgeState, BridgeStatus, LegBacklog, LegState};
+use crate::bridge::{BridgeState, BridgeStatus, LegBacklog, LegState, known_members};
 use crate::client::{AdminClient, AdminError, AdminOptions};
 use crate::delivery::MachinePair;
 use crate::env::Runtime;
@@ -113,6 +113,7 @@ impl<N: Net> AdminContext<N> {
         (options.token, options.patience) = (spec.token.clone(), PEER_WAIT);
         options.cluster = defined.pinned_clusters().map(|bond| bond.peer);
         let peer = AdminClient::over(net, options).at_most(self.replica().protocol_version());
+        let peer = peer.knowing(known_members(defined));
         // If this cluster is a copy of the one that defined the bridge, the proxies belong to the
         // original.
         let is_ours = defined.pinned_clusters().is_none_or(|bond| bond.home == self.cluster());

@@ -14,7 +14,7 @@ use tracing::{info, warn};
 use super::health::{Check, Health};
 use super::weights::Weights;
 use super::{Host, Settings, TokenSource};
-use crate::client::{AdminClient, AdminError, AdminOptions};
+use crate::client::{AdminClient, AdminError, AdminOptions, KnownMembers};
 use crate::env::load::LoadMeter;
 use crate::transport::Network;
 use crate::types::{Code, HOST_DOWN_AFTER_MS, HOST_REPORT_EVERY_MS, HostLoad, Name, Rejection};
@@ -33,6 +33,9 @@ pub struct Reporter {
     options: AdminOptions,
     token: TokenSource,
     admin: AdminClient<Network>,
+    members: KnownMembers,
+    /// Whether the cluster has refused the token of an agent that only relays.
+    is_unknown: bool,
     /// The next report, which the measuring tasks keep current. `None`: only weights are read.
     report: Option<Arc<Mutex<HostReport>>>,
     pool: Option<Name>,
@@ -71,8 +74,11 @@ impl Reporter {
             }
             measured.await;
         }
+        let members = KnownMembers::new(&options.servers);
         Reporter {
-            admin: AdminClient::over(network.clone(), options.clone()),
+            admin: AdminClient::over(network.clone(), options.clone()).knowing(members.clone()),
+            members,
+            is_unknown: false,
             network,
             options,
             token,
@@ -83,6 +89,12 @@ impl Reporter {
             next: Instant::now(),
             failing: None,
         }
+    }
+
+    /// Learns the members' addresses for the holders of `members` too.
+    pub fn share(&mut self, members: KnownMembers) {
+        self.members = members;
+        self.reconnect();
     }
 
     /// Tries for about `wait` to get a first answer. Fails if only a person can mend the cause.
@@ -131,7 +143,11 @@ impl Reporter {
     /// Waits until the next attempt is due, and makes it.
     async fn attempt(&mut self) -> Result<(), AdminError> {
         sleep_until(self.next).await;
-        let begun = Instant::now();
+        let (begun, token) = (Instant::now(), (self.token)());
+        if token != self.options.token {
+            (self.options.token, self.is_unknown) = (token, false);
+            self.reconnect();
+        }
         let outcome = match self.report.as_ref().map(|report| report.lock().clone()) {
             Some(report) => self.send(&report).await,
             None => self.read_weights().await,
@@ -152,7 +168,13 @@ impl Reporter {
 
     /// A node answers also when it is cut off, so old weights are a reason to ask another.
     async fn read_weights(&mut self) -> Result<(), AdminError> {
-        let Some(pool) = &self.pool else { return Ok(()) };
+        let Some(pool) = &self.pool else {
+            // The connection keeps the members' addresses current. An agent that only relays needs no
+            // token, so a refusal is no error, and is not provoked again.
+            self.is_unknown = self.is_unknown
+                || self.admin.whoami().await.is_err_and(|error| !is_transient(&error));
+            return Ok(());
+        };
         let answer = self.admin.traffic(pool).await?;
         let at = Instant::now().checked_sub(Duration::from_millis(answer.stale_ms));
         if at >= self.weights_at {
@@ -165,11 +187,11 @@ impl Reporter {
         Ok(())
     }
 
-    /// Moves to the next server, with the token of now.
+    /// Moves to the next server.
     fn reconnect(&mut self) {
         self.options.servers.rotate_left(1);
-        self.options.token = (self.token)();
-        self.admin = AdminClient::over(self.network.clone(), self.options.clone());
+        let admin = AdminClient::over(self.network.clone(), self.options.clone());
+        self.admin = admin.knowing(self.members.clone());
     }
 
     /// Logs only changes, since an outage may last.

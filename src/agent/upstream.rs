@@ -3,6 +3,7 @@
 //! Each server is first asked to take a data connection only if it leads, which saves a hop. Those
 //! that do not lead are then asked to relay. An attempt begins when the one before has failed or has
 //! taken [`STAGGER`], and the first welcome wins, so a node that hangs delays a client only briefly.
+//! While the given servers fail, the members that the agent has learned are tried too.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -10,9 +11,11 @@ use std::time::Duration;
 
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
-use tokio::time::{Instant, sleep, sleep_until};
+use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
-use crate::transport::{Net, Network, Reader, Writer, exchange};
+use crate::client::{KnownMembers, LearnedServer};
+use crate::env::TokioRuntime;
+use crate::transport::{Net, Network, Reader, Writer, dial_each, exchange};
 use crate::types::{Code, Rejection, limits};
 use crate::wire::{Greeting, Hello, Service, Welcome};
 
@@ -27,6 +30,7 @@ type Connected<S> = (Welcome, (Reader<S>, Writer<S>));
 pub struct Upstream<N = Network> {
     net: N,
     servers: Vec<String>,
+    members: KnownMembers,
     /// The server that took the last data connection.
     leader: AtomicUsize,
     /// Counts admin connections. They take turns, since a client that reconnects wants another node.
@@ -39,13 +43,49 @@ enum Failed {
     Unreachable(String),
 }
 
+impl Failed {
+    /// Orders the failures of the nodes behind one name. A client goes on while one may yet take it.
+    fn rank(&self) -> u8 {
+        match self {
+            Failed::Refused(refusal) => 1 + u8::from(refusal.code.retryable()),
+            Failed::Unreachable(_) => 0,
+        }
+    }
+}
+
 impl<N: Net> Upstream<N> {
     pub fn new(net: N, servers: Vec<String>) -> Upstream<N> {
-        Upstream { net, servers, leader: AtomicUsize::new(0), turn: AtomicUsize::new(0) }
+        let members = KnownMembers::new(&servers);
+        Upstream { net, servers, members, leader: AtomicUsize::new(0), turn: AtomicUsize::new(0) }
+    }
+
+    /// The members that it falls back on. The agent's own client learns them.
+    pub fn members(&self) -> KnownMembers {
+        self.members.clone()
     }
 
     /// Connects to a node with the client's hello. The error is the refusal for the client.
     pub async fn connect(&self, hello: &Hello) -> Result<Connected<N::Stream>, Rejection> {
+        let deadline = Instant::now() + SEARCH_MAX;
+        let learned = |server: LearnedServer| async move {
+            let (cluster, leader_only) =
+                (hello.cluster.or(Some(server.cluster)), server.leader_only);
+            let greeted =
+                self.greet(&server.addr, 0, Hello { cluster, leader_only, ..hello.clone() });
+            timeout_at(deadline, greeted).await.ok().and_then(Result::ok).ok_or(None)
+        };
+        let given = || self.search(hello, deadline);
+        let is_final = |refusal: &Rejection| !refusal.code.retryable();
+        let search = (SEARCH_MAX, hello.service == Service::Data);
+        self.members.connect(&TokioRuntime::new(), search, (given, is_final), learned).await
+    }
+
+    /// Connects to one of the given servers.
+    async fn search(
+        &self,
+        hello: &Hello,
+        deadline: Instant,
+    ) -> Result<Connected<N::Stream>, Rejection> {
         let (count, is_data) = (self.servers.len(), hello.service == Service::Data);
         let first = match is_data {
             true => self.leader.load(Ordering::Relaxed),
@@ -54,11 +94,12 @@ impl<N: Net> Upstream<N> {
         let order = (0..count).map(|step| first.wrapping_add(step) % count);
         let mut waiting: VecDeque<_> = order.map(|server| (server, is_data && count > 1)).collect();
         let mut failures: Vec<Option<Failed>> = self.servers.iter().map(|_| None).collect();
-        let (mut running, deadline) = (FuturesUnordered::new(), Instant::now() + SEARCH_MAX);
+        let mut running = FuturesUnordered::new();
         while 2 * final_refusals(&failures).count() <= count {
             if let Some((server, leader_only)) = waiting.pop_front() {
                 let hello = Hello { leader_only, ..hello.clone() };
-                running.push(async move { (server, leader_only, self.greet(server, hello).await) });
+                let greeted = self.greet(&self.servers[server], first / count, hello);
+                running.push(async move { (server, leader_only, greeted.await) });
             }
             let ended = tokio::select! { biased;
                 ended = running.next() => ended,
@@ -82,8 +123,17 @@ impl<N: Net> Upstream<N> {
         Err(refusal(&failures))
     }
 
-    async fn greet(&self, server: usize, hello: Hello) -> Result<Connected<N::Stream>, Failed> {
-        let addr = &self.servers[server];
+    /// Greets the nodes behind `addr`, from the one at `first` on.
+    async fn greet(
+        &self,
+        addr: &str,
+        first: usize,
+        hello: Hello,
+    ) -> Result<Connected<N::Stream>, Failed> {
+        dial_each(&TokioRuntime::new(), first, || self.greet_one(addr, &hello), Failed::rank).await
+    }
+
+    async fn greet_one(&self, addr: &str, hello: &Hello) -> Result<Connected<N::Stream>, Failed> {
         let broken = |why: String| Failed::Unreachable(format!("{addr}: {why}"));
         let stream = self.net.dial(addr).await.map_err(|e| Failed::Unreachable(e.to_string()))?;
         let answer = exchange(stream, hello.encode().into(), limits::HANDSHAKE_BYTES_MAX).await;
@@ -92,7 +142,8 @@ impl<N: Net> Upstream<N> {
             Greeting::decode(frame.kind, frame.body).map_err(|e| broken(e.to_string()))?;
         let welcome = greeting.into_result().map_err(Failed::Refused)?;
         // Such a node takes admin connections, but answers only for its own status.
-        if welcome.event_bytes_max == 0 && self.servers.len() > 1 {
+        let has_others = || self.servers.len() > 1 || !self.members.learned().is_empty();
+        if welcome.event_bytes_max == 0 && has_others() {
             return Err(broken("the node is out of service".into()));
         }
         Ok((welcome, (reader, writer)))

@@ -86,7 +86,8 @@ impl Caller {
             patience: limits::WAIT_MAX,
             ..AdminOptions::new([&self.peer.addr])
         };
-        AdminClient::over(self.api.options().network.clone(), options)
+        // Every address leads to this node, so there is nothing to learn.
+        AdminClient::over(self.api.options().network.clone(), options).knowing(Default::default())
     }
 
     /// Completes when a poll or stream must end: the caller has lost its token or a right, or the node

@@ -8,12 +8,13 @@ use tokio::sync::mpsc;
 use tracing::debug;
 
 use super::leg::{LegTask, subscribe_options};
+use super::members;
 use super::source::SourceProxy;
 use super::status::{BridgeState, LegBacklog, LegKey, LegState, StatusWriter};
 use super::supervisor::{HomeCluster, StandbyPair, propose};
 use super::transform::Transform;
 use crate::client::{
-    AdminClient, AdminError, AdminOptions, Backoff, Client, ConnectionEvent, Options,
+    AdminClient, AdminError, AdminOptions, Backoff, Client, ConnectionEvent, KnownMembers, Options,
     SubscribeOptions,
 };
 use crate::delivery::Cluster;
@@ -48,6 +49,8 @@ pub struct BridgeConnection<N, E, C> {
     /// Reaches the bridge's own cluster. Its peer is reached over `home.net`.
     pub local_net: N,
     pub bridge: Bridge,
+    /// The members of the peer, which all clients of the bridge share.
+    pub members: KnownMembers,
     pub pair: Option<StandbyPair>,
     pub status: StatusWriter,
     /// The newest protocol version that its clients offer.
@@ -57,6 +60,14 @@ pub struct BridgeConnection<N, E, C> {
 impl<N: Net, E: Runtime, C: Cluster> BridgeConnection<N, E, C> {
     /// Runs until the future is dropped.
     pub async fn run(self) {
+        let home = (&self.home.facts, &self.home.env);
+        tokio::select! { biased;
+            () = self.keep_connected() => {}
+            never = members::record(home, &self.bridge, &self.members) => match never {},
+        }
+    }
+
+    async fn keep_connected(&self) {
         if self.bridge.is_paused() {
             self.status.link(BridgeState::Paused, None);
             match self.report().await {}
@@ -103,12 +114,17 @@ impl<N: Net, E: Runtime, C: Cluster> BridgeConnection<N, E, C> {
         let mut options = Options::new(spec.servers.clone()).token(spec.token.clone());
         options.name = format!("bridge {} of cluster {}", self.bridge.name(), self.home.cluster);
         (options.cluster, options.connect_timeout) = (cluster, patience);
-        self.connect(&self.home.net, options).await
+        self.connect(&self.home.net, options, self.members.clone()).await
     }
 
-    async fn connect(&self, net: &N, options: Options) -> Result<Client, Rejection> {
+    async fn connect(
+        &self,
+        net: &N,
+        options: Options,
+        members: KnownMembers,
+    ) -> Result<Client, Rejection> {
         let (net, env) = (net.clone(), self.home.env.clone());
-        Client::connect_at_most(net, env, options, self.version_max).await
+        Client::connect_knowing(net, env, options, self.version_max, members).await
     }
 
     /// Makes the first contact and pins both cluster ids. That changes the definition, so the
@@ -145,7 +161,8 @@ impl<N: Net, E: Runtime, C: Cluster> BridgeConnection<N, E, C> {
             return Rejection::new(Code::WrongCluster, message).hint(RESEED_HINT);
         }
         let connected = async {
-            let local_client = self.connect(&self.local_net, self.home.local.clone());
+            let local_client =
+                self.connect(&self.local_net, self.home.local.clone(), KnownMembers::default());
             Ok::<_, Rejection>((local_client.await?, self.peer(Some(peer), patience).await?))
         };
         let (local_client, peer_client) = match connected.await {
@@ -247,7 +264,8 @@ impl<N: Net, E: Runtime, C: Cluster> BridgeConnection<N, E, C> {
         let mut options = AdminOptions::new(spec.servers.clone());
         (options.token, options.patience) = (spec.token.clone(), CONNECT_WITHIN);
         options.cluster = self.bridge.pinned_clusters().map(|bond| bond.peer);
-        AdminClient::over(self.home.net.clone(), options).at_most(self.version_max)
+        let admin = AdminClient::over(self.home.net.clone(), options);
+        admin.at_most(self.version_max).knowing(self.members.clone())
     }
 
     async fn send_report(&self, peer: &AdminClient<N>) -> Result<(), AdminError> {

@@ -21,6 +21,7 @@
 
 mod connection;
 mod leg;
+mod members;
 mod source;
 mod status;
 mod supervisor;
@@ -29,6 +30,7 @@ mod tests;
 mod transform;
 mod window;
 
+pub(crate) use members::known_members;
 pub use status::{BridgeCounts, BridgeState, BridgeStatus, LegBacklog, LegState, StatusTable};
 pub(crate) use supervisor::supervise_with_local_net;
 pub use supervisor::{Describe, Handle, HomeCluster, supervise, supervise_with_protocol};

@@ -204,7 +204,9 @@ fn start<N: Net, E: Runtime, C: Cluster>(
     let status = home.handle.board.open(bridge.id());
     let (home, bridge, pair) = (home.clone(), bridge.clone(), definition.pair);
     let (env, local_net) = (home.env.clone(), local_net.clone());
-    let connection = BridgeConnection { home, local_net, bridge, pair, status, version_max };
+    let members = super::known_members(&bridge);
+    let connection =
+        BridgeConnection { home, local_net, bridge, members, pair, status, version_max };
     let (stop, mut stopped) = watch(());
     env.spawn(async move {
         tokio::select! { biased;

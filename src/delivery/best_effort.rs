@@ -151,6 +151,14 @@ impl<C: Cluster> Cluster for BestEffort<C> {
         self.cluster.now()
     }
 
+    fn wall(&self) -> Timestamp {
+        self.cluster.wall()
+    }
+
+    fn client_addresses(&self) -> Vec<String> {
+        self.cluster.client_addresses()
+    }
+
     fn tenure(&self) -> Option<Tenure> {
         self.cluster.tenure()
     }

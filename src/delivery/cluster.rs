@@ -60,6 +60,16 @@ pub trait Cluster: Clone + Send + Sync + 'static {
     /// Replicated time, as the leader would stamp it now.
     fn now(&self) -> Timestamp;
 
+    /// This node's own clock.
+    fn wall(&self) -> Timestamp {
+        self.now()
+    }
+
+    /// The members' advertised client addresses.
+    fn client_addresses(&self) -> Vec<String> {
+        Vec::new()
+    }
+
     /// The tenure this node serves, if it does.
     fn tenure(&self) -> Option<Tenure>;
 

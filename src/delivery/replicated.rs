@@ -46,6 +46,14 @@ impl<E: RaftRuntime> Cluster for Replica<E> {
         Replica::read(self, read)
     }
 
+    fn wall(&self) -> Timestamp {
+        Replica::wall(self)
+    }
+
+    fn client_addresses(&self) -> Vec<String> {
+        self.members().into_iter().map(|info| info.member.client_addr).collect()
+    }
+
     fn now(&self) -> Timestamp {
         Replica::now(self)
     }

@@ -349,6 +349,13 @@ pub enum Command {
         sequences: SeqRanges,
         to: ReplayTo,
     },
+    /// Replaces the addresses that a bridge has learned, if it is still pinned to `peer`. Needs
+    /// protocol version 14.
+    RecordLearnedServers {
+        bridge: BridgeId,
+        peer: ClusterId,
+        servers: Vec<String>,
+    },
 }
 
 impl Command {
@@ -398,7 +405,12 @@ impl Command {
 
     /// Whether only nodes of protocol version 14 can read it.
     pub(super) fn needs_version_14(&self) -> bool {
-        matches!(self, Command::RecordLeases { .. } | Command::ReplayLettersWithIds { .. })
+        matches!(
+            self,
+            Command::RecordLeases { .. }
+                | Command::ReplayLettersWithIds { .. }
+                | Command::RecordLearnedServers { .. }
+        )
     }
 }
 

@@ -48,6 +48,7 @@ pub(super) enum HashKind {
     Webhook = 41,
     Host = 42,
     Lease = 43,
+    LearnedServer = 44,
 }
 
 /// The most words in a numeric term.

@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 
+use super::expired::Expired;
 use super::supplier_filter::LaneFilter;
 use crate::machine::{PublishRun, Published};
 use crate::types::{ChannelId, LaneId, Rejection, limits};
@@ -24,12 +25,13 @@ pub struct Lane {
     pub(super) filter: LaneFilter,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Waiting {
     events: usize,
     answer: Option<Published>,
     /// Why the end of the publish was not proposed, if it was not.
     rest_refused: Option<Rejection>,
+    expired: Option<Box<Expired>>,
 }
 
 impl Lane {
@@ -62,14 +64,14 @@ impl Lane {
     /// Reserves the next answer slot for a publish of `events`, and returns its ticket.
     pub fn admit(&mut self, events: usize) -> u64 {
         self.in_flight += events;
-        self.waiting.push_back(Waiting { events, answer: None, rest_refused: None });
+        self.waiting.push_back(Waiting { events, ..Waiting::default() });
         self.head + self.waiting.len() as u64 - 1
     }
 
     /// Queues a refusal by the session behind the answers to earlier publishes.
     pub fn refuse(&mut self, rejection: Rejection) {
         let answer = Published { runs: Vec::new(), refused: Some(rejection) };
-        self.waiting.push_back(Waiting { events: 0, answer: Some(answer), rest_refused: None });
+        self.waiting.push_back(Waiting { answer: Some(answer), ..Waiting::default() });
     }
 
     /// Records a proposed publish, which ends before the sequence `end`.
@@ -100,6 +102,15 @@ impl Lane {
             answer.refused = answer.refused.or(waiting.rest_refused.take());
             waiting.answer = Some(answer);
         }
+    }
+
+    /// Replaces the record of the expired events of the publish with this ticket, and returns the old one.
+    pub(super) fn replace_expired(
+        &mut self,
+        ticket: u64,
+        expired: Option<Box<Expired>>,
+    ) -> Option<Box<Expired>> {
+        std::mem::replace(&mut self.waiting_mut(ticket)?.expired, expired)
     }
 
     fn waiting_mut(&mut self, ticket: u64) -> Option<&mut Waiting> {

@@ -26,8 +26,10 @@
 
 mod authz;
 mod consumers;
+mod expired;
 mod lane;
 mod leases;
+mod member_watch;
 mod moves;
 mod protocol;
 mod publishing;

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use super::authz::Caller;
 use super::consumers::Consumer;
 use super::lane::Lane;
+use super::member_watch::MemberWatch;
 use super::moves::AttachedProxies;
 use super::refusals::Refusals;
 use super::sources::Source;
@@ -64,6 +65,8 @@ pub struct Session {
     pub(super) claims: BTreeSet<u32>,
     /// Whether the relaying node has said that the client is gone.
     pub(super) has_hung_up: bool,
+    /// Set once the client has asked for the members.
+    pub(super) member_watch: Option<MemberWatch>,
     steps: Vec<Step>,
     closed: bool,
 }
@@ -142,6 +145,7 @@ impl Session {
             requests: 0,
             claims: BTreeSet::new(),
             has_hung_up: false,
+            member_watch: None,
             steps: Vec::new(),
             closed: false,
         }
@@ -194,6 +198,9 @@ impl Session {
             ClientMessage::PullLeased(pull) => self.pull_leased(pull),
             ClientMessage::TouchDelivery(touch) => self.touch(touch),
             ClientMessage::Hangup(_) => self.has_hung_up = true,
+            ClientMessage::WatchMembers(_) => {
+                self.member_watch.get_or_insert_default();
+            }
             ClientMessage::Ping(ping) => self.send(Pong { nonce: ping.nonce }),
         }
     }

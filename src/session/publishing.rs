@@ -1,5 +1,6 @@
 //! Handles supplier messages: opening lanes, publishing and skipping sequences.
 
+use super::expired::Expired;
 use super::lane::Lane;
 use super::protocol::{Effect, Pending, Session, SessionParams, unexpected, unknown_channel};
 use super::supplier_filter::Checked;
@@ -156,6 +157,7 @@ impl Session {
                     self.suppliers.publish();
                 }
                 let ticket = lane.admit(publish.count as usize);
+                lane.replace_expired(ticket, Expired::of(&block, publish.first_sequence, view));
                 self.filter_publish(Checked { publish, block, ticket }, view);
             }
             Err(Fault::Refused(rejection)) => {
@@ -203,8 +205,13 @@ impl Session {
             Err(rejection) => Published { runs: Vec::new(), refused: Some(rejection) },
         };
         lane.replied();
+        let expired = lane.replace_expired(ticket, None);
+        let notice = expired.and_then(|expired| expired.notice((id, epoch), &answer.runs));
         lane.answer(ticket, answer);
         self.answered.insert(id);
+        if let Some(notice) = notice {
+            self.send(notice);
+        }
     }
 
     pub(super) fn skip(&mut self, skip: wire::Skip) {

@@ -245,7 +245,9 @@ impl<R: AsyncRead + Unpin, C: Cluster, E: Runtime> ReadLoop<R, C, E> {
         loop {
             let poll_pause = self.poll_sources();
             evaluation = evaluation.or_else(|| self.start_evaluation());
+            self.tell_members(false);
             if let Some(end) = self.carry_out().await {
+                self.tell_members(true);
                 return end;
             }
             let may_read = self.may_read();
@@ -278,6 +280,14 @@ impl<R: AsyncRead + Unpin, C: Cluster, E: Runtime> ReadLoop<R, C, E> {
                 () = self.outbox.emptied(), if !may_read => {}
                 () = self.env.sleep(poll_pause.unwrap_or_default()), if poll_pause.is_some() => {}
             }
+        }
+    }
+
+    fn tell_members(&mut self, ends: bool) {
+        if let Some(watch) = &mut self.session.member_watch
+            && let Some(news) = watch.news(&self.cluster, self.env.monotonic(), ends)
+        {
+            self.outbox.send(news);
         }
     }
 
@@ -414,6 +424,10 @@ impl<C: Cluster> View for LazyView<'_, C> {
 
     fn now(&self) -> Timestamp {
         self.cluster.now()
+    }
+
+    fn wall(&self) -> Timestamp {
+        self.cluster.wall()
     }
 
     fn retained_from(&self, channel: ChannelId, from: Seq) -> Seq {

@@ -26,6 +26,11 @@ pub trait View {
         Timestamp(u64::MAX)
     }
 
+    /// This node's own clock.
+    fn wall(&self) -> Timestamp {
+        self.now()
+    }
+
     /// The first retained event at or after `from`, or the next one.
     fn retained_from(&self, channel: ChannelId, from: Seq) -> Seq;
 

@@ -20,8 +20,8 @@ use crate::planted::{Bug, planted};
 use crate::transport::{FrameError, FrameWriter};
 use crate::types::{ChannelId, Code, Payload, PayloadKey, Seq, SeqRange, Timestamp, limits};
 use crate::wire::{
-    Backlog, Closed, DATED_SINCE, DeadLetter, Deliver, Delivery, FILTERS_SINCE, Gap, Moved, Pong,
-    ROUTES_SINCE, ServerMessage,
+    Backlog, Closed, DATED_SINCE, DeadLetter, Deliver, Delivery, FILTERS_SINCE, Gap, Moved,
+    NOTICES_SINCE, Pong, ROUTES_SINCE, ServerMessage,
 };
 
 /// Approximate bytes of a delivery, without its event.
@@ -94,6 +94,7 @@ impl<W: AsyncWrite + Unpin, C: Cluster, E: Runtime> Writer<W, C, E> {
         let since = match message {
             ServerMessage::Backlog(_) => ROUTES_SINCE,
             ServerMessage::FilterFailed(_) | ServerMessage::Moved(_) => FILTERS_SINCE,
+            ServerMessage::MemberAddresses(_) | ServerMessage::ExpiredOnArrival(_) => NOTICES_SINCE,
             _ => 0,
         };
         if self.version < since {

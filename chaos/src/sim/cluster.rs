@@ -128,6 +128,16 @@ impl Cluster {
         self.founders().map(|slot| self.0.site.addr(slot)).collect()
     }
 
+    /// What the founders' addresses stand for in a client that starts now. Once all founders are gone,
+    /// an operator gives it those of members. Clients that run already must have learned them.
+    pub fn aliases(&self) -> BTreeMap<String, String> {
+        let members = self.slots();
+        if self.founders().any(|slot| members.contains(&slot)) {
+            return BTreeMap::new();
+        }
+        self.servers().into_iter().zip(members.into_iter().map(|at| self.0.site.addr(at))).collect()
+    }
+
     pub fn fabric(&self) -> &Fabric {
         &self.0.fabric
     }
@@ -396,13 +406,6 @@ impl Cluster {
         });
     }
 
-    /// Whether this is the only founder that is an undamaged member. Clients know only the
-    /// founders' addresses, so it must stay.
-    pub fn is_last_founder(&self, slot: Slot) -> bool {
-        let (members, damaged) = (self.slots(), self.damaged());
-        self.founders().filter(|at| members.contains(at) && !damaged.contains(at)).eq([slot])
-    }
-
     /// Whether this disk may be damaged too: damaged members must stay a minority. If so it counts
     /// as damaged from now on.
     pub fn may_damage(&self, slot: Slot) -> bool {
@@ -411,7 +414,7 @@ impl Cluster {
             **other == slot || self.host(**other, |host| host.damaged) == Some(true)
         };
         let may = members.iter().filter(damaged).count() <= (members.len() - 1) / 2;
-        may && !self.is_last_founder(slot) && self.host(slot, |host| host.damaged = true).is_some()
+        may && self.host(slot, |host| host.damaged = true).is_some()
     }
 
     /// Records whether the node can repair the damage by itself.

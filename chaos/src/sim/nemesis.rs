@@ -231,7 +231,7 @@ impl Cluster {
 
     async fn shrink(&self, slots: &[Slot]) {
         let Some(slot) = slots.first().copied() else { return };
-        if self.slots().len() <= VOTERS_MIN || self.is_last_founder(slot) {
+        if self.slots().len() <= VOTERS_MIN {
             return self.note("removals_left_out", "");
         }
         let left = self.leave(slot, CHANGE_MAX).await;

@@ -7,6 +7,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -36,6 +37,8 @@ const BACKLOG: usize = 128;
 pub struct SimNet {
     host: String,
     fabric: Fabric,
+    /// Addresses that stand for other ones.
+    aliases: BTreeMap<String, String>,
 }
 
 /// The control interface of the simulated network. Clones share it.
@@ -94,7 +97,7 @@ impl Fabric {
 
     /// The network as a host of this name sees it.
     pub fn host(&self, host: impl Into<String>) -> SimNet {
-        SimNet { host: host.into(), fabric: self.clone() }
+        SimNet { host: host.into(), fabric: self.clone(), aliases: BTreeMap::new() }
     }
 
     pub(super) fn lock(&self) -> MutexGuard<'_, State> {
@@ -235,6 +238,15 @@ impl State {
 }
 
 impl SimNet {
+    /// The same network, in which each key of `aliases` stands for its value.
+    pub fn aliased(self, aliases: BTreeMap<String, String>) -> SimNet {
+        SimNet { aliases, ..self }
+    }
+
+    fn real<'a>(&'a self, addr: &'a str) -> &'a str {
+        self.aliases.get(addr).map_or(addr, String::as_str)
+    }
+
     /// Whether a segment could cross both ways now.
     fn is_reachable(&self, host: &str) -> bool {
         let state = self.fabric.lock();
@@ -258,6 +270,7 @@ impl Net for SimNet {
     async fn dial(&self, addr: &str) -> io::Result<SimStream> {
         let failed =
             |kind, why: &str| Err(io::Error::new(kind, format!("cannot connect to {addr}: {why}")));
+        let addr = self.real(addr);
         let host = host_of(addr);
         SimRuntime::sleep(self.one_way(&self.host, host)).await;
         if !self.is_reachable(host) {
@@ -288,6 +301,13 @@ impl Net for SimNet {
         let (sender, queue) = mpsc::channel(BACKLOG);
         self.fabric.lock().listeners.insert(addr.to_owned(), sender);
         Ok(SimListener { addr: addr.to_owned(), queue })
+    }
+
+    /// The bytes of a host's name are its IP address.
+    async fn resolve(&self, addr: &str) -> Vec<SocketAddr> {
+        let mut ip = [0u8; 16];
+        ip.iter_mut().zip(self.real(addr).bytes()).for_each(|(to, byte)| *to = byte);
+        vec![(ip, 1).into()]
     }
 }
 

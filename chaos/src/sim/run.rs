@@ -196,9 +196,9 @@ async fn play(plan: &Plan, scribe: SimRecorder) -> Ended {
 type Loaded = Running<super::net::SimNet, SimEnv>;
 
 async fn begin(plan: &Plan, cluster: &Cluster, scribe: &SimRecorder) -> anyhow::Result<Loaded> {
-    let fabric = cluster.fabric().clone();
+    let own = cluster.clone();
     let load = workloads::World {
-        net: Arc::new(move |by: &str| fabric.host(format!("c-{by}"))),
+        net: Arc::new(move |by: &str| own.fabric().host(format!("c-{by}")).aliased(own.aliases())),
         env: SimEnv::new(cluster.chance().clone(), 0, 0),
         servers: cluster.servers(),
         token: String::new(),

@@ -9,8 +9,8 @@ use super::driver::Driver;
 use super::shared::{Shared, State};
 use super::switch;
 use super::{
-    ConnectionEvent, DeliveryToken, Options, PublishOptions, Publisher, PullSupplier, Puller,
-    SubscribeOptions, Subscriber,
+    ConnectionEvent, DeliveryToken, KnownMembers, Options, PublishOptions, Publisher, PullSupplier,
+    Puller, SubscribeOptions, Subscriber,
 };
 use crate::runtime::{Runtime, TokioRuntime};
 use crate::transport::{Net, Network};
@@ -77,6 +77,19 @@ impl Client {
         options: Options,
         version_max: u16,
     ) -> Result<Client, Rejection> {
+        let members = KnownMembers::new(&options.servers);
+        Client::connect_knowing(net, env, options, version_max, members).await
+    }
+
+    /// Like [`Client::connect_at_most`], and shares what it learns with the holders of `members`.
+    #[doc(hidden)]
+    pub async fn connect_knowing<N: Net, E: Runtime>(
+        net: N,
+        env: E,
+        options: Options,
+        version_max: u16,
+        members: KnownMembers,
+    ) -> Result<Client, Rejection> {
         if options.servers.is_empty() {
             return Err(Rejection::new(Code::BadRequest, "there is no server to connect to")
                 .hint("name one with --servers or AQUEDUCT_SERVERS"));
@@ -85,7 +98,8 @@ impl Client {
         let conversation = Conversation::new(options.clone(), env.random(), env.monotonic());
         let shared = Arc::new(Shared::new(conversation, Box::new(move || clock.monotonic())));
         let check_servers = switch::checker(net.clone(), env.clone(), options.clone(), version_max);
-        let driver = Driver { net, env: env.clone(), options, version_max, shared: shared.clone() };
+        let driver =
+            Driver { net, env: env.clone(), options, version_max, members, shared: shared.clone() };
         env.spawn(driver.run());
         let client = Client { client_guard: Arc::new(ClientGuard { shared, check_servers }) };
         client.connected().await?;
@@ -107,9 +121,9 @@ impl Client {
     ///
     /// Every address is tried first, while the present connection goes on working. If one accepts
     /// the client and none refuses it for good, the client closes that connection, forgets the old
-    /// addresses and reconnects. As after any reconnect, lanes and consumers resume, no event is
-    /// accepted twice, and unsettled deliveries are repeated. Whatever is sent after the call has
-    /// returned goes to the new addresses.
+    /// addresses and those it has learned, and reconnects. As after any reconnect, lanes and consumers
+    /// resume, no event is accepted twice, and unsettled deliveries are repeated. Whatever is sent
+    /// after the call has returned goes to the new addresses, or to members learned through them.
     ///
     /// # Errors
     /// After an error the client still has its connection and its old addresses.

@@ -6,14 +6,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::conversation::{Dial, Step};
+use super::fallback::{Connected, Fallback};
 use super::handshake::HandshakeError;
 use super::shared::Shared;
 use super::tls_failures::{Attempt, TlsFailures};
-use super::{Options, handshake};
+use super::{KnownMembers, Options, handshake};
 use crate::runtime::Runtime;
 use crate::transport::{ByteStream, FrameOut, Net, Reader, Writer};
-use crate::types::{Code, Rejection};
-use crate::wire::{ServerMessage, Welcome};
+use crate::types::{ClusterId, Code, Rejection};
+use crate::wire::{Payload, ServerMessage, WatchMembers, Welcome};
 
 /// The driver takes no more messages from the conversation while this many bytes await writing.
 const WRITE_BYTES_TARGET: usize = 512 << 10;
@@ -26,6 +27,15 @@ enum Failure {
     Lost(String),
 }
 
+/// What the attempts to connect have found so far.
+struct Search<N: Net, E> {
+    /// The last server that reported no leader, with its message. That explains an outage better than
+    /// an unreachable server does, so it is kept until that server says otherwise.
+    leaderless: Option<(usize, String)>,
+    tls: TlsFailures,
+    fallback: Fallback<N, E>,
+}
+
 /// Drives a conversation until it ends.
 pub struct Driver<N, E> {
     pub net: N,
@@ -33,6 +43,7 @@ pub struct Driver<N, E> {
     pub options: Options,
     /// The newest protocol version to offer.
     pub version_max: u16,
+    pub members: KnownMembers,
     pub shared: Arc<Shared>,
 }
 
@@ -40,24 +51,47 @@ impl<N: Net, E: Runtime> Driver<N, E> {
     /// Runs until the conversation ends.
     pub async fn run(mut self) {
         let mut timer = Timer::new(self.env.clone());
-        let (mut leaderless, mut tls) = (None, TlsFailures::default());
+        let dialer = (self.net.clone(), self.env.clone(), self.options.clone(), self.version_max);
+        let fallback = Fallback::new(dialer, self.members.clone());
+        let mut search = Search { leaderless: None, tls: TlsFailures::default(), fallback };
         loop {
             if self.take_next_servers() {
-                leaderless = None;
+                search.leaderless = None;
+                search.fallback.reset();
             }
             let step = self.shared.lock().conversation.step(self.shared.now());
-            match step {
-                Step::Dial(dial) => self.connect(dial, &mut timer, &mut leaderless, &mut tls).await,
+            let connected = match step {
+                Step::Dial(dial) => self.connect(dial, &mut timer, &mut search).await,
                 Step::WaitUntil(until) => {
                     let pause = until.saturating_sub(self.env.monotonic());
-                    self.ticking(self.env.sleep(pause), &mut timer).await;
+                    // The head start of the given addresses counts from their first attempt.
+                    let has_begun = search.fallback.has_begun();
+                    let waited = async {
+                        tokio::select! { biased;
+                            () = self.env.sleep(pause) => None,
+                            connected = search.fallback.next(), if has_begun => Some(connected),
+                        }
+                    };
+                    self.ticking(waited, &mut timer).await.flatten()
                 }
                 // Only this task dials, so no connection can be in progress here.
                 Step::Stay => {
-                    self.lost(Failure::Lost("the client lost track of its connection".into()))
+                    self.lost(Failure::Lost("the client lost track of its connection".into()));
+                    None
                 }
                 Step::End => return,
+            };
+            let Some((addr, (welcome, reader, mut writer))) = connected else { continue };
+            search.leaderless = None;
+            search.tls.record(Attempt::Connected, 0);
+            search.fallback.reset();
+            if self.members.connected(&addr, &welcome) {
+                // An empty message is within every limit.
+                let _ = writer.feed(WatchMembers {}.encode().into());
             }
+            self.apply(|c, now| c.connected(&addr, welcome, now));
+            let reason = self.run_connection(welcome.cluster, reader, writer, &mut timer).await;
+            self.lost(Failure::Lost(reason));
         }
     }
 
@@ -66,62 +100,75 @@ impl<N: Net, E: Runtime> Driver<N, E> {
         let mut state = self.shared.lock();
         let Some(servers) = state.next_servers.take() else { return false };
         self.options.servers.clone_from(&servers);
+        self.members.reset(&servers);
         state.conversation.set_servers(servers, self.shared.now());
         self.shared.changed.notify_waiters();
         true
     }
 
-    /// Dials a server and runs the connection until it ends.
-    ///
-    /// `leaderless` holds the last server that reported no leader, with its message. That explains
-    /// an outage better than an unreachable server does, so it is kept until that server says
-    /// otherwise.
+    /// Dials a given server, unless a learned one accepts the client first. Tells the conversation of
+    /// a failure.
     async fn connect(
         &self,
         dial: Dial,
         timer: &mut Timer<E>,
-        leaderless: &mut Option<(usize, String)>,
-        tls: &mut TlsFailures,
-    ) {
+        Search { leaderless, tls, fallback }: &mut Search<N, E>,
+    ) -> Option<Connected<N::Stream>> {
         let Some(addr) = self.options.servers.get(dial.server) else {
-            return self.lost(Failure::Lost("no server is known".into()));
+            self.lost(Failure::Lost("no server is known".into()));
+            return None;
         };
-        let Some(dialled) = self.ticking(self.dial(addr, dial), timer).await else { return };
-        let attempt = self.judge(dial, dialled.as_ref().err());
-        if let Some(error) = tls.record(attempt, self.options.servers.len()) {
-            return self.apply(|conversation, _| conversation.end(error.rejection()));
-        }
-        leaderless.take_if(|(server, _)| *server == dial.server || dialled.is_ok());
-        let failure = match dialled {
-            Ok((welcome, reader, writer)) => {
-                self.apply(|c, now| c.connected(addr, welcome, now));
-                Failure::Lost(self.run_connection(reader, writer, timer).await)
+        let either = async {
+            tokio::select! { biased;
+                dialled = self.dial(addr, dial) => dialled.map(|given| (addr.clone(), given)),
+                connected = fallback.next() => Ok(connected),
             }
-            Err(HandshakeError::Refused(rejection)) => {
+        };
+        let error = match self.ticking(either, timer).await? {
+            Ok(connected) => return Some(connected),
+            Err(error) => error,
+        };
+        let tls_error = tls.record(self.judge(dial, &error), self.options.servers.len());
+        // These end a client, but the address may only have passed to another cluster.
+        let ends = [Code::WrongCluster, Code::Unauthorized, Code::UnknownCluster];
+        if (tls_error.is_some()
+            || matches!(&error, HandshakeError::Refused(refusal) if ends.contains(&refusal.code)))
+            && self.members.head_start().is_some()
+            && let Ok(connected) = self.ticking(fallback.round_after(Duration::ZERO), timer).await?
+        {
+            return Some(connected);
+        }
+        if let Some(error) = tls_error {
+            self.apply(|conversation, _| conversation.end(error.rejection()));
+            return None;
+        }
+        leaderless.take_if(|(server, _)| *server == dial.server);
+        self.lost(match error {
+            HandshakeError::Refused(rejection) => {
                 if rejection.code == Code::NoLeader {
                     *leaderless = Some((dial.server, rejection.message.clone()));
                 }
                 Failure::Refused(rejection)
             }
-            Err(error) => Failure::Lost(match leaderless {
-                Some((_, cause)) if error.tls().is_some() => format!("{cause}, and {error}"),
-                Some((_, cause)) => format!("{cause}, and {addr} cannot be reached"),
-                None => error.to_string(),
-            }),
-        };
-        self.lost(failure);
+            error => {
+                let cause = leaderless.as_ref().map(|(_, cause)| cause);
+                Failure::Lost(match cause.or(fallback.refusal.as_ref()) {
+                    Some(cause) if error.tls().is_some() => format!("{cause}, and {error}"),
+                    Some(cause) => format!("{cause}, and {addr} cannot be reached"),
+                    None => error.to_string(),
+                })
+            }
+        });
+        None
     }
 
-    fn judge(&self, dial: Dial, error: Option<&HandshakeError>) -> Attempt {
+    fn judge(&self, dial: Dial, error: &HandshakeError) -> Attempt {
         match error {
-            None => Attempt::Connected,
-            Some(HandshakeError::Refused(_)) => Attempt::Undecided,
-            Some(HandshakeError::Timeout { .. })
-                if dial.within < self.options.handshake_timeout =>
-            {
+            HandshakeError::Refused(_) => Attempt::Undecided,
+            HandshakeError::Timeout { .. } if dial.within < self.options.handshake_timeout => {
                 Attempt::Undecided
             }
-            Some(error) => error.tls().cloned().map_or(Attempt::Unreachable, Attempt::Tls),
+            error => error.tls().cloned().map_or(Attempt::Unreachable, Attempt::Tls),
         }
     }
 
@@ -183,6 +230,7 @@ impl<N: Net, E: Runtime> Driver<N, E> {
     /// Exchanges messages until the connection must be closed, and returns the reason.
     async fn run_connection<S: ByteStream>(
         &self,
+        cluster: ClusterId,
         mut reader: Reader<S>,
         mut writer: Writer<S>,
         timer: &mut Timer<E>,
@@ -198,7 +246,7 @@ impl<N: Net, E: Runtime> Driver<N, E> {
             tokio::select! {
                 biased;
                 read = reader.read() => match read {
-                    Ok(Some(frame)) => if let Err(reason) = self.receive_frames(frame, &mut reader) {
+                    Ok(Some(frame)) => if let Err(reason) = self.receive_frames(cluster, frame, &mut reader) {
                         return reason;
                     },
                     Ok(None) => return "the server closed the connection".into(),
@@ -250,6 +298,7 @@ impl<N: Net, E: Runtime> Driver<N, E> {
     /// Decodes the buffered frames without the lock, then passes them to the conversation.
     fn receive_frames<S: ByteStream>(
         &self,
+        cluster: ClusterId,
         first: crate::transport::Frame,
         reader: &mut Reader<S>,
     ) -> Result<(), String> {
@@ -257,7 +306,12 @@ impl<N: Net, E: Runtime> Driver<N, E> {
         let mut next = Some(first);
         while let Some(frame) = next {
             let message = ServerMessage::decode(frame.kind, frame.body);
-            messages.push(message.map_err(|error| error.to_string())?);
+            let message = message.map_err(|error| error.to_string())?;
+            if let ServerMessage::MemberAddresses(members) = &message {
+                let addresses = members.addresses.clone();
+                self.members.learn((&self.net, &self.env), cluster, addresses, Vec::new());
+            }
+            messages.push(message);
             if messages.len() >= READ_FRAMES_MAX {
                 break;
             }

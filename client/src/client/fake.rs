@@ -301,7 +301,9 @@ impl FakeSession {
             }
             ClientMessage::TouchDelivery(touch) => self.hear(cluster, touch.delivery.into(), now),
             // No lease outlives a connection here.
-            ClientMessage::Claim(_) | ClientMessage::Hangup(_) => vec![],
+            ClientMessage::Claim(_) | ClientMessage::Hangup(_) | ClientMessage::WatchMembers(_) => {
+                vec![]
+            }
             ClientMessage::Detach(detach) => {
                 self.consumers.remove(&detach.consumer);
                 vec![Closed { consumer: detach.consumer, reason: None }.into()]

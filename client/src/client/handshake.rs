@@ -4,7 +4,7 @@ use thiserror::Error;
 
 use super::Options;
 use crate::runtime::Runtime;
-use crate::transport::{FrameError, Net, Reader, TlsError, Writer, exchange};
+use crate::transport::{FrameError, Net, Reader, TlsError, Writer, dial_each, exchange};
 use crate::types::{Rejection, limits};
 use crate::wire::{Greeting, Hello, Service, Welcome, WireError, newest_version};
 
@@ -37,6 +37,14 @@ impl HandshakeError {
             _ => None,
         }
     }
+
+    /// Orders the errors of the nodes behind one name. A client goes on while one may yet accept it.
+    fn rank(&self) -> u8 {
+        match self {
+            HandshakeError::Refused(refusal) => 2 + u8::from(refusal.code.retryable()),
+            error => u8::from(error.tls().is_some()),
+        }
+    }
 }
 
 /// Connects to `addr` and performs the handshake, within [`Options::handshake_timeout`]. With
@@ -61,9 +69,10 @@ pub(super) async fn dial_at_most<N: Net, E: Runtime>(
     version_max: u16,
 ) -> Result<(Welcome, Reader<N::Stream>, Writer<N::Stream>), HandshakeError> {
     let timeout = options.handshake_timeout;
+    let attempt = || exchange_hello(net, addr, options, leader_only, version_max);
     tokio::select! {
         biased;
-        done = exchange_hello(net, addr, options, leader_only, version_max) => done,
+        done = dial_each(env, 0, attempt, HandshakeError::rank) => done,
         _ = env.sleep(timeout) => {
             Err(HandshakeError::Timeout { addr: addr.into(), ms: timeout.as_millis() })
         }

@@ -8,7 +8,8 @@
 //! - [`Settler`] acknowledges or rejects the events that a durable consumer received.
 //!
 //! A lost connection or a change of leader is a pause, not an error. The client reconnects, reopens
-//! its lanes and consumers, and resends unanswered events and unconfirmed verdicts.
+//! its lanes and consumers, and resends unanswered events and unconfirmed verdicts. A client that
+//! was given a member's own address learns those of the others, and uses them while the given ones fail.
 //!
 //! ```no_run
 //! use aqueduct_client::{Client, LaneChoice, Options, SubscribeOptions};
@@ -61,7 +62,9 @@ pub mod conversation;
 mod driver;
 #[cfg(test)]
 mod fake;
+mod fallback;
 pub mod handshake;
+mod members;
 mod options;
 mod outcome;
 mod publisher;
@@ -82,6 +85,8 @@ pub use admin::{AdminClient, AdminError, AdminOptions};
 pub use client::Client;
 #[doc(inline)]
 pub use conversation::{Settlements, Verdict};
+#[doc(hidden)]
+pub use members::{KnownMembers, LearnedServer};
 pub use options::{Backoff, LaneChoice, Options, PublishOptions, SubscribeOptions};
 pub use outcome::{Ack, AckRange, ConnectionEvent, PublishError, PublishOutcome};
 pub use publisher::{Publisher, Receipt};
@@ -92,7 +97,7 @@ pub use token::{DeliveryToken, TokenError};
 
 /// An event delivered to a consumer.
 pub use crate::wire::Delivery;
-pub use crate::wire::LeaseTerms;
+pub use crate::wire::{ExpiredOnArrival, LeaseTerms};
 
 // Former names, kept for compatibility.
 #[doc(hidden)]

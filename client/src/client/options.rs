@@ -11,6 +11,7 @@ use crate::types::{
 #[derive(Clone)]
 pub struct Options {
     /// The client addresses (`host:port`) of any of the cluster's nodes. They are tried in turn.
+    /// If one is a member's own address, the other members are tried too while these fail.
     pub servers: Vec<String>,
     /// Whether to look for the leader among `servers` before accepting any node that answers. Other
     /// nodes relay to the leader, which adds latency. Default: true.

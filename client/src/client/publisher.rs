@@ -11,7 +11,7 @@ use tokio::sync::{Notify, oneshot};
 use super::client::ClientGuard;
 use super::conversation::{Key, Lane, LaneIdentity};
 use super::shared::State;
-use super::{Ack, AckRange, PublishError, PublishOptions};
+use super::{Ack, AckRange, ExpiredOnArrival, PublishError, PublishOptions};
 use crate::types::{Code, Event, EventBytes, LaneId, Name, Rejection, limits};
 
 /// Publishes events on one lane, in the order in which they are queued. Created by
@@ -318,6 +318,14 @@ impl Publisher {
     pub fn hindrance(&self) -> Option<Rejection> {
         let mut state = self.client_guard.shared.lock();
         state.conversation.lane(self.key).and_then(|lane| lane.hindrance().cloned())
+    }
+
+    /// The events of this publisher that were accepted although their stop time had passed in the
+    /// cluster's time, if there were any: how many, and that time at the latest one. Consumers that
+    /// heed stop times never get them. An event is included by the time it is acknowledged. A cluster
+    /// before protocol version 14 reports none.
+    pub fn expired_on_arrival(&self) -> Option<ExpiredOnArrival> {
+        self.client_guard.shared.lock().conversation.lane(self.key)?.expired
     }
 
     /// The reason why the lane failed. Meaningful only after a failure, such as when

@@ -29,6 +29,7 @@ mod network;
 #[doc(hidden)]
 pub mod quic;
 mod reader;
+mod resolve;
 #[cfg(feature = "rpc")]
 #[doc(hidden)]
 pub mod rpc;
@@ -48,6 +49,9 @@ pub use mem::{MemListener, MemNet, MemStream};
 pub use net::{ByteStream, Listener, Net, TcpNet};
 pub use network::{Dialer, Dialing, Network, PlainListener, destination};
 pub use reader::FrameReader;
+#[doc(hidden)]
+pub use resolve::dial_each;
+pub(crate) use resolve::{STAGGER, first_success};
 #[doc(hidden)]
 pub use splice::splice_with_last;
 pub use splice::{Rejoined, Side, SpliceEnd, reunite, splice};

@@ -2,6 +2,7 @@
 
 use std::future::Future;
 use std::io;
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use rustix::net::sockopt;
@@ -9,7 +10,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 
 use super::tls_error::Cause;
-use super::{TlsError, destination};
+use super::{TlsError, destination, resolve};
 use crate::types::limits;
 use crate::types::parse::Scheme;
 
@@ -35,6 +36,12 @@ pub trait Net: Clone + Send + Sync + 'static {
     /// Listens on `addr` (`host:port`); port 0 picks a free port. The error message includes the
     /// address.
     fn listen(&self, addr: &str) -> impl Future<Output = io::Result<Self::Listener>> + Send;
+
+    /// The socket addresses of `addr` (`host:port`), or none if they are unknown. A client uses them
+    /// to recognize a member of its cluster under another name.
+    fn resolve(&self, _addr: &str) -> impl Future<Output = Vec<SocketAddr>> + Send {
+        async { Vec::new() }
+    }
 }
 
 /// Accepts streams until it is dropped.
@@ -67,7 +74,7 @@ impl Net for TcpNet {
             return Err(TlsError::new(message, hint).caused_by(Cause::Address).into());
         };
         let dialled = async {
-            let stream = TcpStream::connect(plain).await?;
+            let stream = TcpStream::connect(&resolve::lookup(&plain).await?[..]).await?;
             prepare(&stream)?;
             Ok(stream)
         };
@@ -76,6 +83,10 @@ impl Net for TcpNet {
 
     async fn listen(&self, addr: &str) -> io::Result<TcpListener> {
         TcpListener::bind(addr).await.map_err(|e| named(e, "listen on", addr))
+    }
+
+    async fn resolve(&self, addr: &str) -> Vec<SocketAddr> {
+        resolve::lookup_detached(addr).await
     }
 }
 

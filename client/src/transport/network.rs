@@ -3,6 +3,7 @@
 use std::fmt::Debug;
 use std::future::Future;
 use std::io;
+use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 
@@ -93,6 +94,10 @@ impl Net for Network {
 
     async fn listen(&self, addr: &str) -> io::Result<PlainListener> {
         TcpNet.listen(addr).await.map(PlainListener)
+    }
+
+    async fn resolve(&self, addr: &str) -> Vec<SocketAddr> {
+        TcpNet.resolve(addr).await
     }
 }
 

@@ -448,6 +448,11 @@ impl EventBytes {
         EventBytes(bytes.freeze())
     }
 
+    /// Whether it has a stop time. For an event without times, this reads one byte.
+    pub(crate) fn has_stop_time(&self) -> bool {
+        self.0[0] == TIMED && self.qos().stop_ms > 0
+    }
+
     fn header_len(&self) -> usize {
         u32::from_le_bytes([self.0[8], self.0[9], self.0[10], self.0[11]]) as usize
     }

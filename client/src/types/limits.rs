@@ -18,6 +18,8 @@
 
 // Every client: names, events and tokens
 
+/// The most members of its cluster whose addresses a client learns. It ignores further ones.
+pub const LEARNED_ADDRESSES_MAX: usize = 32;
 /// The longest name that a user may choose.
 pub const NAME_BYTES_MAX: usize = 128;
 /// The default limit on the size of an event, header and body.

@@ -14,6 +14,7 @@ const LEN_BYTES: usize = 4;
 pub struct EventsBlock {
     count: u32,
     routed: bool,
+    stops: bool,
     bytes: Bytes,
 }
 
@@ -30,16 +31,18 @@ impl EventsBlock {
             let (found, max) = (count as usize, limits::FRAME_EVENTS_MAX);
             return Err(WireError::TooMany { kind, what: "events", found, max });
         }
-        let (mut found, mut routed) = (0u32, false);
+        let (mut found, mut routed, mut stops) = (0u32, false, false);
         for event in events(&bytes, event_bytes_max) {
-            routed |= event?.is_routed();
+            let event = event?;
+            routed |= event.is_routed();
+            stops |= event.has_stop_time();
             found += 1;
         }
         if found != count || count == 0 {
             let why = format!("{count} events are announced and {found} follow");
             return Err(WireError::Malformed { kind, why });
         }
-        Ok(EventsBlock { count, routed, bytes })
+        Ok(EventsBlock { count, routed, stops, bytes })
     }
 
     /// The number of events.
@@ -52,6 +55,11 @@ impl EventsBlock {
         self.routed
     }
 
+    /// Whether any event has a stop time.
+    pub fn has_stop_times(&self) -> bool {
+        self.stops
+    }
+
     /// The events, sharing the block's bytes.
     pub fn events(&self) -> impl Iterator<Item = EventBytes> + '_ {
         events(&self.bytes, limits::EVENT_BYTES_CEILING).map_while(Result::ok)
@@ -59,11 +67,12 @@ impl EventsBlock {
 
     /// The block of the first `count` events, which shares this one's bytes.
     pub fn first(&self, count: u32) -> EventsBlock {
-        let (mut end, mut routed) = (0, false);
+        let (mut end, mut routed, mut stops) = (0, false, false);
         for event in self.events().take(count as usize) {
             (end, routed) = (end + LEN_BYTES + event.len(), routed || event.is_routed());
+            stops |= event.has_stop_time();
         }
-        EventsBlock { count: count.min(self.count), routed, bytes: self.bytes.slice(..end) }
+        EventsBlock { count: count.min(self.count), routed, stops, bytes: self.bytes.slice(..end) }
     }
 
     /// The bytes of the block.
@@ -118,6 +127,7 @@ fn event_at(
 pub struct EventsBlockBuilder {
     count: u32,
     routed: bool,
+    stops: bool,
     bytes: BytesMut,
 }
 
@@ -150,6 +160,7 @@ impl EventsBlockBuilder {
         self.bytes.put_slice(event.as_bytes());
         self.count += 1;
         self.routed |= event.is_routed();
+        self.stops |= event.has_stop_time();
     }
 
     /// The number of events so far.
@@ -170,7 +181,8 @@ impl EventsBlockBuilder {
     /// Returns the block and resets the builder.
     pub fn finish(&mut self) -> EventsBlock {
         let (count, routed) = (std::mem::take(&mut self.count), std::mem::take(&mut self.routed));
-        EventsBlock { count, routed, bytes: self.bytes.split().freeze() }
+        let stops = std::mem::take(&mut self.stops);
+        EventsBlock { count, routed, stops, bytes: self.bytes.split().freeze() }
     }
 }
 

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use super::block::EventsBlock;
 use super::codec::{Payload, WireError, messages, put_head, take_head};
 use super::leases::{Claim, Hangup, PullLeased, TouchDelivery};
+use super::notices::WatchMembers;
 use crate::types::{
     LaneId, Lease, Name, Opener, ProxyId, Qos, Seq, SeqRanges, Start, Subscription, limits,
 };
@@ -29,6 +30,7 @@ messages! {
         0x21 PullLeased head,
         0x22 TouchDelivery head,
         0x23 Hangup head,
+        0x24 WatchMembers head,
     }
 }
 

@@ -42,6 +42,9 @@ pub const USERS_SINCE: u16 = 13;
 pub const WEBHOOKS_SINCE: u16 = 13;
 /// The version since which leases are recorded in the log, can be claimed, and have a chosen length.
 pub const RECORDED_LEASES_SINCE: u16 = 14;
+/// The version since which any client may learn the members' addresses, and a supplier is told of
+/// events that have expired on arrival.
+pub const NOTICES_SINCE: u16 = 14;
 
 /// The `version_max` of [`Hello::new`].
 static NEWEST: AtomicU16 = AtomicU16::new(PROTOCOL_VERSION);

@@ -31,6 +31,7 @@ mod codec;
 mod deliver;
 mod handshake;
 mod leases;
+mod notices;
 mod ranges;
 mod server;
 #[cfg(test)]
@@ -45,11 +46,12 @@ pub use codec::{Encoded, Payload, WireError};
 pub use deliver::{DeadLetter, Deliver, Delivery};
 pub use handshake::{
     ClientOrigin, DATED_SINCE, DELAYS_SINCE, FILTERS_SINCE, Greeting, Hello, IMPORT_BINDINGS_SINCE,
-    LEASES_SINCE, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN, RECORDED_LEASES_SINCE, REOPENED_SINCE,
-    ROUTES_SINCE, SUPPLIER_LIMIT_SINCE, Service, USERS_SINCE, WEBHOOKS_SINCE, Welcome,
-    newest_version, speak_at_most,
+    LEASES_SINCE, NOTICES_SINCE, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN, RECORDED_LEASES_SINCE,
+    REOPENED_SINCE, ROUTES_SINCE, SUPPLIER_LIMIT_SINCE, Service, USERS_SINCE, WEBHOOKS_SINCE,
+    Welcome, newest_version, speak_at_most,
 };
 pub use leases::{Claim, Hangup, Held, LeaseTerms, PullLeased, TouchDelivery};
+pub use notices::{ExpiredOnArrival, MemberAddresses, WatchMembers};
 pub use server::{
     AckRun, Attached, Backlog, Closed, Done, Failed, FilterFailed, Gap, Goodbye, LaneOpened, Moved,
     Poll, Pong, PublishAck, PullDone, ServerMessage, SettleConfirmed,

@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use super::codec::{Payload, WireError, messages};
 use super::deliver::Deliver;
+use super::notices::{ExpiredOnArrival, MemberAddresses};
 use crate::types::{
     FilterErrors, LaneId, Outcome, ProxyId, Rejection, Seq, SeqRange, Tenure, Timestamp,
 };
@@ -28,6 +29,8 @@ messages! {
         0x4f Pong head,
         0x50 FilterFailed head,
         0x51 Moved head,
+        0x52 MemberAddresses head,
+        0x53 ExpiredOnArrival head,
     }
 }
 

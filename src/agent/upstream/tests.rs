@@ -98,3 +98,16 @@ async fn admin_connections_take_turns() {
         assert_eq!(connected.map(|(welcome, _)| welcome.node).ok(), Some(NodeId(node)));
     }
 }
+
+#[tokio::test]
+async fn learned_members_take_clients_only_while_the_given_server_fails() {
+    for (letters, wanted) in [("fL", 0), ("dfL", 2), ("hdL", 2), ("nhf", 2)] {
+        let (Upstream { net, servers: all, .. }, hellos) = servers(letters).await;
+        let upstream = Upstream::new(net, all[..1].to_vec());
+        let _ = upstream.members().restore(ClusterId(1), &all[1..]);
+        let connected = upstream.connect(&Hello::new(Service::Data, "c")).await;
+        assert_eq!(connected.map(|(welcome, _)| welcome.node.0).ok(), Some(wanted), "{letters}");
+        let cluster = hellos.lock().last().and_then(|hello| hello.cluster);
+        assert_eq!(cluster, (wanted > 0).then_some(ClusterId(1)), "{letters}");
+    }
+}

@@ -16,8 +16,8 @@ use utoipa::ToSchema;
 use super::publishers::Outcomes;
 use crate::api::ApiError;
 use crate::api::error::json_response;
-use crate::client::{Ack, PublishError};
-use crate::types::{Code, EventBytes, Rejection};
+use crate::client::{Ack, ExpiredOnArrival, PublishError};
+use crate::types::{Code, EventBytes, Rejection, Timestamp};
 
 const REPEAT: &str = "send the request again; events with the same ids are not published twice";
 
@@ -40,6 +40,20 @@ pub struct Accepted {
     /// Whether the channel had the event's id already: from an earlier request, or from this one
     /// before a failover. `seq` is then that of the first.
     duplicate: bool,
+    /// Present if the event's stop time had passed when it arrived.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    expired: Option<Expired>,
+}
+
+/// Why an accepted event expires undelivered.
+#[derive(Debug, Serialize, ToSchema)]
+#[schema(as = ExpiredOnArrival)]
+pub struct Expired {
+    /// The cluster's time, in milliseconds since the Unix epoch.
+    cluster_time_ms: u64,
+    /// How far that was ahead of the leader's clock, in milliseconds.
+    ahead_ms: u64,
+    message: String,
 }
 
 /// A request of which some events were, or may have been, accepted.
@@ -60,7 +74,8 @@ pub enum PublishResult {
 }
 
 /// The answer for `events` with these outcomes.
-pub fn of(events: &[EventBytes], Outcomes { each, best_effort }: Outcomes) -> Response {
+pub fn of(events: &[EventBytes], Outcomes { each, best_effort, expired }: Outcomes) -> Response {
+    let accepted = |event: &EventBytes, ack: &Ack| accepted(event, ack, expired);
     let errors: Vec<ApiError> =
         each.iter().filter_map(|outcome| outcome.as_ref().err()).map(failed).collect();
     let paired = events.iter().zip(&each);
@@ -84,10 +99,20 @@ pub fn of(events: &[EventBytes], Outcomes { each, best_effort }: Outcomes) -> Re
     response
 }
 
-fn accepted(event: &EventBytes, ack: &Ack) -> Accepted {
+fn accepted(event: &EventBytes, ack: &Ack, expired: Option<ExpiredOnArrival>) -> Accepted {
     // Without an id, only the node's own resend can be a duplicate, which is nothing to the sender.
     let duplicate = ack.duplicate && event.dedup_key().is_some();
-    Accepted { seq: (ack.seq > 0).then_some(ack.seq), duplicate }
+    let stop_ms = event.qos().stop_ms;
+    let concerns_it = |report: &ExpiredOnArrival| {
+        let has_passed = stop_ms > 0 && Timestamp(0).plus_millis(stop_ms) <= report.cluster_time;
+        has_passed && !duplicate && ack.sequence <= report.last_sequence
+    };
+    let expired = expired.filter(concerns_it).map(|report| Expired {
+        cluster_time_ms: report.cluster_time.millis_since(Timestamp(0)),
+        ahead_ms: report.ahead_ms,
+        message: report.to_string(),
+    });
+    Accepted { seq: (ack.seq > 0).then_some(ack.seq), duplicate, expired }
 }
 
 fn failed(error: &PublishError) -> ApiError {
@@ -151,7 +176,7 @@ mod tests {
             let events = vec![Event::default().encode().unwrap(); each.len()];
             let label = format!("{each:?}");
             assert_eq!(
-                of(&events, Outcomes { each, best_effort: false }).status(),
+                of(&events, Outcomes { each, best_effort: false, expired: None }).status(),
                 status,
                 "{label}"
             );

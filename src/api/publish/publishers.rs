@@ -14,7 +14,7 @@ use tokio::time::timeout;
 
 use crate::api::accounts::Account;
 use crate::api::{ApiError, limits};
-use crate::client::{Ack, Client, PublishError, PublishOptions, Publisher};
+use crate::client::{Ack, Client, ExpiredOnArrival, PublishError, PublishOptions, Publisher};
 use crate::types::limits::{LANE_IN_FLIGHT_MAX, LANES_PER_SESSION_MAX};
 use crate::types::{Code, EventBytes, Name, Rejection};
 
@@ -32,6 +32,8 @@ pub struct Outcomes {
     /// In the order of the events.
     pub each: Vec<Result<Ack, PublishError>>,
     pub best_effort: bool,
+    /// The lane's latest report of expired events, which may be about another request.
+    pub expired: Option<ExpiredOnArrival>,
 }
 
 /// Publishes `events` in their order.
@@ -59,7 +61,9 @@ pub async fn publish(
         // The lane may have expired, or its channel may have been removed and created again.
         let is_refused = |outcome: &_| matches!(outcome, Err(PublishError::Refused(_)));
         if !(has_failed && may_repeat && each.iter().all(is_refused)) {
-            return Ok(Outcomes { each, best_effort: lane.publisher.is_best_effort() });
+            let stops = events.iter().any(|event| event.qos().stop_ms > 0);
+            let expired = stops.then(|| lane.publisher.expired_on_arrival()).flatten();
+            return Ok(Outcomes { each, best_effort: lane.publisher.is_best_effort(), expired });
         }
         may_repeat = false;
     }

@@ -123,6 +123,7 @@ async fn pump(
                     waiting.progressed();
                 }
                 report.outage = waiting.outage().map(str::to_string);
+                report.check_expired(publisher);
                 report.add(&ranges);
             }
             _ = ticks.tick() => match report.awaited() {

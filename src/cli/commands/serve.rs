@@ -16,7 +16,7 @@ use super::publish::report::Report;
 use crate::cli::args::{Common, Serve};
 use crate::cli::support::connect;
 use crate::cli::support::exit::{Exit, Failure};
-use crate::client::{AckRange, LaneChoice, PublishOptions, Source};
+use crate::client::{AckRange, LaneChoice, PublishOptions, Publisher, Source};
 use crate::types::EventBytes;
 
 /// Time without a poll or an answer after which a note says that `serve` waits.
@@ -55,7 +55,7 @@ pub async fn run(common: &Common, flags: &Serve) -> Result<Exit, Failure> {
     });
     let activity = Arc::new(Notify::new());
     let input = Input::read(records, form, max);
-    let mut source = Lines { input, report, activity: activity.clone() };
+    let mut source = Lines { input, report, publisher, activity: activity.clone() };
     let served = tokio::select! {
         served = supplier.serve(&mut source) => served,
         never = note_waits(&activity) => match never {},
@@ -81,14 +81,15 @@ async fn note_waits(activity: &Notify) -> Infallible {
 }
 
 /// Supplies the input's events and reports their outcomes.
-struct Lines {
+struct Lines<'a> {
     input: Input,
     report: Report,
+    publisher: &'a Publisher,
     /// Notified of each poll and each answer.
     activity: Arc<Notify>,
 }
 
-impl Source for &mut Lines {
+impl Source for &mut Lines<'_> {
     async fn take(&mut self, most: usize) -> Option<Vec<EventBytes>> {
         self.activity.notify_one();
         self.input.ready(most).map(|items| self.report.expect(items))
@@ -96,6 +97,7 @@ impl Source for &mut Lines {
 
     fn answered(&mut self, answers: &[AckRange]) {
         self.activity.notify_one();
+        self.report.check_expired(self.publisher);
         self.report.add(answers);
     }
 }

@@ -140,6 +140,23 @@ impl Machine {
                 .hint("`aqueduct bridge reseed` lets it connect other clusters"));
         }
         bridge.bond = bond;
+        if bond.is_none() {
+            bridge.learned_servers.clear();
+        }
+        Ok(Reply::Done)
+    }
+
+    pub(super) fn record_learned_servers(
+        &mut self,
+        id: BridgeId,
+        peer: ClusterId,
+        servers: &[String],
+    ) -> Answer {
+        let bridge = self.bridge_mut(id)?;
+        if bridge.bond.is_some_and(|bond| bond.peer == peer) {
+            let servers = servers.iter().take(limits::LEARNED_ADDRESSES_MAX);
+            bridge.learned_servers = servers.cloned().collect();
+        }
         Ok(Reply::Done)
     }
 

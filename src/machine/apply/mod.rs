@@ -142,6 +142,9 @@ impl Machine {
             Command::DeleteBridge { bridge } => self.delete_bridge(*bridge),
             Command::PauseBridge { bridge, paused } => self.pause_bridge(*bridge, *paused),
             Command::BindBridge { bridge, bond } => self.bind_bridge(*bridge, *bond),
+            Command::RecordLearnedServers { bridge, peer, servers } => {
+                self.record_learned_servers(*bridge, *peer, servers)
+            }
             Command::MoorImport { bridge, remote, peer, proxy } => {
                 self.bind_import(*bridge, remote, (*peer, *proxy))
             }

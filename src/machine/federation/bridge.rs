@@ -24,11 +24,15 @@ pub struct Bridge {
     /// version 12 lack.
     #[serde(skip)]
     pub(crate) import_bindings: BTreeMap<Name, ImportBinding>,
+    /// Serialized in a separate snapshot section, which builds before protocol version 14 lack.
+    #[serde(skip)]
+    pub(crate) learned_servers: Vec<String>,
 }
 
 impl Bridge {
     pub(crate) fn new(id: BridgeId, name: Name, wish: BridgeSpec) -> Bridge {
-        Bridge { id, name, wish, paused: false, bond: None, import_bindings: BTreeMap::new() }
+        let (import_bindings, learned_servers) = Default::default();
+        Bridge { id, name, wish, paused: false, bond: None, import_bindings, learned_servers }
     }
 
     pub fn id(&self) -> BridgeId {
@@ -51,6 +55,11 @@ impl Bridge {
     /// The two clusters that it connects; `None` before first contact and after a reseed.
     pub fn pinned_clusters(&self) -> Option<PinnedClusters> {
         self.bond
+    }
+
+    /// The addresses of the peer's other members, which it has learned.
+    pub fn learned_servers(&self) -> &[String] {
+        &self.learned_servers
     }
 
     /// The remote proxy of an import; `None` before its first attach, and for exports.
@@ -97,7 +106,10 @@ impl Bridge {
             .import_bindings
             .iter()
             .map(|of| state_hash::of_value(HashKind::Mooring, &(self.id, of)));
-        import_bindings.fold(state_hash::of_value(HashKind::Bridge, self), u64::wrapping_add)
+        let learned = (self.learned_servers.iter().enumerate())
+            .map(|server| state_hash::of_value(HashKind::LearnedServer, &(self.id, server)));
+        let own = state_hash::of_value(HashKind::Bridge, self);
+        import_bindings.chain(learned).fold(own, u64::wrapping_add)
     }
 }
 

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! 0  4    magic "AQMS"
-//! 4  u8   version: 5, or 7 to 13 if the state needs their sections
+//! 4  u8   version: 5, or 7 to 14 if the state needs their sections
 //! 5  u64  state hash, little endian
 //! 13 ..   postcard: globals; then count and items of channels, proxies and lanes;
 //!         from version 7: bridges, member clusters, reports and hop dedup;
@@ -11,7 +11,8 @@
 //!         from version 10: the state of protocol version 13, see `extension`;
 //!         from version 11: webhooks;
 //!         from version 12: hosts, and the rights of users may name hosts;
-//!         from version 13: lease records
+//!         from version 13: lease records;
+//!         from version 14: the addresses that bridges have learned
 //! ```
 //!
 //! Derived state is not written. Decoding recomputes it and the state hash, and refuses a snapshot
@@ -52,6 +53,7 @@ const WITH_WEBHOOKS: u8 = 11;
 /// The latest version that builds before protocol version 14 can read.
 const WITH_HOSTS: u8 = 12;
 const WITH_LEASES: u8 = 13;
+const WITH_LEARNED: u8 = 14;
 
 /// Why bytes cannot be decoded as a machine.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
@@ -59,7 +61,7 @@ pub enum SnapshotError {
     #[error("the snapshot state is cut short or does not begin with its magic bytes")]
     Magic,
     #[error(
-        "the snapshot state has version {0}, this build reads versions {PLAIN} and {BRIDGED} to {WITH_LEASES}: \
+        "the snapshot state has version {0}, this build reads versions {PLAIN} and {BRIDGED} to {WITH_LEARNED}: \
          another build wrote it; use that build"
     )]
     Version(u8),
@@ -196,7 +198,11 @@ impl Machine {
         let dated = self.channels().map(|channel| (channel.id(), &channel.hop_dedup.dated));
         let dated: BTreeMap<ChannelId, &Dated> = dated.filter(|(_, of)| !of.is_empty()).collect();
         let retried = RetrySection::of(self);
+        let learned = self.bridges().map(|bridge| (bridge.name(), bridge.learned_servers()));
+        let learned: BTreeMap<&Name, &[String]> =
+            learned.filter(|(_, of)| !of.is_empty()).collect();
         let version = match bridged {
+            _ if !learned.is_empty() => WITH_LEARNED,
             _ if self.needs_version_14 => WITH_LEASES,
             _ if self.uses_hosts() => WITH_HOSTS,
             _ if !self.webhooks.is_empty() => WITH_WEBHOOKS,
@@ -237,6 +243,9 @@ impl Machine {
         if version >= WITH_LEASES {
             put(&mut out, &LeaseSection::of(self));
         }
+        if version >= WITH_LEARNED {
+            put(&mut out, &learned);
+        }
         out
     }
 
@@ -244,7 +253,7 @@ impl Machine {
     pub fn decode(bytes: &[u8]) -> Result<Machine, SnapshotError> {
         let rest = bytes.strip_prefix(MAGIC).ok_or(SnapshotError::Magic)?;
         let (version, rest) = rest.split_first().ok_or(SnapshotError::Magic)?;
-        if *version != PLAIN && !(BRIDGED..=WITH_LEASES).contains(version) {
+        if *version != PLAIN && !(BRIDGED..=WITH_LEARNED).contains(version) {
             return Err(SnapshotError::Version(*version));
         }
         let (stored, mut rest) = rest.split_first_chunk().ok_or(SnapshotError::Magic)?;
@@ -272,6 +281,12 @@ impl Machine {
         }
         if *version >= WITH_LEASES {
             take::<LeaseSection>(&mut rest)?.restore(&mut machine);
+        }
+        if *version >= WITH_LEARNED {
+            let mut learned: BTreeMap<Name, Vec<String>> = take(&mut rest)?;
+            for (name, bridge) in &mut machine.bridges {
+                Arc::make_mut(bridge).learned_servers = learned.remove(name).unwrap_or_default();
+            }
         }
         if !rest.is_empty() {
             return Err(SnapshotError::Parse(format!("{} bytes follow its end", rest.len())));

@@ -341,3 +341,24 @@ fn a_binding_counts_lost_proxies_and_is_in_the_image() {
         assert_eq!((binding.proxy, binding.lost), (Some(proxy), lost));
     }
 }
+
+#[test]
+fn learned_servers_are_stored_for_the_pinned_peer_until_a_reseed() {
+    let mut world = World::new();
+    let bridge = world.define("a", &[(Direction::Import, "default", "")]).unwrap();
+    let bond = Some(PinnedClusters { home: ClusterId(1), peer: ClusterId(2) });
+    world.apply(Command::BindBridge { bridge, bond }).unwrap();
+    let record = |peer, server: &str| Command::RecordLearnedServers {
+        bridge,
+        peer: ClusterId(peer),
+        servers: vec![server.into()],
+    };
+    world.apply(record(2, "tls://b:1")).unwrap();
+    world.apply(record(3, "other:1")).unwrap();
+    let stored = super::stored::sample("machine-version-14", &world.machine.encode());
+    let copy = Machine::decode(&stored).unwrap();
+    assert_eq!(stored[4], 14);
+    assert_eq!(copy.bridge(&name("a")).unwrap().learned_servers(), ["tls://b:1"]);
+    world.apply(Command::BindBridge { bridge, bond: None }).unwrap();
+    assert!(world.machine.bridge(&name("a")).unwrap().learned_servers().is_empty());
+}

@@ -7,7 +7,7 @@ use aqueduct::types::{Code, Lease, ProxyId, Rejection, Tenure};
 use aqueduct::wire::{
     Attach, AttachTarget, Claim, ClientMessage, Credit, Detach, Hangup, LaneOpened, LaneTarget,
     LeaseTerms, OpenLane, Ping, Polled, Pull, PullLeased, Serve, ServerMessage as Answer,
-    SettleDelivery, Skip, TouchDelivery,
+    SettleDelivery, Skip, TouchDelivery, WatchMembers,
 };
 
 use super::principals::Who::*;
@@ -117,6 +117,7 @@ pub fn table() -> Vec<Row> {
         "TouchDelivery", Proxy, |ids| TouchDelivery::new(by_token(ids), 1000), SettleConfirmed, CONSUME;
         "Claim", Nothing, |ids| claim(ids), Attached, CONSUME;
         "Hangup", Nothing, |_| Hangup::default(), Pong, ANYBODY;
+        "WatchMembers", Nothing, |_| WatchMembers::default(), MemberAddresses, ANYBODY;
     }
 }
 

@@ -16,6 +16,25 @@ const USERS: Grant = Grant {
     ],
     needs: &[],
 };
+const ANYBODY: Grant = Grant {
+    to: &[
+        Nobody,
+        Publisher,
+        Consumer,
+        Manager,
+        Owner,
+        Neighbour,
+        Agent,
+        OtherAgent,
+        Monitor,
+        Operator,
+        Root,
+        Node,
+        Member,
+        OtherMember,
+    ],
+    needs: &[],
+};
 const VIEW: Grant = Grant {
     to: &[Publisher, Consumer, Manager, Owner, Monitor, Operator, Root, Node],
     needs: &["consume"],
@@ -107,7 +126,7 @@ pub fn table() -> Vec<(&'static str, Value, Grant)> {
         ("Checkpoint", none(), MONITOR),
         ("NodeAudit", json!({"index": 1}), MONITOR),
         ("Cluster", none(), MONITOR),
-        ("ClusterInfo", none(), MONITOR),
+        ("ClusterInfo", none(), ANYBODY),
         ("Bridges", none(), MONITOR),
         ("BridgeFilters", none(), MONITOR),
         ("Clusters", none(), MONITOR),

@@ -1,6 +1,7 @@
 //! The retry loop of an admin request: which server gets it, when it is repeated, and what a lost
 //! answer means.
 
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures::future::BoxFuture;
@@ -8,10 +9,12 @@ use parking_lot::MutexGuard;
 use tarpc::client::RpcError;
 use tarpc::context::Context;
 
+use super::following::{Refresher, is_for_any_member};
 use super::{AdminClient, AdminError, AdminOptions, DialError, dial};
-use crate::client::Backoff;
 use crate::client::tls_failures::{Attempt, TlsFailures};
-use crate::transport::{Net, Network};
+use crate::client::{Backoff, LearnedServer};
+use crate::runtime::TokioRuntime;
+use crate::transport::{Net, Network, dial_each};
 use crate::types::{Code, Rejection, limits};
 use crate::wire::admin::{
     AdminServiceClient, AdminServiceRequest, AdminServiceResponse, Kind, mismatched_response,
@@ -77,6 +80,29 @@ struct Connection {
     version: u16,
     /// Whether `addr` is an agent, which has chosen the node.
     is_agent: bool,
+    is_learned: bool,
+    /// A node that is out of service answers only for its own status.
+    is_in_service: bool,
+    _refresher: Option<Arc<Refresher>>,
+}
+
+/// Why one address gave no connection to a node in service.
+enum Missed {
+    Failed(DialError, Attempt),
+    OutOfService(AdminServiceClient, Welcome),
+}
+
+impl Missed {
+    /// Orders the results of the nodes behind one name.
+    fn rank(&self) -> u8 {
+        match self {
+            Missed::OutOfService(..) => 4,
+            Missed::Failed(DialError::Refused { rejection, .. }, _) => {
+                2 + u8::from(rejection.code.retryable())
+            }
+            Missed::Failed(_, attempt) => u8::from(matches!(attempt, Attempt::Tls(_))),
+        }
+    }
 }
 
 /// Why one attempt failed.
@@ -161,8 +187,8 @@ impl<N: Net> AdminClient<N> {
         request: &AdminServiceRequest,
         deadline: Instant,
     ) -> Result<AdminServiceClient, Failed> {
-        let Connection { service, addr, version, is_agent } =
-            self.connect(request.kind(), deadline).await?;
+        let Connection { service, addr, version, is_agent, .. } =
+            self.connect(request.kind(), is_for_any_member(request), deadline).await?;
         if is_agent && matches!(request, AdminServiceRequest::Leave {}) {
             let message = format!("{addr} is an agent, so it is unknown which node would leave");
             let rejection = Rejection::new(Code::BadRequest, message)
@@ -176,10 +202,21 @@ impl<N: Net> AdminClient<N> {
         })
     }
 
-    /// Returns the current connection, or a new one to the next server that answers.
-    async fn connect(&self, kind: Kind, deadline: Instant) -> Result<Connection, Failed> {
+    /// Returns the current connection, or a new one to the next server that answers. With
+    /// `any_member`, a learned address will do.
+    async fn connect(
+        &self,
+        kind: Kind,
+        any_member: bool,
+        deadline: Instant,
+    ) -> Result<Connection, Failed> {
         let present = self.lock().connection.clone();
-        if let Some(connection) = present {
+        let has_others = any_member && self.members.head_start().is_some();
+        let fits = |present: &Connection| match any_member {
+            true => present.is_in_service || !has_others,
+            false => !present.is_learned,
+        };
+        if let Some(connection) = present.filter(fits) {
             // tarpc gives the same error whether a connection closed before or after a request was
             // sent, so a read probes the connection before a change. Any answer will do.
             let left = deadline.saturating_duration_since(Instant::now());
@@ -194,17 +231,92 @@ impl<N: Net> AdminClient<N> {
             }
             self.lock().connection = None;
         }
-        self.dial(deadline).await
+        let connection = match has_others {
+            true => self.dial_any(deadline).await?,
+            false => self.dial(any_member, deadline).await?,
+        };
+        self.lock().connection = Some(connection.clone());
+        Ok(connection)
     }
 
-    async fn dial(&self, deadline: Instant) -> Result<Connection, Failed> {
-        let servers = &self.options.servers;
-        let hello = Hello {
+    /// Dials the given addresses, and the learned ones if those fail.
+    async fn dial_any(&self, deadline: Instant) -> Result<Connection, Failed> {
+        let given = || async move {
+            let connection = self.dial(true, deadline).await?;
+            if connection.is_in_service {
+                return Ok(connection);
+            }
+            Err(Failed::Transient(
+                self.unreachable(format!("{} is out of service", connection.addr)),
+            ))
+        };
+        let learned = |LearnedServer { addr, cluster, .. }| async move {
+            let hello = Hello { cluster: Some(cluster), ..self.hello() };
+            let dialled = self.dial_name(&addr, &hello, (0, true), (DIAL_MAX, deadline)).await;
+            dialled.map(|dialled| self.connection(addr, dialled, true)).map_err(|_| None)
+        };
+        let within = deadline.saturating_duration_since(Instant::now());
+        let is_final = |failed: &Failed| matches!(failed, Failed::Final(_));
+        self.members
+            .connect(&TokioRuntime::new(), (within, false), (given, is_final), learned)
+            .await
+    }
+
+    fn hello(&self) -> Hello {
+        Hello {
             version_max: self.version_max.unwrap_or_else(newest_version),
             token: self.options.token.clone(),
             cluster: self.options.cluster,
             ..Hello::new(Service::Admin, &self.options.name)
+        }
+    }
+
+    /// Dials the nodes behind `addr`, from the one at `first` on, for up to `patience` each. With
+    /// `wants_service`, a node that is out of service is the last choice.
+    async fn dial_name(
+        &self,
+        addr: &str,
+        hello: &Hello,
+        (first, wants_service): (usize, bool),
+        (patience, deadline): (Duration, Instant),
+    ) -> Result<(AdminServiceClient, Welcome), Missed> {
+        let attempt = || async move {
+            let patience = patience.min(deadline.saturating_duration_since(Instant::now()));
+            match dial::attempt(&self.net, addr, hello.encode(), patience).await {
+                Ok((service, welcome)) if wants_service && welcome.event_bytes_max == 0 => {
+                    Err(Missed::OutOfService(service, welcome))
+                }
+                dialled => dialled.map_err(|(error, attempt)| Missed::Failed(error, attempt)),
+            }
         };
+        dial_each(&TokioRuntime::new(), first, attempt, Missed::rank).await
+    }
+
+    fn connection(
+        &self,
+        addr: String,
+        (service, welcome): (AdminServiceClient, Welcome),
+        is_learned: bool,
+    ) -> Connection {
+        let is_in_service = welcome.event_bytes_max > 0;
+        let refresher = (is_in_service && self.members.connected(&addr, &welcome)).then(|| {
+            Arc::new(Refresher::start(service.clone(), self.net.clone(), self.members.clone()))
+        });
+        let (version, is_agent) = (welcome.version, welcome.incarnation == Welcome::THROUGH_AGENT);
+        Connection {
+            service,
+            addr,
+            version,
+            is_agent,
+            is_learned,
+            is_in_service,
+            _refresher: refresher,
+        }
+    }
+
+    /// Dials each given address once.
+    async fn dial(&self, any_member: bool, deadline: Instant) -> Result<Connection, Failed> {
+        let (servers, hello) = (&self.options.servers, self.hello());
         let (mut last, mut refusal) = ("no server was given".to_string(), None);
         for _ in servers {
             let turn = {
@@ -217,15 +329,18 @@ impl<N: Net> AdminClient<N> {
             let most = if servers.len() > 1 { DIAL_FIRST * (1 << round) } else { DIAL_MAX };
             let left = deadline.saturating_duration_since(Instant::now());
             let patience = left.min(most).min(DIAL_MAX);
+            // A client that reconnects wants another node, also of the same name.
+            let choice = (if any_member { turn / servers.len() } else { 0 }, any_member);
             let (dialled, attempt) =
-                match dial::attempt(&self.net, addr, hello.encode(), patience).await {
-                    Ok(connected) => (Ok(connected), Attempt::Connected),
-                    Err((error @ DialError::Unreachable { .. }, Attempt::Undecided))
-                        if patience == DIAL_MAX =>
-                    {
-                        (Err(error), Attempt::Unreachable)
+                match self.dial_name(addr, &hello, choice, (patience, deadline)).await {
+                    Ok((service, welcome)) | Err(Missed::OutOfService(service, welcome)) => {
+                        (Ok((service, welcome)), Attempt::Connected)
                     }
-                    Err((error, attempt)) => (Err(error), attempt),
+                    Err(Missed::Failed(
+                        error @ DialError::Unreachable { .. },
+                        Attempt::Undecided,
+                    )) if patience == DIAL_MAX => (Err(error), Attempt::Unreachable),
+                    Err(Missed::Failed(error, attempt)) => (Err(error), attempt),
                 };
             if let Attempt::Tls(error) = &attempt {
                 refusal.get_or_insert_with(|| error.to_string());
@@ -234,13 +349,9 @@ impl<N: Net> AdminClient<N> {
                 return Err(Failed::Final(AdminError::Refused(error.rejection())));
             }
             match dialled {
-                Ok((service, welcome)) => {
-                    let is_agent = welcome.incarnation == Welcome::THROUGH_AGENT;
-                    let (addr, version) = (addr.clone(), welcome.version);
-                    let connection = Connection { service, addr, version, is_agent };
-                    let mut link = self.lock();
-                    (link.connection, link.failures) = (Some(connection.clone()), 0);
-                    return Ok(connection);
+                Ok(dialled) => {
+                    self.lock().failures = 0;
+                    return Ok(self.connection(addr.clone(), dialled, false));
                 }
                 // All servers use the same token, so trying another is pointless.
                 Err(DialError::Refused { rejection, .. })
@@ -298,7 +409,7 @@ impl<N: Net> AdminClient<N> {
 }
 
 /// The context of one attempt. tarpc panics on a deadline that is years away, in older nodes too.
-fn context(deadline: Instant) -> Context {
+pub(super) fn context(deadline: Instant) -> Context {
     let mut context = Context::current();
     let longest = Duration::from_millis(limits::ADMIN_DEADLINE_MS_MAX);
     context.deadline = deadline.min(Instant::now() + longest);

@@ -10,6 +10,10 @@
 //!
 //! Long answers arrive in pages, which the client joins.
 //!
+//! A client that was given a member's own address learns those of the others, and uses them while the
+//! given ones fail. Requests about the connected node, such as `leave`, `node_status`, a stale
+//! `status` and backups, go only to given addresses.
+//!
 //! ```no_run
 //! # async fn example() -> Result<(), aqueduct_client::AdminError> {
 //! use aqueduct_client::{AdminClient, AdminOptions};
@@ -30,6 +34,7 @@ mod dedup;
 mod dial;
 mod events;
 mod filters;
+mod following;
 mod hosts;
 mod overview;
 mod qos;
@@ -47,6 +52,7 @@ pub use dial::{DialError, dial_admin, dial_admin_with};
 pub use users::IssuedToken;
 
 use self::call::{Link, request};
+use super::KnownMembers;
 use crate::transport::{Net, TcpNet};
 use crate::types::{ClusterId, Name, NodeId, Rejection, debug_without_token};
 use crate::wire::admin::{
@@ -111,6 +117,7 @@ pub struct AdminClient<N: Net = TcpNet> {
     net: N,
     /// The newest protocol version to offer; `None`: the default of a hello.
     version_max: Option<u16>,
+    members: KnownMembers,
     link: Mutex<Link>,
 }
 
@@ -125,7 +132,14 @@ impl AdminClient {
 impl<N: Net> AdminClient<N> {
     /// Creates a client that uses the given network.
     pub fn over(net: N, options: AdminOptions) -> AdminClient<N> {
-        AdminClient { options, net, version_max: None, link: Mutex::default() }
+        let members = KnownMembers::new(&options.servers);
+        AdminClient { options, net, version_max: None, members, link: Mutex::default() }
+    }
+
+    /// Shares what it learns with the holders of `members`.
+    #[doc(hidden)]
+    pub fn knowing(self, members: KnownMembers) -> AdminClient<N> {
+        AdminClient { members, ..self }
     }
 
     /// Offers no protocol version above `version_max`. For the clients that a node runs itself.
@@ -165,7 +179,8 @@ impl<N: Net> AdminClient<N> {
         request!(self, Cluster {})
     }
 
-    /// Returns the cluster's id and members as the connected node knows them.
+    /// Returns the cluster's id and members as the connected node knows them. Without the role
+    /// `monitor`, their peer and admin addresses are empty.
     pub async fn cluster_info(&self) -> Result<ClusterInfo, AdminError> {
         request!(self, ClusterInfo {})
     }

@@ -28,7 +28,7 @@ use polls::Polls;
 use super::lane_flow::{Flow, Sent};
 use crate::client::{AckRange, PublishOptions, PublishOutcome};
 use crate::types::{Code, EventBytes, LaneId, Name, Rejection, limits};
-use crate::wire::{AckRun, EventsBlock, EventsBlockBuilder};
+use crate::wire::{AckRun, EventsBlock, EventsBlockBuilder, ExpiredOnArrival};
 
 /// An idle open lane sends a keepalive at this interval, so that it does not expire.
 const KEEPALIVE_EVERY: Duration = Duration::from_millis(limits::LANE_SPARE_MS / 2);
@@ -94,6 +94,8 @@ pub struct Lane {
     failed: Option<Rejection>,
     /// Unreported outcomes, in lane order.
     reports: VecDeque<AckRange>,
+    /// The latest report of expired events, with the count of all.
+    pub(in crate::client) expired: Option<ExpiredOnArrival>,
 }
 
 impl Lane {
@@ -120,6 +122,7 @@ impl Lane {
             refuses_when_full: false,
             failed: None,
             reports: VecDeque::new(),
+            expired: None,
         }
     }
 

@@ -10,10 +10,10 @@ use super::{Conversation, Key, LaneIdentity, RequestPurpose};
 use crate::client::ConnectionEvent;
 use crate::types::{Code, Rejection, limits};
 use crate::wire::{
-    Attach, Attached, ClientMessage, Closed, Deliver, Detach, FILTERS_SINCE, Failed, Gap,
-    LEASES_SINCE, LaneOpened, LaneTarget, OpenLane, Poll, Polled, Publish, PublishAck, PullDone,
-    PullLeased, RECORDED_LEASES_SINCE, REOPENED_SINCE, ROUTES_SINCE, Serve, ServerMessage,
-    SettleConfirmed, SettleDelivery, Skip, TouchDelivery,
+    Attach, Attached, ClientMessage, Closed, Deliver, Detach, ExpiredOnArrival, FILTERS_SINCE,
+    Failed, Gap, LEASES_SINCE, LaneOpened, LaneTarget, OpenLane, Poll, Polled, Publish, PublishAck,
+    PullDone, PullLeased, RECORDED_LEASES_SINCE, REOPENED_SINCE, ROUTES_SINCE, Serve,
+    ServerMessage, SettleConfirmed, SettleDelivery, Skip, TouchDelivery,
 };
 
 /// The description of a message that violates the protocol.
@@ -179,7 +179,10 @@ impl Conversation {
     /// Handles a message. A protocol violation ends the connection: see
     /// [`Conversation::should_leave`].
     pub fn message(&mut self, message: ServerMessage, now: Duration) {
-        let progress = !matches!(message, ServerMessage::Pong(_) | ServerMessage::Goodbye(_));
+        let progress = !matches!(
+            message,
+            ServerMessage::Pong(_) | ServerMessage::Goodbye(_) | ServerMessage::MemberAddresses(_)
+        );
         self.link.heard(progress, now);
         let heard = match message {
             ServerMessage::LaneOpened(answer) => self.lane_opened(answer),
@@ -209,7 +212,17 @@ impl Conversation {
                 self.leave = Some(goodbye.reason.to_string());
                 Ok(())
             }
-            ServerMessage::Pong(_) => Ok(()),
+            // The driver keeps the addresses.
+            ServerMessage::Pong(_) | ServerMessage::MemberAddresses(_) => Ok(()),
+            ServerMessage::ExpiredOnArrival(expired) => {
+                let key = self.holder(LaneIdentity { lane: expired.lane, epoch: expired.epoch });
+                if let Some(lane) = key.and_then(|key| self.lanes.get_mut(&key)) {
+                    let count = lane.expired.map_or(0, |before| before.count);
+                    let count = count.saturating_add(expired.count);
+                    lane.expired = Some(ExpiredOnArrival { count, ..expired });
+                }
+                Ok(())
+            }
             ServerMessage::FilterFailed(failed) => {
                 if let Some(consumer) = self.consumers.get_mut(&Key(failed.consumer)) {
                     consumer.filter_failed(failed.errors);

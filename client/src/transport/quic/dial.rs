@@ -16,10 +16,8 @@ use super::socket::Socket;
 use super::{ALPN, close, stream, transport};
 use crate::transport::net::named;
 use crate::transport::tls::{Connector, server_name};
-use crate::transport::{Stream, TlsError};
+use crate::transport::{Stream, TlsError, resolve};
 
-/// The most addresses of one host name that are dialled.
-const ADDRESSES_MAX: usize = 8;
 /// How long [`close_all`] waits for the last datagrams to leave.
 const CLOSE_WAIT: Duration = Duration::from_millis(100);
 
@@ -32,7 +30,7 @@ pub async fn dial(connector: &Connector, addr: &str) -> io::Result<Stream> {
     let name = server_name(addr.rsplit_once(':').map_or(addr, |(host, _)| host))?;
     let (name, shown) = (name.to_str(), format!("quic://{addr}"));
     let failed = |error| named(error, "connect to", &shown);
-    let servers = tokio::net::lookup_host(addr).await.map_err(failed)?.take(ADDRESSES_MAX);
+    let servers = resolve::lookup(addr).await.map_err(failed)?.into_iter();
     // All at once, because an address that is not in use may simply stay silent.
     let mut attempts: FuturesUnordered<_> =
         servers.map(|server| connect(connector, server, &name, &shown)).collect();

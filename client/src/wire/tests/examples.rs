@@ -129,6 +129,7 @@ pub fn client() -> Vec<(&'static str, ClientMessage)> {
             TouchDelivery::new(SettleDelivery { lease, settle: touch }, 1000).into(),
         ),
         ("hangup", Hangup {}.into()),
+        ("watch members", WatchMembers {}.into()),
     ]
 }
 
@@ -217,6 +218,12 @@ pub fn server() -> Vec<(&'static str, ServerMessage)> {
             FilterFailed { consumer: 9, errors: FilterErrors { count: 3, latest } }.into()
         }),
         ("moved", Moved { consumer: 9, first_id: ProxyId(77) }.into()),
+        ("member addresses", MemberAddresses::new(vec!["a:1".into(), "b:1".into()]).into()),
+        ("expired on arrival", {
+            let (count, last_sequence, cluster_time, ahead_ms) = (2, 12, Timestamp(7), 1000);
+            ExpiredOnArrival { lane: LANE, epoch: 1, count, last_sequence, cluster_time, ahead_ms }
+                .into()
+        }),
     ]
 }
 

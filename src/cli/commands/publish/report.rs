@@ -37,6 +37,9 @@ pub struct Report {
     failures: Vec<Failure>,
     first_failed_line: Option<u64>,
     warned: BTreeSet<&'static str>,
+    has_stop_times: bool,
+    /// Whether a stop time had passed by this machine's clock.
+    has_late_events: bool,
 }
 
 impl Report {
@@ -57,6 +60,8 @@ impl Report {
             failures: Vec::new(),
             first_failed_line: None,
             warned: BTreeSet::new(),
+            has_stop_times: false,
+            has_late_events: false,
         }
     }
 
@@ -87,6 +92,8 @@ impl Report {
             return;
         }
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+        self.has_stop_times |= qos.stop_ms > 0;
+        self.has_late_events |= (1..=now.as_millis() as u64).contains(&qos.stop_ms);
         let warning = times::warning(qos, self.inherited_timeout_ms, now.as_millis() as u64);
         match (warning.filter(|warning| self.warned.insert(warning)), position) {
             (Some(warning), Some(position)) => {
@@ -94,6 +101,19 @@ impl Report {
             }
             (Some(warning), None) => eprintln!("warning: {warning}"),
             (None, _) => {}
+        }
+    }
+
+    /// Warns once that the cluster found events expired on arrival.
+    pub fn check_expired(&mut self, publisher: &Publisher) {
+        let Some(expired) = self.has_stop_times.then(|| publisher.expired_on_arrival()).flatten()
+        else {
+            return;
+        };
+        // Unless the cluster's time is ahead, a warning by this machine's clock has said it all.
+        let is_known = expired.ahead_ms < 1000 && self.has_late_events;
+        if !is_known && self.warned.insert("expired on arrival") {
+            eprintln!("warning: {expired}");
         }
     }
 

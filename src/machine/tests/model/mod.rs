@@ -502,6 +502,7 @@ impl Model {
             | Command::PauseBridge { .. }
             | Command::BindBridge { .. }
             | Command::MoorImport { .. }
+            | Command::RecordLearnedServers { .. }
             | Command::PermitCluster { .. }
             | Command::SeeCluster { .. } => unreachable!("bridges have tests of their own"),
             Command::TrimHistory { channels } => {
