@@ -3,14 +3,17 @@
  * file says, which is mapped and may change at any time.
  *
  * Syncs fail with EIO or take longer; writes to regular files below a directory fail with ENOSPC;
- * CLOCK_REALTIME is shifted, the monotonic clock is not. Nothing here allocates, locks or keeps
+ * CLOCK_REALTIME is shifted, the monotonic clock is not. None of that allocates, locks or keeps
  * state of its own, so any thread may come by at any time, before main() too.
+ *
+ * With AQUEDUCT_SHIM_NAMES, host names are looked up in that directory alone: see names.rs.
  */
 #define _GNU_SOURCE
 #include <dlfcn.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <limits.h>
+#include <netdb.h>
 #include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -169,6 +172,19 @@ int fallocate(int fd, int mode, off_t offset, off_t length) {
 
 int fallocate64(int fd, int mode, off64_t offset, off64_t length) {
     return refuse_write(fd) ? -1 : (int)syscall(SYS_fallocate, fd, mode, offset, length);
+}
+
+int getaddrinfo(const char *name, const char *service, const struct addrinfo *hints,
+                struct addrinfo **found) {
+    __typeof__(getaddrinfo) *real;
+    *(void **)&real = dlsym(RTLD_NEXT, "getaddrinfo");
+    const char *names = getenv("AQUEDUCT_SHIM_NAMES");
+    if (!names || !name) return real(name, service, hints, found);
+    char link[PATH_MAX], ip[64] = {0};
+    snprintf(link, sizeof link, "%s/%s", names, name);
+    struct addrinfo numeric = hints ? *hints : (struct addrinfo){0};
+    numeric.ai_flags |= AI_NUMERICHOST;
+    return real(readlink(link, ip, sizeof ip - 1) > 0 ? ip : name, service, &numeric, found);
 }
 
 static int64_t offset_of(clockid_t clock) {

@@ -87,3 +87,18 @@ async fn certificates_and_their_ca_change_under_load() {
     assert_eq!((verdict.verdict, verdict.lost), (RunResult::Pass, 0), "{verdict:#?}");
     assert!(!verdict.nothing_to_judge.iter().any(|name| name.starts_with("reload-")));
 }
+
+/// Each round is played once.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_orchestrator_wipes_moves_and_restarts_nodes() {
+    let dir = tempfile::tempdir().unwrap();
+    let binary = tokio::task::spawn_blocking(binary::find_or_build).await.unwrap().unwrap();
+    let options = Options { seconds: Some(1), binary: Some(binary), ..Options::new(3, dir.path()) };
+    let listed = scenarios::find("orchestrator").unwrap();
+    let testbed = TestbedNeeds { network: NetworkKind::Proxies, ..listed.testbed.clone() };
+    let scenario = Scenario { testbed, ..*listed };
+    let verdict = scenarios::run(&scenario, &options, std::future::pending()).await.unwrap();
+    assert_eq!((verdict.verdict, verdict.lost), (RunResult::Pass, 0), "{verdict:#?}");
+    let idle = |name: &str| verdict.nothing_to_judge.iter().any(|idle| idle == name);
+    assert!(!idle("one-cluster") && !idle("voters-match"), "{verdict:#?}");
+}

@@ -34,6 +34,7 @@ pub mod newer_format;
 pub mod partition;
 pub mod pause;
 pub mod power_cut;
+pub mod redeploy;
 pub mod reset;
 pub mod rollback;
 pub mod rolling_restart;
@@ -164,6 +165,7 @@ faults! {
     Partition(partition),
     Pause(pause),
     PowerCut(power_cut),
+    Redeploy(redeploy),
     Reset(reset),
     Rollback(rollback),
     RollingRestart(rolling_restart),

@@ -14,6 +14,8 @@ pub enum Target {
     Leader,
     /// Any node that does not lead.
     Follower,
+    /// The node at the first host, which founded the cluster.
+    First,
     /// Any node.
     One,
     /// The largest number of nodes whose loss the cluster tolerates.
@@ -31,6 +33,7 @@ impl fmt::Display for Target {
         match self {
             Target::Leader => f.write_str("leader"),
             Target::Follower => f.write_str("follower"),
+            Target::First => f.write_str("first"),
             Target::One => f.write_str("one"),
             Target::Minority => f.write_str("minority"),
             Target::Majority => f.write_str("majority"),
@@ -56,6 +59,7 @@ impl Target {
                 live.retain(|id| Some(*id) != leader);
                 some(live, 1, scene.rng)
             }
+            Target::First => live.into_iter().take(1).collect(),
             Target::One => some(live, 1, scene.rng),
             Target::Minority => some(live, count.saturating_sub(1) / 2, scene.rng),
             Target::Majority => some(live, count / 2 + 1, scene.rng),

@@ -9,6 +9,7 @@ mod file;
 pub mod predicate;
 mod quality;
 
+use aqueduct::wire::admin::{Answer, Members, Role};
 use serde::{Deserialize, Serialize};
 
 pub use content::Content;
@@ -267,7 +268,17 @@ pub enum What {
         node: u64,
         how: String,
     },
-    /// The damaged node's disk was wiped; it may join again under another id.
+    /// The ids in a node's data directory.
+    Identity {
+        node: u64,
+        cluster: String,
+    },
+    /// All nodes, which have these ids, passed `/readyz`. The members were asked for afterwards.
+    AllReady {
+        nodes: Vec<u64>,
+        members: MembersView,
+    },
+    /// The node's disk was wiped; it may join again under another id.
     Wiped {
         node: u64,
     },
@@ -437,6 +448,19 @@ pub struct MembersView {
     pub linearizable: bool,
     pub voters: Vec<u64>,
     pub learners: Vec<u64>,
+}
+
+impl From<Answer<Members>> for MembersView {
+    fn from(answer: Answer<Members>) -> MembersView {
+        let (learners, voters): (Vec<_>, Vec<_>) =
+            answer.value.members.iter().partition(|member| member.role == Role::Learner);
+        MembersView {
+            answered_by: answer.answered_by.0,
+            linearizable: answer.linearizable,
+            voters: voters.iter().map(|member| member.id.0).collect(),
+            learners: learners.iter().map(|member| member.id.0).collect(),
+        }
+    }
 }
 
 /// A channel's ledger.

@@ -28,6 +28,7 @@ mod newer_refused;
 mod no_client_starves;
 mod not_stuck;
 mod nothing_invented;
+mod one_cluster;
 mod one_holder;
 mod one_leader;
 mod one_sequence;
@@ -49,6 +50,7 @@ mod status_linearizable;
 mod stored_whole;
 mod suspended_silent;
 mod transfer_resumed;
+mod voters_match;
 mod within_its_time;
 
 #[cfg(test)]
@@ -113,6 +115,8 @@ pub fn all(rules: &Rules) -> Vec<Box<dyn Invariant>> {
         Box::new(states_agree::StatesAgree::default()),
         Box::new(one_holder::OneHolder::default()),
         Box::new(one_leader::OneLeader::default()),
+        Box::new(one_cluster::OneCluster::default()),
+        Box::new(voters_match::VotersMatch),
         Box::new(leader_stays::LeaderStays::new(rules)),
         Box::new(replaced_in_time::ReplacedInTime::new(rules)),
         Box::new(overload_relieved::OverloadRelieved::new(rules)),

@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aqueduct::client::AdminError;
-use aqueduct::wire::admin::{Answer, Members, Role};
 
 use crate::history::{MembersView, Outcome, Recorder, What};
 use crate::testbed::{Admin, NodeInfo, NodeRegistry, State};
@@ -33,20 +32,9 @@ pub async fn watch(registry: NodeRegistry, recorder: Arc<dyn Recorder>) {
 
 async fn members(admin: Admin) -> Outcome<MembersView> {
     match tokio::time::timeout(2 * WITHIN, admin.cluster()).await {
-        Ok(Ok(answer)) => Outcome::Ok(view(&answer)),
+        Ok(Ok(answer)) => Outcome::Ok(answer.into()),
         Ok(Err(AdminError::Refused(rejection))) => Outcome::Fail(rejection.code.to_string()),
         Ok(Err(error)) => Outcome::Unknown(error.to_string()),
         Err(_) => Outcome::Unknown("no answer in time".into()),
-    }
-}
-
-fn view(answer: &Answer<Members>) -> MembersView {
-    let (learners, voters): (Vec<_>, Vec<_>) =
-        answer.value.members.iter().partition(|member| member.role == Role::Learner);
-    MembersView {
-        answered_by: answer.answered_by.0,
-        linearizable: answer.linearizable,
-        voters: voters.iter().map(|member| member.id.0).collect(),
-        learners: learners.iter().map(|member| member.id.0).collect(),
     }
 }

@@ -80,6 +80,8 @@ pub struct TestbedNeeds {
     pub tls: bool,
     /// Whether there is a second cluster, and a bridge to it that carries events both ways.
     pub bridged: bool,
+    /// Whether the nodes have the same settings and go by names, for the fault `Redeploy`.
+    pub orchestrated: bool,
     /// Further lines of the nodes' configuration. Empty: default settings.
     pub config: &'static str,
 }

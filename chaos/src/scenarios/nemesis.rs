@@ -22,7 +22,7 @@ pub struct Nemesis<'a> {
 }
 
 impl Nemesis<'_> {
-    fn scene(&mut self) -> FaultContext<'_> {
+    pub(super) fn scene(&mut self) -> FaultContext<'_> {
         FaultContext { testbed: self.testbed, rng: &mut self.rng, recorder: &*self.recorder }
     }
 

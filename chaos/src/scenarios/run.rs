@@ -21,6 +21,7 @@ use super::remote::Remote;
 use super::report::{self, HISTORY};
 use super::stall_monitor::StallMonitor;
 use super::{Plan, Scenario, members};
+use crate::faults::{FaultContext, redeploy};
 use crate::history::{Phase, Recorder, What};
 use crate::testbed::{
     self, Host, NetworkKind, NodeRegistry, State, Testbed, TestbedOptions, binary,
@@ -244,13 +245,13 @@ impl Run<'_> {
         binary: PathBuf,
         load: Load,
         mut plan: Plan,
-        rng: fastrand::Rng,
+        mut rng: fastrand::Rng,
         recording: &Recording,
     ) -> Result<()> {
         self.phase(Phase::Setup);
         let _machine = StallMonitor::watch(dir, self.recorder.clone())?;
         let needs = &self.scenario.testbed;
-        let (mut testbed, remote) = self.start_clusters(dir, binary).await?;
+        let (mut testbed, remote) = self.start_clusters(dir, binary, &mut rng).await?;
         let mut nemesis = Nemesis { testbed: &mut testbed, rng, recorder: self.recorder.clone() };
         let had_faults = !plan.rounds.is_empty();
         for what in nemesis.leave_out(&mut plan) {
@@ -293,6 +294,7 @@ impl Run<'_> {
         &self,
         dir: &Path,
         binary: PathBuf,
+        rng: &mut fastrand::Rng,
     ) -> Result<(Testbed, Option<Remote>)> {
         let needs = &self.scenario.testbed;
         let mut options = TestbedOptions {
@@ -303,6 +305,7 @@ impl Run<'_> {
             node_config: needs.config.into(),
             rejoins: needs.rejoins,
             tls: needs.tls,
+            orchestrated: needs.orchestrated,
             seed: self.seed,
             next_binary: self.next_binary.clone(),
             ..TestbedOptions::new(self.nodes, dir, binary)
@@ -311,7 +314,11 @@ impl Run<'_> {
             true => Some(Remote::start(&mut options, self.recorder.clone()).await?),
             false => None,
         };
-        let testbed = Testbed::start(options).await.context("start the nodes")?;
+        let mut testbed = Testbed::start(options).await.context("start the nodes")?;
+        if needs.orchestrated {
+            let mut scene = FaultContext { testbed: &mut testbed, rng, recorder: &*self.recorder };
+            redeploy::deploy(&mut scene).await.context("deploy the nodes")?;
+        }
         testbed.voters(self.nodes).await.context("form a cluster")?;
         if let Some(remote) = &mut remote {
             remote.connect(&testbed).await.context("connect the clusters")?;
@@ -411,6 +418,9 @@ impl Run<'_> {
         self.phase(Phase::End);
         let audited = self.audit(nemesis.testbed).await;
         running.stop().await;
+        if self.scenario.testbed.orchestrated {
+            redeploy::take_stock(&nemesis.scene()).await?;
+        }
         audited
     }
 

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! testbed ─► processes (pidfd) ─► disks (ext4 image, tmpfs, directory)
-//!  │              └─► shim (LD_PRELOAD: failing syncs, full disk, wall clock)
+//!  │              └─► shim (LD_PRELOAD: failing syncs, full disk, wall clock, names)
 //!  ├─► network: links (directed rules) ◄─ namespaces + switch, or proxies
 //!  └─► registry: the nodes and their states
 //! ```
@@ -17,9 +17,11 @@ mod cleanup;
 mod cluster;
 mod disk;
 mod disk_work;
+mod names;
 pub mod network;
 mod options;
 mod process;
+mod readiness;
 mod recovery;
 mod registry;
 mod rejoin;

@@ -59,6 +59,9 @@ pub struct TestbedOptions {
     pub node_env: Vec<(String, String)>,
     /// Loads the shim into the nodes: failing and slow syncs, full disk, clock jumps.
     pub shim: bool,
+    /// All nodes have the same `initial_cluster` and go by names, and the testbed starts none of them by
+    /// itself. It needs the shim. Neither TLS nor commands of `aqueduct` work with these names.
+    pub orchestrated: bool,
     /// The seed for packet loss, jitter and duplication.
     pub seed: u64,
 }
@@ -84,6 +87,7 @@ impl TestbedOptions {
             tls: false,
             node_env: Vec::new(),
             shim: false,
+            orchestrated: false,
             seed: 1,
         }
     }

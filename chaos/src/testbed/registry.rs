@@ -61,6 +61,8 @@ const LIVES_PER_PROCESS: u64 = 10_000;
 pub struct NodeInfo {
     /// Where it is in the network. Stays the same when the node's data is wiped.
     pub host: Host,
+    /// Selects its IP address. It is the number of its host until the node is moved.
+    pub place: u8,
     /// Its id in the cluster; 0 while it has none.
     pub id: u64,
     /// Earlier ids of this node, whose data it cleared by itself.

@@ -14,6 +14,7 @@ use super::certificates::{Authority, Certificates};
 use super::cleanup::{self, CleanupFile};
 use super::disk::{self, Disk, unmount_patiently};
 use super::disk_work::DiskWork;
+use super::names::{self, Names};
 use super::network::{Addresses, Host, Network};
 use super::options::TestbedOptions;
 use super::process::{self, Process};
@@ -38,6 +39,7 @@ pub struct Testbed {
     network: Network,
     certificates: Option<Certificates>,
     library: Option<PathBuf>,
+    names: Option<Names>,
     left_out: Vec<String>,
     disk_work: DiskWork,
     // Dropped last, so that the file outlives the resources that it lists.
@@ -55,7 +57,8 @@ struct NodeSlot {
 }
 
 impl Testbed {
-    /// Starts the nodes, one after the other, and waits until all are members.
+    /// Starts the nodes, one after the other, and waits until all are members. The nodes of an
+    /// orchestrated testbed are left to [`Testbed::launch_in`].
     pub async fn start(mut options: TestbedOptions) -> Result<Testbed> {
         for line in cleanup::sweep() {
             tracing::warn!("left behind by an earlier run: {line}");
@@ -69,10 +72,17 @@ impl Testbed {
         // Clients trust both CAs throughout.
         let roots = certificates.as_ref().map(|all| all.bundle(&Authority::BOTH));
         let dialer = roots.map(|pem| transport::Network::with_ca_pem(pem.as_bytes()));
-        let registry = NodeRegistry::new(dialer.transpose()?.unwrap_or_default());
+        let names = options.orchestrated.then(|| Names::create(options.dir.join("names")));
+        let names = names.transpose().context("create the directory of names")?;
+        let dialer = dialer.transpose()?.or(names.as_ref().map(Names::network));
+        let registry = NodeRegistry::new(dialer.unwrap_or_default());
         let network = Network::start(options.network, &registry, options.seed)?;
         let mut left_out = network.left_out();
         left_out.extend(why);
+        if options.orchestrated && !network.has_packets() {
+            let what = "old addresses that fall silent, and the wait for calls before a founding";
+            left_out.push(format!("{what}: the nodes listen on loopback"));
+        }
         let library = options.shim.then(|| shim::compile(&options.dir)).transpose()?;
         let (slots, cleanup) = (BTreeMap::new(), CleanupFile::begin()?);
         let nodes = options.nodes;
@@ -84,12 +94,16 @@ impl Testbed {
             network,
             certificates,
             library,
+            names,
             left_out,
             disk_work,
             cleanup,
         };
         for _ in 0..nodes {
-            testbed.grow().await?;
+            match testbed.options.orchestrated {
+                true => drop(testbed.add_slot().await?),
+                false => drop(testbed.grow().await?),
+            }
         }
         Ok(testbed)
     }
@@ -152,8 +166,21 @@ impl Testbed {
     /// Adds a node that joins the others (or founds the cluster, if it is the first), and waits
     /// until it is a member. Its id.
     pub async fn grow(&mut self) -> Result<u64> {
+        let host = self.add_slot().await?;
+        self.launch_at(host)?;
+        self.wait_for_startup(host).await?;
+        self.member_at(host)
+    }
+
+    async fn add_slot(&mut self) -> Result<Host> {
         let host = Host(self.slots.len() as u8 + 1);
-        let addresses = self.network.add_host(host).await?;
+        let mut addresses = self.network.add_host(host, host.0).await?;
+        if self.names.is_some() {
+            // HTTP is left out: probes go to the IP address.
+            for addr in &mut addresses.reached[..3] {
+                *addr = at_host(&names::of(host), addr);
+            }
+        }
         let root = self.options.dir.join(format!("node{}", host.0));
         self.cleanup.add_mount(&root)?;
         let (kind, bytes) = (self.options.disks, self.options.disk_bytes);
@@ -169,9 +196,27 @@ impl Testbed {
         }
         self.registry.add(node);
         self.slots.insert(host, NodeSlot { disk, addresses, shim, entry, process: None });
-        self.launch_at(host)?;
-        self.wait_for_startup(host).await?;
-        self.member_at(host)
+        Ok(host)
+    }
+
+    /// Starts a stopped node of an orchestrated testbed at a place where no other runs, and does not
+    /// wait. Its name follows after `delay`. Until then that is unknown or, if `stale`, unchanged.
+    pub async fn launch_in(
+        &mut self,
+        host: Host,
+        place: u8,
+        delay: Duration,
+        stale: bool,
+    ) -> Result<()> {
+        let names = self.names.as_mut().context("this bed was started without names")?;
+        let slot = self.slots.get_mut(&host).context("the node has no slot in the testbed")?;
+        let Addresses { listen, reached: [client, .., http] } =
+            self.network.add_host(host, place).await?;
+        names.point(host, client.split(':').take(1).collect(), delay, stale);
+        slot.addresses.listen = listen;
+        let life = self.nodes().iter().find(|node| node.host == host).map_or(0, |node| node.life);
+        self.registry.change(host, life, |node| (node.place, node.http_addr) = (place, http));
+        self.launch_at(host)
     }
 
     /// Nodes that are started from here on run the next build, if there is one.
@@ -194,7 +239,7 @@ impl Testbed {
     }
 
     /// Kills and restarts a host's process without waiting. Returns false if none was running.
-    pub(super) async fn start_over_at(&mut self, host: Host) -> Result<bool> {
+    pub async fn start_over_at(&mut self, host: Host) -> Result<bool> {
         let process = self.slots.get(&host).and_then(|slot| slot.process.as_ref());
         let Some(process) = process.filter(|process| !process.has_ended()) else {
             return Ok(false);
@@ -280,8 +325,8 @@ impl Testbed {
         Ok(())
     }
 
-    /// Wipes the disk of a stopped node and lets it join as a new member; its new id.
-    pub async fn replace(&mut self, id: u64) -> Result<u64> {
+    /// Wipes the disk of a stopped node, which then has no id and will join at its next start.
+    pub async fn erase(&mut self, id: u64) -> Result<Host> {
         let info = self.node(id)?;
         if info.state.is_running() {
             bail!("node {id} is still running");
@@ -292,9 +337,15 @@ impl Testbed {
         self.registry.change(info.host, info.life, |node| (node.id, node.member) = (0, false));
         self.slots.get_mut(&info.host).context("the node has no slot in the testbed")?.entry =
             entry;
-        self.launch_at(info.host)?;
-        self.wait_for_startup(info.host).await?;
-        self.member_at(info.host)
+        Ok(info.host)
+    }
+
+    /// Wipes the disk of a stopped node and lets it join as a new member; its new id.
+    pub async fn replace(&mut self, id: u64) -> Result<u64> {
+        let host = self.erase(id).await?;
+        self.launch_at(host)?;
+        self.wait_for_startup(host).await?;
+        self.member_at(host)
     }
 
     /// Marks the node as no longer a member.
@@ -314,6 +365,10 @@ impl Testbed {
 
     /// The arguments with which a new node joins through the current members.
     fn entry(&self) -> [String; 2] {
+        if self.names.is_some() {
+            let all = (1..).take(self.options.nodes).map(|host| names::of(Host(host)));
+            return ["--initial-cluster".into(), all.collect::<Vec<_>>().join(",")];
+        }
         let nodes = self.registry.nodes();
         let members = nodes.iter().filter(|node| node.id != 0).map(|n| n.peer_addr.clone());
         match members.collect::<Vec<_>>() {
@@ -338,6 +393,7 @@ impl Testbed {
         if let (Some(shim), Some(library)) = (&slot.shim, &self.library) {
             command.envs(shim.environment(library, &slot.disk.data_dir()));
         }
+        command.envs(self.names.as_ref().map(|names| ("AQUEDUCT_SHIM_NAMES", &names.dir)));
         let (life, runtime) = (node.life + 1, Handle::current());
         let child = self.network.inside(host, || {
             let _context = runtime.enter();
@@ -357,11 +413,17 @@ impl Testbed {
         let Addresses { listen, reached } = &slot.addresses;
         let mut text = format!("data_dir = {:?}\ninsecure_bind = true\n", slot.disk.data_dir());
         let keys = ["listen", "peer", "admin", "http"];
+        let is_container = self.names.is_some() && self.network.has_packets();
         for (key, addr) in keys.iter().zip(listen) {
+            let addr = if is_container { &at_host("0.0.0.0", addr) } else { addr };
             text += &format!("{key} = {addr:?}\n");
         }
-        for (key, addr) in keys.iter().zip(reached).take(3) {
-            text += &format!("advertise_{key} = {addr:?}\n");
+        if self.names.is_some() {
+            text += &format!("advertise_host = {:?}\n", names::of(host));
+        } else {
+            for (key, addr) in keys.iter().zip(reached).take(3) {
+                text += &format!("advertise_{key} = {addr:?}\n");
+            }
         }
         if self.options.rejoins {
             text += "rejoin = \"auto\"\n";
@@ -457,10 +519,16 @@ impl Drop for Testbed {
     }
 }
 
+/// The port of `addr` at another host.
+fn at_host(host: &str, addr: &str) -> String {
+    format!("{host}:{}", addr.rsplit(':').next().unwrap_or_default())
+}
+
 fn describe(host: Host, disk: &Disk, addresses: &Addresses, log: PathBuf) -> NodeInfo {
     let [client_addr, peer_addr, admin_addr, http_addr] = addresses.reached.clone();
     NodeInfo {
         host,
+        place: host.0,
         id: 0,
         cleared: Vec::new(),
         data_dir: disk.data_dir(),

@@ -156,14 +156,17 @@ fn write_badly(certificates: &Certificates, node: &NodeInfo, mistake: usize) -> 
     let (files, old) = (certificates.files(node.host), certificates.identity(node.host)?);
     let new = certificates.issue(certificates.issuing, &node.addresses())?;
     let pem = new.certificate.pem();
-    certificates::write(&files.cert, &pem)?;
-    certificates::write(&files.key, &new.key.serialize_pem())?;
+    let good = [(files.cert.clone(), pem.clone()), (files.key.clone(), new.key.serialize_pem())];
     let (bad, text) = match mistake % MISTAKES {
         0 => (files.cert, pem[..pem.len() / 2].into()),
         1 => (files.key, old.key.serialize_pem()),
         _ => (files.ca, String::new()),
     };
+    // The bad file first: a node notices changes by itself, and must never find a good new set.
     certificates::write(&bad, &text)?;
+    for (file, text) in good.iter().filter(|(file, _)| *file != bad) {
+        certificates::write(file, text)?;
+    }
     Ok(bad)
 }
 

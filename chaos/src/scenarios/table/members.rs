@@ -10,10 +10,12 @@ use crate::faults::frames::Frames;
 use crate::faults::membership::{Change, Membership};
 use crate::faults::newer_format::NewerFormat;
 use crate::faults::partition::{Cut, Partition};
+use crate::faults::redeploy::{How, Redeploy};
 use crate::faults::rolling_restart::RollingRestart;
 use crate::faults::target::Target;
 use crate::scenarios::{Plan, Round, Scenario, TestbedNeeds};
-use crate::workloads::Span;
+use crate::testbed::NetworkKind;
+use crate::workloads::{Load, Span};
 
 const NOW: Span = Span::ms(0, 0);
 
@@ -42,6 +44,44 @@ pub const ALL: &[Scenario] = &[
             Plan::of(Span::ms(1_000, 2_000), [(Fault::RollingRestart(RollingRestart {}), NOW)])
         },
         required: &[("fault:rolling_restart", 1)],
+        ..DEFAULT
+    },
+    Scenario {
+        name: "orchestrator",
+        guards: "nodes with the same settings start in any order, lose volumes, move to new addresses \
+                 and are restarted by `/readyz` alone: they stay one cluster, in which all vote",
+        testbed: TestbedNeeds {
+            network: NetworkKind::Auto,
+            shim: true,
+            orchestrated: true,
+            ..BUSY_SNAPSHOTS
+        },
+        load: |_| {
+            let mut load = Load::default();
+            load.suppliers.iter_mut().for_each(|supplier| supplier.rate = 50);
+            load
+        },
+        plan: |_| {
+            let redeploy = |how, whom| Fault::Redeploy(Redeploy { how, whom });
+            let faults = [
+                redeploy(How::Wipe, Target::Leader),
+                redeploy(How::Wipe, Target::Follower),
+                redeploy(How::Wipe, Target::First),
+                redeploy(How::Move, Target::Leader),
+                redeploy(How::Move, Target::All),
+                redeploy(How::Roll, Target::All),
+                kill(Target::One),
+            ];
+            Plan::of(Span::ms(300, 1_200), faults.map(|fault| (fault, Span::ms(0, 500)))).shuffled()
+        },
+        required: &[
+            ("fault:redeploy(wipe leader)", 1),
+            ("fault:redeploy(wipe follower)", 1),
+            ("fault:redeploy(wipe first)", 1),
+            ("fault:redeploy(move all)", 1),
+            ("fault:redeploy(roll all)", 1),
+            ("new_addresses", 2),
+        ],
         ..DEFAULT
     },
     Scenario {

@@ -52,6 +52,7 @@ const PLAIN: TestbedNeeds = TestbedNeeds {
     rejoins: false,
     tls: false,
     bridged: false,
+    orchestrated: false,
     config: "",
 };
 

@@ -61,11 +61,12 @@ impl Network {
         }
     }
 
-    /// Adds a host for a node, and tells its addresses.
-    pub async fn add_host(&mut self, host: Host) -> Result<Addresses> {
+    /// Adds or moves a host, and tells its addresses. They follow from `place`, which a host that had
+    /// it before loses.
+    pub async fn add_host(&mut self, host: Host, place: u8) -> Result<Addresses> {
         match &mut self.backend {
-            Backend::Namespaces(namespaces) => namespaces.add_host(host),
-            Backend::Proxies(proxies) => proxies.add_host(host).await,
+            Backend::Namespaces(namespaces) => namespaces.add_host(host, place),
+            Backend::Proxies(proxies) => proxies.add_host(host, place).await,
         }
     }
 

@@ -49,11 +49,11 @@ impl Namespaces {
     }
 
     /// Adds a namespace with its own end of the switch.
-    pub fn add_host(&mut self, host: Host) -> Result<Addresses> {
-        if host.0 >= GATEWAYS_IP {
+    pub fn add_host(&mut self, host: Host, place: u8) -> Result<Addresses> {
+        if place >= GATEWAYS_IP {
             bail!("a network has at most {} hosts", GATEWAYS_IP - 1);
         }
-        let ip = ip(self.subnet, host);
+        let ip = ip(self.subnet, Host(place));
         let (file, device) = on_thread(|| {
             let file = File::from_fresh_namespace()?;
             tun::up("lo")?;

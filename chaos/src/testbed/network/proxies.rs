@@ -38,7 +38,8 @@ pub struct Proxies {
     registry: NodeRegistry,
     seed: u64,
     subnet: [u8; 3],
-    listeners: BTreeMap<Host, JoinSet<()>>,
+    /// By place.
+    listeners: BTreeMap<u8, JoinSet<()>>,
 }
 
 /// The features of a real network that proxies cannot provide.
@@ -63,19 +64,22 @@ impl Proxies {
     }
 
     /// Opens the proxies of a node.
-    pub async fn add_host(&mut self, host: Host) -> Result<Addresses> {
-        if host.0 >= PROXY_OFFSET - 1 {
+    pub async fn add_host(&mut self, host: Host, place: u8) -> Result<Addresses> {
+        if place >= PROXY_OFFSET - 1 {
             bail!("a network has at most {} hosts", PROXY_OFFSET - 2);
         }
         let [a, b, c] = self.subnet;
-        let listen = addresses::on(Ipv4Addr::new(a, b, c, host.0));
-        let mut reached = addresses::on(Ipv4Addr::new(a, b, c, host.0 + PROXY_OFFSET));
+        let listen = addresses::on(Ipv4Addr::new(a, b, c, place));
+        let mut reached = addresses::on(Ipv4Addr::new(a, b, c, place + PROXY_OFFSET));
         // Health checks are for this process alone.
         reached[3] = listen[3].clone();
-        let listeners = self.listeners.entry(host).or_default();
+        let was_used = self.listeners.remove(&place).is_some();
+        let listeners = self.listeners.entry(place).or_default();
         for (addr, to) in reached.iter().zip(&listen).take(3) {
-            let listener = TcpListener::bind(addr);
-            let listener = listener.await.with_context(|| format!("listen on {addr}"))?;
+            let listener = match was_used {
+                true => rebind(addr.parse()?).await,
+                false => TcpListener::bind(addr).await.context(format!("listen on {addr}"))?,
+            };
             let way =
                 Route { links: self.links.clone(), registry: self.registry.clone(), to: host };
             listeners.spawn(serve(listener, to.clone(), way, self.seed));
@@ -137,6 +141,10 @@ async fn until_back(addr: SocketAddr, to: &str) -> TcpListener {
     while is_refused(to).await {
         tokio::time::sleep(BACK_EVERY).await;
     }
+    rebind(addr).await
+}
+
+async fn rebind(addr: SocketAddr) -> TcpListener {
     loop {
         // A process that is forked meanwhile may keep the old listener for a moment.
         match TcpListener::bind(addr).await {

@@ -68,7 +68,7 @@ impl Switch {
         Ok(Switch { ports: Some(ports), wake, thread })
     }
 
-    /// Connects a device; packets to `ip` go there.
+    /// Connects a device; packets to `ip` go there. The host's former address falls silent.
     pub fn connect(&self, host: Host, ip: Ipv4Addr, device: File) -> Result<()> {
         let stopped = || anyhow!("the switch has stopped");
         let ports = self.ports.as_ref().ok_or_else(stopped)?;
@@ -101,6 +101,7 @@ impl Fabric {
                 loop {
                     match arriving.try_recv() {
                         Ok((host, ip, device)) => {
+                            self.ports.retain(|_, port| port.host != host);
                             self.ports.insert(ip, Port { host, device });
                         }
                         Err(std::sync::mpsc::TryRecvError::Empty) => break,
