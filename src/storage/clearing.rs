@@ -16,18 +16,20 @@ use std::path::{Path, PathBuf};
 
 use super::ballast::BALLAST;
 use super::error::StorageError;
-use super::lock::LOCK;
+use super::lock::{LOCK, lock_dir};
+use super::nested_staging::{check_whole, finish_moving, is_kept};
 
 const MARKER: &str = "CLEARING";
-const KEPT: &str = "damaged";
+pub(super) const DAMAGED: &str = "damaged";
+pub(super) const LOST_AND_FOUND: &str = "lost+found";
 /// Entries that are not moved. The next node needs `members` to join the cluster, and only root may
 /// move a volume's `lost+found`.
-const STAYS: [&str; 6] = [MARKER, KEPT, LOCK, "members", BALLAST, "lost+found"];
+const STAYS: [&str; 6] = [MARKER, DAMAGED, LOCK, "members", BALLAST, LOST_AND_FOUND];
 
 /// Moves the directory's content into its subdirectory `damaged`, replacing an earlier one, and
 /// returns that path. The caller holds the directory's lock.
 pub fn clear(dir: &Path) -> Result<PathBuf, StorageError> {
-    let (marker, kept) = (dir.join(MARKER), dir.join(KEPT));
+    let (marker, kept) = (dir.join(MARKER), dir.join(DAMAGED));
     let failed = || StorageError::io(format!("clearing {}", dir.display()));
     if !marker.exists() {
         match fs::remove_dir_all(&kept) {
@@ -41,7 +43,8 @@ pub fn clear(dir: &Path) -> Result<PathBuf, StorageError> {
     }
     for entry in fs::read_dir(dir).map_err(failed())? {
         let name = entry.map_err(failed())?.file_name();
-        if !STAYS.iter().any(|stays| name == *stays) {
+        // What a recovery has kept must not be removed with `damaged` later.
+        if !name.to_str().is_some_and(|name| STAYS.contains(&name) || is_kept(name)) {
             fs::rename(dir.join(&name), kept.join(&name)).map_err(failed())?;
         }
     }
@@ -50,15 +53,15 @@ pub fn clear(dir: &Path) -> Result<PathBuf, StorageError> {
     Ok(kept)
 }
 
-/// Finishes an interrupted clearing, if there is one.
+/// Finishes an interrupted clearing, restore or recovery, if there is one. Fails if a restore or
+/// recovery has to be run again.
 pub fn finish_clearing(dir: &Path) -> Result<(), StorageError> {
+    finish_moving(dir)?;
+    check_whole(dir)?;
     if !dir.join(MARKER).exists() {
         return Ok(());
     }
-    let disk = crate::env::disk::RealDisk::open(dir);
-    let lock = disk.and_then(|disk| disk.lock(LOCK));
-    let lock = lock.map_err(StorageError::io(format!("locking {}", dir.display())))?;
-    let _lock = lock.ok_or_else(|| StorageError::Locked { dir: dir.display().to_string() })?;
+    let _lock = lock_dir(dir)?;
     clear(dir).map(drop)
 }
 
@@ -89,10 +92,11 @@ mod tests {
     fn one_copy_is_kept_and_the_place_is_free() {
         let home = tempfile::tempdir().unwrap();
         fs::create_dir(home.path().join("lost+found")).unwrap();
+        fs::create_dir(home.path().join("before-1")).unwrap();
         for text in ["first", "second"] {
             fill(home.path(), text);
             let kept = clear(home.path()).unwrap();
-            assert_eq!(names(home.path()), ["LOCK", "damaged", "lost+found"]);
+            assert_eq!(names(home.path()), ["LOCK", "before-1", "damaged", "lost+found"]);
             assert_eq!(names(&kept), ["identity.a", "log"]);
             assert_eq!(fs::read_to_string(kept.join("log/db-1/db")).unwrap(), text);
         }
@@ -105,11 +109,11 @@ mod tests {
         finish_clearing(home.path()).unwrap();
         assert_eq!(names(home.path()), ["LOCK", "identity.a", "log"], "nothing was begun");
         // A crash after the first of two renames.
-        fs::create_dir(home.path().join(KEPT)).unwrap();
+        fs::create_dir(home.path().join(DAMAGED)).unwrap();
         fs::write(home.path().join(MARKER), "").unwrap();
         fs::rename(home.path().join("identity.a"), home.path().join("damaged/identity.a")).unwrap();
         finish_clearing(home.path()).unwrap();
         assert_eq!(names(home.path()), ["LOCK", "damaged"]);
-        assert_eq!(names(&home.path().join(KEPT)), ["identity.a", "log"]);
+        assert_eq!(names(&home.path().join(DAMAGED)), ["identity.a", "log"]);
     }
 }

@@ -24,7 +24,9 @@ pub enum StorageError {
     #[error("payload {key} is damaged on disk: {detail}; a running node fetches it from a member")]
     CorruptEvent { key: PayloadKey, detail: String },
     /// Another process works on the directory.
-    #[error("{dir} is in use by another node; stop that one first (no two share a directory)")]
+    #[error(
+        "{dir} is in use by another node or command; stop that first (no two share a directory)"
+    )]
     Locked { dir: String },
     /// The directory was deleted, moved or replaced under the running node.
     #[error(
@@ -62,7 +64,7 @@ pub enum StorageError {
     )]
     Empty { dir: String },
     /// The path for a new directory is not empty.
-    #[error("{dir} is not empty; name a directory that does not exist yet")]
+    #[error("{dir} is not empty; name an empty directory, or one that does not exist yet")]
     Occupied { dir: String },
     /// The log does not hold these entries (purged, or never written).
     #[error("log entries from {from} are not in the log, which holds {first}..={last}")]

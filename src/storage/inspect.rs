@@ -6,7 +6,7 @@
 
 use std::fs::{File, TryLockError};
 use std::ops::ControlFlow;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -15,6 +15,7 @@ use super::error::StorageError;
 use super::events::{self, Salvaged};
 use super::identity::{Identity, IdentityRegister};
 use super::log::{HighWaterMark, LogInspector, LogPiece, read_floor, read_mark};
+use super::nested_staging::check_whole;
 use super::register;
 use crate::env::disk::{Disk, RealDisk};
 use crate::types::EntryId;
@@ -56,7 +57,9 @@ pub struct Inspector {
     /// The last entry purged from the log; `None` inside if nothing was.
     pub floor: Register<Option<EntryId>>,
     pub mark: Register<HighWaterMark>,
-    _lock: Option<File>,
+    /// A directory for copies of the log, in case `TMPDIR` cannot take them.
+    scratch: Option<PathBuf>,
+    lock: Option<File>,
 }
 
 impl Inspector {
@@ -67,6 +70,7 @@ impl Inspector {
             return Err(StorageError::Empty { dir: name });
         }
         let lock = lock(dir, &name)?;
+        check_whole(dir)?;
         let disk = RealDisk::open(dir).map_err(StorageError::io(format!("opening {name}")))?;
         Inspector::at(Arc::new(disk), LogInspector::Databases(dir.join("log")), &name, lock)
     }
@@ -88,7 +92,17 @@ impl Inspector {
         let floor = peek("floor").and_then(|v| v.map(|v| read_floor(Some(&v))).transpose());
         let mark = peek("mark").and_then(|v| v.map(|v| read_mark(Some(&v))).transpose());
         let (floor, mark) = (Register::of(floor)?, Register::of(mark)?);
-        Ok(Inspector { disk, log, identity, vote, floor, mark, _lock: lock })
+        Ok(Inspector { disk, log, identity, vote, floor, mark, scratch: None, lock })
+    }
+
+    /// Offers a writable directory for temporary files, in case `TMPDIR` is not.
+    pub(crate) fn offer_scratch(&mut self, dir: &Path) {
+        self.scratch = Some(dir.to_owned());
+    }
+
+    /// Whether the directory had a lock file, which is then locked.
+    pub(super) fn holds_lock(&self) -> bool {
+        self.lock.is_some()
     }
 
     /// Visits the log entry by entry, until the visitor breaks.
@@ -96,7 +110,7 @@ impl Inspector {
         &self,
         visit: &mut dyn FnMut(LogPiece) -> ControlFlow<()>,
     ) -> Result<(), StorageError> {
-        self.log.pieces(visit)
+        self.log.pieces(self.scratch.as_deref(), visit)
     }
 
     /// Opens the readable snapshots and segments.

@@ -6,10 +6,18 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use super::error::StorageError;
+use crate::env::disk::RealDisk;
 use crate::env::{Watch, WatchSender, watch};
 
 /// The file that is locked.
 pub(super) const LOCK: &str = "LOCK";
+
+/// Locks a data directory until the file is dropped.
+pub(super) fn lock_dir(dir: &Path) -> Result<File, StorageError> {
+    let lock = RealDisk::open(dir).and_then(|disk| disk.lock(LOCK));
+    let lock = lock.map_err(StorageError::io(format!("locking {}", dir.display())))?;
+    lock.ok_or_else(|| StorageError::Locked { dir: dir.display().to_string() })
+}
 
 /// An exclusive lock on a data directory, released on drop.
 pub struct DirLock {

@@ -7,11 +7,12 @@ use std::sync::Arc;
 use super::error::StorageError;
 use super::events::EventStore;
 use super::identity::{Identity, IdentityRegister, Owner};
-use super::lock::{DirLock, LOCK, Released};
+use super::lock::{DirLock, LOCK, Released, lock_dir};
 use super::log::{
     Backend, FileBackend, LogStore, Recovered, Registers, SledBackend, SledOptions, WriterMode,
     recover,
 };
+use super::nested_staging::{check_whole, discard_incomplete};
 use super::register::Register;
 use super::register_check::Registers as NodeRegisters;
 use crate::env::disk::{Disk, RealDisk};
@@ -96,9 +97,9 @@ pub fn is_in_use(dir: &Path) -> bool {
 pub fn open(dir: &Path, owner: Option<Owner>, options: Options) -> Result<Opened, StorageError> {
     let name = dir.display().to_string();
     let disk = real_disk(dir)?;
-    let failed = StorageError::io(format!("locking {name}"));
-    let lock = disk.lock(LOCK).map_err(failed)?;
-    let lock = Some(lock.ok_or_else(|| StorageError::Locked { dir: name.clone() })?);
+    let lock = Some(lock_dir(dir)?);
+    check_whole(dir)?;
+    discard_incomplete(dir);
     make_private(dir);
     let disk: Arc<dyn Disk> = Arc::new(disk);
     let sled = SledOptions { dir: dir.join("log"), database_bytes: options.database_bytes };

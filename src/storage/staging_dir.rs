@@ -12,10 +12,10 @@
 
 use std::fs::{self, File};
 use std::io;
-use std::os::unix::fs::{MetadataExt, chown};
+use std::os::unix::fs::{MetadataExt, lchown};
 use std::path::{Path, PathBuf};
 
-use rustix::fs::{CWD, RenameFlags, renameat_with};
+use rustix::fs::{Access, CWD, RenameFlags, access, renameat_with};
 
 use super::error::StorageError;
 use super::open::make_private;
@@ -48,6 +48,12 @@ impl StagingDir {
         sync(&work)?;
         sync(parent(&work))?;
         Ok(StagingDir { target, work })
+    }
+
+    /// Whether `target` can be replaced: it is no mount point, and its parent is writable.
+    pub(crate) fn can_replace(target: &Path) -> bool {
+        let is_writable = access(target.join(".."), Access::WRITE_OK | Access::READ_OK).is_ok();
+        is_writable && !is_mount_point(target)
     }
 
     /// The directory to write into.
@@ -128,14 +134,24 @@ impl Drop for StagingDir {
     }
 }
 
-fn give(path: &Path, user: u32, group: u32) -> io::Result<()> {
-    chown(path, Some(user), Some(group))?;
-    if path.is_dir() {
+/// Whether a file system, or a part of one, is mounted on `dir`.
+pub(super) fn is_mount_point(dir: &Path) -> bool {
+    let (own, above) = (dir.join("."), dir.join("../."));
+    let device = |path: &Path| fs::metadata(path).ok().map(|found| found.dev());
+    // A bind mount has the device of its parent. This rename always fails, and Linux checks first
+    // whether it would cross mounts.
+    device(&own) != device(&above)
+        || fs::rename(&own, &above).is_err_and(|e| e.kind() == io::ErrorKind::CrossesDevices)
+}
+
+/// Changes the owner of `path` and of all below it.
+pub(super) fn give(path: &Path, user: u32, group: u32) -> io::Result<()> {
+    if fs::symlink_metadata(path)?.is_dir() {
         for entry in fs::read_dir(path)? {
             give(&entry?.path(), user, group)?;
         }
     }
-    Ok(())
+    lchown(path, Some(user), Some(group))
 }
 
 fn absolute(path: &Path) -> Result<PathBuf, StorageError> {

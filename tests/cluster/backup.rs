@@ -1,5 +1,8 @@
 //! A backup of a cluster under load, and the cluster that comes of it.
 
+mod pipes;
+mod volumes;
+
 use std::os::unix::fs::FileExt;
 use std::time::{Duration, Instant};
 

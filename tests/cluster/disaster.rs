@@ -1,10 +1,12 @@
 //! When a majority is gone for good: the last node begins a new cluster.
 
 use std::path::Path;
+use std::process::Stdio;
 
 use serde_json::Value;
+use tokio::io::{AsyncBufReadExt, BufReader};
 
-use crate::support::{Cluster, both, cluster, json_lines, nothing_lost};
+use crate::support::{Cluster, SOON, both, cluster, json_lines, nothing_lost};
 
 /// Kills two of three nodes for good and stops the third; where its data are. The others' too.
 async fn lose_majority(cluster: &mut Cluster) -> (std::path::PathBuf, Vec<std::path::PathBuf>) {
@@ -88,9 +90,17 @@ async fn the_last_node_of_a_lost_cluster_begins_a_new_one() {
     let addresses = addresses.iter().flat_map(|flag| [*flag, "127.0.0.1:0"]);
     let mut words = vec!["node", "--data-dir", &stray, "--join", &ready.peer_addr];
     words.extend(addresses);
-    let refused = cluster.run(&words).await;
-    assert!(!refused.status.success());
-    assert!(both(&refused).contains(&old.cluster_id), "{}", both(&refused));
+    let mut stray = cluster.command(&words);
+    stray.stdout(Stdio::null()).stderr(Stdio::piped()).kill_on_drop(true);
+    let mut stray = stray.spawn().expect("start");
+    let mut log = BufReader::new(stray.stderr.take().expect("a pipe")).lines();
+    let stays = format!("stays in cluster {}", old.cluster_id);
+    let warned =
+        async { while !log.next_line().await.expect("read").expect("it runs").contains(&stays) {} };
+    tokio::time::timeout(SOON, warned).await.expect("it names the cluster that it belongs to");
+    let status = cluster.until("the cluster answers", |_| true).await;
+    assert_eq!(status["nodes"].as_array().map(Vec::len), Some(3), "{status:#}");
+    stray.kill().await.expect("kill");
 
     let words = ["pub", "default", "--count", "100", "--lane", "round0", "--sequence", "1501"];
     acks.extend(cluster.lines(&words).await);

@@ -40,23 +40,25 @@ pub struct SnapshotDump {
 
 #[derive(Debug, Args)]
 pub struct Backup {
-    /// File to create, or a directory in which to create CLUSTER-INDEX.backup.
+    /// File to create, or a directory in which to create CLUSTER-INDEX.backup. `-` writes to
+    /// stdout, and the report to stderr.
     pub file: PathBuf,
 }
 
 #[derive(Debug, Args)]
 pub struct Restore {
-    /// File written by `aqueduct backup`.
+    /// File written by `aqueduct backup`, or `-` for stdin.
     pub file: PathBuf,
-    /// Data directory to create, for `aqueduct node --data-dir`; must be empty or absent.
+    /// Data directory to create, for `aqueduct node --data-dir`; must be absent or empty, like a new
+    /// volume.
     #[arg(long, value_name = "DIR")]
     pub data_dir: PathBuf,
 }
 
 #[derive(Debug, Args)]
 pub struct Recover {
-    /// Data directory of the stopped node. Its contents are kept unchanged, next to the new
-    /// directory.
+    /// Data directory of the stopped node. Its contents are kept unchanged in DIR.before-N, or in
+    /// DIR/before-N if DIR is a mount point or its parent is not writable.
     pub dir: PathBuf,
     /// Write the new data directory here instead of replacing DIR.
     #[arg(long, value_name = "NEW")]

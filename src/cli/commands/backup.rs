@@ -1,4 +1,6 @@
-//! `backup` writes a cluster's state to a file; `restore` creates a new cluster from that file.
+//! `backup` writes a cluster's state to a file or a stream; `restore` creates a new cluster from it.
+
+mod stream;
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -8,18 +10,26 @@ use base64::prelude::BASE64_STANDARD;
 use indicatif::{ProgressBar, ProgressStyle};
 use serde_json::json;
 
+use self::stream::Stream;
 use crate::cli::args::{Backup, Common, Restore};
 use crate::cli::support::connect::Admin;
 use crate::cli::support::exit::{Exit, Failure};
+use crate::cli::support::output::{Extended, escape};
 use crate::cli::support::{connect, output};
-use crate::consensus::offline::{self, BackupHead, BackupWriter, Restored};
+use crate::consensus::offline::{
+    self, BackupHead, BackupReader, BackupWriter, OfflineError, Restored, RestoredAccess,
+};
 use crate::storage::FileInfo;
-use crate::types::ClusterId;
+use crate::types::{ClusterId, Name, limits};
 use crate::wire::admin::{BackupFile, BackupPlan};
+
+/// How often a backup that waits for its reader tells the node that it is still wanted.
+const KEEP_ALIVE: Duration = Duration::from_millis(limits::BACKUP_IDLE_MS / 12);
 
 /// Runs `backup`.
 pub async fn backup(common: &Common, flags: &Backup) -> Result<Exit, Failure> {
-    if flags.file.exists() && !flags.file.is_dir() {
+    let stream = stream::output(&flags.file).await?;
+    if stream.is_none() && flags.file.exists() && !flags.file.is_dir() {
         return Err(Failure::usage(format!("{} exists already", flags.file.display()))
             .hint("name another file, or a directory, where each backup gets its own file name"));
     }
@@ -30,7 +40,7 @@ pub async fn backup(common: &Common, flags: &Backup) -> Result<Exit, Failure> {
     let admin = connect::admin(common)?;
     let begun = admin.backup_begin().await?;
     let id = begun.value.backup;
-    let saved = save(&admin, id, &flags.file).await;
+    let saved = save(&admin, id, &flags.file, stream).await;
     // The backup would time out by itself, but block other backups until then.
     let _ = admin.backup_end(id).await;
     let (path, head) = saved?;
@@ -52,41 +62,76 @@ pub async fn backup(common: &Common, flags: &Backup) -> Result<Exit, Failure> {
     Ok(Exit::Ok)
 }
 
-/// Downloads a started backup to a file, or into a directory. Returns its path and header.
-async fn save(admin: &Admin, id: u64, to: &Path) -> Result<(PathBuf, BackupHead), Failure> {
+/// Downloads a started backup to `stream`, or else to the file or into the directory `to`. Returns
+/// its path and header.
+async fn save(
+    admin: &Admin,
+    id: u64,
+    to: &Path,
+    stream: Option<Stream>,
+) -> Result<(PathBuf, BackupHead), Failure> {
     let plan = loop {
         if let Some(plan) = admin.backup_plan(id).await? {
             break plan;
         }
     };
     let head = head(plan);
-    let path = match to.is_dir() {
+    let download = Download { admin, id, is_stream: stream.is_some() };
+    let path = match to.is_dir() && !download.is_stream {
         true => to.join(format!("{}-{}.backup", head.cluster_id, head.last_index)),
         false => to.to_path_buf(),
     };
     let bar = progress(head.bytes());
-    let mut writer = BackupWriter::create(&path, &head)?;
-    download(admin, id, &mut writer, &bar).await?;
-    writer.finish()?;
+    let mut writer = match (stream, head.clone()) {
+        (Some(Stream { name, file }), head) => {
+            download.write(move || BackupWriter::to_stream(name, file, &head)).await?
+        }
+        (None, head) => BackupWriter::create(&path, &head)?,
+    };
+    while let Some((file, offset)) = writer.next() {
+        let piece = admin.backup_piece(id, &file.name, offset).await?;
+        let bytes = BASE64_STANDARD.decode(&piece.base64).map_err(anyhow::Error::from)?;
+        bar.inc(bytes.len() as u64);
+        writer = download.write(move || writer.add(&bytes).map(|()| writer)).await?;
+    }
+    download.write(move || writer.finish()).await?;
     bar.finish_and_clear();
     Ok((path, head))
 }
 
-async fn download(
-    admin: &Admin,
+/// A backup that a node holds for this command.
+struct Download<'a> {
+    admin: &'a Admin,
     id: u64,
-    writer: &mut BackupWriter,
-    bar: &ProgressBar,
-) -> Result<(), Failure> {
-    while let Some((file, offset)) = writer.next() {
-        let piece = admin.backup_piece(id, &file.name, offset).await?;
-        let bytes = BASE64_STANDARD.decode(&piece.base64).map_err(anyhow::Error::from)?;
-        writer.add(&bytes).map_err(|error| {
-            Failure::from(error).hint("back up from another node, and check this node's disk")
-        })?;
-        bar.inc(bytes.len() as u64);
+    is_stream: bool,
+}
+
+impl Download<'_> {
+    /// Runs one write. A stream blocks for as long as its reader likes, so it is written on another
+    /// thread, while this one keeps the backup from going idle and notices signals. A file is written
+    /// here, so that it is removed before an interrupted command exits.
+    async fn write<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> Result<T, OfflineError> + Send + 'static,
+    ) -> Result<T, Failure> {
+        let written = if self.is_stream {
+            let mut writing = tokio::task::spawn_blocking(work);
+            loop {
+                match tokio::time::timeout(KEEP_ALIVE, &mut writing).await {
+                    Ok(written) => break written.map_err(anyhow::Error::from)?,
+                    Err(_) => drop(self.admin.backup_plan(self.id).await?),
+                }
+            }
+        } else {
+            work()
+        };
+        written.map_err(|error| match &error {
+            OfflineError::Storage(cause) if cause.is_corruption() => {
+                Failure::from(error).hint("back up from another node, and check this node's disk")
+            }
+            _ => error.into(),
+        })
     }
-    Ok(())
 }
 
 fn head(plan: BackupPlan) -> BackupHead {
@@ -118,18 +163,41 @@ fn progress(total: u64) -> ProgressBar {
 pub fn restore(common: &Common, flags: &Restore) -> Result<Exit, Failure> {
     // An id of zero would read as "no cluster".
     let cluster = ClusterId(fastrand::u64(1..));
-    let restored = offline::restore(&flags.file, &flags.data_dir, cluster)?;
-    output::result(common.output, &restored, restored_text);
+    let backup = match stream::input(&flags.file)? {
+        Some(Stream { name, file }) => BackupReader::from_stream(name, file)?,
+        None => BackupReader::open(&flags.file)?,
+    };
+    let (report, added) = offline::restore_from(backup, &flags.data_dir, cluster)?;
+    output::result(common.output, &Extended { report, added }, restored_text);
     Ok(Exit::Ok)
 }
 
-fn restored_text(restored: &Restored) -> String {
+fn restored_text(restored: &Extended<Restored, RestoredAccess>) -> String {
+    let Extended { report: restored, added: access } = restored;
     let Restored { backup, data_dir, .. } = restored;
     let mut lines = vec![format!(
         "backup    of cluster {} up to log entry {}, taken from node {} by release {}",
-        backup.cluster_id, backup.last_index, backup.node_id, backup.release
+        backup.cluster_id,
+        backup.last_index,
+        backup.node_id,
+        escape(&backup.release)
     )];
     lines.extend(restored.channels.iter().map(super::recover::channel));
+    let list = |names: &[Name]| names.iter().map(Name::as_str).collect::<Vec<_>>().join(", ");
+    if !access.users.is_empty() {
+        lines.push(format!(
+            "users     {}\n          Their tokens of that time work again: repeat any later `user rm` \
+             or `user rotate`.",
+            escape(&list(&access.users))
+        ));
+    }
+    if !access.member_clusters.is_empty() {
+        lines.push(format!(
+            "clusters  {}\n          Their tokens of that time work again: repeat any later \
+             `clusters rm`.",
+            escape(&list(&access.member_clusters))
+        ));
+    }
     lines.push(format!(
         "{} is now node {} of the new cluster {}.\nStart it, then join new nodes with empty \
          directories.",

@@ -1,5 +1,8 @@
 //! `recover`: creates a new cluster from a surviving node of a cluster that lost its majority.
 
+use std::io::ErrorKind;
+use std::path::Path;
+
 use serde_json::json;
 
 use crate::cli::args::{Common, Recover};
@@ -8,6 +11,7 @@ use crate::cli::support::output;
 use crate::consensus::offline::{
     Destination, LostEvents, OfflineError, RecoveredChannel, Recovery, recover,
 };
+use crate::storage::{self, Identity, StorageError};
 use crate::types::ClusterId;
 
 /// Runs `recover`.
@@ -42,11 +46,29 @@ fn unconfirmed(flags: &Recover) -> Failure {
 impl From<OfflineError> for Failure {
     fn from(error: OfflineError) -> Failure {
         let hint = match &error {
-            OfflineError::Nothing { .. } => "try the data of another member, or restore a backup",
-            _ => "",
+            OfflineError::Nothing { .. } => {
+                "try the data of another member, or restore a backup".into()
+            }
+            OfflineError::Storage(StorageError::Occupied { dir }) => occupant(Path::new(dir)),
+            OfflineError::Storage(StorageError::Io { what, error })
+                if error.kind() == ErrorKind::BrokenPipe =>
+            {
+                let error = anyhow::anyhow!("{what} failed: its reader has closed it");
+                return Failure::from(error).hint("the backup is incomplete; discard it");
+            }
+            _ => String::new(),
         };
         Failure::from(anyhow::Error::from(error)).hint(hint)
     }
+}
+
+/// Names the node in an occupied directory. An earlier run of the same command may have made it.
+fn occupant(dir: &Path) -> String {
+    let Ok(Some(Identity { node, cluster, incarnation })) = storage::peek(dir) else {
+        return String::new();
+    };
+    let state = if incarnation == 0 { ", completely restored or recovered" } else { "" };
+    format!("it holds node {node} of cluster {cluster}{state}: start that, or move its files away")
 }
 
 fn recovery_text(recovery: &Recovery) -> String {

@@ -10,9 +10,10 @@
 //! ```
 //!
 //! The head lists the length and checksum of every file, so reading a backup verifies all of it.
+//! Neither the writer nor the reader seeks, so a backup can pass through a pipe.
 
 use std::fs::{self, File};
-use std::io::{self, BufWriter, Read, Write};
+use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
 
 use bytes::Buf;
@@ -31,6 +32,7 @@ const FIXED_BYTES: usize = 16;
 const HEAD_BYTES_MAX: usize = 64 << 20;
 /// Bytes that are read at a time.
 const PIECE_BYTES: usize = 1 << 20;
+const CUT_SHORT: &str = "it is cut short";
 
 /// The header of a backup: its origin and its files.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -59,9 +61,11 @@ impl BackupHead {
 /// Writes a backup under a temporary name and renames it when complete. If dropped earlier, it
 /// removes the partial file.
 pub struct BackupWriter {
-    path: PathBuf,
-    part: PathBuf,
-    out: BufWriter<File>,
+    /// What errors call the output.
+    name: String,
+    /// The temporary and the final path; `None` for a stream.
+    paths: Option<(PathBuf, PathBuf)>,
+    out: File,
     /// Files still to come, the next one last.
     files: Vec<FileInfo>,
     written: u64,
@@ -80,12 +84,29 @@ impl BackupWriter {
         let part = path.with_file_name(name);
         // A leftover would keep its permissions. If it cannot be removed, creating the file fails.
         let _ = fs::remove_file(&part);
-        let out =
-            BufWriter::new(private::options().create_new(true).open(&part).map_err(failed())?);
-        let files = head.files.iter().rev().cloned().collect();
-        let (path, crc) = (path.to_path_buf(), crc32fast::Hasher::new());
-        let mut writer = BackupWriter { path, part, out, files, written: 0, crc };
-        let head = serde_json::to_vec(head).map_err(io::Error::other).map_err(failed())?;
+        let out = private::options().create_new(true).open(&part).map_err(failed())?;
+        BackupWriter::begin(path.display().to_string(), Some((part, path.to_path_buf())), out, head)
+    }
+
+    /// Begins a backup on an open stream. An unfinished one lacks the end marker, so no reader takes
+    /// it for complete.
+    pub(crate) fn to_stream(
+        name: String,
+        out: File,
+        head: &BackupHead,
+    ) -> Result<BackupWriter, OfflineError> {
+        BackupWriter::begin(name, None, out, head)
+    }
+
+    fn begin(
+        name: String,
+        paths: Option<(PathBuf, PathBuf)>,
+        out: File,
+        head: &BackupHead,
+    ) -> Result<BackupWriter, OfflineError> {
+        let (files, crc) = (head.files.iter().rev().cloned().collect(), crc32fast::Hasher::new());
+        let mut writer = BackupWriter { name, paths, out, files, written: 0, crc };
+        let head = serde_json::to_vec(head).map_err(|error| writer.failed(error.into()))?;
         let mut fixed = MAGIC.to_vec();
         fixed.extend_from_slice(&VERSION.to_le_bytes());
         fixed.extend_from_slice(&[0; 2]);
@@ -129,36 +150,41 @@ impl BackupWriter {
             return Err(OfflineError::Unsound(format!("file {} is missing", file.name)));
         }
         self.put(END_MAGIC)?;
-        let failed = || StorageError::io(format!("writing {}", self.path.display()));
         let done = || -> io::Result<()> {
-            self.out.flush()?;
-            self.out.get_ref().sync_all()?;
-            fs::rename(&self.part, &self.path)?;
-            let dir = self.path.parent().filter(|dir| !dir.as_os_str().is_empty());
+            // A stream may be a redirection to a file. Pipes cannot be synced.
+            if self.out.metadata()?.is_file() {
+                self.out.sync_all()?;
+            }
+            let Some((part, path)) = &self.paths else { return Ok(()) };
+            fs::rename(part, path)?;
+            let dir = path.parent().filter(|dir| !dir.as_os_str().is_empty());
             File::open(dir.unwrap_or(Path::new(".")))?.sync_all()
         };
-        let mut done = done;
-        done().map_err(failed())?;
-        Ok(())
+        done().map_err(|error| self.failed(error))
     }
 
     fn put(&mut self, bytes: &[u8]) -> Result<(), OfflineError> {
-        let failed = StorageError::io(format!("writing {}", self.part.display()));
-        Ok(self.out.write_all(bytes).map_err(failed)?)
+        self.out.write_all(bytes).map_err(|error| self.failed(error))
+    }
+
+    fn failed(&self, error: io::Error) -> OfflineError {
+        StorageError::io(format!("writing {}", self.name))(error).into()
     }
 }
 
 impl Drop for BackupWriter {
     fn drop(&mut self) {
         // After `finish` the temporary file no longer exists.
-        let _ = fs::remove_file(&self.part);
+        if let Some((part, _)) = &self.paths {
+            let _ = fs::remove_file(part);
+        }
     }
 }
 
 /// A callback for one piece of a backup: the file, the offset in it, and the bytes.
 pub type TakePiece<'a> = dyn FnMut(&FileInfo, u64, &[u8]) -> Result<(), StorageError> + 'a;
 
-/// Reads a backup whose header and total length have been verified.
+/// Reads a backup whose header has been verified, and also its length if it is a regular file.
 pub struct BackupReader {
     name: String,
     input: File,
@@ -169,15 +195,23 @@ impl BackupReader {
     /// Opens a backup and reads its head.
     pub fn open(path: &Path) -> Result<BackupReader, OfflineError> {
         let name = path.display().to_string();
-        let failed = || StorageError::io(format!("reading {name}"));
+        let failed = || StorageError::io(format!("reading {}", path.display()));
+        let input = File::open(path).map_err(failed())?;
+        let found = input.metadata().map_err(failed())?;
+        BackupReader::begin(name, input, found.is_file().then_some(found.len()))
+    }
+
+    /// Reads the head of a backup from an open stream.
+    pub(crate) fn from_stream(name: String, input: File) -> Result<BackupReader, OfflineError> {
+        BackupReader::begin(name, input, None)
+    }
+
+    fn begin(name: String, input: File, len: Option<u64>) -> Result<BackupReader, OfflineError> {
         let damaged = |detail: String| StorageError::corrupt(format!("backup {name}"), detail);
-        let mut input = File::open(path).map_err(failed())?;
-        let len = input.metadata().map_err(failed())?.len();
-        let mut fixed = [0; FIXED_BYTES];
-        if len < FIXED_BYTES as u64 {
-            return Err(damaged(format!("{len} bytes are too few for a backup")).into());
+        let fixed = read_up_to(&input, FIXED_BYTES, &name)?;
+        if fixed.len() < FIXED_BYTES {
+            return Err(damaged(format!("{} bytes are too few for a backup", fixed.len())).into());
         }
-        input.read_exact(&mut fixed).map_err(failed())?;
         let mut fixed = &fixed[..];
         if fixed.copy_to_bytes(4) != MAGIC[..] {
             return Err(damaged("it is not a backup file".into()).into());
@@ -191,18 +225,17 @@ impl BackupReader {
         if version != VERSION || zero != 0 || head_len > HEAD_BYTES_MAX {
             return Err(damaged("its header is invalid".into()).into());
         }
-        if len < (FIXED_BYTES + head_len) as u64 {
-            return Err(damaged("it is cut short".into()).into());
+        let head = read_up_to(&input, head_len, &name)?;
+        if head.len() < head_len {
+            return Err(damaged(CUT_SHORT.into()).into());
         }
-        let mut head = vec![0; head_len];
-        input.read_exact(&mut head).map_err(failed())?;
         if crc32fast::hash(&head) != crc {
             return Err(damaged("wrong checksum of its head".into()).into());
         }
         let head: BackupHead =
             serde_json::from_slice(&head).map_err(|error| damaged(error.to_string()))?;
         let around = (FIXED_BYTES + head_len + END_MAGIC.len()) as u64;
-        if head.bytes().checked_add(around) != Some(len) {
+        if let Some(len) = len.filter(|len| head.bytes().checked_add(around) != Some(*len)) {
             let expected = head.bytes().saturating_add(around);
             return Err(damaged(format!("it has {len} bytes instead of {expected}")).into());
         }
@@ -212,32 +245,38 @@ impl BackupReader {
     /// Passes every file to `take`, piece by piece and in order. A file's checksum is verified
     /// before its last piece is passed on.
     pub fn read(&mut self, take: &mut TakePiece<'_>) -> Result<(), OfflineError> {
-        let mut buffer = vec![0; PIECE_BYTES];
-        for file in self.head.files.clone() {
+        let BackupReader { name, input, head } = &*self;
+        let damaged =
+            |detail: &str| Err(StorageError::corrupt(format!("backup {name}"), detail).into());
+        for file in &head.files {
             let (mut offset, mut crc) = (0, crc32fast::Hasher::new());
             while offset < file.len {
-                let piece = &mut buffer[..(file.len - offset).min(PIECE_BYTES as u64) as usize];
-                let failed = StorageError::io(format!("reading {}", self.name));
-                self.input.read_exact(piece).map_err(failed)?;
-                crc.update(piece);
+                let wanted = (file.len - offset).min(PIECE_BYTES as u64) as usize;
+                let piece = read_up_to(input, wanted, name)?;
+                if piece.len() < wanted {
+                    return damaged(CUT_SHORT);
+                }
+                crc.update(&piece);
                 let end = offset + piece.len() as u64;
                 if end == file.len && crc.clone().finalize() != file.crc {
-                    let detail = format!("wrong checksum of its file {}", file.name);
-                    return Err(
-                        StorageError::corrupt(format!("backup {}", self.name), detail).into()
-                    );
+                    return damaged(&format!("wrong checksum of its file {}", file.name));
                 }
-                take(&file, offset, piece)?;
+                take(file, offset, &piece)?;
                 offset = end;
             }
         }
-        let mut end = [0; END_MAGIC.len()];
-        let failed = StorageError::io(format!("reading {}", self.name));
-        self.input.read_exact(&mut end).map_err(failed)?;
-        if end != *END_MAGIC {
-            let detail = "its end marker is missing";
-            return Err(StorageError::corrupt(format!("backup {}", self.name), detail).into());
+        match &read_up_to(input, END_MAGIC.len() + 1, name)?[..] {
+            end if end == END_MAGIC => Ok(()),
+            end if END_MAGIC.starts_with(end) => damaged(CUT_SHORT),
+            end if end.starts_with(END_MAGIC) => damaged("more bytes follow its end marker"),
+            _ => damaged("its end marker is missing"),
         }
-        Ok(())
     }
+}
+
+/// Reads `len` bytes, or fewer if the input ends before.
+fn read_up_to(input: &File, len: usize, name: &str) -> Result<Vec<u8>, StorageError> {
+    let mut bytes = Vec::with_capacity(len.min(PIECE_BYTES));
+    let read = input.take(len as u64).read_to_end(&mut bytes);
+    read.map(|_| bytes).map_err(StorageError::io(format!("reading {name}")))
 }

@@ -35,6 +35,7 @@ pub use recover::{
     Destination, LogExtent, LostEvents, RecoveredChannel, Recovery, SourceNode, recover,
 };
 pub use restore::{Restored, restore};
+pub(crate) use restore::{RestoredAccess, restore_from};
 
 use crate::storage::StorageError;
 
@@ -64,8 +65,8 @@ pub enum OfflineError {
     Unsound(String),
     /// The directories cannot be exchanged.
     #[error(
-        "the new directory could not be put in the place of the old one: {error}. A mount point \
-         cannot be replaced: write to another directory with --into"
+        "the new directory could not be put in the place of the old one: {error}. Write to \
+         another directory with --into"
     )]
     NotReplaced { error: StorageError },
 }

@@ -7,7 +7,10 @@ use serde::Serialize;
 
 use crate::env::disk::{Disk, RealDisk};
 use crate::machine::{Loss, Machine};
-use crate::storage::{Identity, Inspector, NewDataDir, RegisterLook, StagingDir, StorageError};
+use crate::storage::{
+    Identity, Inspector, NestedStaging, NewDataDir, RegisterLook, StagingDir, StorageError,
+    finish_moving,
+};
 use crate::types::{ClusterId, NodeId, SeqRanges};
 
 use super::super::member::Member;
@@ -22,9 +25,10 @@ use crate::consensus::raft::entry::entry_id;
 pub enum Destination {
     /// A dry run: report only.
     Nowhere,
-    /// Replace the old directory, which is kept next to it.
+    /// Replace the old directory, which is kept next to it. In a mount point, or under a parent that
+    /// is not writable, the old files are kept in a subdirectory.
     InPlace,
-    /// A path that is not in use yet.
+    /// A directory that is absent or holds no node's data.
     Into(PathBuf),
 }
 
@@ -97,38 +101,45 @@ pub struct LostEvents {
 }
 
 /// Turns the stopped node in `dir` into the only member of a new incarnation of its cluster, with
-/// everything readable in its snapshot and log. The old directory is never modified; it is moved
-/// aside if the new one replaces it.
+/// everything readable in its snapshot and log. The old files are never modified; they are moved
+/// aside if the new ones replace them.
 pub fn recover(
     dir: &Path,
     target: &Destination,
     cluster: ClusterId,
 ) -> Result<Recovery, OfflineError> {
-    let inspector = Inspector::open(dir)?;
+    if *target != Destination::Nowhere {
+        finish_moving(dir)?;
+    }
+    let mut inspector = Inspector::open(dir)?;
     let name = dir.display().to_string();
-    let staging_dir = match target {
+    let write = |inspector: &mut Inspector, to: &Path| {
+        inspector.offer_scratch(to);
+        let disk = RealDisk::open(to);
+        let disk = disk.map_err(StorageError::io(format!("opening {}", to.display())))?;
+        recover_on(inspector, Some(Arc::new(disk)), cluster, &name)
+    };
+    let (recovery, data_dir, kept) = match target {
         Destination::Nowhere => return recover_on(&inspector, None, cluster, &name),
-        Destination::InPlace => StagingDir::beside(dir)?,
         Destination::Into(new) => {
-            StagingDir::check_free(new)?;
-            StagingDir::beside(new)?
+            let staging = NestedStaging::in_empty(new)?;
+            let recovery = write(&mut inspector, staging.dir())?;
+            staging.place()?;
+            (recovery, new.as_path(), None)
+        }
+        Destination::InPlace if StagingDir::can_replace(dir) => {
+            let staging = StagingDir::beside(dir)?;
+            let recovery = write(&mut inspector, staging.dir())?;
+            let kept = staging.replace().map_err(|error| OfflineError::NotReplaced { error })?;
+            (recovery, dir, Some(kept))
+        }
+        Destination::InPlace => {
+            let staging = NestedStaging::in_place(dir, &inspector)?;
+            let recovery = write(&mut inspector, staging.dir())?;
+            (recovery, dir, Some(staging.replace()?))
         }
     };
-    let opening = StorageError::io(format!("opening {}", staging_dir.dir().display()));
-    let disk = RealDisk::open(staging_dir.dir()).map_err(opening)?;
-    let mut recovery = recover_on(&inspector, Some(Arc::new(disk)), cluster, &name)?;
-    match target {
-        Destination::Into(new) => {
-            staging_dir.place()?;
-            recovery.data_dir = Some(new.clone());
-        }
-        _ => {
-            recovery.kept =
-                Some(staging_dir.replace().map_err(|error| OfflineError::NotReplaced { error })?);
-            recovery.data_dir = Some(dir.to_path_buf());
-        }
-    }
-    Ok(recovery)
+    Ok(Recovery { data_dir: Some(data_dir.to_path_buf()), kept, ..recovery })
 }
 
 /// Like [`recover`], from an open directory to an empty disk. Without a disk it only reports.

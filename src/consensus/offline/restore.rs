@@ -7,8 +7,8 @@ use serde::Serialize;
 
 use crate::env::disk::{Disk, RealDisk};
 use crate::machine::Machine;
-use crate::storage::{NewDataDir, StagingDir, StorageError};
-use crate::types::{ClusterId, NodeId};
+use crate::storage::{NestedStaging, NewDataDir, StorageError};
+use crate::types::{ClusterId, Name, NodeId};
 
 use super::super::member::Member;
 use super::OfflineError;
@@ -30,23 +30,43 @@ pub struct Restored {
     pub channels: Vec<RecoveredChannel>,
 }
 
-/// Creates a data directory at the unused path `dir` from a backup. The directory belongs to the
-/// only member of a new incarnation of the cluster.
+/// Whose tokens a restored cluster accepts, even if they were revoked after the backup.
+#[derive(Debug, Serialize)]
+pub(crate) struct RestoredAccess {
+    pub users: Vec<Name>,
+    pub member_clusters: Vec<Name>,
+}
+
+/// Makes a data directory from a backup, for the only member of a new incarnation of the cluster.
+/// `dir` must be absent or hold no node's data; it may be a mount point.
 pub fn restore(file: &Path, dir: &Path, cluster: ClusterId) -> Result<Restored, OfflineError> {
-    let mut backup = BackupReader::open(file)?;
-    StagingDir::check_free(dir)?;
-    let staging_dir = StagingDir::beside(dir)?;
+    restore_from(BackupReader::open(file)?, dir, cluster).map(|(restored, _)| restored)
+}
+
+/// Like [`restore`], from an open backup.
+pub(crate) fn restore_from(
+    mut backup: BackupReader,
+    dir: &Path,
+    cluster: ClusterId,
+) -> Result<(Restored, RestoredAccess), OfflineError> {
+    let staging_dir = NestedStaging::in_empty(dir)?;
     let opening = StorageError::io(format!("opening {}", staging_dir.dir().display()));
     let disk = RealDisk::open(staging_dir.dir()).map_err(opening)?;
     let (first_member, machine) = restore_on(&mut backup, Arc::new(disk), cluster)?;
     staging_dir.place()?;
-    Ok(Restored {
+    let mut access = RestoredAccess {
+        users: machine.users().map(|user| user.name.clone()).collect(),
+        member_clusters: machine.member_clusters().map(|member| member.name.clone()).collect(),
+    };
+    access.member_clusters.sort();
+    let restored = Restored {
         backup: backup.head,
         cluster_id: first_member.cluster,
         node_id: first_member.node,
         data_dir: dir.to_path_buf(),
         channels: channels(&machine),
-    })
+    };
+    Ok((restored, access))
 }
 
 /// Like [`restore`], onto an empty disk.

@@ -405,6 +405,10 @@ async fn a_backup_that_is_not_whole_is_refused() {
         std::fs::write(&bad, bytes).unwrap();
         let disk = MemDisk::new();
         assert!(restore(&bad, &disk).is_err(), "{what}");
+        // A stream has no length that could be checked beforehand.
+        let stream = BackupReader::from_stream("-".into(), std::fs::File::open(&bad).unwrap());
+        let read = stream.and_then(|mut stream| stream.read(&mut |_, _, _| Ok(())));
+        assert!(read.is_err(), "{what} of a stream");
         // As after any failure on the way: no identity, so no node.
         assert!(!matches!(reopen(&disk), Ok(Opened::Healthy(_))), "{what}");
     };

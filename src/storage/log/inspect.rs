@@ -43,14 +43,15 @@ type PieceVisitor<'a> = dyn FnMut(Result<Bytes, String>) -> ControlFlow<()> + 'a
 
 impl LogInspector {
     /// Visits entries and damage until the visitor breaks. Includes purged entries that are still
-    /// on disk.
+    /// on disk. `spare` is a directory for copies, in case `TMPDIR` cannot take them.
     pub fn pieces(
         &self,
+        spare: Option<&Path>,
         visit: &mut dyn FnMut(LogPiece) -> ControlFlow<()>,
     ) -> Result<(), StorageError> {
         let mut assembler = Assembler::default();
         let (mut ended, mut newer) = (false, None);
-        self.records(&mut |record| {
+        self.records(spare, &mut |record| {
             let read = record.map_err(FormatError::from).and_then(|bytes| assembler.push(bytes));
             let flow = match read {
                 Ok(entries) => entries.into_iter().map(LogPiece::Entry).try_for_each(&mut *visit),
@@ -77,10 +78,14 @@ impl LogInspector {
         Ok(())
     }
 
-    fn records(&self, visit: &mut PieceVisitor<'_>) -> Result<(), StorageError> {
+    fn records(
+        &self,
+        spare: Option<&Path>,
+        visit: &mut PieceVisitor<'_>,
+    ) -> Result<(), StorageError> {
         match self {
             LogInspector::Files(disk) => file_records(&**disk, visit),
-            LogInspector::Databases(dir) => database_records(dir, visit),
+            LogInspector::Databases(dir) => database_records(dir, spare, visit),
         }
     }
 }
@@ -101,10 +106,14 @@ fn file_records(disk: &dyn Disk, visit: &mut PieceVisitor<'_>) -> Result<(), Sto
     Ok(())
 }
 
-fn database_records(dir: &Path, visit: &mut PieceVisitor<'_>) -> Result<(), StorageError> {
+fn database_records(
+    dir: &Path,
+    spare: Option<&Path>,
+    visit: &mut PieceVisitor<'_>,
+) -> Result<(), StorageError> {
     for path in database::ready_in(dir)? {
         let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
-        let (scratch, unread) = Scratch::copy_of(&path)?;
+        let (scratch, unread) = Scratch::copy_of(&path, spare)?;
         let mut flow = ControlFlow::Continue(());
         if unread > 0 {
             // The unreadable bytes may be unused. If not, the caller sees a gap in the entries.
@@ -145,12 +154,22 @@ struct Scratch(PathBuf);
 
 impl Scratch {
     /// Copies a database, and counts the unreadable bytes, which become zeros in the copy.
-    fn copy_of(path: &Path) -> Result<(Scratch, u64), StorageError> {
-        let to = std::env::temp_dir().join(format!("aqueduct-inspect-{:016x}", fastrand::u64(..)));
-        let what = format!("copying {} to {} to inspect it", path.display(), to.display());
-        let scratch = Scratch(to);
-        let unread = copy(path, &scratch.0).map_err(StorageError::io(what))?;
-        Ok((scratch, unread))
+    fn copy_of(path: &Path, spare: Option<&Path>) -> Result<(Scratch, u64), StorageError> {
+        let copy_to = |place: &Path| {
+            let scratch =
+                Scratch(place.join(format!("aqueduct-inspect-{:016x}", fastrand::u64(..))));
+            copy(path, &scratch.0).map(|unread| (scratch, unread))
+        };
+        let temporary = std::env::temp_dir();
+        copy_to(&temporary).or_else(|error| {
+            // A container with a read-only root file system still has its shared memory.
+            let others = spare.into_iter().chain([Path::new("/dev/shm")]);
+            let copied =
+                others.filter(|place| place.is_dir()).find_map(|place| copy_to(place).ok());
+            let (from, to) = (path.display(), temporary.display());
+            let what = format!("copying {from} to {to} (TMPDIR) to inspect it");
+            copied.ok_or_else(|| StorageError::io(what)(error))
+        })
     }
 }
 
