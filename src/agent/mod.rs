@@ -37,7 +37,8 @@ pub const CLIENTS_MAX: usize = 4096;
 /// How long the start waits for the answer to the first report.
 const FIRST_REPORT_WAIT: Duration = Duration::from_secs(3);
 
-/// Returns the token of the agent's own requests. It is called again after a refusal.
+/// Returns the token of the agent's own requests. It is called before each report, so it should be
+/// quick.
 pub type TokenSource = Box<dyn Fn() -> String + Send + Sync>;
 
 /// What an agent is to do.
@@ -96,9 +97,11 @@ impl Agent {
 
         let mut tasks = JoinSet::new();
         let upstream = Upstream::new(settings.network.clone(), settings.servers.clone());
+        let members = upstream.members();
         tasks.spawn(relay::serve(clients, upstream));
         let weights = Arc::new(Weights::new(settings.host.as_ref().map(|host| host.name.clone())));
         let mut reporter = Reporter::start(settings, weights.clone(), &mut tasks).await;
+        reporter.share(members);
         if let Some(listener) = balancers {
             tasks.spawn(agent_check::serve(listener, weights));
         }
