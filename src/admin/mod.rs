@@ -24,6 +24,7 @@ mod connections;
 mod context;
 mod dead_letters;
 mod dedup;
+mod deployment;
 mod events;
 mod explain;
 mod filters;
@@ -48,6 +49,7 @@ use futures::StreamExt;
 use tarpc::server::{BaseChannel, Channel};
 
 pub use context::{AdminContext, LocalNode, Options};
+pub(crate) use deployment::Deployment;
 pub(crate) use filters::unevaluated;
 pub use handler::{AdminHandler, Caller};
 pub use unavailable::UnavailableHandler;

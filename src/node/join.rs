@@ -209,6 +209,8 @@ pub fn peer_client_of(
     };
     AdminClient::over(credentials.tls().peer_network(), options)
         .at_most(context.config.protocol_version_max)
+        // Members tell clients their client addresses, which are of no use for peer requests.
+        .knowing(Default::default())
 }
 
 /// An admin client that talks to this node's cluster only: a member's old address may belong to
@@ -230,6 +232,7 @@ fn member_client(
         },
     )
     .at_most(admin_context.replica().protocol_version())
+    .knowing(Default::default())
 }
 
 /// A member as admin requests carry it.

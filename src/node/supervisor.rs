@@ -92,7 +92,12 @@ impl Supervisor {
         &mut self,
         announce: &impl Fn(Announcement),
     ) -> Result<RunOutcome, NodeError> {
-        let second_cluster = second_cluster::stored(&self.context.config)?;
+        let config = self.context.config.clone();
+        let prepared = self.context.env.blocking(move || {
+            storage::finish_clearing(&config.data_dir)?;
+            second_cluster::stored(&config)
+        });
+        let second_cluster = prepared.await.unwrap_or(Err(StorageError::Closed))?;
         let existing = if second_cluster.is_some() { None } else { self.reopen().await? };
         let (listeners, optional) = self.context.bind().await?;
         let unassigned = listeners.member(&self.context.config, NodeId(0));
@@ -192,11 +197,7 @@ impl Supervisor {
     /// Opens the data directory if it already belongs to a node; `None` if it does not.
     async fn reopen(&self) -> Result<Option<Opened>, NodeError> {
         let dir = self.context.config.data_dir.clone();
-        let peeked = self.context.env.blocking(move || {
-            storage::finish_clearing(&dir)?;
-            storage::peek(&dir)
-        });
-        let peeked = peeked.await;
+        let peeked = self.context.env.blocking(move || storage::peek(&dir)).await;
         match peeked.unwrap_or(Err(StorageError::Closed)) {
             Ok(None) => Ok(None),
             Ok(Some(identity)) => {

@@ -2,7 +2,7 @@
 
 use std::fmt;
 use std::net::ToSocketAddrs;
-use std::os::unix::fs::PermissionsExt;
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 use rustix::fs::{Access, access};
@@ -209,8 +209,12 @@ pub(super) fn check_token(findings: &mut Findings, key: &str, file: Option<&Path
 
 /// Warns of a secret's file that other users can read.
 pub(super) fn check_private(findings: &mut Findings, key: &str, path: &Path) {
-    if std::fs::metadata(path).is_ok_and(|m| m.permissions().mode() & 0o077 != 0) {
-        findings.warn(key, format!("others may read {}: chmod 600 it", path.display()));
+    let Ok(file) = std::fs::metadata(path) else { return };
+    // Kubernetes gives a secret to the node through its group.
+    let is_mounted = file.uid() != rustix::process::geteuid().as_raw() || file.mode() & 0o200 == 0;
+    if file.mode() & if is_mounted { 0o027 } else { 0o077 } != 0 {
+        let advice = "chmod 600 it, or mount it with defaultMode 0440 and fsGroup";
+        findings.warn(key, format!("others may read {}: {advice}", path.display()));
     }
 }
 
