@@ -272,7 +272,8 @@ impl Host {
                 return output;
             }
             assert!(Instant::now() < deadline, "{}: {}", self.container.name, both(&output));
-            tokio::time::sleep(Duration::from_millis(100)).await;
+            // Each probe starts a program, which takes processor time from the nodes.
+            tokio::time::sleep(Duration::from_millis(400)).await;
         }
     }
 
