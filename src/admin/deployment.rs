@@ -1,5 +1,7 @@
 //! The settings that say how a node is deployed, and the rule that a new cluster waits for its founders.
 
+use std::sync::atomic::{AtomicBool, Ordering};
+
 use super::context::AdminContext;
 use crate::transport::Net;
 use crate::types::{Code, Rejection};
@@ -11,6 +13,8 @@ pub(crate) struct Deployment {
     /// The peer addresses in `initial_cluster`.
     pub founders: Vec<String>,
     pub advertise_host: Option<String>,
+    /// Whether this run has seen all founders vote. A cluster of protocol 12 has no other record of it.
+    pub was_complete: AtomicBool,
 }
 
 impl<N: Net> AdminContext<N> {
@@ -18,17 +22,23 @@ impl<N: Net> AdminContext<N> {
     /// would acknowledge on too few disks. `@system` is created only then, so it is the replicated record
     /// of that moment.
     pub(crate) fn check_formed(&self) -> Result<(), Rejection> {
-        let founders = self.deployment().map_or(&[][..], |known| &known.founders);
-        if founders.is_empty() || self.has_system_channel() {
+        let Some(Deployment { founders, was_complete, .. }) = self.deployment() else {
+            return Ok(());
+        };
+        if founders.is_empty() || was_complete.load(Ordering::Relaxed) || self.has_system_channel()
+        {
             return Ok(());
         }
         let voters = self.replica().committed_voters();
         if voters.len() >= founders.len() {
+            was_complete.store(true, Ordering::Relaxed);
             return Ok(());
         }
         let missing = founders.iter().filter(|addr| voters.iter().all(|v| v.peer_addr != **addr));
         let missing = missing.map(String::as_str).collect::<Vec<_>>().join(", ");
-        let message = format!("the new cluster takes no clients until {missing} has joined");
+        let message = format!(
+            "the new cluster takes no clients until all its nodes have joined; it lacks {missing}"
+        );
         Err(Rejection::new(Code::NoLeader, message).hint("start all nodes of initial_cluster"))
     }
 

@@ -240,7 +240,8 @@ pub struct Health {
     /// Succeed only if the node takes part in its cluster (/readyz), and not whenever it runs (/livez).
     #[arg(long)]
     pub ready: bool,
-    /// The node's configuration file. Like the node, the command also reads AQUEDUCT_HTTP.
+    /// The node's configuration file; its AQUEDUCT_ variables are read too. Unless they show that the
+    /// node requires TLS, the first request is plain, and the node logs its refusal.
     #[arg(long, env = "AQUEDUCT_CONFIG", value_name = "FILE")]
     pub config: Option<PathBuf>,
     /// The node's HTTP address, if it was started with this flag [default: 127.0.0.1:7403].

@@ -51,7 +51,7 @@ pub async fn explain_outages(
 /// The reason, from what answers at the addresses of the other voters.
 fn explain(cluster: ClusterId, own: &Member, voters: &[(Member, Peer)]) -> String {
     let unreached = format!(
-        "this node at {}; check advertise_host or advertise_peer, and the firewall",
+        "this node at {}; check that address, its DNS record and the firewall",
         own.peer_addr
     );
     let is_there = |(voter, peer): &(Member, Peer)| peer.is(cluster, voter.id);
@@ -74,8 +74,8 @@ fn explain(cluster: ClusterId, own: &Member, voters: &[(Member, Peer)]) -> Strin
     let lost = list(&|(_, peer)| matches!(peer, Peer::Empty(_)));
     if 2 * lost.len() > voters.len() {
         return format!(
-            "the majority is lost, because there is no data at {}. Bring the disks back, or stop \
-             this node and run `aqueduct recover` on it",
+            "the majority is lost, because there is no data at {}. Keep this node's data, even if \
+             `status` shows none. Bring the disks back, or stop this node and run `aqueduct recover` on it",
             lost.join(" and ")
         );
     }

@@ -19,6 +19,7 @@ use super::context::{NodeContext, RunOutcome};
 use super::error::NodeError;
 use super::formation::second_cluster;
 use super::health::Health;
+use super::http::HealthSource;
 use super::join::{BOOTSTRAP_NODE, register, warn_of_other_clusters};
 use super::ports::Ports;
 use super::ready::Announcement;
@@ -27,7 +28,7 @@ use super::{authenticate, leaderless, listener, local};
 use crate::admin::{self, AdminContext};
 use crate::consensus::{self, Member, Replica, SpaceOptions};
 use crate::delivery::{self, BestEffort};
-use crate::env::{Runtime, TokioRuntime, WatchSender, watch};
+use crate::env::{Runtime, TokioRuntime, Watch, WatchSender, watch};
 use crate::relay::Relay;
 use crate::session;
 use crate::storage::Storage;
@@ -41,8 +42,8 @@ const TRANSFER_MAX: Duration = Duration::from_secs(2);
 const FLUSH_MAX: Duration = Duration::from_millis(200);
 /// How long HTTP requests in progress may continue when the node stops.
 const API_GRACE: Duration = Duration::from_secs(2);
-/// How often a node of a new cluster looks whether all founders have joined.
-const FORMED_CHECK_EVERY: Duration = Duration::from_millis(20);
+/// How often a new node looks whether it is ready.
+const READY_CHECK_EVERY: Duration = Duration::from_millis(20);
 /// After this long without a leader, a node asks whether it is still a member.
 const LEADERLESS_MAX: Duration = Duration::from_secs(3);
 
@@ -165,6 +166,7 @@ impl RunningNode {
         admin_context.set_deployment(admin::Deployment {
             founders: context.initial_cluster.clone(),
             advertise_host: credentials.settings().advertised_host(),
+            ..Default::default()
         });
         let sessions = session::Options {
             cluster,
@@ -355,7 +357,8 @@ impl RunningNode {
         http_addr: String,
         announce: &impl Fn(Announcement),
     ) -> StopReason {
-        let (registered, mut is_registered) = watch(false);
+        let (registered, is_registered) = watch(false);
+        let mut ready = std::pin::pin!(self.wait_until_ready(&context.env, is_registered));
         let mut registering = std::pin::pin!(self.stay_registered(context, registered));
         let mut second_cluster = std::pin::pin!(second_cluster::detect(context, &self.replica));
         let mut explaining = std::pin::pin!(async {
@@ -378,7 +381,7 @@ impl RunningNode {
                     None => StopReason::Failed,
                 },
                 () = self.replica.stopped() => return StopReason::Failed,
-                _ = is_registered.wait_for(|is_registered| *is_registered), if !announced => {
+                () = &mut ready, if !announced => {
                     announced = true;
                     self.announce_ready(&http_addr, announce);
                 }
@@ -401,12 +404,6 @@ impl RunningNode {
         if register(admin_context, &self.member, &self.seed_peers, net).await.is_err() {
             return StopReason::Removed;
         }
-        if self.fresh {
-            self.wait_until_formed(&context.env).await;
-        }
-        if self.fresh && self.member.id == BOOTSTRAP_NODE {
-            super::system::wait_for_channel(admin_context).await;
-        }
         registered.set(true);
         loop {
             // A removed node is not told so; it only stops hearing from the leader.
@@ -417,15 +414,20 @@ impl RunningNode {
         }
     }
 
-    /// Waits until a new cluster takes clients, and logs which nodes it lacks.
-    async fn wait_until_formed(&self, env: &TokioRuntime) {
-        let mut said = String::new();
-        while let Err(refusal) = self.services.admin_context.check_formed() {
-            if refusal.message != said {
-                info!("{}", refusal.message);
-                said = refusal.message;
+    /// Waits until a new node is registered and passes `/readyz`, so that its ready line is true. Logs
+    /// which nodes a new cluster lacks.
+    async fn wait_until_ready(&self, env: &TokioRuntime, mut is_registered: Watch<bool>) {
+        is_registered.wait_for(|is_registered| *is_registered).await;
+        let (admin_context, mut said) = (&self.services.admin_context, String::new());
+        while let Err(why) = self.health.ready() {
+            if why != said && admin_context.check_formed().is_err() {
+                info!("not ready: {why}");
+                said = why;
             }
-            env.sleep(FORMED_CHECK_EVERY).await;
+            env.sleep(READY_CHECK_EVERY).await;
+        }
+        if self.member.id == BOOTSTRAP_NODE {
+            super::system::wait_for_channel(admin_context).await;
         }
     }
 

@@ -64,7 +64,9 @@ async fn a_new_cluster_takes_no_client_until_all_founders_vote() {
     alone.kill().await;
     let list = format!("{},{}", alone.peer(), second.peer());
     alone.start(&["--initial-cluster", &list]);
-    alone.waits(&format!("no clients until {} has joined", second.peer())).await;
+    alone
+        .waits(&format!("no clients until all its nodes have joined; it lacks {}", second.peer()))
+        .await;
     for words in [&["pub", "default", "early"][..], &["channel", "create", "early"]] {
         let refused = alone.ask(&[words, &["--timeout", "1"]].concat()).await;
         assert!(!refused.status.success() && both(&refused).contains("takes no clients"));
@@ -143,7 +145,7 @@ async fn nodes_whose_lists_differ_found_nothing() {
         host.start(&["--initial-cluster", list]);
     }
     for host in &hosts {
-        host.waits("has other settings").await;
+        host.waits("has another address or list").await;
     }
 }
 

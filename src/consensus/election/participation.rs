@@ -56,8 +56,10 @@ impl<E: RaftRuntime> Replica<E> {
         nodes.filter(|(id, _)| votes(id)).map(|(_, member)| member.clone()).collect()
     }
 
-    /// Whether the log, as far as it is applied, has never had a member but this node.
-    pub(crate) fn has_always_been_alone(&self) -> bool {
-        self.last_node() <= self.me().0 && self.membership().nodes().count() == 1
+    /// Whether the configuration is still the first one: this node alone, at its present addresses.
+    pub(crate) fn is_as_founded(&self) -> bool {
+        let present = self.raft().server_metrics().borrow_watched().membership_config.clone();
+        let is_first = present.log_id().as_ref().is_some_and(|id| id.index == 0);
+        is_first && present.membership().get_node(&self.me().0) == Some(self.member())
     }
 }

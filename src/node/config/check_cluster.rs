@@ -49,6 +49,10 @@ fn fault(address: &str) -> Option<&'static str> {
         return Some("lacks a part of its name: is a variable empty?");
     }
     let ip = host.trim_matches(['[', ']']).parse::<IpAddr>();
+    if ip.is_err() && host != "0" && host.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.')
+    {
+        return Some("is not a valid IP address");
+    }
     let is_nobody = host == "0" || ip.is_ok_and(|ip| ip.is_unspecified() || ip.is_multicast());
     is_nobody.then_some("names no single machine: give this node's own name or IP address")
 }
@@ -66,11 +70,20 @@ fn check_host(settings: &Settings, findings: &mut Findings) {
         return findings.error(key, format!("nobody can dial '{given}', which {why}"));
     };
     let listeners = settings.config.listeners();
-    let local: Vec<_> = listeners.iter().filter(|(_, at)| is_loopback(at)).map(|l| l.0).collect();
-    if local.is_empty() || is_loopback(&format!("{host}:1")) {
+    let mut local: Vec<_> = listeners.iter().filter(|(_, at)| is_loopback(at)).collect();
+    // Address translation can lead to another address, but not from one loopback address to another.
+    let leads_to = |at: &str| {
+        let port = at.rsplit_once(':').map_or("0", |(_, port)| port);
+        let bound: Vec<_> = at.to_socket_addrs().into_iter().flatten().collect();
+        format!("{host}:{port}")
+            .to_socket_addrs()
+            .is_ok_and(|mut all| all.any(|a| bound.contains(&a)))
+    };
+    local.retain(|(_, at)| !leads_to(at));
+    if local.is_empty() {
         return findings.ok(key, format!("others reach this node at {host}"));
     }
-    let local = local.join(", ");
+    let local = local.iter().map(|(key, _)| *key).collect::<Vec<_>>().join(", ");
     findings
         .warn(key, format!("nobody reaches {local} at {host}: listen on 0.0.0.0, not on loopback"));
 }
@@ -113,6 +126,16 @@ fn check_founders(founders: &[String], config: &Config, findings: &mut Findings)
     // Without an advertised address the node goes by the IP address that it binds.
     let bound = || Some(config.peer.to_socket_addrs().ok()?.next()?.to_string());
     let own = config.advertise_peer.clone().or_else(bound).unwrap_or_default();
+    let client_ports = [
+        config.advertise_listen.as_ref().unwrap_or(&config.listen),
+        config.advertise_admin.as_ref().unwrap_or(&config.admin),
+    ];
+    if let Some(wrong) = founders.iter().find(|at| client_ports.contains(at) && **at != own) {
+        return findings.error(
+            key,
+            format!("{wrong} is a port for clients: list peer addresses, such as {own}"),
+        );
+    }
     match founders.len() {
         0 => {}
         _ if !founders.contains(&own) => findings.warn(
@@ -154,7 +177,10 @@ mod tests {
             ("advertise_host=a:7400", Error, "advertise_host", "has a port"),
             ("advertise_host=a/b", Error, "advertise_host", "is not a host"),
             ("advertise_host=10.0.0.1", Warn, "advertise_host", "listen, peer, admin, http"),
-            ("advertise_host=::1", Ok, "advertise_host", "at [::1]"),
+            ("advertise_host=127.0.0.1", Ok, "advertise_host", "at 127.0.0.1"),
+            ("advertise_host=::1", Warn, "advertise_host", "at [::1]"),
+            ("advertise_host=127.0.0.256", Error, "advertise_host", "not a valid IP address"),
+            ("initial_cluster=127.0.0.1:7400", Error, "initial_cluster", "a port for clients"),
             ("initial_cluster=127.0.0.1,127.0.0.2,127.0.0.3", Ok, "initial_cluster", "among 3"),
             ("initial_cluster=127.0.0.1,127.0.0.2", Warn, "initial_cluster", "list three"),
             ("initial_cluster=127.0.0.2", Warn, "initial_cluster", "lacks 127.0.0.1:7401"),

@@ -7,8 +7,8 @@ use super::probe::Peer;
 use crate::types::ClusterId;
 
 /// The advice to a node that cannot tell whether its cluster will come back.
-pub const RECOVER: &str =
-    "If a majority of the disks is lost, run `aqueduct recover` on a node that still has its data";
+pub const RECOVER: &str = "If the cluster existed before and has lost most of its disks, run `aqueduct recover` on a node \
+     that still has its data";
 
 /// The next step of an empty node.
 #[derive(Debug, PartialEq)]
@@ -53,9 +53,11 @@ pub fn decide(own: &str, listed: &[String], peers: &[(String, Peer)]) -> Step {
     });
     let missing = missing.collect::<Vec<_>>().join(" and ");
     if !missing.is_empty() {
-        return Step::Wait(format!(
-            "waiting for {missing}. A new cluster needs all nodes of initial_cluster. {RECOVER}"
-        ));
+        let why =
+            format!("waiting for {missing}. A new cluster needs all nodes of initial_cluster");
+        // Only a silent node can have the data of an earlier cluster.
+        let may_exist = peers.iter().any(|(_, peer)| matches!(peer, Peer::Silent(_)));
+        return Step::Wait(if may_exist { format!("{why}. {RECOVER}") } else { why });
     }
     match listed.first().filter(|first| *first != own) {
         Some(first) => Step::Wait(format!("waiting for {first} to found the cluster")),

@@ -121,7 +121,9 @@ impl Founding {
         self.objection().or_else(|| {
             (probe.name != probe_name(peer_addr, initial_cluster)).then(|| {
                 let listed = initial_cluster.join(", ");
-                format!("has other settings: it advertises {peer_addr}, and lists {listed}")
+                format!(
+                    "has another address or list: it advertises {peer_addr}, and lists {listed}"
+                )
             })
         })
     }

@@ -89,16 +89,15 @@ pub async fn is_called_within(context: &NodeContext, time: Duration) -> Result<b
 }
 
 /// Completes when a founder that has never had another member is called, and that is stored. A node
-/// from `recover` or `restore` is called by its old peers too, but has another id.
+/// from `recover` or `restore` is called by its old peers too, but has another id. One that has moved may
+/// only have taken over the address of a stranger.
 pub async fn detect(
     context: &NodeContext,
     replica: &Replica<TokioRuntime>,
 ) -> Result<(), NodeError> {
     loop {
         let call = context.ports.foreign_calls.next().await;
-        // Only a leader in its tenure has applied the whole log, and so knows all former members.
-        let leads = replica.leadership().peek().tenure.is_some();
-        if replica.me() == BOOTSTRAP_NODE && leads && replica.has_always_been_alone() {
+        if replica.me() == BOOTSTRAP_NODE && replica.is_as_founded() {
             return store(context, call).await;
         }
     }
