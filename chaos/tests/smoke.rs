@@ -4,6 +4,10 @@ use aqueduct_chaos::scenarios::{self, Options, Scenario, StartError, TestbedNeed
 use aqueduct_chaos::testbed::{NetworkKind, binary};
 use aqueduct_chaos::verdict::RunResult;
 
+/// Held by the scenarios that need most of two processors. Beside each other they would cause elections,
+/// which count against a reload.
+static BUSY: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
+
 /// A second run in its directory is refused, and does not disturb the first, which is then told to
 /// end.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -77,6 +81,7 @@ async fn leaders_die_under_http_clients_and_a_webhook() {
 /// Each round is played once, however short the run.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn certificates_and_their_ca_change_under_load() {
+    let _turn = BUSY.lock().await;
     let dir = tempfile::tempdir().unwrap();
     let binary = tokio::task::spawn_blocking(binary::find_or_build).await.unwrap().unwrap();
     let options = Options { seconds: Some(1), binary: Some(binary), ..Options::new(3, dir.path()) };
@@ -91,6 +96,7 @@ async fn certificates_and_their_ca_change_under_load() {
 /// Each round is played once.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_orchestrator_wipes_moves_and_restarts_nodes() {
+    let _turn = BUSY.lock().await;
     let dir = tempfile::tempdir().unwrap();
     let binary = tokio::task::spawn_blocking(binary::find_or_build).await.unwrap().unwrap();
     let options = Options { seconds: Some(1), binary: Some(binary), ..Options::new(3, dir.path()) };
