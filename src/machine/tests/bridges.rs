@@ -353,6 +353,10 @@ fn learned_servers_are_stored_for_the_pinned_peer_until_a_reseed() {
         peer: ClusterId(peer),
         servers: vec![server.into()],
     };
+    let (tenure, stamp) = (crate::types::Tenure(2), crate::types::Timestamp(3));
+    let batch = crate::machine::Batch { tenure, stamp, commands: vec![record(2, "tls://b:1")] };
+    let entry = super::stored::sample("entry-learned-servers", &batch.encode());
+    assert_eq!(crate::machine::Batch::decode(entry.into()), Ok(batch));
     world.apply(record(2, "tls://b:1")).unwrap();
     world.apply(record(3, "other:1")).unwrap();
     let stored = super::stored::sample("machine-version-14", &world.machine.encode());
