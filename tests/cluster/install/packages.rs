@@ -20,6 +20,8 @@ const FILES: &[&str] = &[
     "share/doc/aqueduct/INSTALL.md",
     "share/doc/aqueduct/images/console.png",
     "share/doc/aqueduct/examples/node.toml",
+    "share/doc/aqueduct/monitoring/alerts.yml",
+    "share/doc/aqueduct/monitoring/dashboard.json",
     "share/doc/aqueduct/deploy/monitoring/alerts.yml",
     "share/doc/aqueduct/deploy/monitoring/dashboard.json",
     "share/doc/aqueduct/deploy/kubernetes/aqueduct.yaml",
