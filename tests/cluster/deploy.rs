@@ -122,7 +122,7 @@ async fn a_stateful_set_keeps_its_events_through_updates_and_lost_volumes() {
             pods.insert(ordinal, site.start(manifest.pod(ordinal)).await);
             if ordinal == 0 {
                 // The others still dial its old address.
-                pods[0].unready("check advertise_host").await;
+                pods[0].unready("but does not reach this node").await;
                 site.cache_names(false);
             }
             pods[ordinal].ready().await;
