@@ -2,7 +2,7 @@
 //! it shows (`sim`, `world`, the name of a scenario, or `test` and the name of a test), what its author got
 //! wrong, what should catch it.
 
-use aqueduct::planted::{Bug, Shows};
+use aqueduct::unstable::planted::{Bug, Shows};
 
 fn main() {
     for bug in Bug::ALL {

@@ -5,10 +5,10 @@
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::Cell;
 
-use aqueduct::machine::{Batch, Machine};
 use aqueduct::node::config;
 use aqueduct::transport::FrameReader;
 use aqueduct::types::limits;
+use aqueduct::unstable::machine::{Batch, Machine};
 use aqueduct::wire::{ClientMessage, EventsBlock, Greeting, Hello, ServerMessage};
 use bytes::Bytes;
 use proptest::prelude::*;

@@ -6,8 +6,8 @@
 use std::io::Write;
 use std::path::{Path, PathBuf};
 
-use aqueduct::filter::{Filter, Origin, Subject};
 use aqueduct::types::Event;
+use aqueduct::unstable::filter::{Filter, Origin, Subject};
 use saphyr_parser::{Event as Yaml, Parser, ScalarStyle};
 use serde_json::{Map, Value, json};
 

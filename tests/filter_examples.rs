@@ -1,7 +1,7 @@
 //! Runs the examples of `docs/FILTERS.md`, and compares its limits with the code.
 
-use aqueduct::filter::{Filter, Origin, Subject, limits};
 use aqueduct::types::Event;
+use aqueduct::unstable::filter::{Filter, Origin, Subject, limits};
 
 const MANUAL: &str = include_str!("../docs/FILTERS.md");
 

@@ -7,19 +7,22 @@ use std::path::{Path, PathBuf};
 const LAYERS: &[&[&str]] = &[
     &["planted", "runtime", "console"],
     &["types"],
-    &["schedule", "env", "filter", "system", "leases"],
+    &["schedule", "env", "filter", "system", "leases", "metrics", "version"],
     &["machine", "dispatch", "intake", "wire", "transport", "storage"],
     &["consensus", "client", "access", "tls"],
     &["hosts", "delivery", "handover"],
-    &["session"],
-    &["relay", "agent", "bridge", "api", "webhook", "datagram"],
+    &["session", "interface"],
+    &["relay", "agent", "bridge", "http", "webhook", "datagram"],
     &["admin"],
     &["node"],
     &["cli"],
 ];
 
-/// Sources that are crate roots, or belong to the program and not the library.
-const NOT_MODULES: &[&str] = &["lib", "main", "heap"];
+/// Sources that only declare or re-export modules, or belong to the program and not the library.
+const NOT_MODULES: &[&str] = &["lib", "main", "heap", "compat", "unstable", "mod"];
+
+/// Folders that only group modules, bottom first.
+const FOLDERS: &[&str] = &["support", "core", "adapters", "operations"];
 
 fn repository() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR"))
@@ -35,14 +38,14 @@ fn layer(module: &str) -> Option<usize> {
     LAYERS.iter().position(|layer| layer.contains(&module))
 }
 
-/// The top-level modules that a source text names, as `crate::a` or as `crate::{a, b::c}`.
-fn imports(text: &str) -> Vec<String> {
+/// The names that follow `prefix` in a source text, as `prefix::a` or as `prefix::{a, b::c}`.
+fn named_after(prefix: &str, text: &str) -> Vec<String> {
     let code: Vec<&str> = text.lines().filter(|line| !line.trim().starts_with("//")).collect();
     let first_word = |text: &str| -> String {
         text.trim_start().chars().take_while(|c| c.is_alphanumeric() || *c == '_').collect()
     };
     let mut names = Vec::new();
-    for path in code.join("\n").split("crate::").skip(1) {
+    for path in code.join("\n").split(&format!("{prefix}::")).skip(1) {
         if !path.starts_with('{') {
             names.push(first_word(path));
             continue;
@@ -63,44 +66,77 @@ fn imports(text: &str) -> Vec<String> {
 #[test]
 fn grouped_imports_are_seen() {
     let text = "use crate::{\n  a::{x, y},\n  b};\n// crate::c\nfn f() { crate::d::g() }";
-    assert_eq!(imports(text), ["a", "b", "d"]);
+    assert_eq!(named_after("crate", text), ["a", "b", "d"]);
+}
+
+/// Each source of a module in both packages: its path in the repository, its module, and its text.
+fn module_sources() -> Vec<(String, String, String)> {
+    let mut found = Vec::new();
+    for root in ["src", "client/src"].map(|root| repository().join(root)) {
+        let files = sources(&root);
+        assert!(files.len() > 20, "only {} sources in {}", files.len(), root.display());
+        for file in files {
+            let parts = file.strip_prefix(&root).unwrap().iter().map(|part| part.to_str().unwrap());
+            let module = parts.into_iter().find(|part| !FOLDERS.contains(part)).unwrap();
+            let module = module.trim_end_matches(".rs");
+            if !NOT_MODULES.contains(&module) {
+                let path = file.strip_prefix(repository()).unwrap().display().to_string();
+                found.push((path, module.into(), std::fs::read_to_string(&file).unwrap()));
+            }
+        }
+    }
+    found
 }
 
 #[test]
 fn imports_point_downwards() {
     let mut faults = Vec::new();
-    for root in ["src", "client/src"].map(|root| repository().join(root)) {
-        let files = sources(&root);
-        assert!(files.len() > 20, "only {} sources in {}", files.len(), root.display());
-        for file in files {
-            let inside = file.strip_prefix(&root).unwrap();
-            let module = inside.iter().next().unwrap().to_str().unwrap().trim_end_matches(".rs");
-            if NOT_MODULES.contains(&module) {
-                continue;
-            }
-            let Some(own) = layer(module) else {
-                faults.push(format!("{}: module '{module}' has no layer yet", inside.display()));
-                continue;
-            };
-            for used in imports(&std::fs::read_to_string(&file).unwrap()) {
-                if used != module && layer(&used).is_some_and(|layer| layer >= own) {
-                    faults.push(format!("{}: '{module}' uses '{used}'", inside.display()));
-                }
-            }
+    for (path, module, text) in module_sources() {
+        let Some(own) = layer(&module) else {
+            faults.push(format!("{path}: module '{module}' has no layer yet"));
+            continue;
+        };
+        let prefixes = FOLDERS.iter().map(|folder| format!("crate::{folder}"));
+        let used = prefixes.chain(["crate".into()]).flat_map(|prefix| named_after(&prefix, &text));
+        for used in used.filter(|used| *used != module && layer(used) >= Some(own)) {
+            faults.push(format!("{path}: '{module}' uses '{used}'"));
+        }
+        let rank = |folder: &str| FOLDERS.iter().position(|known| *known == folder);
+        let Some(folder) = path.strip_prefix("src/").and_then(|p| rank(p.split('/').next()?))
+        else {
+            continue;
+        };
+        for used in named_after("crate", &text).iter().filter(|used| rank(used) > Some(folder)) {
+            faults.push(format!("{path}: '{}' uses '{used}'", FOLDERS[folder]));
         }
     }
     assert!(faults.is_empty(), "imports that do not point downwards:\n{}", faults.join("\n"));
+}
+
+/// The crate root has the modules of release 11c9717 under their old paths, for other programs only.
+#[test]
+fn the_product_imports_no_old_path() {
+    let paths = std::fs::read_to_string(repository().join("src/compat/paths.rs")).unwrap();
+    let old = paths.lines().filter_map(|line| line.strip_prefix("pub mod ")?.strip_suffix(" {"));
+    let old: Vec<_> = old.chain(["compat", "unstable"]).collect();
+    assert!(old.contains(&"machine"));
+    for (path, _, text) in module_sources() {
+        let used = named_after("crate", &text).into_iter().find(|used| old.contains(&&**used));
+        assert_eq!(used, None, "{path}");
+        let imports = |line: &&str| line.contains("compat::") && !line.starts_with("pub use");
+        assert_eq!(text.lines().find(imports), None, "{path}");
+    }
 }
 
 #[test]
 fn pure_modules_arm_the_bans() {
     for module in [
         "client/src/types",
-        "src/schedule",
-        "src/filter",
-        "src/machine",
-        "src/dispatch",
-        "src/intake",
+        "src/core/schedule",
+        "src/core/filter",
+        "src/core/machine",
+        "src/core/dispatch",
+        "src/core/intake",
     ] {
         let head = std::fs::read_to_string(repository().join(module).join("mod.rs")).unwrap();
         assert!(

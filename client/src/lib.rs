@@ -13,6 +13,8 @@ pub mod client;
 pub mod runtime;
 pub mod transport;
 pub mod types;
+#[doc(hidden)]
+pub mod unstable;
 pub mod wire;
 
 #[doc(inline)]

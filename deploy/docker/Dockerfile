@@ -1,11 +1,13 @@
 # The image of a node, the agent and the command line; see DEPLOY.md. From the repository's root:
 #
-#   docker build -f deploy/docker/Dockerfile -t aqueduct:0.1.0 .
+#   docker build -f deploy/docker/Dockerfile --build-arg AQUEDUCT_COMMIT=$(git rev-parse HEAD) -t aqueduct:0.2.0 .
 
 FROM rust:1.95-bookworm AS build
 RUN apt-get update && apt-get install -y --no-install-recommends jq
 WORKDIR /src
 COPY . .
+# For `aqueduct --version`; the build does not see the repository.
+ARG AQUEDUCT_COMMIT
 # The tarball has the stripped program, and the licences of its libraries.
 RUN scripts/package --tarball-only --level 1 --out /packages \
     && mkdir /local \

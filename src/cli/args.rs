@@ -7,11 +7,12 @@ mod agent;
 mod bench;
 mod bridge;
 mod clusters;
+mod compat;
 mod dead;
 mod events;
 mod filter;
 mod hosts;
-mod node_adapters;
+mod node;
 mod offline;
 mod publish;
 mod qos;
@@ -23,36 +24,34 @@ mod webhook;
 use std::path::PathBuf;
 
 use clap::{Args, Parser, Subcommand};
+use serde::Serialize;
 
-pub use self::agent::Agent;
-pub use self::bench::*;
+pub use self::compat::Letters;
+pub(crate) use self::{
+    agent::*, bench::*, dead::*, events::*, filter::*, hosts::*, node::*, receive::*, shell::*,
+    users::*, webhook::*,
+};
+// Release 11c9717 exported these.
+pub use self::bench::{
+    Bench, BenchBacklog, BenchCatchUp, BenchChannels, BenchConsume, BenchFailover, BenchFanout,
+    BenchLatency, BenchMode, BenchOrder, BenchPublish, BenchTarget, LossBy,
+};
 pub use self::bridge::{Bridge, BridgeAdd};
 pub use self::clusters::{ClusterAdd, Clusters};
-#[doc(hidden)]
-pub use self::dead::DeadLetterSelection as Letters;
-pub use self::dead::{Dead, DeadLetterSelection};
-pub use self::events::{
-    EventOutput, EventSelection, Events, EventsLs, EventsShow, Explain, ProxyPurge, ProxySeek,
-};
-pub use self::filter::{Filter, FilterTarget, FilterTest};
-pub use self::hosts::Hosts;
-pub use self::node_adapters::NodeAdapters;
+pub use self::dead::Dead;
 pub use self::offline::{Backup, Log, LogDump, Recover, Restore, Snapshot, SnapshotDump};
-pub use self::publish::*;
-pub use self::receive::*;
-pub use self::shell::{Completions, Manual, Shell};
-pub use self::users::{Cert, CertInit, ConnectionLimit, Connections, RoleChoice, User, UserRights};
-pub use self::webhook::{ModeChoice, NewWebhook, Webhook, WebhookSet};
+pub use self::publish::{Publish, Serve};
+pub use self::qos::{
+    Admin, AdminCreate, AdminName, AdminTypes, Proxy, ProxyCreate, ProxyName, ProxyOrLane,
+    ProxyTypes, Qos, QosTarget, Scheduler,
+};
+pub use self::receive::{ConsumerSettings, Nack, Pull, PullAck, SubAck, Subscribe, Token};
 pub use super::support::options::Common;
 pub use super::support::output::Format;
 use super::support::values::{property_value, seconds};
 use crate::node::ByteSize;
 use crate::types::parse::millis;
 use crate::types::{Name, QosSetting};
-pub use qos::{
-    Admin, AdminCreate, AdminName, AdminTypes, Proxy, ProxyCreate, ProxyName, ProxyOrLane,
-    ProxyTypes, Qos, QosTarget, Scheduler,
-};
 
 /// A fault-tolerant event channel service.
 ///
@@ -60,7 +59,7 @@ pub use qos::{
 #[derive(Debug, Parser)]
 #[command(
     name = "aqueduct",
-    version,
+    version = crate::support::version::LONG,
     after_help = "Exit codes: 0 success, 1 a check or the command failed, 2 outcome unknown, \
                   3 refused by the cluster, 4 no node or no leader reachable, 64 usage error."
 )]
@@ -234,23 +233,8 @@ pub struct Node {
     pub end_with_parent: Option<u32>,
 }
 
-#[derive(Debug, Clone, Args)]
-#[non_exhaustive]
-pub struct Health {
-    /// Succeed only if the node takes part in its cluster (/readyz), and not whenever it runs (/livez).
-    #[arg(long)]
-    pub ready: bool,
-    /// The node's configuration file; its AQUEDUCT_ variables are read too. Unless they show that the
-    /// node requires TLS, the first request is plain, and the node logs its refusal.
-    #[arg(long, env = "AQUEDUCT_CONFIG", value_name = "FILE")]
-    pub config: Option<PathBuf>,
-    /// The node's HTTP address, if it was started with this flag [default: 127.0.0.1:7403].
-    #[arg(long, value_name = "HOST:PORT")]
-    pub http: Option<String>,
-}
-
 /// Flags that override a node's settings from the environment and the file.
-#[derive(Debug, Clone, Default, Args)]
+#[derive(Debug, Clone, Default, Args, Serialize)]
 pub struct NodeOverrides {
     /// Directory for the node's log, snapshots and identity [default: aqueduct-data].
     #[arg(long, value_name = "DIR")]
@@ -329,6 +313,7 @@ pub struct NodeOverrides {
     #[arg(long, value_name = "SIZE")]
     pub snapshot_log_bytes: Option<ByteSize>,
     #[command(flatten)]
+    #[serde(flatten)]
     pub adapters: NodeAdapters,
 }
 

@@ -1,5 +1,6 @@
 //! A cluster of node processes on this machine, for `demo`, `bench --spawn` and the cluster tests.
 
+use std::collections::BTreeMap;
 use std::io::Write;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::os::unix::fs::OpenOptionsExt;
@@ -16,6 +17,7 @@ use tokio::process::{Child, Command};
 
 use super::support::options::Common;
 use crate::node::config;
+use crate::node::listeners::LISTENERS;
 
 /// The only setting that the nodes inherit from the environment.
 const LOG_FILTER: &str = "AQUEDUCT_LOG";
@@ -34,31 +36,26 @@ pub struct Ready {
     pub pid: u32,
 }
 
-/// The addresses in a ready line of the listeners that are off unless they are configured.
-#[derive(Debug, Clone, Default, Deserialize)]
-#[non_exhaustive]
-pub struct Adapters {
-    pub quic_addr: Option<String>,
-    pub rpc_addr: Option<String>,
-    pub udp_addr: Option<String>,
+/// The addresses of a node's optional listeners that are on, by the keys of their settings.
+type Optional = BTreeMap<&'static str, String>;
+
+fn optional_addresses(ready: &serde_json::Value) -> Optional {
+    let optional = LISTENERS.iter().filter(|listener| listener.is_optional());
+    let address = |key| Some((key, ready[format!("{key}_addr")].as_str()?.to_string()));
+    optional.filter_map(|listener| address(listener.key)).collect()
 }
 
-impl Adapters {
-    /// `arguments`, changed so that a node listens on these addresses again.
-    fn pinned(&self, arguments: &[String]) -> Vec<String> {
-        let mut arguments = arguments.to_vec();
-        let flags =
-            [("--quic", &self.quic_addr), ("--rpc", &self.rpc_addr), ("--udp", &self.udp_addr)];
-        for (flag, address) in flags {
-            let Some(address) = address.clone() else { continue };
-            let given = arguments.iter_mut().skip_while(|argument| *argument != flag).nth(1);
-            match given {
-                Some(value) => *value = address,
-                None => arguments.extend([flag.into(), address]),
-            }
+/// `arguments`, changed so that a node listens on these addresses again.
+fn pinned(addresses: &Optional, arguments: &[String]) -> Vec<String> {
+    let mut arguments = arguments.to_vec();
+    for (key, address) in addresses.clone() {
+        let flag = format!("--{key}");
+        match arguments.iter_mut().skip_while(|argument| **argument != flag).nth(1) {
+            Some(value) => *value = address,
+            None => arguments.extend([flag, address]),
         }
-        arguments
     }
+    arguments
 }
 
 /// One node of a local cluster. Killed when dropped.
@@ -67,7 +64,7 @@ pub struct LocalNode {
     pub data_dir: PathBuf,
     /// The node's latest ready line.
     pub ready: Ready,
-    pub adapters: Adapters,
+    pub adapters: Optional,
     child: Option<Child>,
     /// Extra flags that the node is started with.
     pub extra: Vec<String>,
@@ -179,13 +176,13 @@ impl LocalCluster {
 
     /// The `quic://` addresses of all nodes that have one.
     pub fn quic_servers(&self) -> Vec<String> {
-        let addresses = self.nodes.iter().filter_map(|n| n.adapters.quic_addr.as_ref());
+        let addresses = self.nodes.iter().filter_map(|n| n.adapters.get("quic"));
         addresses.map(|address| format!("quic://{address}")).collect()
     }
 
     /// The `rpc://` addresses of all nodes that have one.
     pub fn rpc_servers(&self) -> Vec<String> {
-        let addresses = self.nodes.iter().filter_map(|n| n.adapters.rpc_addr.as_ref());
+        let addresses = self.nodes.iter().filter_map(|n| n.adapters.get("rpc"));
         addresses.map(|address| format!("rpc://{address}")).collect()
     }
 
@@ -272,7 +269,7 @@ impl LocalNode {
         let ready = &self.ready;
         let addresses = [&ready.client_addr, &ready.peer_addr, &ready.admin_addr, &ready.http_addr]
             .map(String::clone);
-        let arguments = self.adapters.pinned(&self.extra);
+        let arguments = pinned(&self.adapters, &self.extra);
         let (child, ready, adapters) =
             launch(&self.binary, &self.data_dir, &addresses, &arguments).await?;
         (self.child, self.ready, self.adapters) = (Some(child), ready, adapters);
@@ -310,7 +307,7 @@ async fn launch(
     data_dir: &Path,
     addresses: &[String; 4],
     arguments: &[String],
-) -> Result<(Child, Ready, Adapters)> {
+) -> Result<(Child, Ready, Optional)> {
     std::fs::create_dir_all(data_dir).with_context(|| format!("create {}", data_dir.display()))?;
     let log_path = data_dir.with_extension("log");
     let log = std::fs::OpenOptions::new()
@@ -349,7 +346,7 @@ async fn launch(
         Ok(Ok(Some(line))) => {
             let what = || format!("parse the node's ready line {line:?}");
             let ready = serde_json::from_str(&line).with_context(what)?;
-            Ok((child, ready, serde_json::from_str(&line).with_context(what)?))
+            Ok((child, ready, optional_addresses(&serde_json::from_str(&line).with_context(what)?)))
         }
         outcome => {
             let log = std::fs::read_to_string(&log_path).unwrap_or_default();

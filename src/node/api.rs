@@ -7,16 +7,16 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 
+use super::accept::{self, ListenerConfig, Requires};
 use super::config::{Config, is_loopback};
 use super::context::NodeContext;
 use super::credentials::Current;
-use super::listener::{self, ListenerConfig, Requires};
 use super::local;
-use super::metrics::Sample;
 use super::router::{Router, Services};
-use crate::access::{Principal, unknown_user};
-use crate::api::{self, Api, Authenticator, Routes, WithoutToken};
-use crate::env::Watch;
+use crate::adapters::http::{self as api, Api, Authenticator, Routes, WithoutToken};
+use crate::core::access::{Principal, unknown_user};
+use crate::support::env::Watch;
+use crate::support::metrics::Sample;
 use crate::transport::Network;
 use crate::types::{Rejection, TokenDigest};
 use crate::wire::{Hello, Service};
@@ -78,11 +78,11 @@ pub fn run(
     context: &NodeContext,
     services: Arc<Services<Network>>,
 ) -> impl Future<Output = ()> + use<> {
-    let config = &context.config;
-    let port = context.client_listener(listener::HTTP);
+    let config = &context.settings.config;
+    let port = context.client_listener(accept::HTTP);
     let port = ListenerConfig { requires: Requires::Nothing, ..port };
     let api = Api::new(api::Options {
-        network: local::network_for("http", port, Router(services.clone())),
+        network: local::network("http", port, Arc::new(Router(services.clone()))),
         log: services.access.log.clone(),
         cluster: services.identity.cluster,
         version_max: config.protocol_version_max,

@@ -4,12 +4,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::listener::{Connection, PEER};
+use super::accept::{Connection, PEER};
 use super::router::Services;
-use crate::access::{Client, Kind, Principal, Registration, unknown_user};
-use crate::consensus::ClientRoute;
-use crate::env::Runtime;
-use crate::session::unknown_member_cluster;
+use crate::core::access::{Client, Kind, Principal, Registration, unknown_user};
+use crate::core::consensus::ClientRoute;
+use crate::core::session::unknown_member_cluster;
+use crate::support::env::Runtime;
 use crate::transport::Net;
 use crate::types::{Code, Rejection, TokenDigest};
 use crate::wire::{ClientOrigin, Hello, Service};

@@ -5,8 +5,8 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
 
-use super::metrics::Sample;
-use crate::admin::AdminContext;
+use crate::operations::admin::AdminContext;
+use crate::support::metrics::Sample;
 use crate::transport::{Net, Network};
 use crate::wire::admin::ClockWarning;
 

@@ -4,22 +4,22 @@ use std::convert::Infallible;
 use std::os::fd::AsFd;
 use std::time::Duration;
 
-use futures::future::OptionFuture;
+use futures::future::{BoxFuture, join_all};
 use rustix::process::{Resource, getrlimit};
 use tokio::net::TcpListener;
 use tracing::warn;
 
-use super::bind::{BoundListeners, Listeners, OptionalListeners};
-use super::config::{Config, Settings};
+use super::accept::{self, Handler, ListenerConfig, Requires};
+use super::config::Settings;
 use super::credentials::Credentials;
-use super::datagrams::Datagrams;
 use super::error::NodeError;
-use super::listener::{self, ConnectionHandler, ListenerConfig, Requires};
+use super::listeners::Serves;
+use super::local;
 use super::ports::Ports;
-use super::ready::AdapterAddresses;
-use super::router::UnavailableRouter;
-use crate::env::{Runtime, TokioRuntime, Watch, WatchSender, watch};
-use crate::transport::Stream;
+use super::sockets::{self, Addresses, Sockets};
+use crate::adapters::interface::{InService, LocalDialer};
+use crate::client;
+use crate::support::env::{Runtime, TokioRuntime, Watch, WatchSender, watch};
 use crate::types::limits;
 use crate::wire::Service;
 
@@ -37,12 +37,11 @@ const REBIND_PAUSE: Duration = Duration::from_millis(20);
 
 /// State shared by all runs of a node in this process.
 pub struct NodeContext {
-    /// The settings at the start. Those that a reload changes are in `ports.credentials`.
-    pub config: Config,
-    /// The setting of that name, sorted and without repeats.
-    pub initial_cluster: Vec<String>,
-    /// The configured addresses of the optional listeners, and from the first run on the bound ones.
-    adapters: WatchSender<AdapterAddresses>,
+    /// The settings at the start, with the advertised addresses filled in and `initial_cluster` sorted.
+    /// Those that a reload changes are in `ports.credentials`.
+    pub settings: Settings,
+    /// The configured addresses of the listeners, and from the first run on the bound ones.
+    addresses: WatchSender<Addresses>,
     /// Set when the ports are first bound, which is after an existing data directory was opened.
     listening: WatchSender<bool>,
     pub ports: Ports,
@@ -55,6 +54,15 @@ pub struct NodeContext {
     pub restarted: bool,
 }
 
+/// The accept loops of a node, not started yet.
+pub struct Loops {
+    /// With QUIC and rpc.
+    pub client: BoxFuture<'static, ()>,
+    pub admin: BoxFuture<'static, ()>,
+    pub peer: BoxFuture<'static, ()>,
+    pub adapters: BoxFuture<'static, ()>,
+}
+
 /// What the supervisor does after a run of the node.
 pub enum RunOutcome {
     /// Return to the caller.
@@ -64,34 +72,39 @@ pub enum RunOutcome {
 }
 
 impl NodeContext {
-    /// Derives the connection limit.
+    /// Derives the connection limit, and makes the adapters.
     pub fn new(
-        settings: &Settings,
+        settings: Settings,
         credentials: Credentials,
-        adapters: WatchSender<AdapterAddresses>,
+        addresses: WatchSender<Addresses>,
         listening: WatchSender<bool>,
         stopping: Watch<bool>,
-    ) -> NodeContext {
+    ) -> Result<NodeContext, NodeError> {
         let connections_max = connections_max();
-        NodeContext {
-            config: settings.advertised(),
-            initial_cluster: settings.founders(),
-            adapters,
+        let mut ports = Ports::new(credentials, connections_max);
+        ports.descriptors = shared_descriptors(connections_max);
+        ports.adapters = sockets::adapters(&settings)?;
+        Ok(NodeContext {
+            settings: Settings {
+                config: settings.advertised(),
+                initial_cluster: settings.founders(),
+                ..settings
+            },
+            addresses,
             listening,
-            ports: Ports::new(credentials, connections_max)
-                .sharing(shared_descriptors(connections_max)),
+            ports,
             env: TokioRuntime::new(),
             connections_max,
             stopping,
             restarted: false,
-        }
+        })
     }
 
     /// Binds the listeners. After a restart they get the same ports as before.
-    pub async fn bind(&mut self) -> Result<(Listeners, OptionalListeners), NodeError> {
+    pub async fn bind(&mut self) -> Result<(Sockets, TcpListener), NodeError> {
         let until = self.env.monotonic() + REBIND_MAX;
         loop {
-            match self.bind_once().await {
+            match Sockets::bind(&self.settings, &self.ports.adapters).await {
                 Err(NodeError::Listen(error, _))
                     if self.restarted
                         && error.kind() == std::io::ErrorKind::AddrInUse
@@ -100,30 +113,25 @@ impl NodeContext {
                     self.env.sleep(REBIND_PAUSE).await;
                 }
                 bound => {
-                    let (listeners, optional) = bound?;
-                    listeners.pin(&mut self.config);
-                    self.adapters.set(optional.addresses());
+                    let (sockets, http) = bound?;
+                    sockets.pin(&mut self.settings);
+                    self.addresses.set(sockets.addresses.clone());
                     self.listening.set(true);
-                    return Ok((listeners, optional));
+                    return Ok((sockets, http));
                 }
             }
         }
     }
 
-    async fn bind_once(&self) -> Result<(Listeners, OptionalListeners), NodeError> {
-        let listeners = Listeners::bind(&self.config).await?;
-        Ok((listeners, OptionalListeners::bind(&self.adapters.get(), &self.ports).await?))
-    }
-
     /// The peer addresses that the settings name.
     pub fn configured_peers(&self) -> Vec<String> {
-        [&self.config.join[..], &self.initial_cluster].concat()
+        [&self.settings.config.join[..], &self.settings.initial_cluster].concat()
     }
 
     /// The limit on authenticated HTTP connections. At least half of the shared file descriptors stay
     /// for the other ports.
     pub fn http_connections_max(&self) -> usize {
-        (self.ports.descriptors / 2).min(crate::api::limits::CONNECTIONS_MAX)
+        (self.ports.descriptors / 2).min(crate::adapters::http::limits::CONNECTIONS_MAX)
     }
 
     /// Settings of the client or the admin listener, which differ only in their name.
@@ -133,7 +141,7 @@ impl NodeContext {
             services: &[Service::Data, Service::Admin],
             requires: Requires::ClientToken,
             ports: self.ports.clone(),
-            version_max: self.config.protocol_version_max,
+            version_max: self.settings.config.protocol_version_max,
             connections_max: self.connections_max,
         }
     }
@@ -141,63 +149,100 @@ impl NodeContext {
     /// Settings of the peer listener.
     pub fn peer_listener(&self) -> ListenerConfig {
         ListenerConfig {
-            name: listener::PEER,
+            name: accept::PEER,
             services: &[Service::Peer, Service::Admin, Service::RelayData, Service::RelayAdmin],
             requires: Requires::ClusterToken,
             ports: self.ports.clone(),
-            version_max: self.config.protocol_version_max,
+            version_max: self.settings.config.protocol_version_max,
             // Relayed clients may take `connections_max` (see `Services::sessions_max`); the extra
             // quarter stays free for members.
             connections_max: self.connections_max + self.connections_max / 4,
         }
     }
 
-    /// Serves the client, peer and admin ports until the future is dropped. They stay bound.
-    pub fn serve_borrowed<H: ConnectionHandler<Stream>>(
+    /// A dialer for the in-process clients of `adapter`. They are root, unless `requires` a token.
+    pub fn local_dialer(
         &self,
-        listeners: &BoundListeners,
-        handler: H,
-    ) -> Result<impl Future<Output = Infallible> + use<H>, NodeError> {
-        let (closing, closed) = watch(false);
-        let serve = |key, bound: &TcpListener, config| {
-            let duplicate = bound.as_fd().try_clone_to_owned();
-            let socket = duplicate.and_then(|fd| TcpListener::from_std(fd.into()));
-            let socket = socket.map_err(|error| NodeError::Listen(error, key))?;
-            Ok::<_, NodeError>(listener::serve(socket, config, handler.clone(), closed.clone()))
+        adapter: &'static str,
+        requires: Requires,
+        handler: Handler,
+    ) -> LocalDialer {
+        let port = ListenerConfig { requires, ..self.client_listener(accept::CLIENT) };
+        LocalDialer {
+            version_max: port.version_max,
+            net: local::network(adapter, port, handler),
+            options: client::Options::new([local::ADDRESS]).name(adapter),
+        }
+    }
+
+    /// The loops that serve `sockets` until `closing` turns true; for the peer port, `peer_closing`.
+    /// Adapters connect to `handler` only if the node `is_in_service`.
+    pub fn loops(
+        &self,
+        sockets: Sockets,
+        handler: &Handler,
+        is_in_service: bool,
+        closing: &Watch<bool>,
+        peer_closing: &Watch<bool>,
+    ) -> Loops {
+        let (mut carriers, mut adapters) = (Vec::new(), Vec::new());
+        for (listener, socket) in sockets.optional {
+            let Some(adapter) = self.ports.adapters.get(listener.key) else {
+                carriers.push((listener.serves, socket));
+                continue;
+            };
+            let service = is_in_service.then(|| {
+                let token = self.ports.credentials.adapter_token(listener.key);
+                let requires =
+                    if token.is_some() { Requires::ClientToken } else { Requires::Nothing };
+                let dialer = self.local_dialer(listener.key, requires, handler.clone());
+                InService { dialer, token, closing: closing.clone() }
+            });
+            adapters.push(adapter.serve(socket, service));
+        }
+        let serve = |socket, carriers: Vec<(Serves, _)>, config, closing: &Watch<bool>| {
+            Box::pin(accept::serve(socket, carriers, config, handler.clone(), closing.clone()))
         };
-        let client = serve("listen", &listeners.client, self.client_listener(listener::CLIENT))?;
-        let peer = serve("peer", &listeners.peer, self.peer_listener())?;
-        let admin = serve("admin", &listeners.admin, self.client_listener(listener::ADMIN))?;
+        Loops {
+            client: serve(sockets.client, carriers, self.client_listener(accept::CLIENT), closing),
+            admin: serve(sockets.admin, Vec::new(), self.client_listener(accept::ADMIN), closing),
+            peer: serve(sockets.peer, Vec::new(), self.peer_listener(), peer_closing),
+            adapters: Box::pin(async { drop(join_all(adapters).await) }),
+        }
+    }
+
+    /// Serves the client, peer and admin ports until the future is dropped. They stay bound.
+    pub fn serve_borrowed(
+        &self,
+        sockets: &Sockets,
+        handler: Handler,
+    ) -> Result<impl Future<Output = Infallible> + use<>, NodeError> {
+        let duplicate = |key, bound: &TcpListener| {
+            let socket =
+                bound.as_fd().try_clone_to_owned().and_then(|fd| TcpListener::from_std(fd.into()));
+            socket.map_err(|error| NodeError::Listen(error, key))
+        };
+        let sockets = Sockets {
+            client: duplicate("listen", &sockets.client)?,
+            peer: duplicate("peer", &sockets.peer)?,
+            admin: duplicate("admin", &sockets.admin)?,
+            optional: Vec::new(),
+            addresses: Addresses::new(),
+        };
+        let (never_set, closing) = watch(false);
+        let Loops { client, admin, peer, .. } =
+            self.loops(sockets, &handler, false, &closing, &closing);
         Ok(async move {
-            let _never_set = closing;
+            let _never_set = never_set;
             tokio::join!(client, peer, admin);
             std::future::pending().await
         })
     }
 
     /// Serves all ports but HTTP of a node that is out of service.
-    pub fn serve_unavailable(
-        &self,
-        listeners: BoundListeners,
-        router: &UnavailableRouter,
-    ) -> impl Future<Output = ()> + use<> {
-        let BoundListeners { client, peer, admin, optional } = listeners;
-        let OptionalListeners { adapters, datagrams } = optional;
-        let serve =
-            |socket, config| listener::serve(socket, config, router.clone(), self.stopping.clone());
-        let client = listener::serve_with_adapters(
-            client,
-            adapters,
-            self.client_listener(listener::CLIENT),
-            router.clone(),
-            self.stopping.clone(),
-        );
-        let peer = serve(peer, self.peer_listener());
-        let admin = serve(admin, self.client_listener(listener::ADMIN));
-        let datagrams = OptionFuture::from(datagrams.map(Datagrams::discard));
-        async {
-            tokio::join!(client, peer, admin, datagrams);
-        }
+    pub async fn serve_unavailable(&self, sockets: Sockets, handler: Handler) {
+        let loops = self.loops(sockets, &handler, false, &self.stopping, &self.stopping);
+        tokio::join!(loops.client, loops.peer, loops.admin, loops.adapters);
     }
 }
 

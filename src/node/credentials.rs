@@ -2,6 +2,7 @@
 
 mod renewal;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -11,11 +12,11 @@ use tracing::{error, info, warn};
 use self::renewal::Renewal;
 use super::config::{Level, Settings, check_for_start, check_reload, tls_finding};
 use super::error::{NodeError, bad_setting};
-use super::telemetry;
 use super::token::Secret;
-use crate::env::{Watch, WatchSender, watch};
-use crate::tls::{NodeTls, TlsError, TlsMode};
-use crate::webhook::{self, AllowList, Policy};
+use super::{listeners, telemetry};
+use crate::adapters::webhook::{self, AllowList, Policy};
+use crate::support::env::{Watch, WatchSender, watch};
+use crate::support::tls::{NodeTls, TlsError, TlsMode};
 
 /// The tokens and certificates in force. Clones share them.
 #[derive(Clone)]
@@ -24,7 +25,8 @@ pub struct Credentials(Arc<Inner>);
 struct Inner {
     tls: NodeTls,
     webhooks: webhook::Handle,
-    udp_token: (WatchSender<String>, Watch<String>),
+    /// By the keys of the adapters' listeners.
+    adapter_tokens: BTreeMap<&'static str, (WatchSender<String>, Watch<String>)>,
     current: (WatchSender<Current>, Watch<Current>),
     /// The settings in force.
     settings: Mutex<Settings>,
@@ -75,7 +77,10 @@ impl Credentials {
         webhooks.set_policy(webhook_policy(&settings)?);
         Ok(Credentials(Arc::new(Inner {
             webhooks,
-            udp_token: watch(udp_token(&settings)?),
+            adapter_tokens: adapter_tokens(&settings)?
+                .into_iter()
+                .map(|(key, token)| (key, watch(token)))
+                .collect(),
             tls: NodeTls::new(&settings.tls_files()).map_err(unusable)?,
             current: watch(Current::read(&settings)?),
             settings: Mutex::new(settings),
@@ -95,9 +100,9 @@ impl Credentials {
         &self.0.webhooks
     }
 
-    /// The token that datagrams are published with; empty if root publishes them.
-    pub fn udp_token(&self) -> Watch<String> {
-        self.0.udp_token.1.clone()
+    /// The token of the adapter behind the listener `key`, if it has a token file.
+    pub fn adapter_token(&self, key: &str) -> Option<Watch<String>> {
+        self.0.adapter_tokens.get(key).map(|(_, token)| token.clone())
     }
 
     /// The settings in force.
@@ -145,7 +150,7 @@ impl Credentials {
     ) -> Result<(), NodeError> {
         let inner = &self.0;
         let (mut current, policy) = (Current::read(next)?, webhook_policy(next)?);
-        let udp_token = udp_token(next)?;
+        let adapter_tokens = adapter_tokens(next)?;
         let in_force = inner.tls.certificates();
         let new = NodeTls::new(&next.tls_files()).map_err(unusable)?.certificates();
         let errors = check_reload((running, &in_force), (next, &new));
@@ -172,7 +177,11 @@ impl Credentials {
             }
         }
         inner.webhooks.set_policy(policy);
-        inner.udp_token.0.set(udp_token);
+        for (key, token) in adapter_tokens {
+            if let Some((in_force, _)) = inner.adapter_tokens.get(key) {
+                in_force.set(token);
+            }
+        }
         Ok(())
     }
 }
@@ -252,8 +261,9 @@ fn validate(settings: &Settings) -> Result<(), NodeError> {
     if errors.is_empty() { Ok(()) } else { Err(NodeError::Config(errors)) }
 }
 
-fn udp_token(settings: &Settings) -> Result<String, NodeError> {
-    Ok(Secret::of(settings.udp_token_file.as_deref(), None)?.text().into())
+fn adapter_tokens(settings: &Settings) -> Result<Vec<(&'static str, String)>, NodeError> {
+    let read = |(key, file)| Ok((key, Secret::of(Some(file), None)?.text().into()));
+    listeners::token_files(settings).map(read).collect()
 }
 
 fn webhook_policy(settings: &Settings) -> Result<Policy, NodeError> {
@@ -277,8 +287,9 @@ mod tests {
     fn a_reload_neither_opens_a_node_nor_locks_it() {
         let dir = tempfile::tempdir().unwrap();
         let path = |name: &str| Some(dir.path().join(name));
-        let issue =
-            |host: &str| crate::tls::init_certificates(dir.path(), &[host.into()], 90).unwrap();
+        let issue = |host: &str| {
+            crate::support::tls::init_certificates(dir.path(), &[host.into()], 90).unwrap()
+        };
         issue("127.0.0.1");
         std::fs::write(dir.path().join("token"), "secret").unwrap();
         let mut running = Settings::default();

@@ -10,7 +10,6 @@ use std::time::Duration;
 use serde_json::json;
 use tracing::{info, warn};
 
-use super::bind::{BoundListeners, Listeners};
 use super::context::{NodeContext, RunOutcome};
 use super::error::NodeError;
 use super::health::{DISK_FULL, Health};
@@ -18,9 +17,9 @@ use super::http;
 use super::ready::Announcement;
 use super::router::unavailable_router;
 use super::system::announce_outage;
-use crate::env::Runtime;
-use crate::storage::{self, Ballast, StorageError};
-use crate::system::Kind;
+use crate::core::storage::{self, Ballast, StorageError};
+use crate::core::system::Kind;
+use crate::support::env::Runtime;
 use crate::transport::{Listener, Network};
 use crate::types::{Code, Rejection, limits};
 
@@ -36,23 +35,27 @@ pub async fn serve(
 ) -> Result<RunOutcome, NodeError> {
     let state = format!("{DISK_FULL}: {full}");
     warn!("{state}; this node takes no part until there is room");
-    let (Listeners { client, peer, admin, http }, optional) = context.bind().await?;
+    let (sockets, http) = context.bind().await?;
     let health = Health::<Network>::starting(context.ports.clone());
     health.set_unavailable(&state);
     announce(Announcement::DiskFull {
         reason: full.to_string(),
-        admin_addr: Listener::local_addr(&admin),
+        admin_addr: Listener::local_addr(&sockets.admin),
         http_addr: Listener::local_addr(&http),
         pid: std::process::id(),
     });
-    let identity = storage::peek(&context.config.data_dir).ok().flatten();
+    let identity = storage::peek(&context.settings.config.data_dir).ok().flatten();
     let reason = Rejection::new(Code::StorageFailed, &state)
         .hint("use another node; this one goes on by itself when there is room on its disk");
-    let addr = Listener::local_addr(&client);
-    let router =
-        unavailable_router(state, reason, identity, addr, context.config.protocol_version_max);
-    let serving =
-        context.serve_unavailable(BoundListeners { client, peer, admin, optional }, &router);
+    let addr = Listener::local_addr(&sockets.client);
+    let router = unavailable_router(
+        state,
+        reason,
+        identity,
+        addr,
+        context.settings.config.protocol_version_max,
+    );
+    let serving = context.serve_unavailable(sockets, Arc::new(router));
     let outage = async {
         let data = json!({ "full": true, "reason": full.to_string() });
         announce_outage(context, identity, Kind::NodeDiskShort, data).await;
@@ -71,7 +74,8 @@ pub async fn serve(
 
 /// Frees the ballast, then waits until the disk has enough space to open the data directory.
 async fn wait_for_space(context: &NodeContext) {
-    let (dir, bytes) = (context.config.data_dir.clone(), context.config.ballast.0);
+    let (dir, bytes) =
+        (context.settings.config.data_dir.clone(), context.settings.config.ballast.0);
     let freed = context.env.blocking(move || Ballast::of(&dir, bytes)?.give_up()).await;
     match freed {
         Some(Ok(true)) => info!(bytes, "the ballast file was deleted to free disk space"),
@@ -80,7 +84,7 @@ async fn wait_for_space(context: &NodeContext) {
     }
     loop {
         context.env.sleep(CHECK_EVERY).await;
-        let dir = context.config.data_dir.clone();
+        let dir = context.settings.config.data_dir.clone();
         let has_space = move || {
             let ballast = Ballast::of(&dir, bytes);
             ballast.is_ok_and(|ballast| ballast.is_room_for(limits::ROOM_TO_OPEN_BYTES))

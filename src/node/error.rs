@@ -5,8 +5,8 @@ use thiserror::Error;
 use super::config::{Finding, Level};
 use super::token::SecretError;
 use crate::client::AdminError;
-use crate::consensus::StartError;
-use crate::storage::StorageError;
+use crate::core::consensus::StartError;
+use crate::core::storage::StorageError;
 use crate::types::{ClusterId, NodeId};
 
 /// Why a node did not start, or stopped. The messages tell the operator what to do.

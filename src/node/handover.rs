@@ -1,10 +1,10 @@
 //! Connects the handover of an overloaded leader to a node's settings and metrics.
 
 use super::context::NodeContext;
-use super::metrics::Sample;
-use crate::consensus::{Replica, Timings};
-use crate::env::TokioRuntime;
-use crate::handover::{self, Cause, Handle};
+use crate::core::consensus::{Replica, Timings};
+use crate::operations::handover::{self, Cause, Handle};
+use crate::support::env::TokioRuntime;
+use crate::support::metrics::Sample;
 
 /// Measures this node, and hands over when it leads and is overloaded.
 pub fn run(

@@ -16,14 +16,14 @@ use parking_lot::Mutex;
 use self::readiness::{Facts, readiness};
 use self::state::State;
 use super::http::HealthSource;
-use super::metrics::Sample;
 use super::ports::Ports;
 use super::process;
 use super::router::Services;
-use crate::admin::LocalNode;
-use crate::env::{OneAtATime, Watch, WatchSender, watch};
-use crate::handover;
-use crate::tls::TlsMode;
+use crate::operations::admin::LocalNode;
+use crate::operations::handover;
+use crate::support::env::{OneAtATime, Watch, WatchSender, watch};
+use crate::support::metrics::Sample;
+use crate::support::tls::TlsMode;
 use crate::transport::Net;
 
 /// State of a node that is in service but has too little disk space for publishes.

@@ -7,9 +7,9 @@ use tokio::sync::watch;
 use tokio::time::sleep;
 use tracing::debug;
 
-use super::metrics::Sample;
-use crate::admin::AdminContext;
-use crate::env::load::LoadMeter;
+use crate::operations::admin::AdminContext;
+use crate::support::env::load::LoadMeter;
+use crate::support::metrics::Sample;
 use crate::transport::Network;
 use crate::types::{HOST_REPORT_EVERY_MS, HostLoad};
 use crate::wire::admin::HostEntry;

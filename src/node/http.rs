@@ -26,12 +26,12 @@ use tokio::sync::{Notify, Semaphore};
 use tokio::time::{sleep, sleep_until, timeout};
 use tracing::debug;
 
+use super::accept::{DROPPED, HTTP, OUT_OF_DESCRIPTORS};
 use super::handshakes::Place;
-use super::listener::{DROPPED, HTTP, OUT_OF_DESCRIPTORS};
 use super::ports::Ports;
-use crate::api::{self, Peer};
-use crate::console;
-use crate::tls::{AcceptError, Port, TlsMode};
+use crate::adapters::console;
+use crate::adapters::http::{self as api, Peer};
+use crate::support::tls::{AcceptError, Port, TlsMode};
 use crate::transport::Listener;
 use crate::types::limits;
 

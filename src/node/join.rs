@@ -20,10 +20,10 @@ use tracing::{debug, warn};
 use super::context::NodeContext;
 use super::error::NodeError;
 use super::formation::probe_all;
-use crate::admin::AdminContext;
 use crate::client::{AdminClient, AdminError, AdminOptions};
-use crate::consensus::Member;
-use crate::env::Runtime;
+use crate::core::consensus::Member;
+use crate::operations::admin::AdminContext;
+use crate::support::env::Runtime;
 use crate::transport::Network;
 use crate::types::{ClusterId, Code, NodeId, Rejection};
 use crate::wire::admin;
@@ -208,7 +208,7 @@ pub fn peer_client_of(
         ..AdminOptions::new(servers)
     };
     AdminClient::over(credentials.tls().peer_network(), options)
-        .at_most(context.config.protocol_version_max)
+        .at_most(context.settings.config.protocol_version_max)
         // Members tell clients their client addresses, which are of no use for peer requests.
         .knowing(Default::default())
 }

@@ -10,10 +10,10 @@ use std::time::Duration;
 
 use tracing::warn;
 
-use crate::consensus::Replica;
-use crate::env::disk::{Disk, RealDisk};
-use crate::env::{Runtime, TokioRuntime};
-use crate::storage::StorageError;
+use crate::core::consensus::Replica;
+use crate::core::storage::StorageError;
+use crate::support::env::disk::{Disk, RealDisk};
+use crate::support::env::{Runtime, TokioRuntime};
 
 const PATH: &str = "members";
 /// How often the file's contents are compared with the membership.

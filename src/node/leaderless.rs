@@ -8,8 +8,8 @@ use tracing::warn;
 use super::context::NodeContext;
 use super::formation::{Peer, probe_all};
 use super::health::Health;
-use crate::consensus::{Member, Replica};
-use crate::env::TokioRuntime;
+use crate::core::consensus::{Member, Replica};
+use crate::support::env::TokioRuntime;
 use crate::transport::Network;
 use crate::types::ClusterId;
 

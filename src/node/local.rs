@@ -7,7 +7,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use tokio::task::JoinSet;
 
-use super::listener::{Acceptor, ConnectionHandler, ListenerConfig};
+use super::accept::{Acceptor, Handler, ListenerConfig};
 use crate::transport::{Dialer, Dialing, Network, Stream};
 
 /// The server for the options of a local client, and its own address in logs and listings.
@@ -16,35 +16,26 @@ pub const ADDRESS: &str = "in-process";
 const BUFFER_BYTES: usize = 256 << 10;
 
 /// A network in which every address leads to `handler`, through the checks of `config`. Its
-/// connections end when its last clone is dropped.
-pub fn network(config: ListenerConfig, handler: impl ConnectionHandler<Stream>) -> Network {
-    network_for("local", config, handler)
-}
-
-/// Like [`network`], for the clients of an adapter such as `http`. Logs and listings show the adapter,
-/// and the dialled address as the client's own.
-pub fn network_for(
-    adapter: &'static str,
-    config: ListenerConfig,
-    handler: impl ConnectionHandler<Stream>,
-) -> Network {
+/// connections end when its last clone is dropped. Logs and listings show `adapter`, and the dialled
+/// address as the client's own.
+pub fn network(adapter: &'static str, config: ListenerConfig, handler: Handler) -> Network {
     let acceptor = Arc::new(Acceptor::new(config, handler));
-    Network::with_dialer(Arc::new(LocalDialer { adapter, acceptor, connections: Mutex::default() }))
+    Network::with_dialer(Arc::new(InProcess { adapter, acceptor, connections: Mutex::default() }))
 }
 
-struct LocalDialer<H> {
+struct InProcess {
     adapter: &'static str,
-    acceptor: Arc<Acceptor<H>>,
+    acceptor: Arc<Acceptor>,
     connections: Mutex<JoinSet<()>>,
 }
 
-impl<H> fmt::Debug for LocalDialer<H> {
+impl fmt::Debug for InProcess {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("LocalDialer")
+        f.write_str("InProcess")
     }
 }
 
-impl<H: ConnectionHandler<Stream>> Dialer for LocalDialer<H> {
+impl Dialer for InProcess {
     fn dial<'a>(&'a self, addr: &'a str) -> Dialing<'a> {
         let (client, server) = tokio::io::duplex(BUFFER_BYTES);
         let (acceptor, from) = (self.acceptor.clone(), addr.to_string());

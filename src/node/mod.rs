@@ -1,16 +1,16 @@
 //! A server node: its settings, the startup and shutdown of its components, and its health.
 //!
-//! This is layer 6, the only module that sees all the others. The components do not know each
-//! other; they are wired together here. Start reading at `supervisor`, then `serving`.
+//! [`Server`] runs a node with its [`Settings`]. The components of the other modules are wired together
+//! here. To read the source, start at `supervisor.rs`, then `serving.rs`.
 
+mod accept;
 mod api;
 mod authenticate;
-mod bind;
 mod clock;
+mod compat;
 pub mod config;
 mod context;
 mod credentials;
-mod datagrams;
 mod disk_full;
 mod error;
 mod formation;
@@ -22,9 +22,8 @@ mod http;
 mod join;
 mod known_peers;
 mod leaderless;
-mod listener;
+pub(crate) mod listeners;
 mod local;
-mod metrics;
 pub(crate) mod notify;
 mod pacing;
 mod ports;
@@ -36,19 +35,23 @@ mod router;
 mod server;
 mod serving;
 mod signals;
+mod sockets;
 mod supervisor;
 mod system;
 pub mod telemetry;
 mod token;
 
+pub use compat::{AdapterAddresses, run, run_until};
 pub use config::{
     ByteSize, Config, ConfigError, Finding, Level, Loaded, Polling, Rejoin, Settings,
 };
 pub use credentials::{Reloaded, Reloader};
 pub use error::NodeError;
 pub use handshakes::{HANDSHAKE_TIME_MAX, HANDSHAKES_MAX};
-pub use ready::{AdapterAddresses, Announcement};
-pub use server::{Server, run, run_until};
+pub use ready::Announcement;
+pub use server::Server;
+
+pub use crate::support::tls::TlsMode;
 
 #[cfg(test)]
 mod tests;

@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use super::ready::Announcement;
-use crate::env::Watch;
+use crate::support::env::Watch;
 
 /// How long a new node that is listening waits for membership before it reports readiness anyway.
 /// A refusal comes sooner, so that a wrong token fails the start.

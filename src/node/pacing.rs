@@ -16,8 +16,8 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
-use crate::consensus::{Member, Replica, RoundTrip};
-use crate::env::TokioRuntime;
+use crate::core::consensus::{Member, Replica, RoundTrip};
+use crate::support::env::TokioRuntime;
 use crate::transport::Stream;
 use crate::types::NodeId;
 use crate::types::limits::{FRAME_BYTES_MAX, SMALL_MESSAGE_BYTES};

@@ -5,14 +5,14 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
+use super::accept::{ADMIN, CLIENT, PEER};
 use super::api::ApiSlot;
 use super::credentials::Credentials;
 use super::formation::second_cluster::ForeignCalls;
 use super::handshakes::{HANDSHAKES_MAX, Handshakes};
-use super::listener::{ADMIN, CLIENT, PEER};
-use super::metrics::Sample;
-use crate::access::Access;
-use crate::datagram;
+use super::sockets::Adapters;
+use crate::core::access::Access;
+use crate::support::metrics::Sample;
 
 /// The fewest unfinished handshakes that a port has room for.
 const HANDSHAKES_MIN: usize = 8;
@@ -28,7 +28,7 @@ pub struct Ports {
     pub api: ApiSlot,
     /// The file descriptors that the client, admin and HTTP ports share.
     pub descriptors: usize,
-    pub datagrams: Arc<datagram::Counts>,
+    pub adapters: Adapters,
     pub foreign_calls: ForeignCalls,
     handshakes_max: usize,
     open: Counts,
@@ -53,19 +53,14 @@ impl Ports {
             access: Access::default(),
             api: ApiSlot::default(),
             descriptors: usize::MAX,
-            datagrams: Arc::default(),
+            adapters: Adapters::new(),
             foreign_calls: ForeignCalls::default(),
             handshakes_max: (connections_max / 8).clamp(HANDSHAKES_MIN, HANDSHAKES_MAX),
             open: Arc::new(Mutex::new(series.into_iter().flatten().collect())),
         }
     }
 
-    /// Limits the file descriptors that the client, admin and HTTP ports use together.
-    pub fn sharing(self, descriptors: usize) -> Ports {
-        Ports { descriptors, ..self }
-    }
-
-    /// Whether those ports have used up their file descriptors.
+    /// Whether the client, admin and HTTP ports have used up their file descriptors.
     pub fn is_out_of_descriptors(&self) -> bool {
         let each = |port, adapter| match (port, adapter) {
             (PEER, _) => 0,
@@ -102,7 +97,7 @@ impl Ports {
         }
         self.api.metrics(sample);
         super::system::announcer_metrics(self.access.announcer(), sample);
-        super::datagrams::metrics(&self.datagrams, sample);
+        self.adapters.values().for_each(|adapter| adapter.metrics(sample));
         let refusals = self.access.log.refusals() as f64;
         sample.counter("access_refusals", "Connections and requests refused.", refusals);
         let help = "Whether the latest reload of the settings has succeeded; 1 before the first.";

@@ -2,13 +2,13 @@
 //! state. With `rejoin = "auto"` it also has itself removed from the cluster ([`super::rejoin`]) and
 //! then moves its data aside, so that the next run joins under a new id.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::FutureExt;
 use serde_json::json;
 use tracing::{error, warn};
 
-use super::bind::BoundListeners;
 use super::config::Rejoin;
 use super::context::NodeContext;
 use super::error::NodeError;
@@ -16,10 +16,11 @@ use super::known_peers;
 use super::ready::Announcement;
 use super::rejoin::remove_self;
 use super::router::unavailable_router;
+use super::sockets::Sockets;
 use super::system::announce_outage;
-use crate::env::Runtime;
-use crate::storage::{self, Identity, StorageError};
-use crate::system::Kind;
+use crate::core::storage::{self, Identity, StorageError};
+use crate::core::system::Kind;
+use crate::support::env::Runtime;
 use crate::transport::Listener;
 use crate::types::{Code, NodeId, Rejection};
 
@@ -32,14 +33,14 @@ pub async fn serve(
     context: &NodeContext,
     reason: &str,
     identity: Option<Identity>,
-    listeners: BoundListeners,
+    listeners: Sockets,
     http_addr: &str,
     announce: &impl Fn(Announcement),
 ) -> Result<Option<Vec<String>>, NodeError> {
     let outage =
         announce_outage(context, identity, Kind::NodeQuarantined, json!({ "reason": reason }));
     let mut outage = Box::pin(outage).fuse();
-    if context.config.exit_if_quarantined {
+    if context.settings.config.exit_if_quarantined {
         let _ = tokio::time::timeout(ANNOUNCE_MAX, outage).await;
         return Err(NodeError::Quarantined(reason.to_string()));
     }
@@ -54,9 +55,14 @@ pub async fn serve(
     let refusal = Rejection::new(Code::Quarantined, &state)
         .hint("use another node; see 'Quarantine' in docs/OPERATING.md");
     let addr = Listener::local_addr(&listeners.client);
-    let router =
-        unavailable_router(state, refusal, identity, addr, context.config.protocol_version_max);
-    let serving = context.serve_unavailable(listeners, &router);
+    let router = unavailable_router(
+        state,
+        refusal,
+        identity,
+        addr,
+        context.settings.config.protocol_version_max,
+    );
+    let serving = context.serve_unavailable(listeners, Arc::new(router));
     let removed = async {
         // The event should come before `node.left`, but must not hold up the removal.
         let _ = tokio::time::timeout(ANNOUNCE_MAX, &mut outage).await;
@@ -77,7 +83,7 @@ pub async fn serve(
 /// Has the cluster remove this node. Never completes unless `rejoin` is `auto`, the node's identity
 /// is readable and some member's address is known.
 async fn auto_remove(context: &NodeContext, identity: Option<Identity>) -> Vec<String> {
-    let config = &context.config;
+    let config = &context.settings.config;
     let mut servers = context.configured_peers();
     servers.extend(known_peers::read(&config.data_dir));
     servers.sort();
@@ -97,7 +103,7 @@ pub async fn clear_data_dir(
     members: Vec<String>,
     announce: &impl Fn(Announcement),
 ) -> Result<(), NodeError> {
-    let dir = context.config.data_dir.clone();
+    let dir = context.settings.config.data_dir.clone();
     let cleared = context.env.blocking(move || {
         known_peers::write(&dir, &members)?;
         storage::clear(&dir)

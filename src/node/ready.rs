@@ -1,7 +1,11 @@
 //! A node's standard output: one line of JSON for each state change that scripts wait for.
 
+use std::io::Write;
+
 use serde::Serialize;
 
+use super::listeners::{LISTENERS, Listener};
+use super::sockets::Addresses;
 use crate::types::{ClusterId, NodeId};
 
 /// A state change of a node, printed as one line of JSON.
@@ -30,45 +34,30 @@ pub enum Announcement {
     Removed { node_id: NodeId },
 }
 
-/// The addresses of the listeners that are off unless they are configured. The ready line ends with
-/// them.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
-#[non_exhaustive]
-pub struct AdapterAddresses {
-    /// For `quic://` clients.
-    pub quic_addr: Option<String>,
-    /// For `rpc://` clients.
-    pub rpc_addr: Option<String>,
-    /// For datagrams.
-    pub udp_addr: Option<String>,
-}
-
-#[derive(Serialize)]
-struct Line<'a> {
-    #[serde(flatten)]
-    announcement: &'a Announcement,
-    #[serde(flatten)]
-    adapters: Option<&'a AdapterAddresses>,
-}
-
 impl Announcement {
     /// Prints the line. Write errors are ignored, since the reader may have exited.
     pub fn print(&self) {
-        print(&Line { announcement: self, adapters: None });
+        self.print_line(None);
     }
 
-    /// Like [`Announcement::print`], but a ready line also has these addresses.
-    pub fn print_with(&self, adapters: &AdapterAddresses) {
-        let is_ready = matches!(self, Announcement::Ready { .. });
-        print(&Line { announcement: self, adapters: is_ready.then_some(adapters) });
+    pub(super) fn print_line(&self, addresses: Option<&Addresses>) {
+        let mut out = std::io::stdout().lock();
+        let _ = writeln!(out, "{}", self.line(addresses)).and_then(|()| out.flush());
     }
-}
 
-fn print(line: &Line) {
-    use std::io::Write;
-    let line = serde_json::to_string(line).unwrap_or_default();
-    let mut out = std::io::stdout().lock();
-    let _ = writeln!(out, "{line}").and_then(|()| out.flush());
+    /// With `addresses`, a ready line ends with those of the optional listeners.
+    fn line(&self, addresses: Option<&Addresses>) -> String {
+        let mut line = serde_json::to_string(self).unwrap_or_default();
+        let Some(addresses) = addresses.filter(|_| matches!(self, Announcement::Ready { .. }))
+        else {
+            return line;
+        };
+        line.pop();
+        for Listener { key, .. } in LISTENERS.iter().filter(|listener| listener.is_optional()) {
+            line += &format!(",\"{key}_addr\":{}", serde_json::json!(addresses.get(key)));
+        }
+        line + "}"
+    }
 }
 
 #[cfg(test)]
@@ -86,10 +75,8 @@ mod tests {
             http_addr: "h:4".into(),
             pid: 9,
         };
-        let adapters = AdapterAddresses { rpc_addr: Some("r:5".into()), ..Default::default() };
-        let line = Line { announcement: &ready, adapters: Some(&adapters) };
         assert_eq!(
-            serde_json::to_string(&line).unwrap(),
+            ready.line(Some(&[("rpc", "r:5".into()), ("peer", "p:2".into())].into())),
             "{\"event\":\"ready\",\"node_id\":2,\"cluster_id\":\"00000000000000ff\",\
              \"client_addr\":\"c:1\",\"peer_addr\":\"p:2\",\"admin_addr\":\"a:3\",\
              \"http_addr\":\"h:4\",\"pid\":9,\"quic_addr\":null,\"rpc_addr\":\"r:5\",\

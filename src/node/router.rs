@@ -5,23 +5,26 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use tokio::sync::Semaphore;
 use tracing::{debug, warn};
 
-use super::listener::{Connection, ConnectionHandler};
+use super::accept::{Connection, ConnectionHandler};
 use super::pacing::{Direction, Pacers};
-use crate::access::{Access, Client, Kind, Principal};
-use crate::admin::{self, AdminContext, AdminHandler, Caller, UnavailableHandler};
-use crate::consensus::{ClientRoute, Member, Replica, route, serve_peer};
-use crate::delivery::BestEffort;
-use crate::env::{Runtime, TokioRuntime};
-use crate::relay::{RELAYED_WAIT, Relay};
-use crate::session;
-use crate::storage::Identity;
+use crate::adapters::relay::{RELAYED_WAIT, Relay};
+use crate::core::access::{Access, Client, Kind, Principal};
+use crate::core::consensus::{ClientRoute, Member, Replica, route, serve_peer};
+use crate::core::delivery::BestEffort;
+use crate::core::session;
+use crate::core::storage::Identity;
+use crate::operations::admin::{AdminContext, AdminHandler, Caller, UnavailableHandler};
+use crate::support::env::{Runtime, TokioRuntime};
+use crate::support::version;
 use crate::transport::{ByteStream, Net, Stream, reunite, split};
 use crate::types::{ClusterId, Code, NodeId, Rejection, limits};
 use crate::wire::admin::{NodeReport, Role, SnapshotReport};
 use crate::wire::{ClientOrigin, Greeting, Hello, Service, Welcome};
+use aqueduct_client::unstable::{RequestHandler, serve_requests};
 
 /// How long admin requests in progress may continue when the node stops.
 pub const ADMIN_GRACE: Duration = Duration::from_millis(300);
@@ -78,20 +81,22 @@ impl<N> Clone for Router<N> {
     }
 }
 
-impl<S: ByteStream + Sync, N: Net> ConnectionHandler<S> for Router<N> {
+impl<N: Net> ConnectionHandler for Router<N> {
     fn cluster(&self) -> Option<ClusterId> {
         Some(self.0.identity.cluster)
     }
 
-    async fn receive(&self, connection: Connection<S>) {
-        let services = &*self.0;
-        match connection.hello.service {
-            Service::Data => services.serve_client(connection).await,
-            Service::RelayData => services.serve_relayed(connection).await,
-            Service::Admin => services.until_shutdown(services.serve_admin(connection)).await,
-            Service::RelayAdmin => services.serve_admin(connection).await,
-            Service::Peer => services.accept_peer(connection).await,
-        }
+    fn receive(&self, connection: Connection<Stream>) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            let services = &*self.0;
+            match connection.hello.service {
+                Service::Data => services.serve_client(connection).await,
+                Service::RelayData => services.serve_relayed(connection).await,
+                Service::Admin => services.until_shutdown(services.serve_admin(connection)).await,
+                Service::RelayAdmin => services.serve_admin(connection).await,
+                Service::Peer => services.accept_peer(connection).await,
+            }
+        })
     }
 }
 
@@ -235,8 +240,12 @@ impl<N: Net> Services<N> {
         let Some(connection) = self.welcome(connection).await else { return };
         let caller = if is_forwarded { Caller::Member } else { Caller::Client };
         let client = registration.client().clone();
-        let handler = AdminHandler::for_client(self.admin_context.clone(), caller, client)
-            .offering(connection.hello.version_max);
+        let handler = AdminHandler::for_client(
+            self.admin_context.clone(),
+            caller,
+            client,
+            connection.hello.version_max,
+        );
         let closed = async {
             registration.closed().await;
             // Each request is decided anew, so those in progress may still be answered.
@@ -304,12 +313,9 @@ pub fn welcome(
     }
 }
 
-async fn run_admin_rpc<S: ByteStream>(
-    connection: Connection<S>,
-    handler: impl admin::RequestHandler,
-) {
+async fn run_admin_rpc<S: ByteStream>(connection: Connection<S>, handler: impl RequestHandler) {
     match reunite(connection.reader, connection.writer) {
-        Ok(stream) => admin::serve_requests(Box::new(stream), Arc::new(handler)).await,
+        Ok(stream) => serve_requests(Box::new(stream), Arc::new(handler)).await,
         Err(error) => debug!(from = connection.from, %error, "an admin connection was lost"),
     }
 }
@@ -323,30 +329,33 @@ pub struct UnavailableRouter {
     pub handler: UnavailableHandler,
 }
 
-impl<S: ByteStream> ConnectionHandler<S> for UnavailableRouter {
+impl ConnectionHandler for UnavailableRouter {
     fn cluster(&self) -> Option<ClusterId> {
         self.identity.map(|identity| identity.cluster)
     }
 
-    async fn receive(&self, mut connection: Connection<S>) {
-        // Without the replicated state the token cannot be verified, so the caller learns nothing.
-        if connection.hello.member.is_some() {
-            let message = "this node cannot verify the token of a user or member cluster now";
-            let rejection = Rejection::new(Code::NoLeader, message)
-                .hint("use another node, or the client token for this node's status");
-            return connection.refuse(rejection).await;
-        }
-        let Some(identity) = &self.identity else {
-            return connection.refuse(self.handler.reason.clone()).await;
-        };
-        if !matches!(connection.hello.service, Service::Admin | Service::RelayAdmin) {
-            return connection.refuse(self.handler.reason.clone()).await;
-        }
-        let welcome = welcome(&connection.hello, identity, false, 0, self.handler.report.protocol);
-        let frame = Greeting::Welcome(welcome).encode().into();
-        if connection.writer.write([frame]).await.is_ok() {
-            run_admin_rpc(connection, self.handler.clone()).await;
-        }
+    fn receive(&self, mut connection: Connection<Stream>) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            // Without the replicated state the token cannot be verified, so the caller learns nothing.
+            if connection.hello.member.is_some() {
+                let message = "this node cannot verify the token of a user or member cluster now";
+                let rejection = Rejection::new(Code::NoLeader, message)
+                    .hint("use another node, or the client token for this node's status");
+                return connection.refuse(rejection).await;
+            }
+            let Some(identity) = &self.identity else {
+                return connection.refuse(self.handler.reason.clone()).await;
+            };
+            if !matches!(connection.hello.service, Service::Admin | Service::RelayAdmin) {
+                return connection.refuse(self.handler.reason.clone()).await;
+            }
+            let welcome =
+                welcome(&connection.hello, identity, false, 0, self.handler.report.protocol);
+            let frame = Greeting::Welcome(welcome).encode().into();
+            if connection.writer.write([frame]).await.is_ok() {
+                run_admin_rpc(connection, self.handler.clone()).await;
+            }
+        })
     }
 }
 
@@ -374,7 +383,7 @@ pub fn unavailable_router(
         store_bytes: 0,
         rss_bytes: super::process::usage().rss_bytes,
         free_bytes: 0,
-        release: env!("CARGO_PKG_VERSION").into(),
+        release: version::RELEASE.into(),
         protocol,
         snapshots: SnapshotReport::default(),
     };

@@ -1,37 +1,37 @@
 //! The entry points for running a node.
 
-use super::config::{Config, ConfigError, Settings};
+use super::config::{ConfigError, Settings};
 use super::context::NodeContext;
 use super::credentials::{Credentials, Reloader};
 use super::error::NodeError;
 use super::notify::Notifier;
-use super::ready::{AdapterAddresses, Announcement};
+use super::ready::Announcement;
 use super::signals::{self, Hangups};
-use super::supervisor;
-use crate::env::{Watch, WatchSender, watch};
+use super::sockets::Addresses;
+use super::{listeners, supervisor};
+use crate::support::env::{Watch, WatchSender, watch};
 
 /// A node whose settings have been checked, and that does not run yet.
 pub struct Server {
     settings: Settings,
     credentials: Credentials,
-    adapters: (WatchSender<AdapterAddresses>, Watch<AdapterAddresses>),
+    addresses: (WatchSender<Addresses>, Watch<Addresses>),
     listening: (WatchSender<bool>, Watch<bool>),
 }
 
 impl Server {
     /// Checks `settings`, logs the warnings about them, and reads the tokens and certificates.
     pub fn new(settings: Settings) -> Result<Server, NodeError> {
-        let Settings { quic, rpc, udp, .. } = settings.clone();
-        let adapters = watch(AdapterAddresses { quic_addr: quic, rpc_addr: rpc, udp_addr: udp });
+        let addresses =
+            listeners::enabled(&settings).map(|(listener, at)| (listener.key, at.into()));
+        let addresses = watch(addresses.collect());
         let credentials = Credentials::new(settings.clone())?;
-        Ok(Server { credentials, settings, adapters, listening: watch(false) })
+        Ok(Server { credentials, settings, addresses, listening: watch(false) })
     }
 
-    /// Returns a function that tells where the node listens for QUIC, RPC and datagrams. Its answer
-    /// has the actual ports once the node has announced that it is ready.
-    pub fn adapter_addresses(&self) -> impl Fn() -> AdapterAddresses + Send + Sync + use<> {
-        let adapters = self.adapters.1.clone();
-        move || adapters.peek()
+    /// The listeners' addresses, which have the actual ports once the node is ready.
+    pub(super) fn addresses(&self) -> Watch<Addresses> {
+        self.addresses.1.clone()
     }
 
     /// The handle for changing tokens, certificates and the log level while the node runs.
@@ -68,11 +68,11 @@ impl Server {
             Err(error) => reloader.failed(&error),
         };
         let signals = tokio::spawn(signals::handle(stop, hangups, std::sync::Arc::new(reload)));
-        let adapters = self.adapter_addresses();
+        let addresses = self.addresses();
         let notifier = Notifier::default();
         let joining = notifier.ready_while_joining(self.listening.1.clone());
         let running = self.run_until(stopping, |line| {
-            line.print_with(&adapters());
+            line.print_line(Some(&addresses.peek()));
             notifier.announce(&line);
         });
         let ended = tokio::select! { biased;
@@ -90,28 +90,12 @@ impl Server {
         stopping: Watch<bool>,
         announce: impl Fn(Announcement),
     ) -> Result<(), NodeError> {
-        let (adapters, _read) = self.adapters;
-        let (settings, listening) = (&self.settings, self.listening.0);
-        let renewing = self.credentials.clone().renew();
-        let context = NodeContext::new(settings, self.credentials, adapters, listening, stopping);
+        let Server { settings, credentials, addresses: (addresses, _read), listening } = self;
+        let renewing = credentials.clone().renew();
+        let context = NodeContext::new(settings, credentials, addresses, listening.0, stopping)?;
         tokio::select! { biased;
             never = renewing => match never {},
             ended = supervisor::supervise(context, announce) => ended,
         }
     }
-}
-
-/// [`Server::run`] with only the basic settings. SIGHUP reads the token files again.
-pub async fn run(config: Config) -> Result<(), NodeError> {
-    let (settings, hangups) = (Settings::from(config), Hangups::catch());
-    Server::new(settings.clone())?.run_with(hangups, move || Ok(settings.clone())).await
-}
-
-/// [`Server::run_until`] with only the basic settings.
-pub async fn run_until(
-    config: Config,
-    stopping: Watch<bool>,
-    announce: impl Fn(Announcement),
-) -> Result<(), NodeError> {
-    Server::new(config.into())?.run_until(stopping, announce).await
 }

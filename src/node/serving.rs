@@ -14,7 +14,7 @@ use tokio::sync::Semaphore;
 use tokio::task::JoinHandle;
 use tracing::{info, warn};
 
-use super::bind::{BoundListeners, OptionalListeners};
+use super::accept::{Handler, Requires};
 use super::context::{NodeContext, RunOutcome};
 use super::error::NodeError;
 use super::formation::second_cluster;
@@ -24,17 +24,19 @@ use super::join::{BOOTSTRAP_NODE, register, warn_of_other_clusters};
 use super::ports::Ports;
 use super::ready::Announcement;
 use super::router::{ADMIN_GRACE, ConnectionCounts, Router, Services};
-use super::{authenticate, leaderless, listener, local};
-use crate::admin::{self, AdminContext};
-use crate::consensus::{self, Member, Replica, SpaceOptions};
-use crate::delivery::{self, BestEffort};
-use crate::env::{Runtime, TokioRuntime, Watch, WatchSender, watch};
-use crate::relay::Relay;
-use crate::session;
-use crate::storage::Storage;
+use super::sockets::Sockets;
+use super::{authenticate, leaderless};
+use crate::adapters::interface::LocalDialer;
+use crate::adapters::relay::Relay;
+use crate::adapters::{bridge, webhook};
+use crate::core::consensus::{self, Member, Replica, SpaceOptions};
+use crate::core::delivery::{self, BestEffort};
+use crate::core::session;
+use crate::core::storage::Storage;
+use crate::operations::admin::{self, AdminContext};
+use crate::support::env::{Runtime, TokioRuntime, Watch, WatchSender, watch};
 use crate::transport::Network;
 use crate::types::limits;
-use crate::{bridge, client, webhook};
 
 /// Time limit of the leadership transfer at shutdown. A healthy cluster needs milliseconds.
 const TRANSFER_MAX: Duration = Duration::from_secs(2);
@@ -82,15 +84,16 @@ struct ListenerTasks {
     admin: JoinHandle<()>,
     /// Runs until the end of the shutdown, because consensus needs it.
     peer: JoinHandle<()>,
-    datagrams: Option<JoinHandle<()>>,
+    adapters: JoinHandle<()>,
     closing: WatchSender<bool>,
     _peer_closing: WatchSender<bool>,
 }
 
 impl Drop for ListenerTasks {
     fn drop(&mut self) {
-        let tasks = [&self.client, &self.admin, &self.peer].into_iter().chain(&self.datagrams);
-        tasks.for_each(JoinHandle::abort);
+        [&self.client, &self.admin, &self.peer, &self.adapters]
+            .into_iter()
+            .for_each(JoinHandle::abort);
     }
 }
 
@@ -103,7 +106,7 @@ impl RunningNode {
         mut seed_peers: Vec<String>,
         health: Health<Network>,
     ) -> Result<RunningNode, NodeError> {
-        let (config, env) = (&context.config, &context.env);
+        let (config, env) = (&context.settings.config, &context.env);
         let Ports { credentials, access, .. } = &context.ports;
         let (identity, token) = (storage.identity, credentials.cluster_token());
         let net = credentials.tls().peer_network();
@@ -120,11 +123,10 @@ impl RunningNode {
         };
         let version_max = config.protocol_version_max;
         let replica =
-            consensus::start_with_protocol(options, storage, net.clone(), env.clone(), version_max)
-                .await?;
+            consensus::start(options, storage, net.clone(), env.clone(), version_max).await?;
         let fresh = !replica.is_initialized().await;
         if fresh
-            && (config.bootstrap || !context.initial_cluster.is_empty())
+            && (config.bootstrap || !context.settings.initial_cluster.is_empty())
             && identity.node == BOOTSTRAP_NODE
             && let Err(error) = replica.bootstrap().await
         {
@@ -158,16 +160,14 @@ impl RunningNode {
             refusals: refusals.clone(),
             bridges: bridges.clone(),
         };
-        let admin_context = AdminContext::with_webhooks(
-            admin_options,
-            access.clone(),
-            credentials.webhooks().clone(),
-        );
-        admin_context.set_deployment(admin::Deployment {
-            founders: context.initial_cluster.clone(),
-            advertise_host: credentials.settings().advertised_host(),
+        let deployment = admin::Deployment {
+            founders: context.settings.initial_cluster.clone(),
+            advertise_host: context.settings.advertised_host(),
             ..Default::default()
-        });
+        };
+        let webhooks = credentials.webhooks().clone();
+        let admin_context =
+            AdminContext::start(admin_options, access.clone(), webhooks, deployment);
         let sessions = session::Options {
             cluster,
             delivery,
@@ -226,33 +226,38 @@ impl RunningNode {
         }
     }
 
-    /// The network and options for in-process clients of this node, with the rights of root.
-    fn local_root(&self, context: &NodeContext, name: &str) -> (Network, client::Options) {
-        let port = context.client_listener(listener::CLIENT);
-        let port = listener::ListenerConfig { requires: listener::Requires::Nothing, ..port };
-        let mut options = client::Options::new([local::ADDRESS]).name(name);
-        options.cluster = Some(self.services.identity.cluster);
-        (local::network(port, Router(self.services.clone())), options)
+    fn router(&self) -> Handler {
+        Arc::new(Router(self.services.clone()))
+    }
+
+    /// A dialer for in-process clients of this node, with the rights of root.
+    fn local_root(&self, context: &NodeContext, name: &str) -> LocalDialer {
+        let mut dialer = context.local_dialer("local", Requires::Nothing, self.router());
+        dialer.options.name = name.into();
+        dialer.options.cluster = Some(self.services.identity.cluster);
+        dialer
     }
 
     /// Runs the cluster's webhooks while this node leads. Never completes.
     pub fn run_webhooks(&self, context: &NodeContext) -> impl Future<Output = ()> + use<> {
-        let (net, options) = self.local_root(context, "webhook");
+        let dialer = self.local_root(context, "webhook");
         let handle = context.ports.credentials.webhooks().clone();
-        let home = webhook::Home::new(net, options, self.replica.protocol_version(), handle);
-        webhook::supervise(self.services.sessions.cluster.clone(), home)
+        webhook::supervise(self.services.sessions.cluster.clone(), dialer, handle)
     }
 
     /// Runs the cluster's bridges while this node leads. Never completes.
     pub fn run_bridges(&self, context: &NodeContext) -> impl Future<Output = ()> + use<> {
         let identity = self.services.identity;
-        let (local_net, local) = self.local_root(context, "bridge");
+        let LocalDialer { net: local_net, options: local, version_max } =
+            self.local_root(context, "bridge");
         let admin_context = self.services.admin_context.clone();
-        let home = bridge::HomeCluster {
+        bridge::supervise(bridge::Options {
+            local_net,
+            version_max,
             net: context.ports.credentials.tls().bridge_network(),
             env: context.env.clone(),
-            facts: self.services.sessions.cluster.clone(),
-            cluster: identity.cluster,
+            cluster: self.services.sessions.cluster.clone(),
+            cluster_id: identity.cluster,
             local,
             handle: self.bridges.clone(),
             suppliers: self.services.sessions.suppliers.clone(),
@@ -260,8 +265,7 @@ impl RunningNode {
                 let admin_context = admin_context.clone();
                 Box::pin(async move { admin_context.describe().await })
             }),
-        };
-        bridge::supervise_with_local_net(local_net, home, self.replica.protocol_version())
+        })
     }
 
     /// Hands over whenever this node leads and is overloaded.
@@ -271,7 +275,10 @@ impl RunningNode {
 
     /// Reports this node's load, and watches all hosts while it leads. Never completes.
     pub fn run_hosts(&self, context: &NodeContext) -> impl Future<Output = ()> + use<> {
-        super::hosts::run(self.services.admin_context.clone(), context.config.data_dir.clone())
+        super::hosts::run(
+            self.services.admin_context.clone(),
+            context.settings.config.data_dir.clone(),
+        )
     }
 
     /// Publishes this node's events in `@system`. Never completes.
@@ -294,7 +301,7 @@ impl RunningNode {
     pub async fn run(
         self,
         context: &NodeContext,
-        listeners: BoundListeners,
+        listeners: Sockets,
         http_addr: String,
         announce: impl Fn(Announcement),
     ) -> Result<RunOutcome, NodeError> {
@@ -323,31 +330,14 @@ impl RunningNode {
         }
     }
 
-    fn spawn_listeners(&self, context: &NodeContext, listeners: BoundListeners) -> ListenerTasks {
+    fn spawn_listeners(&self, context: &NodeContext, listeners: Sockets) -> ListenerTasks {
         let (closing, closed) = watch(false);
-        let router = Router(self.services.clone());
-        let BoundListeners { client, peer, admin, optional } = listeners;
-        let OptionalListeners { adapters, datagrams } = optional;
-        let client = tokio::spawn(listener::serve_with_adapters(
-            client,
-            adapters,
-            context.client_listener(listener::CLIENT),
-            router.clone(),
-            closed.clone(),
-        ));
-        let config = context.client_listener(listener::ADMIN);
-        let admin = tokio::spawn(listener::serve(admin, config, router.clone(), closed.clone()));
-        let datagrams =
-            datagrams.map(|socket| tokio::spawn(socket.serve(context, router.clone(), closed)));
         // Never set: the peer listener runs until its task is aborted.
         let (peer_closing, peer_closed) = watch(false);
-        let peer = tokio::spawn(listener::serve(
-            peer,
-            context.peer_listener(),
-            router.clone(),
-            peer_closed,
-        ));
-        ListenerTasks { client, admin, peer, datagrams, closing, _peer_closing: peer_closing }
+        let loops = context.loops(listeners, &self.router(), true, &closed, &peer_closed);
+        let [client, admin, peer, adapters] =
+            [loops.client, loops.admin, loops.peer, loops.adapters].map(tokio::spawn);
+        ListenerTasks { client, admin, peer, adapters, closing, _peer_closing: peer_closing }
     }
 
     /// Announces readiness and waits for a reason to stop.
@@ -472,12 +462,10 @@ impl RunningNode {
         self.transfer_leadership(&context.env).await;
         // HTTP requests in progress need their sessions, now with the next leader.
         let _ = tokio::time::timeout(API_GRACE, api_drained).await;
-        // So do queued datagrams; their task has its own time limit.
-        if let Some(datagrams) = &mut tasks.datagrams {
-            let _ = datagrams.await;
-        }
+        // So do the other adapters, which have time limits of their own.
+        let _ = (&mut tasks.adapters).await;
         self.end_sessions.set(true);
-        let grace = Duration::from_millis(context.config.shutdown_grace_ms);
+        let grace = Duration::from_millis(context.settings.config.shutdown_grace_ms);
         if tokio::time::timeout(grace, &mut tasks.client).await.is_err() {
             warn!(
                 "closing the remaining client connections: the shutdown grace of {grace:?} is over"

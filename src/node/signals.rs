@@ -6,7 +6,7 @@ use std::sync::Arc;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tracing::{error, info, warn};
 
-use crate::env::WatchSender;
+use crate::support::env::WatchSender;
 
 /// Exit code after a second signal.
 const FORCED_EXIT: i32 = 130;

@@ -11,7 +11,6 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 use tracing::{error, info, warn};
 
-use super::bind::{BoundListeners, Listeners};
 use super::config::Polling;
 use super::context::{NodeContext, RunOutcome};
 use super::error::NodeError;
@@ -20,9 +19,9 @@ use super::health::Health;
 use super::ready::Announcement;
 use super::serving::RunningNode;
 use super::{disk_full, http, known_peers, quarantine};
-use crate::consensus::Member;
-use crate::env::{BusyPoll, Runtime};
-use crate::storage::{self, Identity, Opened, Owner, StorageError};
+use crate::core::consensus::Member;
+use crate::core::storage::{self, Identity, Opened, Owner, StorageError};
+use crate::support::env::{BusyPoll, Runtime};
 use crate::transport::Listener;
 use crate::types::NodeId;
 
@@ -37,8 +36,10 @@ pub async fn supervise(
     context: NodeContext,
     announce: impl Fn(Announcement),
 ) -> Result<(), NodeError> {
-    let supervisor =
-        Supervisor { busy_poll: busy_poll(context.config.busy_poll).map(Arc::new), context };
+    let supervisor = Supervisor {
+        busy_poll: busy_poll(context.settings.config.busy_poll).map(Arc::new),
+        context,
+    };
     let mut polling = JoinSet::new();
     if let Some(poll) = supervisor.busy_poll.clone() {
         polling.spawn(async move { tokio::join!(poll.poll_sockets(), poll.watch_host()) });
@@ -92,18 +93,16 @@ impl Supervisor {
         &mut self,
         announce: &impl Fn(Announcement),
     ) -> Result<RunOutcome, NodeError> {
-        let config = self.context.config.clone();
+        let config = self.context.settings.config.clone();
         let prepared = self.context.env.blocking(move || {
             storage::finish_clearing(&config.data_dir)?;
             second_cluster::stored(&config)
         });
         let second_cluster = prepared.await.unwrap_or(Err(StorageError::Closed))?;
         let existing = if second_cluster.is_some() { None } else { self.reopen().await? };
-        let (listeners, optional) = self.context.bind().await?;
-        let unassigned = listeners.member(&self.context.config, NodeId(0));
-        let http_addr = Listener::local_addr(&listeners.http);
-        let Listeners { client, peer, admin, http } = listeners;
-        let listeners = BoundListeners { client, peer, admin, optional };
+        let (listeners, http) = self.context.bind().await?;
+        let unassigned = listeners.member(&self.context.settings.config, NodeId(0));
+        let http_addr = Listener::local_addr(&http);
         let health = Health::starting(self.context.ports.clone());
         health.set_http_addr(http.local_addr().ok());
         // Dropping the set aborts its tasks on every return path.
@@ -196,7 +195,7 @@ impl Supervisor {
 
     /// Opens the data directory if it already belongs to a node; `None` if it does not.
     async fn reopen(&self) -> Result<Option<Opened>, NodeError> {
-        let dir = self.context.config.data_dir.clone();
+        let dir = self.context.settings.config.data_dir.clone();
         let peeked = self.context.env.blocking(move || storage::peek(&dir)).await;
         match peeked.unwrap_or(Err(StorageError::Closed)) {
             Ok(None) => Ok(None),
@@ -213,10 +212,10 @@ impl Supervisor {
 
     async fn open(&self, owner: Option<Owner>) -> Result<Opened, NodeError> {
         let options = storage::Options {
-            tail_bytes: self.context.config.log_tail_bytes.0 as usize,
+            tail_bytes: self.context.settings.config.log_tail_bytes.0 as usize,
             ..storage::Options::default()
         };
-        let dir = self.context.config.data_dir.clone();
+        let dir = self.context.settings.config.data_dir.clone();
         let opened = self.context.env.blocking(move || storage::open(&dir, owner, options)).await;
         let opened = opened.unwrap_or(Err(StorageError::Closed))?;
         if let (Opened::Healthy(storage), Some(poll)) = (&opened, &self.busy_poll) {

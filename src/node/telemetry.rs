@@ -6,6 +6,17 @@ use std::sync::OnceLock;
 
 use tracing_subscriber::EnvFilter;
 
+/// The modules that were directly in `src/` before 0.2.0, by their folders now. A filter may leave these out.
+const FOLDERS: [(&str, &str); 4] = [
+    ("adapters", "bridge console datagram http relay webhook"),
+    (
+        "core",
+        "access consensus delivery dispatch filter intake leases machine schedule session storage system",
+    ),
+    ("operations", "admin agent handover hosts"),
+    ("support", "env planted tls"),
+];
+
 /// Replaces the filter of the subscriber that [`start`] has installed.
 static SET_FILTER: OnceLock<Box<dyn Fn(EnvFilter) + Send + Sync>> = OnceLock::new();
 
@@ -45,7 +56,42 @@ pub fn check_filter(filter: &str) -> Result<(), String> {
 }
 
 fn parse(filter: &str) -> Result<EnvFilter, String> {
-    EnvFilter::try_new(filter).map_err(|e| {
+    EnvFilter::try_new(with_full_paths(filter)).map_err(|e| {
         format!("'{filter}' is not a log filter ({e}): write a level, or info,aqueduct=debug")
     })
+}
+
+/// Repeats each directive that names a module without its folder, with the module's full path.
+fn with_full_paths(filter: &str) -> String {
+    let full = filter.split(',').filter_map(|directive| {
+        let named = directive.trim().strip_prefix("aqueduct::")?;
+        let end = named.find([':', '=', '[']).unwrap_or(named.len());
+        let (name, rest) = named.split_at(end);
+        let name = if name == "api" { "http" } else { name };
+        let (folder, _) = FOLDERS.iter().find(|(_, all)| all.split(' ').any(|m| m == name))?;
+        Some(format!(",aqueduct::{folder}::{name}{rest}"))
+    });
+    full.fold(filter.into(), |all, directive| all + &directive)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_filter_may_leave_out_the_folder() {
+        for (filter, added) in [
+            ("info,aqueduct::consensus=debug", ",aqueduct::core::consensus=debug"),
+            ("aqueduct::api::pull[x]=off", ",aqueduct::adapters::http::pull[x]=off"),
+            ("aqueduct::tls", ",aqueduct::support::tls"),
+            ("aqueduct::node=debug,aqueduct::core=warn,openraft::storage", ""),
+        ] {
+            assert_eq!(with_full_paths(filter), format!("{filter}{added}"));
+        }
+        for (folder, modules) in FOLDERS {
+            let head = format!("{}/src/{folder}/mod.rs", env!("CARGO_MANIFEST_DIR"));
+            let head = std::fs::read_to_string(head).unwrap();
+            assert!(modules.split(' ').all(|module| head.contains(&format!("pub mod {module};"))));
+        }
+    }
 }

@@ -13,7 +13,7 @@ use crate::client::admin::{DialError, dial_admin};
 use crate::client::{
     AdminClient, AdminError, AdminOptions, Client, LaneChoice, Options, SubscribeOptions,
 };
-use crate::env::{WatchSender, watch};
+use crate::support::env::{WatchSender, watch};
 use crate::transport::TcpNet;
 use crate::types::{ClusterId, Code, Event, Name, NodeId};
 use crate::wire::admin::Role;

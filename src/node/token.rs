@@ -7,7 +7,7 @@ use std::{fmt, io};
 use subtle::ConstantTimeEq;
 use thiserror::Error;
 
-use crate::env::secret_files;
+use crate::support::env::secret_files;
 use crate::types::limits::TOKEN_BYTES_MAX;
 
 /// The time within which all nodes must see a changed token file, so that none refuses another.

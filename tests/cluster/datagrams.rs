@@ -17,7 +17,7 @@ use crate::support::{CLIENT_TOKEN, Cluster, SOON, cluster, secured_cluster};
 const LISTENING: [&str; 4] = ["--udp", "127.0.0.1:0", "--udp-allow", "127.0.0.1"];
 
 fn udp_addr(cluster: &Cluster, node: usize) -> String {
-    cluster.local.nodes[node].adapters.udp_addr.clone().expect("the node takes datagrams")
+    cluster.local.nodes[node].adapters.get("udp").cloned().expect("the node takes datagrams")
 }
 
 /// A socket on the loopback address `ip` that sends to a node.
@@ -151,7 +151,7 @@ async fn datagrams_outlast_a_failover_and_a_stop_of_their_node() {
 async fn datagrams_have_the_rights_of_their_user() {
     const REFUSED: &str = "dropped_total{reason=\"refused\"}";
     let mut cluster = secured_cluster(1, "").await;
-    assert_eq!(cluster.local.nodes[0].adapters.udp_addr, None);
+    assert_eq!(cluster.local.nodes[0].adapters.get("udp"), None);
     let file = cluster.path("udp.token");
     std::fs::write(&file, cluster.add_user("syslog", &["--publish", "other"]).await).unwrap();
     cluster.lines(&["channel", "create", "logs"]).await;

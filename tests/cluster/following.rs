@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use aqueduct::cli::forwarder::Forwarder;
 use aqueduct::client::{
-    AdminClient, AdminError, AdminOptions, Client, ConnectionEvent, KnownMembers, LaneChoice,
-    Options,
+    AdminClient, AdminError, AdminOptions, Client, ConnectionEvent, LaneChoice, Options,
 };
-use aqueduct::env::TokioRuntime;
 use aqueduct::transport::Network;
 use aqueduct::types::{Event, Name};
+use aqueduct::unstable::client::KnownMembers;
+use aqueduct::unstable::env::TokioRuntime;
 use aqueduct::wire::PROTOCOL_VERSION;
 use serde_json::Value;
 use tokio::sync::mpsc::Receiver;

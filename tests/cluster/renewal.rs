@@ -6,10 +6,10 @@ use std::os::unix::fs::{OpenOptionsExt, symlink};
 use std::path::Path;
 use std::process::Stdio;
 
-use aqueduct::env::watch;
 use aqueduct::node::{ByteSize, Server, Settings};
-use aqueduct::tls::init_certificates;
 use aqueduct::transport::{Net, Network};
+use aqueduct::unstable::env::watch;
+use aqueduct::unstable::tls::init_certificates;
 use rustix::fs::{CWD, FileType, Mode, mknodat};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;

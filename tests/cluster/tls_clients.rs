@@ -4,10 +4,10 @@ use std::path::Path;
 use std::time::Duration;
 
 use aqueduct::client::{AdminClient, AdminError, AdminOptions, Client, ConnectionEvent, Options};
-use aqueduct::env::TokioRuntime;
-use aqueduct::tls::{NodeTls, Port, TlsFiles, TlsMode, init_certificates};
 use aqueduct::transport::{Network, split};
 use aqueduct::types::{ClusterId, Code, NodeId, Rejection};
+use aqueduct::unstable::env::TokioRuntime;
+use aqueduct::unstable::tls::{NodeTls, Port, TlsFiles, TlsMode, init_certificates};
 use aqueduct::wire::{Greeting, PROTOCOL_VERSION, Welcome};
 use tokio::net::{TcpListener, TcpSocket};
 

@@ -95,7 +95,7 @@ pub async fn take_stock(scene: &FaultContext<'_>) -> Result<()> {
     let waited = until_ready(scene, &hosts(scene)).await;
     // From the disks, because a second cluster may never become ready.
     for node in scene.testbed.nodes() {
-        if let Some(found) = aqueduct::storage::peek(&node.data_dir)? {
+        if let Some(found) = aqueduct::unstable::storage::peek(&node.data_dir)? {
             let (node, cluster) = (found.node.0, found.cluster.to_string());
             scene.record(What::Identity { node, cluster });
         }

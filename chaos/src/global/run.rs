@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use aqueduct::client::{Client, LaneChoice, Options as ClientOptions, SubscribeOptions};
-use aqueduct::env::{TokioRuntime, watch};
 use aqueduct::types::Name;
+use aqueduct::unstable::env::{TokioRuntime, watch};
 
 use super::judge::{self, judge, missing};
 use super::traffic::{Pace, Published, Reader, supply};

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aqueduct::client::{Client, Delivery, PublishError, Publisher, Subscriber};
-use aqueduct::env::{Runtime, Watch};
 use aqueduct::types::{ClusterId, Event, Seq, Value};
+use aqueduct::unstable::env::{Runtime, Watch};
 use parking_lot::{Mutex, MutexGuard};
 
 /// The event type of rare events.

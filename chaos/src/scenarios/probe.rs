@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use aqueduct::client::AdminError;
-use aqueduct::storage::BALLAST;
+use aqueduct::unstable::storage::BALLAST;
 use aqueduct::wire::admin::{ChannelReport, NodeReport, ProxyReport, Role};
 use parking_lot::Mutex;
 

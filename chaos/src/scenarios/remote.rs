@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use aqueduct::client::{Client, LaneChoice, Options, SubscribeOptions};
-use aqueduct::env::{TokioRuntime, WatchSender, watch};
 use aqueduct::types::Name;
+use aqueduct::unstable::env::{TokioRuntime, WatchSender, watch};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 

@@ -8,8 +8,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
-use aqueduct::env::TokioRuntime;
 use aqueduct::transport::Network;
+use aqueduct::unstable::env::TokioRuntime;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 

@@ -7,8 +7,8 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use aqueduct::env::disk::{Disk, Keep, MemDisk};
-use aqueduct::storage::Ballast;
+use aqueduct::unstable::env::disk::{Disk, Keep, MemDisk};
+use aqueduct::unstable::storage::Ballast;
 use openraft_rt::AsyncRuntime;
 use openraft_rt_sim::SimRuntime;
 use parking_lot::{Mutex, MutexGuard};

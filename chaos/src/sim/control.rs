@@ -3,9 +3,10 @@
 
 use std::time::Duration;
 
-use aqueduct::consensus::{ProposeError, Replica};
-use aqueduct::machine::{Command, Machine, Reply, Target};
 use aqueduct::types::{Code, Name, QosSetting, Rejection, Side};
+use aqueduct::unstable::consensus::{ProposeError, Replica};
+use aqueduct::unstable::intake::SourceId;
+use aqueduct::unstable::machine::{Command, Machine, Reply, Target};
 use openraft_rt::AsyncRuntime;
 use openraft_rt_sim::SimRuntime;
 
@@ -18,8 +19,6 @@ use crate::workloads::{Control, changes};
 const ANSWER_MAX: Duration = Duration::from_secs(3);
 /// Pause before a leader is asked again.
 const AGAIN: Duration = Duration::from_millis(20);
-/// The source id of proposed definitions, distinct from every session and proxy.
-const SOURCE: u64 = u64::MAX - 1;
 
 impl Cluster {
     /// Proposes a command on the current leader, retrying until it is answered.
@@ -36,7 +35,7 @@ impl Cluster {
         while now() < deadline {
             if let Some(leader) = self.leader().and_then(|leader| self.replica(leader)) {
                 let answer = tokio::select! { biased;
-                    answer = leader.propose(SOURCE, command.clone()) => answer,
+                    answer = leader.propose(SourceId::Admin.into(), command.clone()) => answer,
                     () = SimRuntime::sleep(ANSWER_MAX) => continue,
                 };
                 match answer {
@@ -62,7 +61,7 @@ impl Control for Cluster {
             Err(rejection) => return Outcome::Fail(rejection.code.to_string()),
         };
         let answer = tokio::select! { biased;
-            answer = replica.propose(SOURCE, command) => answer,
+            answer = replica.propose(SourceId::Admin.into(), command) => answer,
             () = SimRuntime::sleep(ANSWER_MAX) => return Outcome::Unknown("no answer".into()),
         };
         match answer {

@@ -1,7 +1,7 @@
 //! Corrupts the disks of a minority of nodes while they are down.
 
-use aqueduct::env::disk::{Disk, MemDisk};
-use aqueduct::storage::BALLAST;
+use aqueduct::unstable::env::disk::{Disk, MemDisk};
+use aqueduct::unstable::storage::BALLAST;
 
 use super::cluster::{Cluster, Slot};
 use super::plan::Left;

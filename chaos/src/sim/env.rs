@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;
 
-use aqueduct::consensus::RaftRuntime;
-use aqueduct::env::Runtime;
+use aqueduct::unstable::consensus::RaftRuntime;
+use aqueduct::unstable::env::Runtime;
 use openraft_rt::AsyncRuntime;
 use openraft_rt::Instant as _;
 use openraft_rt_sim::{SimInstant, SimRuntime};

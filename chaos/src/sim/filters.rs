@@ -92,8 +92,8 @@ fn comparison(rng: &mut Rng) -> Predicate {
 
 #[cfg(test)]
 mod tests {
-    use aqueduct::filter::{Filter, Origin, Subject};
     use aqueduct::types::{Event, Header};
+    use aqueduct::unstable::filter::{Filter, Origin, Subject};
 
     use super::*;
     use crate::history::content::WITH_CONTENT;

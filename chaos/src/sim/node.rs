@@ -7,20 +7,20 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use aqueduct::bridge;
 use aqueduct::client;
-use aqueduct::consensus::{
+use aqueduct::transport::{Listener, Net, Reader, Writer, split};
+use aqueduct::types::{Code, NodeId, Rejection, limits};
+use aqueduct::unstable::bridge;
+use aqueduct::unstable::consensus::{
     self, ClientRoute, LEADER_WAIT, Pace, RaftRuntime, Replica, SpaceOptions, StartError, route,
     serve_peer,
 };
-use aqueduct::delivery::{self, BestEffort};
-use aqueduct::env::disk::MemDisk;
-use aqueduct::env::{Runtime, WatchSender, watch};
-use aqueduct::relay::{RELAYED_WAIT, Relay};
-use aqueduct::session;
-use aqueduct::storage::{self, Identity, LogStore, Opened, Owner, WriterMode};
-use aqueduct::transport::{Listener, Net, Reader, Writer, split};
-use aqueduct::types::{Code, NodeId, Rejection, limits};
+use aqueduct::unstable::delivery::{self, BestEffort};
+use aqueduct::unstable::env::disk::MemDisk;
+use aqueduct::unstable::env::{Runtime, WatchSender, watch};
+use aqueduct::unstable::relay::{RELAYED_WAIT, Relay};
+use aqueduct::unstable::session;
+use aqueduct::unstable::storage::{self, Identity, LogStore, Opened, Owner, WriterMode};
 use aqueduct::wire::{Greeting, Hello, PROTOCOL_VERSION, Service, Welcome};
 
 use super::env::SimEnv;
@@ -99,7 +99,15 @@ pub async fn start(
         scrub: Pace { bytes_per_s: limits::SCRUB_BYTES_PER_S, pause: SCRUB_PAUSE },
         ..consensus::Options::new(site.member(slot, id))
     };
-    let replica = match consensus::start(options, storage, net.clone(), env.clone()).await {
+    let replica = match consensus::start(
+        options,
+        storage,
+        net.clone(),
+        env.clone(),
+        PROTOCOL_VERSION,
+    )
+    .await
+    {
         Ok(replica) => replica,
         Err(StartError::Full(error)) => return Started::Full(error.to_string()),
         Err(error) => return Started::Failed(error.to_string()),
@@ -110,11 +118,13 @@ pub async fn start(
     (door.name, door.cluster) = ("bridge".into(), Some(identity.cluster));
     let handle = bridge::Handle::default();
     let suppliers = session::Suppliers::default();
-    let bridges = bridge::supervise(bridge::HomeCluster {
+    let bridges = bridge::supervise(bridge::Options {
         net: net.clone(),
         env: env.clone(),
-        facts: cluster.clone(),
-        cluster: identity.cluster,
+        local_net: net.clone(),
+        version_max: PROTOCOL_VERSION,
+        cluster: cluster.clone(),
+        cluster_id: identity.cluster,
         local: door,
         handle: handle.clone(),
         suppliers: suppliers.clone(),

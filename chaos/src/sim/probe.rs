@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use aqueduct::machine::{Channel, Machine, Proxy};
 use aqueduct::types::{Outcome as Ending, ProxyId, Rejection};
+use aqueduct::unstable::machine::{Channel, Machine, Proxy};
 use openraft_rt::AsyncRuntime;
 use openraft_rt_sim::SimRuntime;
 

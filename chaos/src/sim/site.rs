@@ -1,7 +1,7 @@
 //! The host names and addresses of a cluster on the simulated network.
 
-use aqueduct::consensus::Member;
 use aqueduct::types::{ClusterId, NodeId};
+use aqueduct::unstable::consensus::Member;
 
 /// A cluster's id and the domain of its hosts.
 #[derive(Debug, Clone)]

@@ -8,7 +8,7 @@ use std::io;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use aqueduct::transport::{self, Dialer, Dialing, Net, Network};
+use aqueduct::transport::{Dialer, Dialing, Net, Network};
 use tokio::task::JoinSet;
 
 use super::network::Host;
@@ -66,7 +66,7 @@ struct Resolver(PathBuf, Network);
 impl Dialer for Resolver {
     fn dial<'a>(&'a self, addr: &'a str) -> Dialing<'a> {
         Box::pin(async move {
-            let (_, plain) = transport::destination(addr)?;
+            let (_, plain) = aqueduct::unstable::client::destination(addr)?;
             let name = plain.split(':').next().filter(|name| name.ends_with(DOMAIN));
             let Some(name) = name else { return self.1.dial(addr).await };
             let ip = std::fs::read_link(self.0.join(name));

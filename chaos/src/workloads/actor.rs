@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use aqueduct::client::Client;
-use aqueduct::env::{Runtime, Watch};
 use aqueduct::transport::Net;
+use aqueduct::unstable::env::{Runtime, Watch};
 
 use super::{ClientTimeouts, World};
 use crate::history::What;

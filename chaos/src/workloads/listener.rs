@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use aqueduct::client::{Client, SubscribeOptions};
-use aqueduct::env::Runtime;
 use aqueduct::transport::Net;
 use aqueduct::types::Rejection;
+use aqueduct::unstable::env::Runtime;
 
 use super::ListenerSpec;
 use super::actor::{Actor, LoadPhase};

@@ -46,9 +46,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aqueduct::client::{Client, Options};
-use aqueduct::env::Runtime;
 use aqueduct::transport::Net;
 use aqueduct::types::{LaneId, Rejection};
+use aqueduct::unstable::env::Runtime;
 
 pub use load::{
     Behaviour, ClientTimeouts, ConsumerSpec, EventQosSpec, LaneKind, ListenerSpec, Load, Mode,

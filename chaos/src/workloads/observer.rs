@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use aqueduct::env::Runtime;
 use aqueduct::transport::Net;
+use aqueduct::unstable::env::Runtime;
 
 use super::actor::{Actor, LoadPhase};
 use crate::history::{ClusterView, Outcome, Recorder, What};

@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use aqueduct::env::Runtime;
 use aqueduct::transport::Net;
 use aqueduct::types::{Code, Level, QosSetting, Rejection};
+use aqueduct::unstable::env::Runtime;
 use aqueduct::wire::admin::QosValidation;
 
 use super::actor::{Actor, LoadPhase};

@@ -6,8 +6,8 @@ use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use anyhow::{Context, bail};
-use aqueduct::env::{Runtime, TokioRuntime, Watch, WatchSender, watch};
 use aqueduct::transport::{Net, Network};
+use aqueduct::unstable::env::{Runtime, TokioRuntime, Watch, WatchSender, watch};
 use tokio::sync::mpsc;
 
 use super::actor::{Actor, LoadPhase};

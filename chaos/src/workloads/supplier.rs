@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aqueduct::client::{Client, LaneChoice, PublishError, PublishOptions, Publisher, Receipt};
-use aqueduct::env::Runtime;
 use aqueduct::transport::Net;
 use aqueduct::types::{Event, EventBytes, Header, Name, Rejection};
+use aqueduct::unstable::env::Runtime;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::mpsc;
 

@@ -6,9 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aqueduct::client::{AdminClient, AdminOptions};
-use aqueduct::env::{TokioRuntime, WatchSender, watch};
 use aqueduct::node::{ByteSize, Config, NodeError, run_until};
 use aqueduct::transport::TcpNet;
+use aqueduct::unstable::env::{TokioRuntime, WatchSender, watch};
 use parking_lot::Mutex;
 use tokio::task::JoinHandle;
 

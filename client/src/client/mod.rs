@@ -57,20 +57,23 @@
 pub mod admin;
 #[allow(clippy::module_inception)]
 mod client;
+mod compat;
 #[doc(hidden)]
 pub mod conversation;
 mod driver;
 #[cfg(test)]
 mod fake;
 mod fallback;
+pub(crate) mod greet;
 pub mod handshake;
-mod members;
+pub(crate) mod members;
 mod options;
 mod outcome;
 mod publisher;
 mod pull_supplier;
 mod puller;
 mod resume;
+pub(crate) mod search;
 mod settle_tokens;
 mod shared;
 mod subscriber;
@@ -85,8 +88,7 @@ pub use admin::{AdminClient, AdminError, AdminOptions};
 pub use client::Client;
 #[doc(inline)]
 pub use conversation::{Settlements, Verdict};
-#[doc(hidden)]
-pub use members::{KnownMembers, LearnedServer};
+use members::{KnownMembers, LearnedServer};
 pub use options::{Backoff, LaneChoice, Options, PublishOptions, SubscribeOptions};
 pub use outcome::{Ack, AckRange, ConnectionEvent, PublishError, PublishOutcome};
 pub use publisher::{Publisher, Receipt};
@@ -100,5 +102,4 @@ pub use crate::wire::Delivery;
 pub use crate::wire::{ExpiredOnArrival, LeaseTerms};
 
 // Former names, kept for compatibility.
-#[doc(hidden)]
-pub use self::{DeliveryToken as Token, PublishOutcome as Fate};
+pub use compat::*;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::types::{
-    ClusterId, LaneId, Name, Property, Qos, Start, Subscription, TypePattern, debug_without_token,
+    ClusterId, LaneId, Name, Qos, QosKey, Start, Subscription, TypePattern, debug_without_token,
     limits,
 };
 
@@ -248,9 +248,9 @@ impl SubscribeOptions {
             return self;
         }
         self.name = Some(name);
-        let expiry = Property::InactivityExpiry;
-        let idle = self.qos.get(expiry).unwrap_or(limits::OWN_PROXY_IDLE_MS as i64);
-        self.qos.set(expiry, Some(idle));
+        let expiry = QosKey::INACTIVITY_EXPIRY;
+        let idle = self.qos.value(expiry).unwrap_or(limits::OWN_PROXY_IDLE_MS as i64);
+        self.qos.apply(&[(expiry, Some(idle))]);
         self
     }
 

@@ -9,7 +9,6 @@ use super::{Dialer, Dialing, Net, Stream, TcpNet, TlsError, destination};
 use crate::types::parse::Scheme;
 
 /// The dialer of clients and bridges.
-#[doc(hidden)]
 #[derive(Debug)]
 pub struct ByScheme {
     /// Whether an address without a scheme is dialled with TLS.

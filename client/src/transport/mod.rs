@@ -20,40 +20,35 @@
 //!
 //! Timeouts and retries are up to the caller.
 
-mod by_scheme;
+pub(crate) mod by_scheme;
 mod frame;
 mod mem;
 mod net;
-mod network;
+pub(crate) mod network;
 #[cfg(feature = "quic")]
-#[doc(hidden)]
-pub mod quic;
+pub(crate) mod quic;
 mod reader;
-mod resolve;
+pub(crate) mod resolve;
 #[cfg(feature = "rpc")]
-#[doc(hidden)]
-pub mod rpc;
-mod splice;
+pub(crate) mod rpc;
+pub(crate) mod splice;
 mod stream;
 #[cfg(test)]
 mod tests;
 #[cfg(feature = "tls")]
-#[doc(hidden)]
-pub mod tls;
+pub(crate) mod tls;
 mod tls_error;
 mod writer;
 
-pub use by_scheme::{ByScheme, close_quic_connections};
+use by_scheme::ByScheme;
+pub use by_scheme::close_quic_connections;
 pub use frame::{FRAME_HEADER_BYTES, Frame, FrameError, FrameOut};
 pub use mem::{MemListener, MemNet, MemStream};
 pub use net::{ByteStream, Listener, Net, TcpNet};
-pub use network::{Dialer, Dialing, Network, PlainListener, destination};
+pub(crate) use network::destination;
+pub use network::{Dialer, Dialing, Network, PlainListener};
 pub use reader::FrameReader;
-#[doc(hidden)]
-pub use resolve::dial_each;
-pub(crate) use resolve::{STAGGER, first_success};
-#[doc(hidden)]
-pub use splice::splice_with_last;
+pub(crate) use resolve::{STAGGER, dial_each, first_success};
 pub use splice::{Rejoined, Side, SpliceEnd, reunite, splice};
 pub use stream::Stream;
 pub use tls_error::TlsError;

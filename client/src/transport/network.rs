@@ -119,7 +119,6 @@ impl Listener for PlainListener {
 }
 
 /// Splits an address that is about to be dialled into its scheme and `HOST:PORT`.
-#[doc(hidden)]
 pub fn destination(addr: &str) -> Result<(Option<Scheme>, String), TlsError> {
     let split = parse::scheme(addr).and_then(|(scheme, rest)| match scheme {
         Some(known) => Ok((scheme, parse::address(rest, known.default_port(CLIENT_PORT))?)),

@@ -22,7 +22,7 @@ use crate::runtime::Runtime;
 /// The most addresses of one name that are dialled.
 const ADDRESSES_MAX: usize = 16;
 /// How long an attempt runs alone before the next one begins beside it.
-pub(crate) const STAGGER: Duration = Duration::from_millis(100);
+pub const STAGGER: Duration = Duration::from_millis(100);
 
 /// The name that the first attempt of a dial resolved, and its addresses.
 type Resolved = Arc<OnceLock<(String, Vec<SocketAddr>)>>;
@@ -64,7 +64,6 @@ pub(super) async fn lookup_detached(addr: &str) -> Vec<SocketAddr> {
 
 /// Makes `attempt`, a dial with its handshake, for each address of the name that it dials, from the
 /// address at `first` on. Returns the first success, or else the error with the highest `rank`.
-#[doc(hidden)]
 pub async fn dial_each<T, E, F: Future<Output = Result<T, E>>>(
     env: &impl Runtime,
     first: usize,

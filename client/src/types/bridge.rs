@@ -5,7 +5,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use super::{ClusterId, Name, Property, Qos, Subscription, debug_without_token};
+use super::{ClusterId, Name, Qos, QosKey, Subscription, debug_without_token};
 
 /// The direction of a [`Leg`], seen from the cluster that defines the bridge.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -94,13 +94,13 @@ impl BridgeSpec {
     /// deliveries are unlimited and the proxy never expires: events are redelivered only after the
     /// bridge disconnects, and repeated bridge failures never dead-letter one.
     pub fn proxy_qos(&self) -> Qos {
-        let mut qos = Qos::from([
-            (Property::AckWait, 86_400_000),
-            (Property::MaxDeliveries, 0),
-            (Property::InactivityExpiry, 0),
+        let mut qos = Qos::from_iter([
+            (QosKey::ACK_WAIT, Some(86_400_000)),
+            (QosKey::MAX_DELIVERIES, Some(0)),
+            (QosKey::INACTIVITY_EXPIRY, Some(0)),
         ]);
         self.qos.entries().for_each(|(key, value)| qos.apply(&[(key, Some(value))]));
-        qos.set(Property::ExclusiveConsumer, Some(1));
+        qos.apply(&[(QosKey::EXCLUSIVE_CONSUMER, Some(1))]);
         qos
     }
 }

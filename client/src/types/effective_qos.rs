@@ -1,6 +1,6 @@
 //! Effective QoS: the typed settings of a channel, proxy or lane after inheritance and defaults.
 
-use super::qos::{Property, Qos, QosKey, QosSetting};
+use super::qos::{Qos, QosKey, QosSetting};
 use super::{OnFilterError, RedeliveryDelays, limits};
 
 /// The order in which a proxy delivers its events (`order_policy`).
@@ -96,33 +96,33 @@ impl Default for ProxyQos {
 impl ProxyQos {
     /// Resolves the properties set on a proxy, its admin and its channel.
     pub fn new(proxy: &Qos, admin: &Qos, channel: &Qos) -> ProxyQos {
-        let value = |property| Qos::resolve(&[proxy, admin, channel], property);
-        let order = match value(Property::OrderPolicy) {
+        let value = |key: QosKey| key.resolve(&[proxy, admin, channel]);
+        let order = match value(QosKey::ORDER_POLICY) {
             2 => Order::Priority,
             3 => Order::Deadline,
             _ => Order::Fifo,
         };
-        let timeout = Qos::resolve(&[proxy, admin], Property::Timeout);
+        let timeout = QosKey::TIMEOUT.resolve(&[proxy, admin]);
         ProxyQos {
             order,
-            by_key: value(Property::OrderByKey) != 0,
-            discard: discard(value(Property::DiscardPolicy)),
-            max_events: value(Property::MaxEventsPerConsumer).unsigned_abs(),
+            by_key: value(QosKey::ORDER_BY_KEY) != 0,
+            discard: discard(value(QosKey::DISCARD_POLICY)),
+            max_events: value(QosKey::MAX_EVENTS_PER_CONSUMER).unsigned_abs(),
             timeout_ms: timeout.unsigned_abs(),
-            start_time_supported: value(Property::StartTimeSupported) != 0,
-            stop_time_supported: value(Property::StopTimeSupported) != 0,
-            batch_max: value(Property::MaximumBatchSize).unsigned_abs() as u32,
-            pacing_ms: value(Property::PacingInterval).unsigned_abs(),
-            weight: value(Property::SchedulingWeight).unsigned_abs() as u32,
-            urgency: value(Property::SchedulingPriority) as i16,
-            rate: value(Property::RateLimit).unsigned_abs(),
-            backoff: RedeliveryDelays::of_number(value(Property::RedeliveryDelay))
+            start_time_supported: value(QosKey::START_TIME_SUPPORTED) != 0,
+            stop_time_supported: value(QosKey::STOP_TIME_SUPPORTED) != 0,
+            batch_max: value(QosKey::MAXIMUM_BATCH_SIZE).unsigned_abs() as u32,
+            pacing_ms: value(QosKey::PACING_INTERVAL).unsigned_abs(),
+            weight: value(QosKey::SCHEDULING_WEIGHT).unsigned_abs() as u32,
+            urgency: value(QosKey::SCHEDULING_PRIORITY) as i16,
+            rate: value(QosKey::RATE_LIMIT).unsigned_abs(),
+            backoff: RedeliveryDelays::of_number(value(QosKey::REDELIVERY_DELAY))
                 .unwrap_or(RedeliveryDelays::NONE),
-            ack_wait_ms: value(Property::AckWait).unsigned_abs(),
-            max_deliveries: value(Property::MaxDeliveries).unsigned_abs() as u32,
-            max_in_flight: value(Property::MaxInFlight).unsigned_abs() as u32,
-            exclusive: value(Property::ExclusiveConsumer) != 0,
-            inactivity_ms: value(Property::InactivityExpiry).unsigned_abs(),
+            ack_wait_ms: value(QosKey::ACK_WAIT).unsigned_abs(),
+            max_deliveries: value(QosKey::MAX_DELIVERIES).unsigned_abs() as u32,
+            max_in_flight: value(QosKey::MAX_IN_FLIGHT).unsigned_abs() as u32,
+            exclusive: value(QosKey::EXCLUSIVE_CONSUMER) != 0,
+            inactivity_ms: value(QosKey::INACTIVITY_EXPIRY).unsigned_abs(),
         }
     }
 
@@ -180,14 +180,14 @@ pub struct LaneQos {
 impl LaneQos {
     /// Resolves the properties set on a lane, its supplier admin and its channel.
     pub fn new(lane: &Qos, admin: &Qos, channel: &Qos) -> LaneQos {
-        let value = |property| Qos::resolve(&[lane, admin, channel], property);
+        let value = |key: QosKey| key.resolve(&[lane, admin, channel]);
         LaneQos {
-            priority: value(Property::Priority) as i16,
-            timeout_ms: value(Property::Timeout).unsigned_abs(),
-            poll_ms: value(Property::PollInterval).unsigned_abs(),
-            batch_max: value(Property::MaximumBatchSize).unsigned_abs() as u32,
-            weight: value(Property::SchedulingWeight).unsigned_abs() as u32,
-            urgency: value(Property::SchedulingPriority) as i16,
+            priority: value(QosKey::PRIORITY) as i16,
+            timeout_ms: value(QosKey::TIMEOUT).unsigned_abs(),
+            poll_ms: value(QosKey::POLL_INTERVAL).unsigned_abs(),
+            batch_max: value(QosKey::MAXIMUM_BATCH_SIZE).unsigned_abs() as u32,
+            weight: value(QosKey::SCHEDULING_WEIGHT).unsigned_abs() as u32,
+            urgency: value(QosKey::SCHEDULING_PRIORITY) as i16,
         }
     }
 }
@@ -239,30 +239,30 @@ impl ChannelQos {
 
     /// Resolves the properties set on a channel.
     pub fn new(channel: &Qos) -> ChannelQos {
-        let value = |property| Qos::resolve(&[channel], property);
-        let best_effort = value(Property::EventReliability) == 1;
+        let value = |key: QosKey| key.resolve(&[channel]);
+        let best_effort = value(QosKey::EVENT_RELIABILITY) == 1;
         let bytes_max = if best_effort { limits::BEST_EFFORT_BYTES_MAX } else { u64::MAX };
         ChannelQos {
             best_effort,
-            max_queue_length: value(Property::MaxQueueLength).unsigned_abs(),
-            max_queue_bytes: value(Property::MaxQueueBytes).unsigned_abs().min(bytes_max),
-            reject_new_events: value(Property::RejectNewEvents) != 0,
-            discard: discard(value(Property::DiscardPolicy)),
-            max_consumers: value(Property::MaxConsumers).unsigned_abs(),
-            max_suppliers: value(Property::MaxSuppliers).unsigned_abs(),
-            dedup_ms: value(Property::DedupWindow).unsigned_abs(),
+            max_queue_length: value(QosKey::MAX_QUEUE_LENGTH).unsigned_abs(),
+            max_queue_bytes: value(QosKey::MAX_QUEUE_BYTES).unsigned_abs().min(bytes_max),
+            reject_new_events: value(QosKey::REJECT_NEW_EVENTS) != 0,
+            discard: discard(value(QosKey::DISCARD_POLICY)),
+            max_consumers: value(QosKey::MAX_CONSUMERS).unsigned_abs(),
+            max_suppliers: value(QosKey::MAX_SUPPLIERS).unsigned_abs(),
+            dedup_ms: value(QosKey::DEDUP_WINDOW).unsigned_abs(),
             scheduling: scheduling(
-                value(Property::SchedulingPolicy),
-                value(Property::SchedulingAging),
+                value(QosKey::SCHEDULING_POLICY),
+                value(QosKey::SCHEDULING_AGING),
             ),
             supplier_scheduling: scheduling(
-                value(Property::SupplierSchedulingPolicy),
-                value(Property::SupplierSchedulingAging),
+                value(QosKey::SUPPLIER_SCHEDULING_POLICY),
+                value(QosKey::SUPPLIER_SCHEDULING_AGING),
             ),
             history: History {
-                events: value(Property::HistoryEvents).unsigned_abs(),
-                bytes: value(Property::HistoryBytes).unsigned_abs().min(bytes_max),
-                age_ms: value(Property::HistoryAge).unsigned_abs(),
+                events: value(QosKey::HISTORY_EVENTS).unsigned_abs(),
+                bytes: value(QosKey::HISTORY_BYTES).unsigned_abs().min(bytes_max),
+                age_ms: value(QosKey::HISTORY_AGE).unsigned_abs(),
             },
         }
     }

@@ -420,19 +420,6 @@ pub const EVICTION_BYTES: usize = 4 << 20;
 /// the log.
 pub const SPILL_BYTES_MAX: u64 = 256 << 20;
 
-// No longer used, and kept for compatibility
-
+mod compat;
 #[doc(hidden)]
-pub const LOG_STOCK_MAX: usize = 16;
-#[doc(hidden)]
-pub const LOG_STOCK_MS: u64 = 5_000;
-#[doc(hidden)]
-pub const LOG_STOCK_FREE_BYTES_MIN: u64 = 1 << 30;
-
-// Former names, kept for compatibility.
-#[doc(hidden)]
-pub use self::{
-    CLUSTER_REPORT_EVERY_MS as SIGHTING_EVERY_MS,
-    DEAD_LETTERS_PER_COMMAND_MAX as LETTERS_PER_COMMAND_MAX, EVICTION_BYTES as LEAVING_BYTES,
-    REMOTE_PROXIES_MAX as CROSSINGS_MAX, SPILL_BYTES_MAX as ANTEROOM_BYTES_MAX,
-};
+pub use compat::*;

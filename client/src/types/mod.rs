@@ -11,6 +11,7 @@ mod address;
 mod backoff;
 mod bridge;
 mod cloud_event;
+mod compat;
 mod dedup_key;
 mod delay;
 mod effective_qos;
@@ -64,7 +65,7 @@ pub use order_key::OrderKey;
 pub use outcome::{Counts, Outcome};
 pub use qos::{
     Definition, Domain, Level, Property, PropertyValue, PropertyValues, Qos, QosChange, QosError,
-    QosKey, QosSetting, QosSource, QosValues, SettingError, Spec, needs_filters,
+    QosKey, QosSetting, QosSource, QosValues, SettingError, Spec,
 };
 pub use ranges::{SeqRange, SeqRanges};
 pub use rejection::{Code, Rejection};
@@ -77,13 +78,6 @@ pub use webhook::{
     Webhook, WebhookMode, WebhookSecret, WebhookSecretError, WebhookUrl, WebhookUrlError,
 };
 
-#[doc(hidden)]
-pub use crate::debug_without_token;
+pub(crate) use crate::debug_without_token;
 
-// Former names, kept for compatibility.
-#[doc(hidden)]
-pub use self::{
-    BridgeSpec as BridgeWish, ChannelQos as Admission, ConsumerIdentity as Member,
-    Direction as Way, HopPosition as Place, LaneQos as Supply, PinnedClusters as Bond,
-    ProxyQos as Service, Recipients as Address, RedeliveryDelays as Backoff, Timestamp as Stamp,
-};
+pub use compat::*;

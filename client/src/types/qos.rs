@@ -1,14 +1,15 @@
 //! Quality of service (QoS): the properties of OMG Notification Service 1.1, §2.5, followed by
-//! Aqueduct's own, which start at `SchedulingPolicy`.
+//! Aqueduct's own, which start at `scheduling_policy`.
 //!
-//! A property is set at a [`Level`] and inherited by the levels below that do not set it. A [`QosKey`]
-//! names any property, and [`Property`] those of release 0.1.0. The tables behind
-//! [`QosKey::definition`] are the only source of names, ranges, defaults and levels. A test compares
-//! docs/QOS.md with them.
+//! A property is set at a [`Level`] and inherited by the levels below that do not set it. The table behind
+//! [`QosKey::definition`] is the only source of names, ranges, defaults and levels. A test compares
+//! docs/QOS.md with it.
 
+mod compat;
 mod error;
 mod key;
 mod property;
+mod table;
 mod values;
 
 use std::collections::BTreeMap;
@@ -16,11 +17,12 @@ use std::fmt;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
-pub use self::error::{QosError, SettingError};
-pub use self::key::{Definition, QosKey};
-pub use self::property::{Property, Spec};
+pub use self::compat::{QosError, Spec};
+pub use self::error::SettingError;
+pub use self::property::{Property, QosChange};
+pub use self::table::{Definition, QosKey};
 pub use self::values::{PropertyValue, PropertyValues, QosSource, QosValues};
-use super::{RedeliveryDelays, Subscription, parse};
+use super::{RedeliveryDelays, parse};
 
 /// A level at which a QoS property can be set. Lower levels inherit from higher ones.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -99,7 +101,7 @@ impl Domain {
         }
     }
 
-    /// Formats `value` in the syntax that [`Qos::parse`] accepts.
+    /// Formats `value` in the syntax that [`QosKey::parse_value`] accepts.
     pub fn show(self, value: i64) -> String {
         match self {
             Domain::Number { .. } => value.to_string(),
@@ -141,16 +143,10 @@ impl Domain {
     }
 }
 
-/// A [`Property`] and its new value. `None` unsets the property, so that it is inherited again.
-pub type QosChange = (Property, Option<i64>);
-
-/// Like [`QosChange`], for any property.
+/// A property and its new value. `None` unsets the property, so that it is inherited again.
 pub type QosSetting = (QosKey, Option<i64>);
 
 /// The QoS properties set at one level. Properties that are not set are inherited.
-///
-/// Methods that take or return a [`Property`] see only the properties of that enum. Each has a
-/// counterpart with a [`QosKey`], which sees all.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Qos(BTreeMap<QosKey, i64>);
 
@@ -202,58 +198,6 @@ impl Qos {
     }
 }
 
-/// The same for the properties of [`Property`].
-impl Qos {
-    /// The value set at this level, if any. See [`Qos::value`].
-    pub fn get(&self, property: Property) -> Option<i64> {
-        self.value(property.into())
-    }
-
-    /// Sets a property, or unsets it with `None`. [`Qos::check`] validates the value.
-    pub fn set(&mut self, property: Property, value: Option<i64>) {
-        self.apply(&[(property.into(), value)]);
-    }
-
-    /// Parses and validates a value for `property`. The word `inherit` yields `None`.
-    pub fn parse(property: Property, value: &str) -> Result<Option<i64>, QosError> {
-        let bad = |_| QosError::BadValue { property, value: value.to_string() };
-        QosKey::from(property).parse_value(value).map_err(bad)
-    }
-
-    /// The properties that are set, in numeric order. See [`Qos::entries`].
-    pub fn iter(&self) -> impl Iterator<Item = (Property, i64)> + '_ {
-        self.entries().filter_map(|(key, value)| Some((key.property()?, value)))
-    }
-
-    /// Returns an error for each setting that is invalid at `level`. See [`Qos::errors`].
-    pub fn check(&self, level: Level) -> Vec<QosError> {
-        self.errors(level).into_iter().filter_map(SettingError::into_qos_error).collect()
-    }
-
-    /// Applies each change with [`Qos::set`].
-    pub fn change(&mut self, changes: &[QosChange]) {
-        changes.iter().for_each(|(property, value)| self.set(*property, *value));
-    }
-
-    /// The effective value of `property`: the first one set in `levels`, which lists the lowest
-    /// level first, or else the default. See [`QosKey::resolve`].
-    pub fn resolve(levels: &[&Qos], property: Property) -> i64 {
-        QosKey::from(property).resolve(levels)
-    }
-}
-
-/// Whether a definition can be sent only to a node that knows filters: it has a filter, or a
-/// property that release 0.1.0 lacks.
-pub fn needs_filters(qos: &Qos, subscription: &Subscription) -> bool {
-    qos.since() > 0 || subscription.filter().is_some()
-}
-
-impl<const N: usize> From<[(Property, i64); N]> for Qos {
-    fn from(set: [(Property, i64); N]) -> Qos {
-        Qos(set.into_iter().map(|(property, value)| (property.into(), value)).collect())
-    }
-}
-
 /// Applies the settings in order to an empty set.
 impl FromIterator<QosSetting> for Qos {
     fn from_iter<I: IntoIterator<Item = QosSetting>>(settings: I) -> Qos {
@@ -299,6 +243,7 @@ mod tests {
             assert!(spec.domain.holds(spec.default), "{}", spec.name);
             assert_eq!(spec.omg.parse(), Ok(spec.property));
             assert_eq!(spec.name.parse(), Ok(spec.property));
+            assert_eq!(format!("{:?}", spec.property), spec.omg);
         }
     }
 

@@ -24,6 +24,11 @@ pub enum Start {
 }
 
 impl Start {
+    /// For a durable consumer: attach to its proxy, and never create it, not after a failover either.
+    /// A missing proxy is refused with `unknown_proxy`. On the wire this is a sequence that no channel
+    /// reaches, so that older nodes refuse it too, with `bad_request`.
+    pub const EXISTING_ONLY: Start = Start::Seq(Seq::MAX);
+
     /// Refuses a start beyond the end of a channel, since the consumer would receive events from
     /// before its start. For a time in the near future the rejection is retryable, so a client
     /// whose clock is slightly ahead waits.

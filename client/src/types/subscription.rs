@@ -24,6 +24,11 @@ pub struct Subscription {
 }
 
 impl Subscription {
+    /// The protocol version that a node must speak to read this; 0 if any will do.
+    pub fn since(&self) -> u16 {
+        if self.filter().is_some() { 13 } else { 0 }
+    }
+
     /// Whether there are no patterns and no filter, so that every event matches.
     pub fn is_empty(&self) -> bool {
         self.patterns.is_empty() && self.filter.is_none()

@@ -28,6 +28,7 @@ mod agent;
 mod block;
 mod client;
 mod codec;
+mod compat;
 mod deliver;
 mod handshake;
 mod leases;
@@ -57,6 +58,4 @@ pub use server::{
     Poll, Pong, PublishAck, PullDone, ServerMessage, SettleConfirmed,
 };
 
-// Former names, kept for compatibility.
-#[doc(hidden)]
-pub use self::{IMPORT_BINDINGS_SINCE as MOORINGS_SINCE, SUPPLIER_LIMIT_SINCE as SEATS_SINCE};
+pub use compat::*;

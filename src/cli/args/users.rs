@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand, ValueEnum};
 
 use crate::cli::support::values::{item, seconds};
-use crate::tls::CERTIFICATE_DAYS_MAX;
+use crate::support::tls::CERTIFICATE_DAYS_MAX;
 use crate::types::parse::spells;
 use crate::types::{ChannelSet, Name};
 

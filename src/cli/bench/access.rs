@@ -9,7 +9,7 @@ use crate::cli::args::{BenchAccess, Common, Via};
 use crate::cli::local::{LocalCluster, Outlives};
 use crate::cli::support::connect;
 use crate::cli::support::exit::Failure;
-use crate::tls::init_certificates;
+use crate::support::tls::init_certificates;
 use crate::types::{ChannelSet, Name, Right, Rights};
 
 /// The validity of a spawned cluster's certificates: long enough that no node warns of their end.

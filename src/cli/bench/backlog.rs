@@ -14,8 +14,8 @@ use super::harness::{BenchCluster, event, progress, wait_until_healthy};
 use crate::cli::args::{BenchBacklog, BenchTarget, Common};
 use crate::cli::support::exit::Failure;
 use crate::client::{SubscribeOptions, Subscriber};
-use crate::storage::BALLAST;
-use crate::types::{Name, Property, Qos, Start, limits};
+use crate::core::storage::BALLAST;
+use crate::types::{Name, Qos, QosKey, Start, limits};
 
 /// The default number of nodes.
 const NODES: u64 = 3;
@@ -84,8 +84,8 @@ fn consumer(flags: &BenchBacklog) -> Result<SubscribeOptions, Failure> {
             let message = format!("{left} events would stay unsettled; the limit is {most}");
             return Err(Failure::usage(message).hint("raise --leave-one-in, or lower --count"));
         }
-        qos.set(Property::MaxInFlight, Some(credit_events.into()));
-        qos.set(Property::AckWait, Some(HELD_MS));
+        qos.apply(&[(QosKey::MAX_IN_FLIGHT, Some(credit_events.into()))]);
+        qos.apply(&[(QosKey::ACK_WAIT, Some(HELD_MS))]);
     }
     let name = Name::new("idle").map_err(|e| Failure::usage(e.to_string()))?;
     let durable = SubscribeOptions::durable(name);

@@ -66,7 +66,7 @@ async fn create(
     for number in numbers {
         let name = name(run, number)?;
         let asked = Instant::now();
-        admin_client.create_channel(&name, &[]).await?;
+        admin_client.create_channel_with(&name, &Default::default()).await?;
         record(&mut latencies, asked.elapsed(), 1);
         bar.inc(1);
     }

@@ -15,7 +15,7 @@ use crate::cli::support::exit::Failure;
 use crate::cli::support::{connect, values};
 use crate::client::{Client, Settler, SubscribeOptions, Subscriber};
 use crate::types::{
-    EventBytes, Level, Name, Property, Rejection, Right, Start, Subscription, limits,
+    EventBytes, Level, Name, QosKey, Rejection, Right, Start, Subscription, limits,
 };
 
 /// How long one fetch waits for events.
@@ -88,7 +88,7 @@ pub async fn run(common: &Common, flags: &BenchConsume) -> Result<Figures, Failu
 /// The options of the consumer.
 fn options(flags: &BenchConsume) -> Result<SubscribeOptions, Failure> {
     let in_flight = flags.inflight.map(|most| u64::from(most.clamp(1, limits::CREDIT_EVENTS_MAX)));
-    let changes = values::with_flags(&flags.order.qos, [(Property::MaxInFlight, in_flight)]);
+    let changes = values::with_flags(&flags.order.qos, [(QosKey::MAX_IN_FLIGHT, in_flight)]);
     Ok(SubscribeOptions {
         from: Start::New,
         types: flags.content.subscription(Subscription::default(), 0),

@@ -82,7 +82,7 @@ async fn proxies(plan: &Plan<'_>) -> Result<Comparison, Failure> {
             ..plan.supply(plan.scaled(200_000))
         };
         flags.target.channel = Name::new("proxies").map_err(anyhow::Error::from)?;
-        admin.create_channel(&flags.target.channel, &[]).await?;
+        admin.create_channel_with(&flags.target.channel, &Default::default()).await?;
         let (figures, _) = publish::measure(&bench, &flags).await?;
         admin.remove_channel(&flags.target.channel).await?;
         expect("accepted", figures.events, figures.events + figures.errors)?;

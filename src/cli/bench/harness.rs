@@ -11,7 +11,7 @@ use crate::cli::local::LocalCluster;
 use crate::cli::support::connect;
 use crate::cli::support::exit::Failure;
 use crate::client::{AdminError, Client, SubscribeOptions};
-use crate::types::{Code, Event, EventBytes, Name, Property, Qos, Right};
+use crate::types::{Code, Event, EventBytes, Name, Qos, QosKey, Right};
 use crate::wire::admin::Role;
 
 /// How long all nodes may take to become healthy again.
@@ -47,7 +47,7 @@ impl BenchCluster {
             None => (access.reach(common)?, None),
         };
         let admin = connect::admin(&common)?;
-        match admin.create_channel(&target.channel, &[]).await {
+        match admin.create_channel_with(&target.channel, &Default::default()).await {
             Err(AdminError::Refused(rejection)) if rejection.code == Code::ChannelExists => {}
             Err(error) => return Err(error.into()),
             Ok(_) => {}
@@ -107,7 +107,7 @@ pub const CONSUMER_EXPIRY_MS: i64 = 600_000;
 
 /// Options for a durable consumer with a unique name.
 pub fn consumer(mut qos: Qos) -> Result<SubscribeOptions, Failure> {
-    qos.set(Property::InactivityExpiry, Some(CONSUMER_EXPIRY_MS));
+    qos.apply(&[(QosKey::INACTIVITY_EXPIRY, Some(CONSUMER_EXPIRY_MS))]);
     let name = Name::new(format!("bench-{:016x}", fastrand::u64(..)));
     let name = name.map_err(|e| Failure::usage(e.to_string()))?;
     Ok(SubscribeOptions { qos, ..SubscribeOptions::durable(name) })

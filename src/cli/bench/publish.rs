@@ -18,9 +18,9 @@ use crate::cli::support::connect;
 use crate::cli::support::exit::Failure;
 use crate::client::{Client, LaneChoice, PublishOptions, Publisher};
 use crate::types::{
-    Event, EventBytes, Header, Name, Property, Right, Start, Subscription, TypePattern, limits,
+    Event, EventBytes, Header, Name, Qos, QosKey, Right, Start, Subscription, TypePattern, limits,
 };
-use crate::wire::admin::{ProxySpec, qos_spec};
+use crate::wire::admin::ProxySpec;
 
 /// The domain of typed events.
 const DOMAIN: &str = "bench";
@@ -164,7 +164,7 @@ pub async fn create_proxy(
     let name = name.map_err(anyhow::Error::from)?;
     // The proxy expires by itself if this run is interrupted.
     let expiry = CONSUMER_EXPIRY_MS + RUN_SECONDS_MAX as i64 * 1000;
-    let qos = qos_spec(&[(Property::InactivityExpiry, Some(expiry))]);
+    let qos = Qos::from_iter([(QosKey::INACTIVITY_EXPIRY, Some(expiry))]).to_spec();
     admin
         .create_proxy(channel, &ProxySpec { name: name.clone(), start, admin: None, qos, types })
         .await?;

@@ -6,7 +6,7 @@ use super::harness::BenchCluster;
 use crate::cli::args::BenchContent;
 use crate::cli::support::exit::Failure;
 use crate::cli::support::{connect, expression};
-use crate::filter::{Filter, Origin, Subject};
+use crate::core::filter::{Filter, Origin, Subject};
 use crate::types::{EventBytes, Name, Subscription, TypeRef};
 use crate::wire::admin::ProxyReport;
 

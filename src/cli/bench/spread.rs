@@ -77,7 +77,8 @@ pub async fn create_channels(
     let run = fastrand::u32(..);
     let names: Result<Vec<_>, _> = (0..count).map(|n| super::channels::name(run, n)).collect();
     for some in names?.chunks(ADMIN_REQUESTS_MAX) {
-        let answers = join_all(some.iter().map(|name| admin.create_channel(name, &[]))).await;
+        let qos = Default::default();
+        let answers = join_all(some.iter().map(|name| admin.create_channel_with(name, &qos))).await;
         let made = some.iter().zip(&answers).filter(|(_, answer)| answer.is_ok());
         created.extend(made.map(|(name, _)| name.clone()));
         answers.into_iter().try_for_each(|answer| answer.map(drop))?;

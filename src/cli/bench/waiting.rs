@@ -11,7 +11,7 @@ use crate::cli::args::{BenchFailover, BenchOrder, BenchTarget};
 use crate::cli::support::exit::Failure;
 use crate::cli::support::values;
 use crate::client::{Client, SubscribeOptions, Subscriber};
-use crate::types::{Level, Name, Property, Qos, Rejection, Start};
+use crate::types::{Level, Name, Qos, QosKey, Rejection, Start};
 
 /// Connections that many consumers share.
 const CONNECTIONS: u64 = 8;
@@ -93,14 +93,14 @@ fn options(number: u64, order: &BenchOrder) -> Result<SubscribeOptions, Failure>
 }
 
 fn kind(number: u64) -> Qos {
-    let set: &[(Property, i64)] = match number % 5 {
-        0 => &[(Property::OrderPolicy, 1)],
-        1 => &[(Property::OrderPolicy, 2), (Property::DiscardPolicy, 3)],
-        2 => &[(Property::OrderPolicy, 3)],
-        3 => &[(Property::PacingInterval, 5), (Property::MaximumBatchSize, 1)],
-        _ => &[(Property::Timeout, 3_600_000), (Property::RateLimit, 1000)],
+    let set: &[(QosKey, i64)] = match number % 5 {
+        0 => &[(QosKey::ORDER_POLICY, 1)],
+        1 => &[(QosKey::ORDER_POLICY, 2), (QosKey::DISCARD_POLICY, 3)],
+        2 => &[(QosKey::ORDER_POLICY, 3)],
+        3 => &[(QosKey::PACING_INTERVAL, 5), (QosKey::MAXIMUM_BATCH_SIZE, 1)],
+        _ => &[(QosKey::TIMEOUT, 3_600_000), (QosKey::RATE_LIMIT, 1000)],
     };
     let mut qos = Qos::default();
-    set.iter().for_each(|(property, value)| qos.set(*property, Some(*value)));
+    set.iter().for_each(|(property, value)| qos.apply(&[(*property, Some(*value))]));
     qos
 }

@@ -8,16 +8,17 @@ use tokio::signal::unix::SignalKind;
 
 use self::files::Files;
 use super::node::raise_open_file_limit;
-use crate::agent::{self, Agent, Check, Host, Settings, StartError};
 use crate::cli::args::{self, Common};
 use crate::cli::support::exit::{Exit, Failure};
 use crate::cli::support::interrupt::{Interrupts, Shutdown};
 use crate::cli::support::{connect, output};
-use crate::env::load::LoadMeter;
 use crate::node::notify::{self, Notifier};
 use crate::node::telemetry;
-use crate::transport::{Network, destination};
+use crate::operations::agent::{self, Agent, Check, Host, Settings, StartError};
+use crate::support::env::load::LoadMeter;
+use crate::transport::Network;
 use crate::types::{Code, Name};
+use aqueduct_client::unstable::destination;
 
 /// The line that scripts wait for.
 #[derive(serde::Serialize)]

@@ -16,10 +16,10 @@ use crate::cli::support::connect::Admin;
 use crate::cli::support::exit::{Exit, Failure};
 use crate::cli::support::output::{Extended, escape};
 use crate::cli::support::{connect, output};
-use crate::consensus::offline::{
+use crate::core::consensus::offline::{
     self, BackupHead, BackupReader, BackupWriter, OfflineError, Restored, RestoredAccess,
 };
-use crate::storage::FileInfo;
+use crate::core::storage::FileInfo;
 use crate::types::{ClusterId, Name, limits};
 use crate::wire::admin::{BackupFile, BackupPlan};
 

@@ -9,9 +9,7 @@ use super::filter::report::{errors_text, lookup_bridges};
 use crate::cli::args::{Bridge, BridgeAdd, Common};
 use crate::cli::support::exit::{Exit, Failure};
 use crate::cli::support::{connect, expression, output, token, values};
-use crate::types::{
-    BridgeSpec, Code, Direction, Leg, Level, Name, Property, Rejection, TypePattern,
-};
+use crate::types::{BridgeSpec, Code, Direction, Leg, Level, Name, QosKey, Rejection, TypePattern};
 use crate::wire::admin::{Answer, BridgeChange, BridgeFilters, BridgeReport, LegFilter};
 
 /// Runs a `bridge` command.
@@ -100,7 +98,7 @@ fn bridge_spec(flags: &BridgeAdd) -> Result<BridgeSpec, Failure> {
         filters.iter().try_for_each(|filter| add_filter(&mut legs, way, filter))?;
     }
     let token = flags.peer_token_file.as_ref().map(|path| read_token(path));
-    let own = [(Property::RateLimit, flags.rate), (Property::MaximumBatchSize, flags.batch)];
+    let own = [(QosKey::RATE_LIMIT, flags.rate), (QosKey::MAXIMUM_BATCH_SIZE, flags.batch)];
     Ok(BridgeSpec {
         tag: 0,
         servers: flags.to.clone(),

@@ -8,7 +8,7 @@ use super::receive::rfc3339;
 use crate::cli::args::{CertInit, Common};
 use crate::cli::support::exit::{Exit, Failure};
 use crate::cli::support::output::{self, escape};
-use crate::tls::{Issued, init_certificates};
+use crate::support::tls::{Issued, init_certificates};
 
 /// The output of `cert init`. Paths are absolute, since nodes run in other directories.
 #[derive(Serialize)]

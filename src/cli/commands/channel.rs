@@ -8,9 +8,9 @@ use super::qos::brief;
 use crate::cli::args::{Channel, ChannelCreate, Common};
 use crate::cli::support::exit::{Exit, Failure};
 use crate::cli::support::{confirm, connect, output, values};
-use crate::types::{EventType, Level, Property, QosSetting};
+use crate::types::{EventType, Level, QosKey, QosSetting};
 use crate::wire::admin::{
-    Answer, ChannelFilters, ChannelReport, ChannelsWithSystem, OfferedType, OfferedTypes,
+    Answer, ChannelFilters, ChannelListing, ChannelReport, OfferedType, OfferedTypes,
 };
 
 /// Runs a `channel` command.
@@ -22,7 +22,7 @@ pub async fn run(common: &Common, command: &Channel) -> Result<Exit, Failure> {
             let answer = admin.create_channel_with(&flags.name, &qos).await?;
             output::result(common.output, &answer, |a| format!("created channel {}", a.value.name));
         }
-        Channel::Ls => output::result(common.output, &admin.channels_with_system().await?, list),
+        Channel::Ls => output::result(common.output, &admin.channel_listing().await?, list),
         Channel::Show { name } => {
             let (answer, filters) = (admin.channel(name).await?, lookup(&admin, name).await?);
             let ids = super::dedup::line(&admin, name).await?;
@@ -65,15 +65,15 @@ async fn confirm_removal(channel: &ChannelReport) -> Result<(), Failure> {
 /// The properties from `--qos` and from the shorthand flags.
 fn changes(flags: &ChannelCreate) -> Vec<QosSetting> {
     let own = [
-        (Property::MaxQueueBytes, flags.max_bytes.map(|size| size.0)),
-        (Property::HistoryEvents, flags.history_events),
-        (Property::HistoryBytes, flags.history_bytes.map(|size| size.0)),
-        (Property::HistoryAge, flags.history_age),
+        (QosKey::MAX_QUEUE_BYTES, flags.max_bytes.map(|size| size.0)),
+        (QosKey::HISTORY_EVENTS, flags.history_events),
+        (QosKey::HISTORY_BYTES, flags.history_bytes.map(|size| size.0)),
+        (QosKey::HISTORY_AGE, flags.history_age),
     ];
     values::with_flags(&flags.qos, own)
 }
 
-fn list(answer: &Answer<ChannelsWithSystem>) -> String {
+fn list(answer: &Answer<ChannelListing>) -> String {
     let mut table = output::table(&["channel", "last seq", "retained", "consumers", "events are"]);
     for channel in answer.value.channels.iter().chain(&answer.value.system) {
         table.add_row(vec![

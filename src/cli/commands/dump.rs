@@ -7,7 +7,7 @@ use serde_json::json;
 use crate::cli::args::{Common, Format, LogDump, SnapshotDump};
 use crate::cli::support::exit::{Exit, Failure};
 use crate::cli::support::output;
-use crate::consensus::offline::{
+use crate::core::consensus::offline::{
     Content, DumpedChannel, DumpedCommand, DumpedEntry, DumpedRegisters, DumpedSnapshot,
     DumpedState, DumpedStore, LogFilter, LogItem, dump_log, dump_store,
 };

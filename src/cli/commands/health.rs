@@ -5,9 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow};
-use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
-use rustls::{ClientConfig, DigitallySignedStruct, SignatureScheme};
+use rustls::ClientConfig;
+use rustls::pki_types::ServerName;
 use serde_json::json;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -17,9 +16,9 @@ use crate::cli::args::{Common, Health};
 use crate::cli::support::exit::{Exit, Failure};
 use crate::cli::support::output;
 use crate::node::config::load_settings;
-use crate::tls::TlsMode;
+use crate::support::tls::TlsMode;
 use crate::transport::ByteStream;
-use crate::transport::tls::provider;
+use aqueduct_client::unstable::tls::{Verifier, provider};
 
 /// The longest answer that is read.
 const ANSWER_BYTES_MAX: u64 = 16 << 10;
@@ -69,10 +68,12 @@ fn local(listen: &str) -> String {
 async fn get(address: &str, path: &str, with_tls: bool) -> Result<(u16, String)> {
     let socket = TcpStream::connect(address).await?;
     let mut stream: Box<dyn ByteStream> = if with_tls {
+        // Takes any certificate, as Kubernetes' own probes do. The request carries no secret, the
+        // certificate rarely names the loopback address, and a restart would not renew an expired one.
         let config = ClientConfig::builder_with_provider(provider())
             .with_safe_default_protocol_versions()?
             .dangerous()
-            .with_custom_certificate_verifier(Arc::new(AnyCertificate))
+            .with_custom_certificate_verifier(Verifier::new(|_| Ok(())))
             .with_no_client_auth();
         let name = ServerName::from(socket.peer_addr()?.ip());
         Box::new(tokio_rustls::TlsConnector::from(Arc::new(config)).connect(name, socket).await?)
@@ -89,44 +90,4 @@ async fn get(address: &str, path: &str, with_tls: bool) -> Result<(u16, String)>
         Some((status, answer.split_once("\r\n\r\n")?.1.trim().to_string()))
     });
     parsed.context("the answer is not HTTP; give the node's `http` address")
-}
-
-/// Takes any certificate, as Kubernetes' own probes do. The request carries no secret, the certificate
-/// rarely names the loopback address, and a restart would not renew one that has expired.
-#[derive(Debug)]
-struct AnyCertificate;
-
-impl ServerCertVerifier for AnyCertificate {
-    fn verify_server_cert(
-        &self,
-        _: &CertificateDer<'_>,
-        _: &[CertificateDer<'_>],
-        _: &ServerName<'_>,
-        _: &[u8],
-        _: UnixTime,
-    ) -> Result<ServerCertVerified, rustls::Error> {
-        Ok(ServerCertVerified::assertion())
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        _: &[u8],
-        _: &CertificateDer<'_>,
-        _: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        Ok(HandshakeSignatureValid::assertion())
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        _: &[u8],
-        _: &CertificateDer<'_>,
-        _: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        Ok(HandshakeSignatureValid::assertion())
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        provider().signature_verification_algorithms.supported_schemes()
-    }
 }

@@ -6,6 +6,7 @@ use std::io::Write;
 
 use rustix::fs::Mode;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit, umask};
+use serde_json::Value;
 
 use crate::cli::args::{Common, Config as ConfigCommand, Node, NodeOverrides};
 use crate::cli::support::exit::{Exit, Failure};
@@ -20,10 +21,13 @@ pub async fn run(common: &Common, flags: &Node) -> Result<Exit, Failure> {
     if let Some(parent) = flags.end_with_parent {
         parent::end_with(parent)?;
     }
-    let mut overrides = override_settings(&flags.overrides);
-    overrides.extend(common.log.iter().map(|filter| ("log", filter.clone())));
+    let mut overrides = override_settings(&flags.overrides)?;
+    overrides.extend(common.log.iter().map(|filter| ("log".into(), filter.clone())));
     let (file, environment) = (flags.config.clone(), environment()?);
-    let load = move || load_settings(file.as_deref(), environment.clone(), &overrides);
+    let load = move || {
+        let flags: Vec<_> = overrides.iter().map(|(key, text)| (&**key, text.clone())).collect();
+        load_settings(file.as_deref(), environment.clone(), &flags)
+    };
     let loaded = load().map_err(|error| Failure::usage(error.to_string()))?;
     for warning in &loaded.warnings {
         // `eprintln!` would panic if the log is on a full disk.
@@ -115,52 +119,25 @@ pub fn config(common: &Common, command: &ConfigCommand) -> Result<Exit, Failure>
     Ok(if bad { Exit::CheckFailed } else { Exit::Ok })
 }
 
-/// The given flags as pairs of setting name and value.
-fn override_settings(flags: &NodeOverrides) -> Vec<(&'static str, String)> {
-    let path = |path: &Option<std::path::PathBuf>| path.as_ref().map(|p| p.display().to_string());
-    let truth = |given: bool| given.then(|| "true".to_string());
-    let list = |items: &[String]| (!items.is_empty()).then(|| items.join(","));
-    let adapters = &flags.adapters;
-    let given = [
-        ("data_dir", path(&flags.data_dir)),
-        ("listen", flags.listen.clone()),
-        ("peer", flags.peer.clone()),
-        ("admin", flags.admin.clone()),
-        ("http", flags.http.clone()),
-        ("bootstrap", truth(flags.bootstrap)),
-        ("join", list(&flags.join)),
-        ("initial_cluster", list(&flags.initial_cluster)),
-        ("advertise_host", flags.advertise_host.clone()),
-        ("cluster_token_file", path(&flags.cluster_token_file)),
-        ("client_token_file", path(&flags.client_token_file)),
-        ("cluster_token_also_file", path(&flags.cluster_token_also_file)),
-        ("client_token_also_file", path(&flags.client_token_also_file)),
-        ("tls_cert_file", path(&flags.tls_cert_file)),
-        ("tls_key_file", path(&flags.tls_key_file)),
-        ("tls_ca_file", path(&flags.tls_ca_file)),
-        ("tls_peer_cert_file", path(&flags.tls_peer_cert_file)),
-        ("tls_peer_key_file", path(&flags.tls_peer_key_file)),
-        ("tls_bridge_ca_file", path(&flags.tls_bridge_ca_file)),
-        ("tls_mode", flags.tls_mode.clone()),
-        ("insecure_bind", truth(flags.insecure_bind)),
-        ("protocol_version_max", flags.protocol_version_max.map(|version| version.to_string())),
-        ("snapshot_log_bytes", flags.snapshot_log_bytes.map(|bytes| bytes.to_string())),
-        ("quic", adapters.quic.clone()),
-        ("rpc", adapters.rpc.clone()),
-        ("webhook_allow", list(&adapters.webhook_allow)),
-        ("webhook_ca_file", path(&adapters.webhook_ca_file)),
-        ("udp", adapters.udp.clone()),
-        ("udp_channel", adapters.udp_channel.clone()),
-        ("udp_allow", list(&adapters.udp_allow)),
-        ("udp_token_file", path(&adapters.udp_token_file)),
-    ];
-    given.into_iter().filter_map(|(key, text)| Some((key, text?))).collect()
+/// The given flags as pairs of setting name and value. Each flag has the name of its setting.
+fn override_settings(flags: &NodeOverrides) -> Result<Vec<(String, String)>, Failure> {
+    let Ok(Value::Object(flags)) = serde_json::to_value(flags) else {
+        return Err(Failure::usage("a path among the flags is not UTF-8").hint("rename the file"));
+    };
+    let text = |value: &Value| value.as_str().map_or_else(|| value.to_string(), String::from);
+    let given = flags.into_iter().filter_map(|(key, value)| match value {
+        Value::Null | Value::Bool(false) => None,
+        Value::Array(items) if items.is_empty() => None,
+        Value::Array(items) => Some((key, items.iter().map(text).collect::<Vec<_>>().join(","))),
+        value => Some((key, text(&value))),
+    });
+    Ok(given.collect())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::storage::StorageError;
+    use crate::core::storage::StorageError;
     use crate::types::NodeId;
 
     #[test]

@@ -13,7 +13,7 @@ use crate::cli::args::{Common, Proxy, ProxyCreate, ProxyName, ProxyOrLane, Proxy
 use crate::cli::support::exit::{Exit, Failure};
 use crate::cli::support::output::Extended;
 use crate::cli::support::{connect, expression, output, values};
-use crate::types::{Level, Name, Property, QosSetting, Side};
+use crate::types::{Level, Name, QosKey, QosSetting, Side};
 use crate::wire::admin::{
     ChannelFilters, ChannelReport, LaneReport, ProxyReport, ProxySpec, Target, WebhookReport,
 };
@@ -53,9 +53,9 @@ fn target(of: &ProxyName) -> Target {
 /// The properties from `--qos` and from the shorthand flags.
 fn changes(flags: &ProxyCreate) -> Vec<QosSetting> {
     let own = [
-        (Property::AckWait, flags.ack_wait_ms),
-        (Property::MaxDeliveries, flags.max_deliveries.map(u64::from)),
-        (Property::MaxInFlight, flags.max_in_flight.map(u64::from)),
+        (QosKey::ACK_WAIT, flags.ack_wait_ms),
+        (QosKey::MAX_DELIVERIES, flags.max_deliveries.map(u64::from)),
+        (QosKey::MAX_IN_FLIGHT, flags.max_in_flight.map(u64::from)),
     ];
     values::with_flags(&flags.qos, own)
 }

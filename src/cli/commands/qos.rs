@@ -24,8 +24,8 @@ pub async fn run(common: &Common, command: &Qos) -> Result<Exit, Failure> {
             let (answer, cut) = connect::admin(common)?.change_qos(&target, changes).await?;
             output::result(common.output, &Changed { answer, cut }, |c| changed(c, changes));
         }
-        Qos::Validate { target, wish } => {
-            let spec: QosSpec = wish.iter().cloned().collect();
+        Qos::Validate { target, wish: settings } => {
+            let spec: QosSpec = settings.iter().cloned().collect();
             let answer = connect::admin(common)?.validate_qos(&target.target(), &spec).await?;
             let answer = Validation::of(answer);
             output::result(common.output, &answer, |a| validation_text(&a.value));

@@ -8,10 +8,10 @@ use serde_json::json;
 use crate::cli::args::{Common, Recover};
 use crate::cli::support::exit::{Exit, Failure};
 use crate::cli::support::output;
-use crate::consensus::offline::{
+use crate::core::consensus::offline::{
     Destination, LostEvents, OfflineError, RecoveredChannel, Recovery, recover,
 };
-use crate::storage::{self, Identity, StorageError};
+use crate::core::storage::{self, Identity, StorageError};
 use crate::types::ClusterId;
 
 /// Runs `recover`.

@@ -6,7 +6,7 @@ use super::proxies::lane_name;
 use crate::cli::args::{Common, Scheduler};
 use crate::cli::support::exit::{Exit, Failure};
 use crate::cli::support::{connect, output};
-use crate::types::{Name, Property, Qos, Side};
+use crate::types::{Name, QosKey, Side};
 use crate::wire::admin::{ChannelReport, LaneReport, Turns};
 
 /// Runs a `scheduler` command.
@@ -58,16 +58,16 @@ struct Contender {
 }
 
 fn shown(report: &ChannelReport) -> SchedulerReport {
-    let of_channel = |property| Qos::resolve(&[&report.qos], property);
-    let policy = of_channel(Property::SchedulingPolicy);
+    let of_channel = |key: QosKey| key.resolve(&[&report.qos]);
+    let policy = of_channel(QosKey::SCHEDULING_POLICY);
     let contender = |proxy: &crate::wire::admin::ProxyReport| {
         let admin = report.admin(Side::Consumer, &proxy.admin);
         let admin = admin.map(|admin| admin.qos.clone()).unwrap_or_default();
-        let value = |property| Qos::resolve(&[&proxy.qos, &admin], property);
+        let value = |key: QosKey| key.resolve(&[&proxy.qos, &admin]);
         Contender {
             name: proxy.name.to_string(),
-            weight: value(Property::SchedulingWeight),
-            priority: value(Property::SchedulingPriority),
+            weight: value(QosKey::SCHEDULING_WEIGHT),
+            priority: value(QosKey::SCHEDULING_PRIORITY),
             turns: proxy.turns,
             waiting_ms: proxy.waiting_ms,
             longest_wait_ms: proxy.longest_wait_ms,
@@ -77,8 +77,8 @@ fn shown(report: &ChannelReport) -> SchedulerReport {
     let Turns { turns, waiting_ms, longest_wait_ms } = report.subscriber_turns;
     let subscribers = Contender {
         name: Name::default_admin().to_string(),
-        weight: Property::SchedulingWeight.spec().default,
-        priority: Property::SchedulingPriority.spec().default,
+        weight: QosKey::SCHEDULING_WEIGHT.definition().default,
+        priority: QosKey::SCHEDULING_PRIORITY.definition().default,
         turns,
         waiting_ms,
         longest_wait_ms,
@@ -86,8 +86,8 @@ fn shown(report: &ChannelReport) -> SchedulerReport {
     };
     SchedulerReport {
         channel: report.name.clone(),
-        policy: Property::SchedulingPolicy.spec().domain.show(policy),
-        aging_ms: of_channel(Property::SchedulingAging),
+        policy: QosKey::SCHEDULING_POLICY.definition().domain.show(policy),
+        aging_ms: of_channel(QosKey::SCHEDULING_AGING),
         bound: match policy {
             1 => {
                 "while a proxy of weight w waits, another of weight v takes at most a turn * v/w + a turn"
@@ -106,41 +106,41 @@ fn shown(report: &ChannelReport) -> SchedulerReport {
 }
 
 fn supplier_report(report: &ChannelReport) -> SupplierReport {
-    let of_channel = |property| Qos::resolve(&[&report.qos], property);
-    let policy = of_channel(Property::SupplierSchedulingPolicy);
+    let of_channel = |key: QosKey| key.resolve(&[&report.qos]);
+    let policy = of_channel(QosKey::SUPPLIER_SCHEDULING_POLICY);
     let of_admin = |name: &Name| {
         let admin = report.admin(Side::Supplier, name);
         admin.map(|admin| admin.qos.clone()).unwrap_or_default()
     };
     let own = |lane: &LaneReport| {
         let admin = of_admin(&lane.admin);
-        let value = |property| Qos::resolve(&[&lane.qos, &admin], property);
+        let value = |key: QosKey| key.resolve(&[&lane.qos, &admin]);
         Contender {
             name: lane_name(lane),
-            weight: value(Property::SchedulingWeight),
-            priority: value(Property::SchedulingPriority),
+            weight: value(QosKey::SCHEDULING_WEIGHT),
+            priority: value(QosKey::SCHEDULING_PRIORITY),
             turns: lane.turns,
             waiting_ms: lane.waiting_ms,
             longest_wait_ms: lane.longest_wait_ms,
             poll_interval_ms: lane
                 .pulled
-                .then(|| Qos::resolve(&[&lane.qos, &admin, &report.qos], Property::PollInterval)),
+                .then(|| QosKey::POLL_INTERVAL.resolve(&[&lane.qos, &admin, &report.qos])),
         }
     };
     let all = &report.suppliers;
     let admin = of_admin(&Name::default_admin());
     let shared = Contender {
         name: Name::default_admin().to_string(),
-        weight: Qos::resolve(&[&admin], Property::SchedulingWeight),
-        priority: Qos::resolve(&[&admin], Property::SchedulingPriority),
+        weight: QosKey::SCHEDULING_WEIGHT.resolve(&[&admin]),
+        priority: QosKey::SCHEDULING_PRIORITY.resolve(&[&admin]),
         turns: all.turns,
         waiting_ms: all.waiting_ms,
         longest_wait_ms: all.longest_wait_ms,
         poll_interval_ms: None,
     };
     SupplierReport {
-        policy: Property::SupplierSchedulingPolicy.spec().domain.show(policy),
-        aging_ms: of_channel(Property::SupplierSchedulingAging),
+        policy: QosKey::SUPPLIER_SCHEDULING_POLICY.definition().domain.show(policy),
+        aging_ms: of_channel(QosKey::SUPPLIER_SCHEDULING_AGING),
         bound: match policy {
             _ if report.best_effort => "none: what is published here does not go into the log",
             1 => {

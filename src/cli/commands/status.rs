@@ -5,7 +5,7 @@ use super::proxies::state;
 use crate::cli::args::{Common, Format, Status};
 use crate::cli::support::exit::{Exit, Failure};
 use crate::cli::support::{connect, output};
-use crate::wire::admin::{Answer, Audit, ClockWarning, StatusWithSystem};
+use crate::wire::admin::{Answer, Audit, ClockWarning, StatusReport};
 
 /// Refresh interval of `--watch`.
 const WATCH_EVERY: std::time::Duration = std::time::Duration::from_secs(1);
@@ -13,7 +13,7 @@ const WATCH_EVERY: std::time::Duration = std::time::Duration::from_secs(1);
 /// Runs `status`: shows nodes, channels and ledgers, once or repeatedly.
 pub async fn status(common: &Common, flags: &Status) -> Result<Exit, Failure> {
     loop {
-        let answer = connect::admin(common)?.status_with_system(flags.stale).await?;
+        let answer = connect::admin(common)?.status_report(flags.stale).await?;
         if flags.watch && common.output == Format::Table {
             // Clear the screen and go to its top left corner.
             print!("\x1b[2J\x1b[H");
@@ -26,7 +26,7 @@ pub async fn status(common: &Common, flags: &Status) -> Result<Exit, Failure> {
     }
 }
 
-fn status_text(answer: &Answer<StatusWithSystem>) -> String {
+fn status_text(answer: &Answer<StatusReport>) -> String {
     let status = &answer.value.status;
     let leader = status.leader.map_or("none".into(), |id| format!("node {id}"));
     let freshness = match answer.linearizable {
@@ -50,7 +50,7 @@ fn warning(ClockWarning { message, hint, .. }: &ClockWarning) -> String {
     format!("\n\nwarning: {}\n  hint: {}", output::escape(message), output::escape(hint))
 }
 
-fn nodes(StatusWithSystem { status, clocks, .. }: &StatusWithSystem) -> String {
+fn nodes(StatusReport { status, clocks, .. }: &StatusReport) -> String {
     let mut table = output::table(&[
         "node", "address", "role", "state", "applied", "snapshot", "log", "store", "free",
         "memory", "release", "clock",
@@ -79,7 +79,7 @@ fn offset(ms: i64) -> String {
     format!("{:+.1}s", (ms / 100) as f64 / 10.0)
 }
 
-fn channels(all: &StatusWithSystem) -> String {
+fn channels(all: &StatusReport) -> String {
     let mut table = output::table(&[
         "channel",
         "consumer",

@@ -12,7 +12,7 @@ use crate::cli::args::Common;
 use crate::cli::support::connect;
 use crate::cli::support::exit::Failure;
 use crate::client::{Client, LaneChoice, SubscribeOptions};
-use crate::types::{Event, EventBytes, Name, Property, Qos, Rejection, Start};
+use crate::types::{Event, EventBytes, Name, Qos, QosKey, Rejection, Start};
 
 const CHANNEL: &str = "alerts";
 /// Name of the consumer.
@@ -52,17 +52,17 @@ fn name(text: &str) -> Result<Name, Failure> {
 
 fn consumer_options() -> Result<SubscribeOptions, Failure> {
     let mut qos = Qos::default();
-    if let Ok(order) = Qos::parse(Property::OrderPolicy, "priority") {
-        qos.set(Property::OrderPolicy, order);
+    if let Ok(order) = QosKey::ORDER_POLICY.parse_value("priority") {
+        qos.apply(&[(QosKey::ORDER_POLICY, order)]);
     }
-    qos.set(Property::MaxDeliveries, Some(TRIES.into()));
+    qos.apply(&[(QosKey::MAX_DELIVERIES, Some(TRIES.into()))]);
     Ok(SubscribeOptions { qos, from: Start::All, ..SubscribeOptions::durable(name(CONSUMER)?) })
 }
 
 /// Creates channel and consumer, and publishes the alerts.
 pub async fn publish(common: &Common, client: &Client) -> Result<(), Failure> {
     let channel = name(CHANNEL)?;
-    connect::admin(common)?.create_channel(&channel, &[]).await?;
+    connect::admin(common)?.create_channel_with(&channel, &Default::default()).await?;
     // Create the consumer now; it fetches nothing until the end.
     drop(client.puller(channel.clone(), consumer_options()?).await?);
     let lane = client.publisher(channel, LaneChoice::Fresh).await?;

@@ -48,7 +48,7 @@ impl SlowJob {
     pub async fn start(common: &Common, client: &Client) -> Result<SlowJob, Failure> {
         let name = |text| Name::new(text).map_err(|error| Failure::usage(error.to_string()));
         let (channel, options) = (name("jobs")?, SubscribeOptions::durable(name("workers")?));
-        connect::admin(common)?.create_channel(&channel, &[]).await?;
+        connect::admin(common)?.create_channel_with(&channel, &Default::default()).await?;
         let (finish, finished) = watch::channel(false);
         let mut job = SlowJob { workers: JoinSet::new(), starts: Arc::default(), finish };
         for _ in 0..WORKERS {

@@ -7,7 +7,7 @@ use serde_json::json;
 
 use super::output::{Format, escape};
 use crate::client::AdminError;
-use crate::types::{Code, QosError, Rejection};
+use crate::types::{Code, Rejection, SettingError};
 
 /// A command's exit code. The numbers are a stable interface.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -57,7 +57,8 @@ impl Failure {
     /// becomes the failure's code.
     pub fn usage(message: impl Into<String>) -> Failure {
         let message = message.into();
-        let code = QosError::CODES.into_iter().find(|code| message.contains(&format!("{code}: ")));
+        let code =
+            SettingError::CODES.into_iter().find(|code| message.contains(&format!("{code}: ")));
         Failure {
             exit: Exit::Usage,
             code: code.unwrap_or("usage").into(),

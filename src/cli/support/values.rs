@@ -7,8 +7,7 @@ use super::exit::Failure;
 use super::output;
 use crate::types::parse::{self, ParseError};
 use crate::types::{
-    Level, PatternError, Property, Qos, QosKey, QosSetting, SettingError, Start, TypePattern,
-    limits,
+    Level, PatternError, Qos, QosKey, QosSetting, SettingError, Start, TypePattern, limits,
 };
 
 /// The longest wait that a flag can ask for: ten years.
@@ -72,18 +71,18 @@ pub fn qos(level: Level, changes: &[QosSetting]) -> Result<Qos, Failure> {
 /// Combines `--qos` properties with the flags that are shorthand for a property.
 pub fn with_flags<const N: usize>(
     named: &[QosSetting],
-    flags: [(Property, Option<u64>); N],
+    flags: [(QosKey, Option<u64>); N],
 ) -> Vec<QosSetting> {
     // Saturate, so that the range check reports a value that is too large.
-    let change = |(property, value): (Property, Option<u64>)| {
-        Some((property.into(), Some(i64::try_from(value?).unwrap_or(i64::MAX))))
+    let change = |(property, value): (QosKey, Option<u64>)| {
+        Some((property, Some(i64::try_from(value?).unwrap_or(i64::MAX))))
     };
     named.iter().copied().chain(flags.into_iter().filter_map(change)).collect()
 }
 
 /// Parses the value of an event property, and checks its range.
-fn number(property: Property, text: &str) -> Result<i64, String> {
-    match Qos::parse(property, text) {
+fn number(property: QosKey, text: &str) -> Result<i64, String> {
+    match property.parse_value(text) {
         Ok(Some(value)) => Ok(value),
         Ok(None) => Err(format!("`inherit` does not apply to an event: leave {property} out")),
         Err(error) => Err(error.to_string()),
@@ -92,26 +91,26 @@ fn number(property: Property, text: &str) -> Result<i64, String> {
 
 /// Parses an event priority.
 pub fn priority(text: &str) -> Result<i16, String> {
-    number(Property::Priority, text)
+    number(QosKey::PRIORITY, text)
         .and_then(|value| i16::try_from(value).map_err(|why| why.to_string()))
 }
 
 /// Parses an event timeout into milliseconds. A bare number is milliseconds.
 pub fn event_timeout(text: &str) -> Result<u32, String> {
-    u32::try_from(number(Property::Timeout, text)?).map_err(|why| why.to_string())
+    u32::try_from(number(QosKey::TIMEOUT, text)?).map_err(|why| why.to_string())
 }
 
 /// Parses a start time into Unix milliseconds.
 pub fn start_time(text: &str) -> Result<u64, String> {
-    time_of(Property::StartTime, text)
+    time_of(QosKey::START_TIME, text)
 }
 
 /// Parses a stop time into Unix milliseconds.
 pub fn stop_time(text: &str) -> Result<u64, String> {
-    time_of(Property::StopTime, text)
+    time_of(QosKey::STOP_TIME, text)
 }
 
-fn time_of(property: Property, text: &str) -> Result<u64, String> {
+fn time_of(property: QosKey, text: &str) -> Result<u64, String> {
     let moment = moment(text).map_err(|why| format!("bad_value: {property}: {why}"))?;
     // 0 means that there is no such time, which only a bare 0 asks for.
     let moment = if text.trim().parse() == Ok(0u64) { 0 } else { moment.max(1) };
@@ -209,8 +208,8 @@ mod tests {
     #[test]
     fn properties_are_read_or_taught() {
         for (text, key, value) in [
-            ("OrderPolicy=Priority", Property::OrderPolicy.into(), Some(2)),
-            ("timeout=inherit", Property::Timeout.into(), None),
+            ("OrderPolicy=Priority", QosKey::ORDER_POLICY, Some(2)),
+            ("timeout=inherit", QosKey::TIMEOUT, None),
             (" on-filter-error = dead-letter", QosKey::ON_FILTER_ERROR, Some(2)),
         ] {
             assert_eq!(property_change(text), Ok((key, value)), "{text}");
@@ -225,7 +224,7 @@ mod tests {
 
     #[test]
     fn levels_and_repeats_are_checked_before_anybody_is_asked() {
-        let changes = [5, 6].map(|length| (Property::MaxQueueLength.into(), Some(length)));
+        let changes = [5, 6].map(|length| (QosKey::MAX_QUEUE_LENGTH, Some(length)));
         assert!(check(Level::Channel, &changes[..1]).is_ok());
         let twice = check(Level::Channel, &changes).unwrap_err();
         assert!(twice.message.contains("max_queue_length is given twice"), "{}", twice.message);

@@ -12,6 +12,7 @@ use super::check_adapters::check_adapters;
 use super::check_cluster::check_cluster;
 use super::check_tls::check_tls;
 use super::{Config, Settings};
+use crate::node::listeners::{self, Listener, Serves};
 use crate::types::limits;
 use crate::wire::{PROTOCOL_VERSION, PROTOCOL_VERSION_MIN};
 
@@ -44,11 +45,6 @@ impl fmt::Display for Finding {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}: {}", self.key, self.message)
     }
-}
-
-/// Like [`check_settings`], with the defaults of all other settings.
-pub fn check(config: &Config) -> Vec<Finding> {
-    check_settings(&config.clone().into())
 }
 
 /// Checks `settings`, reading but never changing the file system. Returns the findings, most severe
@@ -106,15 +102,10 @@ impl Findings {
     }
 }
 
-/// Whether the listener of this setting is on UDP, whose ports are not those of TCP.
-pub(super) fn is_udp(key: &str) -> bool {
-    matches!(key, "quic" | "udp")
-}
-
 fn check_listeners(settings: &Settings, findings: &mut Findings) {
-    let all = settings.config.listeners().into_iter().chain(settings.adapter_listeners());
-    let listeners: Vec<_> = all.collect();
-    for (i, (key, address)) in listeners.iter().enumerate() {
+    let enabled: Vec<_> = listeners::enabled(settings).collect();
+    for (i, &(listener, address)) in enabled.iter().enumerate() {
+        let key = listener.key;
         match address.to_socket_addrs() {
             Err(e) => findings.error(
                 key,
@@ -122,11 +113,14 @@ fn check_listeners(settings: &Settings, findings: &mut Findings) {
             ),
             Ok(_) => findings.ok(key, format!("listens on {address}")),
         }
-        let same = |other: &&(&str, &str)| {
-            other.1 == *address && !address.ends_with(":0") && is_udp(other.0) == is_udp(key)
+        let same = |(other, at): &&(&Listener, &str)| {
+            *at == address && !address.ends_with(":0") && other.protocol == listener.protocol
         };
-        if let Some((first, _)) = listeners[..i].iter().find(same) {
+        if let Some((Listener { key: first, .. }, _)) = enabled[..i].iter().find(same) {
             findings.error(key, format!("{address} is taken by '{first}': give each its own port"));
+        }
+        if let Some(why) = listener.missing_feature() {
+            findings.error(key, why);
         }
     }
 }
@@ -144,37 +138,22 @@ pub(super) fn is_remote(address: &str) -> bool {
 /// A listener that other machines can reach needs a token, unless `insecure_bind` is set.
 fn check_exposure(settings: &Settings, findings: &mut Findings) {
     let config = &settings.config;
-    let has_token = config.client_token_file.is_some();
-    let adapters = [("quic", &settings.quic), ("rpc", &settings.rpc)].into_iter();
-    let adapters = adapters.filter_map(|(key, address)| {
-        Some((key, address.as_ref()?, "client_token_file", has_token))
-    });
-    let needs = [
-        ("listen", &config.listen, "client_token_file", has_token),
-        ("admin", &config.admin, "client_token_file", has_token),
-        ("peer", &config.peer, "cluster_token_file", config.cluster_token_file.is_some()),
-    ];
-    for (key, address, secret, present) in needs.into_iter().chain(adapters) {
-        if present || is_loopback(address) || address.to_socket_addrs().is_err() {
+    for (listener, address) in listeners::enabled(settings) {
+        let Some((secret, is_set)) = listener.token(settings).filter(|_| is_remote(address)) else {
             continue;
+        };
+        let (key, is_http) = (listener.key, matches!(listener.serves, Serves::Http));
+        if is_http {
+            findings.warn(key, "health and metrics are readable by anyone who reaches the port");
         }
-        let message = format!("{address} is reachable from other machines without a {secret}");
-        if config.insecure_bind {
-            findings.warn(key, format!("{message}; allowed by insecure_bind"));
-        } else {
-            findings.error(key, format!("{message}: set {secret}, or pass --insecure-bind"));
-        }
-    }
-    if !is_loopback(&config.http) && config.http.to_socket_addrs().is_ok() {
-        findings.warn("http", "health and metrics are readable by anyone who reaches the port");
-        let exposed =
-            format!("{} is reachable from other machines without a client_token_file", config.http);
-        match (has_token, config.insecure_bind) {
+        let exposed = format!("{address} is reachable from other machines without a {secret}");
+        match (is_set, config.insecure_bind) {
             (true, _) => {}
-            (false, true) => findings.warn("http", format!("{exposed}; allowed by insecure_bind")),
-            (false, false) => {
-                findings.warn("http", format!("the HTTP API is off, because {exposed}: set one"));
+            (_, true) => findings.warn(key, format!("{exposed}; allowed by insecure_bind")),
+            _ if is_http => {
+                findings.warn(key, format!("the HTTP API is off, because {exposed}: set one"))
             }
+            _ => findings.error(key, format!("{exposed}: set {secret}, or pass --insecure-bind")),
         }
     }
 }
@@ -292,6 +271,7 @@ fn check_version(config: &Config, findings: &mut Findings) {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::node::config::check;
 
     fn config(dir: &Path, change: impl FnOnce(&mut Config)) -> Config {
         let mut config = Config { data_dir: dir.join("data"), ..Config::default() };

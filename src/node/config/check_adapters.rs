@@ -3,18 +3,12 @@
 
 use super::Settings;
 use super::check::{Findings, check_token, is_remote};
-use crate::datagram::AllowedSenders;
-use crate::node::listener::missing_feature;
-use crate::tls::TlsMode;
+use crate::adapters::datagram::{AllowedSenders, Datagrams};
+use crate::adapters::webhook::{AllowList, Policy};
+use crate::support::tls::TlsMode;
 use crate::types::TokenDigest;
-use crate::webhook::{AllowList, Policy};
 
 pub(super) fn check_adapters(settings: &Settings, findings: &mut Findings) {
-    for (key, address) in [("quic", &settings.quic), ("rpc", &settings.rpc)] {
-        if let Some(why) = address.as_ref().and_then(|_| missing_feature(key)) {
-            findings.error(key, why);
-        }
-    }
     if settings.quic.is_some() && settings.effective_tls_mode() == TlsMode::Off {
         let text = "QUIC is always encrypted, and TLS is off: set tls_cert_file and tls_key_file \
                     (`aqueduct cert init` makes them), with a tls_mode other than \"off\"";
@@ -36,8 +30,8 @@ fn check_webhooks(settings: &Settings, findings: &mut Findings) {
 }
 
 fn check_datagrams(settings: &Settings, findings: &mut Findings) {
-    match settings.datagram_channel() {
-        Err(why) => findings.error("udp_channel", why.to_string()),
+    match Datagrams::channel(settings.udp_channel.as_deref()) {
+        Err((key, why)) => findings.error(key, why),
         Ok(name) if name.is_system() => {
             findings.error("udp_channel", "only the cluster itself publishes to '@system'");
         }

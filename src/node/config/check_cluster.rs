@@ -4,6 +4,7 @@ use std::net::{IpAddr, ToSocketAddrs};
 
 use super::check::{Findings, is_loopback, is_remote};
 use super::{Config, Level, Settings};
+use crate::node::listeners::{self, Listener};
 use crate::types::parse;
 
 /// `undialable` is the severity of an `advertise_…` address that nobody can dial.
@@ -69,8 +70,8 @@ fn check_host(settings: &Settings, findings: &mut Findings) {
         let why = why.unwrap_or("is not a host");
         return findings.error(key, format!("nobody can dial '{given}', which {why}"));
     };
-    let listeners = settings.config.listeners();
-    let mut local: Vec<_> = listeners.iter().filter(|(_, at)| is_loopback(at)).collect();
+    let is_local = |(listener, at): &(&Listener, &str)| !listener.is_optional() && is_loopback(at);
+    let mut local: Vec<_> = listeners::enabled(settings).filter(is_local).collect();
     // Address translation can lead to another address, but not from one loopback address to another.
     let leads_to = |at: &str| {
         let port = at.rsplit_once(':').map_or("0", |(_, port)| port);
@@ -83,7 +84,7 @@ fn check_host(settings: &Settings, findings: &mut Findings) {
     if local.is_empty() {
         return findings.ok(key, format!("others reach this node at {host}"));
     }
-    let local = local.iter().map(|(key, _)| *key).collect::<Vec<_>>().join(", ");
+    let local = local.iter().map(|(listener, _)| listener.key).collect::<Vec<_>>().join(", ");
     findings
         .warn(key, format!("nobody reaches {local} at {host}: listen on 0.0.0.0, not on loopback"));
 }

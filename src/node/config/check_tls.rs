@@ -4,7 +4,8 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use super::check::{Findings, check_private, is_remote};
 use super::{Finding, Level, Settings};
-use crate::tls::{CertificateInfo, NodeTls, TlsError, TlsMode};
+use crate::node::listeners::{self, Protocol};
+use crate::support::tls::{CertificateInfo, NodeTls, TlsError, TlsMode};
 
 pub(super) fn check_tls(settings: &Settings, findings: &mut Findings) {
     let mode = settings.effective_tls_mode();
@@ -59,22 +60,17 @@ pub fn tls_finding(error: &TlsError) -> Finding {
 }
 
 fn check_plain_tokens(settings: &Settings, mode: TlsMode, findings: &mut Findings) {
-    let config = &settings.config;
     let advice = match mode {
         TlsMode::Optional => "set tls_mode = \"required\" once everybody uses TLS",
         _ => "set up TLS (docs/SECURITY.md), or use a private network",
     };
-    for (key, address, token) in [
-        ("listen", Some(&config.listen), &config.client_token_file),
-        ("admin", Some(&config.admin), &config.client_token_file),
-        ("peer", Some(&config.peer), &config.cluster_token_file),
-        ("http", Some(&config.http), &config.client_token_file),
-        ("rpc", settings.rpc.as_ref(), &config.client_token_file),
-    ] {
-        let Some(address) = address else { continue };
-        if token.is_some() && is_remote(address) {
+    // QUIC is always encrypted.
+    for (listener, address) in
+        listeners::enabled(settings).filter(|(l, _)| l.protocol == Protocol::Tcp)
+    {
+        if listener.token(settings).is_some_and(|(_, is_set)| is_set) && is_remote(address) {
             let text = format!("{address} takes tokens and events without encryption: {advice}");
-            findings.warn(key, text);
+            findings.warn(listener.key, text);
         }
     }
 }
@@ -132,7 +128,7 @@ mod tests {
 
     use super::super::check_settings;
     use super::*;
-    use crate::tls::init_certificates;
+    use crate::support::tls::init_certificates;
 
     #[test]
     fn faults_of_tls_settings_are_found() {

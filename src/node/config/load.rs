@@ -7,6 +7,7 @@ use thiserror::Error;
 use toml::{Table, Value};
 
 use super::{Config, Settings};
+use crate::node::listeners::LISTENERS;
 use crate::types::parse;
 
 const ENV_PREFIX: &str = "AQUEDUCT_";
@@ -27,14 +28,6 @@ const WORD_SETTINGS: &[&str] = &["busy_poll", "rejoin", "tls_mode"];
 #[non_exhaustive]
 pub struct LoadedSettings {
     pub settings: Settings,
-    /// Environment variables that look like settings but are none.
-    pub warnings: Vec<String>,
-}
-
-/// The result of [`load`].
-#[derive(Debug)]
-pub struct Loaded {
-    pub config: Config,
     /// Environment variables that look like settings but are none.
     pub warnings: Vec<String>,
 }
@@ -69,26 +62,6 @@ pub fn variables() -> Vec<String> {
     named.chain(["AQUEDUCT_CONFIG".into()]).collect()
 }
 
-/// Like [`load_settings`], for a program that knows only [`Config`].
-///
-/// # Errors
-/// Also a setting that `Config` cannot hold, so that no node runs without the TLS that it was given.
-pub fn load(
-    file: Option<&Path>,
-    env: impl IntoIterator<Item = (String, String)>,
-    flags: &[(&str, String)],
-) -> Result<Loaded, ConfigError> {
-    let LoadedSettings { settings, warnings } = load_settings(file, env, flags)?;
-    match settings.differences(&settings.config.clone().into()).into_iter().next() {
-        None => Ok(Loaded { config: settings.config, warnings }),
-        Some(key) => Err(ConfigError::UnknownKey {
-            origin: "this program".into(),
-            key,
-            hint: " (it needs `load_settings` in place of `load`)".into(),
-        }),
-    }
-}
-
 /// Merges the defaults, `file`, the variables of `env` and `flags` (key and text), in that order.
 ///
 /// # Errors
@@ -112,39 +85,33 @@ pub fn load_settings(
 }
 
 /// Gives each address without a port the default port of its listener; an advertised address gets
-/// the port that is listened on. A malformed address is left for [`check`](super::check()) to report.
+/// the port that is listened on. A malformed address is left for [`check_settings`](super::check_settings) to report.
 fn add_default_ports(settings: &mut Settings) {
-    fn complete(address: &mut String, like: &str) {
-        let port = like.rsplit_once(':').and_then(|(_, port)| port.parse().ok());
-        let port = port.filter(|port| *port > 0);
+    fn port_of(address: &str) -> Option<u16> {
+        address.rsplit_once(':')?.1.parse().ok().filter(|port| *port > 0)
+    }
+    fn complete(address: &mut String, port: Option<u16>) {
         if let Some(complete) = port.and_then(|port| parse::address(address, port).ok()) {
             *address = complete;
         }
     }
-    let (config, defaults) = (&mut settings.config, Config::default());
-    for (address, advertised, default) in [
-        (&mut config.listen, config.advertise_listen.as_mut(), &defaults.listen),
-        (&mut config.peer, config.advertise_peer.as_mut(), &defaults.peer),
-        (&mut config.admin, config.advertise_admin.as_mut(), &defaults.admin),
-        (&mut config.http, None, &defaults.http),
-    ] {
-        complete(address, default);
-        if let Some(advertised) = advertised {
-            complete(advertised, address);
+    for listener in LISTENERS {
+        if let Some(address) = (listener.address_mut)(settings) {
+            complete(address, Some(listener.default_port));
         }
     }
-    config.join.iter_mut().for_each(|member| complete(member, &defaults.peer));
-    // The list is the same on all nodes, so their peer ports are too, unless it names them.
-    let like = if config.peer.ends_with(":0") { &defaults.peer } else { &config.peer };
-    settings.initial_cluster.iter_mut().for_each(|member| complete(member, like));
-    // QUIC is on UDP, so it can have the number of the client port.
-    for (address, default) in [
-        (&mut settings.quic, defaults.listen.as_str()),
-        (&mut settings.rpc, ":7404"),
-        (&mut settings.udp, ":7405"),
+    let (config, peer_default) = (&mut settings.config, Config::default().peer);
+    for (advertised, bound) in [
+        (&mut config.advertise_listen, &config.listen),
+        (&mut config.advertise_peer, &config.peer),
+        (&mut config.advertise_admin, &config.admin),
     ] {
-        address.iter_mut().for_each(|address| complete(address, default));
+        advertised.iter_mut().for_each(|advertised| complete(advertised, port_of(bound)));
     }
+    config.join.iter_mut().for_each(|member| complete(member, port_of(&peer_default)));
+    // The list is the same on all nodes, so their peer ports are too, unless it names them.
+    let like = if config.peer.ends_with(":0") { &peer_default } else { &config.peer };
+    settings.initial_cluster.iter_mut().for_each(|member| complete(member, port_of(like)));
 }
 
 struct Layers {
@@ -251,7 +218,7 @@ impl Layers {
 
 #[cfg(test)]
 mod tests {
-    use super::super::ByteSize;
+    use super::super::{ByteSize, Loaded, load};
     use super::*;
 
     fn load_text(
@@ -343,7 +310,7 @@ mod tests {
         let env = || [("AQUEDUCT_TLS_MODE".to_string(), " Optional".to_string())];
         let flags = [("tls_cert_file", "node.pem".to_string()), ("ballast", "1MiB".to_string())];
         let settings = load_settings(None, env(), &flags).unwrap().settings;
-        assert_eq!(settings.tls_mode, Some(crate::tls::TlsMode::Optional));
+        assert_eq!(settings.tls_mode, Some(crate::support::tls::TlsMode::Optional));
         assert_eq!(settings.tls_cert_file, Some("node.pem".into()));
         assert_eq!(settings.config.ballast, ByteSize::mib(1));
         assert_eq!(load(None, env(), &[]).unwrap_err().key(), Some("tls_mode"));
@@ -354,7 +321,10 @@ mod tests {
         let env = [("AQUEDUCT_UDP_ALLOW".to_string(), "10.0.0.0/8, ::1".to_string())];
         let flags = [("quic", "a"), ("rpc", "::1"), ("udp", "b")].map(|(k, v)| (k, v.to_string()));
         let settings = load_settings(None, env, &flags).unwrap().settings;
-        let listeners: Vec<_> = settings.adapter_listeners().collect();
+        let listeners: Vec<_> = crate::node::listeners::enabled(&settings)
+            .skip(4)
+            .map(|(listener, at)| (listener.key, at))
+            .collect();
         assert_eq!(listeners, [("quic", "a:7400"), ("rpc", "[::1]:7404"), ("udp", "b:7405")]);
         assert_eq!(settings.udp_allow, ["10.0.0.0/8", "::1"]);
     }

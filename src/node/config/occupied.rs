@@ -3,14 +3,9 @@
 use std::io::ErrorKind;
 use std::net::{TcpListener, UdpSocket};
 
-use super::check::is_udp;
-use super::{Config, Finding, Level, Settings};
-use crate::storage;
-
-/// Like [`occupied_of_settings`], with the defaults of all other settings.
-pub fn occupied(config: &Config) -> Vec<Finding> {
-    occupied_of_settings(&config.clone().into())
-}
+use super::{Finding, Level, Settings};
+use crate::core::storage;
+use crate::node::listeners::{self, Listener, Protocol};
 
 /// Reports listen addresses and a data directory that are in use. These are only warnings, because
 /// the user may be checking the settings of a running node.
@@ -21,17 +16,16 @@ pub fn occupied_of_settings(settings: &Settings) -> Vec<Finding> {
         key: key.into(),
         message: format!("{what} is in use: fine if this node runs already, else choose another"),
     };
-    let is_taken = |(key, address): &(&str, &str)| {
-        let error = match is_udp(key) {
-            true => UdpSocket::bind(address).err(),
-            false => TcpListener::bind(address).err(),
+    let is_taken = |(listener, address): &(&Listener, &str)| {
+        let error = match listener.protocol {
+            Protocol::Udp => UdpSocket::bind(address).err(),
+            Protocol::Tcp => TcpListener::bind(address).err(),
         };
         error.is_some_and(|error| error.kind() == ErrorKind::AddrInUse)
     };
-    let listeners =
-        config.listeners().into_iter().chain(settings.adapter_listeners()).filter(is_taken);
+    let taken = listeners::enabled(settings).filter(is_taken);
     let mut found: Vec<_> =
-        listeners.map(|(key, address)| warn(key, address.to_string())).collect();
+        taken.map(|(listener, address)| warn(listener.key, address.to_string())).collect();
     if storage::is_in_use(&config.data_dir) {
         found.push(warn("data_dir", config.data_dir.display().to_string()));
     }
@@ -41,7 +35,8 @@ pub fn occupied_of_settings(settings: &Settings) -> Vec<Finding> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::storage::Owner;
+    use crate::core::storage::Owner;
+    use crate::node::config::{Config, occupied};
     use crate::types::{ClusterId, NodeId};
 
     #[test]

@@ -3,7 +3,7 @@
 
 use super::check_tls::{Shown, shown};
 use super::{Finding, Level, Settings};
-use crate::tls::{CertificateInfo, TlsMode};
+use crate::support::tls::{CertificateInfo, TlsMode};
 
 /// The errors of going from the running settings and certificates to the next.
 pub fn check_reload(

@@ -6,9 +6,10 @@ use std::path::PathBuf;
 use serde::{Deserialize, Serialize};
 use toml::Table;
 
-use super::{Config, optional};
-use crate::tls::{TlsFiles, TlsMode};
-use crate::types::{Name, NameError, parse};
+use super::basic::Config;
+use super::optional;
+use crate::support::tls::{TlsFiles, TlsMode};
+use crate::types::parse;
 
 /// The settings that a running node takes over at a reload.
 const RELOADED: &[&str] = &[
@@ -181,18 +182,6 @@ impl Settings {
         }
     }
 
-    /// The channel that datagrams are published to.
-    pub(crate) fn datagram_channel(&self) -> Result<Name, NameError> {
-        let named = self.udp_channel.as_deref().map(|name| Name::new(name.trim()));
-        named.unwrap_or_else(|| Ok(Name::default_channel()))
-    }
-
-    /// The listen addresses of the adapters that are on, each with the key of its setting.
-    pub(crate) fn adapter_listeners(&self) -> impl Iterator<Item = (&'static str, &str)> {
-        let all = [("quic", &self.quic), ("rpc", &self.rpc), ("udp", &self.udp)];
-        all.into_iter().filter_map(|(key, address)| Some((key, address.as_deref()?)))
-    }
-
     /// The keys whose values differ in `other`.
     pub(crate) fn differences(&self, other: &Settings) -> Vec<String> {
         let other = other.table();
@@ -221,7 +210,7 @@ mod mode {
     use serde::de::Error;
     use serde::{Deserialize, Deserializer, Serializer};
 
-    use crate::tls::TlsMode;
+    use crate::support::tls::TlsMode;
 
     const WORDS: [(&str, Option<TlsMode>); 4] = [
         ("", None),

@@ -9,10 +9,11 @@ use std::time::{Instant, SystemTime};
 use tracing::{info, warn};
 
 use super::{Credentials, Current};
-use crate::env::secret_files::{Changes, LOOK_EVERY, Look, is_unread_pipe};
 use crate::node::config::Settings;
 use crate::node::error::{NodeError, bad_setting};
-use crate::tls::TlsMode;
+use crate::node::listeners;
+use crate::support::env::secret_files::{Changes, LOOK_EVERY, Look, is_unread_pipe};
+use crate::support::tls::TlsMode;
 
 const DAY_S: u64 = 24 * 60 * 60;
 
@@ -39,7 +40,6 @@ fn files(settings: &Settings) -> Vec<PathBuf> {
         &config.client_token_file,
         &settings.cluster_token_also_file,
         &settings.client_token_also_file,
-        &settings.udp_token_file,
         &settings.tls_ca_file,
         &settings.tls_bridge_ca_file,
         &settings.webhook_ca_file,
@@ -51,7 +51,8 @@ fn files(settings: &Settings) -> Vec<PathBuf> {
         &settings.tls_peer_key_file,
     ];
     let has_tls = settings.effective_tls_mode() != TlsMode::Off;
-    always.into_iter().chain(own.into_iter().filter(|_| has_tls)).flatten().cloned().collect()
+    let files = always.into_iter().chain(own.into_iter().filter(|_| has_tls)).flatten().cloned();
+    files.chain(listeners::token_files(settings).map(|(_, file)| file.into())).collect()
 }
 
 impl Credentials {

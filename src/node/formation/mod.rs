@@ -21,17 +21,17 @@ use tracing::{info, warn};
 use self::decision::{RECOVER, Step, decide};
 use self::probe::{EmptyRouter, Founding};
 pub use self::probe::{Peer, probe_all};
-use super::bind::BoundListeners;
 use super::config::is_loopback;
 use super::context::NodeContext;
 use super::error::NodeError;
 use super::health::Health;
 use super::join::{BOOTSTRAP_NODE, peer_client_of, to_wire};
 use super::known_peers;
+use super::sockets::Sockets;
 use crate::client::{AdminClient, AdminError};
-use crate::consensus::Member;
-use crate::env::Runtime;
-use crate::storage::Owner;
+use crate::core::consensus::Member;
+use crate::core::storage::Owner;
+use crate::support::env::Runtime;
 use crate::transport::Network;
 use crate::types::{ClusterId, Code};
 use crate::wire::admin::{Joined, MemberEntry, Role};
@@ -65,17 +65,17 @@ enum Attempt {
 pub async fn find_cluster(
     context: &NodeContext,
     member: &Member,
-    listeners: &BoundListeners,
+    listeners: &Sockets,
     health: &Health<Network>,
 ) -> Result<Option<Admission>, NodeError> {
-    let config = &context.config;
+    let config = &context.settings.config;
     // Saved peers mean that this directory belonged to a cluster, so it never founds one.
     let former_peers = known_peers::read(&config.data_dir);
     let is_new = former_peers.is_empty();
     let listen_time = if is_loopback(&config.peer) { Duration::ZERO } else { LISTEN_TIME };
     let founding = Founding {
         peer_addr: member.peer_addr.clone(),
-        initial_cluster: if is_new { context.initial_cluster.clone() } else { Vec::new() },
+        initial_cluster: if is_new { context.settings.initial_cluster.clone() } else { Vec::new() },
         not_before: Instant::now() + listen_time,
         calls: context.ports.foreign_calls.clone(),
     };
@@ -109,7 +109,7 @@ pub async fn find_cluster(
     };
     health.set_unavailable("joining");
     let router = EmptyRouter::new(founding.clone(), health.clone());
-    let answering = context.serve_borrowed(listeners, router)?;
+    let answering = context.serve_borrowed(listeners, std::sync::Arc::new(router))?;
     tokio::select! { biased;
         found = finding => found,
         never = answering => match never {},

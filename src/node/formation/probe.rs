@@ -8,16 +8,16 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use futures::future::join_all;
+use futures::future::{BoxFuture, join_all};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::second_cluster::ForeignCalls;
+use crate::core::storage::Identity;
+use crate::node::accept::{Connection, ConnectionHandler, PEER};
 use crate::node::context::NodeContext;
 use crate::node::health::Health;
 use crate::node::http::HealthSource;
-use crate::node::listener::{Connection, ConnectionHandler, PEER};
 use crate::node::router::welcome;
-use crate::storage::Identity;
 use crate::transport::{Net, Network, Stream, exchange};
 use crate::types::{ClusterId, Code, NodeId, Rejection, limits};
 use crate::wire::{Greeting, Hello, PROTOCOL_VERSION, Service, Welcome};
@@ -70,7 +70,7 @@ async fn probe(context: &NodeContext, addr: &str) -> Result<Peer, String> {
     let hello = Hello {
         version_max: PROTOCOL_VERSION,
         token: credentials.cluster_token(),
-        ..Hello::new(Service::RelayAdmin, probe_name(addr, &context.initial_cluster))
+        ..Hello::new(Service::RelayAdmin, probe_name(addr, &context.settings.initial_cluster))
     };
     let stream = credentials.tls().peer_network().dial(addr).await.map_err(|e| e.to_string())?;
     let answer = exchange(stream, hello.encode().into(), limits::HANDSHAKE_BYTES_MAX).await;
@@ -140,28 +140,30 @@ impl EmptyRouter {
     }
 }
 
-impl ConnectionHandler<Stream> for EmptyRouter {
+impl ConnectionHandler for EmptyRouter {
     fn cluster(&self) -> Option<ClusterId> {
         None
     }
 
-    async fn receive(&self, mut connection: Connection<Stream>) {
-        let ((founding, health), hello) = (&*self.0, &connection.hello);
-        if hello.service != Service::RelayAdmin || hello.cluster.is_some() {
-            let mut message = "this node has no cluster yet".to_string();
-            // Not to other nodes: two that wait would quote each other without end.
-            if let (Err(why), false) = (health.ready(), connection.listener == PEER) {
-                message = format!("{message} ({why})");
+    fn receive(&self, mut connection: Connection<Stream>) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            let ((founding, health), hello) = (&*self.0, &connection.hello);
+            if hello.service != Service::RelayAdmin || hello.cluster.is_some() {
+                let mut message = "this node has no cluster yet".to_string();
+                // Not to other nodes: two that wait would quote each other without end.
+                if let (Err(why), false) = (health.ready(), connection.listener == PEER) {
+                    message = format!("{message} ({why})");
+                }
+                let rejection = Rejection::new(Code::NoLeader, message).hint("use another node");
+                return connection.refuse(rejection).await;
             }
-            let rejection = Rejection::new(Code::NoLeader, message).hint("use another node");
-            return connection.refuse(rejection).await;
-        }
-        if let Some(objection) = founding.objection_to(hello) {
-            return connection.refuse(Rejection::new(Code::MembershipRefused, objection)).await;
-        }
-        let nobody = Identity { cluster: NO_CLUSTER, node: NodeId(0), incarnation: 0 };
-        let greeting = Greeting::Welcome(welcome(hello, &nobody, false, 0, PROTOCOL_VERSION));
-        // A caller that misses the answer asks again.
-        let _ = connection.writer.write([greeting.encode().into()]).await;
+            if let Some(objection) = founding.objection_to(hello) {
+                return connection.refuse(Rejection::new(Code::MembershipRefused, objection)).await;
+            }
+            let nobody = Identity { cluster: NO_CLUSTER, node: NodeId(0), incarnation: 0 };
+            let greeting = Greeting::Welcome(welcome(hello, &nobody, false, 0, PROTOCOL_VERSION));
+            // A caller that misses the answer asks again.
+            let _ = connection.writer.write([greeting.encode().into()]).await;
+        })
     }
 }

@@ -10,14 +10,14 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use crate::consensus::Replica;
-use crate::env::disk::{Disk, RealDisk};
-use crate::env::{Runtime, TokioRuntime, Watch, WatchSender, watch};
+use crate::core::consensus::Replica;
+use crate::core::storage::{self, StorageError};
 use crate::node::config::Config;
 use crate::node::context::NodeContext;
 use crate::node::error::NodeError;
 use crate::node::join::BOOTSTRAP_NODE;
-use crate::storage::{self, StorageError};
+use crate::support::env::disk::{Disk, RealDisk};
+use crate::support::env::{Runtime, TokioRuntime, Watch, WatchSender, watch};
 use crate::types::{ClusterId, NodeId};
 use crate::wire::{Hello, Service};
 
@@ -104,7 +104,7 @@ pub async fn detect(
 }
 
 async fn store(context: &NodeContext, call: ForeignCall) -> Result<(), NodeError> {
-    let dir = context.config.data_dir.clone();
+    let dir = context.settings.config.data_dir.clone();
     let text =
         format!("node {} of cluster {} has called it as a member\n", call.node, call.cluster);
     let unstored =

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use crate::admin::unevaluated;
-use crate::machine::{Machine, Proxy};
-use crate::node::metrics::Sample;
+use crate::core::machine::{Machine, Proxy};
+use crate::operations::admin::unevaluated;
+use crate::support::metrics::Sample;
 use crate::types::{ChannelId, FilterErrors};
 
 /// Adds the series of a durable proxy.

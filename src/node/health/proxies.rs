@@ -1,12 +1,12 @@
 //! The metrics of durable proxies, of which only so many have series of their own.
 
 use super::{filters, webhooks};
-use crate::admin::unevaluated;
-use crate::machine::{Channel, Machine, Proxy};
+use crate::adapters::webhook;
+use crate::core::machine::{Channel, Machine, Proxy};
 use crate::node::config::SeriesLimit;
-use crate::node::metrics::Sample;
+use crate::operations::admin::unevaluated;
+use crate::support::metrics::Sample;
 use crate::types::{Outcome, ProxyId};
-use crate::webhook;
 
 /// The label `consumer` of the sums over a channel's omitted proxies. No proxy can have this name.
 const OMITTED: &str = "(omitted)";

@@ -1,7 +1,7 @@
 //! Decides whether a node in service is ready. A ready node takes part in its cluster, so a rolling
 //! restart may go on to the next one.
 
-use crate::consensus::{Member, Participation, ReplicaStatus};
+use crate::core::consensus::{Member, Participation, ReplicaStatus};
 
 /// A node that lags by more log entries than this is not ready.
 const BEHIND_MAX: u64 = 10_000;
@@ -49,8 +49,8 @@ pub fn readiness(Facts { own, status, participation, outage }: Facts) -> Result<
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::consensus::{DiskSpace, Role, SnapshotCounts};
-    use crate::storage::Damage;
+    use crate::core::consensus::{DiskSpace, Role, SnapshotCounts};
+    use crate::core::storage::Damage;
 
     #[test]
     fn only_a_node_that_takes_part_is_ready() {

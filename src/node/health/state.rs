@@ -5,15 +5,15 @@ use std::collections::BTreeMap;
 
 use super::filters;
 use super::proxies::Selection;
-use crate::delivery::{MachinePair, StateCopy};
-use crate::machine::Channel;
+use crate::adapters::webhook;
+use crate::core::delivery::{MachinePair, StateCopy};
+use crate::core::machine::Channel;
 use crate::node::config::SeriesLimit;
-use crate::node::metrics::Sample;
 use crate::node::router::Services;
 use crate::node::{hosts, system};
+use crate::support::metrics::Sample;
 use crate::transport::Net;
 use crate::types::{ChannelId, FilterErrors};
-use crate::webhook;
 use crate::wire::admin::{BridgeReport, HostEntry};
 
 /// The state of a node in service, as one scrape sees it.
@@ -43,15 +43,15 @@ impl State {
         let machines = self.copy.machines();
         hosts::metrics(&self.hosts, sample);
         bridge_metrics(&self.bridges, sample);
-        filters::subscriber_metrics(machines.facts, &self.subscriber_errors, sample);
-        let proxies = Selection::new(machines.facts, limit, sample);
+        filters::subscriber_metrics(machines.replicated(), &self.subscriber_errors, sample);
+        let proxies = Selection::new(machines.replicated(), limit, sample);
         proxies.webhook_metrics(&self.webhooks, sample);
         channel_metrics(&machines, &proxies, sample);
     }
 }
 
 fn channel_metrics(machines: &MachinePair, proxies: &Selection, sample: &mut Sample) {
-    let lanes = machines.facts.lanes().count() as f64;
+    let lanes = machines.replicated().lanes().count() as f64;
     sample.gauge("lanes", "Lanes remembered.", lanes);
     // Best-effort channels exist only in the leader's memory, so followers omit them.
     let is_known =

@@ -1,7 +1,7 @@
 //! The metrics of webhooks. Only the leader has them, and its counters begin with its tenure.
 
-use crate::node::metrics::Sample;
-use crate::webhook::Status;
+use crate::adapters::webhook::Status;
+use crate::support::metrics::Sample;
 
 /// Adds the series of a webhook.
 pub(super) fn metrics(status: &Status, sample: &mut Sample) {

@@ -5,9 +5,9 @@ use std::time::{Duration, Instant};
 
 use serde_json::json;
 
-use crate::bridge::BridgeState;
-use crate::machine::Machine;
-use crate::system::{Announcer, Kind, order_key};
+use crate::adapters::bridge::BridgeState;
+use crate::core::machine::Machine;
+use crate::core::system::{Announcer, Kind, order_key};
 use crate::types::Name;
 use crate::wire::admin::BridgeReport;
 

@@ -8,9 +8,9 @@ use std::time::{Duration, Instant};
 
 use serde_json::json;
 
-use crate::consensus::{Member, MemberInfo};
-use crate::system::Kind;
-use crate::system::limits::BATCH_MAX;
+use crate::core::consensus::{Member, MemberInfo};
+use crate::core::system::Kind;
+use crate::core::system::limits::BATCH_MAX;
 use crate::types::{NodeId, Timestamp};
 use crate::wire::admin::SystemEvent;
 

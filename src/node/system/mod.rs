@@ -13,10 +13,10 @@ use serde_json::json;
 use self::bridges::BridgeWatch;
 use self::members::MemberWatch;
 pub use self::out_of_service::announce_outage;
-use super::metrics::Sample;
-use crate::admin::AdminContext;
-use crate::machine::Channel;
-use crate::system::{Announcer, Kind};
+use crate::core::machine::Channel;
+use crate::core::system::{Announcer, Kind};
+use crate::operations::admin::AdminContext;
+use crate::support::metrics::Sample;
 use crate::transport::Network;
 use crate::wire::admin::SYSTEM_SINCE;
 

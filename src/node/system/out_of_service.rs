@@ -7,11 +7,11 @@ use tracing::debug;
 
 use super::send::event;
 use crate::client::AdminError;
+use crate::core::storage::Identity;
+use crate::core::system::{Announcement, Kind};
 use crate::node::context::NodeContext;
 use crate::node::join::peer_client_of;
 use crate::node::known_peers;
-use crate::storage::Identity;
-use crate::system::{Announcement, Kind};
 use crate::types::Timestamp;
 
 /// The time limit of one round of calls.
@@ -26,8 +26,8 @@ pub async fn announce_outage(
     kind: Kind,
     mut data: Value,
 ) {
-    let mut servers = known_peers::read(&context.config.data_dir);
-    servers.extend_from_slice(&context.config.join);
+    let mut servers = known_peers::read(&context.settings.config.data_dir);
+    servers.extend_from_slice(&context.settings.config.join);
     if servers.is_empty() {
         return;
     }

@@ -4,10 +4,10 @@ use std::time::{Duration, Instant};
 
 use tracing::debug;
 
-use crate::admin::AdminContext;
-use crate::consensus::ClientRoute;
-use crate::system::limits::BATCH_MAX;
-use crate::system::{Announcement, Announcer};
+use crate::core::consensus::ClientRoute;
+use crate::core::system::limits::BATCH_MAX;
+use crate::core::system::{Announcement, Announcer};
+use crate::operations::admin::AdminContext;
 use crate::transport::Network;
 use crate::types::{Code, NodeId, Rejection};
 use crate::wire::admin::{AdminServiceClient, SYSTEM_SINCE, SystemEvent};

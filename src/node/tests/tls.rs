@@ -1,7 +1,7 @@
 //! Nodes that are out of service, under TLS.
 
 use super::*;
-use crate::tls::init_certificates;
+use crate::support::tls::init_certificates;
 use crate::transport::Network;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

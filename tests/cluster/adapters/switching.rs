@@ -7,9 +7,9 @@ use std::time::{Duration, Instant};
 
 use aqueduct::cli::local::LocalCluster;
 use aqueduct::client::{Client, LaneChoice, Options, Publisher, SubscribeOptions, Subscriber};
-use aqueduct::env::TokioRuntime;
 use aqueduct::transport::Network;
 use aqueduct::types::{Code, Event, Name};
+use aqueduct::unstable::env::TokioRuntime;
 
 use super::{ADAPTERS, servers, until_listed};
 use crate::support::{CLIENT_TOKEN, Cluster, SOON, binary, tls_cluster};

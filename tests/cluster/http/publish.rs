@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
 
-use aqueduct::api::limits::WAIT_MAX;
+use aqueduct::unstable::http::limits::WAIT_MAX;
 use base64::prelude::*;
 use serde_json::{Value, json};
 use tokio::io::AsyncWriteExt;

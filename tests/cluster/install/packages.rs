@@ -65,7 +65,7 @@ async fn check_tree(root: &Path, prefix: &str, own: &[&str], settings: &str) {
     let program = tree.join("bin/aqueduct");
     assert!(program.metadata().unwrap().len() < binary().metadata().unwrap().len(), "not stripped");
     let version = stdout(Command::new(program).arg("--version")).await;
-    assert_eq!(version.trim(), concat!("aqueduct ", env!("CARGO_PKG_VERSION")));
+    assert_eq!(version.split_whitespace().nth(1), Some(env!("CARGO_PKG_VERSION")), "{version}");
 
     let units = ["aqueduct", "aqueduct-agent"];
     let units = units.map(|unit| read(tree.join(format!("lib/systemd/system/{unit}.service"))));

@@ -1,6 +1,6 @@
 //! `webhook_allow`, certificates and the owner's rights.
 
-use aqueduct::tls::init_certificates;
+use aqueduct::unstable::tls::init_certificates;
 use rustix::process::Signal;
 
 use super::receiver::Receiver;

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use aqueduct::webhook::limits::CONNECTIONS_EACH_MAX;
+use aqueduct::unstable::webhook::limits::CONNECTIONS_EACH_MAX;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use ring::hmac;
 use serde_json::json;

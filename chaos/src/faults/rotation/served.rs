@@ -45,7 +45,7 @@ async fn connect(
     }
     let ours = certificates.issue(ca, &node.addresses())?;
     let key = PrivatePkcs8KeyDer::from(ours.key.serialize_der());
-    let config = ClientConfig::builder_with_provider(aqueduct::transport::tls::provider())
+    let config = ClientConfig::builder_with_provider(aqueduct::unstable::client::tls::provider())
         .with_protocol_versions(&[&rustls::version::TLS13])?
         .with_root_certificates(roots)
         .with_client_auth_cert(vec![ours.certificate.der().clone()], key.into())?;

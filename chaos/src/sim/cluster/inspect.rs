@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use aqueduct::bridge::BridgeStatus;
-use aqueduct::consensus::Replica;
-use aqueduct::delivery::ProxyStats;
-use aqueduct::storage::LogStore;
 use aqueduct::types::{BridgeId, ProxyId};
+use aqueduct::unstable::bridge::BridgeStatus;
+use aqueduct::unstable::consensus::Replica;
+use aqueduct::unstable::delivery::ProxyStats;
+use aqueduct::unstable::storage::LogStore;
 
 use super::{Cluster, Host, Slot, State};
 use crate::sim::env::SimEnv;

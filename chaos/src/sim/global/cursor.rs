@@ -11,8 +11,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use aqueduct::consensus::Replica;
 use aqueduct::types::{ClusterId, Direction, Name, Outcome, ProxyId, Route, Seq, Timestamp};
+use aqueduct::unstable::consensus::Replica;
 
 use super::plan::Plan;
 use super::world::{World, name};

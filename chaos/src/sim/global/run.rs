@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aqueduct::client::{LaneChoice, SubscribeOptions};
-use aqueduct::env::{Runtime, WatchSender, watch};
 use aqueduct::types::{Code, Name, Rejection};
+use aqueduct::unstable::env::{Runtime, WatchSender, watch};
 use openraft_rt::AsyncRuntime;
 use openraft_rt_sim::SimRuntime;
 use parking_lot::{Mutex, MutexGuard};

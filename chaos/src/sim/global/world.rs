@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-use aqueduct::bridge::BridgeStatus;
 use aqueduct::client::{Client, Options};
-use aqueduct::machine::{Bridge, Command, Machine, Target};
 use aqueduct::transport::Net;
 use aqueduct::types::{
     BridgeSpec, Code, Direction, Leg, Name, Property, Rejection, Subscription, TypePattern,
 };
+use aqueduct::unstable::bridge::BridgeStatus;
+use aqueduct::unstable::machine::{Bridge, Command, Machine, Target};
 
 use super::plan::{EventSelection, Member, Plan};
 use crate::global::traffic::RARE;

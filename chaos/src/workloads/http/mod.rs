@@ -12,8 +12,8 @@ mod puller;
 mod receiver;
 mod supplier;
 
-use aqueduct::env::TokioRuntime;
 use aqueduct::transport::Network;
+use aqueduct::unstable::env::TokioRuntime;
 use base64::prelude::*;
 use serde::Deserialize;
 use serde_json::Value;

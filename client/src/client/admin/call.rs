@@ -11,6 +11,7 @@ use tarpc::context::Context;
 
 use super::following::{Refresher, is_for_any_member};
 use super::{AdminClient, AdminError, AdminOptions, DialError, dial};
+use crate::client::search::Search;
 use crate::client::tls_failures::{Attempt, TlsFailures};
 use crate::client::{Backoff, LearnedServer};
 use crate::runtime::TokioRuntime;
@@ -61,14 +62,17 @@ pub(super) struct Completed {
     pub lost: Option<String>,
 }
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct Link {
     connection: Option<Connection>,
-    /// Counts through the servers, to pick the next one.
-    turn: usize,
-    /// Consecutive failed attempts to connect.
-    failures: usize,
+    search: Search,
     tls: TlsFailures,
+}
+
+impl Link {
+    pub fn new(servers: usize) -> Link {
+        Link { connection: None, search: Search::new(servers, 0), tls: TlsFailures::default() }
+    }
 }
 
 #[derive(Debug, Clone)]
@@ -319,18 +323,11 @@ impl<N: Net> AdminClient<N> {
         let (servers, hello) = (&self.options.servers, self.hello());
         let (mut last, mut refusal) = ("no server was given".to_string(), None);
         for _ in servers {
-            let turn = {
-                let mut link = self.lock();
-                link.turn = link.turn.wrapping_add(1);
-                link.turn.wrapping_sub(1)
-            };
-            let addr = &servers[turn % servers.len()];
-            let round = (self.lock().failures / servers.len()).min(8) as u32;
-            let most = if servers.len() > 1 { DIAL_FIRST * (1 << round) } else { DIAL_MAX };
+            let turn = self.lock().search.advance();
+            let addr = &servers[turn.server()];
             let left = deadline.saturating_duration_since(Instant::now());
-            let patience = left.min(most).min(DIAL_MAX);
-            // A client that reconnects wants another node, also of the same name.
-            let choice = (if any_member { turn / servers.len() } else { 0 }, any_member);
+            let patience = left.min(turn.time_limit(DIAL_FIRST, DIAL_MAX));
+            let choice = (if any_member { turn.address() } else { 0 }, any_member);
             let (dialled, attempt) =
                 match self.dial_name(addr, &hello, choice, (patience, deadline)).await {
                     Ok((service, welcome)) | Err(Missed::OutOfService(service, welcome)) => {
@@ -350,7 +347,7 @@ impl<N: Net> AdminClient<N> {
             }
             match dialled {
                 Ok(dialled) => {
-                    self.lock().failures = 0;
+                    self.lock().search.succeeded();
                     return Ok(self.connection(addr.clone(), dialled, false));
                 }
                 // All servers use the same token, so trying another is pointless.
@@ -365,7 +362,7 @@ impl<N: Net> AdminClient<N> {
                 Err(error @ DialError::Refused { .. }) => refusal = Some(error.to_string()),
                 Err(error) => last = error.to_string(),
             }
-            self.lock().failures += 1;
+            self.lock().search.failed();
         }
         // A node that answered knows more about the cause than one that is down.
         Err(Failed::Transient(self.unreachable(refusal.unwrap_or(last))))

@@ -7,11 +7,6 @@ use crate::types::{ChannelSet, MemberCluster, Name};
 use crate::wire::admin::{Answer, ClusterChange, ClusterList, ClusterReport};
 
 impl<N: Net> AdminClient<N> {
-    /// Lists the clusters that exchange events through this one.
-    pub async fn clusters(&self) -> Result<Answer<ClusterList>, AdminError> {
-        request!(self, Clusters {})
-    }
-
     /// Adds a member cluster, which may then connect with its own token. Only the token's digest is
     /// sent.
     pub async fn add_cluster(

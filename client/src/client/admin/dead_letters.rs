@@ -1,36 +1,14 @@
 //! The admin client's operations on dead letters.
 
-use super::call::{Completed, mismatched, request};
+use super::call::{Completed, mismatched};
 use super::{AdminClient, AdminError};
 use crate::transport::Net;
-use crate::types::{Name, Seq, SeqRanges};
+use crate::types::{Name, SeqRanges};
 use crate::wire::admin::{
-    AdminServiceRequest as Request, AdminServiceResponse as Response, Answer, DeadLetterDetail,
-    DeadLetterList, DeadLettersDone,
+    AdminServiceRequest as Request, AdminServiceResponse as Response, Answer, DeadLettersDone,
 };
 
 impl<N: Net> AdminClient<N> {
-    /// Lists dead letters from sequence `from` on, oldest first: at most `limit`, and at most
-    /// [`DEAD_LETTERS_PER_COMMAND_MAX`](crate::types::limits::DEAD_LETTERS_PER_COMMAND_MAX). `channel` names
-    /// the original channel or its dead-letter channel.
-    pub async fn dead_letters(
-        &self,
-        channel: &Name,
-        from: Seq,
-        limit: u32,
-    ) -> Result<Answer<DeadLetterList>, AdminError> {
-        request!(self, DeadLetters { channel: channel.clone(), from, limit })
-    }
-
-    /// Returns a dead letter with its event.
-    pub async fn dead_letter(
-        &self,
-        channel: &Name,
-        seq: Seq,
-    ) -> Result<Answer<DeadLetterDetail>, AdminError> {
-        request!(self, DeadLetter { channel: channel.clone(), seq })
-    }
-
     /// Republishes dead letters on their original channel, for the proxy that dead-lettered them
     /// or, with `to_all`, for all proxies.
     pub async fn replay_letters(

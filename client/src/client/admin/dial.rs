@@ -4,11 +4,12 @@ use std::time::Duration;
 
 use thiserror::Error;
 
+use crate::client::greet::{HandshakeError, greet};
 use crate::client::tls_failures::Attempt;
-use crate::transport::{FrameError, Net, TlsError, exchange, reunite};
-use crate::types::{Rejection, limits};
+use crate::transport::{Net, reunite};
+use crate::types::Rejection;
 use crate::wire::admin::AdminServiceClient;
-use crate::wire::{Encoded, Greeting, Hello, Welcome, WireError};
+use crate::wire::{Encoded, Hello, Welcome};
 
 /// Why an admin connection could not be opened.
 #[derive(Debug, Error)]
@@ -33,7 +34,6 @@ pub async fn dial_admin<N: Net>(
 }
 
 /// Like [`dial_admin`], with a hello that is already encoded.
-#[doc(hidden)]
 pub async fn dial_admin_with<N: Net>(
     net: &N,
     addr: &str,
@@ -52,21 +52,17 @@ pub(super) async fn attempt<N: Net>(
 ) -> Result<(AdminServiceClient, Welcome), (DialError, Attempt)> {
     let unreachable = |reason: String| DialError::Unreachable { addr: addr.into(), reason };
     let failed = |reason: String| (unreachable(reason), Attempt::Unreachable);
-    let tls = |error: &TlsError| (unreachable(error.to_string()), Attempt::Tls(error.clone()));
     let dialled = async {
-        let stream = net.dial(addr).await;
-        let stream =
-            stream.map_err(|e| TlsError::of(&e).map_or_else(|| failed(e.to_string()), tls))?;
-        let answer = exchange(stream, hello.into(), limits::HANDSHAKE_BYTES_MAX).await;
-        let (frame, reader, writer) = answer.map_err(|error| match &error {
-            FrameError::Io(io) => TlsError::of(io).map_or_else(|| failed(error.to_string()), tls),
-            _ => failed(error.to_string()),
-        })?;
-        let greeting = Greeting::decode(frame.kind, frame.body)
-            .map_err(|e: WireError| failed(e.to_string()))?;
-        let welcome = greeting.into_result().map_err(|rejection| {
-            (DialError::Refused { addr: addr.into(), rejection }, Attempt::Undecided)
-        })?;
+        let (welcome, reader, writer) =
+            greet(net, addr, hello).await.map_err(|error| match (error.tls().cloned(), error) {
+                (Some(tls), _) => (unreachable(tls.to_string()), Attempt::Tls(tls)),
+                (_, HandshakeError::Refused(rejection)) => {
+                    (DialError::Refused { addr: addr.into(), rejection }, Attempt::Undecided)
+                }
+                (_, HandshakeError::Frame { error, .. }) => failed(error.to_string()),
+                (_, HandshakeError::Nonsense { error, .. }) => failed(error.to_string()),
+                (_, error) => failed(error.to_string()),
+            })?;
         let stream = reunite(reader, writer).map_err(|e| failed(e.to_string()))?;
         Ok((AdminServiceClient::start(Box::new(stream)), welcome))
     };

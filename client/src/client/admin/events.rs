@@ -4,7 +4,7 @@ use super::call::request;
 use super::{AdminClient, AdminError};
 use crate::transport::Net;
 use crate::types::{Name, Seq};
-use crate::wire::admin::{Answer, EventPage, EventQuery, ExplainReport, RetainedEvent};
+use crate::wire::admin::{Answer, EventPage, EventQuery, ExplainReport};
 
 /// Inspecting events.
 impl<N: Net> AdminClient<N> {
@@ -41,14 +41,5 @@ impl<N: Net> AdminClient<N> {
         query: &EventQuery,
     ) -> Result<Answer<EventPage>, AdminError> {
         request!(self, Events { channel: channel.clone(), query: query.clone() })
-    }
-
-    /// Returns the retained event `seq`. The rejection says why there is none.
-    pub async fn event(
-        &self,
-        channel: &Name,
-        seq: Seq,
-    ) -> Result<Answer<RetainedEvent>, AdminError> {
-        request!(self, Event { channel: channel.clone(), seq })
     }
 }

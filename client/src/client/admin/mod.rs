@@ -8,7 +8,8 @@
 //! - An idempotent change is repeated, and ends as done or as [`AdminError::Unknown`].
 //! - Any other change is not repeated, and ends as [`AdminError::Unknown`].
 //!
-//! Long answers arrive in pages, which the client joins.
+//! Long answers arrive in pages, which the client joins. A request that the cluster is too old for is
+//! refused with the code `version_mismatch`.
 //!
 //! A client that was given a member's own address learns those of the others, and uses them while the
 //! given ones fail. Requests about the connected node, such as `leave`, `node_status`, a stale
@@ -25,40 +26,32 @@
 //! # }
 //! ```
 
-mod bridges;
 mod call;
 mod clusters;
-mod connections;
+mod compat;
+mod converting;
 mod dead_letters;
-mod dedup;
-mod dial;
+pub(crate) mod dial;
 mod events;
-mod filters;
 mod following;
-mod hosts;
-mod overview;
+mod generated;
 mod qos;
 mod repair;
 mod system;
 mod users;
-mod webhooks;
 
 use std::time::Duration;
 
 use parking_lot::Mutex;
 use thiserror::Error;
 
-pub use dial::{DialError, dial_admin, dial_admin_with};
+pub use dial::{DialError, dial_admin};
 pub use users::IssuedToken;
 
-use self::call::{Link, request};
+use self::call::Link;
 use super::KnownMembers;
 use crate::transport::{Net, TcpNet};
-use crate::types::{ClusterId, Name, NodeId, Rejection, debug_without_token};
-use crate::wire::admin::{
-    Answer, Audit, BackupBegun, BackupPiece, BackupPlan, ChannelList, ChannelReport, ClusterInfo,
-    ClusterStatus, Joined, Member, Members, NodeAudit, NodeReport, Transferred,
-};
+use crate::types::{ClusterId, Rejection, debug_without_token};
 
 /// Connection and retry settings of an [`AdminClient`].
 #[derive(Clone)]
@@ -128,12 +121,12 @@ impl AdminClient {
     }
 }
 
-/// Status, membership, channels and backups.
 impl<N: Net> AdminClient<N> {
     /// Creates a client that uses the given network.
     pub fn over(net: N, options: AdminOptions) -> AdminClient<N> {
         let members = KnownMembers::new(&options.servers);
-        AdminClient { options, net, version_max: None, members, link: Mutex::default() }
+        let link = Mutex::new(Link::new(options.servers.len()));
+        AdminClient { options, net, version_max: None, members, link }
     }
 
     /// Shares what it learns with the holders of `members`.
@@ -146,122 +139,5 @@ impl<N: Net> AdminClient<N> {
     #[doc(hidden)]
     pub fn at_most(self, version_max: u16) -> AdminClient<N> {
         AdminClient { version_max: Some(version_max), ..self }
-    }
-
-    /// Reports the nodes, channels, ledgers and bridges. With `stale`, the connected node answers
-    /// from its own state, which works without a leader.
-    pub async fn status(&self, stale: bool) -> Result<Answer<ClusterStatus>, AdminError> {
-        request!(self, Status { stale })
-    }
-
-    /// Reports the connected node alone.
-    pub async fn node_status(&self) -> Result<NodeReport, AdminError> {
-        request!(self, NodeStatus {})
-    }
-
-    /// Checks that all nodes have the same state at one log index.
-    pub async fn audit(&self) -> Result<Answer<Audit>, AdminError> {
-        request!(self, Audit {})
-    }
-
-    /// Commits a checkpoint and returns its log index.
-    pub async fn checkpoint(&self) -> Result<u64, AdminError> {
-        request!(self, Checkpoint {})
-    }
-
-    /// Returns the connected node's audit result for the checkpoint at log index `index`.
-    pub async fn node_audit(&self, index: u64) -> Result<NodeAudit, AdminError> {
-        request!(self, NodeAudit { index })
-    }
-
-    /// Lists the members and their roles.
-    pub async fn cluster(&self) -> Result<Answer<Members>, AdminError> {
-        request!(self, Cluster {})
-    }
-
-    /// Returns the cluster's id and members as the connected node knows them. Without the role
-    /// `monitor`, their peer and admin addresses are empty.
-    pub async fn cluster_info(&self) -> Result<ClusterInfo, AdminError> {
-        request!(self, ClusterInfo {})
-    }
-
-    /// Adds a node as a learner: under a new id if `member.id` is 0, otherwise under the id from an
-    /// earlier join. Idempotent. The client must use the cluster token and peer addresses.
-    pub async fn join(&self, member: Member) -> Result<Joined, AdminError> {
-        request!(self, Join { member })
-    }
-
-    /// Promotes a learner that has caught up to voter. Idempotent. The client must use the cluster
-    /// token and peer addresses.
-    pub async fn promote(&self, node: NodeId) -> Result<Answer<Members>, AdminError> {
-        request!(self, Promote { node })
-    }
-
-    /// Removes a member. Its id is never used again.
-    pub async fn remove(&self, node: NodeId) -> Result<Answer<Members>, AdminError> {
-        request!(self, Remove { node })
-    }
-
-    /// Makes the connected node leave the cluster and stop.
-    pub async fn leave(&self) -> Result<Answer<Members>, AdminError> {
-        request!(self, Leave {})
-    }
-
-    /// Transfers leadership to the voter `to`, or to the most up-to-date one. If no other node
-    /// leads within the server's time limit, the result is [`AdminError::Unknown`], because the
-    /// transfer may still complete.
-    pub async fn transfer(&self, to: Option<NodeId>) -> Result<Answer<Transferred>, AdminError> {
-        request!(self, Transfer { to })
-    }
-
-    /// Lists all channels, sorted by name.
-    pub async fn channels(&self) -> Result<Answer<ChannelList>, AdminError> {
-        request!(self, Channels {})
-    }
-
-    /// Reports one channel with its ledger and proxies.
-    pub async fn channel(&self, name: &Name) -> Result<Answer<ChannelReport>, AdminError> {
-        request!(self, Channel { name: name.clone() })
-    }
-
-    /// Removes a channel with all its events and proxies, and returns its last report.
-    pub async fn remove_channel(&self, name: &Name) -> Result<Answer<ChannelReport>, AdminError> {
-        request!(self, RemoveChannel { name: name.clone() })
-    }
-
-    /// Removes a durable proxy, and returns the channel's new report.
-    pub async fn remove_proxy(
-        &self,
-        channel: &Name,
-        proxy: &Name,
-    ) -> Result<Answer<ChannelReport>, AdminError> {
-        request!(self, RemoveProxy { channel: channel.clone(), proxy: proxy.clone() })
-    }
-
-    /// Begins a backup on the connected node. Use the same client for the other backup requests,
-    /// because only that node knows the backup.
-    pub async fn backup_begin(&self) -> Result<Answer<BackupBegun>, AdminError> {
-        request!(self, BackupBegin {})
-    }
-
-    /// Lists the files of a backup. `None` means that its snapshot is still being built: call
-    /// again.
-    pub async fn backup_plan(&self, backup: u64) -> Result<Option<BackupPlan>, AdminError> {
-        request!(self, BackupPlan { backup })
-    }
-
-    /// Reads a piece of a backup's file, starting at `offset`.
-    pub async fn backup_piece(
-        &self,
-        backup: u64,
-        file: &str,
-        offset: u64,
-    ) -> Result<BackupPiece, AdminError> {
-        request!(self, BackupPiece { backup, file: file.to_string(), offset })
-    }
-
-    /// Ends a backup and releases its snapshot.
-    pub async fn backup_end(&self, backup: u64) -> Result<(), AdminError> {
-        request!(self, BackupEnd { backup })
     }
 }

@@ -4,15 +4,12 @@ use super::call::request;
 use super::{AdminClient, AdminError};
 use crate::transport::Net;
 use crate::types::{
-    Level, Name, Qos, QosChange, QosKey, QosSetting, QosSource, QosValues, Side, Subscription,
-    TypePattern,
+    Level, Name, Qos, QosKey, QosSetting, QosSource, QosValues, Side, Subscription, TypePattern,
 };
 use crate::wire::admin::{
-    AdminChanged, AdminList, Answer, ChannelReport, Cut, OfferedTypes, ProxyCreated, ProxySpec,
-    QosReport, QosSet, QosSpec, QosValidation, Subscribed, Suspension, Target, qos_spec,
+    AdminChanged, Answer, ChannelReport, Cut, QosReport, QosSpec, Subscribed, Target,
 };
 
-/// The operations that take and report every QoS property, by its [`QosKey`].
 impl<N: Net> AdminClient<N> {
     /// Creates a channel with the given QoS properties.
     pub async fn create_channel_with(
@@ -42,7 +39,7 @@ impl<N: Net> AdminClient<N> {
     pub async fn qos_values(&self, target: &Target) -> Result<Answer<QosValues>, AdminError> {
         let answer = self.qos(target).await?;
         let above = self.levels_above(&answer.value).await?;
-        Ok(map(answer, |report| report.into_values(&above)))
+        Ok(answer.map(|report| report.into_values(&above)))
     }
 
     /// Sets QoS properties, and returns the new values and when they took effect. A setting without
@@ -54,11 +51,11 @@ impl<N: Net> AdminClient<N> {
     ) -> Result<(Answer<QosValues>, Cut), AdminError> {
         // Read first, so that no request can fail after the change was made.
         let above = self.levels_above(&self.qos(target).await?.value).await?;
-        let wish = settings.iter().map(|(key, value)| (key.to_string(), key.show(*value)));
-        let wish: QosSpec = wish.collect();
-        let answer = request!(self, SetQos { target: target.clone(), wish })?;
+        let spec = settings.iter().map(|(key, value)| (key.to_string(), key.show(*value)));
+        let spec: QosSpec = spec.collect();
+        let answer = request!(self, SetQos { target: target.clone(), wish: spec })?;
         let cut = answer.value.cut;
-        Ok((map(answer, |set| set.report.into_values(&above)), cut))
+        Ok((answer.map(|set| set.report.into_values(&above)), cut))
     }
 
     /// What is set at the levels above the target of `report`. Empty if the report already has
@@ -84,84 +81,7 @@ impl<N: Net> AdminClient<N> {
     }
 }
 
-fn map<T, U>(answer: Answer<T>, convert: impl FnOnce(T) -> U) -> Answer<U> {
-    let Answer { answered_by, role, tenure, applied, linearizable, stale_ms, value } = answer;
-    Answer { answered_by, role, tenure, applied, linearizable, stale_ms, value: convert(value) }
-}
-
-/// Admins and proxies, and the QoS properties that [`Property`](crate::types::Property) names.
 impl<N: Net> AdminClient<N> {
-    /// Creates a channel with the given QoS properties.
-    pub async fn create_channel(
-        &self,
-        name: &Name,
-        qos: &[QosChange],
-    ) -> Result<Answer<ChannelReport>, AdminError> {
-        request!(self, CreateChannel { name: name.clone(), qos: qos_spec(qos) })
-    }
-
-    /// Reports the own and inherited QoS properties of a channel, an admin, a proxy or a lane.
-    pub async fn qos(&self, target: &Target) -> Result<Answer<QosReport>, AdminError> {
-        request!(self, Qos { target: target.clone() })
-    }
-
-    /// Sets QoS properties. A change without a value unsets its property, which is then inherited.
-    /// If one change is invalid, none is applied.
-    pub async fn set_qos(
-        &self,
-        target: &Target,
-        changes: &[QosChange],
-    ) -> Result<Answer<QosSet>, AdminError> {
-        request!(self, SetQos { target: target.clone(), wish: qos_spec(changes) })
-    }
-
-    /// Checks whether the properties could be set, and changes nothing.
-    pub async fn validate_qos(
-        &self,
-        target: &Target,
-        spec: &QosSpec,
-    ) -> Result<Answer<QosValidation>, AdminError> {
-        request!(self, ValidateQos { target: target.clone(), wish: spec.clone() })
-    }
-
-    /// Lists the consumer and supplier admins of a channel.
-    pub async fn admins(&self, channel: &Name) -> Result<Answer<AdminList>, AdminError> {
-        request!(self, Admins { channel: channel.clone() })
-    }
-
-    /// Creates a consumer or supplier admin. `types` limits the event types that a consumer admin's
-    /// proxies receive.
-    pub async fn create_admin(
-        &self,
-        channel: &Name,
-        side: Side,
-        name: &Name,
-        qos: &[QosChange],
-        types: &Subscription,
-    ) -> Result<Answer<AdminChanged>, AdminError> {
-        let (channel, name, types) = (channel.clone(), name.clone(), types.clone());
-        request!(self, CreateAdmin { channel, side, name, qos: qos_spec(qos), types })
-    }
-
-    /// Removes an admin with its proxies or lanes, and returns its last report.
-    pub async fn remove_admin(
-        &self,
-        channel: &Name,
-        side: Side,
-        name: &Name,
-    ) -> Result<Answer<AdminChanged>, AdminError> {
-        request!(self, RemoveAdmin { channel: channel.clone(), side, name: name.clone() })
-    }
-
-    /// Creates a durable proxy, or returns the existing one if it matches `spec`. Idempotent.
-    pub async fn create_proxy(
-        &self,
-        channel: &Name,
-        spec: &ProxySpec,
-    ) -> Result<Answer<ProxyCreated>, AdminError> {
-        request!(self, CreateProxy { channel: channel.clone(), wish: spec.clone() })
-    }
-
     /// Adds and removes patterns of the event types that an admin or a proxy receives. Idempotent.
     pub async fn subscribe(
         &self,
@@ -173,20 +93,5 @@ impl<N: Net> AdminClient<N> {
             self,
             Subscribe { target: target.clone(), add: add.to_vec(), remove: remove.to_vec() }
         )
-    }
-
-    /// Lists the types of a channel's retained events.
-    pub async fn offered_types(&self, channel: &Name) -> Result<Answer<OfferedTypes>, AdminError> {
-        request!(self, OfferedTypes { channel: channel.clone() })
-    }
-
-    /// Suspends or resumes an admin, a proxy or a lane. A suspended proxy delivers nothing, and a
-    /// suspended lane accepts nothing.
-    pub async fn suspend(
-        &self,
-        target: &Target,
-        suspended: bool,
-    ) -> Result<Answer<Suspension>, AdminError> {
-        request!(self, Suspend { target: target.clone(), suspended })
     }
 }

@@ -3,8 +3,8 @@
 use super::call::request;
 use super::{AdminClient, AdminError};
 use crate::transport::Net;
-use crate::types::{Name, Start};
-use crate::wire::admin::{Answer, ProxyMoved, PurgeCursor, Purged};
+use crate::types::Name;
+use crate::wire::admin::{Answer, PurgeCursor, Purged};
 
 /// Repairing proxies.
 impl<N: Net> AdminClient<N> {
@@ -38,17 +38,6 @@ impl<N: Net> AdminClient<N> {
     ) -> Result<Answer<Purged>, AdminError> {
         let (channel, proxy, filter) = (channel.clone(), proxy.clone(), filter.map(str::to_string));
         request!(self, Purge { channel, proxy, filter, cursor })
-    }
-
-    /// Moves a proxy back into history or forward, so that every retained event from `start` on is
-    /// pending. The proxy gets a new id and a new ledger, and its consumers must attach again.
-    pub async fn seek(
-        &self,
-        channel: &Name,
-        proxy: &Name,
-        start: Start,
-    ) -> Result<Answer<ProxyMoved>, AdminError> {
-        request!(self, Seek { channel: channel.clone(), proxy: proxy.clone(), start })
     }
 }
 

@@ -5,7 +5,7 @@ use super::{AdminClient, AdminError};
 use crate::transport::Net;
 use crate::types::Code;
 use crate::wire::admin::{
-    Answer, ChannelReport, ChannelsWithSystem, StatusWithSystem, SystemEvent, SystemReport,
+    Answer, ChannelListing, ChannelReport, StatusReport, SystemEvent, SystemReport,
 };
 
 impl<N: Net> AdminClient<N> {
@@ -22,10 +22,7 @@ impl<N: Net> AdminClient<N> {
     }
 
     /// Like [`status`](Self::status), with `@system` and the nodes' clocks.
-    pub async fn status_with_system(
-        &self,
-        stale: bool,
-    ) -> Result<Answer<StatusWithSystem>, AdminError> {
+    pub async fn status_report(&self, stale: bool) -> Result<Answer<StatusReport>, AdminError> {
         let answer = self.status(stale).await?;
         let system = self.system_channel(stale).await?;
         let clocks = match self.nodes().await {
@@ -34,14 +31,14 @@ impl<N: Net> AdminClient<N> {
             }
             nodes => nodes?.value.clocks,
         };
-        Ok(map(answer, |status| StatusWithSystem { status, system, clocks }))
+        Ok(answer.map(|status| StatusReport { status, system, clocks }))
     }
 
     /// Like [`channels`](Self::channels), with `@system`.
-    pub async fn channels_with_system(&self) -> Result<Answer<ChannelsWithSystem>, AdminError> {
+    pub async fn channel_listing(&self) -> Result<Answer<ChannelListing>, AdminError> {
         let answer = self.channels().await?;
         let system = self.system_channel(false).await?.map(ChannelReport::entry);
-        Ok(map(answer, |list| ChannelsWithSystem { channels: list.channels, system }))
+        Ok(answer.map(|list| ChannelListing { channels: list.channels, system }))
     }
 
     /// Has the leader publish events in `@system`. Only a node of the cluster may do this.
@@ -49,9 +46,4 @@ impl<N: Net> AdminClient<N> {
     pub async fn announce(&self, events: Vec<SystemEvent>) -> Result<(), AdminError> {
         request!(self, Announce { events })
     }
-}
-
-fn map<T, U>(answer: Answer<T>, convert: impl FnOnce(T) -> U) -> Answer<U> {
-    let Answer { answered_by, role, tenure, applied, linearizable, stale_ms, value } = answer;
-    Answer { answered_by, role, tenure, applied, linearizable, stale_ms, value: convert(value) }
 }

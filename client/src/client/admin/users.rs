@@ -8,7 +8,7 @@ use super::call::request;
 use super::{AdminClient, AdminError};
 use crate::transport::Net;
 use crate::types::{Code, Name, Rejection, Rights, TokenDigest, debug_without_token};
-use crate::wire::admin::{Answer, CallerReport, UserChange, UserList, UserReport};
+use crate::wire::admin::{Answer, UserReport};
 
 /// The operating system's source of random bytes.
 const RANDOM_SOURCE: &str = "/dev/urandom";
@@ -26,16 +26,6 @@ pub struct IssuedToken {
 debug_without_token!(IssuedToken { user });
 
 impl<N: Net> AdminClient<N> {
-    /// Lists the users, sorted by name.
-    pub async fn users(&self) -> Result<Answer<UserList>, AdminError> {
-        request!(self, Users {})
-    }
-
-    /// Reports who this client is and what it may do, as the connected node sees it.
-    pub async fn whoami(&self) -> Result<CallerReport, AdminError> {
-        request!(self, Whoami {})
-    }
-
     /// Adds a user with a new random token. Only the token's digest is sent. If the result is
     /// [`AdminError::Unknown`] and the user exists, [`Self::rotate_user`] gives it a known token.
     pub async fn add_user(&self, name: &Name, rights: &Rights) -> Result<IssuedToken, AdminError> {
@@ -52,15 +42,6 @@ impl<N: Net> AdminClient<N> {
         token: TokenDigest,
     ) -> Result<Answer<UserReport>, AdminError> {
         request!(self, AddUser { name: name.clone(), rights: rights.clone(), token })
-    }
-
-    /// Changes a user's rights. If they become narrower, the user's connections are closed.
-    pub async fn change_user(
-        &self,
-        name: &Name,
-        change: &UserChange,
-    ) -> Result<Answer<UserReport>, AdminError> {
-        request!(self, ChangeUser { name: name.clone(), change: change.clone() })
     }
 
     /// Gives a user a new random token. Its current token keeps working for `overlap`, and the one
@@ -84,11 +65,6 @@ impl<N: Net> AdminClient<N> {
     ) -> Result<Answer<UserReport>, AdminError> {
         let overlap_ms = u64::try_from(overlap.as_millis()).unwrap_or(u64::MAX);
         request!(self, RotateUser { name: name.clone(), token, overlap_ms })
-    }
-
-    /// Removes a user, which revokes its tokens, and returns its last report.
-    pub async fn remove_user(&self, name: &Name) -> Result<Answer<UserReport>, AdminError> {
-        request!(self, RemoveUser { name: name.clone() })
     }
 }
 

@@ -16,7 +16,7 @@ use super::settling::{Settling, Verdict};
 use crate::client::SubscribeOptions;
 use crate::types::{
     ChannelId, Code, FilterErrors, Name, ProxyId, Qos, Rejection, Seq, SeqRange, SeqRanges, Start,
-    Subscription, Timestamp, limits, needs_filters,
+    Subscription, Timestamp, limits,
 };
 use crate::wire::{
     AttachTarget, Attached, Backlog, Credit, Delivery, FlowMode, LeaseTerms, Pull, SettleConfirmed,
@@ -181,10 +181,10 @@ impl Consumer {
     }
 
     /// Whether an attach request is still to be sent that an older server could not decode.
-    pub(super) fn needs_filters(&self) -> bool {
+    pub(super) fn needs_protocol_13(&self) -> bool {
         matches!(self.attach_state, AttachState::Absent(_))
             && self.failed.is_none()
-            && needs_filters(&self.options.qos, &self.options.types)
+            && self.options.qos.since().max(self.options.types.since()) >= 13
     }
 
     /// Handles `FilterFailed`, which has the totals of the current attachment.
@@ -465,7 +465,7 @@ impl Consumer {
         self.hold(&events);
         let held = self.received.len();
         if self.options.name.is_none() {
-            let copies = events.iter().filter(|delivery| self.position.see(delivery));
+            let copies = events.iter().filter(|delivery| self.position.record(delivery));
             self.stale.extend(copies.map(|delivery| delivery.seq));
         }
         self.had_unconfirmed = self.had_unconfirmed && !self.settling.is_idle();

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use crate::client::Options;
+use crate::client::search::Search;
 use crate::types::limits::{SLOWEST_BYTES_PER_S, SMALL_MESSAGE_BYTES};
 use crate::types::{Code, Rejection};
 use crate::wire::Welcome;
@@ -78,7 +79,7 @@ struct Up {
 pub struct Link {
     options: Options,
     state: State,
-    server: usize,
+    search: Search,
     /// The remaining attempts that accept only the leader.
     seeks: usize,
     /// Whether a server has accepted the client's credentials during the current search for the
@@ -88,26 +89,24 @@ pub struct Link {
     denials: usize,
     /// Whether the link may be slow, because a connection timed out after a large message.
     slow: bool,
-    /// Attempts in a row that led to no lasting connection.
-    failures: u32,
     random: u64,
 }
 
 impl Link {
     /// Creates a disconnected link. `seed` seeds the jitter and chooses the first server.
     pub fn new(options: Options, seed: u64, now: Duration) -> Link {
-        let server = (seed % options.servers.len().max(1) as u64) as usize;
+        let servers = options.servers.len().max(1);
+        let search = Search::new(servers, (seed % servers as u64) as usize);
         let seeks = seeks(&options);
         let state = State::Waiting { until: now };
         Link {
             options,
             state,
-            server,
+            search,
             seeks,
             admitted: false,
             denials: 0,
             slow: false,
-            failures: 0,
             random: seed,
         }
     }
@@ -123,9 +122,11 @@ impl Link {
     pub fn step(&mut self, now: Duration) -> Step {
         match &self.state {
             State::Waiting { until } if *until <= now => {
-                let within = self.patience();
+                let most = self.options.handshake_timeout;
+                let (server, within) =
+                    (self.search.server(), self.search.time_limit(FIRST_HANDSHAKE_TIMEOUT, most));
                 self.state = State::Dialing { until: now.saturating_add(within) };
-                Step::Dial(Dial { server: self.server, within, leader_only: self.seeks > 0 })
+                Step::Dial(Dial { server, within, leader_only: self.seeks > 0 })
             }
             State::Waiting { until } => Step::WaitUntil(*until),
             State::Dialing { .. } | State::Up(_) => Step::Stay,
@@ -160,7 +161,7 @@ impl Link {
         let more = asked && self.seeks % servers != 1;
         if more {
             self.seeks -= 1;
-            self.server = (self.server + 1) % servers;
+            self.search.advance();
             self.state = State::Waiting { until: now };
         }
         more
@@ -172,17 +173,16 @@ impl Link {
         match &self.state {
             State::Ended(_) => return None,
             State::Up(up) if up.useful && now.saturating_sub(up.since) >= PROVEN_AFTER => {
-                self.failures = 0;
+                self.search.succeeded();
                 (self.seeks, self.admitted) = (seeks(&self.options), false);
             }
             // This server may be the leader, and reachable only through the others.
             State::Dialing { until } if *until <= now => self.seeks = 0,
             _ => self.seeks = self.seeks.saturating_sub(1),
         }
-        let servers = self.options.servers.len().max(1);
-        self.server = (self.server + 1) % servers;
-        let pause = self.pause(self.failures / servers as u32);
-        self.failures = self.failures.saturating_add(1);
+        self.search.advance();
+        let pause = self.pause(self.search.rounds());
+        self.search.failed();
         self.state = State::Waiting { until: now + pause };
         Some(pause)
     }
@@ -307,18 +307,6 @@ impl Link {
         };
         let answer = up.progressed.max(up.busy_until).saturating_add(answer_timeout);
         Some(if awaits_answer { silence.min(answer) } else { silence })
-    }
-
-    /// The time limit for the next handshake. With several servers it starts short, because a hung
-    /// server still accepts connections, and grows with each round.
-    fn patience(&self) -> Duration {
-        let servers = self.options.servers.len().max(1);
-        let most = self.options.handshake_timeout;
-        if servers == 1 {
-            return most;
-        }
-        let rounds = (self.failures / servers as u32).min(8);
-        most.min(FIRST_HANDSHAKE_TIMEOUT * (1 << rounds))
     }
 
     /// A jittered pause before attempt number `attempt`.

@@ -100,7 +100,7 @@ impl Conversation {
         let request = self.last_request.wrapping_add(1);
         let version = self.link.welcome().map_or(0, |welcome| welcome.version);
         for (&key, consumer) in &mut self.consumers {
-            if version < FILTERS_SINCE && consumer.needs_filters() {
+            if version < FILTERS_SINCE && consumer.needs_protocol_13() {
                 consumer.fail(too_old(
                     version,
                     "it has filters and on_filter_error",

@@ -60,7 +60,7 @@ impl ResumePosition {
 
     /// Records a delivery, and returns whether it is a repeat. An event with a start time can
     /// arrive after later ones, so it never moves the position back.
-    pub fn see(&mut self, delivery: &Delivery) -> bool {
+    pub fn record(&mut self, delivery: &Delivery) -> bool {
         let seq = delivery.seq;
         self.begin_at(seq);
         if delivery.event.qos().start_ms == 0 {

@@ -51,7 +51,8 @@ async fn connect(
     name: &str,
     shown: &str,
 ) -> io::Result<Stream> {
-    let (mut tls, verdict) = connector.config_with_verdict().await.map_err(io::Error::other)?;
+    let refusal = Arc::new(std::sync::OnceLock::new());
+    let mut tls = connector.config(Arc::clone(&refusal)).await.map_err(io::Error::other)?;
     tls.alpn_protocols = vec![ALPN.into()];
     let tls = QuicClientConfig::try_from(tls).map_err(io::Error::other)?;
     let mut config = ClientConfig::new(Arc::new(tls));
@@ -62,7 +63,7 @@ async fn connect(
     let connecting = endpoint.connect_with(config, server, name).map_err(io::Error::other)?;
     let connection = tokio::select! { biased;
         connected = connecting => connected.map_err(|error| {
-            connector.explain(shown, &verdict).map_or_else(|| error.into(), io::Error::from)
+            refusal.get().map_or_else(|| error.into(), |why| io::Error::from(connector.explain(shown, why)))
         })?,
         () = socket.refused() => {
             let why = "nothing listens at this UDP port (a node needs the setting `quic`)";

@@ -1,19 +1,16 @@
 //! The dialling side of TLS, and the wording of its failures.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::{fmt, io};
 
 use rustls::client::Resumption;
-use rustls::client::danger::ServerCertVerifier;
 use rustls::pki_types::ServerName;
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
-use rustls::{AlertDescription, ClientConfig, Error, InvalidMessage};
+use rustls::{AlertDescription, CertificateError, ClientConfig, Error, InvalidMessage};
 use tokio_rustls::TlsConnector;
 
 use super::socket::encrypted;
-#[cfg(feature = "quic")]
-use super::verdict::Verdict;
-use super::{Socket, Trust, describe, provider};
+use super::{Socket, Trust, Verifier, describe, provider};
 use crate::transport::net::named;
 use crate::transport::tls_error::Cause;
 use crate::transport::{Net, Stream, TcpNet, TlsError};
@@ -48,8 +45,7 @@ impl Connector {
     /// Connects to `addr` (`HOST:PORT`) and completes the handshake. The caller applies a timeout.
     pub async fn connect(&self, addr: &str) -> io::Result<Stream> {
         let name = server_name(addr.rsplit_once(':').map_or(addr, |(host, _)| host))?;
-        self.trust.load().await;
-        let config = self.config(self.trust.clone()).map_err(io::Error::other)?;
+        let config = self.config(Arc::default()).await.map_err(io::Error::other)?;
         let connector = TlsConnector::from(Arc::new(config));
         let socket = Socket::new(TcpNet.dial(addr).await?);
         let session = connector.connect(name, socket).await.map_err(|e| self.failed(addr, e))?;
@@ -57,24 +53,26 @@ impl Connector {
         Ok(encrypted(session.into(), Box::new(move |error| connector.read_failed(&addr, error))))
     }
 
-    /// The settings for one QUIC handshake, and the record of its verification.
-    #[cfg(feature = "quic")]
-    pub(in crate::transport) async fn config_with_verdict(
+    /// Words the refusal of the certificate of `addr`.
+    pub(in crate::transport) fn explain(&self, addr: &str, why: &CertificateError) -> TlsError {
+        describe(why, &format!("the certificate of {addr}"), &self.trust, self.ca_advice)
+    }
+
+    /// The settings for one handshake. `refusal` learns why the server's certificate was refused, which
+    /// QUIC reports only as text.
+    pub(in crate::transport) async fn config(
         &self,
-    ) -> Result<(ClientConfig, Arc<Verdict>), Error> {
+        refusal: Arc<OnceLock<CertificateError>>,
+    ) -> Result<ClientConfig, Error> {
         self.trust.load().await;
-        let verdict = Arc::new(Verdict { trust: self.trust.clone(), refusal: Default::default() });
-        Ok((self.config(verdict.clone())?, verdict))
-    }
-
-    /// Words the refusal of the certificate of `addr`, if `verdict` has one.
-    #[cfg(feature = "quic")]
-    pub(in crate::transport) fn explain(&self, addr: &str, verdict: &Verdict) -> Option<TlsError> {
-        let whose = format!("the certificate of {addr}");
-        Some(describe(verdict.refusal.get()?, &whose, &self.trust, self.ca_advice))
-    }
-
-    fn config(&self, verifier: Arc<dyn ServerCertVerifier>) -> Result<ClientConfig, Error> {
+        let trust = self.trust.clone();
+        let verifier = Verifier::new(move |presented| {
+            trust.verify_server(presented).inspect_err(|error| {
+                if let Error::InvalidCertificate(why) = error {
+                    refusal.get_or_init(|| why.clone());
+                }
+            })
+        });
         let builder = ClientConfig::builder_with_provider(provider())
             .with_safe_default_protocol_versions()?
             .dangerous()
@@ -93,10 +91,7 @@ impl Connector {
     fn failed(&self, addr: &str, error: io::Error) -> io::Error {
         use InvalidMessage::{InvalidContentType, UnknownProtocolVersion};
         let explained = match cause(&error) {
-            Some(Error::InvalidCertificate(why)) => {
-                let whose = format!("the certificate of {addr}");
-                Some(describe(why, &whose, &self.trust, self.ca_advice))
-            }
+            Some(Error::InvalidCertificate(why)) => Some(self.explain(addr, why)),
             Some(Error::InvalidMessage(InvalidContentType | UnknownProtocolVersion)) => {
                 let hint = "the node has no certificate: set its tls_cert_file, or connect without \
                             TLS (drop tls:// and --ca-file)";

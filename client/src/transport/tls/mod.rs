@@ -1,4 +1,4 @@
-//! The parts of TLS that clients and nodes share. Not a stable interface: it names types of rustls.
+//! The parts of TLS that clients and nodes share.
 //!
 //! Sessions are never resumed, so every connection is checked against the certificates and the time
 //! of that moment.
@@ -10,8 +10,7 @@ mod pem;
 mod refusal;
 mod socket;
 mod trust;
-#[cfg(feature = "quic")]
-mod verdict;
+mod verifier;
 
 use std::sync::Arc;
 
@@ -23,6 +22,7 @@ pub use pem::{PEM_BYTES_MAX, Pem};
 pub use refusal::describe;
 pub use socket::{Socket, accepted};
 pub use trust::Trust;
+pub use verifier::{Presented, Verifier};
 
 /// The algorithms in use. The provider is always named, so that a program may install another one
 /// as its default.

@@ -3,15 +3,14 @@
 use std::fmt;
 use std::sync::{Arc, OnceLock};
 
-use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
-use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
-use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
-use rustls::server::ParsedCertificate;
-use rustls::{CertificateError, DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
+use rustls::crypto::WebPkiSupportedAlgorithms;
+use rustls::pki_types::{CertificateDer, UnixTime};
+use rustls::server::{ParsedCertificate, VerifierBuilderError, WebPkiClientVerifier};
+use rustls::{CertificateError, Error, RootCertStore};
 
 use super::refusal::blame_key;
-use super::{Certificate, Pem, provider};
+use super::{Certificate, Pem, Presented, Verifier, provider};
 use crate::transport::TlsError;
 
 /// The system's CAs. `SSL_CERT_FILE` and `SSL_CERT_DIR` replace them.
@@ -94,6 +93,28 @@ impl Trust {
         })
     }
 
+    /// Demands of a calling node a certificate that is listed or issued here. The caller's address is not
+    /// compared with it, because address translation may have changed that.
+    pub fn peer_verifier(self) -> Result<Arc<Verifier>, VerifierBuilderError> {
+        let chains =
+            WebPkiClientVerifier::builder_with_provider(self.roots(), provider()).build()?;
+        Ok(Verifier::new(move |&Presented { der, intermediates, now, .. }| {
+            let by_chain = || chains.verify_client_cert(der, intermediates, now).map(drop);
+            self.verify_alone(der, now).unwrap_or_else(by_chain)
+        }))
+    }
+
+    /// Verifies a server's certificate and its name.
+    pub fn verify_server(&self, presented: &Presented<'_>) -> Result<(), Error> {
+        let &Presented { der, intermediates, name, now } = presented;
+        self.verify_chain(der, intermediates, now)?;
+        let name = name.ok_or(CertificateError::NotValidForName)?;
+        verify_server_name(&ParsedCertificate::try_from(der)?, name).map_err(|_| {
+            let presented = Certificate::parse(der).map(|read| read.names).unwrap_or_default();
+            CertificateError::NotValidForNameContext { expected: name.to_owned(), presented }.into()
+        })
+    }
+
     /// Verifies a server's certificate, except for its name.
     pub fn verify_chain(
         &self,
@@ -135,47 +156,5 @@ fn system_roots() -> &'static RootCertStore {
 impl fmt::Debug for Trust {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_tuple("Trust").field(&self.source).finish()
-    }
-}
-
-impl ServerCertVerifier for Trust {
-    fn verify_server_cert(
-        &self,
-        der: &CertificateDer<'_>,
-        intermediates: &[CertificateDer<'_>],
-        name: &ServerName<'_>,
-        _ocsp: &[u8],
-        now: UnixTime,
-    ) -> Result<ServerCertVerified, Error> {
-        self.verify_chain(der, intermediates, now)?;
-        verify_server_name(&ParsedCertificate::try_from(der)?, name).map_err(|_| {
-            let presented = Certificate::parse(der).map(|read| read.names).unwrap_or_default();
-            CertificateError::NotValidForNameContext { expected: name.to_owned(), presented }
-        })?;
-        Ok(ServerCertVerified::assertion())
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        der: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls12_signature(message, der, signed, &self.algorithms)
-            .map_err(|error| blame_key(error, Certificate::parse(der).into_iter()))
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        der: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls13_signature(message, der, signed, &self.algorithms)
-            .map_err(|error| blame_key(error, Certificate::parse(der).into_iter()))
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.algorithms.supported_schemes()
     }
 }

@@ -2,9 +2,9 @@
 
 use thiserror::Error;
 
-use super::{Level, Property, QosKey};
+use super::{Level, QosKey};
 
-/// The error for an invalid setting of any property. Its message starts with its
+/// The error for an invalid setting of a property. Its message starts with its
 /// [code](SettingError::code).
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[non_exhaustive]
@@ -24,55 +24,15 @@ pub enum SettingError {
 }
 
 impl SettingError {
-    /// One of [`QosError::CODES`].
+    /// The codes that the error messages start with.
+    pub const CODES: [&str; 3] = ["bad_property", "bad_value", "unavailable_property"];
+
+    /// One of [`SettingError::CODES`].
     pub fn code(&self) -> &'static str {
         match self {
             SettingError::BadProperty(_) => "bad_property",
             SettingError::BadValue { .. } => "bad_value",
             SettingError::Unavailable { .. } => "unavailable_property",
-        }
-    }
-
-    pub(super) fn into_qos_error(self) -> Option<QosError> {
-        Some(match self {
-            SettingError::BadProperty(name) => QosError::BadProperty(name),
-            SettingError::BadValue { key, value } => {
-                QosError::BadValue { property: key.property()?, value }
-            }
-            SettingError::Unavailable { key, level } => {
-                QosError::Unavailable { property: key.property()?, level }
-            }
-        })
-    }
-}
-
-/// The error for an invalid setting of a [`Property`]. It has the messages of [`SettingError`].
-#[derive(Debug, Clone, PartialEq, Eq, Error)]
-#[error("{}", SettingError::from(self.clone()))]
-pub enum QosError {
-    /// No property has this name.
-    BadProperty(String),
-    /// `value` is outside the domain of `property`.
-    BadValue { property: Property, value: String },
-    /// `property` cannot be set at `level`.
-    Unavailable { property: Property, level: Level },
-}
-
-impl QosError {
-    /// The codes that the error messages start with.
-    pub const CODES: [&str; 3] = ["bad_property", "bad_value", "unavailable_property"];
-}
-
-impl From<QosError> for SettingError {
-    fn from(error: QosError) -> SettingError {
-        match error {
-            QosError::BadProperty(name) => SettingError::BadProperty(name),
-            QosError::BadValue { property, value } => {
-                SettingError::BadValue { key: property.into(), value }
-            }
-            QosError::Unavailable { property, level } => {
-                SettingError::Unavailable { key: property.into(), level }
-            }
         }
     }
 }

@@ -1,81 +1,18 @@
-//! The key that names any QoS property, and the table of the properties added since release 0.1.0.
+//! Finds, parses, checks and encodes QoS properties by their keys.
 
 use std::fmt;
 use std::str::FromStr;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
-use super::property::{ABOVE_EVENT, CHANNEL, number};
-use super::{Domain, Level, Property, Qos, SettingError};
-use crate::types::{limits, parse};
-
-/// Any QoS property: a [`Property`], which converts with `into()`, or one of the constants here.
-///
-/// ```
-/// use aqueduct_client::types::{Property, Qos, QosKey};
-///
-/// let key = QosKey::ON_FILTER_ERROR;
-/// let settings = [(key, key.parse_value("dead_letter")?), (Property::AckWait.into(), Some(500))];
-/// assert_eq!(Qos::from_iter(settings).to_spec()["on_filter_error"], "dead_letter");
-/// # Ok::<(), aqueduct_client::types::SettingError>(())
-/// ```
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct QosKey(u8);
-
-/// The definition of any QoS property.
-#[derive(Debug, Clone, Copy)]
-#[non_exhaustive]
-pub struct Definition {
-    /// The name in JSON and on the command line.
-    pub name: &'static str,
-    /// The name in the style of the OMG specification.
-    pub omg: &'static str,
-    /// The accepted values.
-    pub domain: Domain,
-    /// The value that applies when no level sets one.
-    pub default: i64,
-    /// The levels at which the property can be set.
-    pub levels: &'static [Level],
-    /// A one-sentence description.
-    pub meaning: &'static str,
-    /// The protocol version that brought the property; 0 for a [`Property`].
-    pub since: u16,
-}
-
-macro_rules! added {
-    ($($key:ident = $number:literal, since $since:literal, $name:literal $omg:literal, $domain:expr, default $default:expr, $levels:expr, $meaning:literal;)*) => {
-        impl QosKey {
-            $(
-                #[doc = concat!("`", $name, "`: ", $meaning, ".")]
-                pub const $key: QosKey = QosKey($number);
-            )*
-        }
-
-        const ADDED: &[(QosKey, Definition)] = &[$((QosKey::$key, Definition {
-            name: $name,
-            omg: $omg,
-            domain: $domain,
-            default: $default,
-            levels: $levels,
-            meaning: $meaning,
-            since: $since,
-        })),*];
-    };
-}
-
-// The numbers continue those of `Property`. They are stored on disk and must never change.
-added! {
-    ON_FILTER_ERROR = 37, since 13, "on_filter_error" "OnFilterError", Domain::Word(&["skip", "deliver", "dead_letter"]), default 0, ABOVE_EVENT,
-        "what becomes of an event that a filter fails to evaluate; skip: it is settled as filtered";
-    DEDUP_IDS = 38, since 13, "dedup_ids" "DedupIds", number(1, limits::DEDUP_KEYS_CEILING as i64, "ids"), default limits::DEDUP_KEYS_MAX as i64, CHANNEL,
-        "most ids remembered for dedup_window; beyond it the oldest are forgotten early";
-}
+use super::table::DEFINITIONS;
+use super::{Definition, Level, Qos, QosKey, SettingError};
+use crate::types::parse;
 
 impl QosKey {
     /// All properties, in numeric order.
     pub fn all() -> impl Iterator<Item = QosKey> {
-        let released = Property::all().iter().map(|spec| spec.property.into());
-        released.chain(ADDED.iter().map(|(key, _)| *key))
+        (0..DEFINITIONS.len() as u8).map(QosKey)
     }
 
     /// The properties that can be set at `level`, in numeric order.
@@ -85,18 +22,8 @@ impl QosKey {
 
     /// The definition of this property.
     pub fn definition(self) -> Definition {
-        match self.property().map(Property::spec) {
-            Some(&super::Spec { name, omg, domain, default, levels, meaning, .. }) => {
-                Definition { name, omg, domain, default, levels, meaning, since: 0 }
-            }
-            // A key is made only from a row of either table.
-            None => ADDED[usize::from(self.0) - Property::all().len()].1,
-        }
-    }
-
-    /// The same property as a [`Property`], if release 0.1.0 has it.
-    pub fn property(self) -> Option<Property> {
-        Property::all().get(usize::from(self.0)).map(|spec| spec.property)
+        // A key is made only from a row of the table.
+        DEFINITIONS[usize::from(self.0)]
     }
 
     /// The protocol version that a node must speak to know this property; 0 if any will do.
@@ -142,12 +69,6 @@ impl QosKey {
     pub fn resolve(self, levels: &[&Qos]) -> i64 {
         let set = levels.iter().find_map(|qos| qos.value(self));
         set.unwrap_or_else(|| self.definition().default)
-    }
-}
-
-impl From<Property> for QosKey {
-    fn from(property: Property) -> QosKey {
-        QosKey(property as u8)
     }
 }
 
@@ -197,7 +118,7 @@ impl<'de> Deserialize<'de> for QosKey {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::types::OnFilterError;
+    use crate::types::{OnFilterError, Property};
 
     const KEY: QosKey = QosKey::ON_FILTER_ERROR;
 

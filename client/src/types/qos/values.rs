@@ -4,7 +4,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Domain, Level, Property, Qos, QosKey};
+use super::{Domain, Level, Qos, QosKey};
 use crate::types::Name;
 
 /// A property's value in JSON: a flag, a number or a word.
@@ -19,11 +19,6 @@ pub enum PropertyValue {
 
 impl PropertyValue {
     /// Converts a raw value according to the property's domain.
-    pub fn new(property: Property, value: i64) -> PropertyValue {
-        PropertyValue::of(property.into(), value)
-    }
-
-    /// The same for any property.
     pub fn of(key: QosKey, value: i64) -> PropertyValue {
         match key.definition().domain {
             Domain::Flag => PropertyValue::Flag(value != 0),

@@ -12,6 +12,7 @@
 
 mod bridges;
 mod clusters;
+mod compat;
 mod connections;
 mod dead_letters;
 mod dedup;
@@ -19,11 +20,11 @@ mod events;
 mod explain;
 mod filters;
 mod hosts;
-mod operation;
+mod operations;
 mod overview;
 mod qos;
 mod repair;
-mod server;
+pub(crate) mod server;
 #[allow(dead_code, reason = "tarpc also generates a stub trait, which is not used")]
 mod service;
 mod system;
@@ -33,55 +34,25 @@ mod values;
 mod version;
 mod webhooks;
 
-pub use bridges::{BridgeChange, BridgeList, BridgeRemoved, BridgeReport, LegReport};
-pub use clusters::{
-    BridgeLag, ClusterChange, ClusterEntry, ClusterList, ClusterNode, ClusterReport,
-};
+pub use bridges::*;
+pub use clusters::*;
 pub use connections::*;
-pub use dead_letters::{
-    DeadLetterDetail, DeadLetterLedger, DeadLetterList, DeadLetterOutcome, DeadLetterReport,
-    DeadLetterResult, DeadLettersDone,
-};
-pub use dedup::DedupReport;
-pub use events::{EventPage, EventQuery, RetainedEvent, UnreadableEvent};
-pub use explain::{
-    DeadLetterPlace, EventState, ExplainDetails, ExplainReport, MismatchReport, ProxyExplanation,
-};
-pub use filters::{
-    AdminFilter, BridgeFilters, ChannelFilters, FilterChanged, LegFilter, ProxyFilter,
-};
-pub use hosts::{
-    HOSTS_SINCE, HostEntry, HostList, HostReport, HostReported, HostWeight, PoolWeights,
-};
-pub(crate) use operation::Kind;
+pub use dead_letters::*;
+pub use dedup::*;
+pub use events::*;
+pub use explain::*;
+pub use filters::*;
+pub use hosts::*;
 pub use overview::*;
-pub use qos::{
-    AdminChanged, AdminList, AdminReport, Cut, OfferedType, OfferedTypes, PropertyRange,
-    PropertyReport, PropertyValue, ProxyCreated, ProxySpec, QosFault, QosReport, QosSet, QosSource,
-    QosSpec, QosValidation, Subscribed, Suspension, Target, parse_qos_spec, qos_spec, unit,
-};
-pub use repair::{ProxyMoved, PurgeCursor, Purged};
-#[doc(hidden)]
-pub use server::{AdminStream, RequestHandler, mismatched_response, serve_requests};
+pub use qos::*;
+pub use repair::*;
+pub(crate) use server::mismatched_response;
+pub(crate) use service::Kind;
 pub use service::{AdminService, AdminServiceClient, AdminServiceRequest, AdminServiceResponse};
-pub use system::{ChannelsWithSystem, SYSTEM_SINCE, StatusWithSystem, SystemEvent, SystemReport};
+pub use system::*;
 pub use transport::{client_transport, server_transport};
 pub use users::*;
-pub use values::{
-    Answer, Audit, BackupBegun, BackupFile, BackupPiece, BackupPlan, ChannelEntry, ChannelList,
-    ChannelReport, ClusterInfo, ClusterStatus, Joined, LaneReport, Member, MemberEntry, Members,
-    NodeAudit, NodeReport, ProxyReport, Role, SnapshotReport, Suppliers, Transferred, Turns,
-};
-pub use webhooks::{
-    WebhookAnswer, WebhookChange, WebhookCreated, WebhookList, WebhookReport, WebhookSpec,
-};
+pub use values::*;
+pub use webhooks::*;
 
-// Former names, for programs that use them.
-#[doc(hidden)]
-pub use self::{
-    DeadLetterDetail as LetterShown, DeadLetterLedger as LetterLedger,
-    DeadLetterList as LetterList, DeadLetterOutcome as LetterOutcome,
-    DeadLetterReport as LetterReport, DeadLetterResult as LetterResult,
-    DeadLettersDone as LettersDone, ProxySpec as ProxyWish, QosSource as Origin,
-    QosSpec as QosWish, parse_qos_spec as read_wish, qos_spec as qos_wish,
-};
+pub use compat::*;

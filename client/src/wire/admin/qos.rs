@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::ProxyReport;
 use crate::types::{
-    EventType, Level, Name, Property, PropertyValues, Qos, QosChange, QosKey, QosSetting,
+    Definition, EventType, Level, Name, Property, PropertyValues, Qos, QosKey, QosSetting,
     QosValues, Rejection, Seq, SettingError, Side, Start, Subscription,
 };
 pub use crate::types::{PropertyValue, QosSource};
@@ -88,23 +88,7 @@ impl fmt::Display for Target {
 /// it does not know.
 pub type QosSpec = BTreeMap<String, String>;
 
-/// Formats changes as a [`QosSpec`].
-pub fn qos_spec(changes: &[QosChange]) -> QosSpec {
-    let text =
-        |&(property, value): &QosChange| (property.to_string(), QosKey::from(property).show(value));
-    changes.iter().map(text).collect()
-}
-
-/// Parses a [`QosSpec`] of [`Property`] names for the given level. The error lists every invalid
-/// entry. [`QosValidation::settings`] takes every property.
-pub fn parse_qos_spec(level: Level, requested: &QosSpec) -> Result<Vec<QosChange>, Vec<QosFault>> {
-    parse_entries(requested, |name, value| {
-        let property: Property = name.parse()?;
-        Ok((property, parse_value(property.into(), level, value)?))
-    })
-}
-
-fn parse_entries<T>(
+pub(super) fn parse_entries<T>(
     requested: &QosSpec,
     parse: impl Fn(&str, &str) -> Result<T, SettingError>,
 ) -> Result<Vec<T>, Vec<QosFault>> {
@@ -118,7 +102,11 @@ fn parse_entries<T>(
     if faults.is_empty() { Ok(parsed) } else { Err(faults) }
 }
 
-fn parse_value(key: QosKey, level: Level, value: &str) -> Result<Option<i64>, SettingError> {
+pub(super) fn parse_value(
+    key: QosKey,
+    level: Level,
+    value: &str,
+) -> Result<Option<i64>, SettingError> {
     key.check(level, None)?;
     key.parse_value(value)
 }
@@ -313,14 +301,13 @@ impl QosValidation {
     /// Validates names, levels and ranges, without regard to the target's current state.
     pub fn new(level: Level, requested: &QosSpec) -> QosValidation {
         let errors = QosValidation::settings(level, requested).err().unwrap_or_default();
-        let settable = Property::all().iter().filter(|spec| spec.levels.contains(&level));
-        let range = |property: Property| PropertyRange {
-            property,
-            allowed: property.spec().domain.to_string(),
-            unit: unit(property).into(),
-            default: PropertyValue::new(property, property.spec().default),
+        let range = |key: QosKey| {
+            let Definition { domain, default, .. } = key.definition();
+            let (allowed, unit) = (domain.to_string(), domain.unit().into());
+            let default = PropertyValue::of(key, default);
+            Some(PropertyRange { property: key.property()?, allowed, unit, default })
         };
-        let possible = settable.map(|spec| range(spec.property)).collect();
+        let possible = QosKey::at(level).filter_map(range).collect();
         QosValidation { ok: errors.is_empty(), level, errors, possible }
     }
 
@@ -331,11 +318,6 @@ impl QosValidation {
             Ok((key, parse_value(key, level, value)?))
         })
     }
-}
-
-/// The unit of a numeric property; may be empty.
-pub fn unit(property: Property) -> &'static str {
-    property.spec().domain.unit()
 }
 
 /// An admin: a group of proxies or lanes that inherit its QoS properties.

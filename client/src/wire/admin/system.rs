@@ -17,11 +17,12 @@ pub struct SystemReport {
     pub system: Option<ChannelReport>,
 }
 
-/// The cluster's status with `@system` beside it, as `status` prints it.
+/// The cluster's status, `@system` and the nodes' clocks, as `status` prints it.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[cfg_attr(feature = "openapi", schema(as = StatusWithSystem))]
 #[non_exhaustive]
-pub struct StatusWithSystem {
+pub struct StatusReport {
     /// The status. In JSON its fields appear next to `system`.
     #[serde(flatten)]
     pub status: ClusterStatus,
@@ -34,8 +35,9 @@ pub struct StatusWithSystem {
 /// The list of channels with `@system` beside it, as `channel ls` prints it.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[cfg_attr(feature = "openapi", schema(as = ChannelsWithSystem))]
 #[non_exhaustive]
-pub struct ChannelsWithSystem {
+pub struct ChannelListing {
     /// All other channels, sorted by name.
     pub channels: Vec<ChannelEntry>,
     /// `None` if the cluster does not have the channel yet, or the caller may not see it.

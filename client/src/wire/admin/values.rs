@@ -29,6 +29,13 @@ pub struct Answer<T> {
     pub value: T,
 }
 
+impl<T> Answer<T> {
+    pub(crate) fn map<U>(self, convert: impl FnOnce(T) -> U) -> Answer<U> {
+        let Answer { answered_by, role, tenure, applied, linearizable, stale_ms, value } = self;
+        Answer { answered_by, role, tenure, applied, linearizable, stale_ms, value: convert(value) }
+    }
+}
+
 /// A backup that has begun on the answering node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BackupBegun {

@@ -1,17 +1,43 @@
 //! The protocol version that an admin request needs. An older node cannot decode such a request and
 //! closes the connection, so the sender checks first.
 
-use super::{AdminServiceRequest as Request, QosSpec, SYSTEM_SINCE};
-use crate::types::{Code, QosKey, Rejection, Subscription};
+use super::{AdminServiceRequest as Request, HOSTS_SINCE, OVERVIEW_SINCE, QosSpec, SYSTEM_SINCE};
+use crate::types::{BridgeSpec, Code, QosKey, Rejection, Subscription};
 use crate::wire::{FILTERS_SINCE, USERS_SINCE, WEBHOOKS_SINCE};
 
-const SYSTEM: (u16, &str) = (SYSTEM_SINCE, "the channel `@system`");
+/// The version that a request needs and the feature that needs it, unless any will do.
+pub(super) type Since = Option<(u16, &'static str)>;
+
+pub(super) const ALWAYS: Since = None;
+pub(super) const CONNECTIONS: Since = Some((USERS_SINCE, "`connections`"));
+pub(super) const FILTERS: Since = Some((FILTERS_SINCE, "a filter"));
+pub(super) const HOSTS: Since = Some((HOSTS_SINCE, "`hosts`"));
+pub(super) const OVERVIEW: Since = Some((OVERVIEW_SINCE, "the overview"));
+pub(super) const SYSTEM: Since = Some((SYSTEM_SINCE, "the channel `@system`"));
+pub(super) const USERS: Since = Some((USERS_SINCE, "`user`"));
+pub(super) const WEBHOOKS: Since = Some((WEBHOOKS_SINCE, "a webhook"));
+
+pub(super) fn of_filter(subscription: &Subscription) -> Since {
+    subscription.filter().and(FILTERS)
+}
+
+pub(super) fn of_qos(qos: &QosSpec) -> Since {
+    of_property(QosKey::since_of(qos.keys()))
+}
+
+pub(super) fn of_bridge(spec: &BridgeSpec) -> Since {
+    spec.legs.iter().find_map(|leg| of_filter(&leg.types)).max(of_property(spec.qos.since()))
+}
+
+fn of_property(since: u16) -> Since {
+    (since > 0).then_some((since, "a QoS property of the request"))
+}
 
 impl Request {
     /// Refuses this request if `node`, which speaks protocol `version`, cannot understand it.
     #[doc(hidden)]
     pub fn check_version(&self, node: &str, version: u16) -> Result<(), Rejection> {
-        let system = (version < SYSTEM_SINCE && self.names_system()).then_some(SYSTEM);
+        let system = SYSTEM.filter(|_| version < SYSTEM_SINCE && self.names_system());
         let needs = system.or_else(|| self.since());
         let Some((since, feature)) = needs.filter(|(since, _)| version < *since) else {
             return Ok(());
@@ -22,63 +48,12 @@ impl Request {
         Err(Rejection::new(Code::VersionMismatch, message)
             .hint("upgrade all nodes, and take protocol_version_max out of their configuration"))
     }
-
-    /// The version that this request needs and the feature that needs it, unless any will do.
-    fn since(&self) -> Option<(u16, &'static str)> {
-        let filter = |types: &Subscription| types.filter().map(|_| (FILTERS_SINCE, "a filter"));
-        let property = |since: u16| (since > 0).then_some((since, "a QoS property of the request"));
-        let spec = |qos: &QosSpec| property(QosKey::since_of(qos.keys()));
-        match self {
-            Request::SetFilter { .. } | Request::Filters { .. } | Request::BridgeFilters {} => {
-                Some((FILTERS_SINCE, "a filter"))
-            }
-            Request::Explain { .. } => Some((FILTERS_SINCE, "`explain`")),
-            Request::Events { .. } | Request::Event { .. } => Some((FILTERS_SINCE, "`events`")),
-            Request::Dedup { .. } => Some((FILTERS_SINCE, "the report of remembered ids")),
-            Request::Overview { .. } | Request::Nodes {} | Request::HttpUrl {} => {
-                Some((super::OVERVIEW_SINCE, "the overview"))
-            }
-            Request::System { .. } | Request::Announce { .. } => Some(SYSTEM),
-            Request::Purge { .. } => Some((FILTERS_SINCE, "`purge`")),
-            Request::Seek { .. } => Some((FILTERS_SINCE, "`seek`")),
-            Request::AddUser { .. }
-            | Request::ChangeUser { .. }
-            | Request::RotateUser { .. }
-            | Request::RemoveUser { .. }
-            | Request::Users {}
-            | Request::Whoami {} => Some((USERS_SINCE, "`user`")),
-            Request::Connections {}
-            | Request::NodeConnections {}
-            | Request::CloseConnection { .. }
-            | Request::CloseNodeConnection { .. } => Some((USERS_SINCE, "`connections`")),
-            Request::CreateWebhook { .. }
-            | Request::SetWebhook { .. }
-            | Request::RemoveWebhook { .. }
-            | Request::Webhooks { .. } => Some((WEBHOOKS_SINCE, "a webhook")),
-            Request::ReportHost { .. }
-            | Request::ReportNode { .. }
-            | Request::Hosts {}
-            | Request::DrainHost { .. }
-            | Request::ForgetHost { .. }
-            | Request::Traffic { .. } => Some((super::HOSTS_SINCE, "`hosts`")),
-            Request::CreateChannel { qos, .. }
-            | Request::SetQos { wish: qos, .. }
-            | Request::ValidateQos { wish: qos, .. } => spec(qos),
-            Request::CreateAdmin { qos, types, .. } => filter(types).max(spec(qos)),
-            Request::CreateProxy { wish, .. } => filter(&wish.types).max(spec(&wish.qos)),
-            Request::DefineBridge { wish, .. } => {
-                let filtered = wish.legs.iter().find_map(|leg| filter(&leg.types));
-                filtered.max(property(wish.qos.since()))
-            }
-            _ => None,
-        }
-    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::types::{BridgeSpec, Direction, Leg, Name, Side, Start};
+    use crate::types::{Direction, Leg, Name, Side, Start};
     use crate::wire::admin::{ProxySpec, Target};
 
     #[test]

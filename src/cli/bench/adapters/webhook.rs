@@ -6,6 +6,7 @@ use std::time::Instant;
 use futures::future::try_join_all;
 
 use super::{HTTP_SINGLE, SINGLE, publish_rate};
+use crate::adapters::webhook::limits::CONNECTIONS_EACH_MAX;
 use crate::cli::args::BenchAccess;
 use crate::cli::bench::harness::{BenchCluster, event};
 use crate::cli::bench::http::Receiver;
@@ -14,8 +15,7 @@ use crate::cli::bench::selection::until_settled;
 use crate::cli::support::connect;
 use crate::cli::support::exit::Failure;
 use crate::types::{Name, Start, Subscription, WebhookSecret};
-use crate::webhook::limits::CONNECTIONS_EACH_MAX;
-use crate::wire::admin::{ProxySpec, WebhookSpec, qos_spec};
+use crate::wire::admin::{ProxySpec, WebhookSpec};
 
 pub(super) async fn measure(plan: &Plan<'_>) -> Result<Vec<Comparison>, Failure> {
     let receiver = Receiver::start().await?;
@@ -45,7 +45,7 @@ pub(super) async fn measure(plan: &Plan<'_>) -> Result<Vec<Comparison>, Failure>
 async fn webhook_rate(backlog: &Backlog, receiver: &Receiver) -> Result<f64, Failure> {
     let Backlog { bench, channel, count } = backlog;
     let (name, webhook) = definition(receiver)?;
-    let (qos, types) = (qos_spec(&[]), Subscription::default());
+    let (qos, types) = (Default::default(), Subscription::default());
     let proxy = ProxySpec { name: name.clone(), start: Start::All, admin: None, qos, types };
     let (admin, started) = (connect::admin(&bench.common)?, Instant::now());
     admin.create_webhook(channel, proxy, webhook).await?;

@@ -10,7 +10,7 @@ use crate::cli::bench::harness::{BenchCluster, consumer};
 use crate::cli::support::connect;
 use crate::cli::support::exit::Failure;
 use crate::client::SubscribeOptions;
-use crate::types::{EventBytes, Name, Property, Qos, Start, Subscription, limits};
+use crate::types::{EventBytes, Name, Qos, QosKey, Start, Subscription, limits};
 
 /// A cluster whose channel keeps a number of events as history, for new proxies to start on.
 pub struct Backlog {
@@ -32,9 +32,9 @@ impl Backlog {
         count: u64,
     ) -> Result<Backlog, Failure> {
         let channel = Backlog::channel()?;
-        let all = [Property::HistoryEvents, Property::HistoryBytes, Property::MaxQueueBytes]
+        let all = [QosKey::HISTORY_EVENTS, QosKey::HISTORY_BYTES, QosKey::MAX_QUEUE_BYTES]
             .map(|property| (property, Some(1 << 40)));
-        connect::admin(&bench.common)?.create_channel(&channel, &all).await?;
+        connect::admin(&bench.common)?.create_channel_with(&channel, &Qos::from_iter(all)).await?;
         fill_from(&connect::client(&bench.common).await?, &channel, events, count).await?;
         Ok(Backlog { bench, channel, count })
     }

@@ -16,7 +16,7 @@ use self::report::Report;
 use crate::cli::args::{BenchLength, BenchSupply, BenchTarget, Common};
 use crate::cli::support::exit::{Exit, Failure};
 use crate::cli::support::output;
-use crate::env::Ticks;
+use crate::support::env::Ticks;
 use crate::types::Name;
 
 /// The size of bodies whose content does not matter.

@@ -136,9 +136,7 @@ impl Reader {
             let asked = Instant::now();
             match self.source {
                 Source::Metrics => self.read_metrics().await?,
-                Source::Status => {
-                    drop(connect::admin(&self.common)?.status_with_system(false).await?)
-                }
+                Source::Status => drop(connect::admin(&self.common)?.status_report(false).await?),
             }
             record(&mut times, asked.elapsed(), 1);
             tokio::time::sleep(self.pause).await;

@@ -6,11 +6,11 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use tracing::{info, warn};
 
-use crate::agent::TokenSource;
 use crate::cli::support::exit::Failure;
 use crate::cli::support::interrupt::Interrupts;
 use crate::cli::support::token;
-use crate::env::secret_files::{Changes, LOOK_EVERY, Look, is_pipe};
+use crate::operations::agent::TokenSource;
+use crate::support::env::secret_files::{Changes, LOOK_EVERY, Look, is_pipe};
 use crate::transport::{Dialer, Dialing, Net, Network};
 
 /// Reads a file and puts it in force, or says why not.

@@ -11,7 +11,7 @@ use crate::cli::commands::publish::input;
 use crate::cli::commands::publish::records::{Framing, Records};
 use crate::cli::support::exit::Failure;
 use crate::cli::support::{expression, output};
-use crate::filter::{Filter, Origin, Subject, Value};
+use crate::core::filter::{Filter, Origin, Subject, Value};
 use crate::types::{Name, Seq, Start, limits};
 use crate::wire::admin::EventQuery;
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use crate::cli::args::{Common, Publish};
 use crate::cli::support::connect;
 use crate::cli::support::exit::Failure;
-use crate::types::{EventQos, Name, Property, Side};
+use crate::types::{EventQos, Name, QosKey, Side};
 use crate::wire::admin::{PropertyValue, Target};
 
 /// Unix times in seconds of the years 2001 to 2286. As milliseconds they are in early 1970.
@@ -45,7 +45,8 @@ pub async fn inherited_timeout_ms(common: &Common, flags: &Publish) -> u64 {
     let Ok(Ok(answer)) = tokio::time::timeout(LOOKUP_MAX, admin.qos(&target)).await else {
         return 0;
     };
-    let timeout = answer.value.properties.into_iter().find(|p| p.property == Property::Timeout);
+    let timeout =
+        answer.value.properties.into_iter().find(|p| QosKey::TIMEOUT == p.property.into());
     match timeout.map(|timeout| timeout.effective) {
         Some(PropertyValue::Number(millis)) => millis.unsigned_abs(),
         _ => 0,

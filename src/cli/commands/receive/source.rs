@@ -8,7 +8,7 @@ use crate::cli::support::exit::Failure;
 use crate::cli::support::interrupt::Shutdown;
 use crate::cli::support::{connect, values};
 use crate::client::{Delivery, Puller, Settler, Subscriber};
-use crate::types::{Code, Level, Property, Qos, Rejection, Seq, SeqRange};
+use crate::types::{Code, Level, Qos, QosKey, Rejection, Seq, SeqRange};
 
 /// Time limit for detaching. After it, the cluster sees the connection close instead.
 pub const DETACH_TIMEOUT: Duration = Duration::from_secs(2);
@@ -83,9 +83,9 @@ impl Source {
 pub fn consumer_qos(flags: &ConsumerSettings) -> Result<Qos, Failure> {
     let wait = flags.ack_wait.map(|wait| connect::seconds("--ack-wait", wait)).transpose()?;
     let own = [
-        (Property::AckWait, wait.map(|wait| wait.as_micros().div_ceil(1000) as u64)),
-        (Property::MaxDeliveries, flags.max_deliveries.map(u64::from)),
-        (Property::MaxInFlight, flags.max_in_flight.map(u64::from)),
+        (QosKey::ACK_WAIT, wait.map(|wait| wait.as_micros().div_ceil(1000) as u64)),
+        (QosKey::MAX_DELIVERIES, flags.max_deliveries.map(u64::from)),
+        (QosKey::MAX_IN_FLIGHT, flags.max_in_flight.map(u64::from)),
     ];
     values::qos(Level::Proxy, &values::with_flags(&flags.qos, own))
 }

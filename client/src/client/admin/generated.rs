@@ -1,0 +1,45 @@
+//! The admin client's methods that send one request as it stands in the table of operations.
+
+use super::call::request;
+use super::{AdminClient, AdminError};
+use crate::transport::Net;
+use crate::types::{BridgeSpec, Name, NodeId, Seq, Side, Start};
+use crate::wire::admin::*;
+
+macro_rules! methods {
+    (|$admin:ident, $call:ident| $(
+        $(#[$doc:meta])*
+        $client:ident fn $name:ident($($(&$($life:lifetime)?)? $arg:ident $(as $alias:ident)?: $type:ty),*)
+            -> $value:ty = $variant:ident
+        { kind: $kind:expr, on: $on:expr, since: $since:expr, needs: $needs:expr, run: $run:expr }
+    )*) => {
+        impl<N: Net> AdminClient<N> {
+            $(method! { $client $(#[$doc])* fn $name -> $value = $variant {
+                $($arg $(as $alias)?: $type = $(&$($life)?)? $type),*
+            }})*
+        }
+    };
+}
+
+macro_rules! method {
+    (priv $($row:tt)*) => {};
+    (pub $(#[$doc:meta])* fn $name:ident -> $value:ty = $variant:ident {
+        $($arg:ident $(as $alias:ident)?: $owned:ty = $given:ty),*
+    }) => {
+        $(#[$doc])*
+        pub async fn $name(&self, $(last!($arg $($alias)?): $given),*) -> Result<$value, AdminError> {
+            request!(self, $variant { $($arg: <$owned>::clone(&last!($arg $($alias)?))),* })
+        }
+    };
+}
+
+macro_rules! last {
+    ($name:ident) => {
+        $name
+    };
+    ($other:ident $name:ident) => {
+        $name
+    };
+}
+
+crate::admin_operations!(methods);

@@ -1,0 +1,168 @@
+//! The table of QoS properties: their numbers, names, ranges, defaults and levels.
+
+use super::{Domain, Level};
+use crate::types::{RedeliveryDelays, limits};
+
+/// A QoS property: one of the constants here.
+///
+/// ```
+/// use aqueduct_client::types::{Qos, QosKey};
+///
+/// let key = QosKey::ON_FILTER_ERROR;
+/// let settings = [(key, key.parse_value("dead_letter")?), (QosKey::ACK_WAIT, Some(500))];
+/// assert_eq!(Qos::from_iter(settings).to_spec()["on_filter_error"], "dead_letter");
+/// # Ok::<(), aqueduct_client::types::SettingError>(())
+/// ```
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct QosKey(pub(super) u8);
+
+/// The definition of a QoS property.
+#[derive(Debug, Clone, Copy)]
+#[non_exhaustive]
+pub struct Definition {
+    /// The name in JSON and on the command line.
+    pub name: &'static str,
+    /// The name in the style of the OMG specification.
+    pub omg: &'static str,
+    /// The accepted values.
+    pub domain: Domain,
+    /// The value that applies when no level sets one.
+    pub default: i64,
+    /// The levels at which the property can be set.
+    pub levels: &'static [Level],
+    /// A one-sentence description.
+    pub meaning: &'static str,
+    /// The protocol version that brought the property; 0 if every version has it.
+    pub since: u16,
+}
+
+const RELIABILITY: Domain = Domain::Word(&["persistent", "best_effort"]);
+const CONNECTIONS: Domain = Domain::Word(&["persistent"]);
+const ORDERS: Domain = Domain::Word(&["any", "fifo", "priority", "deadline"]);
+const DISCARDS: Domain = Domain::Word(&["any", "fifo", "lifo", "priority", "deadline"]);
+const SCHEDULES: Domain =
+    Domain::Word(&["round_robin", "weighted", "priority", "earliest_deadline"]);
+/// The longest duration of a property, in milliseconds: 49 days.
+const SPAN_MS: i64 = u32::MAX as i64;
+/// The latest time of a property, in milliseconds since the Unix epoch: the year 9999.
+const MOMENT_MS: i64 = 253_402_300_799_999;
+const COUNT_MAX: i64 = 1 << 40;
+const BYTES_MAX: i64 = 1 << 50;
+/// Ten years in milliseconds.
+const AGE_MS: i64 = 315_360_000_000;
+
+const CHANNEL: &[Level] = &[Level::Channel];
+const EVENT: &[Level] = &[Level::Event];
+const CONSUMERS: &[Level] = &[Level::Admin, Level::Proxy];
+const SERVED: &[Level] = &[Level::Admin, Level::Proxy, Level::SupplierAdmin, Level::Lane];
+const SUPPLIERS: &[Level] = &[Level::Channel, Level::SupplierAdmin, Level::Lane];
+/// The levels of a property that events inherit from their supplier.
+const SUPPLIED: &[Level] = &[Level::Channel, Level::SupplierAdmin, Level::Lane, Level::Event];
+const ABOVE_EVENT: &[Level] = &[Level::Channel, Level::Admin, Level::Proxy];
+
+const fn number(min: i64, max: i64, unit: &'static str) -> Domain {
+    Domain::Number { min, max, unit }
+}
+
+macro_rules! table {
+    ($($key:ident = $number:literal, since $since:literal, $name:literal $omg:literal, $domain:expr, default $default:expr, $levels:expr, $meaning:literal;)*) => {
+        impl QosKey {
+            $(
+                #[doc = concat!("`", $name, "`: ", $meaning, ".")]
+                pub const $key: QosKey = QosKey($number);
+            )*
+        }
+
+        pub(super) const DEFINITIONS: &[Definition] = &[$(Definition {
+            name: $name,
+            omg: $omg,
+            domain: $domain,
+            default: $default,
+            levels: $levels,
+            meaning: $meaning,
+            since: $since,
+        }),*];
+    };
+}
+
+// A number is the place of its row. It is stored on disk, so a new row goes at the end.
+table! {
+    EVENT_RELIABILITY = 0, since 0, "event_reliability" "EventReliability", RELIABILITY, default 0, CHANNEL,
+        "persistent: an accepted event is on the disks of a majority; best_effort: in the leader's memory alone, lost with it";
+    CONNECTION_RELIABILITY = 1, since 0, "connection_reliability" "ConnectionReliability", CONNECTIONS, default 0, ABOVE_EVENT,
+        "a proxy survives every restart, and so does what it waits for, but for events of best-effort channels";
+    PRIORITY = 2, since 0, "priority" "Priority", number(-32_767, 32_767, ""), default 0, SUPPLIED,
+        "greater is more urgent; an event with priority 0 takes that of its lane, supplier admin or channel";
+    START_TIME = 3, since 0, "start_time" "StartTime", number(0, MOMENT_MS, "ms since 1970"), default 0, EVENT,
+        "not delivered before this moment";
+    STOP_TIME = 4, since 0, "stop_time" "StopTime", number(0, MOMENT_MS, "ms since 1970"), default 0, EVENT,
+        "expires at this moment; 0: never";
+    TIMEOUT = 5, since 0, "timeout" "Timeout", number(0, SPAN_MS, "ms"), default 0, &[Level::Channel, Level::Admin, Level::Proxy, Level::SupplierAdmin, Level::Lane, Level::Event],
+        "expires so long after it was accepted; 0: never";
+    START_TIME_SUPPORTED = 6, since 0, "start_time_supported" "StartTimeSupported", Domain::Flag, default 1, ABOVE_EVENT,
+        "whether start times of events are heeded";
+    STOP_TIME_SUPPORTED = 7, since 0, "stop_time_supported" "StopTimeSupported", Domain::Flag, default 1, ABOVE_EVENT,
+        "whether stop times and timeouts that events have from their supplier or channel are heeded";
+    MAX_EVENTS_PER_CONSUMER = 8, since 0, "max_events_per_consumer" "MaxEventsPerConsumer", number(0, COUNT_MAX, "events"), default 0, ABOVE_EVENT,
+        "unsettled events of one proxy beyond which its discard policy acts; 0: no limit";
+    ORDER_POLICY = 9, since 0, "order_policy" "OrderPolicy", ORDERS, default 0, ABOVE_EVENT,
+        "which event goes first; any: as fifo";
+    DISCARD_POLICY = 10, since 0, "discard_policy" "DiscardPolicy", DISCARDS, default 0, ABOVE_EVENT,
+        "which event goes when there are too many; any: as fifo, the oldest";
+    MAXIMUM_BATCH_SIZE = 11, since 0, "maximum_batch_size" "MaximumBatchSize", number(1, limits::FRAME_EVENTS_MAX as i64, "events"), default limits::FRAME_EVENTS_MAX as i64, &[Level::Channel, Level::Admin, Level::Proxy, Level::SupplierAdmin, Level::Lane],
+        "most events handed over at once, or asked of a supplier that is polled";
+    PACING_INTERVAL = 12, since 0, "pacing_interval" "PacingInterval", number(0, 3_600_000, "ms"), default 0, ABOVE_EVENT,
+        "events are collected so long into a batch, unless it is full before; 0: they go at once";
+    MAX_QUEUE_LENGTH = 13, since 0, "max_queue_length" "MaxQueueLength", number(0, COUNT_MAX, "events"), default 0, CHANNEL,
+        "events of the channel that some proxy waits for; 0: no limit but that of bytes";
+    MAX_CONSUMERS = 14, since 0, "max_consumers" "MaxConsumers", number(0, limits::PROXIES_PER_CHANNEL_MAX as i64, "consumers"), default 0, CHANNEL,
+        "durable proxies of the channel and its plain subscribers together; 0: no limit of its own";
+    MAX_SUPPLIERS = 15, since 0, "max_suppliers" "MaxSuppliers", number(0, limits::LANES_MAX as i64, "suppliers"), default 0, &[Level::Channel, Level::SupplierAdmin],
+        "suppliers connected at a time to the channel, or to the supplier admin; 0: any number";
+    REJECT_NEW_EVENTS = 16, since 0, "reject_new_events" "RejectNewEvents", Domain::Flag, default 1, CHANNEL,
+        "at max_queue_length: whether new events are refused, or the discard policy of the channel acts";
+    SCHEDULING_POLICY = 17, since 0, "scheduling_policy" "SchedulingPolicy", SCHEDULES, default 0, CHANNEL,
+        "which proxy is served next when there is more to do than at once";
+    SCHEDULING_AGING = 18, since 0, "scheduling_aging" "SchedulingAging", number(0, 3_600_000, "ms"), default 1000, CHANNEL,
+        "under priority: a proxy rises by 1 for each such span that it waits; 0: never";
+    SCHEDULING_WEIGHT = 19, since 0, "scheduling_weight" "SchedulingWeight", number(1, 1000, ""), default 1, SERVED,
+        "under weighted: the share of a proxy or lane against others";
+    SCHEDULING_PRIORITY = 20, since 0, "scheduling_priority" "SchedulingPriority", number(-32_767, 32_767, ""), default 0, SERVED,
+        "under priority: the priority of a proxy or lane against others";
+    RATE_LIMIT = 21, since 0, "rate_limit" "RateLimit", number(0, 1_000_000_000, "events per second"), default 0, ABOVE_EVENT,
+        "most events delivered in a second, redeliveries included; 0: no limit";
+    REDELIVERY_DELAY = 22, since 0, "redelivery_delay" "RedeliveryDelay", Domain::Backoff, default RedeliveryDelays::NONE.number(), ABOVE_EVENT,
+        "pauses before an event goes again, after its first failure, the second and so on; the last holds for all after it";
+    ORDER_BY_KEY = 23, since 0, "order_by_key" "OrderByKey", Domain::Flag, default 0, ABOVE_EVENT,
+        "whether an event waits until the one before it with the same key is settled, whoever of the proxy's clients has that";
+    ACK_WAIT = 24, since 0, "ack_wait" "AckWait", number(1, 86_400_000, "ms"), default limits::ACK_WAIT_MS as i64, ABOVE_EVENT,
+        "lease of a delivery: not settled by then, the event goes again";
+    MAX_DELIVERIES = 25, since 0, "max_deliveries" "MaxDeliveries", number(0, 1_000_000, "deliveries"), default 0, ABOVE_EVENT,
+        "after so many failed deliveries an event is a dead letter; 0: no limit";
+    MAX_IN_FLIGHT = 26, since 0, "max_in_flight" "MaxInFlight", number(1, limits::CREDIT_EVENTS_MAX as i64, "events"), default limits::PROXY_IN_FLIGHT as i64, ABOVE_EVENT,
+        "events of a proxy that are out or wait to go again, over all its clients";
+    MAX_QUEUE_BYTES = 27, since 0, "max_queue_bytes" "MaxQueueBytes", number(1, BYTES_MAX, "bytes"), default limits::CHANNEL_BYTES_MAX as i64, CHANNEL,
+        "bytes of events that some proxy waits for; at the limit publishes are refused";
+    HISTORY_EVENTS = 28, since 0, "history_events" "HistoryEvents", number(0, COUNT_MAX, "events"), default limits::HISTORY_EVENTS as i64, CHANNEL,
+        "newest events kept whoever has settled them";
+    HISTORY_BYTES = 29, since 0, "history_bytes" "HistoryBytes", number(0, BYTES_MAX, "bytes"), default limits::HISTORY_BYTES as i64, CHANNEL,
+        "the same in bytes; whichever limit comes first counts";
+    HISTORY_AGE = 30, since 0, "history_age" "HistoryAge", number(0, AGE_MS, "ms"), default 0, CHANNEL,
+        "events older than this leave the history, whatever the other limits say; 0: no limit";
+    EXCLUSIVE_CONSUMER = 31, since 0, "exclusive_consumer" "ExclusiveConsumer", Domain::Flag, default 0, CONSUMERS,
+        "whether one of the proxy's clients gets all events, and the others stand by";
+    POLL_INTERVAL = 32, since 0, "poll_interval" "PollInterval", number(1, 3_600_000, "ms"), default 100, SUPPLIERS,
+        "a supplier that is polled is asked so often, and at once again while it gives as many events as asked for";
+    SUPPLIER_SCHEDULING_POLICY = 33, since 0, "supplier_scheduling_policy" "SupplierSchedulingPolicy", SCHEDULES, default 0, CHANNEL,
+        "which lane is served next when more comes in than goes into the log at once";
+    SUPPLIER_SCHEDULING_AGING = 34, since 0, "supplier_scheduling_aging" "SupplierSchedulingAging", number(0, 3_600_000, "ms"), default 1000, CHANNEL,
+        "under priority: a lane rises by 1 for each such span that it waits; 0: never";
+    DEDUP_WINDOW = 35, since 0, "dedup_window" "DedupWindow", number(0, 3_600_000, "ms"), default 120_000, CHANNEL,
+        "a repeat of an event with the same id is no new event for so long after it, among the latest dedup_ids; 0: it is";
+    INACTIVITY_EXPIRY = 36, since 0, "inactivity_expiry" "InactivityExpiry", number(0, AGE_MS, "ms"), default 0, ABOVE_EVENT,
+        "a proxy without a client for so long is deleted; 0: never";
+    ON_FILTER_ERROR = 37, since 13, "on_filter_error" "OnFilterError", Domain::Word(&["skip", "deliver", "dead_letter"]), default 0, ABOVE_EVENT,
+        "what becomes of an event that a filter fails to evaluate; skip: it is settled as filtered";
+    DEDUP_IDS = 38, since 13, "dedup_ids" "DedupIds", number(1, limits::DEDUP_KEYS_CEILING as i64, "ids"), default limits::DEDUP_KEYS_MAX as i64, CHANNEL,
+        "most ids remembered for dedup_window; beyond it the oldest are forgotten early";
+}

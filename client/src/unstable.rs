@@ -1,0 +1,29 @@
+//! What the server shares with this package. It may change in any release.
+
+#[cfg(feature = "admin")]
+pub use crate::client::admin::dial::dial_admin_with;
+pub use crate::client::greet::greet;
+pub use crate::client::members::{KnownMembers, LearnedServer};
+pub use crate::client::search::Search;
+pub use crate::debug_without_token;
+pub use crate::transport::by_scheme::ByScheme;
+pub use crate::transport::network::destination;
+pub use crate::transport::resolve::{STAGGER, dial_each};
+pub use crate::transport::splice::splice_with_last;
+#[cfg(feature = "admin")]
+pub use crate::wire::admin::server::{RequestHandler, mismatched_response, serve_requests};
+
+#[cfg(feature = "quic")]
+pub mod quic {
+    pub use crate::transport::quic::*;
+}
+
+#[cfg(feature = "rpc")]
+pub mod rpc {
+    pub use crate::transport::rpc::*;
+}
+
+#[cfg(feature = "tls")]
+pub mod tls {
+    pub use crate::transport::tls::*;
+}

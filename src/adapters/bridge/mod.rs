@@ -1,0 +1,35 @@
+//! Bridges forward events between this cluster and others, over connections that this side opens.
+//!
+//! ```text
+//! replicated definitions ─► supervisor (on the leader) ─► connection (one per bridge)
+//!                                                            │
+//!                                 local client ◄─► leg (one per flow) ◄─► client of the peer
+//! ```
+//!
+//! A bridge is an ordinary client at both ends. Events wait at a durable proxy of the source, so a
+//! running bridge has no state that must survive it: the next leader continues from that proxy.
+//!
+//! Invariants:
+//! - An event is settled at its source only when a majority of the destination has it, or when it
+//!   must not be forwarded. An event that the destination rejects permanently is dead-lettered.
+//! - An event carries its route and its position in the sending cluster. The destination thus accepts
+//!   it once however often it is sent, and it never returns to a cluster that it has been in.
+//! - A bridge is pinned to the two clusters of its first contact, and refuses another cluster at the
+//!   same address.
+//!
+//! Rates, batch sizes and queue limits are not handled here: they are QoS properties of the proxies.
+
+mod connection;
+mod leg;
+mod members;
+mod source;
+mod status;
+mod supervisor;
+#[cfg(test)]
+mod tests;
+mod transform;
+mod window;
+
+pub(crate) use members::known_members;
+pub use status::{BridgeCounts, BridgeState, BridgeStatus, LegBacklog, LegState, StatusTable};
+pub use supervisor::{Describe, Handle, Options, supervise};

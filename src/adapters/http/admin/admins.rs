@@ -1,0 +1,142 @@
+//! Consumer admins and supplier admins: groups of proxies and of lanes.
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+use utoipa_axum::router::OpenApiRouter;
+use utoipa_axum::routes;
+
+use super::input::{QosInput, other_qos, subscription};
+use super::{Admin, Reply, filters, has_code, made, ok, repeated, split, with};
+use crate::adapters::http::extract::{Json, Path};
+use crate::adapters::http::{Api, ApiError, Caller};
+use crate::core::filter::with_existing_text;
+use crate::types::{Code, Name, Qos, Rejection, Side, Subscription, TypePattern};
+use crate::wire::admin::{AdminChanged, AdminReport, Answer, ChannelFilters};
+
+pub fn routes() -> OpenApiRouter<Api> {
+    OpenApiRouter::default().routes(routes!(list_admins)).routes(routes!(
+        get_admin,
+        create_admin,
+        remove_admin
+    ))
+}
+
+/// An admin with its filter.
+#[derive(Serialize, ToSchema)]
+struct AdminView {
+    #[serde(flatten)]
+    admin: AdminReport,
+    filter: Option<String>,
+}
+
+impl AdminView {
+    fn new(admin: AdminReport, filters: &ChannelFilters) -> AdminView {
+        let filter = filters.admin(admin.side, &admin.name).and_then(|found| found.filter.clone());
+        AdminView { admin, filter }
+    }
+}
+
+/// The admins of a channel: consumer admins first, then supplier admins.
+#[derive(Serialize, ToSchema)]
+struct AdminViews {
+    channel: Name,
+    admins: Vec<AdminView>,
+}
+
+/// List the consumer admins and supplier admins of a channel
+#[utoipa::path(get, path = "/v1/channels/{channel}/admins", tag = "admins",
+    responses((status = 200, description = "The admins.", body = Answer<AdminViews>)))]
+async fn list_admins(caller: Caller, Path(channel): Path<Name>) -> Reply {
+    let admin = caller.admin();
+    let (head, list) = split(admin.admins(&channel).await?);
+    let filters = filters::lookup(&admin, &channel).await?;
+    let admins = list.admins.into_iter().map(|report| AdminView::new(report, &filters)).collect();
+    ok(&with(&head, AdminViews { channel, admins }))
+}
+
+/// Report an admin
+#[utoipa::path(get, path = "/v1/channels/{channel}/admins/{side}/{admin}", tag = "admins",
+    responses((status = 200, description = "The admin.", body = Answer<AdminView>)))]
+async fn get_admin(caller: Caller, Path((channel, side, name)): Path<(Name, Side, Name)>) -> Reply {
+    ok(&find(&caller.admin(), &channel, side, &name).await?.0)
+}
+
+/// An admin, and the properties that are set on its channel.
+async fn find(
+    admin: &Admin,
+    channel: &Name,
+    side: Side,
+    name: &Name,
+) -> Result<(Answer<AdminView>, Qos), ApiError> {
+    let (head, report) = split(admin.channel(channel).await?);
+    let found = report.admin(side, name).cloned().ok_or_else(|| {
+        let message = format!("channel '{channel}' has no {side} admin '{name}'");
+        Rejection::new(Code::UnknownAdmin, message)
+            .hint(format!("/v1/channels/{channel}/admins lists them"))
+    })?;
+    let view = AdminView::new(found, &filters::lookup(admin, channel).await?);
+    Ok((with(&head, view), report.qos))
+}
+
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+#[schema(examples(json!({"qos": {"ack_wait": "1m"}, "filter": "region = 'eu'"})))]
+struct AdminRequest {
+    /// The properties that its proxies or lanes inherit.
+    qos: Option<QosInput>,
+    /// For a consumer admin, the event types that its proxies may receive. By default all.
+    types: Option<Vec<TypePattern>>,
+    /// An expression in CloudEvents SQL that events must pass.
+    filter: Option<String>,
+}
+
+/// Create an admin, unless it exists with these settings
+#[utoipa::path(put, path = "/v1/channels/{channel}/admins/{side}/{admin}", tag = "admins",
+    request_body = AdminRequest,
+    responses((status = 201, description = "It was created.", body = Answer<AdminView>),
+        (status = 200, description = "It was there like this.", body = Answer<AdminView>)))]
+async fn create_admin(
+    caller: Caller,
+    Path((channel, side, name)): Path<(Name, Side, Name)>,
+    Json(body): Json<AdminRequest>,
+) -> Reply {
+    let (admin, qos) = (caller.admin(), body.qos.unwrap_or_default().qos(side.admin_level())?);
+    let wanted = subscription(body.types, body.filter.as_deref());
+    match repeated(|| admin.create_admin_with(&channel, side, &name, &qos, &wanted)).await {
+        Err(error) if has_code(&error, Code::AdminExists) => {}
+        outcome => {
+            let ((head, created), filter) = (split(outcome?), wanted.filter().map(String::from));
+            return made(true, &with(&head, AdminView { admin: created.admin, filter }));
+        }
+    }
+    let (existing, above) = find(&admin, &channel, side, &name).await?;
+    let difference = other_qos(&qos, &[&existing.value.admin.qos, &above]);
+    let Some(difference) = difference.or_else(|| other_subscription(wanted, &existing.value))
+    else {
+        return ok(&existing);
+    };
+    let message = format!("{side} admin '{name}' exists with other settings: {difference}");
+    let hint = "change it through its routes `qos`, `types` and `filter`, or remove it first";
+    Err(Rejection::new(Code::AdminExists, message).hint(hint).into())
+}
+
+/// How the patterns or the filter that a request names differ from those of an admin.
+fn other_subscription(asked: Subscription, has: &AdminView) -> Option<String> {
+    let (types, filter) = (&has.admin.types, has.filter.as_deref());
+    if asked.has_patterns() && !asked.iter().eq(types.iter()) {
+        return Some(format!("it wants {types}; the request has {asked}"));
+    }
+    let asked = with_existing_text(asked, filter);
+    let differs = asked.filter().is_some() && asked.filter() != filter;
+    differs.then(|| filter.map_or("it has no filter".into(), |has| format!("its filter is {has}")))
+}
+
+/// Remove an admin with its proxies or lanes
+#[utoipa::path(delete, path = "/v1/channels/{channel}/admins/{side}/{admin}", tag = "admins",
+    responses((status = 200, description = "Its last report.", body = Answer<AdminChanged>)))]
+async fn remove_admin(
+    caller: Caller,
+    Path((channel, side, name)): Path<(Name, Side, Name)>,
+) -> Reply {
+    ok(&caller.admin().remove_admin(&channel, side, &name).await?)
+}

@@ -1,0 +1,124 @@
+//! Channels, what they hold, and what became of their events.
+
+use serde::{Deserialize, Serialize};
+use utoipa::{IntoParams, ToSchema};
+use utoipa_axum::router::OpenApiRouter;
+use utoipa_axum::routes;
+
+use super::input::{QosInput, other_qos};
+use super::{Reply, has_code, listing, made, ok, repeated, split, with};
+use crate::adapters::http::extract::{Json, Path, Query};
+use crate::adapters::http::{Api, Caller};
+use crate::types::{Code, Level, Name, Rejection};
+use crate::wire::admin::{
+    Answer, ChannelListing, ChannelReport, DedupReport, ExplainReport, OfferedTypes, Suppliers,
+};
+
+pub fn routes() -> OpenApiRouter<Api> {
+    OpenApiRouter::default()
+        .routes(routes!(list_channels))
+        .routes(routes!(get_channel, create_channel, remove_channel))
+        .routes(routes!(list_types))
+        .routes(routes!(list_lanes))
+        .routes(routes!(get_dedup))
+        .routes(routes!(explain))
+}
+
+/// List the channels that the caller may see
+#[utoipa::path(get, path = "/v1/channels", tag = "channels",
+    responses((status = 200, description = "The channels.", body = Answer<ChannelListing>)))]
+async fn list_channels(caller: Caller) -> Reply {
+    listing(&caller, caller.admin().channel_listing().await?).await
+}
+
+/// Report a channel with its ledger, admins and proxies
+#[utoipa::path(get, path = "/v1/channels/{channel}", tag = "channels",
+    responses((status = 200, description = "The channel.", body = Answer<ChannelReport>)))]
+async fn get_channel(caller: Caller, Path(channel): Path<Name>) -> Reply {
+    listing(&caller, caller.admin().channel(&channel).await?).await
+}
+
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+#[schema(examples(json!({"qos": {"history_age": "1h", "max_deliveries": 5}})))]
+struct ChannelRequest {
+    qos: Option<QosInput>,
+}
+
+/// Create a channel, unless it exists with these properties
+#[utoipa::path(put, path = "/v1/channels/{channel}", tag = "channels", request_body = ChannelRequest,
+    responses((status = 201, description = "It was created.", body = Answer<ChannelReport>),
+        (status = 200, description = "It was there like this.", body = Answer<ChannelReport>)))]
+async fn create_channel(
+    caller: Caller,
+    Path(channel): Path<Name>,
+    Json(body): Json<ChannelRequest>,
+) -> Reply {
+    let (admin, qos) = (caller.admin(), body.qos.unwrap_or_default().qos(Level::Channel)?);
+    let existing = match repeated(|| admin.create_channel_with(&channel, &qos)).await {
+        Err(error) if has_code(&error, Code::ChannelExists) => admin.channel(&channel).await?,
+        outcome => return made(true, &outcome?),
+    };
+    let Some(difference) = other_qos(&qos, &[&existing.value.qos]) else { return ok(&existing) };
+    let message = format!("channel '{channel}' exists with other properties: {difference}");
+    let hint = format!("PATCH /v1/channels/{channel}/qos changes its properties");
+    Err(Rejection::new(Code::ChannelExists, message).hint(hint).into())
+}
+
+/// Remove a channel with all its events and proxies
+#[utoipa::path(delete, path = "/v1/channels/{channel}", tag = "channels",
+    responses((status = 200, description = "Its last report.", body = Answer<ChannelReport>)))]
+async fn remove_channel(caller: Caller, Path(channel): Path<Name>) -> Reply {
+    ok(&caller.admin().remove_channel(&channel).await?)
+}
+
+/// List the types of a channel's retained events
+#[utoipa::path(get, path = "/v1/channels/{channel}/types", tag = "channels",
+    responses((status = 200, description = "The types.", body = Answer<OfferedTypes>)))]
+async fn list_types(caller: Caller, Path(channel): Path<Name>) -> Reply {
+    ok(&caller.admin().offered_types(&channel).await?)
+}
+
+/// Report how many event ids a channel remembers, and how many it has forgotten early
+#[utoipa::path(get, path = "/v1/channels/{channel}/dedup", tag = "channels",
+    responses((status = 200, description = "The counts.", body = Answer<DedupReport>)))]
+async fn get_dedup(caller: Caller, Path(channel): Path<Name>) -> Reply {
+    ok(&caller.admin().dedup(&channel).await?)
+}
+
+/// The lanes of a channel: one for each supplier.
+#[derive(Serialize, ToSchema)]
+struct LaneList {
+    channel: Name,
+    #[serde(flatten)]
+    suppliers: Suppliers,
+}
+
+/// List the lanes of a channel's suppliers
+#[utoipa::path(get, path = "/v1/channels/{channel}/lanes", tag = "channels",
+    responses((status = 200, description = "The lanes.", body = Answer<LaneList>)))]
+async fn list_lanes(caller: Caller, Path(channel): Path<Name>) -> Reply {
+    let (head, report) = split(caller.admin().channel(&channel).await?);
+    listing(&caller, with(&head, LaneList { channel, suppliers: report.suppliers })).await
+}
+
+#[derive(Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+struct ExplainQuery {
+    /// The event. Without it, the answer says why each proxy is idle or behind.
+    seq: Option<u64>,
+    /// Only this proxy.
+    proxy: Option<Name>,
+}
+
+/// Say what became of an event at each proxy
+#[utoipa::path(get, path = "/v1/channels/{channel}/explain", tag = "channels", params(ExplainQuery),
+    responses((status = 200, description = "States and reasons.", body = Answer<ExplainReport>)))]
+async fn explain(
+    caller: Caller,
+    Path(channel): Path<Name>,
+    Query(query): Query<ExplainQuery>,
+) -> Reply {
+    listing(&caller, caller.admin().explain(&channel, query.seq, query.proxy.as_ref()).await?).await
+}

@@ -1,0 +1,228 @@
+//! Dead letters: listing, reading, replaying and dropping them.
+
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
+use serde::{Deserialize, Serialize};
+use utoipa::{IntoParams, ToSchema};
+use utoipa_axum::router::OpenApiRouter;
+use utoipa_axum::routes;
+
+use super::{Admin, Reply, not_found_if, ok, split, with};
+use crate::adapters::http::event::{CloudEvent, body_base64, default_source};
+use crate::adapters::http::extract::{Json, Path, Query};
+use crate::adapters::http::{Api, ApiError, Caller};
+use crate::client::AdminError;
+use crate::types::limits::{
+    DEAD_LETTER_SUFFIX, DEAD_LETTERS_PER_COMMAND_MAX as PAGE_MAX, FRAME_BYTES_MAX,
+};
+use crate::types::{Code, EventBytes, Name, Rejection, Seq, SeqRanges};
+use crate::wire::admin::{Answer, DeadLetterList, DeadLetterReport, DeadLettersDone};
+
+/// The length of a list, unless the request says so.
+const PAGE: u64 = 100;
+
+pub fn routes() -> OpenApiRouter<Api> {
+    OpenApiRouter::default()
+        .routes(routes!(list_dead_letters))
+        .routes(routes!(get_dead_letter))
+        .routes(routes!(replay_dead_letters))
+        .routes(routes!(drop_dead_letters))
+}
+
+#[derive(Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+struct PageQuery {
+    /// The first sequence. By default the oldest.
+    from: Option<u64>,
+    /// The most dead letters to list: 100 by default. A page has at most 1,000.
+    #[param(minimum = 1)]
+    max: Option<u64>,
+}
+
+/// Dead letters, oldest first.
+#[derive(Serialize, ToSchema)]
+struct DeadLetterPage {
+    #[serde(flatten)]
+    list: DeadLetterList,
+    /// The `from` of the next page, if this one is full.
+    next: Option<u64>,
+}
+
+/// List the dead letters of a channel, without their events
+#[utoipa::path(get, path = "/v1/channels/{channel}/dead-letters", tag = "dead letters",
+    params(PageQuery),
+    responses((status = 200, description = "One page.", body = Answer<DeadLetterPage>)))]
+async fn list_dead_letters(
+    caller: Caller,
+    Path(channel): Path<Name>,
+    Query(query): Query<PageQuery>,
+) -> Reply {
+    let (from, max) = (query.from.unwrap_or(0), query.max.unwrap_or(PAGE).min(PAGE_MAX));
+    if max == 0 {
+        return Err(ApiError::malformed("max must be at least 1"));
+    }
+    let (head, list) = split(caller.admin().dead_letters(&channel, from, max as u32).await?);
+    let next = list.letters.get(max as usize - 1).map(|last| last.seq + 1);
+    ok(&with(&head, DeadLetterPage { list, next }))
+}
+
+/// A dead letter with its event.
+#[derive(Serialize, ToSchema)]
+struct DeadLetterView {
+    #[serde(flatten)]
+    letter: DeadLetterReport,
+    event: CloudEvent,
+    /// The exact bytes of the event's body.
+    body_base64: String,
+}
+
+/// Return a dead letter with its event
+#[utoipa::path(get, path = "/v1/channels/{channel}/dead-letters/{seq}", tag = "dead letters",
+    responses((status = 200, description = "The dead letter.", body = Answer<DeadLetterView>)))]
+async fn get_dead_letter(caller: Caller, Path((channel, seq)): Path<(Name, Seq)>) -> Reply {
+    let admin = caller.admin();
+    let found = admin.dead_letter(&channel, seq).await;
+    let (head, detail) = split(found.map_err(|error| not_found_if(Code::BadRequest, error))?);
+    let bytes = BASE64_STANDARD.decode(&detail.event_base64).ok();
+    let bytes = bytes.and_then(|bytes| EventBytes::check(bytes.into(), FRAME_BYTES_MAX).ok());
+    let bytes = bytes.ok_or_else(|| {
+        Rejection::new(
+            Code::StorageFailed,
+            format!("the event of dead letter {seq} cannot be read"),
+        )
+    })?;
+    let is_dead = channel.as_str().ends_with(DEAD_LETTER_SUFFIX);
+    let dead = admin.channel(&if is_dead { channel } else { channel.dead_letter() }).await?.value;
+    let source = default_source(caller.api().options().cluster, &dead.name, dead.id);
+    let event = CloudEvent::new(&bytes, seq, &source);
+    ok(&with(
+        &head,
+        DeadLetterView { letter: detail.letter, event, body_base64: body_base64(&bytes) },
+    ))
+}
+
+/// Either `seqs` or `all`.
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+#[schema(examples(json!({"seqs": [1, 2]})))]
+struct ReplayRequest {
+    /// The sequences of the dead letters.
+    #[schema(max_items = 1000)]
+    seqs: Option<Vec<u64>>,
+    /// Every dead letter that exists when the request arrives.
+    all: Option<bool>,
+    /// Offer the events to all proxies, not only to the one that failed with each.
+    to_all: Option<bool>,
+}
+
+/// Publish dead letters again on their channel
+///
+/// The status is 200 even if some are unknown or refused: look at `unknown` and `refused`.
+#[utoipa::path(post, path = "/v1/channels/{channel}/dead-letters/replay", tag = "dead letters",
+    request_body(content = ReplayRequest, description = "The dead letters."),
+    responses((status = 200, description = "What became of them.", body = Answer<DeadLettersDone>)))]
+async fn replay_dead_letters(
+    caller: Caller,
+    Path(channel): Path<Name>,
+    Json(body): Json<ReplayRequest>,
+) -> Reply {
+    let action = Action::Replay { to_all: body.to_all.unwrap_or(false) };
+    action.apply(&caller.admin(), &channel, body.seqs, body.all).await
+}
+
+/// Either `seqs` or `all`.
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+#[schema(examples(json!({"seqs": [1, 2]})))]
+struct DropRequest {
+    /// The sequences of the dead letters.
+    #[schema(max_items = 1000)]
+    seqs: Option<Vec<u64>>,
+    /// Every dead letter that exists when the request arrives.
+    all: Option<bool>,
+}
+
+/// Delete dead letters
+#[utoipa::path(post, path = "/v1/channels/{channel}/dead-letters/drop", tag = "dead letters",
+    request_body(content = DropRequest, description = "The dead letters."),
+    responses((status = 200, description = "What became of them.", body = Answer<DeadLettersDone>)))]
+async fn drop_dead_letters(
+    caller: Caller,
+    Path(channel): Path<Name>,
+    Json(body): Json<DropRequest>,
+) -> Reply {
+    Action::Drop.apply(&caller.admin(), &channel, body.seqs, body.all).await
+}
+
+#[derive(Clone, Copy)]
+enum Action {
+    Replay { to_all: bool },
+    Drop,
+}
+
+type Done = Result<Answer<DeadLettersDone>, AdminError>;
+
+impl Action {
+    async fn apply(
+        self,
+        admin: &Admin,
+        channel: &Name,
+        seqs: Option<Vec<Seq>>,
+        all: Option<bool>,
+    ) -> Reply {
+        let hint = r#"send {"seqs":[1,2]} or {"all":true}"#;
+        match (seqs, all.unwrap_or(false)) {
+            (Some(seqs), false) if seqs.len() as u64 > PAGE_MAX => {
+                let message = format!("a request names at most {PAGE_MAX} dead letters");
+                Err(ApiError::malformed(message).hint(hint))
+            }
+            (Some(seqs), false) => {
+                ok(&self.apply_to(admin, channel, seqs.into_iter().collect()).await?)
+            }
+            (None, true) => ok(&self.apply_to_all(admin, channel).await?),
+            _ => Err(ApiError::malformed("the body needs either `seqs` or `all`").hint(hint)),
+        }
+    }
+
+    async fn apply_to(self, admin: &Admin, channel: &Name, letters: SeqRanges) -> Done {
+        match self {
+            Action::Replay { to_all } => admin.replay_letters(channel, &letters, to_all).await,
+            Action::Drop => admin.drop_letters(channel, &letters).await,
+        }
+    }
+
+    /// Takes as many dead letters as exist now, so that it ends although replayed ones fail again.
+    async fn apply_to_all(self, admin: &Admin, channel: &Name) -> Done {
+        let (head, list) = split(admin.dead_letters(channel, 0, 1).await?);
+        let mut done = DeadLettersDone::new(list.ledger.dead_channel);
+        match self.apply_to_pages(admin, channel, list.ledger.kept, &mut done).await {
+            Ok(()) => Ok(with(&head, done)),
+            Err(error) => match done.replayed + done.dropped {
+                0 => Err(error),
+                count => Err(AdminError::Unknown {
+                    reason: format!("the request stopped after {count} dead letters: {error}"),
+                }),
+            },
+        }
+    }
+
+    async fn apply_to_pages(
+        self,
+        admin: &Admin,
+        channel: &Name,
+        mut left: u64,
+        done: &mut DeadLettersDone,
+    ) -> Result<(), AdminError> {
+        let mut from = 0;
+        while left > 0 {
+            let page = admin.dead_letters(channel, from, left.min(PAGE_MAX) as u32).await?.value;
+            let Some(last) = page.letters.last() else { break };
+            (from, left) = (last.seq + 1, left.saturating_sub(page.letters.len() as u64));
+            let letters = page.letters.iter().map(|letter| letter.seq).collect();
+            let outcomes = self.apply_to(admin, channel, letters).await?.value.outcomes;
+            outcomes.into_iter().for_each(|outcome| done.add(outcome));
+        }
+        Ok(())
+    }
+}

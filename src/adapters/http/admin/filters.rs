@@ -1,0 +1,123 @@
+//! What proxies and admins subscribe to: type patterns and filters.
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+use utoipa_axum::router::OpenApiRouter;
+use utoipa_axum::routes;
+
+use super::target::{ADMIN, Named, PROXY, below};
+use super::{Admin, Reply, if_supported, listing, ok};
+use crate::adapters::http::extract::{Json, Path};
+use crate::adapters::http::{Api, Caller};
+use crate::client::AdminError;
+use crate::core::filter::{Filter, ParseError};
+use crate::types::{Name, TypePattern};
+use crate::wire::admin::{Answer, ChannelFilters, FilterChanged, Subscribed};
+
+pub fn routes() -> OpenApiRouter<Api> {
+    OpenApiRouter::default()
+        .routes(routes!(list_filters))
+        .routes(routes!(check_filter))
+        .routes(below(&[PROXY, ADMIN], routes!(set_target_filter, clear_target_filter)))
+        .routes(below(&[PROXY, ADMIN], routes!(change_target_types)))
+}
+
+/// The filters of a channel. There are none in a cluster whose protocol version lacks them.
+pub async fn lookup(admin: &Admin, channel: &Name) -> Result<ChannelFilters, AdminError> {
+    let filters = if_supported(admin.filters(channel).await)?;
+    Ok(filters.unwrap_or_else(|| ChannelFilters::new(channel.clone())))
+}
+
+/// List the filters of a channel's admins and proxies, with their errors
+#[utoipa::path(get, path = "/v1/channels/{channel}/filters", tag = "filters",
+    responses((status = 200, description = "The filters.", body = Answer<ChannelFilters>)))]
+async fn list_filters(caller: Caller, Path(channel): Path<Name>) -> Reply {
+    listing(&caller, caller.admin().filters(&channel).await?).await
+}
+
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+#[schema(examples(json!({"filter": "region = 'eu' AND data.total > 100"})))]
+struct FilterRequest {
+    /// An expression in CloudEvents SQL.
+    filter: String,
+}
+
+/// Replace the target's filter
+///
+/// On the consumer side, the new filter applies to every pending event that is not in flight.
+#[utoipa::path(put, path = "/filter", tag = "filters", request_body = FilterRequest,
+    responses((status = 200, description = "The change.", body = Answer<FilterChanged>)))]
+async fn set_target_filter(
+    caller: Caller,
+    Named(target): Named,
+    Json(body): Json<FilterRequest>,
+) -> Reply {
+    ok(&caller.admin().set_filter(&target, Some(&body.filter)).await?)
+}
+
+/// Remove the target's filter
+#[utoipa::path(delete, path = "/filter", tag = "filters",
+    responses((status = 200, description = "The change.", body = Answer<FilterChanged>)))]
+async fn clear_target_filter(caller: Caller, Named(target): Named) -> Reply {
+    ok(&caller.admin().set_filter(&target, None).await?)
+}
+
+/// Whether an expression can be used as a filter.
+#[derive(Serialize, ToSchema)]
+struct FilterCheck {
+    valid: bool,
+    /// Why it would be refused.
+    error: Option<FilterRemark>,
+    /// The places where a valid expression probably does not mean what its author thinks.
+    warnings: Vec<FilterRemark>,
+}
+
+/// An error or a warning about a place in an expression.
+#[derive(Serialize, ToSchema)]
+struct FilterRemark {
+    /// The cause, with its position.
+    message: String,
+    /// What to write instead.
+    hint: String,
+    /// Two lines for a font of fixed width: the expression, and carets under the place.
+    pointer: String,
+}
+
+fn remark(error: &ParseError) -> FilterRemark {
+    FilterRemark { message: error.to_string(), hint: error.hint().into(), pointer: error.pointer() }
+}
+
+/// Check an expression for errors and likely mistakes
+///
+/// To see which events pass it, browse a channel with the parameter `filter`.
+#[utoipa::path(post, path = "/v1/filters/check", tag = "filters", request_body = FilterRequest,
+    responses((status = 200, description = "The error or the warnings.", body = FilterCheck)))]
+async fn check_filter(_: Caller, Json(body): Json<FilterRequest>) -> Reply {
+    let (error, warnings) = match body.filter.parse::<Filter>() {
+        Ok(filter) => (None, filter.warnings().iter().map(remark).collect()),
+        Err(error) => (Some(remark(&error)), Vec::new()),
+    };
+    ok(&FilterCheck { valid: error.is_none(), error, warnings })
+}
+
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+#[schema(examples(json!({"add": ["shop::order.*"]})))]
+struct TypesRequest {
+    add: Option<Vec<TypePattern>>,
+    /// Without any pattern left, every type matches.
+    remove: Option<Vec<TypePattern>>,
+}
+
+/// Add and remove patterns of the event types that the target receives
+#[utoipa::path(patch, path = "/types", tag = "filters", request_body = TypesRequest,
+    responses((status = 200, description = "The new patterns.", body = Answer<Subscribed>)))]
+async fn change_target_types(
+    caller: Caller,
+    Named(target): Named,
+    Json(body): Json<TypesRequest>,
+) -> Reply {
+    let (add, remove) = (body.add.unwrap_or_default(), body.remove.unwrap_or_default());
+    ok(&caller.admin().subscribe(&target, &add, &remove).await?)
+}

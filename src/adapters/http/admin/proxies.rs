@@ -1,0 +1,253 @@
+//! Durable proxies: creating, reporting, purging and moving them.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+use utoipa_axum::router::OpenApiRouter;
+use utoipa_axum::routes;
+
+use super::input::{Position, QosInput, subscription};
+use super::webhooks::WebhookInput;
+use super::{Admin, Reply, filters, if_supported, listing, made, ok, split, uncached, with};
+use crate::adapters::http::extract::{Json, Path};
+use crate::adapters::http::{Api, Caller};
+use crate::client::AdminError;
+use crate::types::{
+    Code, FilterError, Level, Name, OnFilterError, PropertyValues, Rejection, Side, Subscription,
+    TypePattern,
+};
+use crate::wire::admin::{
+    Answer, ChannelReport, ProxyCreated, ProxyFilter, ProxyMoved, ProxyReport, ProxySpec, Purged,
+    Target, WebhookReport,
+};
+
+pub fn routes() -> OpenApiRouter<Api> {
+    OpenApiRouter::default()
+        .routes(routes!(list_proxies))
+        .routes(routes!(get_proxy, create_proxy, remove_proxy))
+        .routes(routes!(purge_proxy))
+        .routes(routes!(seek_proxy))
+}
+
+/// The filters that apply to a proxy, and their errors.
+#[derive(Default, Serialize, ToSchema)]
+struct FilterFields {
+    filter: Option<String>,
+    /// The filter of its admin, which an event must pass as well.
+    admin_filter: Option<String>,
+    on_filter_error: OnFilterError,
+    /// The number of events whose evaluation failed.
+    filter_errors: u64,
+    last_filter_error: Option<FilterError>,
+}
+
+impl FilterFields {
+    fn of(proxy: &ProxyFilter) -> FilterFields {
+        FilterFields {
+            filter: proxy.filter.clone(),
+            admin_filter: proxy.admin_filter.clone(),
+            on_filter_error: proxy.on_filter_error,
+            filter_errors: proxy.errors.count,
+            last_filter_error: proxy.errors.latest.clone(),
+        }
+    }
+}
+
+/// A durable proxy with its ledger, filters and webhook.
+#[derive(Serialize, ToSchema)]
+struct ProxyView {
+    #[serde(flatten)]
+    proxy: ProxyReport,
+    /// `active`, `suspended` or `suspended by admin`.
+    state: &'static str,
+    admin_types: Subscription,
+    #[serde(flatten)]
+    filters: FilterFields,
+    webhook: Option<WebhookReport>,
+}
+
+/// The durable proxies of a channel.
+#[derive(Serialize, ToSchema)]
+struct ProxyViews {
+    channel: Name,
+    /// Whether the channel's events are only in the leader's memory.
+    best_effort: bool,
+    proxies: Vec<ProxyView>,
+}
+
+async fn views(admin: &Admin, channel: Name) -> Result<Answer<ProxyViews>, AdminError> {
+    let (head, mut report) = split(admin.channel(&channel).await?);
+    let filters = filters::lookup(admin, &channel).await?;
+    let webhooks = if_supported(admin.webhooks(&channel).await)?;
+    let webhooks = webhooks.map(|list| list.webhooks).unwrap_or_default();
+    let webhooks: BTreeMap<_, _> = webhooks.iter().map(|found| (&found.proxy, found)).collect();
+    let filters: BTreeMap<_, _> =
+        filters.proxies.iter().map(|found| (&found.name, found)).collect();
+    let proxies = std::mem::take(&mut report.proxies).into_iter().map(|proxy| {
+        let group = report.admin(Side::Consumer, &proxy.admin);
+        ProxyView {
+            state: match (proxy.suspended, group.is_some_and(|group| group.suspended)) {
+                (true, _) => "suspended",
+                (false, true) => "suspended by admin",
+                (false, false) => "active",
+            },
+            admin_types: group.map(|group| group.types.clone()).unwrap_or_default(),
+            filters: filters.get(&proxy.name).copied().map(FilterFields::of).unwrap_or_default(),
+            webhook: webhooks.get(&proxy.name).copied().cloned(),
+            proxy,
+        }
+    });
+    let (best_effort, proxies) = (report.best_effort, proxies.collect());
+    Ok(with(&head, ProxyViews { channel, best_effort, proxies }))
+}
+
+/// List the durable proxies of a channel
+#[utoipa::path(get, path = "/v1/channels/{channel}/proxies", tag = "proxies",
+    responses((status = 200, description = "The proxies.", body = Answer<ProxyViews>)))]
+async fn list_proxies(caller: Caller, Path(channel): Path<Name>) -> Reply {
+    listing(&caller, views(&caller.admin(), channel).await?).await
+}
+
+/// A durable proxy with its effective QoS properties.
+#[derive(Serialize, ToSchema)]
+struct ProxyDetail {
+    channel: Name,
+    /// Whether the channel's events are only in the leader's memory.
+    best_effort: bool,
+    #[serde(flatten)]
+    view: ProxyView,
+    properties: Vec<PropertyValues>,
+}
+
+/// Report a proxy with its ledger, filters, webhook and properties
+#[utoipa::path(get, path = "/v1/channels/{channel}/proxies/{proxy}", tag = "proxies",
+    responses((status = 200, description = "The proxy.", body = Answer<ProxyDetail>)))]
+async fn get_proxy(caller: Caller, Path((channel, name)): Path<(Name, Name)>) -> Reply {
+    let admin = caller.admin();
+    let target = Target::Proxy { channel: channel.clone(), proxy: name.clone() };
+    let properties = admin.qos_values(&target).await?.value.properties;
+    let (head, ProxyViews { channel, best_effort, proxies }) = split(views(&admin, channel).await?);
+    let view = proxies.into_iter().find(|view| view.proxy.name == name).ok_or_else(|| {
+        let message = format!("channel '{channel}' has no proxy '{name}' any more");
+        Rejection::new(Code::UnknownProxy, message)
+    })?;
+    ok(&with(&head, ProxyDetail { channel, best_effort, view, properties }))
+}
+
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+#[schema(examples(json!({"from": "all", "qos": {"ack_wait": "1m", "max_deliveries": 5}})))]
+struct ProxyRequest {
+    qos: Option<QosInput>,
+    /// Where a new proxy starts: `new` by default. One that exists keeps its position.
+    from: Option<Position>,
+    /// The event types that it receives. By default all.
+    types: Option<Vec<TypePattern>>,
+    /// An expression in CloudEvents SQL that events must pass.
+    filter: Option<String>,
+    /// The consumer admin that it belongs to.
+    admin: Option<Name>,
+    webhook: Option<WebhookInput>,
+}
+
+/// A proxy that was created, or was there.
+#[derive(Serialize, ToSchema)]
+struct ProxyReady {
+    #[serde(flatten)]
+    proxy: ProxyCreated,
+    #[serde(flatten)]
+    filters: FilterFields,
+    /// The webhook, if the request has one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    webhook: Option<WebhookReport>,
+    /// The secret that was made for a new webhook. It is never shown again.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    secret: Option<String>,
+}
+
+/// Create a durable proxy, unless it exists with these settings
+///
+/// With `webhook` the cluster posts its events to a URL. That needs the rights `consume` and `manage`,
+/// and a host that the setting `webhook_allow` lists.
+#[utoipa::path(put, path = "/v1/channels/{channel}/proxies/{proxy}", tag = "proxies",
+    request_body = ProxyRequest,
+    responses((status = 201, description = "It was created.", body = Answer<ProxyReady>),
+        (status = 200, description = "It was there like this.", body = Answer<ProxyReady>)))]
+async fn create_proxy(
+    caller: Caller,
+    Path((channel, name)): Path<(Name, Name)>,
+    Json(body): Json<ProxyRequest>,
+) -> Reply {
+    let spec = ProxySpec {
+        name,
+        start: body.from.unwrap_or_default().0,
+        admin: body.admin,
+        qos: body.qos.unwrap_or_default().qos(Level::Proxy)?.to_spec(),
+        types: subscription(body.types, body.filter.as_deref()),
+    };
+    let (admin, filter) = (caller.admin(), spec.types.filter().map(String::from));
+    let (answer, webhook, secret) = match body.webhook {
+        None => (admin.create_proxy(&channel, &spec).await?, None, None),
+        Some(WebhookInput(webhook)) => {
+            let webhook = webhook.into_spec()?;
+            let secret = webhook.any_secret.then(|| webhook.secret.expose());
+            let (head, created) = split(admin.create_webhook(&channel, spec, webhook).await?);
+            let secret = secret.filter(|_| created.has_secret);
+            (with(&head, created.proxy), Some(created.webhook), secret)
+        }
+    };
+    let (head, proxy) = split(answer);
+    // The proxy exists now, so a failed lookup must not fail the request.
+    let filters = filters::lookup(&admin, &channel).await.ok();
+    let filters = filters.and_then(|all| all.proxy(&proxy.proxy.name).map(FilterFields::of));
+    let filters = filters.unwrap_or(FilterFields { filter, ..FilterFields::default() });
+    uncached(made(proxy.created, &with(&head, ProxyReady { proxy, filters, webhook, secret })))
+}
+
+/// Remove a durable proxy; its pending events are no longer kept for it
+#[utoipa::path(delete, path = "/v1/channels/{channel}/proxies/{proxy}", tag = "proxies",
+    responses((status = 200, description = "The channel without it.", body = Answer<ChannelReport>)))]
+async fn remove_proxy(caller: Caller, Path((channel, name)): Path<(Name, Name)>) -> Reply {
+    ok(&caller.admin().remove_proxy(&channel, &name).await?)
+}
+
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+struct PurgeRequest {
+    /// Only the events that pass this expression. By default all.
+    filter: Option<String>,
+}
+
+/// Settle a proxy's pending events as `skipped`
+#[utoipa::path(post, path = "/v1/channels/{channel}/proxies/{proxy}/purge", tag = "proxies",
+    request_body = PurgeRequest,
+    responses((status = 200, description = "What was purged.", body = Answer<Purged>)))]
+async fn purge_proxy(
+    caller: Caller,
+    Path((channel, name)): Path<(Name, Name)>,
+    Json(body): Json<PurgeRequest>,
+) -> Reply {
+    ok(&caller.admin().purge(&channel, &name, body.filter.as_deref()).await?)
+}
+
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+#[schema(examples(json!({"from": "time:-1h"})))]
+struct SeekRequest {
+    from: Position,
+}
+
+/// Move a proxy back into history, or forward
+///
+/// Every retained event from the position on is pending, in a new ledger.
+#[utoipa::path(post, path = "/v1/channels/{channel}/proxies/{proxy}/seek", tag = "proxies",
+    request_body = SeekRequest,
+    responses((status = 200, description = "The proxy before and after.", body = Answer<ProxyMoved>)))]
+async fn seek_proxy(
+    caller: Caller,
+    Path((channel, name)): Path<(Name, Name)>,
+    Json(body): Json<SeekRequest>,
+) -> Reply {
+    ok(&caller.admin().seek(&channel, &name, body.from.0).await?)
+}

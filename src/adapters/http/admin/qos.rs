@@ -1,0 +1,157 @@
+//! QoS properties, and suspending and resuming.
+
+use serde::Serialize;
+use utoipa::ToSchema;
+use utoipa_axum::router::OpenApiRouter;
+use utoipa_axum::routes;
+
+use super::input::QosInput;
+use super::target::{ADMIN, CHANNEL, LANE, Named, PROXY, below};
+use super::{Reply, ok, repeated, split, with};
+use crate::adapters::http::extract::Json;
+use crate::adapters::http::{Api, Caller};
+use crate::types::{Domain, Level, PropertyValue, QosKey, QosValues};
+use crate::wire::admin::{Answer, Cut, QosFault, Suspension, Target};
+
+pub fn routes() -> OpenApiRouter<Api> {
+    OpenApiRouter::default()
+        .routes(routes!(list_qos_properties))
+        .routes(below(&[CHANNEL, PROXY, ADMIN, LANE], routes!(get_target_qos, set_target_qos)))
+        .routes(below(&[CHANNEL, PROXY, ADMIN, LANE], routes!(validate_target_qos)))
+        .routes(below(&[PROXY, ADMIN, LANE], routes!(suspend_target)))
+        .routes(below(&[PROXY, ADMIN, LANE], routes!(resume_target)))
+}
+
+/// All QoS properties.
+#[derive(Serialize, ToSchema)]
+struct PropertyList {
+    properties: Vec<PropertyDefinition>,
+}
+
+/// What a QoS property means, and where and to what it can be set.
+#[derive(Serialize, ToSchema)]
+struct PropertyDefinition {
+    property: QosKey,
+    /// Its name in the OMG specification.
+    omg: &'static str,
+    levels: Vec<Level>,
+    /// A description of the allowed values.
+    allowed: String,
+    /// The allowed values of an enumeration.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    words: Option<Vec<&'static str>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    min: Option<i64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    max: Option<i64>,
+    /// The unit of a numeric value; may be empty.
+    unit: &'static str,
+    default: PropertyValue,
+    meaning: &'static str,
+}
+
+impl PropertyDefinition {
+    fn of(property: QosKey) -> PropertyDefinition {
+        let definition = property.definition();
+        let (min, max, words) = match definition.domain {
+            Domain::Number { min, max, .. } => (Some(min), Some(max), None),
+            Domain::Word(words) => (None, None, Some(words.to_vec())),
+            Domain::Flag | Domain::Backoff => (None, None, None),
+        };
+        PropertyDefinition {
+            property,
+            omg: definition.omg,
+            levels: definition.levels.to_vec(),
+            allowed: definition.domain.to_string(),
+            words,
+            min,
+            max,
+            unit: definition.domain.unit(),
+            default: PropertyValue::of(property, definition.default),
+            meaning: definition.meaning,
+        }
+    }
+}
+
+/// List all QoS properties with their levels, ranges and defaults
+#[utoipa::path(get, path = "/v1/qos/properties", tag = "qos",
+    responses((status = 200, description = "The properties.", body = PropertyList)))]
+async fn list_qos_properties(_: Caller) -> Reply {
+    ok(&PropertyList { properties: QosKey::all().map(PropertyDefinition::of).collect() })
+}
+
+/// Report the target's own, inherited and effective QoS properties
+#[utoipa::path(get, path = "/qos", tag = "qos",
+    responses((status = 200, description = "The properties.", body = Answer<QosValues>)))]
+async fn get_target_qos(caller: Caller, Named(target): Named) -> Reply {
+    ok(&caller.admin().qos_values(&target).await?)
+}
+
+/// The properties after a change, and when it took effect.
+#[derive(Serialize, ToSchema)]
+struct QosChanged {
+    #[serde(flatten)]
+    values: QosValues,
+    cut: Cut,
+}
+
+/// Set or unset QoS properties of the target
+///
+/// Properties that are not named stay as they are. If one value is invalid, none is set.
+#[utoipa::path(patch, path = "/qos", tag = "qos",
+    request_body(content = QosInput, example = json!({"max_deliveries": 5, "ack_wait": "1m"})),
+    responses((status = 200, description = "The new properties.", body = Answer<QosChanged>)))]
+async fn set_target_qos(caller: Caller, Named(target): Named, Json(body): Json<QosInput>) -> Reply {
+    let (admin, settings) = (caller.admin(), body.settings(target.level())?);
+    let (answer, cut) = repeated(|| admin.change_qos(&target, &settings)).await?;
+    let (head, values) = split(answer);
+    ok(&with(&head, QosChanged { values, cut }))
+}
+
+/// Whether properties could be set.
+#[derive(Serialize, ToSchema)]
+struct QosCheck {
+    /// Whether `errors` is empty.
+    ok: bool,
+    level: Level,
+    errors: Vec<QosFault>,
+    /// The properties that can be set at this level.
+    possible: Vec<PropertyDefinition>,
+}
+
+/// Check whether QoS properties could be set on the target, and change nothing
+#[utoipa::path(post, path = "/qos/validate", tag = "qos",
+    request_body(content = QosInput, example = json!({"ack_wait": "soon"})),
+    responses((status = 200, description = "The faults, if any.", body = Answer<QosCheck>)))]
+async fn validate_target_qos(
+    caller: Caller,
+    Named(target): Named,
+    Json(body): Json<QosInput>,
+) -> Reply {
+    let (head, checked) = split(caller.admin().validate_qos(&target, &body.0).await?);
+    let (level, errors) = (checked.level, checked.errors);
+    let possible = QosKey::at(level).map(PropertyDefinition::of).collect();
+    ok(&with(&head, QosCheck { ok: checked.ok, level, errors, possible }))
+}
+
+/// Suspend the target
+///
+/// A suspended proxy delivers nothing and keeps what comes. A suspended lane accepts nothing. An admin
+/// suspends all its proxies or lanes.
+#[utoipa::path(post, path = "/suspend", tag = "qos",
+    responses((status = 200, description = "It is suspended.", body = Answer<Suspension>)))]
+async fn suspend_target(caller: Caller, Named(target): Named) -> Reply {
+    set_suspended(caller, target, true).await
+}
+
+/// Resume the target
+#[utoipa::path(post, path = "/resume", tag = "qos",
+    responses((status = 200, description = "It is not suspended.", body = Answer<Suspension>)))]
+async fn resume_target(caller: Caller, Named(target): Named) -> Reply {
+    set_suspended(caller, target, false).await
+}
+
+async fn set_suspended(caller: Caller, target: Target, suspended: bool) -> Reply {
+    let admin = caller.admin();
+    ok(&repeated(|| admin.suspend(&target, suspended)).await?)
+}

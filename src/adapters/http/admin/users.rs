@@ -1,0 +1,213 @@
+//! Users, their tokens and their connections.
+
+use std::time::Duration;
+
+use axum::http::StatusCode;
+use serde::{Deserialize, Deserializer, Serialize};
+use utoipa::ToSchema;
+use utoipa_axum::router::OpenApiRouter;
+use utoipa_axum::routes;
+
+use super::{Reply, listing, made, not_found_if, ok, split, uncached, with};
+use crate::adapters::http::extract::{Json, Path};
+use crate::adapters::http::{Api, ApiError, Caller};
+use crate::client::AdminError;
+use crate::client::admin::IssuedToken;
+use crate::core::machine::unknown_user;
+use crate::types::{ChannelSet, Code, Name, Rights, UserRole};
+use crate::wire::admin::{
+    Answer, CallerReport, ConnectionList, ConnectionReport, UserChange, UserList, UserReport,
+};
+
+/// How long a token keeps working after a rotation, unless the request says so.
+const OVERLAP: Duration = Duration::from_secs(3600);
+
+pub fn routes() -> OpenApiRouter<Api> {
+    OpenApiRouter::default()
+        .routes(routes!(whoami))
+        .routes(routes!(list_users, add_user))
+        .routes(routes!(get_user, change_user, remove_user))
+        .routes(routes!(rotate_token))
+        .routes(routes!(list_connections))
+        .routes(routes!(close_connection))
+}
+
+/// Report who the caller is and what it may do
+#[utoipa::path(get, path = "/v1/whoami", tag = "users",
+    responses((status = 200, description = "The caller.", body = CallerReport)))]
+async fn whoami(caller: Caller) -> Reply {
+    ok(&caller.admin().whoami().await?)
+}
+
+/// List the users
+#[utoipa::path(get, path = "/v1/users", tag = "users",
+    responses((status = 200, description = "The users.", body = Answer<UserList>)))]
+async fn list_users(caller: Caller) -> Reply {
+    ok(&caller.admin().users().await?)
+}
+
+/// Report a user
+#[utoipa::path(get, path = "/v1/users/{user}", tag = "users",
+    responses((status = 200, description = "The user.", body = Answer<UserReport>)))]
+async fn get_user(caller: Caller, Path(name): Path<Name>) -> Reply {
+    let (head, list) = split(caller.admin().users().await?);
+    let user = list.users.into_iter().find(|user| user.name == name);
+    ok(&with(&head, user.ok_or_else(|| refusal(&name, AdminError::Refused(unknown_user(&name))))?))
+}
+
+/// The cluster has no codes of their own for a user that is missing or exists.
+fn refusal(name: &Name, error: AdminError) -> ApiError {
+    let says = |text| matches!(&error, AdminError::Refused(rejection) if rejection.message == text);
+    let exists = format!("user '{name}' already exists");
+    let (status, code) = match (says(unknown_user(name).message), says(exists)) {
+        (true, _) => (StatusCode::NOT_FOUND, "unknown_user"),
+        (_, true) => (StatusCode::CONFLICT, "user_exists"),
+        _ => return error.into(),
+    };
+    let mut error = ApiError::from(error).status(status);
+    error.code = code;
+    error
+}
+
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+#[schema(examples(json!({"name": "shop", "publish": ["orders"], "consume": ["payments.*"]})))]
+struct UserRequest {
+    name: Name,
+    publish: Option<ChannelSet>,
+    consume: Option<ChannelSet>,
+    manage: Option<ChannelSet>,
+    /// The hosts that an agent with this token may report.
+    hosts: Option<ChannelSet>,
+    role: Option<UserRole>,
+    /// The limit on the user's connections to one node. By default half of those that it takes.
+    max_connections: Option<u32>,
+}
+
+/// A user with its new token.
+#[derive(Serialize, ToSchema)]
+struct UserWithToken {
+    #[serde(flatten)]
+    user: UserReport,
+    /// The cluster keeps only its digest, so it is never shown again.
+    token: String,
+}
+
+fn issued(name: &Name, is_new: bool, outcome: Result<IssuedToken, AdminError>) -> Reply {
+    let IssuedToken { token, user, .. } = outcome.map_err(|error| match error {
+        AdminError::Unknown { .. } => ApiError::from(error).hint(format!(
+            "if the user exists, POST /v1/users/{name}/rotate gives it a token that you know"
+        )),
+        error => refusal(name, error),
+    })?;
+    let (head, user) = split(user);
+    uncached(made(is_new, &with(&head, UserWithToken { user, token })))
+}
+
+/// Add a user, and show its token once
+#[utoipa::path(post, path = "/v1/users", tag = "users", request_body = UserRequest,
+    responses((status = 201, description = "The user and its token.", body = Answer<UserWithToken>)))]
+async fn add_user(caller: Caller, Json(body): Json<UserRequest>) -> Reply {
+    let mut rights = Rights::default();
+    rights.publish = body.publish.unwrap_or_default();
+    rights.consume = body.consume.unwrap_or_default();
+    rights.manage = body.manage.unwrap_or_default();
+    rights.hosts = body.hosts.unwrap_or_default();
+    (rights.role, rights.max_connections) = (body.role, body.max_connections);
+    issued(&body.name, true, caller.admin().add_user(&body.name, &rights).await)
+}
+
+/// A field that is left out stays as it is. `null` clears it.
+#[derive(Default, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+#[schema(examples(json!({"consume": ["orders"], "role": null})))]
+struct RightsRequest {
+    #[serde(default, deserialize_with = "present")]
+    #[schema(value_type = Option<ChannelSet>)]
+    publish: Option<Option<ChannelSet>>,
+    #[serde(default, deserialize_with = "present")]
+    #[schema(value_type = Option<ChannelSet>)]
+    consume: Option<Option<ChannelSet>>,
+    #[serde(default, deserialize_with = "present")]
+    #[schema(value_type = Option<ChannelSet>)]
+    manage: Option<Option<ChannelSet>>,
+    #[serde(default, deserialize_with = "present")]
+    #[schema(value_type = Option<ChannelSet>)]
+    hosts: Option<Option<ChannelSet>>,
+    #[serde(default, deserialize_with = "present")]
+    #[schema(value_type = Option<UserRole>)]
+    role: Option<Option<UserRole>>,
+    #[serde(default, deserialize_with = "present")]
+    #[schema(value_type = Option<u32>)]
+    max_connections: Option<Option<u32>>,
+}
+
+/// Reads a field that is present as `Some`, even if it is `null`.
+pub fn present<'de, D: Deserializer<'de>, T: Deserialize<'de>>(
+    field: D,
+) -> Result<Option<T>, D::Error> {
+    T::deserialize(field).map(Some)
+}
+
+/// Change a user's rights
+///
+/// If they become narrower, the user's connections, polls and streams end.
+#[utoipa::path(patch, path = "/v1/users/{user}", tag = "users", request_body = RightsRequest,
+    responses((status = 200, description = "The user.", body = Answer<UserReport>)))]
+async fn change_user(
+    caller: Caller,
+    Path(name): Path<Name>,
+    Json(body): Json<RightsRequest>,
+) -> Reply {
+    let mut change = UserChange::default();
+    change.publish = body.publish.map(Option::unwrap_or_default);
+    change.consume = body.consume.map(Option::unwrap_or_default);
+    change.manage = body.manage.map(Option::unwrap_or_default);
+    change.hosts = body.hosts.map(Option::unwrap_or_default);
+    (change.role, change.max_connections) = (body.role, body.max_connections);
+    ok(&caller.admin().change_user(&name, &change).await.map_err(|error| refusal(&name, error))?)
+}
+
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+#[schema(examples(json!({"overlap_ms": 600_000})))]
+struct RotateRequest {
+    /// How long the old token keeps working: an hour by default, at most 30 days. After a leak, 0.
+    overlap_ms: Option<u64>,
+}
+
+/// Give a user a new token, and show it once
+#[utoipa::path(post, path = "/v1/users/{user}/rotate", tag = "users", request_body = RotateRequest,
+    responses((status = 200, description = "The user and its token.", body = Answer<UserWithToken>)))]
+async fn rotate_token(
+    caller: Caller,
+    Path(name): Path<Name>,
+    Json(body): Json<RotateRequest>,
+) -> Reply {
+    let overlap = body.overlap_ms.map_or(OVERLAP, Duration::from_millis);
+    issued(&name, false, caller.admin().rotate_user(&name, overlap).await)
+}
+
+/// Remove a user, and revoke its tokens
+#[utoipa::path(delete, path = "/v1/users/{user}", tag = "users",
+    responses((status = 200, description = "Its last report.", body = Answer<UserReport>)))]
+async fn remove_user(caller: Caller, Path(name): Path<Name>) -> Reply {
+    ok(&caller.admin().remove_user(&name).await.map_err(|error| refusal(&name, error))?)
+}
+
+/// List the clients that are connected to any node
+#[utoipa::path(get, path = "/v1/connections", tag = "users",
+    responses((status = 200, description = "The connections.", body = Answer<ConnectionList>)))]
+async fn list_connections(caller: Caller) -> Reply {
+    listing(&caller, caller.admin().connections().await?).await
+}
+
+/// Close a client's connection
+///
+/// Its unsettled events are delivered again, and the client may connect again.
+#[utoipa::path(delete, path = "/v1/connections/{connection}", tag = "users",
+    responses((status = 200, description = "Its last report.", body = Answer<ConnectionReport>)))]
+async fn close_connection(caller: Caller, Path(id): Path<String>) -> Reply {
+    let closed = caller.admin().close_connection(&id).await;
+    ok(&closed.map_err(|error| not_found_if(Code::BadRequest, error))?)
+}

@@ -1,0 +1,165 @@
+//! Reading a channel's retained events without consuming them.
+
+pub(super) mod selection;
+
+use axum::http::{HeaderMap, StatusCode};
+use axum::response::{IntoResponse, Response};
+use serde::Serialize;
+use utoipa::ToSchema;
+use utoipa_axum::router::OpenApiRouter;
+use utoipa_axum::routes;
+
+use self::selection::Selection;
+use super::event::{
+    ANSWER_BYTES, CloudEvent, EVENTS_DEFAULT, EVENTS_MAX, ListedEvent, body_base64, default_source,
+};
+use super::extract::{Json, Path, Query};
+use super::pull::in_range;
+use super::{Api, ApiError, Caller, stream};
+use crate::core::access::Need;
+use crate::types::{Code, FilterErrors, Name, Rejection, Right, Seq, Start};
+use crate::wire::admin::{EventPage, EventQuery, RetainedEvent};
+
+pub(super) fn routes() -> OpenApiRouter<Api> {
+    OpenApiRouter::new().routes(routes!(events)).routes(routes!(event))
+}
+
+/// One page of a channel's events.
+#[derive(Debug, Serialize, ToSchema)]
+struct EventListing {
+    /// The matching events, ascending. There may be none although later ones match.
+    events: Vec<ListedEvent>,
+    /// The `from` of the next page.
+    next: u64,
+    /// The sequence of the channel's next event. The last page has it as `next`.
+    end: u64,
+    /// The sequence of the oldest retained event.
+    first_retained: u64,
+    /// The sequences of events that may match, but are damaged and await their repair.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schema(required = false)]
+    unreadable: Vec<u64>,
+    /// The events for which the filter failed. They are not listed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    filter_errors: Option<FilterErrors>,
+}
+
+/// List events, or follow them live
+///
+/// A page ends with the event that brings it to 1 MiB. With `Accept: text/event-stream` the answer is a
+/// stream of server-sent events instead: each message has the sequence as `id` and an element of `events`
+/// as `data`. The event `gap` names sequences that are no longer retained, `filter_errors` counts failures
+/// of the filter, and `end` has the error that ends the stream.
+#[utoipa::path(
+    get,
+    path = "/v1/channels/{channel}/events",
+    tag = "events",
+    operation_id = "list_events",
+    params(
+        ("channel" = Name, Path, description = "The channel's name"),
+        ("from" = Option<String>, Query, example = "all", description =
+            "`all`, `new`, a sequence, or `time:T`. Default: `all`, and `new` for a stream"),
+        ("max" = Option<u64>, Query, minimum = 1, description =
+            "Events per page: at most 1,000, and 100 by default. A stream ends after so many"),
+        ("type" = Option<Vec<String>>, Query, description = "Patterns of event types, such as `order.*`"),
+        ("filter" = Option<String>, Query, example = "region = 'eu'", description =
+            "An expression in CloudEvents SQL"),
+        ("Last-Event-ID" = Option<String>, Header, description = "Resumes a stream after this sequence"),
+    ),
+    responses((status = 200, description = "A page, or a stream", content(
+        (EventListing = "application/json"),
+        (String = "text/event-stream"),
+    ))),
+)]
+async fn events(
+    caller: Caller,
+    Path(channel): Path<Name>,
+    Query(parameters): Query<Vec<(String, String)>>,
+    headers: HeaderMap,
+) -> Result<Response, ApiError> {
+    caller.require(Need::Data(Right::Consume, &channel)).await?;
+    let selection = Selection::parse(parameters)?;
+    if stream::is_wanted(&headers) {
+        return stream::open(caller, channel, selection, &headers).await;
+    }
+    let max = selection.max.unwrap_or(EVENTS_DEFAULT.into());
+    let mut query = EventQuery::default();
+    query.max = Some(in_range("max", max, 1, EVENTS_MAX.into())?);
+    query.from = selection.from.unwrap_or(Start::All);
+    (query.types, query.filter) = (selection.types, selection.filter);
+    let page = caller.admin().events(&channel, &query).await?.value;
+    Ok(Json(listing(page)).into_response())
+}
+
+/// One event, with the exact bytes of its body.
+#[derive(Debug, Serialize, ToSchema)]
+struct EventView {
+    #[serde(flatten)]
+    listed: ListedEvent,
+    body_base64: String,
+}
+
+/// Read one event
+///
+/// Answers 404 if the channel does not retain it.
+#[utoipa::path(
+    get,
+    path = "/v1/channels/{channel}/events/{seq}",
+    tag = "events",
+    operation_id = "get_event",
+    responses((status = 200, description = "The event", body = EventView)),
+)]
+async fn event(
+    caller: Caller,
+    Path((channel, seq)): Path<(Name, Seq)>,
+) -> Result<Json<EventView>, ApiError> {
+    caller.require(Need::Data(Right::Consume, &channel)).await?;
+    let mut query = EventQuery::default();
+    (query.from, query.end) = (Start::Seq(seq), Some(seq.saturating_add(1)));
+    let mut page = caller.admin().events(&channel, &query).await?.value;
+    if let Some(damaged) = page.unreadable.pop() {
+        let message =
+            format!("event {seq} of channel '{channel}' cannot be read: {}", damaged.reason);
+        let hint = "try again: damaged events are fetched from another member";
+        return Err(Rejection::new(Code::StorageFailed, message).hint(hint).into());
+    }
+    let message = match seq {
+        0 => "there is no event 0: sequences begin at 1".into(),
+        _ if seq >= page.end => format!("channel '{channel}' has no event {seq} yet"),
+        _ => format!("channel '{channel}' no longer retains event {seq}"),
+    };
+    let body = page.events.last().map(|retained| body_base64(&retained.event));
+    let view = |(listed, body_base64)| Json(EventView { listed, body_base64 });
+    listing(page).events.pop().zip(body).map(view).ok_or_else(|| {
+        ApiError::new(StatusCode::NOT_FOUND, "not_found", message)
+            .hint(format!("GET /v1/channels/{channel}/events lists the retained events"))
+    })
+}
+
+/// The part of `page` that fits into an answer.
+fn listing(page: EventPage) -> EventListing {
+    let source = default_source(page.cluster_id, &page.channel, page.channel_id);
+    let (mut events, mut bytes, mut next) = (Vec::new(), 0, page.next);
+    for RetainedEvent { seq, dead_letter, event, accepted_us, .. } in page.events {
+        if bytes >= ANSWER_BYTES {
+            next = seq;
+            break;
+        }
+        bytes += event.len() as u64;
+        let event = CloudEvent::new(&event, seq, &source);
+        events.push(ListedEvent { seq, dead_letter, event, accepted_us });
+    }
+    EventListing {
+        events,
+        next,
+        end: page.end,
+        first_retained: page.first_retained,
+        unreadable: page
+            .unreadable
+            .iter()
+            .map(|event| event.seq)
+            .filter(|seq| *seq < next)
+            .collect(),
+        filter_errors: Some(page.filter_errors).filter(|errors| errors.count > 0),
+    }
+}

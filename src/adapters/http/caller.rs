@@ -1,0 +1,217 @@
+//! [`Caller`]: the authenticated sender of a request.
+
+use std::sync::Arc;
+
+use axum::extract::FromRequestParts;
+use axum::http::HeaderMap;
+use axum::http::header::AUTHORIZATION;
+use axum::http::request::Parts;
+use tokio::sync::watch;
+
+use super::accounts::Account;
+use super::{Api, ApiError, Authenticator, Peer, WithoutToken, browser, limits};
+use crate::client::{AdminClient, AdminOptions};
+use crate::core::access::{Need, Principal};
+use crate::transport::Network;
+use crate::types::{Code, Rejection, TokenDigest};
+
+/// The authenticated sender of a request. A stopping node waits briefly until all callers are dropped.
+#[derive(Clone)]
+pub struct Caller {
+    api: Api,
+    principal: Principal,
+    account: Arc<Account>,
+    peer: Arc<Peer>,
+    stopping: watch::Receiver<bool>,
+}
+
+impl FromRequestParts<Api> for Caller {
+    type Rejection = ApiError;
+
+    async fn from_request_parts(parts: &mut Parts, api: &Api) -> Result<Caller, ApiError> {
+        let peer = parts.extensions.get::<Arc<Peer>>().cloned();
+        let peer = peer.ok_or_else(|| ApiError::malformed("the request has no connection"))?;
+        let stopping = api.0.stopping.subscribe();
+        if *stopping.borrow() {
+            return Err(stopped().into());
+        }
+        let (options, log) = (api.options(), &api.options().log);
+        let (principal, token) =
+            authenticate(&*options.authenticator, options.without_token, &parts.headers)
+                .await
+                .inspect_err(|why| match why.code.retryable() || is_probe(parts, why) {
+                    true => {}
+                    false => log.refused(None, &peer.addr, "use the HTTP API", why),
+                })?;
+        peer.admit(&api.0.places, &principal).inspect_err(|why| {
+            log.refused(Some(principal.name().as_str()), &peer.addr, "connect", &why.message);
+        })?;
+        let account = api.0.accounts.of(&principal, token);
+        Ok(Caller { api: api.clone(), principal, account, peer, stopping })
+    }
+}
+
+impl Caller {
+    pub fn api(&self) -> &Api {
+        &self.api
+    }
+
+    /// What the requests with this caller's token share.
+    pub fn account(&self) -> &Arc<Account> {
+        &self.account
+    }
+
+    /// Refuses a caller that does not meet `need`, and logs that with its address. The leader decides
+    /// again, but sees only the account's shared connection.
+    pub async fn require(&self, need: Need<'_>) -> Result<(), ApiError> {
+        if self.principal.meets(need) {
+            return Ok(());
+        }
+        // The right may have been granted a moment ago, through another node.
+        let options = self.api.options();
+        options.authenticator.catch_up().await;
+        let latest = self.account.digest().and_then(|d| options.authenticator.principal(d));
+        latest.as_ref().unwrap_or(&self.principal).decide(need).map_err(|why| {
+            let user = self.principal.name();
+            options.log.refused(Some(user.as_str()), &self.peer.addr, "an HTTP request", &why);
+            why.into()
+        })
+    }
+
+    /// An admin client for this request, so that logs have the caller's address.
+    pub fn admin(&self) -> AdminClient<Network> {
+        let options = AdminOptions {
+            token: self.account.token().into(),
+            name: "http".into(),
+            patience: limits::WAIT_MAX,
+            ..AdminOptions::new([&self.peer.addr])
+        };
+        // Every address leads to this node, so there is nothing to learn.
+        AdminClient::over(self.api.options().network.clone(), options).knowing(Default::default())
+    }
+
+    /// Completes when a poll or stream must end: the caller has lost its token or a right, or the node
+    /// stops.
+    pub async fn ended(&self) -> Rejection {
+        let mut stopping = self.stopping.clone();
+        tokio::select! { biased;
+            reason = self.account.ended() => reason,
+            _ = stopping.wait_for(|stopping| *stopping) => stopped(),
+        }
+    }
+}
+
+/// Whether a refused request only asked if the node needs a token, as the console does when it opens.
+fn is_probe(request: &Parts, why: &Rejection) -> bool {
+    why.code == Code::Unauthorized
+        && request.uri.path() == "/v1/whoami"
+        && !request.headers.contains_key(AUTHORIZATION)
+}
+
+fn stopped() -> Rejection {
+    Rejection::new(Code::ShuttingDown, "this node is stopping").hint("use another node")
+}
+
+/// The principal of a request, and its token unless it is root.
+async fn authenticate<'a>(
+    authenticator: &dyn Authenticator,
+    without_token: WithoutToken,
+    headers: &'a HeaderMap,
+) -> Result<(Principal, Option<(TokenDigest, &'a str)>), Rejection> {
+    let token = bearer(headers);
+    let is_open = !authenticator.requires_token();
+    if is_open && without_token == WithoutToken::Nobody {
+        let message = "the HTTP API is off, because other machines can reach this port and the \
+                       node has no client token";
+        return Err(Rejection::new(Code::NotAllowed, message)
+            .hint("set client_token_file on the node, or bind `http` to loopback"));
+    }
+    if token.is_some_and(|token| authenticator.is_root(token)) {
+        return Ok((Principal::Root, None));
+    }
+    if let Some((token, digest)) = token.and_then(|t| Some((t, TokenDigest::of_user(t)?))) {
+        let principal = match authenticator.principal(&digest) {
+            Some(principal) => principal,
+            None => authenticator.verify(token).await?,
+        };
+        return Ok((principal, Some((digest, token))));
+    }
+    let message = match token {
+        Some(token) if TokenDigest::of(token).is_some() => {
+            "a member cluster's token is for bridges only"
+        }
+        _ if is_open => {
+            return browser::check(headers, without_token).map(|()| (Principal::Root, None));
+        }
+        Some(_) => "a wrong token was presented",
+        None if headers.contains_key(AUTHORIZATION) => {
+            "the Authorization header has no bearer token"
+        }
+        None => "no token was presented",
+    };
+    Err(Rejection::new(Code::Unauthorized, message).hint(
+        "send the header `Authorization: Bearer TOKEN`, with a user's token or the node's client token",
+    ))
+}
+
+fn bearer(headers: &HeaderMap) -> Option<&str> {
+    let value = std::str::from_utf8(headers.get(AUTHORIZATION)?.as_bytes()).ok()?;
+    let (scheme, token) = value.split_once(' ')?;
+    // `$(cat FILE)` keeps the byte order mark that some editors save.
+    let token = token.trim().trim_start_matches('\u{feff}');
+    scheme.eq_ignore_ascii_case("bearer").then_some(token)
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::future::BoxFuture;
+
+    use super::WithoutToken::{Nobody, ThisMachine};
+    use super::*;
+    use crate::core::access::unknown_user;
+
+    /// A node without users, and with this client token.
+    struct Node(Option<&'static str>);
+
+    impl Authenticator for Node {
+        fn requires_token(&self) -> bool {
+            self.0.is_some()
+        }
+
+        fn is_root(&self, token: &str) -> bool {
+            self.0 == Some(token)
+        }
+
+        fn principal(&self, _: &TokenDigest) -> Option<Principal> {
+            None
+        }
+
+        fn verify<'a>(&'a self, _: &'a str) -> BoxFuture<'a, Result<Principal, Rejection>> {
+            Box::pin(async { Err(unknown_user()) })
+        }
+
+        fn catch_up(&self) -> BoxFuture<'_, ()> {
+            Box::pin(async {})
+        }
+    }
+
+    #[tokio::test]
+    async fn root_is_admitted_by_its_token_or_by_an_open_node() {
+        let unknown_user = format!("Bearer aqu_{}", "0".repeat(64));
+        for (client_token, serves, header, refusal) in [
+            (None, ThisMachine, None, None),
+            (None, ThisMachine, Some(unknown_user.as_str()), Some(Code::Unauthorized)),
+            (None, Nobody, None, Some(Code::NotAllowed)),
+            (None, Nobody, Some("Bearer any"), Some(Code::NotAllowed)),
+            (Some("secret"), Nobody, Some("bearer  secret "), None),
+            (Some("secret"), Nobody, Some("Bearer \u{feff}secret"), None),
+            (Some("secret"), ThisMachine, Some("secret"), Some(Code::Unauthorized)),
+            (Some("secret"), ThisMachine, None, Some(Code::Unauthorized)),
+        ] {
+            let mut headers = HeaderMap::new();
+            headers.extend(header.map(|text| (AUTHORIZATION, text.as_bytes().try_into().unwrap())));
+            let outcome = authenticate(&Node(client_token), serves, &headers).await;
+            assert_eq!(outcome.err().map(|why| why.code), refusal, "{client_token:?} {header:?}");
+        }
+    }
+}

@@ -1,0 +1,213 @@
+//! The HTTP API: the routes under `/v1`, on every node.
+//!
+//! ```text
+//! request ─► Caller (token, rights) ─► handler ─► the user's in-process client ─► session or relay
+//! ```
+//!
+//! The API is an ordinary client of the cluster. Failover, batching, repeats and permissions are those
+//! of [`crate::client`], and no handler reads the state machine. The node's listener owns the sockets.
+//!
+//! | file | job |
+//! |---|---|
+//! | `caller`, `browser`, `peer` | who sends a request, and whether it is admitted |
+//! | `accounts` | the clients that the requests of one user share |
+//! | `extract`, `error`, `limits` | reading requests, and refusing them |
+//! | `publish`, `pull`, `settle`, `browse`, `stream`, `admin` | the routes |
+//! | `event`, `openapi` | events in answers; the OpenAPI document |
+
+mod accounts;
+mod admin;
+mod browse;
+mod browser;
+mod caller;
+mod error;
+mod event;
+mod extract;
+pub mod limits;
+mod long_answer;
+mod openapi;
+mod peer;
+mod publish;
+mod pull;
+mod settle;
+mod stream;
+
+use std::sync::{Arc, LazyLock};
+use std::time::Duration;
+
+use axum::Router;
+use axum::extract::Request;
+use axum::http::{Method, StatusCode, Uri};
+use axum::response::{IntoResponse, Response};
+use futures::future::BoxFuture;
+use tokio::sync::{Semaphore, watch};
+use tower_service::Service;
+use utoipa_axum::router::OpenApiRouter;
+
+use self::accounts::Accounts;
+use self::caller::Caller;
+pub use self::error::ApiError;
+pub(crate) use self::long_answer::in_pieces;
+pub use self::peer::Peer;
+use self::peer::Places;
+use crate::core::access::{AccessLog, Principal};
+use crate::support::env::OneAtATime;
+use crate::transport::Network;
+use crate::types::{ClusterId, Code, Rejection, TokenDigest};
+
+/// The interval at which accounts are compared with the replicated users.
+const REVIEW_EVERY: Duration = Duration::from_millis(200);
+
+/// What the API asks its node about tokens.
+pub trait Authenticator: Send + Sync + 'static {
+    /// Whether the node has a client token.
+    fn requires_token(&self) -> bool;
+    /// Whether `token` is the node's client token.
+    fn is_root(&self, token: &str) -> bool;
+    /// The owner of a token, as far as this node has applied the log.
+    fn principal(&self, token: &TokenDigest) -> Option<Principal>;
+    /// The owner of a token that this node does not know, according to the leader.
+    fn verify<'a>(&'a self, token: &'a str) -> BoxFuture<'a, Result<Principal, Rejection>>;
+    /// Waits briefly until this node has applied the log entries that it has.
+    fn catch_up(&self) -> BoxFuture<'_, ()>;
+}
+
+/// What the API needs of its node.
+pub struct Options {
+    pub authenticator: Box<dyn Authenticator>,
+    /// Leads to the node. The dialled address is the client's own, and an empty token is root's.
+    pub network: Network,
+    pub log: AccessLog,
+    pub cluster: ClusterId,
+    /// The newest protocol version that the node speaks.
+    pub version_max: u16,
+    /// The node's limit on the size of one event.
+    pub event_bytes_max: usize,
+    /// Limit on connections that have been authenticated.
+    pub connections_max: usize,
+    /// Whom the node serves while it has no client token.
+    pub without_token: WithoutToken,
+}
+
+/// Whom a node without a client token serves.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum WithoutToken {
+    /// Nobody, because other machines can reach the port.
+    Nobody,
+    /// Programs on this machine: the port is on loopback.
+    ThisMachine,
+    /// Anybody who reaches the port, as `insecure_bind` allows.
+    Anybody,
+}
+
+/// The state of the API during one run of a node. Cheap to clone.
+#[derive(Clone)]
+pub struct Api(Arc<Shared>);
+
+struct Shared {
+    options: Arc<Options>,
+    accounts: Accounts,
+    places: Places,
+    long_answers: OneAtATime,
+    /// A permit for each byte of request bodies that may be in memory.
+    body_bytes: Arc<Semaphore>,
+    /// Turns true when the node stops. Each request in progress has a receiver.
+    stopping: watch::Sender<bool>,
+    /// State of route modules, by type.
+    state: accounts::StateMap,
+}
+
+/// The routes of an [`Api`].
+#[derive(Clone)]
+pub struct Routes {
+    api: Api,
+    router: Router,
+}
+
+/// All routes. Built once, because the OpenAPI document is made with them.
+static ROUTER: LazyLock<Router<Api>> = LazyLock::new(|| {
+    let routes = OpenApiRouter::new()
+        .merge(publish::routes())
+        .merge(browse::routes())
+        .merge(pull::routes())
+        .merge(settle::routes())
+        .merge(admin::routes());
+    openapi::with_document(routes).fallback(no_route).method_not_allowed_fallback(wrong_method)
+});
+
+impl Api {
+    pub fn new(options: Options) -> Api {
+        let options = Arc::new(options);
+        Api(Arc::new(Shared {
+            accounts: Accounts::new(options.clone()),
+            places: Places::new(options.connections_max),
+            long_answers: OneAtATime::default(),
+            body_bytes: Arc::new(Semaphore::new(limits::BODIES_BYTES_MAX)),
+            stopping: watch::Sender::new(false),
+            state: accounts::StateMap::default(),
+            options,
+        }))
+    }
+
+    pub fn options(&self) -> &Options {
+        &self.0.options
+    }
+
+    /// The node-wide state of type `T`, which is created at its first use.
+    pub fn state<T: Default + Send + Sync + 'static>(&self) -> Arc<T> {
+        self.0.state.get()
+    }
+
+    pub fn routes(&self) -> Routes {
+        Routes { api: self.clone(), router: ROUTER.clone().with_state(self.clone()) }
+    }
+
+    /// Ends the accounts that are unused, or whose user has lost its token or a right. Never completes.
+    pub async fn review_periodically(&self) {
+        loop {
+            tokio::time::sleep(REVIEW_EVERY).await;
+            self.0.accounts.review();
+        }
+    }
+
+    /// Refuses new requests, and ends waiting polls and streams.
+    pub fn stop(&self) {
+        self.0.stopping.send_replace(true);
+    }
+
+    /// Completes when no request is in progress.
+    pub async fn idle(&self) {
+        self.0.stopping.closed().await;
+    }
+}
+
+impl Routes {
+    pub fn api(&self) -> &Api {
+        &self.api
+    }
+
+    /// Answers one request of the connection `peer`.
+    pub async fn answer(&self, mut request: Request, peer: Arc<Peer>) -> Response {
+        request.extensions_mut().insert(peer);
+        let Ok(response) = self.router.clone().call(request).await;
+        response
+    }
+}
+
+/// The answer of a node that cannot take a request now.
+pub fn unavailable(why: &str) -> Response {
+    let message = format!("this node cannot take the request: {why}");
+    ApiError::from(Rejection::new(Code::NoLeader, message).hint("use another node")).into_response()
+}
+
+async fn no_route(uri: Uri) -> ApiError {
+    ApiError::new(StatusCode::NOT_FOUND, "not_found", format!("there is no route {}", uri.path()))
+        .hint("/v1/openapi.json lists all routes")
+}
+
+async fn wrong_method(method: Method, uri: Uri) -> ApiError {
+    let message = format!("{} does not take {method}", uri.path());
+    ApiError::malformed(message)
+        .status(StatusCode::METHOD_NOT_ALLOWED)
+        .hint("the header Allow lists the methods that it takes")
+}

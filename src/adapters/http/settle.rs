@@ -1,0 +1,224 @@
+//! Settling deliveries by token.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use tokio::time::timeout;
+use utoipa::ToSchema;
+use utoipa_axum::router::OpenApiRouter;
+use utoipa_axum::routes;
+
+use super::extract::{Json, Path};
+use super::pull::pool::Pool;
+use super::pull::{in_range, lease_ms, proxies};
+use super::{Api, ApiError, Caller, limits};
+use crate::client::{Client, DeliveryToken, Verdict};
+use crate::core::access::Need;
+use crate::types::limits::NACK_DELAY_MS_MAX;
+use crate::types::{Code, Name, ProxyId, Rejection};
+
+/// Tokens per request. A request with more is refused with 400.
+pub const TOKENS_MAX: usize = 10_000;
+/// The earlier proxy ids per request about which the leader is asked. Each costs a round trip.
+const SEEKS_MAX: usize = 16;
+
+pub(super) fn routes() -> OpenApiRouter<Api> {
+    OpenApiRouter::new().routes(routes!(settle))
+}
+
+/// The tokens of deliveries, by what is to become of them.
+#[derive(Debug, Default, Deserialize, ToSchema)]
+#[serde(default, deny_unknown_fields)]
+struct SettleRequest {
+    /// Processed: never delivered again.
+    ack: Vec<String>,
+    /// Failed: delivered again after `delay_ms`.
+    nack: Vec<String>,
+    /// Still being processed: the lease restarts, and lasts `lease_ms`.
+    touch: Vec<String>,
+    /// Can never be processed: moved to the dead-letter channel with `reason`.
+    give_up: Vec<String>,
+    #[schema(maximum = 3600000)]
+    delay_ms: Option<u64>,
+    /// The new length of the leases in `touch`, in milliseconds. It may shorten them, and 0 ends them as
+    /// failed attempts. Default: the proxy's `ack_wait`, or the rest of a longer lease.
+    #[schema(maximum = 43200000)]
+    lease_ms: Option<u64>,
+    reason: Option<String>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+#[schema(as = SettleAction)]
+enum Action {
+    Ack,
+    Nack,
+    Touch,
+    GiveUp,
+}
+
+#[derive(Debug, Serialize, ToSchema)]
+struct Settled {
+    /// One for each token: those of `ack`, `nack`, `touch` and `give_up`, in that order.
+    results: Vec<TokenResult>,
+}
+
+#[derive(Debug, Serialize, ToSchema)]
+struct TokenResult {
+    token: String,
+    action: Action,
+    /// Whether the action took effect.
+    ok: bool,
+    /// Why it did not. `already_settled` is the usual answer to a repeated request.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    error: Option<ApiError>,
+}
+
+/// Tokens that get one verdict.
+struct List {
+    action: Action,
+    verdict: Verdict,
+    /// Each as it was written, and as it was understood.
+    tokens: Vec<(String, Result<DeliveryToken, Rejection>)>,
+}
+
+/// Settle pulled events
+///
+/// Answers after the commit, with a result for each token. An ack counts however late it is. The other
+/// actions apply only while the token names the event's latest delivery. At most 10,000 tokens.
+#[utoipa::path(
+    post,
+    path = "/v1/channels/{channel}/proxies/{proxy}/settle",
+    tag = "events",
+    operation_id = "settle",
+    request_body(content = SettleRequest, example = json!({"ack": ["17-4211-93-1"]})),
+    responses((status = 200, description = "A result for each token", body = Settled)),
+)]
+async fn settle(
+    caller: Caller,
+    Path((channel, proxy)): Path<(Name, Name)>,
+    Json(request): Json<SettleRequest>,
+) -> Result<Json<Settled>, ApiError> {
+    caller.require(Need::of_proxy(&channel, &proxy, None)).await?;
+    let lease = request.lease()?;
+    let mut lists = request.into_lists()?;
+    let mut known = proxies::recent(&caller, &channel, &proxy).await?;
+    if lists.iter().flat_map(List::valid).any(|token| token.proxy != known.id) {
+        known = proxies::current(&caller, &channel, &proxy).await?;
+    }
+    let client = caller.account().client().await?;
+    let settled = async {
+        let seeks = seeks(&client, &lists, known.id).await;
+        lists.iter_mut().for_each(|list| list.keep_to(known.id, &proxy, &seeks));
+        futures::future::join_all(lists.iter_mut().map(|list| list.settle(&client, lease))).await
+    };
+    timeout(limits::WAIT_MAX, settled).await.map_err(|_| {
+        ApiError::unknown("no leader has confirmed the settlement in time").hint("send it again")
+    })?;
+    if client.is_closed() {
+        let message = "the connection to the leader was closed during the settlement";
+        return Err(ApiError::unknown(message).hint("send it again"));
+    }
+    let touched = lists.iter().filter(|list| list.action == Action::Touch).flat_map(List::valid);
+    if let Some(fencing) = touched.map(|token| token.fencing).max().filter(|fencing| *fencing > 0) {
+        caller.account().state::<Pool>().touched(
+            &channel,
+            &proxy,
+            fencing,
+            lease.unwrap_or(known.ack_wait),
+        );
+    }
+    Ok(Json(Settled { results: lists.into_iter().flat_map(List::into_results).collect() }))
+}
+
+/// The refusals for the tokens of other proxies than `current`, as far as a seek has ended those.
+async fn seeks(client: &Client, lists: &[List], current: ProxyId) -> BTreeMap<ProxyId, Rejection> {
+    let earlier =
+        lists.iter().flat_map(List::valid).map(|token| token.proxy).filter(|id| *id < current);
+    let mut seeks = BTreeMap::new();
+    for id in earlier.collect::<BTreeSet<_>>().into_iter().rev().take(SEEKS_MAX) {
+        seeks.extend(client.ended_by_seek(id).await.map(|refusal| (id, refusal)));
+    }
+    seeks
+}
+
+impl SettleRequest {
+    fn lease(&self) -> Result<Option<Duration>, ApiError> {
+        Ok(lease_ms(self.lease_ms)?.map(Duration::from_millis))
+    }
+
+    fn into_lists(self) -> Result<[List; 4], ApiError> {
+        let SettleRequest { ack, nack, touch, give_up, delay_ms, reason, .. } = self;
+        let count = ack.len() + nack.len() + touch.len() + give_up.len();
+        if count > TOKENS_MAX {
+            return Err(ApiError::malformed(format!("the request has {count} tokens"))
+                .hint(format!("send at most {TOKENS_MAX} at a time")));
+        }
+        let delay_ms = in_range("delay_ms", delay_ms.unwrap_or(0), 0, NACK_DELAY_MS_MAX)?;
+        let mut reason = reason.unwrap_or_else(|| "no reason given".into());
+        reason.truncate(reason.floor_char_boundary(crate::types::limits::REASON_BYTES_MAX));
+        Ok([
+            List::new(Action::Ack, Verdict::Ack, ack),
+            List::new(Action::Nack, Verdict::Nack { delay_ms }, nack),
+            List::new(Action::Touch, Verdict::Touch, touch),
+            List::new(Action::GiveUp, Verdict::Terminate { reason }, give_up),
+        ])
+    }
+}
+
+impl List {
+    fn new(action: Action, verdict: Verdict, texts: Vec<String>) -> List {
+        let with_token = |text: String| {
+            // Without a lease, a verdict would apply to whoever has the event now.
+            let token = text.trim().parse().ok().filter(|t: &DeliveryToken| t.lease.is_some());
+            (text, token.ok_or_else(not_a_token))
+        };
+        List { action, verdict, tokens: texts.into_iter().map(with_token).collect() }
+    }
+
+    /// The tokens that have not been refused.
+    fn valid(&self) -> impl Iterator<Item = DeliveryToken> {
+        self.tokens.iter().filter_map(|(_, token)| token.as_ref().ok().copied())
+    }
+
+    /// Refuses the tokens of other proxies.
+    fn keep_to(&mut self, id: ProxyId, name: &Name, seeks: &BTreeMap<ProxyId, Rejection>) {
+        for (_, token) in &mut self.tokens {
+            if let Some(other) = token.as_ref().ok().map(|t| t.proxy).filter(|of| *of != id) {
+                let message = format!("the token is not one of proxy '{name}' as it is now");
+                let hint =
+                    "settle it at the proxy that delivered it; a seek or a restore ends all tokens";
+                let unknown = || Rejection::new(Code::UnknownProxy, message).hint(hint);
+                *token = Err(seeks.get(&other).cloned().unwrap_or_else(unknown));
+            }
+        }
+    }
+
+    async fn settle(&mut self, client: &Client, lease: Option<Duration>) {
+        let valid: Vec<DeliveryToken> = self.valid().collect();
+        let results = match lease.filter(|_| self.action == Action::Touch) {
+            Some(lease) => client.touch_tokens(&valid, lease).await,
+            None => client.settle_tokens(&valid, self.verdict.clone()).await,
+        };
+        let sent = self.tokens.iter_mut().map(|(_, token)| token).filter(|token| token.is_ok());
+        for (token, result) in sent.zip(results) {
+            if let Err(why) = result {
+                *token = Err(why);
+            }
+        }
+    }
+
+    fn into_results(self) -> impl Iterator<Item = TokenResult> {
+        let action = self.action;
+        self.tokens.into_iter().map(move |(token, result)| {
+            let error = result.err().map(ApiError::from);
+            TokenResult { token, action, ok: error.is_none(), error }
+        })
+    }
+}
+
+fn not_a_token() -> Rejection {
+    Rejection::new(Code::BadRequest, "this is not a delivery token")
+        .hint("send the field `token` of a pulled event")
+}

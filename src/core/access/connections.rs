@@ -1,0 +1,240 @@
+//! The clients that are connected to this node: their limit per user, and their closing.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
+
+use super::{Principal, unknown_user};
+use crate::support::env::{Watch, WatchSender, watch};
+use crate::types::{Code, Name, NodeId, Rejection, TokenDigest, limits};
+
+/// An authenticated client.
+#[derive(Debug, Clone)]
+pub struct Client {
+    /// Its principal at the time of the handshake.
+    pub principal: Principal,
+    /// The digest of its token, unless it is root or a node.
+    pub token: Option<TokenDigest>,
+    /// The name that it gave itself.
+    pub name: String,
+    pub addr: String,
+    /// How it is connected, such as `tls`.
+    pub adapter: String,
+    /// The node that relays it to this one, if any.
+    pub via: Option<NodeId>,
+}
+
+/// What a node does for a connection.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Kind {
+    /// It runs a session.
+    Data,
+    Admin,
+    /// It relays a data connection to the leader, which has it as `Data`.
+    Relay,
+    /// It executes one admin request that another node has forwarded.
+    Forwarded,
+}
+
+/// An open connection.
+#[derive(Debug, Clone)]
+pub struct ConnectionInfo {
+    /// Its number on this node; never reused while the process runs.
+    pub number: u64,
+    pub client: Client,
+    pub kind: Kind,
+    /// The number of its `delivery::SessionId`, once it has a session.
+    pub session: Option<u64>,
+    pub age: Duration,
+}
+
+/// The registry of one node. Clones share it.
+#[derive(Debug, Clone, Default)]
+pub struct Connections(Arc<Mutex<Registry>>);
+
+#[derive(Debug, Default)]
+struct Registry {
+    open: BTreeMap<u64, Entry>,
+    /// Open connections by user, and by whether they are forwarded requests.
+    counts: BTreeMap<(Name, bool), usize>,
+    latest: u64,
+}
+
+struct Entry {
+    client: Client,
+    kind: Kind,
+    session: Option<u64>,
+    since: Instant,
+    close: WatchSender<Option<Rejection>>,
+}
+
+impl std::fmt::Debug for Entry {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        self.client.fmt(f)
+    }
+}
+
+impl Entry {
+    fn info(&self, number: u64) -> ConnectionInfo {
+        let (client, age) = (self.client.clone(), self.since.elapsed());
+        ConnectionInfo { number, client, kind: self.kind, session: self.session, age }
+    }
+
+    /// Follows a change of the connection's principal; `None` if its token is no longer valid.
+    fn update(&mut self, now: Option<&Principal>) {
+        let before = &mut self.client.principal;
+        let Some(now) = now else { return self.close.set(Some(revoked(before))) };
+        if now == before {
+            return;
+        }
+        if self.kind == Kind::Data && !now.rights().include(&before.rights()) {
+            let message = format!("the rights of {now} have changed");
+            self.close.set(Some(Rejection::new(Code::NotAllowed, message).hint("connect again")));
+        }
+        *before = now.clone();
+    }
+
+    fn count_key(&self) -> (Name, bool) {
+        (self.client.principal.name(), self.kind == Kind::Forwarded)
+    }
+}
+
+impl Connections {
+    /// Adds a connection, unless its user has too many. `node_max` is the node's limit for all users.
+    pub fn register(
+        &self,
+        client: Client,
+        kind: Kind,
+        node_max: usize,
+    ) -> Result<Registration, Rejection> {
+        let (close, closing) = watch(None);
+        let entry =
+            Entry { client: client.clone(), kind, session: None, since: Instant::now(), close };
+        let mut registry = self.0.lock();
+        let count = registry.counts.get(&entry.count_key()).copied().unwrap_or(0);
+        check_limit(&client.principal, kind, count, node_max)?;
+        registry.counts.insert(entry.count_key(), count + 1);
+        registry.latest += 1;
+        let number = registry.latest;
+        registry.open.insert(number, entry);
+        Ok(Registration { connections: self.clone(), number, client, closing })
+    }
+
+    /// All open connections, oldest first.
+    pub fn list(&self) -> Vec<ConnectionInfo> {
+        self.0.lock().open.iter().map(|(number, entry)| entry.info(*number)).collect()
+    }
+
+    /// Tells a connection to close. Returns false if there is no such connection.
+    pub fn close(&self, number: u64, reason: Rejection) -> bool {
+        self.0.lock().open.get(&number).map(|entry| entry.close.set(Some(reason))).is_some()
+    }
+
+    /// Closes the connections whose token is no longer valid, and the sessions whose principal has
+    /// lost a right. `principal_of` is asked once for each token.
+    pub fn review(&self, principal_of: &dyn Fn(&TokenDigest) -> Option<Principal>) {
+        let mut known = BTreeMap::new();
+        for entry in self.0.lock().open.values_mut() {
+            if let Some(token) = entry.client.token {
+                entry.update(known.entry(token).or_insert_with(|| principal_of(&token)).as_ref());
+            }
+        }
+    }
+}
+
+fn revoked(principal: &Principal) -> Rejection {
+    match principal {
+        Principal::Cluster(_) => {
+            Rejection::new(Code::UnknownCluster, format!("{principal} was removed"))
+        }
+        _ => unknown_user(),
+    }
+}
+
+/// Refuses a connection of a principal that has `count` of its kind.
+fn check_limit(
+    principal: &Principal,
+    kind: Kind,
+    count: usize,
+    node_max: usize,
+) -> Result<(), Rejection> {
+    let own = match principal {
+        Principal::Root | Principal::Node => return Ok(()),
+        Principal::User(user) => user.rights.max_connections,
+        Principal::Cluster(_) => None,
+    };
+    let (most, what) = match kind {
+        Kind::Forwarded => (limits::FORWARDED_PER_USER_MAX, "forwarded requests"),
+        // A client that retries until its timeout shows only the message, so the advice is there.
+        _ => (
+            own.map_or(node_max / 2, |own| own as usize),
+            "connections; `aqueduct connections ls` lists them, and `user set --max-connections` \
+             raises the limit",
+        ),
+    };
+    if count < most {
+        return Ok(());
+    }
+    Err(Rejection::new(
+        Code::Overloaded,
+        format!("{principal} has reached its limit of {most} {what}"),
+    ))
+}
+
+/// A connection's place in the registry, which it leaves on drop.
+pub struct Registration {
+    connections: Connections,
+    number: u64,
+    client: Client,
+    closing: Watch<Option<Rejection>>,
+}
+
+impl Registration {
+    pub fn client(&self) -> &Client {
+        &self.client
+    }
+
+    /// Records the number of the connection's session.
+    pub fn set_session(&self, session: u64) {
+        if let Some(entry) = self.connections.0.lock().open.get_mut(&self.number) {
+            entry.session = Some(session);
+        }
+    }
+
+    /// Records the principal that a decision has used. Otherwise a right that is granted, used and
+    /// taken away between two reviews would go unnoticed.
+    pub fn note(&self, principal: &Principal) {
+        if let Some(entry) = self.connections.0.lock().open.get_mut(&self.number) {
+            entry.update(Some(principal));
+        }
+    }
+
+    /// Completes with the reason when the connection is to be closed.
+    pub async fn closed(&self) -> Rejection {
+        match self.closing.clone().wait_for(Option::is_some).await.flatten() {
+            Some(reason) => reason,
+            None => std::future::pending().await,
+        }
+    }
+}
+
+impl std::fmt::Debug for Registration {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        self.client.fmt(f)
+    }
+}
+
+impl Drop for Registration {
+    fn drop(&mut self) {
+        let mut registry = self.connections.0.lock();
+        let Some(key) = registry.open.remove(&self.number).map(|entry| entry.count_key()) else {
+            return;
+        };
+        match registry.counts.get_mut(&key) {
+            Some(count) if *count > 1 => *count -= 1,
+            _ => drop(registry.counts.remove(&key)),
+        }
+    }
+}

@@ -1,0 +1,50 @@
+//! Access control: who a client is, what it may do, and which clients are connected.
+//!
+//! ```text
+//! token ─► Principal ─┐
+//!                     ├─► decide ─► allowed, or a refusal that names the missing right
+//! message ─► Need ────┘
+//! ```
+//!
+//! The token's digest travels with a relayed connection and a forwarded request, so the leader decides
+//! with its own state. `docs/SECURITY.md` has the user's side.
+//!
+//! Invariants:
+//! - [`Principal::decide`] is the only function that grants anything.
+//! - A new message does not compile until `need` states its need, nor an admin operation until its row
+//!   in the table of operations does.
+//! - A decision uses names and not state, so a refusal is the same whether a channel exists or not.
+//! - A connection whose principal has lost a right or its token is closed ([`Connections::review`]).
+//!   So a message about a lane or consumer that the connection has opened needs no further check.
+
+mod answers;
+mod connections;
+mod definitions;
+mod log;
+mod need;
+mod principal;
+mod secret;
+#[cfg(test)]
+mod tests;
+
+pub use answers::Visibility;
+pub use connections::{Client, ConnectionInfo, Connections, Kind, Registration};
+pub use definitions::DefinitionChange;
+pub use log::{AccessLog, summary};
+pub use need::Need;
+pub use principal::{Principal, unknown_user};
+pub use secret::new_webhook_secret;
+
+/// The access state of one node. Clones share it.
+#[derive(Debug, Clone, Default)]
+pub struct Access {
+    pub connections: Connections,
+    pub log: AccessLog,
+}
+
+impl Access {
+    /// The node's announcer for `@system`, to which its access log reports too.
+    pub fn announcer(&self) -> &crate::core::system::Announcer {
+        self.log.announcer()
+    }
+}

@@ -1,0 +1,208 @@
+//! Principals, and the decision whether one meets a [`Need`].
+
+use std::fmt;
+use std::sync::Arc;
+
+use super::Need;
+use crate::core::machine::Machine;
+use crate::types::{
+    Code, MemberCluster, Name, Rejection, Right, Rights, Timestamp, TokenDigest, User, UserRole,
+};
+
+/// The identity under which a client acts.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Principal {
+    /// A client with the node's client token, or without any token if the node has none.
+    Root,
+    /// A node of this cluster, with the cluster token.
+    Node,
+    User(Arc<User>),
+    /// Another cluster, whose bridges connect here.
+    Cluster(Arc<MemberCluster>),
+}
+
+impl Principal {
+    /// The user or member cluster whose token has this digest at the time `now`.
+    pub fn of_token(machine: &Machine, token: &TokenDigest, now: Timestamp) -> Option<Principal> {
+        let user = machine.user_by_token(token).filter(|user| user.has_token(token, now));
+        let member = || machine.member_cluster(token).cloned().map(Principal::Cluster);
+        user.cloned().map(Principal::User).or_else(member)
+    }
+
+    /// The name in listings and logs. A member cluster has that of its admins, which no user can have.
+    pub fn name(&self) -> Name {
+        match self {
+            Principal::Root => Name::made(User::ROOT.into()),
+            Principal::Node => Name::made("node".into()),
+            Principal::User(user) => user.name.clone(),
+            Principal::Cluster(member) => member.admin(),
+        }
+    }
+
+    /// The kind of principal, as `whoami` reports it.
+    pub fn kind(&self) -> &'static str {
+        match self {
+            Principal::Root => "root",
+            Principal::Node => "node",
+            Principal::User(_) => "user",
+            Principal::Cluster(_) => "cluster",
+        }
+    }
+
+    /// Its rights, in the terms of a user.
+    pub fn rights(&self) -> Rights {
+        let mut rights = Rights::default();
+        match self {
+            Principal::Root | Principal::Node => rights.role = Some(UserRole::Operator),
+            Principal::User(user) => rights = user.rights.clone(),
+            Principal::Cluster(member) => {
+                (rights.publish, rights.consume) = (member.publish.clone(), member.consume.clone());
+            }
+        }
+        rights
+    }
+
+    /// Whether it meets a need.
+    pub fn meets(&self, need: Need) -> bool {
+        match self {
+            Principal::Node => true,
+            Principal::Root => need != Need::Node,
+            Principal::User(user) => user_meets(&user.rights, need),
+            Principal::Cluster(member) => member_meets(member, need),
+        }
+    }
+
+    /// Allows what has this need, or refuses it and names what is missing.
+    pub fn decide(&self, need: Need) -> Result<(), Rejection> {
+        if self.meets(need) { Ok(()) } else { Err(self.refusal(need)) }
+    }
+
+    fn refusal(&self, need: Need) -> Rejection {
+        let lacks_right = |rights: &[Right], channel: &Name| {
+            let names: Vec<String> = rights.iter().map(|right| format!("`{right}`")).collect();
+            let message =
+                format!("{self} lacks the right {} on channel '{channel}'", names.join(" or "));
+            let right = rights.first().unwrap_or(&Right::Manage);
+            self.not_allowed(message, &format!("--{right} {channel}"))
+        };
+        let lacks_role = |role: UserRole| {
+            self.not_allowed(format!("{self} lacks the role `{role}`"), &format!("--role {role}"))
+        };
+        match need {
+            Need::Node => Rejection::new(Code::Unauthorized, "only nodes may do this")
+                .hint("use the peer port, with the cluster token"),
+            Need::Bridge(right, channel) if self.meets(Need::Data(right, channel)) => {
+                let mut refusal = lacks_right(&[Right::Manage], channel);
+                refusal.message.push_str(", which the lanes, proxies and events of bridges need");
+                refusal
+            }
+            Need::Data(right, channel) | Need::Bridge(right, channel) => {
+                lacks_right(&[right], channel)
+            }
+            Need::Proxy(_) => {
+                let message = format!(
+                    "{self} lacks the right `consume` on the channel of this delivery, or its proxy does not exist"
+                );
+                self.not_allowed(message, "--consume CHANNEL")
+            }
+            _ if matches!(self, Principal::Cluster(_)) => {
+                let message = "a member cluster's token allows no administration here";
+                Rejection::new(Code::Unauthorized, message)
+                    .hint("it may report its own cluster; use a user's token for anything else")
+            }
+            Need::AnyOf(rights, channel) => lacks_right(rights, channel),
+            Need::Webhook(channel) => {
+                let consumes = self.meets(Need::Data(Right::Consume, channel));
+                let missing = if consumes { Right::Manage } else { Right::Consume };
+                let mut refusal = lacks_right(&[missing], channel);
+                refusal.message.push_str("; a webhook needs both `consume` and `manage`");
+                refusal
+            }
+            Need::View(channel) => {
+                lacks_right(&[Right::Consume, Right::Publish, Right::Manage], channel)
+            }
+            Need::Host(host) => {
+                let message = format!("{self} lacks the right `host` for host '{host}'");
+                self.not_allowed(message, &format!("--host {host}"))
+            }
+            Need::Monitor => lacks_role(UserRole::Monitor),
+            Need::Operator | Need::Report | Need::AnyUser | Need::Nothing => {
+                lacks_role(UserRole::Operator)
+            }
+        }
+    }
+
+    /// A refusal whose hint is the command that grants what is missing.
+    fn not_allowed(&self, message: String, flag: &str) -> Rejection {
+        let hint = match self {
+            Principal::Cluster(_) => {
+                "an operator of this cluster sets its permissions: see `aqueduct clusters`".into()
+            }
+            _ => format!(
+                "an operator can grant it with `aqueduct user set {} {flag}`; a flag replaces what it was before, so repeat the patterns that are to stay",
+                self.name()
+            ),
+        };
+        Rejection::new(Code::NotAllowed, message).hint(hint)
+    }
+}
+
+fn user_meets(rights: &Rights, need: Need) -> bool {
+    let any_of = |some: &[Right], channel| some.iter().any(|right| rights.allow(*right, channel));
+    let is_operator = rights.role == Some(UserRole::Operator);
+    let is_monitor = is_operator || rights.role == Some(UserRole::Monitor);
+    match need {
+        Need::Nothing | Need::AnyUser => true,
+        Need::Data(right, channel) => rights.allow(right, channel),
+        Need::Bridge(right, channel) => {
+            rights.allow(right, channel) && rights.allow(Right::Manage, channel)
+        }
+        Need::View(channel) => is_monitor || any_of(Right::ALL, channel),
+        Need::AnyOf(some, channel) => any_of(some, channel),
+        Need::Webhook(channel) => {
+            rights.allow(Right::Consume, channel) && rights.allow(Right::Manage, channel)
+        }
+        Need::Host(host) => is_operator || rights.hosts.has(host),
+        Need::Monitor => is_monitor,
+        Need::Operator | Need::Report | Need::Proxy(_) => is_operator,
+        Need::Node => false,
+    }
+}
+
+fn member_meets(member: &MemberCluster, need: Need) -> bool {
+    match need {
+        Need::Nothing | Need::Report => true,
+        Need::Data(right, channel) | Need::Bridge(right, channel) => match right {
+            Right::Publish => member.publish.has(channel),
+            Right::Consume => member.consume.has(channel),
+            _ => false,
+        },
+        Need::Proxy(_)
+        | Need::AnyUser
+        | Need::View(_)
+        | Need::AnyOf(..)
+        | Need::Webhook(_)
+        | Need::Host(_)
+        | Need::Monitor
+        | Need::Operator
+        | Need::Node => false,
+    }
+}
+
+impl fmt::Display for Principal {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Principal::Root => f.write_str("user 'root'"),
+            Principal::Node => f.write_str("a node"),
+            Principal::User(user) => write!(f, "user '{}'", user.name),
+            Principal::Cluster(member) => write!(f, "member cluster '{}'", member.name),
+        }
+    }
+}
+
+/// The rejection for a token that belongs to no user.
+pub fn unknown_user() -> Rejection {
+    let message = "no user has this token: it is wrong, was replaced, or its user was removed";
+    Rejection::new(Code::Unauthorized, message)
+        .hint("an operator makes a new one with `aqueduct user rotate` or `aqueduct user add`")
+}

@@ -1,0 +1,62 @@
+//! Replicates the state machine with Raft: an acknowledged command is on a majority's disks.
+//!
+//! This is the only module that uses openraft.
+//!
+//! ```text
+//! submit ─► Proposer (intake, batches) ─► openraft ─► RaftLog ─► disk
+//!                                           │  ▲
+//!                              Peers (links)│  │serve_peer
+//!                                           ▼  │
+//! replies ◄─ StateMachine ◄──────────── committed entries      election: tenure, leadership
+//!             │ machine, payload cache, changes, audits          compaction: snapshot, purge
+//! ```
+//!
+//! Invariants
+//! - *Tenure.* A node serves only in a tenure that it began and applied. The tenure ends as soon as
+//!   leadership or the quorum is lost ([`Leadership`]).
+//! - *One answer per command*: applied, definitely refused, or unknown ([`ProposeError`]).
+//! - *Applying an entry deletes nothing* and never waits for the disk. The log is purged only up to
+//!   the older of two retained snapshots, after its live events were copied to the event store.
+//! - *Entries are encoded once*: the same bytes on disk, on the wire and in the payload cache.
+//! - *Ids are never reused*: the next one follows from the configurations in the log.
+//! - *No direct I/O*: tasks and time come from a [`RaftRuntime`], which pairs our runtime with
+//!   openraft's, and connections come from a `Net`.
+//!
+//! Reads never rely on the leader's lease: [`Replica::linearize`] asks a majority.
+
+mod changes;
+mod disk;
+mod election;
+mod error;
+mod member;
+pub mod offline;
+mod payload;
+mod peer;
+mod propose;
+mod raft;
+mod replica;
+mod route;
+mod shared_state;
+mod snapshot;
+#[cfg(test)]
+mod tests;
+mod timings;
+
+pub use changes::Changes;
+pub use disk::monitor::SpaceOptions;
+pub use disk::space::DiskSpace;
+pub(crate) use election::participation::Participation;
+pub(crate) use election::preparation::Prepare;
+pub use error::{MembershipError, ProposeError, StartError};
+pub use member::{Leadership, Member, MemberInfo, ReplicaStatus, Role, SnapshotCounts};
+pub use payload::lookup::PayloadError;
+pub use payload::scrub::Pace;
+pub use peer::serve::{PeerError, serve_peer};
+pub(crate) use peer::versions::needs_version;
+pub use propose::proposer::Done;
+pub use raft::config::{RaftRuntime, Timing};
+pub(crate) use replica::RoundTrip;
+pub use replica::{Options, Replica, start};
+pub use route::{ClientRoute, LEADER_WAIT, route};
+pub use shared_state::Audit;
+pub use timings::{Timings, TimingsPoll, TimingsRecorder, Waits};

@@ -1,0 +1,68 @@
+//! Offline tools for a stopped node's data: recovery, restore from a backup, and dumps.
+//!
+//! ```text
+//! recover   a data directory ─► replay (snapshot + log) ─┐
+//!                                                        ├─► reinit ─► a data directory
+//! restore   a backup ─► verify ──────────────────────────┘
+//! ```
+//!
+//! Recovery and restore create a new *incarnation* of the cluster, with a new cluster id and a
+//! single member whose node id the old cluster never assigned. Its state is one snapshot. That
+//! snapshot ends with a new entry: a configuration of that member alone, one index and one term
+//! past everything found. Handshakes and logs therefore cannot confuse the old cluster with the new
+//! one.
+
+mod backup;
+mod dump;
+mod recover;
+mod reinit;
+mod replay;
+mod restore;
+#[cfg(test)]
+mod tests;
+
+use std::io;
+
+use thiserror::Error;
+
+pub use backup::{BackupHead, BackupReader, BackupWriter};
+pub use dump::{
+    Content, DumpedChannel, DumpedCommand, DumpedConsumer, DumpedEntry, DumpedPublish,
+    DumpedRegisters, DumpedSegment, DumpedSnapshot, DumpedState, DumpedStore, LogFilter, LogItem,
+    dump_log, dump_store,
+};
+pub use recover::{
+    Destination, LogExtent, LostEvents, RecoveredChannel, Recovery, SourceNode, recover,
+};
+pub use restore::{Restored, restore};
+pub(crate) use restore::{RestoredAccess, restore_from};
+
+use crate::core::storage::StorageError;
+
+/// Why an offline operation failed.
+#[derive(Debug, Error)]
+pub enum OfflineError {
+    #[error(transparent)]
+    Storage(#[from] StorageError),
+    /// Neither a snapshot nor the log yields a state.
+    #[error("nothing can be recovered from {dir}: {reason}")]
+    Nothing { dir: String, reason: String },
+    /// A newer build wrote the data.
+    #[error("{what}: a newer build wrote it; use that build")]
+    Newer { what: String },
+    /// The data or the rebuilt state failed a consistency check.
+    #[error("{0}; nothing was changed")]
+    Unsound(String),
+    /// The directories cannot be exchanged.
+    #[error(
+        "the new directory could not be put in the place of the old one: {error}. Write to \
+         another directory with --into"
+    )]
+    NotReplaced { error: StorageError },
+}
+
+impl From<io::Error> for OfflineError {
+    fn from(error: io::Error) -> OfflineError {
+        OfflineError::Unsound(error.to_string())
+    }
+}

@@ -1,0 +1,82 @@
+//! Writes the initial state of a new cluster incarnation to an empty data directory.
+
+use std::collections::BTreeMap;
+
+use crate::core::machine::Machine;
+use crate::core::storage::{Identity, NewDataDir, Owner, SnapshotWriter};
+use crate::types::{ClusterId, EntryId, NodeId};
+
+use super::super::member::Member;
+use super::OfflineError;
+use crate::core::consensus::raft::config::{RaftLeaderId, RaftMembership, RaftVote};
+use crate::core::consensus::raft::entry::log_id;
+use crate::core::consensus::snapshot::build::{SnapshotHeader, live_keys};
+
+/// The only member of the new cluster.
+#[derive(Debug, Clone)]
+pub(super) struct FirstMember {
+    pub cluster: ClusterId,
+    /// One more than the greatest node id known to have been assigned.
+    pub node: NodeId,
+    /// Greater than every term found.
+    term: u64,
+    /// The last known addresses; the node announces its current ones when it starts.
+    addresses: Member,
+}
+
+impl FirstMember {
+    /// The member that continues from this snapshot header. `term` is the greatest term known from
+    /// elsewhere, such as the saved vote.
+    pub fn after(
+        header: &SnapshotHeader,
+        term: u64,
+        cluster: ClusterId,
+        addresses: Member,
+    ) -> FirstMember {
+        let last = header.last.map_or(0, |id| id.leader_id.term);
+        let node = NodeId(header.last_node.saturating_add(1));
+        FirstMember { cluster, node, term: term.max(last).saturating_add(1), addresses }
+    }
+
+    /// Appends the new configuration to the state and writes the snapshot, vote and identity. Every
+    /// payload that the machine needs must be in `fresh` or `writer`.
+    pub fn write(
+        &self,
+        fresh: NewDataDir,
+        writer: SnapshotWriter,
+        mut machine: Machine,
+        mut header: SnapshotHeader,
+    ) -> Result<Identity, OfflineError> {
+        let last = self.enter(&mut machine, &mut header);
+        let live = live_keys(&machine);
+        if let Some(key) = live.iter().find(|key| !writer.holds(*key)) {
+            return Err(OfflineError::Unsound(format!("the payload of event {key} is missing")));
+        }
+        // Do not write a state that the next start could not decode.
+        let encoded = machine.encode();
+        Machine::decode(&encoded).map_err(|error| OfflineError::Unsound(error.to_string()))?;
+        writer.finish(header.encode()?.into(), last, encoded.into(), &live)?;
+        let vote = postcard::to_stdvec(&self.vote());
+        let vote = vote.map_err(|error| OfflineError::Unsound(error.to_string()))?;
+        Ok(fresh.finish(Owner { cluster: self.cluster, node: self.node }, &vote)?)
+    }
+
+    fn enter(&self, machine: &mut Machine, header: &mut SnapshotHeader) -> EntryId {
+        let index = header.last.map_or(0, |id| id.index.saturating_add(1));
+        let id = EntryId { term: self.term, node: self.node, index };
+        let member = Member { id: self.node, ..self.addresses.clone() };
+        let members = BTreeMap::from([(self.node.0, member)]);
+        header.enter(log_id(id), RaftMembership::from(members));
+        header.last = Some(log_id(id));
+        machine.pass(index);
+        machine.block_unpinned_bridges();
+        machine.renumber_proxies(self.cluster);
+        id
+    }
+
+    /// The vote of a leader that was stopped.
+    fn vote(&self) -> RaftVote {
+        let leader_id = RaftLeaderId { term: self.term, node_id: self.node.0 };
+        RaftVote { leader_id, committed: true }
+    }
+}

@@ -1,0 +1,208 @@
+//! The log clock that stamps log entries.
+//!
+//! Replicated time advances with this node's monotonic clock and slews towards wall time by at most
+//! 10 %. It never runs backwards along the log, and a wrong wall clock does little harm. It jumps
+//! only when it is far behind and a majority's clocks agree ([`super::clock_sync`]). A new cluster
+//! starts at wall time.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::{Mutex, MutexGuard};
+
+use crate::support::env::Runtime;
+use crate::types::Timestamp;
+
+/// Slew: at most one part in this many.
+const SLEW_PARTS: u64 = 10;
+
+/// The clock's logic without I/O: callers pass in monotonic and wall time.
+#[derive(Debug, Clone, Default)]
+pub struct Clock {
+    stamp: Timestamp,
+    at: Duration,
+    /// The newest timestamp from the log, and when it was observed.
+    logged: Option<(Timestamp, Duration)>,
+}
+
+impl Clock {
+    /// Advances the clock to at least a timestamp from the log.
+    pub fn observe(&mut self, stamp: Timestamp, monotonic: Duration) {
+        if stamp > self.logged.unwrap_or_default().0 {
+            self.logged = Some((stamp, monotonic));
+        }
+        if stamp > self.stamp {
+            (self.stamp, self.at) = (stamp, monotonic);
+        }
+    }
+
+    /// The newest timestamp from the log plus the time since, which no wall clock has affected.
+    fn by_log(&self, monotonic: Duration) -> Option<Timestamp> {
+        let (stamp, at) = self.logged?;
+        Some(Timestamp(stamp.0.saturating_add(micros(monotonic.saturating_sub(at)))))
+    }
+
+    /// Goes back to `time`, if that is earlier, but not to before the log's newest timestamp.
+    fn hold_back(&mut self, time: Timestamp, monotonic: Duration, wall: Duration) {
+        let time = time.max(self.logged.unwrap_or_default().0);
+        if time < self.now(monotonic, wall) {
+            (self.stamp, self.at) = (time, monotonic);
+        }
+    }
+
+    /// The stamp for this moment, and never less than one given or observed before.
+    pub fn now(&mut self, monotonic: Duration, wall: Duration) -> Timestamp {
+        let wall = micros(wall);
+        if self.stamp == Timestamp(0) {
+            (self.stamp, self.at) = (Timestamp(wall.max(1)), monotonic);
+            return self.stamp;
+        }
+        let elapsed = micros(monotonic.saturating_sub(self.at));
+        let straight = self.stamp.0.saturating_add(elapsed);
+        let lean = elapsed / SLEW_PARTS;
+        let leaned = wall.clamp(straight - lean, straight.saturating_add(lean));
+        // Let intervals that are too short to slew accumulate.
+        if lean > 0 {
+            (self.stamp, self.at) = (Timestamp(leaned), self.at.max(monotonic));
+        }
+        Timestamp(leaned)
+    }
+
+    /// Jumps forward to `time`, if that is later than log time.
+    pub fn catch_up(&mut self, time: Timestamp, monotonic: Duration, wall: Duration) {
+        if time > self.now(monotonic, wall) {
+            (self.stamp, self.at) = (time, monotonic);
+        }
+    }
+}
+
+/// A node's log clock, shared by the state machine and the proposer.
+#[derive(Debug, Clone)]
+pub struct LogClock<E> {
+    clock: Arc<Mutex<Clock>>,
+    env: E,
+}
+
+impl<E: Runtime> LogClock<E> {
+    pub fn new(env: E) -> LogClock<E> {
+        LogClock { clock: Arc::default(), env }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Clock> {
+        self.clock.lock()
+    }
+
+    /// Log time.
+    pub fn now(&self) -> Timestamp {
+        self.lock().now(self.env.monotonic(), self.env.wall())
+    }
+
+    /// This node's wall-clock time.
+    pub fn wall(&self) -> Timestamp {
+        Timestamp(micros(self.env.wall()))
+    }
+
+    /// Log time by the log alone. `None` until an entry has been applied.
+    pub fn by_log(&self) -> Option<Timestamp> {
+        self.lock().by_log(self.env.monotonic())
+    }
+
+    /// Goes back to `time`, if that is earlier. Only for a node that does not serve as leader yet.
+    pub fn hold_back(&self, time: Timestamp) {
+        self.lock().hold_back(time, self.env.monotonic(), self.env.wall());
+    }
+
+    /// How far log time is behind the wall clock here.
+    pub fn lag(&self) -> Duration {
+        Duration::from_micros(self.wall().0.saturating_sub(self.now().0))
+    }
+
+    /// Jumps forward to `time`, if that is later than log time.
+    pub fn catch_up(&self, time: Timestamp) {
+        self.lock().catch_up(time, self.env.monotonic(), self.env.wall());
+    }
+
+    /// Advances the clock to at least a timestamp from the log.
+    pub fn observe(&self, stamp: Timestamp) {
+        self.lock().observe(stamp, self.env.monotonic());
+    }
+}
+
+fn micros(duration: Duration) -> u64 {
+    u64::try_from(duration.as_micros()).unwrap_or(u64::MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    const fn ms(millis: u64) -> Duration {
+        Duration::from_millis(millis)
+    }
+
+    #[test]
+    fn a_fresh_clock_takes_wall_time() {
+        assert_eq!(Clock::default().now(ms(5), ms(1_000_000)), Timestamp(1_000_000_000));
+    }
+
+    #[test]
+    fn leans_by_a_tenth_toward_wall_time_and_no_more() {
+        for (wall, expected_ms) in
+            [(10_000, 1_100), (0, 900), (1_050, 1_050), (1_000, 1_000), (1_100, 1_100)]
+        {
+            let mut clock = Clock::default();
+            clock.observe(Timestamp(1), ms(0));
+            let stamp = clock.now(ms(1_000), ms(wall));
+            assert!(stamp.0.abs_diff(expected_ms * 1000) <= 1, "wall {wall}: {stamp}");
+        }
+    }
+
+    #[test]
+    fn an_older_stamp_changes_nothing() {
+        let mut clock = Clock::default();
+        clock.observe(Timestamp(5_000_000), ms(0));
+        clock.observe(Timestamp(4_000_000), ms(900));
+        assert_eq!(clock.now(ms(1_000), ms(6_000)), Timestamp(6_000_000));
+    }
+
+    #[test]
+    fn catches_up_and_never_goes_back() {
+        let mut clock = Clock::default();
+        clock.observe(Timestamp(5_000_000), ms(0));
+        clock.catch_up(Timestamp(4_000_000), ms(0), ms(5_000));
+        assert_eq!(clock.now(ms(0), ms(5_000)), Timestamp(5_000_000));
+        clock.catch_up(Timestamp(9_000_000), ms(0), ms(5_000));
+        assert_eq!(clock.now(ms(10), ms(9_010)), Timestamp(9_010_000));
+    }
+
+    #[test]
+    fn a_wrong_start_is_taken_back_as_far_as_the_log_allows() {
+        let (mut clock, wrong) = (Clock::default(), ms(900_000));
+        clock.now(ms(0), wrong);
+        assert_eq!(clock.by_log(ms(0)), None);
+        clock.observe(Timestamp(5_000_000), ms(100));
+        assert_eq!(clock.by_log(ms(300)), Some(Timestamp(5_200_000)));
+        for (limit, time) in [(5_200_000, 5_200_000), (7_000_000, 5_200_000), (1, 5_000_000)] {
+            clock.hold_back(Timestamp(limit), ms(300), wrong);
+            assert_eq!(clock.now(ms(300), wrong), Timestamp(time));
+        }
+    }
+
+    proptest! {
+        #[test]
+        fn never_runs_backwards(
+            steps in prop::collection::vec((0u64..50_000, 0u64..10_000_000), 1..200)
+        ) {
+            let mut clock = Clock::default();
+            let (mut monotonic, mut last) = (Duration::ZERO, Timestamp(0));
+            for (step, wall) in steps {
+                monotonic += Duration::from_micros(step);
+                let now = clock.now(monotonic, Duration::from_micros(wall));
+                prop_assert!(now >= last);
+                last = now;
+            }
+        }
+    }
+}

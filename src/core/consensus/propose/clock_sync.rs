@@ -1,0 +1,104 @@
+//! Sets a new leader's log clock, so that one wrong wall clock cannot make log time jump.
+//!
+//! A follower's log clock follows its own wall clock, and may have started from it. Log time never
+//! goes back, so a new leader first drops what it has gained over the log.
+//!
+//! Log time slews towards wall time by only 10 %, and after an outage or a rollback of the disks
+//! it can be hours behind. A new leader then asks the voters for their wall clocks and jumps to the
+//! median, so that one wrong clock has no effect.
+
+use std::time::Duration;
+
+use futures::future::join_all;
+use openraft::async_runtime::WatchReceiver;
+
+use crate::transport::Net;
+use crate::types::Timestamp;
+
+use super::clock::LogClock;
+use crate::core::consensus::member::Member;
+use crate::core::consensus::peer::dial::Dialer;
+use crate::core::consensus::peer::link::Link;
+use crate::core::consensus::peer::rpc::{Request, Response};
+use crate::core::consensus::raft::config::RaftRuntime;
+use crate::core::consensus::raft::instance::Raft;
+
+/// A difference up to this is left to slewing.
+const LAG_MAX: Duration = Duration::from_secs(1);
+/// Longest wait for a voter's time.
+const ASK_MAX: Duration = Duration::from_millis(300);
+
+/// Corrects the log clock of a new leader.
+#[derive(Clone)]
+pub(crate) struct ClockSync<N, E: RaftRuntime> {
+    pub raft: Raft<E>,
+    pub dialer: Dialer<N>,
+    pub clock: LogClock<E>,
+    pub env: E,
+}
+
+impl<N: Net, E: RaftRuntime> ClockSync<N, E> {
+    /// Continues from the log's time, or jumps to the voters' median time if that is later. Sends
+    /// nothing if the log's time is known and close to the local wall clock.
+    pub async fn catch_up(&self) {
+        // After a restart, the first leader may not have applied anything yet.
+        let known = match self.clock.by_log() {
+            None => self.voters_time().await,
+            known => known,
+        };
+        if let Some(time) = known {
+            self.clock.hold_back(Timestamp(time.0.saturating_add(LAG_MAX.as_micros() as u64)));
+        }
+        if self.clock.lag() > LAG_MAX
+            && let Some(time) = self.voters_time().await
+        {
+            self.clock.catch_up(time);
+        }
+    }
+
+    /// The median of the voters' wall clocks, if a majority answers.
+    async fn voters_time(&self) -> Option<Timestamp> {
+        let server = self.raft.server_metrics().borrow_watched().clone();
+        let membership = server.membership_config.membership();
+        let voters = membership.voter_ids().count();
+        let me = self.dialer.identity.node.0;
+        let others = membership.voter_ids().filter(|id| *id != me);
+        let ask = async |member: &Member| {
+            let link = Link::new(member.clone(), self.dialer.clone(), self.env.clone());
+            match link.call(&Request::Time, Vec::new(), ASK_MAX).await {
+                Ok((Response::Time(said), _)) => Some(said),
+                _ => None,
+            }
+        };
+        let answers = join_all(others.filter_map(|id| membership.get_node(&id)).map(ask)).await;
+        let own = std::iter::once(self.clock.wall());
+        agreed(own.chain(answers.into_iter().flatten()).collect(), voters)
+    }
+}
+
+/// The lower median of the reported times. `None` unless a majority of `voters` reported.
+fn agreed(mut said: Vec<Timestamp>, voters: usize) -> Option<Timestamp> {
+    said.sort_unstable();
+    said.get(said.len().saturating_sub(1) / 2).copied().filter(|_| said.len() > voters / 2)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn one_wrong_clock_is_not_believed() {
+        for (said, voters, time) in [
+            (&[7][..], 1, Some(7)),
+            (&[900, 7], 3, Some(7)),
+            (&[900, 7, 8], 3, Some(8)),
+            (&[900, 901, 8], 3, Some(900)),
+            (&[900], 3, None),
+            (&[900, 901], 4, None),
+            (&[], 1, None),
+        ] {
+            let said = said.iter().copied().map(Timestamp).collect();
+            assert_eq!(agreed(said, voters), time.map(Timestamp));
+        }
+    }
+}

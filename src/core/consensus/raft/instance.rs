@@ -1,0 +1,35 @@
+//! The openraft instance, and how entries are handed to it.
+
+use bytes::Bytes;
+use openraft::errors::{ClientWriteError, ForwardReason};
+use openraft::raft::ClientWriteResult;
+
+use super::config::{Proposal, RaftRuntime, Types};
+use super::responder::Callback;
+use super::state_machine::StateMachine;
+use crate::core::consensus::propose::proposer::{EntryOutcome, EntryWriter};
+
+pub(crate) type Raft<E> = openraft::Raft<Types<E>, StateMachine<E>>;
+
+/// Writes entries through openraft.
+pub(crate) struct RaftWriter<E: RaftRuntime>(pub Raft<E>);
+
+impl<E: RaftRuntime> EntryWriter for RaftWriter<E> {
+    async fn write(&self, entry: Bytes, answer: impl FnOnce(EntryOutcome) + Send + 'static) {
+        let callback = Callback::new(move |result| answer(outcome::<E>(result)));
+        // On failure openraft drops the callback, which reports an unknown outcome.
+        let _ = self.0.client_write_ff(Proposal(entry), Some(callback)).await;
+    }
+}
+
+fn outcome<E: RaftRuntime>(result: Option<ClientWriteResult<Types<E>>>) -> EntryOutcome {
+    match result {
+        Some(Ok(response)) => EntryOutcome::Applied(response.data.0),
+        Some(Err(ClientWriteError::ForwardToLeader(forward))) => match forward.reason {
+            ForwardReason::LeaseExpired => EntryOutcome::NoLease,
+            _ => EntryOutcome::Refused(forward.leader_node),
+        },
+        // The entry was in the log here, and may be in another leader's.
+        Some(Err(_)) | None => EntryOutcome::Unknown,
+    }
+}

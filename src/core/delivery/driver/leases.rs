@@ -1,0 +1,269 @@
+//! The driver's part in leases that outlive a leader: whose leases those are, their claims, and the
+//! answers that wait until records are committed.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+use super::{AttachedConsumer, Driver, Output};
+use crate::core::delivery::request::{ConsumerId, LeaseRequest, SessionId, SessionKind};
+use crate::core::dispatch::{
+    Action, Attachment, Claim, ConsumerKey, Departure, Protected, Pull, StateView, Terms,
+};
+use crate::core::machine::Command;
+use crate::types::{Code, ProxyId, Rejection, SeqRanges, Timestamp};
+use crate::wire::{self, Failed, PullLeased, SettleDelivery, TouchDelivery};
+
+/// The driver's state of leases.
+#[derive(Debug, Default)]
+pub(super) struct Leases {
+    /// The consumers that have claimed events and are not attached yet.
+    claims: BTreeMap<ConsumerId, Claimant>,
+    /// The proxies of the proposals of records that are in flight, by token.
+    pub proposals: BTreeMap<u64, ProxyId>,
+    /// The outputs that wait for a batch of a proxy's records, in order. They are bounded by the proxy's
+    /// window, and by the settlements that each session may have unconfirmed.
+    deferred: BTreeMap<ProxyId, VecDeque<Deferred>>,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct Claimant {
+    proxy: ProxyId,
+    /// The key under which it holds its events, and will attach.
+    key: ConsumerKey,
+    pulls: bool,
+}
+
+#[derive(Debug)]
+struct Deferred {
+    batch: u64,
+    /// The consumer whose pull it answers, if it does.
+    consumer: Option<ConsumerKey>,
+    output: Output,
+}
+
+impl Driver {
+    /// Takes over the leases that earlier leaders have recorded. Call it once, before any request.
+    pub(in crate::core::delivery) fn inherit(&mut self, state: &impl StateView, now: Timestamp) {
+        self.dispatcher.inherit(state, now);
+    }
+
+    /// Starts or stops writing lease records.
+    pub(in crate::core::delivery) fn set_recording(
+        &mut self,
+        state: &impl StateView,
+        is_on: bool,
+        now: Timestamp,
+    ) {
+        self.dispatcher.set_recording(state, is_on, now);
+    }
+
+    /// Tells the driver what kind of session a consumer that has just attached belongs to.
+    pub(in crate::core::delivery) fn classify(
+        &mut self,
+        state: &impl StateView,
+        id: ConsumerId,
+        kind: SessionKind,
+    ) {
+        let Some(&key) = self.bound.get(&id) else { return };
+        let Some(consumer) = self.consumers.get_mut(&key) else { return };
+        let Attachment::Durable(proxy) = consumer.attachment else { return };
+        let (identity, pulls) = (consumer.identity, consumer.pulls);
+        consumer.is_webhook = kind == SessionKind::Internal && pulls;
+        let is_protected = kind == SessionKind::Claiming || kind == SessionKind::Older && pulls;
+        if is_protected && state.leases(proxy).is_some() {
+            self.dispatcher.protect(proxy, key, Protected { identity, pulls });
+        }
+        self.pause_for_handover(key);
+    }
+
+    /// Handles a session's request of protocol version 14.
+    pub(in crate::core::delivery) fn lease_request(
+        &mut self,
+        state: &impl StateView,
+        session: SessionId,
+        request: LeaseRequest,
+        now: Timestamp,
+    ) {
+        // The session has checked that lengths are within their limit, which fits.
+        let length = |ms: u64| u32::try_from(ms).unwrap_or(u32::MAX);
+        match request {
+            LeaseRequest::Claim(claim) => self.claim(state, session, claim, now),
+            LeaseRequest::Touch(TouchDelivery { delivery, length_ms, .. }) => {
+                let SettleDelivery { lease, settle } = delivery;
+                self.settle(state, session, (settle, Some(lease)), Some(length(length_ms)), now);
+            }
+            LeaseRequest::Pull(PullLeased { pull, terms, .. }) => {
+                let wire::Pull { request, consumer: handle, events_max, bytes_max, wait_ms } = pull;
+                if terms.commit && !self.dispatcher.is_recording() {
+                    return self.send(session, Failed { request, rejection: not_recording() });
+                }
+                let deadline = now.plus_millis(wait_ms);
+                let pull = Pull { request: request.into(), events_max, bytes_max, deadline };
+                let terms = Terms { length_ms: terms.length_ms.map(length), commit: terms.commit };
+                self.pull(state, (ConsumerId { session, handle }, request), (pull, terms), now);
+            }
+        }
+    }
+
+    fn claim(
+        &mut self,
+        state: &impl StateView,
+        session: SessionId,
+        claim: wire::Claim,
+        now: Timestamp,
+    ) {
+        let wire::Claim { identity, proxy, fencing, pulls, from, held, .. } = claim;
+        let id = ConsumerId { session, handle: identity.consumer };
+        // A claim that was delayed on an abandoned connection must not take events from the next one.
+        let is_later = |key| self.consumers.get(key).is_some_and(|c| c.id.session >= session);
+        let is_outdated = self.dispatcher.attached_as(proxy, identity).iter().any(is_later);
+        if is_outdated || self.leases.claims.contains_key(&id) || state.leases(proxy).is_none() {
+            return;
+        }
+        let (key, user) = (self.new_key(), self.users.of(session));
+        let held = held.into_iter().map(|held| (held.lease, held.sequences)).collect();
+        let claim = Claim { by: Protected { identity, pulls }, user, fencing, from, held };
+        self.dispatcher.claim(state, (proxy, key), &claim, now);
+        self.leases.claims.insert(id, Claimant { proxy, key, pulls });
+    }
+
+    /// The key for a consumer that attaches: that of its claim, or a new one.
+    pub(super) fn key_for(&mut self, id: ConsumerId, attachment: &Attachment) -> ConsumerKey {
+        let claimant = self.leases.claims.remove(&id);
+        let claimant =
+            claimant.filter(|claimant| *attachment == Attachment::Durable(claimant.proxy));
+        claimant.map_or_else(|| self.new_key(), |claimant| claimant.key)
+    }
+
+    fn new_key(&mut self) -> ConsumerKey {
+        self.next_key += 1;
+        ConsumerKey(self.next_key - 1)
+    }
+
+    fn claimants(&self, session: SessionId) -> impl Iterator<Item = (&ConsumerId, &Claimant)> {
+        let (first, last) =
+            (ConsumerId { session, handle: 0 }, ConsumerId { session, handle: u32::MAX });
+        self.leases.claims.range(first..=last)
+    }
+
+    /// The keys of a session's consumers that have claimed events of `proxy` and are not attached yet.
+    pub(super) fn claimed(&self, session: SessionId, proxy: ProxyId) -> Vec<ConsumerKey> {
+        self.claimants(session).filter(|(_, of)| of.proxy == proxy).map(|(_, of)| of.key).collect()
+    }
+
+    /// Ends the claims of a session that ends before its consumers have attached.
+    pub(super) fn abandon_claims(&mut self, session: SessionId, departure: Departure) {
+        let claims: Vec<(ConsumerId, Claimant)> =
+            self.claimants(session).map(|(a, b)| (*a, *b)).collect();
+        for (id, Claimant { proxy, key, pulls }) in claims {
+            self.leases.claims.remove(&id);
+            let departure = if pulls { Departure::LeavesLeases } else { departure };
+            self.dispatcher.abandon_claim(proxy, key, departure);
+        }
+    }
+
+    /// Detaches the protected consumers of a session that ends through no fault of its client, and keeps
+    /// their events for their claims.
+    pub(in crate::core::delivery) fn await_claims(&mut self, session: SessionId, now: Timestamp) {
+        let claims: Vec<(ConsumerId, Claimant)> =
+            self.claimants(session).map(|(a, b)| (*a, *b)).collect();
+        for (id, Claimant { proxy, key, .. }) in claims {
+            self.leases.claims.remove(&id);
+            self.dispatcher.await_claim(proxy, key, now);
+        }
+        for (id, key) in self.of_session(session).collect::<Vec<_>>() {
+            self.cancel_deferred(key);
+            if let Some(&AttachedConsumer { attachment: Attachment::Durable(proxy), .. }) =
+                self.consumers.get(&key)
+                && self.dispatcher.await_claim(proxy, key, now)
+            {
+                self.visited.insert(proxy);
+                self.consumers.remove(&key);
+                self.bound.remove(&id);
+            }
+        }
+    }
+
+    /// Proposes the records of the last poll. Returns the consumers whose deliveries wait for them.
+    pub(super) fn propose_records(&mut self) -> BTreeSet<ConsumerKey> {
+        let actions = self.dispatcher.take_lease_actions();
+        for (proxy, leases) in actions.proposals {
+            let (token, command) = (self.token(), Command::RecordLeases { proxy, leases });
+            self.leases.proposals.insert(token, proxy);
+            self.outputs.push(Output::Propose { proxy, command, token });
+        }
+        actions.deferred
+    }
+
+    /// Carries out an action. If it answers a pull of one of the `deferred` consumers with events, its
+    /// output waits for their records.
+    pub(super) fn act_or_defer(&mut self, action: Action, deferred: &BTreeSet<ConsumerKey>) {
+        let consumer = match action {
+            Action::Deliver { consumer, .. }
+            | Action::PullDone { consumer, delivered: 1.., .. }
+                if deferred.contains(&consumer) =>
+            {
+                consumer
+            }
+            _ => return self.act(action),
+        };
+        let before = self.outputs.len();
+        self.act(action);
+        if let Some(proxy) = self.proxy_of(consumer) {
+            let outputs = self.outputs.split_off(before);
+            outputs.into_iter().for_each(|output| self.defer(proxy, Some(consumer), output));
+        }
+    }
+
+    /// Emits an output once all changes of the proxy's leases so far are committed.
+    pub(super) fn defer(&mut self, proxy: ProxyId, consumer: Option<ConsumerKey>, output: Output) {
+        match self.dispatcher.latest_batch(proxy) {
+            Some(batch) => {
+                let deferred = Deferred { batch, consumer, output };
+                self.leases.deferred.entry(proxy).or_default().push_back(deferred);
+            }
+            None => self.outputs.push(output),
+        }
+    }
+
+    /// Emits the outputs whose records are committed.
+    pub(super) fn release_deferred(&mut self) {
+        self.leases.deferred.retain(|proxy, waiting| {
+            while let Some(next) =
+                waiting.pop_front_if(|next| self.dispatcher.is_committed(*proxy, next.batch))
+            {
+                self.outputs.push(next.output);
+            }
+            !waiting.is_empty()
+        });
+    }
+
+    /// Returns the events that wait for a consumer which detaches. It never saw them, so no attempt is
+    /// counted.
+    pub(super) fn cancel_deferred(&mut self, key: ConsumerKey) {
+        let Some(proxy) = self.proxy_of(key) else { return };
+        let Some(waiting) = self.leases.deferred.get_mut(&proxy) else { return };
+        let mut unsent = SeqRanges::new();
+        waiting.retain(|Deferred { consumer, output, .. }| {
+            if let (true, Output::Deliver { heads, .. }) = (*consumer == Some(key), output) {
+                heads.events.iter().for_each(|event| unsent.insert(event.seq));
+            }
+            *consumer != Some(key)
+        });
+        self.dispatcher.postpone(proxy, key, &unsent, Timestamp(0));
+    }
+
+    /// The durable proxy that a consumer is attached to.
+    pub(super) fn proxy_of(&self, key: ConsumerKey) -> Option<ProxyId> {
+        match self.consumers.get(&key)?.attachment {
+            Attachment::Durable(proxy) => Some(proxy),
+            Attachment::Volatile { .. } => None,
+        }
+    }
+}
+
+fn not_recording() -> Rejection {
+    let message =
+        "leases cannot be committed yet: not all nodes are known to speak protocol version 14";
+    Rejection::new(Code::VersionMismatch, message)
+        .hint("start and upgrade every node, and remove `protocol_version_max` from its settings")
+}

@@ -1,0 +1,257 @@
+//! The handle through which sessions and the node reach the delivery task.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use parking_lot::Mutex;
+use tokio::sync::{mpsc, oneshot};
+
+use super::consumers::{ConsumerSource, Page};
+use super::driver::SessionUser;
+use super::outbox::Outbox;
+use super::request::{ConsumerId, LeaseRequest, Request, SessionId, SessionKind};
+use crate::core::consensus::Prepare;
+use crate::core::dispatch::{Departure, Explanation};
+use crate::types::{ChannelId, ConsumerIdentity, FilterErrors, Name, ProxyId, Seq};
+
+/// A handle on the delivery task; cheap to clone.
+#[derive(Clone)]
+pub struct Handle {
+    /// Bounded: sessions wait here when delivery cannot keep up.
+    queued: mpsc::Sender<QueuedInput>,
+    /// Inputs that must not wait. Bounded by the number of sessions.
+    urgent: mpsc::UnboundedSender<UrgentInput>,
+    shared: Arc<Shared>,
+}
+
+#[derive(Default)]
+pub(super) struct Shared {
+    next_session: AtomicU64,
+    subscribers: Mutex<BTreeMap<ChannelId, usize>>,
+}
+
+/// An input that is handled in order, through the bounded queue.
+pub(super) enum QueuedInput {
+    Request(Request),
+    LeaseRequest(SessionId, LeaseRequest),
+    Leave(SessionId, Departure),
+    /// The session is about to leave through no fault of its client.
+    AwaitClaims(SessionId),
+    Stats(Vec<ProxyId>, oneshot::Sender<Stats>),
+    ProxyStats(Vec<ProxyId>, oneshot::Sender<Vec<ProxyStats>>),
+    Explain(Vec<ProxyId>, Option<Seq>, oneshot::Sender<BTreeMap<ProxyId, Explanation>>),
+    FilterErrors(oneshot::Sender<BTreeMap<ChannelId, FilterErrors>>),
+    Purged(ProxyId),
+    Consumers(ConsumerId, oneshot::Sender<Page<ConsumerSource, ConsumerId>>),
+    InFlight(ProxyId, oneshot::Sender<Page<u64, ProxyId>>),
+}
+
+/// An input that bypasses the queue.
+pub(super) enum UrgentInput {
+    Connect(SessionId, Outbox),
+    Describe(SessionId, String),
+    User(SessionId, SessionUser),
+    Kind(SessionId, SessionKind),
+    /// Prepares a handover, and answers when the node is ready for it.
+    BeginHandover(oneshot::Sender<()>),
+    /// Follows each `BeginHandover`. Deliveries resume when none is left.
+    EndHandover,
+    /// A session's task was dropped without calling [`Connection::leave`].
+    Drop(SessionId),
+}
+
+/// Live statistics of a durable proxy, or of all plain subscribers of a channel together.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct ProxyStats {
+    /// Unsettled deliveries.
+    pub in_flight: u64,
+    /// Clients attached.
+    pub clients: u64,
+    /// How many scheduling turns the proxy has had.
+    pub turns: u64,
+    /// How long the proxy has been waiting for its next turn, in milliseconds; 0 if it has no work.
+    pub waiting_ms: u64,
+    /// The longest wait for a turn, in milliseconds.
+    pub longest_wait_ms: u64,
+    /// For an exclusive proxy: the consumers that wait to hold it, in order of arrival.
+    pub standby: Vec<ConsumerIdentity>,
+}
+
+/// Live statistics of delivery.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Stats {
+    /// The proxies asked about.
+    pub proxies: BTreeMap<ProxyId, ProxyStats>,
+    /// The plain subscribers of each channel that has any.
+    pub subscribers: BTreeMap<ChannelId, ProxyStats>,
+    /// Consumers attached, volatile ones included.
+    pub consumers: usize,
+}
+
+impl Handle {
+    pub(super) fn new(
+        queued: mpsc::Sender<QueuedInput>,
+        urgent: mpsc::UnboundedSender<UrgentInput>,
+        shared: Arc<Shared>,
+    ) -> Handle {
+        Handle { queued, urgent, shared }
+    }
+
+    /// Registers a session. Its messages and deliveries go to `outbox`.
+    pub fn connect(&self, outbox: Outbox) -> Connection {
+        let session = SessionId(self.shared.next_session.fetch_add(1, Ordering::Relaxed) + 1);
+        // If the delivery task is gone, the session ends with its tenure.
+        let _ = self.urgent.send(UrgentInput::Connect(session, outbox));
+        Connection { session, handle: self.clone(), left: false }
+    }
+
+    /// Passes a request on. Waits while delivery is behind.
+    pub async fn ask(&self, request: Request) {
+        let _ = self.queued.send(QueuedInput::Request(request)).await;
+    }
+
+    /// Like [`Handle::ask`], for a request of protocol version 14.
+    pub(crate) async fn ask_about_leases(&self, session: SessionId, request: LeaseRequest) {
+        self.enqueue(QueuedInput::LeaseRequest(session, request)).await;
+    }
+
+    /// The step before a planned change of leader. It does not keep the delivery task alive.
+    pub(super) fn handover_step(&self) -> Prepare {
+        let urgent = self.urgent.downgrade();
+        Box::new(move || {
+            let (ready, is_ready) = oneshot::channel();
+            if let Some(urgent) = urgent.upgrade() {
+                let _ = urgent.send(UrgentInput::BeginHandover(ready));
+            }
+            (Box::new(HandoverGuard(urgent.clone())), is_ready)
+        })
+    }
+
+    /// Queues an input. It is dropped if the delivery task is gone.
+    pub(super) async fn enqueue(&self, input: QueuedInput) {
+        let _ = self.queued.send(input).await;
+    }
+
+    /// Whether the channel has a plain subscriber: one without a durable proxy.
+    pub fn has_subscribers(&self, channel: ChannelId) -> bool {
+        self.shared.subscribers().contains_key(&channel)
+    }
+
+    /// How much is in flight for these proxies, and how many consumers are attached. All zero on
+    /// a node that does not serve.
+    pub async fn stats(&self, proxies: Vec<ProxyId>) -> Stats {
+        let (answer, stats) = oneshot::channel();
+        let _ = self.queued.send(QueuedInput::Stats(proxies, answer)).await;
+        stats.await.unwrap_or_default()
+    }
+
+    /// The statistics of these proxies, in their order. Empty on a node that does not serve.
+    pub(crate) async fn proxy_stats(&self, proxies: Vec<ProxyId>) -> Vec<ProxyStats> {
+        let (answer, stats) = oneshot::channel();
+        let _ = self.queued.send(QueuedInput::ProxyStats(proxies, answer)).await;
+        stats.await.unwrap_or_default()
+    }
+
+    /// The delivery state of these proxies, and of the event `seq` or else their oldest pending one.
+    /// Empty on a node that does not serve.
+    pub async fn explain(
+        &self,
+        proxies: Vec<ProxyId>,
+        seq: Option<Seq>,
+    ) -> BTreeMap<ProxyId, Explanation> {
+        let (answer, explained) = oneshot::channel();
+        let _ = self.queued.send(QueuedInput::Explain(proxies, seq, answer)).await;
+        explained.await.unwrap_or_default()
+    }
+
+    /// The filter errors of plain subscribers in this tenure, for the channels that had any.
+    pub async fn subscriber_filter_errors(&self) -> BTreeMap<ChannelId, FilterErrors> {
+        let (answer, errors) = oneshot::channel();
+        let _ = self.queued.send(QueuedInput::FilterErrors(answer)).await;
+        errors.await.unwrap_or_default()
+    }
+
+    /// Reports a committed purge, so that its events stop counting as in flight.
+    pub async fn purged(&self, proxy: ProxyId) {
+        let _ = self.queued.send(QueuedInput::Purged(proxy)).await;
+    }
+}
+
+/// Keeps deliveries stopped for a handover until it is dropped.
+struct HandoverGuard(mpsc::WeakUnboundedSender<UrgentInput>);
+
+impl Drop for HandoverGuard {
+    fn drop(&mut self) {
+        if let Some(urgent) = self.0.upgrade() {
+            let _ = urgent.send(UrgentInput::EndHandover);
+        }
+    }
+}
+
+impl Shared {
+    pub fn set_subscribers(&self, subscribers: BTreeMap<ChannelId, usize>) {
+        *self.subscribers() = subscribers;
+    }
+
+    fn subscribers(&self) -> parking_lot::MutexGuard<'_, BTreeMap<ChannelId, usize>> {
+        self.subscribers.lock()
+    }
+}
+
+/// A session's registration with delivery. Dropping it detaches the session's consumers.
+pub struct Connection {
+    session: SessionId,
+    handle: Handle,
+    left: bool,
+}
+
+impl Connection {
+    /// Which session this is.
+    pub fn id(&self) -> SessionId {
+        self.session
+    }
+
+    /// Sets the words by which explanations name the session's client.
+    pub fn describe(&self, label: String) {
+        let _ = self.handle.urgent.send(UrgentInput::Describe(self.session, label));
+    }
+
+    /// Sets the user that the session's deliveries go to. Call it before the first request.
+    pub fn set_user(&self, user: Name) {
+        let user = SessionUser { name: user, restricted: false };
+        let _ = self.handle.urgent.send(UrgentInput::User(self.session, user));
+    }
+
+    /// Like [`Connection::set_user`], and keeps the session from settling events whose latest
+    /// delivery went to another user.
+    pub fn restrict_to(&self, user: Name) {
+        let user = SessionUser { name: user, restricted: true };
+        let _ = self.handle.urgent.send(UrgentInput::User(self.session, user));
+    }
+
+    /// Says which leases of the session outlive the leader. Call it before the first request.
+    pub(crate) fn set_kind(&self, kind: SessionKind) {
+        let _ = self.handle.urgent.send(UrgentInput::Kind(self.session, kind));
+    }
+
+    /// Keeps the events of the session's consumers for their claims. Call it before
+    /// [`Connection::leave`], if the session ends through no fault of its client.
+    pub(crate) async fn await_claims(&self) {
+        self.handle.enqueue(QueuedInput::AwaitClaims(self.session)).await;
+    }
+
+    /// Detaches the session's consumers, after all of its earlier requests.
+    pub async fn leave(mut self, departure: Departure) {
+        let _ = self.handle.queued.send(QueuedInput::Leave(self.session, departure)).await;
+        self.left = true;
+    }
+}
+
+impl Drop for Connection {
+    fn drop(&mut self) {
+        if !self.left {
+            let _ = self.handle.urgent.send(UrgentInput::Drop(self.session));
+        }
+    }
+}

@@ -1,0 +1,338 @@
+//! Delivery to plain subscribers.
+//!
+//! Each has a cursor over the channel's retained events. The cursor skips events that have expired
+//! or do not match its subscription. It also skips events whose start time has not come, and returns to
+//! them when it has.
+
+use super::channel::index::EventIndex;
+use super::content::subscriber::SubscriberFilter;
+use super::flow::consumers::Consumers;
+use super::owner::Owner;
+use super::proxy::serve::DispatchContext;
+use super::{Action, ConsumerKey, Delivery, SlotView, StateView};
+use crate::types::{ChannelId, Seq, SeqRange, SeqRanges, Tenure, Timestamp, TypeId, limits};
+
+/// The position of one plain subscriber. It keeps no event retained: events that leave the channel
+/// before delivery are reported as a gap.
+#[derive(Debug)]
+pub(super) struct Cursor {
+    pub(super) consumer: ConsumerKey,
+    pub(super) channel: ChannelId,
+    tenure: Tenure,
+    /// The next sequence that was not delivered, skipped or reported as missed.
+    next: Seq,
+    /// The position last communicated to the consumer.
+    known: Seq,
+    /// For a resumed consumer: the sequence at which its earlier attachment began.
+    resumes: Option<Seq>,
+    /// Events before this sequence may have been delivered on an earlier connection.
+    fresh_from: Seq,
+    /// Wanted events that were skipped because their start time has not come.
+    early: SeqRanges,
+    /// Such events whose start time has come since.
+    started: SeqRanges,
+    pub(super) filter: Option<Box<SubscriberFilter>>,
+}
+
+/// The consumer is told its position after this many skipped events. If it resumes at another
+/// leader it starts there, so unwanted events that are no longer retained cause no gap.
+const UNREPORTED_MAX: u64 = 4096;
+
+impl Cursor {
+    /// `resumes`: see [`Attachment::Volatile`](super::Attachment::Volatile).
+    pub fn new(
+        consumer: ConsumerKey,
+        channel: ChannelId,
+        tenure: Tenure,
+        (next, resumes): (Seq, Option<Seq>),
+    ) -> Cursor {
+        let (early, started) = (SeqRanges::new(), SeqRanges::new());
+        let fresh_from = if resumes.is_some() { next } else { 0 };
+        let (known, filter) = (next, None);
+        Cursor {
+            consumer,
+            channel,
+            tenure,
+            next,
+            known,
+            resumes,
+            fresh_from,
+            early,
+            started,
+            filter,
+        }
+    }
+
+    /// Marks skipped events as started.
+    pub fn start(&mut self, started: &SeqRanges) {
+        for range in started.iter() {
+            let mine = self.early.within(range);
+            self.early.remove_all(&mine);
+            self.started.insert_all(&mine);
+        }
+    }
+
+    /// Marks all skipped events as started, except those in `unstarted`.
+    pub fn start_all_but(&mut self, unstarted: &SeqRanges) {
+        let mut started = self.early.clone();
+        started.remove_all(unstarted);
+        self.early.remove_all(&started);
+        self.started.insert_all(&started);
+    }
+
+    /// Takes in the results of the subscriber's filter, if it has one. Returns true if a filter job
+    /// may be possible now.
+    pub fn take_filter_results(
+        &mut self,
+        view: &impl StateView,
+        index: &mut EventIndex,
+        now: Timestamp,
+    ) -> bool {
+        if self.filter.is_none() {
+            return false;
+        }
+        self.correct_position(&DispatchContext { view, index, now });
+        let Some(filter) = &mut self.filter else { return false };
+        let timed = self.early.first().into_iter().chain(self.started.first());
+        let positions = (timed.fold(self.next, Seq::min), self.next);
+        let may_plan = filter.take_results(self.consumer, &mut index.filters, positions);
+        self.early.remove_all(filter.excluded());
+        self.started.remove_all(filter.excluded());
+        may_plan
+    }
+
+    /// Whether the event has still to be evaluated by the subscriber's filter.
+    fn is_unevaluated(&self, seq: Seq) -> bool {
+        self.filter.as_ref().is_some_and(|filter| !filter.has_evaluated(seq))
+    }
+
+    /// Whether the cursor waits for the subscriber's filter.
+    pub fn awaits_evaluation(&self) -> bool {
+        self.is_unevaluated(self.next)
+    }
+
+    /// Delivers or skips up to `events_max` events; returns how many. Fewer means that nothing more
+    /// can be delivered now.
+    pub fn serve(
+        &mut self,
+        context: &DispatchContext<impl StateView>,
+        events_max: usize,
+        consumers: &mut Consumers,
+        out: &mut Vec<Action>,
+    ) -> usize {
+        self.correct_position(context);
+        if context.view.subscribers_rest(self.channel) {
+            consumers.end_round(self.consumer, out);
+            return 0;
+        }
+        let mut given = 0;
+        while given < events_max
+            && (self.deliver_started(context, consumers, out)
+                || self.advance(context, consumers, out))
+        {
+            given += 1;
+        }
+        if given < events_max {
+            consumers.end_round(self.consumer, out);
+        }
+        given
+    }
+
+    /// Corrects a position outside the channel's sequences, and handles a resumed attachment.
+    fn correct_position(
+        &mut self,
+        DispatchContext { view, index, now }: &DispatchContext<impl StateView>,
+    ) {
+        // The channel's reliability was changed while it was new.
+        let range = view.first_seq(self.channel).zip(view.next_seq(self.channel));
+        if let Some((first, end)) =
+            range.filter(|(first, end)| !(first..=end).contains(&&self.next))
+        {
+            self.next = if self.next > end { first } else { self.next.max(first) };
+            self.filter.iter_mut().for_each(|filter| filter.restart());
+        }
+        if let Some(from) = self.resumes.take().filter(|from| *from < self.next) {
+            self.look_back(*view, index, from, *now);
+        }
+    }
+
+    /// Finds earlier events that had to wait for a start time. Which of them the consumer got on
+    /// its earlier connection is unknown, so all are delivered.
+    fn look_back(&mut self, view: &impl StateView, index: &EventIndex, from: Seq, now: Timestamp) {
+        let passed = SeqRange { first: from, last: self.next - 1 };
+        let has_patterns = index.interests.has_patterns(Owner::Volatile(self.consumer));
+        let (mut timed, lately) =
+            (index.unstarted().within(passed), index.started_lately_within(passed));
+        if !has_patterns {
+            // There may be many, and it wants them all.
+            self.early = std::mem::take(&mut timed);
+        }
+        timed.insert_all(&lately);
+        for seq in timed.iter().flat_map(|range| range.first..=range.last) {
+            match view.slot(self.channel, seq) {
+                Some(slot) => self.remember(seq, &slot, index, now),
+                // The event is gone and its type unknown: it will be reported as a gap.
+                None if !has_patterns && !index.has_ended(seq) => self.started.insert(seq),
+                None => {}
+            }
+        }
+        let next = self.next;
+        let from = from.max(next.saturating_sub(limits::HISTORY_EVENTS));
+        let near = view.marked(self.channel, from).take_while(|(seq, _)| *seq < next);
+        near.for_each(|(seq, slot)| self.remember(seq, &slot, index, now));
+    }
+
+    /// Queues an event behind the cursor for delivery if it has, or had, to wait for its start
+    /// time.
+    fn remember(&mut self, seq: Seq, slot: &SlotView, index: &EventIndex, now: Timestamp) {
+        let waited = slot.start > slot.accepted && !has_ended(slot, slot.start);
+        if waited && index.interests.wants(Owner::Volatile(self.consumer), slot.kind) {
+            match slot.start > now {
+                true => self.early.insert(seq),
+                false => self.started.insert(seq),
+            }
+        }
+    }
+
+    /// Delivers an event that was skipped before its start time; returns whether it made progress.
+    fn deliver_started(
+        &mut self,
+        DispatchContext { view, now, .. }: &DispatchContext<impl StateView>,
+        consumers: &mut Consumers,
+        out: &mut Vec<Action>,
+    ) -> bool {
+        let Some(run) = self.started.iter().next().filter(|_| consumers.wants(self.consumer))
+        else {
+            return false;
+        };
+        if self.is_unevaluated(run.first) {
+            return false;
+        }
+        let retained = view.next_retained(self.channel, run.first);
+        let done = match retained.filter(|(seq, _)| *seq <= run.last) {
+            Some((seq, slot)) if seq == run.first => {
+                if !has_ended(&slot, *now) {
+                    self.deliver(seq, &slot, consumers, out);
+                }
+                SeqRange::one(seq)
+            }
+            next => {
+                let last = next.map_or(run.last, |(seq, _)| seq - 1);
+                let missed = SeqRange { first: run.first, last };
+                // Consecutive gaps are merged; the position reports keep this one separate.
+                self.report_position(consumers, out);
+                self.report(missed, consumers, out);
+                self.report_position(consumers, out);
+                missed
+            }
+        };
+        self.started.remove_range(done);
+        true
+    }
+
+    /// Delivers or skips the next event; returns whether it made progress.
+    fn advance(
+        &mut self,
+        context: &DispatchContext<impl StateView>,
+        consumers: &mut Consumers,
+        out: &mut Vec<Action>,
+    ) -> bool {
+        let retained = context.view.next_retained(self.channel, self.next);
+        if retained.is_some_and(|(seq, _)| seq == self.next) && self.awaits_evaluation() {
+            return false;
+        }
+        if let Some((seq, slot)) = retained.filter(|(seq, _)| *seq == self.next)
+            && let Some(after) = self.after_passing(context, seq, &slot)
+        {
+            self.next = after;
+            if self.next > self.known + UNREPORTED_MAX {
+                self.report_position(consumers, out);
+            }
+            return true;
+        }
+        if !consumers.wants(self.consumer) {
+            return false;
+        }
+        let Some((seq, slot)) = retained else {
+            let end = context.view.next_seq(self.channel).unwrap_or(self.next);
+            self.skip_to(end, consumers, out);
+            return false;
+        };
+        if self.next < seq {
+            self.skip_to(seq, consumers, out);
+            return true;
+        }
+        (self.next, self.known) = (seq + 1, seq + 1);
+        self.deliver(seq, &slot, consumers, out);
+        true
+    }
+
+    /// The next position, if this event is to be skipped for now or for good.
+    fn after_passing(
+        &mut self,
+        DispatchContext { view, index, now }: &DispatchContext<impl StateView>,
+        seq: Seq,
+        slot: &SlotView,
+    ) -> Option<Seq> {
+        if !index.interests.wants(Owner::Volatile(self.consumer), slot.kind) {
+            return Some(self.after_stretch(*view, seq, slot.kind));
+        }
+        if self.filter.as_ref().is_some_and(|filter| filter.excluded().contains(seq)) {
+            return Some(seq + 1);
+        }
+        let starts_later = slot.start > *now;
+        if starts_later && !has_ended(slot, slot.start) {
+            self.early.insert(seq);
+        }
+        (starts_later || has_ended(slot, *now)).then_some(seq + 1)
+    }
+
+    fn deliver(&self, seq: Seq, slot: &SlotView, consumers: &mut Consumers, out: &mut Vec<Action>) {
+        let delivery = Delivery {
+            seq,
+            key: slot.key,
+            size: slot.size,
+            delivery: 1,
+            maybe_redelivered: slot.again
+                || slot.key.index < self.tenure.0
+                || seq < self.fresh_from,
+            again: slot.again,
+            accepted: slot.accepted,
+            fencing: 0,
+        };
+        consumers.give(self.consumer, delivery, limits::FRAME_EVENTS_MAX, out);
+    }
+
+    /// The sequence after this run of one type. Events that are not retained have no type.
+    fn after_stretch(&self, view: &impl StateView, seq: Seq, kind: TypeId) -> Seq {
+        let rest = SeqRange { first: seq, last: view.next_seq(self.channel).unwrap_or(seq) };
+        let stretch = view.types_in(self.channel, rest).next();
+        let stretch = stretch.filter(|(_, found)| *found == kind && kind != TypeId::default());
+        stretch.map_or(seq, |(range, _)| range.last).saturating_add(1)
+    }
+
+    /// Reports everything before `seq` as missed, after what was delivered.
+    fn skip_to(&mut self, seq: Seq, consumers: &mut Consumers, out: &mut Vec<Action>) {
+        if self.next < seq {
+            self.report(SeqRange { first: self.next, last: seq - 1 }, consumers, out);
+            (self.next, self.known) = (seq, seq);
+        }
+    }
+
+    /// Tells the consumer its position.
+    pub fn report_position(&mut self, consumers: &mut Consumers, out: &mut Vec<Action>) {
+        self.known = self.next;
+        consumers.flush(self.consumer, out);
+        out.push(Action::Passed { consumer: self.consumer, before: self.next });
+    }
+
+    fn report(&self, missed: SeqRange, consumers: &mut Consumers, out: &mut Vec<Action>) {
+        consumers.flush(self.consumer, out);
+        out.push(Action::Gap { consumer: self.consumer, missed });
+    }
+}
+
+/// Whether its stop time has come.
+fn has_ended(slot: &SlotView, now: Timestamp) -> bool {
+    slot.stop > Timestamp(0) && slot.stop <= now
+}

@@ -1,0 +1,75 @@
+//! Decides which event goes to which consumer, and when it is redelivered.
+//!
+//! The replicated state says only which events exist and which are settled for each durable proxy.
+//! Everything else about delivery is *soft state* of the leader and lives here: attached consumers,
+//! events in flight, leases, delays, credit and waiting pulls. Each tenure starts with only the leases
+//! that have a record (`leases`). Every other unsettled event is delivered again, at its own position in
+//! the order.
+//!
+//! The driver (`delivery`) feeds inputs in, calls [`Dispatcher::poll`] after inputs or when
+//! [`Dispatcher::next_wakeup`] has passed, and carries out the returned [`Action`]s.
+//!
+//! A *policy settlement* is one that the proxy's definition decides, not a consumer: `filtered`,
+//! `expired` or `discarded`.
+//!
+//! Invariants:
+//! - An event is in flight at no more than one consumer of a proxy.
+//! - A proxy delivers in its current order: by sequence, priority or deadline. A redelivered event
+//!   keeps its position, until it has failed twice: see `proxy/retries.rs`. Competing consumers take turns, one event each.
+//! - An event that has expired (stop time or timeout) or was discarded is not delivered; if it is
+//!   in flight at that moment, it is left to its consumer. No event is delivered before its start
+//!   time.
+//! - With ordering by key, an event is delivered only once the replicated state shows all earlier
+//!   events of its key as settled. It blocks no other key, until [`limits::WAITING_FOR_KEYS_MAX`]
+//!   events wait.
+//! - An exclusive proxy delivers only to its committed holder, with the holder's fencing token. A
+//!   settlement made under an earlier token is never proposed under a later one.
+//! - After a poll that leaves no wake-up due, no event waits while an eligible consumer has demand
+//!   and the proxy's window has room.
+//! - The window (delivered and unsettled: in flight, ready for redelivery or delayed) never exceeds
+//!   the proxy's `max_in_flight`. An acked event leaves it before its settlement commits, and is
+//!   redelivered only if that settlement fails and no other covers it.
+//! - Settlements refused because the log had no room are proposed again after a pause, all in one
+//!   proposal. Their events are not redelivered meanwhile.
+//! - An event that the replicated state shows as settled is not delivered.
+//! - A failed attempt is a nack, an expired lease or a broken connection. After `max_deliveries` of
+//!   them an event is dead-lettered and not delivered again, even if that proposal fails. Proxies
+//!   with this limit record every attempt in the log.
+//! - An event that does not match the types of its proxy and admin is not delivered. Its only
+//!   possible outcome is `filtered`, unless a consumer already has it.
+//! - A plain subscriber gets every matching event from its start on, or is told of the gap. It
+//!   keeps no event retained.
+//! - A poll does bounded work ([`limits::DISPATCH_EVENTS_MAX`]) and touches only what changed.
+//!
+//! Not handled here: payloads (an event is a key, a size, a type and delivery attributes). The
+//! driver therefore evaluates filters; `content` has the rules for their results.
+//!
+//! [`limits::WAITING_FOR_KEYS_MAX`]: crate::types::limits::WAITING_FOR_KEYS_MAX
+//! [`limits::DISPATCH_EVENTS_MAX`]: crate::types::limits::DISPATCH_EVENTS_MAX
+#![deny(clippy::disallowed_types, clippy::disallowed_methods)]
+
+mod action;
+mod channel;
+mod content;
+mod dispatcher;
+mod explain;
+mod fanout;
+mod flow;
+mod leases;
+mod owner;
+mod proxy;
+mod settle;
+mod view;
+
+#[cfg(test)]
+mod tests;
+
+pub(crate) use action::UserKey;
+pub use action::{Action, Attachment, ConsumerKey, Delivery, Departure, Mode, Pull, Settlement};
+pub use channel::run_queue::TurnStats;
+pub use content::job::{FilterAction, FilterJob, FilterJobResult, FilterReport};
+pub use dispatcher::Dispatcher;
+pub use explain::{EventState, Explanation, Wait};
+pub(crate) use flow::demand::Terms;
+pub(crate) use proxy::{claims::Claim, records::Protected};
+pub use view::{FilterView, ProxyView, SlotView, StateView};

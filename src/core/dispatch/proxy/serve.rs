@@ -1,0 +1,470 @@
+//! Chooses a durable proxy's next event and the consumer that gets it.
+//!
+//! Only [`Queue::next`] chooses events. [`Queue::serve`] applies suspension, pacing and the rate
+//! limit before it.
+
+use std::cell::Cell;
+
+use super::progress::Scope;
+use super::queue::Queue;
+use super::window::{State, WindowEntry};
+use crate::core::dispatch::channel::index::{EventIndex, Rank};
+use crate::core::dispatch::flow::consumers::Consumers;
+use crate::core::dispatch::flow::demand::Terms;
+use crate::core::dispatch::flow::pacing::Pacing;
+use crate::core::dispatch::{Action, ConsumerKey, Delivery, SlotView, StateView, UserKey};
+use crate::support::planted::{Bug, planted};
+use crate::types::{Lease, Outcome, ProxyQos, Seq, SeqRange, Timestamp, limits};
+
+/// The next event in order, not yet checked for being deliverable.
+#[derive(Default)]
+struct Next {
+    seq: Seq,
+    rank: Rank,
+    /// Number of its latest delivery, if it is or was in the window; otherwise 0.
+    delivered: u32,
+    /// Its latest delivery, if that was in an earlier tenure and has a record.
+    earlier: Option<Lease>,
+    /// See [`WindowEntry::has_record`].
+    has_record: bool,
+    /// Attempts that failed in this tenure.
+    failed: u32,
+    /// See [`WindowEntry::counted`].
+    counted: bool,
+    /// See [`WindowEntry::unrecorded`].
+    unrecorded: u8,
+}
+
+/// A deliverable event.
+struct Candidate {
+    next: Next,
+    event: SlotView,
+}
+
+/// The inputs of serving: the replicated state, the channel's index and the time.
+#[derive(Debug)]
+pub(crate) struct DispatchContext<'a, F> {
+    pub view: &'a F,
+    pub index: &'a EventIndex,
+    pub now: Timestamp,
+}
+
+impl Queue {
+    /// Delivers up to `events_max` events; returns how many. Fewer means that nothing more can be
+    /// delivered now.
+    pub fn serve<F: StateView>(
+        &mut self,
+        context: &DispatchContext<F>,
+        events_max: usize,
+        consumers: &mut Consumers,
+        out: &mut Vec<Action>,
+    ) -> usize {
+        let mut given = 0;
+        let may_deliver = self.may_deliver();
+        if self.filter.is_some() {
+            let has_demand = may_deliver && self.receivers().any(|key| consumers.wants(key));
+            if self.awaits_evaluation(context.view, has_demand) {
+                return 0;
+            }
+        }
+        self.count_arrivals(context);
+        let settled = self.settled_unreported(context);
+        while may_deliver && given < events_max {
+            let paced = self.allowance(context, consumers, settled);
+            let allowed = paced.min(self.rate.allows(self.definition.service.rate, context.now));
+            let batch = (events_max - given).min(usize::try_from(allowed).unwrap_or(usize::MAX));
+            let gone = self.deliver(context, batch, consumers, out);
+            self.rate.spend(gone as u64);
+            self.pacing.spend(gone as u64);
+            if gone < batch && self.turns.front().is_some() && self.may_grow() {
+                // The rest of the batch is not deliverable yet; it will be collected into a new
+                // batch.
+                self.pacing.spend(u64::MAX);
+            }
+            given += gone;
+            if gone == 0 || gone < batch || paced == u64::MAX {
+                break;
+            }
+            self.end_round(consumers, out);
+        }
+        if given < events_max {
+            self.end_round(consumers, out);
+            self.end_demand();
+        }
+        given
+    }
+
+    /// Notes newly arrived events if a consumer has demand, since they may come first in the order.
+    pub fn count_arrivals<F: StateView>(&mut self, context: &DispatchContext<F>) {
+        if self.may_deliver() && self.turns.front().is_some() {
+            let service = self.definition.service;
+            self.progress.count_arrivals(context.view, self.scope(context, &service));
+        }
+    }
+
+    fn may_deliver(&self) -> bool {
+        if planted(Bug::SuspensionIgnored) {
+            return true;
+        }
+        !self.is_halted()
+    }
+
+    fn scope<'a, F>(&self, context: &DispatchContext<'a, F>, service: &'a ProxyQos) -> Scope<'a> {
+        let DispatchContext { index, now, .. } = *context;
+        let (channel, end) = (self.definition.channel, self.watermark());
+        Scope { proxy: self.id, channel, service, index, end, now }
+    }
+
+    fn end_round(&mut self, consumers: &mut Consumers, out: &mut Vec<Action>) {
+        self.round.drain(..).for_each(|consumer| consumers.end_round(consumer, out));
+    }
+
+    /// How many events in `settling` the replicated state already shows as settled. Only pacing
+    /// needs this.
+    fn settled_unreported<F: StateView>(&self, context: &DispatchContext<F>) -> u64 {
+        match self.definition.service.pacing_ms {
+            0 => 0,
+            _ => {
+                let pending = context.view.unsettled_among(self.id, &self.settling).count();
+                self.settling.count() - pending
+            }
+        }
+    }
+
+    /// How many events pacing allows now; unlimited if a consumer pulls. `settled` comes from
+    /// [`Queue::settled_unreported`].
+    fn allowance<F: StateView>(
+        &mut self,
+        context: &DispatchContext<F>,
+        consumers: &Consumers,
+        settled: u64,
+    ) -> u64 {
+        let service = self.definition.service;
+        if service.pacing_ms == 0 || self.receivers().any(|consumer| consumers.pulls(consumer)) {
+            self.pacing = Pacing::default();
+            return u64::MAX;
+        }
+        let ready = self.ready.len() + self.retries.ready.len();
+        let out = self.window.len() - ready + self.key_order.waiting();
+        let unwanted = self.unwanted_at_most(context.view);
+        let elsewhere = out as u64 + self.settling.count() - settled + unwanted;
+        let early = match service.start_time_supported {
+            true => context.view.unsettled_among(self.id, context.index.unstarted()).count(),
+            false => 0,
+        };
+        let waiting = context.view.pending(self.id).saturating_sub(elsewhere + early);
+        self.pacing.allows(&service, waiting, context.now)
+    }
+
+    fn deliver<F: StateView>(
+        &mut self,
+        context: &DispatchContext<F>,
+        events_max: usize,
+        consumers: &mut Consumers,
+        out: &mut Vec<Action>,
+    ) -> usize {
+        let batch_max = self.definition.service.batch_max as usize;
+        let mut given = 0;
+        while given < events_max {
+            let Some(consumer) = self.turns.front() else { break };
+            let demand = consumers.demand(consumer);
+            let Some((user, terms)) = demand.filter(|_| self.is_active(consumer)) else {
+                self.turns.pop();
+                continue;
+            };
+            let Some(candidate) = self.candidate(context) else { break };
+            let delivery = self.lease(candidate, (consumer, user), terms, context.now);
+            if consumers.give(consumer, delivery, batch_max, out) {
+                self.round.push(consumer);
+            }
+            given += 1;
+            self.turns.rotate();
+        }
+        given
+    }
+
+    /// The first deliverable event in order. Settled, expired and exhausted events on the way are
+    /// dealt with.
+    fn candidate<F: StateView>(&mut self, context: &DispatchContext<F>) -> Option<Candidate> {
+        loop {
+            let next = self.next(context)?;
+            if let Some(candidate) = self.check_deliverable(context, next) {
+                return Some(candidate);
+            }
+        }
+    }
+
+    /// Takes the first event in order, whether a redelivery or a new one.
+    fn next<F: StateView>(&mut self, context: &DispatchContext<F>) -> Option<Next> {
+        let grows = self.may_grow();
+        let service = self.definition.service;
+        let (view, scope) = (context.view, self.scope(context, &service));
+        let ready = self.ready.first().copied();
+        let passed = grows.then(|| self.next_passed(view, scope)).flatten();
+        let again = ready.into_iter().chain(passed).min();
+        let fresh = match again {
+            Some((_, seq)) if self.progress.is_past(seq) => None,
+            _ => grows.then(|| self.next_new(view, scope)).flatten(),
+        };
+        // After a change of the filter, even an event that was delivered must pass again.
+        let first = again.into_iter().chain(fresh).min();
+        let first = first.filter(|(_, seq)| *seq < scope.end);
+        let retry = self.retries.take(first, scope.end);
+        let (rank, seq) = retry.or(first)?;
+        if retry.is_some() || ready == Some((rank, seq)) {
+            self.ready.remove(&(rank, seq));
+            let slot = self.window.get(seq)?;
+            let WindowEntry {
+                delivery: delivered, failed, counted, unrecorded, has_record, ..
+            } = *slot;
+            let earlier = Some(slot.lease()).filter(|lease| lease.tenure < self.tenure);
+            return Some(Next {
+                seq,
+                rank,
+                delivered,
+                earlier,
+                has_record,
+                failed,
+                counted,
+                unrecorded,
+            });
+        }
+        let delivered = u32::from(self.was_delivered(seq));
+        match passed == Some((rank, seq)) {
+            true => self.passed.remove(SeqRange::one(seq)),
+            false => self.progress.pass(seq),
+        }
+        Some(Next { seq, rank, delivered, ..Next::default() })
+    }
+
+    /// The first of the passed events. Those found to be settled release their keys.
+    fn next_passed(&mut self, view: &impl StateView, scope: Scope) -> Option<(Rank, Seq)> {
+        loop {
+            let first = self.passed.first(view, scope);
+            let settled = self.passed.take_settled();
+            if settled.is_empty() {
+                return first;
+            }
+            settled.iter().for_each(|range| self.release_keys(range));
+        }
+    }
+
+    /// The next event not delivered in this tenure. Its settlement may be on the way already, when
+    /// a consumer repeats acks after a failover.
+    fn next_new(&mut self, view: &impl StateView, scope: Scope) -> Option<(Rank, Seq)> {
+        if self.key_order.is_full() {
+            return None;
+        }
+        let (settling, window, passed) = (&self.settling, &self.window, &self.passed);
+        let key_order = &self.key_order;
+        let excluded = self.filter.as_ref().map(|filter| &filter.excluded);
+        let tenure = self.tenure.0;
+        let near = Cell::new(self.near_settling);
+        let skip = |seq: Seq| {
+            let mut at = near.get();
+            let range = settling.next_near(seq, &mut at);
+            near.set(at);
+            if let Some(range) = range.filter(|range| range.first <= seq) {
+                return Some(range.last + 1);
+            }
+            if let Some(range) = excluded.and_then(|excluded| excluded.around(seq)) {
+                return Some(range.last + 1);
+            }
+            if planted(Bug::InFlightSkipped)
+                && view.slot(scope.channel, seq).is_some_and(|s| s.key.index < tenure)
+            {
+                return Some(seq + 1);
+            }
+            let known = window.holds(seq) || passed.contains(seq) || key_order.waits(seq);
+            known.then_some(seq + 1)
+        };
+        let next = self.progress.next(view, scope, skip);
+        self.near_settling = near.get();
+        next
+    }
+
+    /// Whether the window has room for one more event.
+    fn may_grow(&self) -> bool {
+        // Acks must leave room for policy settlements, and must not pile up while the log refuses
+        // them.
+        let most = match self.definition.acts_alone() || self.proposals.pause.until().is_some() {
+            true => limits::SETTLING_RANGES_MAX,
+            false => limits::UNCONFIRMED_RANGES_MAX,
+        };
+        self.window.len() < self.definition.service.max_in_flight as usize
+            && self.settling.range_count() < most
+    }
+
+    /// Checks that an event is deliverable and adds its recorded attempts. Otherwise settles or
+    /// defers it and returns `None`.
+    fn check_deliverable<F: StateView>(
+        &mut self,
+        context: &DispatchContext<F>,
+        mut next: Next,
+    ) -> Option<Candidate> {
+        let (seq, view) = (next.seq, context.view);
+        let gone = next.delivered > 0 && !view.is_pending(self.id, seq);
+        let slot = view.slot(self.definition.channel, seq).filter(|_| !gone);
+        let Some(slot) = slot else {
+            self.forget_range(SeqRange::one(seq));
+            self.release_keys(SeqRange::one(seq));
+            return None;
+        };
+        if !self.wants(context.index, &slot) {
+            self.filter_out(seq);
+            return None;
+        }
+        if self.is_excluded(seq) {
+            if next.delivered > 0 {
+                self.withdraw(SeqRange::one(seq));
+            }
+            return None;
+        }
+        // The index releases the event at its start time. One that was already delivered is
+        // redelivered regardless.
+        let early = self.definition.service.start_time_supported && slot.start > context.now;
+        if early && !self.window.holds(seq) {
+            return None;
+        }
+        if self.has_ended(&slot, context.now) {
+            self.end(view, SeqRange::one(seq), Outcome::Expired);
+            return None;
+        }
+        if !self.is_in_turn((next.rank, seq), slot.order_key, next.delivered > 0) {
+            return None;
+        }
+        let is_inherited = slot.key.index < self.tenure.0 && !self.window.holds(seq);
+        let delay = is_inherited.then(|| view.delay(self.id, seq)).flatten().unwrap_or_default();
+        let records =
+            (is_inherited && self.records.has_earlier).then(|| view.leases(self.id)).flatten();
+        let record = records.and_then(|records| records.get(seq));
+        if let Some(record) = record {
+            (next.earlier, next.has_record) = (Some(record.lease), true);
+        }
+        let failed_before = delay.failed.max(record.map_or(0, |record| record.failed));
+        next.failed = next.failed.max(failed_before);
+        if failed_before > 0 {
+            let unrecorded = failed_before.saturating_sub(view.attempts(self.id, seq));
+            next.unrecorded = unrecorded.try_into().unwrap_or(u8::MAX);
+        }
+        let max = self.definition.service.max_deliveries;
+        if max > 0 {
+            let recorded = view.attempts(self.id, seq).saturating_sub(next.counted.into());
+            next.failed = next.failed.max(recorded);
+            if next.failed >= max {
+                if self.definition.service.by_key {
+                    // Later events of its key wait until it is dead-lettered.
+                    self.key_order.mark_outstanding(seq, slot.order_key);
+                }
+                self.record_attempts(seq, next.unrecorded.into());
+                self.exhaust(SeqRange::one(seq));
+                return None;
+            }
+        }
+        if planted(Bug::DelayForgotten) {
+            return Some(Candidate { next, event: slot });
+        }
+        if delay.until > context.now {
+            self.keep_delay(&next, &slot, delay.until);
+            return None;
+        }
+        Some(Candidate { next, event: slot })
+    }
+
+    /// Honours a delay that an earlier leader recorded.
+    fn keep_delay(&mut self, next: &Next, event: &SlotView, until: Timestamp) {
+        let Next { seq, rank, earlier, has_record, failed, counted, unrecorded, .. } = *next;
+        if self.definition.service.by_key {
+            self.key_order.mark_outstanding(seq, event.order_key);
+        }
+        let tenure = earlier.map_or(self.tenure, |lease| lease.tenure);
+        let delivery = failed.max(earlier.map_or(1, |lease| lease.delivery));
+        let (user, state, length_ms) = (UserKey::UNKNOWN, State::Ready, None);
+        self.window.put(WindowEntry {
+            seq,
+            tenure,
+            delivery,
+            failed,
+            counted,
+            unrecorded,
+            length_ms,
+            has_record,
+            rank,
+            user,
+            state,
+        });
+        self.requeue(seq, Some(until));
+    }
+
+    /// Puts the event in flight.
+    fn lease(
+        &mut self,
+        candidate: Candidate,
+        (consumer, user): (ConsumerKey, UserKey),
+        Terms { length_ms, commit }: Terms,
+        now: Timestamp,
+    ) -> Delivery {
+        let Candidate { next, event } = candidate;
+        let Next { seq, rank, delivered, earlier, has_record, failed, counted, unrecorded } = next;
+        let mut earlier_tenure = event.key.index < self.tenure.0;
+        let counted = counted || (delivered == 0 && earlier_tenure && self.count_head(seq));
+        let before = earlier.map_or(0, |lease| lease.delivery);
+        let delivery = delivered.max(before).max(failed).saturating_add(1);
+        if self.definition.service.by_key {
+            self.key_order.mark_outstanding(seq, event.order_key);
+        }
+        let due = self.lease_of(length_ms, now);
+        let (tenure, state) = (self.tenure, State::InFlight { consumer, since: now, due });
+        let slot = WindowEntry {
+            seq,
+            tenure,
+            delivery,
+            failed,
+            counted,
+            unrecorded,
+            length_ms,
+            has_record,
+            rank,
+            user,
+            state,
+        };
+        self.note_user(user);
+        match delivered {
+            0 => self.window.add(slot),
+            _ => self.window.put(slot),
+        }
+        self.records.lease_begins(now);
+        if has_record || commit {
+            self.record(seq);
+        }
+        if commit {
+            self.records.deferred.insert(consumer);
+        }
+        if planted(Bug::RedeliveryUnmarked) {
+            earlier_tenure = false;
+        }
+        let maybe_redelivered =
+            earlier_tenure || event.again || delivery > 1 || seq < self.seek_end;
+        let SlotView { key, size, again, accepted, .. } = event;
+        let fencing = self.definition.fencing;
+        Delivery { seq, key, size, delivery, maybe_redelivered, again, accepted, fencing }
+    }
+
+    /// Keeps `sole_user` true for an event that is about to go to this user.
+    pub fn note_user(&mut self, user: UserKey) {
+        if self.sole_user != Some(user) {
+            self.sole_user = self.window.is_empty().then_some(user);
+        }
+    }
+
+    /// After a failover, records an attempt for each event of the first window before it fails: an
+    /// event that crashes leaders leaves no other trace.
+    fn count_head(&mut self, seq: Seq) -> bool {
+        if self.definition.service.max_deliveries == 0 || self.heads_to_count == 0 {
+            return false;
+        }
+        self.heads_to_count -= 1;
+        self.unproposed.count(seq);
+        true
+    }
+}

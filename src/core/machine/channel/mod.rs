@@ -1,0 +1,485 @@
+//! A channel: its definition, its retained events and its dead-letter metadata.
+
+pub mod chunk;
+pub mod dead_letters;
+pub mod dedup;
+pub mod live;
+pub mod loss;
+pub mod offered;
+pub mod slot;
+pub mod slots;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use self::dead_letters::{DeadLetter, DeadLetterCounts, DeadLetters};
+use self::dedup::{Dedup, DedupUsage, Retention};
+use self::slot::{Arrival, DeliveryAttributes, ExceededLimit, QueueLimit, Slot, Tally};
+use self::slots::Slots;
+use super::admin::Admins;
+use super::federation::hop_dedup::HopDedup;
+use super::state_hash::{self, HashKind};
+use crate::types::{
+    ChannelId, ChannelQos, DedupKey, EventQos, EventType, LaneId, LaneQos, Name, OrderKey,
+    PayloadKey, ProxyId, Qos, QosKey, Route, Seq, SeqRange, SeqRanges, Start, Timestamp, TypeId,
+    TypeRef, limits,
+};
+
+/// An event channel.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct Channel {
+    id: ChannelId,
+    name: Name,
+    pub(super) qos: Qos,
+    pub(super) admins: Admins,
+    /// Rises whenever the definition of the channel or of one of its admins, proxies or lanes
+    /// changes.
+    pub(super) definitions: u64,
+    /// The effective QoS, derived from `qos`.
+    #[serde(skip)]
+    pub(super) admission: ChannelQos,
+    pub(super) accepted: u64,
+    pub(super) no_interest: u64,
+    /// Proxies deleted because nobody consumed from them.
+    pub(super) expired_proxies: u64,
+    /// The sequence that its first event got or gets; 0 stands for 1.
+    #[serde(skip)]
+    pub(super) origin: Seq,
+    pub(super) slots: Slots,
+    pub(super) letters: DeadLetters,
+    pub(super) dedup: Dedup,
+    /// Serialized in a separate snapshot section: only the target channel of a bridge has any.
+    #[serde(skip)]
+    pub(super) hop_dedup: HopDedup,
+    /// Its proxies by name; derived.
+    #[serde(skip)]
+    pub(super) proxies: BTreeMap<Name, ProxyId>,
+    /// Its lanes; derived.
+    #[serde(skip)]
+    pub(super) lanes: BTreeSet<LaneId>,
+    /// Its named lanes; derived.
+    #[serde(skip)]
+    pub(super) lane_names: BTreeMap<Name, LaneId>,
+}
+
+impl Channel {
+    pub(super) fn new(id: ChannelId, name: Name, qos: Qos) -> Channel {
+        Channel {
+            id,
+            name,
+            admission: ChannelQos::new(&qos),
+            qos,
+            admins: Admins::default(),
+            definitions: 0,
+            accepted: 0,
+            no_interest: 0,
+            expired_proxies: 0,
+            origin: 0,
+            slots: Slots::new(id),
+            letters: DeadLetters::new(id),
+            dedup: Dedup::default(),
+            hop_dedup: HopDedup::default(),
+            proxies: BTreeMap::new(),
+            lanes: BTreeSet::new(),
+            lane_names: BTreeMap::new(),
+        }
+    }
+
+    pub fn id(&self) -> ChannelId {
+        self.id
+    }
+
+    pub fn name(&self) -> &Name {
+        &self.name
+    }
+
+    /// The QoS set on the channel.
+    pub fn qos(&self) -> &Qos {
+        &self.qos
+    }
+
+    /// The effective QoS for accepting and retaining events.
+    pub fn admission(&self) -> &ChannelQos {
+        &self.admission
+    }
+
+    /// Rises whenever the definition of the channel or of an admin, proxy or lane changes.
+    pub fn definitions(&self) -> u64 {
+        self.definitions
+    }
+
+    /// Its admins, of both sides.
+    pub fn admins(&self) -> &Admins {
+        &self.admins
+    }
+
+    /// Whether it holds another channel's dead letters. Only the machine makes such names.
+    pub fn is_dead_letters(&self) -> bool {
+        self.name.as_str().ends_with(limits::DEAD_LETTER_SUFFIX)
+    }
+
+    /// Whether it is `@system`.
+    pub fn is_system(&self) -> bool {
+        self.id == ChannelId::SYSTEM
+    }
+
+    /// Events accepted, dead letters included. Counted, not derived from `next_seq`.
+    pub fn accepted(&self) -> u64 {
+        self.accepted
+    }
+
+    /// Events accepted while no durable proxy existed.
+    pub fn no_interest(&self) -> u64 {
+        self.no_interest
+    }
+
+    /// The sequence of the first event that it had or will have.
+    pub fn first_seq(&self) -> Seq {
+        self.origin.max(1)
+    }
+
+    /// Proxies deleted for inactivity.
+    pub fn expired_proxies(&self) -> u64 {
+        self.expired_proxies
+    }
+
+    /// The sequence of the next event accepted.
+    pub fn next_seq(&self) -> Seq {
+        self.slots.next_seq()
+    }
+
+    /// The earliest retained sequence, or the next one. Later events may be gone all the same: see
+    /// [`Channel::slot`].
+    pub fn first_retained(&self) -> Seq {
+        self.slots.first_retained()
+    }
+
+    /// From this sequence on everything is retained. Dead letters have no history: those that are
+    /// left are retained.
+    pub fn history_start(&self) -> Seq {
+        self.slots.history_start()
+    }
+
+    /// Events in history or waited for, or dead letters that are kept.
+    pub fn retained(&self) -> Tally {
+        self.slots.retained()
+    }
+
+    /// Events that some durable proxy waits for.
+    pub fn pending(&self) -> Tally {
+        self.slots.pending()
+    }
+
+    /// The slot of an event while it is retained.
+    pub fn slot(&self, seq: Seq) -> Option<Slot> {
+        self.slots.get(seq)
+    }
+
+    /// The sequence under which a retained replay of a dead letter was first published.
+    pub(crate) fn first_seq_of_replay(&self, seq: Seq) -> Option<Seq> {
+        let slot = self.slot(seq).filter(|slot| slot.mark.again && slot.since_first() > 0)?;
+        seq.checked_sub(slot.since_first())
+    }
+
+    /// The first event retained at or after `from`.
+    pub fn next_retained(&self, from: Seq) -> Option<Seq> {
+        self.slots.iter_from(from).next().map(|(seq, _)| seq)
+    }
+
+    /// The metadata of a kept dead letter.
+    pub fn dead_letter(&self, seq: Seq) -> Option<&DeadLetter> {
+        self.letters.get(seq).map(|letter| &**letter)
+    }
+
+    /// The dead letters from `from` on, ascending.
+    pub fn dead_letters_from(&self, from: Seq) -> impl Iterator<Item = (Seq, &DeadLetter)> {
+        self.letters.iter_from(from)
+    }
+
+    /// How many dead letters are kept.
+    pub fn dead_letter_count(&self) -> u64 {
+        self.letters.len()
+    }
+
+    /// Counts of the dead letters that are no longer kept.
+    pub fn dead_letter_counts(&self) -> &DeadLetterCounts {
+        &self.letters.counts
+    }
+
+    /// The retained events at or after `from` that have a delivery attribute.
+    pub fn marked_from(&self, from: Seq) -> impl Iterator<Item = (Seq, Slot)> {
+        self.slots.marked_from(from)
+    }
+
+    /// The retained events at or after `from`.
+    pub fn slots_from(&self, from: Seq) -> impl Iterator<Item = (Seq, Slot)> {
+        self.slots.iter_from(from)
+    }
+
+    /// The first event retained that was accepted then or later.
+    pub fn retained_since(&self, accepted: Timestamp) -> Option<Seq> {
+        self.slots.first_since(accepted)
+    }
+
+    /// The first retained event from `start` on, or the next event to come.
+    pub(super) fn start_seq(&self, start: Start) -> Seq {
+        let retained = match start {
+            Start::New => None,
+            Start::All => Some(self.first_retained()),
+            Start::Seq(seq) => self.next_retained(seq),
+            Start::Time(ms) => self.retained_since(Timestamp(0).plus_millis(ms)),
+        };
+        retained.unwrap_or(self.next_seq())
+    }
+
+    /// Its durable proxies, by name.
+    pub fn proxies(&self) -> impl Iterator<Item = (&Name, ProxyId)> {
+        self.proxies.iter().map(|(name, id)| (name, *id))
+    }
+
+    /// The durable proxy of this name.
+    pub fn proxy(&self, name: &Name) -> Option<ProxyId> {
+        self.proxies.get(name).copied()
+    }
+
+    /// Registers a lane.
+    pub(super) fn add_lane(&mut self, lane: LaneId, name: Option<&Name>) {
+        self.lanes.insert(lane);
+        if let Some(name) = name {
+            self.lane_names.insert(name.clone(), lane);
+        }
+    }
+
+    /// Unregisters a lane.
+    pub(super) fn remove_lane(&mut self, lane: LaneId, name: Option<&Name>) {
+        self.lanes.remove(&lane);
+        if let Some(name) = name {
+            self.lane_names.remove(name);
+        }
+    }
+
+    /// The lane of this name.
+    pub fn lane(&self, name: &Name) -> Option<LaneId> {
+        self.lane_names.get(name).copied()
+    }
+
+    /// The types of its retained events (OMG `obtain_offered_types`), each with its event count.
+    pub fn offered_types(&self) -> impl Iterator<Item = (TypeId, &Arc<EventType>, u64)> {
+        self.slots.offered.iter()
+    }
+
+    /// A type that retained events have, by its number.
+    pub fn event_type(&self, id: TypeId) -> Option<&Arc<EventType>> {
+        self.slots.offered.name(id)
+    }
+
+    /// The types of the retained events in a range, in stretches of one type.
+    pub fn types_in(&self, range: SeqRange) -> impl Iterator<Item = (SeqRange, TypeId)> {
+        self.slots.kinds(range)
+    }
+
+    /// Appends events, given as size and bytes, with consecutive payload positions from `key` on.
+    /// Stops at the first that exceeds a limit; returns the count and that limit. `supply` has the
+    /// default delivery attributes, and `passed` is the number of clusters that the events have
+    /// passed.
+    pub(super) fn append<'a>(
+        &mut self,
+        (key, now): (PayloadKey, Timestamp),
+        (supply, passed): (&LaneQos, usize),
+        events: impl Iterator<Item = (u32, &'a [u8])>,
+    ) -> (u64, Option<ExceededLimit>) {
+        let waiting = self.proxies.len() as u32;
+        let arrivals = events.map(|(size, bytes)| Arrival {
+            size,
+            mark: DeliveryAttributes::new(EventQos::read(bytes), supply, now),
+            kind: TypeRef::read(bytes),
+            order_key: OrderKey::read(bytes),
+        });
+        let (count, exceeded) = self.slots.append((key, now), waiting, self.room(passed), arrivals);
+        self.accepted += count;
+        if waiting == 0 {
+            self.no_interest += count;
+        }
+        if count > 0 {
+            self.trim(now);
+        }
+        (count, exceeded)
+    }
+
+    /// The event of this key, if it was accepted within the window.
+    pub(super) fn seen(&self, key: DedupKey, now: Timestamp) -> Option<Seq> {
+        self.dedup.find(key, self.admission.dedup_ms, now)
+    }
+
+    /// Records the dedup key of an accepted event.
+    pub(super) fn remember(&mut self, key: DedupKey, seq: Seq, now: Timestamp) {
+        self.dedup.insert(self.id, key, seq, (self.dedup_retention(), now));
+    }
+
+    /// The effective value of the QoS property `dedup_ids`.
+    pub fn dedup_ids(&self) -> u64 {
+        QosKey::DEDUP_IDS.resolve(&[&self.qos]).unsigned_abs()
+    }
+
+    /// How much of its `dedup_window` it remembers.
+    pub(crate) fn dedup_usage(&self) -> DedupUsage {
+        self.dedup.usage()
+    }
+
+    fn dedup_retention(&self) -> Retention {
+        Retention { window_ms: self.admission.dedup_ms, keys_max: self.dedup_ids() as usize }
+    }
+
+    /// Whether the event that came on this route is a repeat.
+    pub fn crossed(&self, route: &Route) -> bool {
+        self.hop_dedup.has(route)
+    }
+
+    /// Records that the event of this route was accepted, now or before.
+    pub(super) fn cross(&mut self, route: &Route, now: Timestamp) {
+        self.hop_dedup.take(route, now);
+    }
+
+    /// Whether not even an empty event finds room.
+    pub fn is_full(&self) -> bool {
+        !self.proxies.is_empty() && self.room(0).is_full(self.pending(), 0)
+    }
+
+    /// The queue limit for events that have passed `passed` clusters. It grows with each hop:
+    /// otherwise clusters full of events for each other would deadlock.
+    fn room(&self, passed: usize) -> QueueLimit {
+        if self.is_system() {
+            // It makes room afterwards.
+            return QueueLimit { bytes: u64::MAX, events: 0, types: true };
+        }
+        let events = self.admission.events_max();
+        let times = 1 + passed as u64;
+        let bytes = self.admission.max_queue_bytes.saturating_mul(times);
+        QueueLimit { bytes, events: events.saturating_mul(times), types: false }
+    }
+
+    /// Accepts a dead letter, whatever the caps; the caller trims. It keeps its priority
+    /// and key, and has no times any more.
+    pub(super) fn append_dead_letter(
+        &mut self,
+        (slot, kind): (&Slot, TypeRef),
+        letter: DeadLetter,
+        now: Timestamp,
+    ) {
+        let waiting = self.proxies.len() as u32;
+        let seq = self.next_seq();
+        self.letters.insert(seq, letter);
+        let mark = DeliveryAttributes {
+            priority: slot.mark.priority,
+            start: Timestamp(if slot.mark.again { slot.since_first() } else { 0 }),
+            ..DeliveryAttributes::default()
+        };
+        let arrival = std::iter::once(slot.arrival(mark, kind));
+        let room = QueueLimit { bytes: u64::MAX, events: 0, types: true };
+        self.slots.append((slot.key(), now), waiting, room, arrival);
+        self.slots.keep(seq);
+        self.accepted += 1;
+        if waiting == 0 {
+            self.no_interest += 1;
+        }
+    }
+
+    /// Appends a replayed dead letter as a new event if there is room; the caller trims. The event
+    /// keeps its priority and key, loses its own times, and gets the channel's timeout. With
+    /// `failed`, the sequence that became the dead letter, it remembers its first sequence.
+    pub(super) fn append_replayed(
+        &mut self,
+        (slot, kind): (&Slot, TypeRef),
+        failed: Option<Seq>,
+        now: Timestamp,
+    ) -> Result<Seq, ExceededLimit> {
+        let (waiting, seq) = (self.proxies.len() as u32, self.next_seq());
+        let timeout = QosKey::TIMEOUT.resolve(&[&self.qos]).unsigned_abs();
+        let stop = if timeout > 0 { now.plus_millis(timeout) } else { Timestamp(0) };
+        let first = failed.map_or(seq, |failed| failed.saturating_sub(slot.since_first()));
+        let start = Timestamp(seq.saturating_sub(first));
+        let mark = DeliveryAttributes { priority: slot.mark.priority, start, stop, again: true };
+        let arrival = std::iter::once(slot.arrival(mark, kind));
+        let (count, exceeded) =
+            self.slots.append((slot.key(), now), waiting, self.room(0), arrival);
+        self.accepted += count;
+        exceeded.map_or(Ok(seq), Err)
+    }
+
+    /// The type of a retained event.
+    pub(super) fn type_of(&self, slot: &Slot) -> Arc<EventType> {
+        self.event_type(slot.kind).cloned().unwrap_or_default()
+    }
+
+    /// The oldest dead letters, as far as there are more than may be kept.
+    pub(super) fn excess_dead_letters(&self) -> SeqRanges {
+        let sizes = self.slots.iter_from(0).map(|(_, slot)| slot.size);
+        let excess = self.letters.excess(self.retained(), sizes);
+        self.letters.iter_from(0).take(excess).map(|(seq, _)| seq).collect()
+    }
+
+    /// Removes dead letters that no proxy waits for any more.
+    pub(super) fn remove_dead_letters(&mut self, sequences: &SeqRanges) {
+        for seq in sequences.iter().flat_map(|range| range.first..=range.last) {
+            self.letters.remove(seq);
+            self.slots.let_go(seq);
+        }
+    }
+
+    /// Forgets history beyond its limits, after something changed.
+    pub(super) fn trim(&mut self, now: Timestamp) {
+        self.slots.trim(&self.admission.history, now);
+    }
+
+    /// Forgets old history and dedup keys, which no publish has displaced.
+    pub(super) fn sweep(&mut self, now: Timestamp) {
+        self.trim(now);
+        self.dedup.sweep(self.id, self.dedup_retention(), now);
+    }
+
+    /// Whether some of its history is too old, or many of its dedup keys are to be forgotten.
+    pub fn has_old_history(&self, now: Timestamp) -> bool {
+        self.slots.has_old(&self.admission.history, now)
+            || self.dedup.needs_sweep(self.dedup_retention(), now)
+    }
+
+    /// Recomputes all cached sums.
+    pub(super) fn resum(&mut self) {
+        self.dedup.resum(self.id);
+        self.letters.resum();
+        self.slots.resum(self.letters.iter_from(0).map(|(seq, _)| seq));
+    }
+
+    /// Whether a decoded channel has a shape that this code can have written.
+    pub(super) fn is_sound(&self) -> bool {
+        self.slots.is_sound(self.id)
+            && self.letters.is_sound(self.id, self.next_seq())
+            && self.dedup.is_sound(self.next_seq())
+    }
+
+    /// This part of the state hash, from the cached sums.
+    pub(super) fn hash(&self) -> u64 {
+        let definition = (self.id, &self.name);
+        let counters = [
+            self.id.0,
+            self.slots.next_seq(),
+            self.slots.history_start(),
+            self.accepted,
+            self.no_interest,
+            self.expired_proxies,
+        ];
+        let qos = (self.id, &self.qos, self.definitions);
+        let admins = self.admins.all_written().map(|(s, name, admin)| (self.id, s, name, admin));
+        let admins = admins.map(|admin| state_hash::of_value(HashKind::Admin, &admin));
+        state_hash::of_value(HashKind::ChannelDefinition, &definition)
+            .wrapping_add(state_hash::of_value(HashKind::ChannelQos, &qos))
+            .wrapping_add(admins.fold(0, u64::wrapping_add))
+            .wrapping_add(state_hash::of_words(HashKind::ChannelCounters, counters))
+            .wrapping_add(self.slots.hash())
+            .wrapping_add(self.letters.hash())
+            .wrapping_add(self.dedup.hash())
+            .wrapping_add(self.hop_dedup.hash(self.id))
+    }
+}

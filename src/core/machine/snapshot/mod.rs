@@ -1,0 +1,381 @@
+//! The machine's encoding in a snapshot.
+//!
+//! ```text
+//! 0  4    magic "AQMS"
+//! 4  u8   version: 5, or 7 to 14 if the state needs their sections
+//! 5  u64  state hash, little endian
+//! 13 ..   postcard: globals; then count and items of channels, proxies and lanes;
+//!         from version 7: bridges, member clusters, reports and hop dedup;
+//!         from version 8: sender histories and origin dedup;
+//!         from version 9: delays and import bindings;
+//!         from version 10: the state of protocol version 13, see `extension`;
+//!         from version 11: webhooks;
+//!         from version 12: hosts, and the rights of users may name hosts;
+//!         from version 13: lease records;
+//!         from version 14: the addresses that bridges have learned
+//! ```
+//!
+//! Derived state is not written. Decoding recomputes it and the state hash, and refuses a snapshot
+//! whose contents do not match the stored hash.
+
+mod extension;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use thiserror::Error;
+
+use self::extension::Extension;
+use super::federation::hop_dedup::{Dated, HopDedup};
+use super::{
+    Bridge, Channel, ClusterReportRecord, ImportBinding, Lane, Machine, Proxy, ReporterId,
+};
+use crate::core::leases::LeaseTable;
+use crate::support::planted::{Bug, planted};
+use crate::types::{
+    ChannelId, Delay, MemberCluster, Name, ProxyId, Seq, Tenure, Timestamp, Webhook,
+};
+
+const MAGIC: &[u8; 4] = b"AQMS";
+/// The version that builds without bridges can read.
+const PLAIN: u8 = 5;
+/// The latest version that builds before protocol version 11 can read.
+const BRIDGED: u8 = 7;
+/// The latest version that builds before protocol version 12 can read.
+const DATED: u8 = 8;
+/// The latest version that builds before protocol version 13 can read.
+const RETRIED: u8 = 9;
+/// The latest version that builds without webhooks can read.
+const EXTENDED: u8 = 10;
+/// The latest version that builds without hosts can read.
+const WITH_WEBHOOKS: u8 = 11;
+/// The latest version that builds before protocol version 14 can read.
+const WITH_HOSTS: u8 = 12;
+const WITH_LEASES: u8 = 13;
+const WITH_LEARNED: u8 = 14;
+
+/// Why bytes cannot be decoded as a machine.
+#[derive(Debug, Clone, PartialEq, Eq, Error)]
+pub enum SnapshotError {
+    #[error("the snapshot state is cut short or does not begin with its magic bytes")]
+    Magic,
+    #[error(
+        "the snapshot state has version {0}, this build reads versions {PLAIN} and {BRIDGED} to {WITH_LEARNED}: \
+         another build wrote it; use that build"
+    )]
+    Version(u8),
+    #[error("the snapshot state does not parse: {0}")]
+    Parse(String),
+    #[error("the snapshot state has hash {stored:016x}, but its contents hash to {found:016x}")]
+    Hash { stored: u64, found: u64 },
+    #[error("the ledger of the snapshot state is wrong: {0}")]
+    Ledger(String),
+}
+
+#[derive(Serialize, Deserialize)]
+struct Globals {
+    applied: u64,
+    stamp: Timestamp,
+    tenure: Tenure,
+    last_id: u64,
+}
+
+/// The section of version 7: state of clusters that have bridges or are their peers.
+#[derive(Default, Serialize, Deserialize)]
+struct BridgeSection {
+    crossings: BTreeMap<ChannelId, HopDedup>,
+    members: Vec<MemberCluster>,
+    bridges: Vec<Bridge>,
+    sightings: BTreeMap<ReporterId, ClusterReportRecord>,
+    spared: BTreeMap<ProxyId, u64>,
+}
+
+impl BridgeSection {
+    fn of(machine: &Machine) -> Option<BridgeSection> {
+        let crossed = machine.channels().filter(|channel| !channel.hop_dedup.is_empty());
+        let crossings: BTreeMap<_, _> =
+            crossed.map(|channel| (channel.id(), channel.hop_dedup.clone())).collect();
+        let members: Vec<_> = machine.member_clusters().map(|m| MemberCluster::clone(m)).collect();
+        let bridges: Vec<Bridge> = machine.bridges().cloned().collect();
+        let (sightings, spared) = (machine.cluster_reports.clone(), machine.spared.clone());
+        let undefined = members.is_empty() && bridges.is_empty() && sightings.is_empty();
+        let none = undefined && crossings.is_empty() && spared.is_empty();
+        (!none).then_some(BridgeSection { crossings, members, bridges, sightings, spared })
+    }
+
+    fn restore(self, machine: &mut Machine) -> Result<(), SnapshotError> {
+        let members = self.members.into_iter().map(|m| (m.name.clone(), Arc::new(m)));
+        machine.member_clusters = members.collect();
+        for (id, crossings) in self.crossings {
+            let channel = machine.channels.get_mut(&id).filter(|_| crossings.is_sound());
+            let malformed =
+                || SnapshotError::Parse(format!("the dedup records of channel {id} are malformed"));
+            Arc::make_mut(channel.ok_or_else(malformed)?).hop_dedup = crossings;
+        }
+        let bridges = self.bridges.into_iter();
+        machine.bridges = bridges.map(|bridge| (bridge.name().clone(), Arc::new(bridge))).collect();
+        (machine.cluster_reports, machine.spared) = (self.sightings, self.spared);
+        Ok(())
+    }
+}
+
+/// The section of version 9: delays by proxy, and import bindings by bridge.
+#[derive(Default, Serialize, Deserialize)]
+struct RetrySection {
+    delays: BTreeMap<ProxyId, BTreeMap<Seq, Delay>>,
+    import_bindings: BTreeMap<Name, BTreeMap<Name, ImportBinding>>,
+}
+
+impl RetrySection {
+    fn of(machine: &Machine) -> Option<RetrySection> {
+        let delayed = machine.all_proxies().filter(|proxy| !proxy.delays.is_empty());
+        let bound = machine.bridges().filter(|bridge| !bridge.import_bindings.is_empty());
+        let retried = RetrySection {
+            delays: delayed.map(|proxy| (proxy.id(), proxy.delays.clone())).collect(),
+            import_bindings: bound
+                .map(|bridge| (bridge.name.clone(), bridge.import_bindings.clone()))
+                .collect(),
+        };
+        (!retried.delays.is_empty() || !retried.import_bindings.is_empty()).then_some(retried)
+    }
+
+    /// Entries without an owner are dropped, which the hash check then detects.
+    fn restore(mut self, machine: &mut Machine) {
+        for (id, proxy) in &mut machine.proxies {
+            Arc::make_mut(proxy).delays = self.delays.remove(id).unwrap_or_default();
+        }
+        for (name, bridge) in &mut machine.bridges {
+            Arc::make_mut(bridge).import_bindings =
+                self.import_bindings.remove(name).unwrap_or_default();
+        }
+    }
+}
+
+/// The section of version 11: webhooks by proxy.
+#[derive(Serialize, Deserialize)]
+struct WebhookSection(BTreeMap<ProxyId, Webhook>);
+
+impl WebhookSection {
+    fn of(machine: &Machine) -> WebhookSection {
+        let webhooks = machine.webhooks.iter();
+        WebhookSection(webhooks.map(|(id, webhook)| (*id, Webhook::clone(webhook))).collect())
+    }
+
+    /// Entries without a proxy are dropped, which the hash check then detects.
+    fn restore(self, machine: &mut Machine) {
+        let known = self.0.into_iter().filter(|(id, _)| machine.proxies.contains_key(id));
+        machine.webhooks = known.map(|(id, webhook)| (id, Arc::new(webhook))).collect();
+    }
+}
+
+/// The section of version 13: lease records by proxy.
+#[derive(Serialize, Deserialize)]
+struct LeaseSection(BTreeMap<ProxyId, LeaseTable>);
+
+impl LeaseSection {
+    fn of(machine: &Machine) -> LeaseSection {
+        let leased = machine.all_proxies().filter(|proxy| !proxy.leases.is_empty());
+        LeaseSection(leased.map(|proxy| (proxy.id(), proxy.leases.clone())).collect())
+    }
+
+    /// Entries without a proxy are dropped, which the hash check then detects.
+    fn restore(mut self, machine: &mut Machine) {
+        machine.needs_version_14 = true;
+        for (id, proxy) in &mut machine.proxies {
+            Arc::make_mut(proxy).leases = self.0.remove(id).unwrap_or_default();
+        }
+    }
+}
+
+impl Machine {
+    /// Encodes the replicated state.
+    pub fn encode(&self) -> Vec<u8> {
+        if planted(Bug::LanesNotInSnapshot) && !self.lanes.is_empty() {
+            return Machine { lanes: BTreeMap::new(), ..self.clone() }.encode();
+        }
+        let mut out = MAGIC.to_vec();
+        let bridged = BridgeSection::of(self);
+        let dated = self.channels().map(|channel| (channel.id(), &channel.hop_dedup.dated));
+        let dated: BTreeMap<ChannelId, &Dated> = dated.filter(|(_, of)| !of.is_empty()).collect();
+        let retried = RetrySection::of(self);
+        let learned = self.bridges().map(|bridge| (bridge.name(), bridge.learned_servers()));
+        let learned: BTreeMap<&Name, &[String]> =
+            learned.filter(|(_, of)| !of.is_empty()).collect();
+        let version = match bridged {
+            _ if !learned.is_empty() => WITH_LEARNED,
+            _ if self.needs_version_14 => WITH_LEASES,
+            _ if self.uses_hosts() => WITH_HOSTS,
+            _ if !self.webhooks.is_empty() => WITH_WEBHOOKS,
+            _ if self.extended => EXTENDED,
+            _ if retried.is_some() => RETRIED,
+            None => PLAIN,
+            Some(_) if dated.is_empty() => BRIDGED,
+            Some(_) => DATED,
+        };
+        out.push(version);
+        out.extend_from_slice(&self.hash().to_le_bytes());
+        let Machine { applied, stamp, tenure, last_id, .. } = *self;
+        put(&mut out, &Globals { applied, stamp, tenure, last_id });
+        put(&mut out, &self.channels.len());
+        self.channels.values().for_each(|channel| put(&mut out, &**channel));
+        put(&mut out, &self.proxies.len());
+        self.proxies.values().for_each(|proxy| put(&mut out, &**proxy));
+        put(&mut out, &self.lanes.len());
+        self.lanes.values().for_each(|lane| put(&mut out, &**lane));
+        if version >= BRIDGED {
+            put(&mut out, &bridged.unwrap_or_default());
+        }
+        if version >= DATED {
+            put(&mut out, &dated);
+        }
+        if version >= RETRIED {
+            put(&mut out, &retried.unwrap_or_default());
+        }
+        if version >= EXTENDED {
+            put(&mut out, &Extension::of(self));
+        }
+        if version >= WITH_WEBHOOKS {
+            put(&mut out, &WebhookSection::of(self));
+        }
+        if version >= WITH_HOSTS {
+            put(&mut out, &*self.hosts);
+        }
+        if version >= WITH_LEASES {
+            put(&mut out, &LeaseSection::of(self));
+        }
+        if version >= WITH_LEARNED {
+            put(&mut out, &learned);
+        }
+        out
+    }
+
+    /// Decodes a machine; refuses it if its contents do not match the stored hash.
+    pub fn decode(bytes: &[u8]) -> Result<Machine, SnapshotError> {
+        let rest = bytes.strip_prefix(MAGIC).ok_or(SnapshotError::Magic)?;
+        let (version, rest) = rest.split_first().ok_or(SnapshotError::Magic)?;
+        if *version != PLAIN && !(BRIDGED..=WITH_LEARNED).contains(version) {
+            return Err(SnapshotError::Version(*version));
+        }
+        let (stored, mut rest) = rest.split_first_chunk().ok_or(SnapshotError::Magic)?;
+        let mut machine = Machine::decode_core(&mut rest)?;
+        if *version >= BRIDGED {
+            let mut bridged: BridgeSection = take(&mut rest)?;
+            if *version >= DATED {
+                for (id, dated) in take::<BTreeMap<ChannelId, Dated>>(&mut rest)? {
+                    bridged.crossings.entry(id).or_default().dated = dated;
+                }
+            }
+            bridged.restore(&mut machine)?;
+        }
+        if *version >= RETRIED {
+            take::<RetrySection>(&mut rest)?.restore(&mut machine);
+        }
+        if *version >= EXTENDED {
+            take::<Extension>(&mut rest)?.restore(&mut machine)?;
+        }
+        if *version >= WITH_WEBHOOKS {
+            take::<WebhookSection>(&mut rest)?.restore(&mut machine);
+        }
+        if *version >= WITH_HOSTS {
+            machine.hosts = Arc::new(take(&mut rest)?);
+        }
+        if *version >= WITH_LEASES {
+            take::<LeaseSection>(&mut rest)?.restore(&mut machine);
+        }
+        if *version >= WITH_LEARNED {
+            let mut learned: BTreeMap<Name, Vec<String>> = take(&mut rest)?;
+            for (name, bridge) in &mut machine.bridges {
+                Arc::make_mut(bridge).learned_servers = learned.remove(name).unwrap_or_default();
+            }
+        }
+        if !rest.is_empty() {
+            return Err(SnapshotError::Parse(format!("{} bytes follow its end", rest.len())));
+        }
+        machine.resum();
+        let (mut stored, found) = (u64::from_le_bytes(*stored), machine.hash());
+        if planted(Bug::SnapshotCrcIgnored) {
+            stored = found;
+        }
+        if stored != found {
+            return Err(SnapshotError::Hash { stored, found });
+        }
+        machine.derive();
+        machine.check_ledger().map_err(SnapshotError::Ledger)?;
+        Ok(machine)
+    }
+
+    fn decode_core(rest: &mut &[u8]) -> Result<Machine, SnapshotError> {
+        let globals: Globals = take(rest)?;
+        let mut machine = Machine::new();
+        machine.channels.clear();
+        machine.names.clear();
+        machine.touched.clear();
+        machine.applied = globals.applied;
+        machine.stamp = globals.stamp;
+        machine.tenure = globals.tenure;
+        machine.last_id = globals.last_id;
+        for _ in 0..take::<usize>(rest)? {
+            let channel: Channel = take(rest)?;
+            if !channel.is_sound() {
+                return Err(SnapshotError::Parse(format!("channel {} is malformed", channel.id())));
+            }
+            machine.channels.insert(channel.id(), Arc::new(channel));
+        }
+        for _ in 0..take::<usize>(rest)? {
+            let mut proxy: Proxy = take(rest)?;
+            if !proxy.is_sound() {
+                return Err(SnapshotError::Parse(format!("proxy {} is malformed", proxy.id())));
+            }
+            proxy.begin_record(machine.channel(proxy.channel()).map_or(0, Channel::next_seq));
+            machine.proxies.insert(proxy.id(), Arc::new(proxy));
+        }
+        for _ in 0..take::<usize>(rest)? {
+            let lane: Lane = take(rest)?;
+            machine.lanes.insert(lane.id(), Arc::new(lane));
+        }
+        Ok(machine)
+    }
+
+    /// Rebuilds the derived state: name lookups, channel membership, effective QoS and waiting
+    /// counts.
+    fn derive(&mut self) {
+        let names = self.channels().map(|channel| (channel.name().clone(), channel.id()));
+        self.names = names.collect();
+        for proxy in self.proxies.values() {
+            let Some(channel) = self.channels.get_mut(&proxy.channel()) else { continue };
+            let channel = Arc::make_mut(channel);
+            channel.proxies.insert(proxy.name().clone(), proxy.id());
+            let last = channel.next_seq().saturating_sub(1);
+            for range in proxy.settled.unsettled(proxy.start_seq(), last) {
+                channel.slots.wait(range);
+            }
+        }
+        for lane in self.lanes.values() {
+            if let Some(channel) = self.channels.get_mut(&lane.channel()) {
+                Arc::make_mut(channel).add_lane(lane.id(), lane.name());
+            }
+        }
+        let ids: Vec<ChannelId> = self.channels.keys().copied().collect();
+        for id in ids {
+            self.resolve(id);
+            if let Some(channel) = self.channels.get_mut(&id) {
+                Arc::make_mut(channel).slots.refind_first();
+            }
+        }
+    }
+}
+
+fn put<T: Serialize>(out: &mut Vec<u8>, value: &T) {
+    // The state always serializes. If it did not, the hash check would fail at decoding.
+    if let Ok(longer) = postcard::to_extend(value, std::mem::take(out)) {
+        *out = longer;
+    }
+}
+
+fn take<T: DeserializeOwned>(rest: &mut &[u8]) -> Result<T, SnapshotError> {
+    let (value, after) =
+        postcard::take_from_bytes(rest).map_err(|error| SnapshotError::Parse(error.to_string()))?;
+    *rest = after;
+    Ok(value)
+}

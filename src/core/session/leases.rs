@@ -1,0 +1,40 @@
+//! Checks the messages that claim leases or choose their length, and passes them on.
+
+use super::consumers::check_settle;
+use super::protocol::{Session, Step};
+use crate::core::delivery::LeaseRequest;
+use crate::types::{Code, Rejection, limits};
+use crate::wire::{Claim, LeaseTerms, PullLeased, TouchDelivery};
+
+impl Session {
+    /// A claim has no answer, so one beyond the limits ends the session. Each consumer claims once.
+    pub(super) fn claim(&mut self, claim: Claim) {
+        let events =
+            claim.held.iter().fold(0u64, |n, held| n.saturating_add(held.sequences.count()));
+        if events > limits::SETTLE_EVENTS_MAX {
+            let hint = format!("claim at most {}", limits::SETTLE_EVENTS_MAX);
+            let message = format!("a claim of {events} events");
+            return self.close(Rejection::new(Code::BadRequest, message).hint(hint));
+        }
+        let has_room = self.claims.len() < limits::CONSUMERS_PER_SESSION_MAX;
+        if has_room && self.claims.insert(claim.identity.consumer) {
+            self.step(Step::Ask(LeaseRequest::Claim(claim)));
+        }
+    }
+
+    pub(super) fn pull_leased(&mut self, leased: PullLeased) {
+        match self.check_pull(&leased.pull).and(leased.terms.check()) {
+            Ok(_) => self.step(Step::Ask(LeaseRequest::Pull(leased))),
+            Err(rejection) => self.fail(leased.pull.request, rejection),
+        }
+    }
+
+    pub(super) fn touch(&mut self, touch: TouchDelivery) {
+        let (settle, mut terms) = (&touch.delivery.settle, LeaseTerms::default());
+        terms.length_ms = Some(touch.length_ms);
+        match check_settle(settle, true).and(terms.check()) {
+            Ok(_) => self.step(Step::Ask(LeaseRequest::Touch(touch))),
+            Err(rejection) => self.refuse_settle(settle, rejection),
+        }
+    }
+}

@@ -1,0 +1,139 @@
+//! The list of the log's databases, their contents, and a cache of open ones for readers.
+
+use std::ops::ControlFlow;
+use std::path::PathBuf;
+
+use bytes::Bytes;
+use parking_lot::{Mutex, MutexGuard};
+
+use super::backend::{BackendReader, Visit};
+use super::database::{self, Contents, Database, Space};
+use crate::core::storage::error::StorageError;
+
+/// How many full databases readers keep open: one for lagging consumers, and one for the snapshot
+/// that is being built.
+const READING_MAX: usize = 2;
+
+/// All databases, for writer and readers.
+pub struct DatabaseSet {
+    dir: PathBuf,
+    list: Mutex<Vec<DatabaseInfo>>,
+    /// Full databases that are open for reading, most recently used first.
+    reading: Mutex<Vec<(u64, Database)>>,
+}
+
+/// One database and the index of its contents.
+#[derive(Clone)]
+pub struct DatabaseInfo {
+    pub generation: u64,
+    pub contents: Contents,
+    /// Open while it is being filled.
+    pub database: Option<Database>,
+}
+
+impl DatabaseSet {
+    /// Lists the given generations, in order. Their contents are filled in by the scan.
+    pub fn new(dir: PathBuf, generations: Vec<u64>) -> DatabaseSet {
+        let info =
+            |generation| DatabaseInfo { generation, contents: Contents::default(), database: None };
+        let list = Mutex::new(generations.into_iter().map(info).collect());
+        DatabaseSet { dir, list, reading: Mutex::default() }
+    }
+
+    pub fn list(&self) -> MutexGuard<'_, Vec<DatabaseInfo>> {
+        self.list.lock()
+    }
+
+    pub fn reading(&self) -> MutexGuard<'_, Vec<(u64, Database)>> {
+        self.reading.lock()
+    }
+
+    /// Creates the empty database of a generation.
+    pub fn create(&self, generation: u64, space: &Space) -> Result<Database, StorageError> {
+        database::create(&self.path(generation), space)
+    }
+
+    pub fn last_bytes(&self) -> u64 {
+        self.list().last().map_or(0, |info| info.contents.bytes)
+    }
+
+    pub fn path(&self, generation: u64) -> PathBuf {
+        database::path_in(&self.dir, generation)
+    }
+
+    /// Returns a database, opening and caching it if necessary; `None` if it was purged.
+    fn database(&self, generation: u64) -> Result<Option<Database>, StorageError> {
+        let mut reading = self.reading();
+        let filled = self.list().iter().find(|v| v.generation == generation).cloned();
+        let Some(info) = filled else { return Ok(None) };
+        if info.database.is_some() {
+            return Ok(info.database);
+        }
+        let open = reading.iter().position(|(open, _)| *open == generation);
+        let database = match open.map(|position| reading.remove(position)) {
+            Some((_, database)) => database,
+            None => {
+                reading.truncate(READING_MAX - 1);
+                Database::open(&self.path(generation))?
+            }
+        };
+        reading.insert(0, (generation, database.clone()));
+        Ok(Some(database))
+    }
+
+    /// Opens the last database for appending, after a truncation.
+    pub fn reopen_last(&self) -> Result<Option<Database>, StorageError> {
+        let Some(generation) = self.list().last().map(|info| info.generation) else {
+            return Ok(None);
+        };
+        let database = self.database(generation)?;
+        let mut reading = self.reading();
+        if let Some(info) = self.list().last_mut() {
+            info.database = database.clone();
+        }
+        reading.clear();
+        Ok(database)
+    }
+
+    /// Removes a database from disk. The caller has taken it off the list, so no reader opens it.
+    pub fn remove(&self, info: DatabaseInfo) -> Result<(), StorageError> {
+        let mut reading = self.reading();
+        reading.retain(|(generation, _)| *generation != info.generation);
+        drop(reading);
+        database::remove(&self.path(info.generation))
+    }
+}
+
+impl BackendReader for DatabaseSet {
+    fn read(&self, from: u64, visit: &mut Visit<'_>) -> Result<(), StorageError> {
+        // Copy no database handles. One held here would keep sled's file lock after a rollover, and
+        // block everyone who opens that database, including this reader.
+        let known = |info: &DatabaseInfo| (info.generation, info.contents.clone());
+        let list: Vec<_> = self.list().iter().map(known).collect();
+        let holding = |contents: &Contents| contents.first().is_some_and(|first| first <= from);
+        let start = list.iter().rposition(|(_, contents)| holding(contents));
+        let Some(start) = start else { return Ok(()) };
+        let mut first = true;
+        for (generation, contents) in &list[start..] {
+            let trees = &contents.trees;
+            let skip = trees.partition_point(|(key, _)| *key <= (from, 0)).saturating_sub(1);
+            if trees.is_empty() {
+                continue;
+            }
+            let Some(database) = self.database(*generation)? else { return Ok(()) };
+            for (_, number) in &trees[if first { skip } else { 0 }..] {
+                let at = if first { database.key_before(*number, (from, 0))? } else { None };
+                first = false;
+                let mut goes_on = true;
+                database.visit(*number, at.unwrap_or_default(), &mut |_, value| {
+                    goes_on = visit(Bytes::copy_from_slice(value)) != ControlFlow::Break(());
+                    goes_on
+                })?;
+                if !goes_on {
+                    return Ok(());
+                }
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,121 @@
+//! Admin operations on backups. Each pins a snapshot until the client ends it or goes idle.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
+
+use super::context::AdminContext;
+use super::state::backups::State;
+use crate::core::storage::Pinned;
+use crate::support::env::Runtime;
+use crate::transport::Net;
+use crate::types::{Code, Rejection, limits};
+use crate::wire::admin::{BackupFile, BackupPiece, BackupPlan};
+
+/// How long a request for the plan waits for the snapshot.
+const PLAN_WAIT: Duration = Duration::from_secs(2);
+/// How often that request checks for the snapshot.
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+
+impl<N: Net> AdminContext<N> {
+    /// Begins a backup that covers the log at least up to `index`, and returns its id.
+    pub fn backup_begin(&self, index: u64) -> Result<u64, Rejection> {
+        let env = self.env();
+        // Some readers of JSON have 53 bits for a number.
+        let id = env.random() >> 11;
+        self.backups().begin(id, env.monotonic())?;
+        let admin = self.clone();
+        env.spawn(async move { admin.backup(id, index).await });
+        Ok(id)
+    }
+
+    /// Pins the snapshot, and releases it when the backup is idle or the replica stops.
+    async fn backup(self, id: u64, index: u64) {
+        let idle = async {
+            loop {
+                self.env().sleep(Duration::from_millis(limits::BACKUP_IDLE_MS / 4)).await;
+                if self.backups().forget_idle(id, self.env().monotonic()) {
+                    return;
+                }
+            }
+        };
+        let pin = async {
+            let state = match self.replica().snapshot_from(index).await {
+                Ok(pinned) => State::Ready(Arc::new(pinned)),
+                Err(error) => State::Failed(error.into()),
+            };
+            self.backups().set_state(id, state);
+            std::future::pending::<()>().await;
+        };
+        tokio::select! { biased;
+            () = self.replica().stopped() => {}
+            () = idle => {}
+            () = pin => {}
+        }
+        let _ = self.backups().end(id);
+    }
+
+    /// Lists the backup's files, or returns `None` while its snapshot is being built.
+    pub async fn backup_plan(&self, id: u64) -> Result<Option<BackupPlan>, Rejection> {
+        let deadline = self.env().monotonic() + PLAN_WAIT;
+        loop {
+            let now = self.env().monotonic();
+            match self.backups().touch(id, now)? {
+                State::Ready(pinned) => return Ok(Some(self.plan(&pinned))),
+                State::Failed(rejection) => return Err(rejection),
+                State::Building if now >= deadline => return Ok(None),
+                State::Building => self.env().sleep(POLL_INTERVAL).await,
+            }
+        }
+    }
+
+    fn plan(&self, pinned: &Pinned) -> BackupPlan {
+        let last = pinned.snapshot.last;
+        let file = |file: &crate::core::storage::FileInfo| BackupFile {
+            name: file.name.clone(),
+            len: file.len,
+            crc: file.crc,
+        };
+        BackupPlan {
+            cluster_id: self.cluster(),
+            node_id: self.me(),
+            last_index: last.index,
+            last_term: last.term,
+            files: pinned.files().iter().map(file).collect(),
+        }
+    }
+
+    /// Reads a piece of a backup's file. The piece is empty beyond the end of the file.
+    pub async fn backup_piece(
+        &self,
+        id: u64,
+        name: String,
+        offset: u64,
+    ) -> Result<BackupPiece, Rejection> {
+        let State::Ready(pinned) = self.backups().touch(id, self.env().monotonic())? else {
+            return Err(Rejection::new(Code::BadRequest, "the backup has no plan yet")
+                .hint("ask for the plan first"));
+        };
+        let read = move || {
+            // The client would detect corruption too, but only finding it here starts a repair.
+            if offset == 0 {
+                pinned.verify(&name)?;
+            }
+            pinned.read_chunk(&name, offset, limits::BACKUP_PIECE_BYTES)
+        };
+        match self.env().blocking(read).await {
+            Some(Ok(bytes)) => Ok(BackupPiece { base64: BASE64_STANDARD.encode(bytes) }),
+            Some(Err(error)) => Err(Rejection::new(Code::StorageFailed, error.to_string()).hint(
+                "try again when it is repaired, or from another node; and look at this one's disk",
+            )),
+            None => Err(Rejection::new(Code::ShuttingDown, "the node is stopping")),
+        }
+    }
+
+    /// Ends a backup and releases its snapshot.
+    pub fn backup_end(&self, id: u64) -> Result<(), Rejection> {
+        self.backups().end(id)
+    }
+}

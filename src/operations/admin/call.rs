@@ -1,0 +1,98 @@
+//! Executes one request, by the `run` of its row in the table of operations.
+
+use futures::future::BoxFuture;
+use tarpc::context::Context;
+
+use super::context::AdminContext;
+use crate::core::access::Principal;
+use crate::transport::Net;
+use crate::types::Rejection;
+use crate::wire::admin::{
+    AdminServiceRequest as Request, AdminServiceResponse as Response, Answer, BackupBegun,
+    CallerReport, Members,
+};
+use aqueduct_client::unstable::{RequestHandler, mismatched_response};
+
+type Answered<T> = Result<Answer<T>, Rejection>;
+
+/// An authorized request on the node that executes it, which is the leader if the request needs one.
+pub(super) struct Call<'a, N> {
+    pub admin: &'a AdminContext<N>,
+    pub principal: &'a Principal,
+    pub context: Context,
+    /// Whether another member has forwarded the request.
+    pub is_forwarded: bool,
+    /// Takes further requests in the name of the same caller.
+    pub handler: &'a dyn RequestHandler,
+}
+
+macro_rules! execute {
+    (|$admin:ident, $call:ident| $(
+        $(#[$doc:meta])*
+        $client:ident fn $name:ident($($(&$($life:lifetime)?)? $arg:ident $(as $alias:ident)?: $type:ty),*)
+            -> $value:ty = $variant:ident
+        { kind: $kind:expr, on: $on:expr, since: $since:expr, needs: $needs:expr, run: $run:expr }
+    )*) => {
+        impl<N: Net> Call<'_, N> {
+            pub fn execute(&self, request: Request) -> BoxFuture<'_, Response> {
+                let ($admin, $call) = (self.admin, self);
+                match request {
+                    $(Request::$variant { $($arg $(: $alias)?),* } => {
+                        Box::pin(async move { Response::$variant($run) })
+                    })*
+                }
+            }
+        }
+    };
+}
+
+aqueduct_client::admin_operations!(execute);
+
+impl<N: Net> Call<'_, N> {
+    /// Confirms leadership with a majority, then runs `read`, which makes it linearizable.
+    async fn read<T>(&self, read: impl Future<Output = Result<T, Rejection>>) -> Answered<T> {
+        self.read_unless(false, read).await
+    }
+
+    /// Like [`Self::read`], but a `stale` answer is not confirmed.
+    async fn read_unless<T>(
+        &self,
+        stale: bool,
+        read: impl Future<Output = Result<T, Rejection>>,
+    ) -> Answered<T> {
+        let index = if stale { None } else { Some(self.admin.linearize().await?) };
+        Ok(self.admin.answer(index, read.await?))
+    }
+
+    /// Wraps the result of a change that this node has just committed, and is thus linearizable.
+    fn changed<T>(&self, result: Result<T, Rejection>) -> Answered<T> {
+        let value = result?;
+        Ok(self.admin.answer(Some(self.admin.replica().status().applied), value))
+    }
+
+    fn whoami(&self) -> CallerReport {
+        let principal = self.principal;
+        CallerReport::new(principal.name().to_string(), principal.kind().into(), principal.rights())
+    }
+
+    /// Has the leader remove this node, then lets the node stop.
+    async fn leave(&self) -> Answered<Members> {
+        let request = Request::Remove { node: self.admin.me() };
+        let Response::Remove(removed) = self.handler.handle(self.context, request).await? else {
+            return Err(mismatched_response());
+        };
+        removed.inspect(|_| self.admin.has_left())
+    }
+
+    async fn begin_backup(&self) -> Answered<BackupBegun> {
+        // Any linearizable read returns an index that covers everything acknowledged so far.
+        let Response::Cluster(read) =
+            self.handler.handle(self.context, Request::Cluster {}).await?
+        else {
+            return Err(mismatched_response());
+        };
+        let index = read?.applied;
+        let backup = self.admin.backup_begin(index)?;
+        Ok(self.admin.answer(Some(index), BackupBegun { backup, index }))
+    }
+}

@@ -1,0 +1,375 @@
+//! State that all admin connections of a node share, and their way to the replica.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::oneshot;
+
+use super::report;
+use super::state::backups::Backups;
+use super::state::reports::Reports;
+use super::state::{Deployment, Hosts, SystemPublisher};
+use crate::adapters::{bridge, webhook};
+use crate::core::access::{Access, Principal};
+use crate::core::consensus::{
+    ClientRoute, LEADER_WAIT, Leadership, ProposeError, Replica, Timing, route,
+};
+use crate::core::delivery::{self, BestEffort, Cluster, MachinePair};
+use crate::core::intake::SourceId;
+use crate::core::machine::{Command, Reply};
+use crate::core::session;
+use crate::support::env::{OneAtATime, Runtime, TokioRuntime, Watch};
+use crate::transport::Net;
+use crate::types::{ClusterId, Code, NodeId, Rejection, Timestamp, TokenDigest};
+use crate::wire::admin::Answer;
+
+/// The shortest wait for a leader.
+const LEADER_WAIT_MIN: Duration = Duration::from_millis(100);
+
+/// The parts of the enclosing node that the admin service uses.
+pub trait LocalNode: Send + Sync + 'static {
+    /// The node's health: `healthy`, `stopping` or `disk short`.
+    fn state(&self) -> String;
+    /// Called when the node has left the cluster at its own request and may stop.
+    fn left(&self);
+    /// Resident memory of the process.
+    fn rss_bytes(&self) -> u64;
+    /// The scheme and the bound address of the HTTP port, if there is one.
+    fn http_port(&self) -> Option<(&'static str, SocketAddr)> {
+        None
+    }
+}
+
+/// The dependencies of an [`AdminContext`].
+pub struct Options<N> {
+    pub replica: Replica<TokioRuntime>,
+    pub delivery: delivery::Handle,
+    /// The lanes connected to this node.
+    pub suppliers: session::Suppliers,
+    /// Counts of the requests of member clusters that this node refused.
+    pub refusals: session::Refusals,
+    /// The bridges that run here, while this node leads.
+    pub bridges: bridge::Handle,
+    /// Best-effort channels, while this node leads.
+    pub transient: delivery::Transient,
+    pub net: N,
+    pub env: TokioRuntime,
+    pub cluster: ClusterId,
+    /// The cluster token; empty if the cluster has none.
+    pub token: String,
+    /// The incarnation of this process, which it presents to peers.
+    pub incarnation: u64,
+    pub local: Arc<dyn LocalNode>,
+}
+
+/// The admin service's state and operations on one node. Cheap to clone.
+pub struct AdminContext<N>(Arc<Inner<N>>);
+
+struct Inner<N> {
+    options: Options<N>,
+    access: Access,
+    webhooks: webhook::Handle,
+    leadership: Watch<Leadership>,
+    /// When a leader was last known, on the runtime's clock. `None` if none was since the node
+    /// started.
+    leader_seen_at: parking_lot::Mutex<Option<Duration>>,
+    /// Since when no node has been serving clients, on the runtime's clock. `None` while one is.
+    unserved_since: parking_lot::Mutex<Option<Duration>>,
+    backups: Backups,
+    reports: Reports,
+    system: SystemPublisher,
+    hosts: Hosts,
+    long_reads: OneAtATime,
+    deployment: Deployment,
+    clock_offset_ms: parking_lot::Mutex<Option<i64>>,
+}
+
+impl<N> Clone for AdminContext<N> {
+    fn clone(&self) -> Self {
+        AdminContext(self.0.clone())
+    }
+}
+
+impl<N: Net> AdminContext<N> {
+    /// Creates the context and starts the task that follows leadership.
+    pub(crate) fn start(
+        options: Options<N>,
+        access: Access,
+        webhooks: webhook::Handle,
+        deployment: Deployment,
+    ) -> AdminContext<N> {
+        let leadership = options.replica.leadership();
+        let leader_seen_at = parking_lot::Mutex::default();
+        let admin = AdminContext(Arc::new(Inner {
+            options,
+            access,
+            webhooks,
+            leadership,
+            leader_seen_at,
+            unserved_since: parking_lot::Mutex::default(),
+            backups: Backups::default(),
+            reports: Reports::default(),
+            system: SystemPublisher::default(),
+            hosts: Default::default(),
+            long_reads: OneAtATime::default(),
+            deployment,
+            clock_offset_ms: parking_lot::Mutex::default(),
+        }));
+        admin.clone().watch_leader();
+        admin
+    }
+
+    /// Spawns the task that records when the leader was lost. It ends with the replica.
+    fn watch_leader(self) {
+        let env = self.0.options.env.clone();
+        let inner = Arc::downgrade(&self.0);
+        let mut leadership = self.0.leadership.clone();
+        drop(self);
+        let clock = env.clone();
+        env.spawn(async move {
+            let (mut known, mut unserved_since) = (false, None);
+            let mut seen = Some(leadership.get());
+            while let Some(now) = seen {
+                {
+                    let Some(inner) = inner.upgrade() else { return };
+                    if known || now.leader.is_some() {
+                        *inner.leader_seen_at.lock() = Some(clock.monotonic());
+                    }
+                    known = now.leader.is_some();
+                    let since = unserved_since.unwrap_or_else(|| clock.monotonic());
+                    unserved_since = (!is_served(&now)).then_some(since);
+                    *inner.unserved_since.lock() = unserved_since;
+                }
+                seen = leadership.changed().await;
+            }
+        });
+    }
+
+    pub fn replica(&self) -> &Replica<TokioRuntime> {
+        &self.0.options.replica
+    }
+
+    pub(super) fn options(&self) -> &Options<N> {
+        &self.0.options
+    }
+
+    pub(super) fn deployment(&self) -> &Deployment {
+        &self.0.deployment
+    }
+
+    /// This node's clock minus the cluster's time, if the last comparison had a result.
+    pub(crate) fn clock_offset_ms(&self) -> &parking_lot::Mutex<Option<i64>> {
+        &self.0.clock_offset_ms
+    }
+
+    pub(super) fn access(&self) -> &Access {
+        &self.0.access
+    }
+
+    /// The webhooks that run here, while this node leads.
+    pub fn webhook_handle(&self) -> &webhook::Handle {
+        &self.0.webhooks
+    }
+
+    pub(super) fn local(&self) -> &dyn LocalNode {
+        &*self.0.options.local
+    }
+
+    pub(super) fn incarnation(&self) -> u64 {
+        self.0.options.incarnation
+    }
+
+    pub(super) fn suppliers(&self) -> &session::Suppliers {
+        &self.0.options.suppliers
+    }
+
+    /// The user or member cluster that has this token now, by this node's state.
+    pub fn principal(&self, token: &TokenDigest) -> Option<Principal> {
+        let now = match self.leadership().tenure {
+            Some(_) => self.replica().now(),
+            None => Timestamp(self.env().wall().as_micros() as u64),
+        };
+        self.replica().read(|machine| Principal::of_token(machine, token, now))
+    }
+
+    pub fn cluster(&self) -> ClusterId {
+        self.0.options.cluster
+    }
+
+    pub fn env(&self) -> &TokioRuntime {
+        &self.0.options.env
+    }
+
+    pub(super) fn bridge_handle(&self) -> &bridge::Handle {
+        &self.0.options.bridges
+    }
+
+    pub(super) fn delivery(&self) -> &delivery::Handle {
+        &self.0.options.delivery
+    }
+
+    /// The replica together with the events of best-effort channels.
+    pub(super) fn events_cluster(&self) -> BestEffort<Replica<TokioRuntime>> {
+        BestEffort::sharing(self.replica().clone(), self.0.options.transient.clone())
+    }
+
+    pub(super) fn net(&self) -> N {
+        self.0.options.net.clone()
+    }
+
+    pub(super) fn backups(&self) -> &Backups {
+        &self.0.backups
+    }
+
+    /// The latest reports of other clusters.
+    pub(super) fn reports(&self) -> &Reports {
+        &self.0.reports
+    }
+
+    pub(super) fn host_state(&self) -> &Hosts {
+        &self.0.hosts
+    }
+
+    pub(super) fn long_reads(&self) -> &OneAtATime {
+        &self.0.long_reads
+    }
+
+    pub(super) fn system_publisher(&self) -> &SystemPublisher {
+        &self.0.system
+    }
+
+    pub(super) fn refusals(&self) -> &session::Refusals {
+        &self.0.options.refusals
+    }
+
+    /// The leadership as this node knows it.
+    pub fn leadership(&self) -> Leadership {
+        self.0.leadership.peek()
+    }
+
+    /// Finds the node that must execute a request for the leader, waiting for an election if
+    /// necessary.
+    pub async fn route(&self) -> Result<ClientRoute, Rejection> {
+        self.route_within(LEADER_WAIT).await
+    }
+
+    /// Like [`Self::route`], but waits at most `most`. The wait shrinks the longer the cluster has
+    /// been without a leader, so that the caller learns of it before its own timeout.
+    pub(super) async fn route_within(&self, most: Duration) -> Result<ClientRoute, Rejection> {
+        let since = *self.0.unserved_since.lock();
+        let waited = since.map(|since| self.env().monotonic().saturating_sub(since));
+        let wait = LEADER_WAIT.saturating_sub(waited.unwrap_or_default()).max(LEADER_WAIT_MIN);
+        let route = route(self.env(), &self.0.leadership, wait.min(most)).await;
+        route.map_err(|rejection| match rejection.code {
+            Code::NoLeader => self.no_majority(),
+            _ => rejection,
+        })
+    }
+
+    fn no_majority(&self) -> Rejection {
+        let voters = self.replica().members().iter().filter(|info| info.voter).count();
+        let message = format!(
+            "node {} has no leader: no majority ({} of {voters} voters) has elected one",
+            self.me(),
+            voters / 2 + 1
+        );
+        Rejection::new(Code::NoLeader, message).hint(
+            "start or reconnect the missing nodes; `aqueduct status --stale` shows which they are",
+        )
+    }
+
+    /// Wraps a value in an [`Answer`]. `reached` is the log index of a linearizable read, or `None`
+    /// for a stale one.
+    pub fn answer<T>(&self, reached: Option<u64>, value: T) -> Answer<T> {
+        let status = self.replica().status();
+        let tenure = self.replica().read(|machine| machine.tenure());
+        Answer {
+            answered_by: self.replica().me(),
+            role: report::role(status.role),
+            tenure: status.tenure.unwrap_or(tenure),
+            applied: status.applied,
+            linearizable: reached.is_some(),
+            stale_ms: if reached.is_some() { 0 } else { self.stale_ms() },
+            value,
+        }
+    }
+
+    /// An upper bound on the time since this node last heard from a leader.
+    fn stale_ms(&self) -> u64 {
+        let patience = Timing::default().patience();
+        if self.leadership().leader.is_some() {
+            return patience.as_millis() as u64;
+        }
+        let leader_seen_at = *self.0.leader_seen_at.lock();
+        let age = match leader_seen_at {
+            Some(leader_seen_at) => {
+                self.env().monotonic().saturating_sub(leader_seen_at) + patience
+            }
+            // Fall back to the age of the newest log entry.
+            None => {
+                let stamp = self.replica().read(|machine| machine.stamp());
+                self.env().wall().saturating_sub(Duration::from_micros(stamp.0))
+            }
+        };
+        age.as_millis() as u64
+    }
+
+    /// Confirms leadership, waits until everything acknowledged so far is applied, and returns that
+    /// log index.
+    pub async fn linearize(&self) -> Result<u64, Rejection> {
+        self.replica().linearize().await.map_err(|error| match error {
+            ProposeError::NotLeader { leader: None } => self.no_majority(),
+            other => other.into(),
+        })
+    }
+
+    /// Proposes a command. A rejection by the state machine becomes the error.
+    pub async fn propose(&self, command: Command) -> Result<Reply, Rejection> {
+        match self.replica().propose(SourceId::Admin.into(), command).await? {
+            Reply::Rejected(rejection) => Err(rejection),
+            reply => Ok(reply),
+        }
+    }
+
+    /// Like [`Self::propose`], for a command about events, which may be those of a best-effort
+    /// channel.
+    pub(super) async fn submit(&self, command: Command) -> Result<Reply, Rejection> {
+        let (tell, told) = oneshot::channel();
+        let done = move |result| drop(tell.send(result));
+        self.events_cluster().submit(SourceId::Admin.into(), command, Box::new(done));
+        match told.await.unwrap_or_else(|_| Err(ProposeError::TenureLost.into()))? {
+            Reply::Rejected(rejection) => Err(rejection),
+            reply => Ok(reply),
+        }
+    }
+
+    /// Reads the replicated state together with the leader's in-memory state of best-effort
+    /// channels. Keep the closure short: no entries are applied while it runs.
+    pub fn read_state<T>(&self, read: impl FnOnce(MachinePair<'_>) -> T) -> T {
+        let moment = || (self.leadership().tenure, self.replica().now());
+        self.replica().read(|machine| self.0.options.transient.read_pair(machine, moment, read))
+    }
+
+    /// Tells the node that it has left the cluster.
+    pub fn has_left(&self) {
+        self.0.options.local.left();
+    }
+
+    /// This node's id.
+    pub fn me(&self) -> NodeId {
+        self.replica().me()
+    }
+}
+
+fn is_served(now: &Leadership) -> bool {
+    now.tenure.is_some() || now.leader.as_ref().is_some_and(|leader| leader.id != now.me)
+}
+
+/// Converts a failure that follows a committed change. Any code but `TenureLost` would tell the
+/// client that nothing changed.
+pub(super) fn after_change(rejection: Rejection) -> Rejection {
+    let message = format!("the change was made, but now {}", rejection.message);
+    Rejection::new(Code::TenureLost, message)
+        .hint("another client changed the same object at the same time")
+}

@@ -1,0 +1,221 @@
+//! Admin operations on dead letters: list, show, replay and drop.
+
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
+
+use super::context::AdminContext;
+use super::rejections::{unexpected_reply, unknown_channel};
+use super::report::dead_letter_ledger;
+use crate::core::machine::{
+    Channel, Command, DeadLetter, DeadLetterEffect, DeadLetterRun, Machine, ReplayTo, Reply, Slot,
+};
+use crate::support::env::Runtime;
+use crate::transport::Net;
+use crate::types::{ChannelId, Code, Name, PayloadKey, Rejection, Seq, SeqRanges, limits};
+use crate::wire::admin::{
+    DeadLetterDetail, DeadLetterLedger, DeadLetterList, DeadLetterOutcome, DeadLetterReport,
+    DeadLetterResult, DeadLettersDone,
+};
+
+impl<N: Net> AdminContext<N> {
+    /// Lists dead letters from sequence `from` on, from this node's state machine.
+    pub async fn dead_letters(
+        &self,
+        name: &Name,
+        from: Seq,
+        limit: u32,
+    ) -> Result<DeadLetterList, Rejection> {
+        let limit = u64::from(limit).min(limits::DEAD_LETTERS_PER_COMMAND_MAX) as usize;
+        let now_us = self.now_us();
+        self.replica().read(|machine| {
+            let Some(channel) = find(machine, name)? else {
+                let ledger = empty_ledger(dead_name(name));
+                return Ok(DeadLetterList { ledger, letters: Vec::new() });
+            };
+            let letters = channel.dead_letters_from(from).take(limit);
+            let letters = letters.filter_map(|(seq, letter)| {
+                Some(report(machine, seq, letter, &channel.slot(seq)?, now_us))
+            });
+            Ok(DeadLetterList { ledger: dead_letter_ledger(channel), letters: letters.collect() })
+        })
+    }
+
+    /// Returns a dead letter with its event.
+    pub async fn dead_letter(&self, name: &Name, seq: Seq) -> Result<DeadLetterDetail, Rejection> {
+        let now_us = self.now_us();
+        let (letter, key) = self.replica().read(|machine| {
+            let channel = find_existing(machine, name)?;
+            let known = channel.dead_letter(seq).zip(channel.slot(seq));
+            let (letter, slot) = known.ok_or_else(|| unknown_dead_letter(channel.name(), seq))?;
+            Ok::<_, Rejection>((report(machine, seq, letter, &slot, now_us), slot.key()))
+        })?;
+        self.with_event(letter, key).await
+    }
+
+    async fn with_event(
+        &self,
+        letter: DeadLetterReport,
+        key: PayloadKey,
+    ) -> Result<DeadLetterDetail, Rejection> {
+        let payload = match self.replica().cached_payload(key) {
+            Some(payload) => payload,
+            None => {
+                let read = self.replica().payloads(vec![key]).await.into_iter().next();
+                let missing = || "storage has no answer for it".to_string();
+                let read =
+                    read.ok_or_else(missing).and_then(|read| read.map_err(|e| e.to_string()));
+                read.map_err(|why| {
+                    let message =
+                        format!("the event of dead letter {} cannot be read: {why}", letter.seq);
+                    Rejection::new(Code::StorageFailed, message)
+                        .hint("try again: damaged events are fetched from another member")
+                })?
+            }
+        };
+        Ok(DeadLetterDetail {
+            letter,
+            lane: payload.lane.to_string(),
+            sequence: payload.sequence,
+            event_base64: BASE64_STANDARD.encode(payload.event.as_bytes()),
+        })
+    }
+
+    /// Republishes dead letters on their original channels.
+    pub async fn replay_letters(
+        &self,
+        name: &Name,
+        sequences: SeqRanges,
+        to_all: bool,
+    ) -> Result<DeadLettersDone, Rejection> {
+        let (channel, dead) = self.dead_channel(name)?;
+        let to = if to_all { ReplayTo::All } else { ReplayTo::Proxy };
+        let command = match self.replica().may_log_version_14() {
+            true => Command::ReplayLettersWithIds { channel, sequences, to },
+            false => Command::ReplayLetters { channel, sequences, to },
+        };
+        self.replay_or_drop(dead, command).await
+    }
+
+    /// Deletes dead letters.
+    pub async fn drop_letters(
+        &self,
+        name: &Name,
+        sequences: SeqRanges,
+    ) -> Result<DeadLettersDone, Rejection> {
+        let (channel, dead) = self.dead_channel(name)?;
+        self.replay_or_drop(dead, Command::DropLetters { channel, sequences }).await
+    }
+
+    fn dead_channel(&self, name: &Name) -> Result<(ChannelId, Name), Rejection> {
+        self.replica().read(|machine| {
+            find_existing(machine, name).map(|channel| (channel.id(), channel.name().clone()))
+        })
+    }
+
+    async fn replay_or_drop(
+        &self,
+        dead: Name,
+        command: Command,
+    ) -> Result<DeadLettersDone, Rejection> {
+        let runs = match self.propose(command).await? {
+            Reply::Letters(runs) => runs,
+            other => return Err(unexpected_reply(&other)),
+        };
+        let mut done = DeadLettersDone::new(dead);
+        self.replica().read(|machine| {
+            runs.into_iter().for_each(|run| done.add(outcome(machine, run)));
+        });
+        Ok(done)
+    }
+
+    fn now_us(&self) -> u64 {
+        self.env().wall().as_micros() as u64
+    }
+}
+
+/// The name of the dead-letter channel, given either that name or the original channel's.
+fn dead_name(name: &Name) -> Name {
+    match name.as_str().ends_with(limits::DEAD_LETTER_SUFFIX) {
+        true => name.clone(),
+        false => name.dead_letter(),
+    }
+}
+
+/// Finds the dead-letter channel. `None` if the original channel exists but has never had a dead
+/// letter.
+fn find<'a>(machine: &'a Machine, name: &Name) -> Result<Option<&'a Channel>, Rejection> {
+    if name.is_system() {
+        return Err(Rejection::new(Code::NotAllowed, "channel '@system' keeps no dead letters")
+            .hint(
+                "what a consumer gives up counts as discarded, and stays in the channel's history",
+            ));
+    }
+    match machine.channel_by_name(&dead_name(name)) {
+        None if machine.channel_by_name(name).is_none() => Err(unknown_channel(name)),
+        found => Ok(found),
+    }
+}
+
+fn find_existing<'a>(machine: &'a Machine, name: &Name) -> Result<&'a Channel, Rejection> {
+    find(machine, name)?.ok_or_else(|| {
+        let message = format!("channel '{name}' never had a dead letter");
+        Rejection::new(Code::UnknownChannel, message)
+    })
+}
+
+fn unknown_dead_letter(dead: &Name, seq: Seq) -> Rejection {
+    let message = format!("channel '{dead}' has no dead letter {seq}");
+    Rejection::new(Code::BadRequest, message)
+        .hint(format!("list them with `aqueduct dead ls {dead}`"))
+}
+
+fn empty_ledger(dead_channel: Name) -> DeadLetterLedger {
+    DeadLetterLedger {
+        dead_channel,
+        kept: 0,
+        kept_bytes: 0,
+        replayed: 0,
+        dropped: 0,
+        pushed_out: 0,
+        lost: 0,
+    }
+}
+
+fn report(
+    machine: &Machine,
+    seq: Seq,
+    letter: &DeadLetter,
+    slot: &Slot,
+    now_us: u64,
+) -> DeadLetterReport {
+    DeadLetterReport {
+        seq,
+        channel: machine.channel(letter.channel).map(|channel| channel.name().clone()),
+        origin_seq: letter.seq,
+        proxy: letter.proxy_name.clone(),
+        proxy_gone: machine.proxy(letter.proxy).is_none(),
+        attempts: letter.attempts,
+        reason: letter.reason.clone(),
+        size: slot.size,
+        given_up_us: slot.accepted.0,
+        age_ms: now_us.saturating_sub(slot.accepted.0) / 1000,
+    }
+}
+
+fn outcome(machine: &Machine, run: DeadLetterRun) -> DeadLetterOutcome {
+    let (mut channel, mut first_seq, mut error) = (None, None, None);
+    let result = match run.fate {
+        DeadLetterEffect::Replayed { channel: id, first } => {
+            channel = machine.channel(id).map(|channel| channel.name().clone());
+            first_seq = Some(first);
+            DeadLetterResult::Replayed
+        }
+        DeadLetterEffect::Dropped => DeadLetterResult::Dropped,
+        DeadLetterEffect::Unknown => DeadLetterResult::Unknown,
+        DeadLetterEffect::Refused(rejection) => {
+            error = Some(rejection);
+            DeadLetterResult::Refused
+        }
+    };
+    DeadLetterOutcome { result, letters: run.letters, channel, first_seq, error }
+}

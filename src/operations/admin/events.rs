@@ -1,0 +1,96 @@
+//! Admin operations that read retained events without consuming them.
+
+use super::context::AdminContext;
+use super::qos::find_channel;
+use super::rejections::{find_proxy, unreadable_event};
+use super::scan::{Candidates, Criteria};
+use crate::core::filter::{Origin, Selector};
+use crate::core::machine::{Channel, Machine, Proxy};
+use crate::transport::Net;
+use crate::types::{Code, Name, Rejection, Seq, Start, Timestamp, limits};
+use crate::wire::admin::{EventPage, EventQuery, RetainedEvent};
+
+impl<N: Net> AdminContext<N> {
+    /// Returns one page of the retained events that `query` selects.
+    pub async fn events(&self, name: &Name, query: &EventQuery) -> Result<EventPage, Rejection> {
+        let mut criteria = criteria(query)?;
+        let (mut page, candidates) = self.read_state(|machines| {
+            let machine = machines.of(find_channel(machines.replicated(), name)?.id());
+            let channel = find_channel(machine, name)?;
+            let proxy = query.proxy.as_ref().map(|proxy| find_proxy(machine, channel, proxy));
+            let proxy = proxy.transpose()?;
+            criteria.subscription = proxy.map(|proxy| subscription(machine, proxy));
+            let mut page = EventPage::new(self.cluster(), name.clone(), channel.id());
+            page.first_retained = channel.first_retained();
+            page.end = channel.next_seq().min(query.end.unwrap_or(Seq::MAX));
+            let range = position(channel, query.from)..page.end;
+            let candidates = Candidates::new(machine, channel, self.origin(channel), proxy, range);
+            Ok::<_, Rejection>((page, candidates))
+        })?;
+        let selected = self.scan(candidates, criteria).await?;
+        (page.events, page.unreadable) = (selected.events, selected.unreadable);
+        (page.filter_errors, page.next) = (selected.filter_errors, selected.next);
+        Ok(page)
+    }
+
+    /// Returns one retained event.
+    pub async fn event(&self, name: &Name, seq: Seq) -> Result<RetainedEvent, Rejection> {
+        let mut query = EventQuery::default();
+        (query.from, query.end) = (Start::Seq(seq), Some(seq.saturating_add(1)));
+        let mut page = self.events(name, &query).await?;
+        if let Some(unreadable) = page.unreadable.pop() {
+            return Err(unreadable_event(name, &unreadable));
+        }
+        page.events.pop().ok_or_else(|| missing_event(&page, seq))
+    }
+
+    /// The defaults of the CloudEvents attributes of a channel's events.
+    pub(super) fn origin(&self, channel: &Channel) -> Origin {
+        Origin::new(self.cluster(), channel.name(), channel.id())
+    }
+}
+
+fn criteria(query: &EventQuery) -> Result<Criteria, Rejection> {
+    if query.types.len() > limits::PATTERNS_MAX {
+        let (has, max) = (query.types.len(), limits::PATTERNS_MAX);
+        let message = format!("the query has {has} type patterns, and the limit is {max}");
+        return Err(Rejection::new(Code::BadRequest, message).hint("combine patterns with `*`"));
+    }
+    let types = query.types.iter().cloned().collect();
+    Ok(Criteria { types, max: query.max, ..Criteria::of_filter(query.filter.as_deref())? })
+}
+
+/// A proxy's subscription, and the sequence from which its filter is yet to be evaluated.
+fn subscription(machine: &Machine, proxy: &Proxy) -> (Selector, Seq) {
+    let watermark = proxy.content_filter().map_or(Seq::MAX, |filter| filter.watermark);
+    (Selector::new(machine.interest(proxy), proxy.on_filter_error()), watermark)
+}
+
+/// The first retained event from `start` on, or else the channel's next sequence.
+pub(super) fn position(channel: &Channel, start: Start) -> Seq {
+    let found = match start {
+        Start::New => None,
+        Start::All => Some(channel.first_retained()),
+        Start::Seq(seq) => channel.next_retained(seq),
+        Start::Time(ms) => channel.retained_since(Timestamp(0).plus_millis(ms)),
+    };
+    found.unwrap_or(channel.next_seq())
+}
+
+/// Says why the page of the single event `seq` is empty.
+fn missing_event(page: &EventPage, seq: Seq) -> Rejection {
+    let name = &page.channel;
+    let list = format!("list the retained events with `aqueduct events ls {name}`");
+    let (message, hint) = match seq {
+        0 => ("there is no event 0: sequences begin at 1".to_string(), list),
+        _ if seq >= page.end => {
+            let next = page.end;
+            (format!("channel '{name}' has no event {seq} yet; its next event is {next}"), list)
+        }
+        _ => (
+            format!("channel '{name}' no longer retains event {seq}"),
+            format!("`aqueduct explain {name} {seq}` says what became of it; {list}"),
+        ),
+    };
+    Rejection::new(Code::BadRequest, message).hint(hint)
+}

@@ -1,0 +1,173 @@
+//! The operation `explain`: what became of an event, or why a proxy is idle or behind.
+//!
+//! It combines three sources: the state machine (`facts`), the dispatcher's soft state, and an
+//! evaluation of the event (`selection`). `pending`, `settled` and `overview` turn them into
+//! sentences. What the sources do not decide is reported as unknown.
+
+mod facts;
+mod overview;
+mod pending;
+mod selection;
+mod settled;
+#[cfg(test)]
+mod tests;
+mod webhook;
+
+use std::time::{Duration, UNIX_EPOCH};
+
+use self::facts::{ChannelFacts, ProxyFacts, Standing};
+use self::selection::Selection;
+use super::context::AdminContext;
+use super::qos::find_channel;
+use super::rejections::find_proxy;
+use super::scan::off_runtime;
+use crate::core::delivery::{Cluster, MachinePair};
+use crate::core::dispatch::Explanation;
+use crate::core::filter::Exclusion;
+use crate::core::machine::{Channel, Machine, Proxy};
+use crate::transport::Net;
+use crate::types::{Code, EventBytes, Name, Rejection, Seq, Timestamp};
+use crate::wire::admin::{EventState, ExplainReport, ProxyExplanation};
+
+impl<N: Net> AdminContext<N> {
+    /// Explains the event `seq`, or else the proxies themselves, for all proxies or only for one.
+    pub async fn explain(
+        &self,
+        name: &Name,
+        seq: Option<Seq>,
+        only: Option<&Name>,
+    ) -> Result<ExplainReport, Rejection> {
+        if seq == Some(0) {
+            return Err(Rejection::new(Code::BadRequest, "there is no event 0")
+                .hint("sequences begin at 1; without one, the proxies themselves are explained"));
+        }
+        let ids = self.read_state(|machines| {
+            let (_, _, proxies) = find(machines, name, only)?;
+            Ok::<_, Rejection>(proxies.into_iter().map(Proxy::id).collect())
+        })?;
+        // Soft state comes first: an event that is settled in between is then explained as settled.
+        let live = self.delivery().explain(ids, seq).await;
+        let now = self.replica().now();
+        let (channel, origin, proxies) = self.read_state(|machines| {
+            let (machine, channel, proxies) = find(machines, name, only)?;
+            let mut proxies = ProxyFacts::of(machine, channel, &proxies, seq);
+            for proxy in &mut proxies {
+                proxy.has_webhook = machines.replicated().webhook(proxy.id).is_some();
+            }
+            Ok::<_, Rejection>((
+                ChannelFacts::new(channel, seq, now),
+                self.origin(channel),
+                proxies,
+            ))
+        })?;
+        let event = self.event_to_evaluate(&channel, &proxies).await;
+        let mut report = off_runtime(move || {
+            let selections = selection::evaluate(&proxies, &origin, seq.unwrap_or(0), &event);
+            let explain = |(proxy, selection): (&ProxyFacts, &Selection)| {
+                Case { channel: &channel, proxy, selection, live: live.get(&proxy.id) }.explain(seq)
+            };
+            let mut report = ExplainReport::new(channel.name.clone(), seq);
+            report.retained = channel.slot.is_some();
+            report.accepted_us = channel.slot.map(|slot| slot.accepted.0);
+            report.summary = overview::summary(&channel, seq);
+            report.proxies = proxies.iter().zip(&selections).map(explain).collect();
+            report
+        })
+        .await?;
+        let mut webhooks = self.webhook_reports(name, only).await?;
+        for proxy in &mut report.proxies {
+            let Some(found) = webhooks.remove(&proxy.name) else { continue };
+            let failure = seq.and_then(|seq| self.last_webhook_failure(name, &proxy.name, seq));
+            webhook::add(proxy, found, failure.as_ref());
+        }
+        Ok(report)
+    }
+
+    /// Reads the event if a subscription is to be evaluated. The error is a clause that says why
+    /// there is none.
+    async fn event_to_evaluate(
+        &self,
+        channel: &ChannelFacts,
+        proxies: &[ProxyFacts],
+    ) -> Result<EventBytes, String> {
+        let slot = channel.slot.ok_or("the channel no longer retains the event")?;
+        if !proxies.iter().any(|proxy| proxy.needs_evaluation() && !proxy.interest.is_whole()) {
+            return Err("the event was not read".into());
+        }
+        let read = self.events_cluster().payloads(vec![slot.key()]).await.pop();
+        let read = read.unwrap_or_else(|| Err("storage has no answer for it".into()));
+        read.map(|payload| payload.event).map_err(|why| format!("the event cannot be read: {why}"))
+    }
+}
+
+/// A channel with the machine that has its events, and all its proxies or only one.
+fn find<'a>(
+    machines: MachinePair<'a>,
+    name: &Name,
+    only: Option<&Name>,
+) -> Result<(&'a Machine, &'a Channel, Vec<&'a Proxy>), Rejection> {
+    let machine = machines.of(find_channel(machines.replicated(), name)?.id());
+    let channel = find_channel(machine, name)?;
+    let proxies = match only {
+        Some(proxy) => vec![find_proxy(machine, channel, proxy)?],
+        None => machine.proxies(channel.id()).collect(),
+    };
+    Ok((machine, channel, proxies))
+}
+
+/// All that is known about one proxy and the event.
+struct Case<'a> {
+    channel: &'a ChannelFacts,
+    proxy: &'a ProxyFacts,
+    selection: &'a Selection,
+    /// `None` if the proxy was created, or the leader changed, during the request.
+    live: Option<&'a Explanation>,
+}
+
+impl Case<'_> {
+    fn explain(&self, seq: Option<Seq>) -> ProxyExplanation {
+        match (seq, self.proxy.standing) {
+            (None, _) => self.overview(),
+            (Some(seq), Standing::NotOffered) => self.not_offered(seq),
+            (Some(_), Standing::Pending) => self.pending(),
+            (Some(seq), Standing::Settled(recorded)) => self.settled(seq, recorded),
+        }
+    }
+
+    fn say(&self, state: EventState, cause: &str, reason: String) -> ProxyExplanation {
+        ProxyExplanation::new(self.proxy.name.clone(), state, cause, reason)
+    }
+
+    /// The sentence `first`, followed by the part of the subscription that excludes the event.
+    fn excluded(&self, state: EventState, first: &str, found: &Exclusion) -> ProxyExplanation {
+        let (sentence, mismatch) = selection::describe(self.proxy, found);
+        let mut explanation =
+            self.say(state, selection::cause(found), format!("{first} {sentence}"));
+        explanation.details.mismatch = Some(mismatch);
+        explanation
+    }
+
+    /// The explanation when the soft state is missing.
+    fn changed_meanwhile(&self) -> ProxyExplanation {
+        let reason = "The proxy or the leader changed during the request. Ask again.";
+        self.say(EventState::Unknown, "changed", reason.into())
+    }
+}
+
+/// A time in RFC 3339, to the second.
+fn time(at: Timestamp) -> String {
+    // RFC 3339 cannot express years after 9999.
+    let at = UNIX_EPOCH + Duration::from_micros(at.0.min(253_402_300_799_000_000));
+    humantime::format_rfc3339_seconds(at).to_string()
+}
+
+/// A duration, without milliseconds from ten seconds on.
+fn duration(ms: u64) -> String {
+    let ms = if ms < 10_000 { ms } else { ms - ms % 1000 };
+    humantime::format_duration(Duration::from_millis(ms)).to_string()
+}
+
+/// A number with its noun: `1 event`, `2 events`.
+fn count(number: u64, noun: &str) -> String {
+    format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
+}

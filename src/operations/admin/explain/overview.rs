@@ -1,0 +1,107 @@
+//! The sentences about a whole proxy, and the summary of a report.
+
+use super::facts::ChannelFacts;
+use super::{Case, count, duration, time};
+use crate::core::dispatch::{Explanation, Wait};
+use crate::types::Seq;
+use crate::wire::admin::{EventState, ProxyExplanation};
+
+impl Case<'_> {
+    /// Says why the proxy is idle or behind.
+    pub(super) fn overview(&self) -> ProxyExplanation {
+        let Some(live) = self.live else { return self.changed_meanwhile() };
+        let mut explanation = match (&live.event, live.blocked) {
+            (_, Some(Wait::Resume)) => self.waits("The proxy", Wait::Resume),
+            (None, _) => self.idle(live),
+            // An obstacle to new deliveries matters only if there is something to deliver.
+            (Some(_), Some(wait)) if live.in_flight < live.pending => self.waits("The proxy", wait),
+            (Some((_, state)), _) => self.pending_state("The oldest", state),
+        };
+        let oldest = live.event.as_ref().map(|(seq, _)| *seq);
+        if let Some(oldest) = oldest {
+            explanation.reason = format!("{} {}", self.backlog(live, oldest), explanation.reason);
+        }
+        explanation.reason.push_str(&self.filtered_so_far());
+        (explanation.details.pending, explanation.details.oldest_pending) =
+            (Some(live.pending), oldest);
+        explanation
+    }
+
+    fn idle(&self, live: &Explanation) -> ProxyExplanation {
+        let consumers = match live.consumers.len() {
+            0 => "no consumer".into(),
+            attached => count(attached as u64, "consumer"),
+        };
+        let reason = format!("The proxy is idle, because no event is pending. It has {consumers}.");
+        self.say(EventState::Waiting, "no_events", reason)
+    }
+
+    /// A sentence about the pending events.
+    fn backlog(&self, live: &Explanation, oldest: Seq) -> String {
+        let parts = [
+            (live.in_flight, "in flight"),
+            (live.delayed, "delayed"),
+            (live.waiting_for_key, "behind their key"),
+            (live.unstarted, "before their start time"),
+            (live.unevaluated.min(live.pending), "not evaluated"),
+        ];
+        let parts = parts.iter().filter(|(number, _)| *number > 0);
+        let parts: Vec<String> = parts.map(|(number, what)| format!("{number} {what}")).collect();
+        let parts =
+            if parts.is_empty() { String::new() } else { format!(" ({})", parts.join(", ")) };
+        let age = self.proxy.oldest.filter(|(seq, _)| *seq == oldest).map(|(_, accepted)| {
+            format!(", accepted {} ago", duration(self.channel.now.millis_since(accepted)))
+        });
+        let (pending, age) = (count(live.pending, "pending event"), age.unwrap_or_default());
+        format!("The proxy has {pending}{parts}; the oldest is {oldest}{age}.")
+    }
+
+    /// A sentence about what the subscription has filtered, after a space; empty if nothing.
+    fn filtered_so_far(&self) -> String {
+        let ((filtered, offered), errors) = (self.proxy.filtered, self.proxy.filter_errors);
+        let mut text = String::new();
+        if filtered > 0 {
+            text += &format!(
+                " Its subscription has filtered {filtered} of {}.",
+                count(offered, "event")
+            );
+        }
+        if errors > 0 {
+            text += &format!(
+                " Its filter failed for {}: see `aqueduct proxy show {} {}`.",
+                count(errors, "event"),
+                self.channel.name,
+                self.proxy.name
+            );
+        }
+        text
+    }
+}
+
+/// The sentences about the event `seq`, or about the channel.
+pub(super) fn summary(channel: &ChannelFacts, seq: Option<Seq>) -> String {
+    let (name, next) = (&channel.name, channel.next_seq);
+    let mut text = match (seq, channel.slot) {
+        (None, _) if next == channel.first_seq => format!("Channel '{name}' has no events yet."),
+        (None, _) => format!("The newest event of channel '{name}' is {}.", next - 1),
+        (Some(seq), Some(slot)) => {
+            format!("Event {seq} of channel '{name}' was accepted at {}.", time(slot.accepted))
+        }
+        (Some(seq), None) if seq >= next => {
+            format!("Channel '{name}' has no event {seq} yet; its next event is {next}.")
+        }
+        (Some(seq), None) if channel.best_effort && seq < channel.first_seq => format!(
+            "Channel '{name}' is best effort, and has no events from before the current leader, \
+             whose first is {}.",
+            channel.first_seq
+        ),
+        (Some(seq), None) => format!("Channel '{name}' no longer retains event {seq}."),
+    };
+    if channel.proxies == 0 {
+        text += &format!(
+            " The channel has no durable proxy, so it keeps events only as history, and does not \
+             record who received them. Create one with `aqueduct proxy create {name} NAME`."
+        );
+    }
+    text
+}

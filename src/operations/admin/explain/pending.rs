@@ -1,0 +1,176 @@
+//! The sentences about a pending event, and about what an event or a proxy waits for.
+
+use super::selection::{self, Selection};
+use super::{Case, count, duration, time};
+use crate::core::dispatch::{EventState as Pending, Wait};
+use crate::core::filter::Exclusion;
+use crate::core::machine::is_of_bridge;
+use crate::types::{OnFilterError, Timestamp};
+use crate::wire::admin::{EventState, ProxyExplanation};
+
+impl Case<'_> {
+    /// Explains the event, which is pending.
+    pub(super) fn pending(&self) -> ProxyExplanation {
+        let Some((_, state)) = self.live.and_then(|live| live.event.as_ref()) else {
+            return self.changed_meanwhile();
+        };
+        match (state, self.selection) {
+            (Pending::Excluded | Pending::Waiting(_), Selection::Excluded(found)) => {
+                self.about_to_be_excluded(found)
+            }
+            _ => self.pending_state("The event", state),
+        }
+    }
+
+    /// Describes the state of the pending event that `subject` names.
+    pub(super) fn pending_state(&self, subject: &str, state: &Pending<String>) -> ProxyExplanation {
+        let waiting =
+            |cause, rest| self.say(EventState::Waiting, cause, format!("{subject} {rest}"));
+        match state {
+            Pending::InFlight { consumer, since, lease_ends, delivery } => {
+                self.in_flight(subject, consumer.as_deref(), (*since, *lease_ends), *delivery)
+            }
+            Pending::Settling => {
+                waiting("settling", "is being settled. Ask again for its outcome.")
+            }
+            Pending::Excluded => {
+                waiting("excluded", "does not match the subscription, and is about to be settled.")
+            }
+            Pending::Waiting(wait) => self.waits(subject, *wait),
+        }
+    }
+
+    fn about_to_be_excluded(&self, found: &Exclusion) -> ProxyExplanation {
+        let dead_letters =
+            selection::is_error(found) && self.proxy.on_error == OnFilterError::DeadLetter;
+        let first = match (dead_letters, self.channel.keeps_no_dead_letters) {
+            (false, _) => "The event is about to be filtered.",
+            (true, false) => "The event is about to become a dead letter.",
+            (true, true) => "The event is about to be discarded.",
+        };
+        self.excluded(EventState::Waiting, first, found)
+    }
+
+    fn in_flight(
+        &self,
+        subject: &str,
+        consumer: Option<&str>,
+        (since, lease_ends): (Timestamp, Timestamp),
+        delivery: u32,
+    ) -> ProxyExplanation {
+        let now = self.channel.now;
+        let (at, ms) = (consumer.unwrap_or("a detached consumer"), now.millis_since(since));
+        let reason = format!(
+            "{subject} has been in flight at {at} for {}, as delivery {delivery}. Its lease ends in \
+             {} unless it is settled or extended.",
+            duration(ms),
+            duration(lease_ends.millis_since(now))
+        );
+        let mut explanation = self.say(EventState::InFlight, "in_flight", reason);
+        let details = &mut explanation.details;
+        (details.consumer, details.in_flight_ms) = (consumer.map(str::to_string), Some(ms));
+        (details.deliveries, details.until_us) = (Some(delivery), Some(lease_ends.0));
+        explanation
+    }
+
+    /// Says what `subject`, an event or the proxy, waits for.
+    pub(super) fn waits(&self, subject: &str, wait: Wait) -> ProxyExplanation {
+        let (cause, rest) = self.wait_words(wait);
+        let mut explanation =
+            self.say(EventState::Waiting, cause, format!("{subject} waits for {rest}"));
+        match wait {
+            Wait::Start(at) | Wait::Delay(at) | Wait::Pacing(at) => {
+                explanation.details.until_us = Some(at.0);
+            }
+            Wait::Key(seq) | Wait::Unreadable(seq) => explanation.details.waits_for = Some(seq),
+            _ => {}
+        }
+        explanation
+    }
+
+    /// The cause of a wait, and the words that follow "waits for".
+    fn wait_words(&self, wait: Wait) -> (&'static str, String) {
+        let (channel, proxy) = (&self.channel.name, &self.proxy.name);
+        let when = |at: Timestamp| {
+            format!("{}, in {}", time(at), duration(at.millis_since(self.channel.now)))
+        };
+        let explain = |seq| format!("`aqueduct explain {channel} {seq} --proxy {proxy}`");
+        match wait {
+            Wait::Evaluation => ("evaluation", "the filter, which has not reached it yet.".into()),
+            Wait::Unreadable(seq) => (
+                "unreadable",
+                format!(
+                    "the filter, which cannot read event {seq}. Bring back any member that is \
+                     down, so that the event can be repaired."
+                ),
+            ),
+            Wait::Start(at) => ("start_time", format!("its start time, {}.", when(at))),
+            Wait::Key(seq) => (
+                "key",
+                format!("event {seq}, which has the same key and is not settled: see {}.", explain(seq)),
+            ),
+            Wait::Delay(at) => {
+                ("delay", format!("the end of a delay after a failed delivery, at {}.", when(at)))
+            }
+            Wait::Resume if self.proxy.suspended => (
+                "suspended",
+                format!(
+                    "a resume, because the proxy is suspended. Run `aqueduct proxy resume {channel} \
+                     {proxy}`."
+                ),
+            ),
+            Wait::Resume => (
+                "suspended",
+                format!(
+                    "a resume, because admin '{0}' is suspended. Run `aqueduct admin resume \
+                     {channel} {0}`.",
+                    self.proxy.admin
+                ),
+            ),
+            Wait::Consumer | Wait::Demand if self.proxy.has_webhook => {
+                ("webhook", "the webhook's next request.".into())
+            }
+            Wait::Consumer if is_of_bridge(proxy) => (
+                "no_consumer",
+                "its bridge, which is not attached. `aqueduct bridge ls` says why, in the cluster \
+                 that defines the bridge."
+                    .into(),
+            ),
+            Wait::Consumer => (
+                "no_consumer",
+                format!(
+                    "a consumer, because none is attached. Start one, such as `aqueduct sub \
+                     {channel} --name {proxy}`."
+                ),
+            ),
+            Wait::Holder => (
+                "holder",
+                "the holder of the exclusive proxy, which has left or is being replaced. A standby \
+                 consumer takes over shortly."
+                    .into(),
+            ),
+            Wait::InFlightLimit(max) => (
+                "in_flight_limit",
+                format!(
+                    "settlements, because the limit of {} in flight is reached. Make the consumers \
+                     settle theirs, or raise max_in_flight.",
+                    count(max.into(), "event")
+                ),
+            ),
+            Wait::Demand => (
+                "no_demand",
+                "a consumer to ask for more. Those attached are busy or are not pulling; if that \
+                 lasts, check them or add one."
+                    .into(),
+            ),
+            Wait::RateLimit(rate) => (
+                "rate_limit",
+                format!("the rate_limit of {} a second. Raise it to deliver faster.", count(rate, "event")),
+            ),
+            Wait::Pacing(at) => {
+                ("pacing", format!("a full batch or the end of the pacing_interval, at {}.", when(at)))
+            }
+            Wait::Turn => ("turn", "its turn, after the events before it in the proxy's order.".into()),
+        }
+    }
+}

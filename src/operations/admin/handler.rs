@@ -1,0 +1,170 @@
+//! Handles the requests of one admin connection: checks the caller, forwards a request to the leader
+//! if necessary, and otherwise executes it.
+
+use std::time::Instant;
+
+use aqueduct_client::unstable::RequestHandler;
+use futures::future::BoxFuture;
+use tarpc::context::Context;
+
+use super::call::Call;
+use super::context::AdminContext;
+use crate::core::access::{self, Client, DefinitionChange, Need, Principal, Visibility};
+use crate::core::consensus::ClientRoute;
+use crate::core::session;
+use crate::transport::Net;
+use crate::types::{Code, Rejection, TokenDigest};
+use crate::wire::admin::{AdminServiceRequest as Request, AdminServiceResponse as Response};
+
+/// Who is at the other end of an admin connection.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Caller {
+    /// A client of this node.
+    Client,
+    /// A node with the cluster token that wants to join.
+    Node,
+    /// A member that forwards a request. The request is never forwarded again.
+    Member,
+    /// A member cluster, identified by its token. It may only report its own status.
+    Cluster(TokenDigest),
+}
+
+/// The admin request handler of one connection.
+pub struct AdminHandler<N> {
+    admin: AdminContext<N>,
+    caller: Caller,
+    client: Client,
+    /// The newest protocol version that the caller has offered.
+    version: u16,
+}
+
+impl<N> Clone for AdminHandler<N> {
+    fn clone(&self) -> Self {
+        AdminHandler { admin: self.admin.clone(), client: self.client.clone(), ..*self }
+    }
+}
+
+impl<N: Net> RequestHandler for AdminHandler<N> {
+    fn handle(
+        &self,
+        context: Context,
+        mut request: Request,
+    ) -> BoxFuture<'_, Result<Response, Rejection>> {
+        Box::pin(async move {
+            let principal = self.principal()?;
+            let runs_here = self.caller == Caller::Member || !request.needs_leader();
+            // A follower may not know yet of a right that was just granted, so it leaves a user's
+            // refusal to the leader.
+            if runs_here || !matches!(principal, Principal::User(_)) {
+                self.authorize(&principal, &request)?;
+            }
+            if principal.meets(Need::of_request(&request)) {
+                self.prepare(&principal, &mut request).await?;
+            }
+            if !request.needs_leader() {
+                return self.serve(context, request).await;
+            }
+            // The caller must learn that there is no leader before its deadline.
+            let left = context.deadline.saturating_duration_since(Instant::now());
+            match self.admin.route_within(left / 2).await? {
+                ClientRoute::Here => self.serve(context, request).await,
+                ClientRoute::Elsewhere(leader) if self.caller == Caller::Member => {
+                    let message = format!("this node does not lead, {leader} does");
+                    Err(Rejection::new(Code::NoLeader, message).hint("try again"))
+                }
+                ClientRoute::Elsewhere(leader) => {
+                    self.admin.forward(&leader, &self.client, context.deadline, request).await
+                }
+            }
+        })
+    }
+}
+
+impl<N: Net> AdminHandler<N> {
+    /// Creates the handler for an authenticated client that speaks protocol `version` at most.
+    pub(crate) fn for_client(
+        admin: AdminContext<N>,
+        caller: Caller,
+        client: Client,
+        version: u16,
+    ) -> AdminHandler<N> {
+        AdminHandler { admin, caller, client, version }
+    }
+
+    /// The client's principal as of now.
+    fn principal(&self) -> Result<Principal, Rejection> {
+        let Some(token) = &self.client.token else { return Ok(self.client.principal.clone()) };
+        self.admin.principal(token).ok_or_else(|| match self.client.principal {
+            Principal::User(_) => access::unknown_user(),
+            _ => session::unknown_member_cluster(),
+        })
+    }
+
+    /// Decides whether the principal may make this request, and logs a refusal.
+    fn authorize(&self, principal: &Principal, request: &Request) -> Result<(), Rejection> {
+        principal.decide(Need::of_request(request)).inspect_err(|refusal| {
+            let (user, what) = (principal.name(), access::summary(request));
+            self.admin.access().log.refused(Some(user.as_str()), &self.client.addr, &what, refusal);
+        })
+    }
+
+    /// Executes a request on this node if the client may make it, and logs a change.
+    async fn serve(&self, context: Context, request: Request) -> Result<Response, Rejection> {
+        let principal = self.principal()?;
+        self.authorize(&principal, &request)?;
+        self.admin.check_system(&request)?;
+        self.admin.check_formed_for(&request)?;
+        let definition = DefinitionChange::of_request(&request);
+        let is_logged = match request {
+            // Nodes register themselves at every start, and close connections for the leader.
+            Request::Join { .. }
+            | Request::Promote { .. }
+            | Request::CloseNodeConnection { .. } => principal != Principal::Node,
+            // A backup has all events.
+            Request::BackupBegin {} => true,
+            _ => request.is_change(),
+        };
+        let what = is_logged.then(|| access::summary(&request));
+        let visibility = Visibility::of(&principal, &request);
+        let (admin, is_forwarded) = (&self.admin, self.caller == Caller::Member);
+        let call = Call { admin, principal: &principal, context, is_forwarded, handler: self };
+        let mut response = call.execute(request).await;
+        if let Some(what) = what {
+            let (user, log) = (principal.name(), &self.admin.access().log);
+            log.changed(user.as_str(), &self.client.addr, &what, response.rejection());
+        }
+        if let Some(change) = definition.filter(|_| DefinitionChange::took_effect(&response)) {
+            self.admin.access().log.announce_change(&self.client, change);
+        }
+        visibility.reduce(&mut response);
+        Ok(response)
+    }
+
+    /// The steps that the receiving node takes before it executes or forwards a request.
+    async fn prepare(&self, principal: &Principal, request: &mut Request) -> Result<(), Rejection> {
+        let admin = &self.admin;
+        match request {
+            Request::Join { member } if member.id.0 == 0 && self.caller != Caller::Member => {
+                admin.check_new_node(self.version)?;
+                admin.note_addresses(member);
+            }
+            Request::Join { member } => admin.note_addresses(member),
+            // A leader does not remove itself: it transfers leadership first, so that the node
+            // that commits the removal is still there to confirm it. If the transfer fails, nothing
+            // was removed.
+            Request::Remove { node }
+                if *node == admin.me() && admin.leadership().tenure.is_some() =>
+            {
+                admin.replica().transfer(None).await?;
+            }
+            Request::ReportCluster { member, .. } => match principal {
+                Principal::Cluster(cluster) => *member = Some(cluster.token),
+                // An older node forwards a member's report without saying who the client is.
+                Principal::Node if self.caller == Caller::Member => {}
+                _ => *member = None,
+            },
+            _ => {}
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,130 @@
+//! Admin operations on membership: join, promote, remove and leadership transfer.
+
+use super::context::AdminContext;
+use super::report;
+use crate::core::consensus::MembershipError;
+use crate::transport::Net;
+use crate::types::{Code, NodeId, Rejection};
+use crate::wire::admin::{ClusterInfo, Joined, Member, Members, Transferred};
+
+impl<N: Net> AdminContext<N> {
+    /// The members as this node knows them.
+    pub fn members(&self) -> Members {
+        let leader = self.leadership().leader;
+        let members = self.replica().members();
+        Members {
+            members: members.iter().map(|m| report::member_entry(m, leader.as_ref())).collect(),
+        }
+    }
+
+    /// The cluster's id and members as this node knows them.
+    pub fn cluster_info(&self) -> ClusterInfo {
+        ClusterInfo {
+            cluster_id: self.cluster(),
+            leader: self.leadership().leader.as_ref().map(report::member),
+            members: self.replica().members().iter().map(|m| report::member(&m.member)).collect(),
+        }
+    }
+
+    /// Notes the addresses that a member announces. This node can then reach it at once, which may
+    /// be necessary before the new addresses can be committed.
+    pub fn note_addresses(&self, member: &Member) {
+        self.replica().hear(&report::to_consensus(member.clone()));
+    }
+
+    /// Adds a node as a learner under a new id if its id is 0. Otherwise records the new addresses
+    /// of an existing member.
+    pub async fn join(&self, member: Member) -> Result<Joined, Rejection> {
+        check_addresses(&member)?;
+        let member = report::to_consensus(member);
+        let node_id = match member.id {
+            NodeId(0) => self.replica().admit(member).await?,
+            id => {
+                self.require_member(id).await?;
+                self.replica().relocate(member).await?;
+                id
+            }
+        };
+        let ClusterInfo { cluster_id, members, .. } = self.cluster_info();
+        Ok(Joined { cluster_id, node_id, members })
+    }
+
+    /// Rejects a node that was removed. The node takes this as final, so the check is linearizable:
+    /// a deposed leader must not give that answer.
+    async fn require_member(&self, id: NodeId) -> Result<(), Rejection> {
+        self.linearize().await?;
+        if self.replica().members().iter().any(|info| info.member.id == id) {
+            return Ok(());
+        }
+        let message = format!("node {id} is not a member of cluster {}", self.cluster());
+        Err(Rejection::new(Code::NotAllowed, message)
+            .hint("it was removed; join again with an empty data directory"))
+    }
+
+    /// Promotes a learner to voter.
+    pub async fn promote(&self, node: NodeId) -> Result<Members, Rejection> {
+        self.replica().promote(node).await?;
+        Ok(self.members())
+    }
+
+    /// Removes a member.
+    pub async fn remove(&self, node: NodeId) -> Result<Members, Rejection> {
+        if !self.replica().members().iter().any(|info| info.member.id == node) {
+            let message = format!("node {node} is not a member of the cluster");
+            return Err(Rejection::new(Code::MembershipRefused, message)
+                .hint("list the members with `aqueduct cluster`"));
+        }
+        self.replica().remove(node).await.map_err(|error| match error {
+            // Raft stopped while the change was in flight, so the outcome is unknown.
+            MembershipError::Failed(_) => Rejection::new(Code::TenureLost, error.to_string()),
+            other => other.into(),
+        })?;
+        let Members { mut members } = self.members();
+        // The local view may not show the removal yet.
+        members.retain(|member| member.id != node);
+        Ok(Members { members })
+    }
+
+    /// Transfers leadership. If that times out, the outcome is unknown.
+    pub async fn transfer(&self, to: Option<NodeId>) -> Result<Transferred, Rejection> {
+        let leader = self.replica().transfer(to).await.map_err(transfer_failed)?;
+        Ok(Transferred { leader, term: self.leadership().term })
+    }
+}
+
+/// A transfer that timed out was started and may still succeed, so it must not look refused.
+fn transfer_failed(error: MembershipError) -> Rejection {
+    match error {
+        MembershipError::Behind { node, seconds } => {
+            let message =
+                format!("node {node} has not become leader within {seconds} s, but still may");
+            Rejection::new(Code::TenureLost, message).hint("`aqueduct cluster` shows the leader")
+        }
+        other => other.into(),
+    }
+}
+
+/// Checks that the addresses have the form `HOST:PORT`, because every member will store them.
+fn check_addresses(member: &Member) -> Result<(), Rejection> {
+    for addr in [&member.peer_addr, &member.client_addr, &member.admin_addr] {
+        let port = addr.rsplit_once(':').and_then(|(_, port)| port.parse::<u16>().ok());
+        if addr.len() > 300 || port.is_none_or(|port| port == 0) {
+            let message = format!("'{addr}' is not an address that other nodes can connect to");
+            return Err(Rejection::new(Code::BadRequest, message).hint("advertise HOST:PORT"));
+        }
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_transfer_that_times_out_has_an_unknown_outcome() {
+        let timed_out = MembershipError::Behind { node: NodeId(2), seconds: 5 };
+        assert_eq!(transfer_failed(timed_out).code, Code::TenureLost);
+        let never_started = MembershipError::Unknown(NodeId(9));
+        assert_eq!(transfer_failed(never_started).code, Code::MembershipRefused);
+    }
+}

@@ -1,0 +1,56 @@
+//! The admin service, which runs on every node.
+//!
+//! ```text
+//! connection ─► AdminHandler (one per connection) ─► Call ─► AdminContext (one per node) ─► Replica
+//!                                                                │
+//!                                           leader and other members (peer port, cluster token)
+//! ```
+//!
+//! `client/src/wire/admin/operations.rs` lists the operations, each with its right and its handler. The
+//! handlers are methods of [`AdminContext`], in a file for each topic.
+//!
+//! A node that is not the leader forwards requests that need the leader; a forwarded request is not
+//! forwarded again. Reads are linearizable (the leader confirms with a majority) unless the caller
+//! accepts a stale answer, and each answer says which it is. Status and audit ask all members in
+//! parallel, and report those that do not answer as unreachable.
+//!
+//! [`UnavailableHandler`] serves a node that is quarantined or not yet a member.
+//!
+//! This module does not stop the node after `leave`; it only calls [`LocalNode::left`].
+
+mod audit;
+mod backups;
+mod bridges;
+mod call;
+mod channels;
+mod clusters;
+mod connections;
+mod context;
+mod dead_letters;
+mod dedup;
+mod events;
+mod explain;
+mod filters;
+mod founders;
+mod handler;
+mod hosts;
+mod membership;
+mod overview;
+mod peers;
+mod qos;
+mod rejections;
+mod repair;
+mod report;
+mod scan;
+mod state;
+mod status;
+mod system;
+mod unavailable;
+mod users;
+mod webhooks;
+
+pub use context::{AdminContext, LocalNode, Options};
+pub(crate) use filters::unevaluated;
+pub use handler::{AdminHandler, Caller};
+pub use state::Deployment;
+pub use unavailable::UnavailableHandler;

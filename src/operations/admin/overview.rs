@@ -1,0 +1,274 @@
+//! The admin operations that report totals, a page of channels, and the nodes without any channel.
+
+mod clocks;
+
+use std::cmp::Reverse;
+use std::net::SocketAddr;
+use std::time::Instant;
+
+use self::clocks::Reading;
+use super::context::AdminContext;
+use super::report::last_seq;
+use super::status::{MEMBER_WAIT, unreachable_report};
+use crate::adapters::webhook::{self, State};
+use crate::core::access::{Need, Principal};
+use crate::core::delivery::MachinePair;
+use crate::core::machine::Channel;
+use crate::support::env::Runtime;
+use crate::transport::Net;
+use crate::types::{Name, Outcome, limits};
+use crate::wire::admin::{
+    AdminServiceClient, ChannelCounts, ChannelOrder, ChannelSummary, ChannelTotals, FailingWebhook,
+    NodeEntry, NodeList, OVERVIEW_CHANNELS_MAX, OVERVIEW_SINCE, OVERVIEW_WEBHOOKS_MAX, Overview,
+    OverviewQuery,
+};
+
+/// The first protocol version with [`OverviewQuery::times_only`].
+const TIMES_SINCE: u16 = 14;
+
+impl<N: Net> AdminContext<N> {
+    /// Reports the totals and one page of the channels that `principal` may see.
+    pub async fn overview(&self, principal: &Principal, query: &OverviewQuery) -> Overview {
+        if query.times_only {
+            return self.times();
+        }
+        let (principal, query, admin) = (principal.clone(), query.clone(), self.clone());
+        let read = move |machines: MachinePair<'_>| {
+            let mut overview = admin.times();
+            add_channels(&mut overview, &machines, &principal, &query);
+            add_webhooks(&mut overview, &machines, &principal, admin.webhook_handle());
+            overview
+        };
+        self.read_copy(read).await
+    }
+
+    /// An overview with nothing but the times.
+    fn times(&self) -> Overview {
+        let mut overview = Overview::default();
+        overview.time_ms = self.env().wall().as_millis() as u64;
+        overview.cluster_time_ms = self.leadership().tenure.map(|_| self.replica().now().0 / 1000);
+        overview
+    }
+
+    /// Reports all members and their clocks. They are asked in parallel.
+    pub async fn node_list(&self) -> NodeList {
+        let began = Instant::now();
+        let reading = Reading::new(&self.times(), began, began);
+        let here = NodeEntry::new(self.node_report(), self.http_url());
+        let ask = |service: AdminServiceClient, context| async move {
+            let node = match service.node_status(context).await? {
+                Ok(node) => node,
+                Err(why) => return Ok(Err(why)),
+            };
+            // An older node would drop the connection.
+            let http_url = async {
+                match node.protocol >= OVERVIEW_SINCE {
+                    true => service.http_url(context).await.map(|url| url.ok().flatten()),
+                    false => Ok(None),
+                }
+            };
+            let reading = async {
+                if node.protocol < TIMES_SINCE {
+                    return None;
+                }
+                let (mut query, sent) = (OverviewQuery::default(), Instant::now());
+                (query.stale, query.times_only) = (true, true);
+                let times = service.overview(context, query).await.ok()?.ok()?;
+                Reading::new(&times.value, began, sent)
+            };
+            let (http_url, reading) = futures::join!(http_url, reading);
+            Ok(Ok((NodeEntry::new(node, http_url?), reading)))
+        };
+        let (mut nodes, mut readings) = (Vec::new(), Vec::new());
+        let here = std::future::ready(Ok((here, reading)));
+        for (info, answer) in self.ask_all(MEMBER_WAIT, here, ask).await {
+            let silent = |why| (NodeEntry::new(unreachable_report(&info, &why), None), None);
+            let (node, reading) = answer.unwrap_or_else(silent);
+            nodes.push(node);
+            readings.extend(reading.map(|reading| (info.member.id, reading)));
+        }
+        let leadership = self.leadership();
+        let leader = leadership.leader.map(|leader| leader.id);
+        let mut list = NodeList::new(self.cluster(), leader, leadership.term, nodes);
+        list.clocks = clocks::report(&readings);
+        list
+    }
+
+    /// Where this node serves HTTP.
+    pub fn http_url(&self) -> Option<String> {
+        let (scheme, bound) = self.local().http_port()?;
+        let address = match &self.deployment().advertise_host {
+            Some(host) => format!("{host}:{}", bound.port()),
+            None => reachable(bound, &self.replica().member().client_addr),
+        };
+        Some(format!("{scheme}://{address}"))
+    }
+}
+
+fn add_channels(
+    overview: &mut Overview,
+    machines: &MachinePair,
+    principal: &Principal,
+    query: &OverviewQuery,
+) {
+    let visible = machines.all_channels().filter(|channel| is_listed(machines, principal, channel));
+    let mut channels: Vec<_> = visible.map(|channel| summary(machines, channel)).collect();
+    channels.iter().for_each(|channel| add(&mut overview.totals, channel));
+    let search = query.search.trim().to_ascii_lowercase();
+    if !search.is_empty() {
+        channels.retain(|channel| channel.name.as_str().to_ascii_lowercase().contains(&search));
+    }
+    overview.matched = channels.len() as u64;
+    overview.channels = page(channels, query);
+}
+
+fn add_webhooks(
+    overview: &mut Overview,
+    machines: &MachinePair,
+    principal: &Principal,
+    webhooks: &webhook::Handle,
+) {
+    let all =
+        machines.replicated().webhooks().filter_map(|(proxy, _)| webhooks.status(proxy.first_id()));
+    let failing = all.filter(|status| matches!(status.state, State::Failing | State::Blocked));
+    for status in failing.filter(|status| principal.meets(Need::View(&status.channel))) {
+        overview.totals.failing_webhooks += 1;
+        if overview.failing_webhooks.len() < OVERVIEW_WEBHOOKS_MAX {
+            // The text of an endpoint's answer can quote an event.
+            let failure = status.last_failure.map(|answer| match answer.status {
+                Some(code) => format!("HTTP {code}"),
+                None => answer.text,
+            });
+            let reason = status.reason.or(failure).unwrap_or_default();
+            let state = status.state.as_str().into();
+            let webhook = FailingWebhook::new(status.channel, status.proxy, state, reason);
+            overview.failing_webhooks.push(webhook);
+        }
+    }
+}
+
+/// The address of a port for other machines. One that is bound to all interfaces takes the host that the
+/// node advertises to its clients.
+fn reachable(bound: SocketAddr, client_addr: &str) -> String {
+    match client_addr.rsplit_once(':') {
+        Some((host, _)) if bound.ip().is_unspecified() => format!("{host}:{}", bound.port()),
+        _ => bound.to_string(),
+    }
+}
+
+/// A dead-letter channel is listed only for a caller that does not see the channel it belongs to.
+fn is_listed(machines: &MachinePair, principal: &Principal, channel: &Channel) -> bool {
+    let (name, sees) = (channel.name(), |name: &Name| principal.meets(Need::View(name)));
+    let origin = name.as_str().strip_suffix(limits::DEAD_LETTER_SUFFIX);
+    let origin =
+        origin.and_then(|name| machines.replicated().channel_by_name(&Name::new(name).ok()?));
+    sees(name) && !name.is_system() && !origin.is_some_and(|origin| sees(origin.name()))
+}
+
+fn summary(machines: &MachinePair, channel: &Channel) -> ChannelSummary {
+    let (machine, mut counts) = (machines.of(channel.id()), ChannelCounts::default());
+    for proxy in machine.proxies(channel.id()) {
+        counts.proxies += 1;
+        counts.acked += proxy.counts().get(Outcome::Acked);
+        counts.pending += machine.pending(proxy);
+    }
+    (counts.accepted, counts.pending_bytes) = (channel.accepted(), channel.pending().bytes);
+    (counts.retained, counts.retained_bytes) =
+        (channel.retained().events, channel.retained().bytes);
+    let letters = match channel.is_dead_letters() {
+        true => Some(channel),
+        false => machine.channel_by_name(&channel.name().dead_letter()),
+    };
+    counts.dead_letters = letters.map_or(0, Channel::dead_letter_count);
+    let mut summary = ChannelSummary::new(channel.name().clone(), counts);
+    (summary.best_effort, summary.full) = (channel.admission().best_effort, channel.is_full());
+    summary.max_queue_bytes = channel.admission().max_queue_bytes;
+    summary.last_seq = last_seq(channel);
+    summary
+}
+
+fn add(totals: &mut ChannelTotals, channel: &ChannelSummary) {
+    totals.channels += 1;
+    totals.full_channels += u64::from(channel.full);
+    let (sum, counts) = (&mut totals.counts, &channel.counts);
+    sum.proxies += counts.proxies;
+    sum.accepted += counts.accepted;
+    sum.acked += counts.acked;
+    sum.pending += counts.pending;
+    sum.pending_bytes += counts.pending_bytes;
+    sum.retained += counts.retained;
+    sum.retained_bytes += counts.retained_bytes;
+    sum.dead_letters += counts.dead_letters;
+}
+
+fn page(mut channels: Vec<ChannelSummary>, query: &OverviewQuery) -> Vec<ChannelSummary> {
+    let rank = |channel: &ChannelSummary| match query.order {
+        ChannelOrder::Pending => Reverse(channel.counts.pending),
+        ChannelOrder::DeadLetters => Reverse(channel.counts.dead_letters),
+        ChannelOrder::Fullness => Reverse(fullness(channel)),
+        _ => Reverse(0),
+    };
+    let order =
+        |a: &ChannelSummary, b: &ChannelSummary| (rank(a), &a.name).cmp(&(rank(b), &b.name));
+    let end = query.offset.saturating_add(query.max.min(OVERVIEW_CHANNELS_MAX));
+    if end < channels.len() as u64 {
+        channels.select_nth_unstable_by(end as usize, order);
+        channels.truncate(end as usize);
+    }
+    channels.sort_unstable_by(order);
+    channels.split_off(query.offset.min(channels.len() as u64) as usize)
+}
+
+/// The used share of the queue, in billionths.
+fn fullness(channel: &ChannelSummary) -> u64 {
+    (channel.counts.pending_bytes as f64 * 1e9 / channel.max_queue_bytes.max(1) as f64) as u64
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn pages_follow_each_other_in_the_order_asked_for() {
+        let channel = |(name, pending, dead_letters, max_queue_bytes)| {
+            let mut counts = ChannelCounts::default();
+            (counts.pending, counts.dead_letters) = (pending, dead_letters);
+            counts.pending_bytes = pending;
+            let mut channel = ChannelSummary::new(Name::new(name).unwrap(), counts);
+            channel.max_queue_bytes = max_queue_bytes;
+            channel
+        };
+        let channels =
+            [("d", 5, 0, 10), ("b", 0, 1, 0), ("c", 5, 2, 20), ("a", 1, 0, 1)].map(channel);
+        for (order, offset, max, names) in [
+            (ChannelOrder::Name, 0, 50, "abcd"),
+            (ChannelOrder::Name, 1, 2, "bc"),
+            (ChannelOrder::Name, 3, 2, "d"),
+            (ChannelOrder::Name, 0, 0, ""),
+            (ChannelOrder::Name, u64::MAX, u64::MAX, ""),
+            (ChannelOrder::Pending, 0, 3, "cda"),
+            (ChannelOrder::DeadLetters, 1, 3, "bad"),
+            (ChannelOrder::Fullness, 0, 4, "adcb"),
+        ] {
+            let mut query = OverviewQuery::default();
+            (query.order, query.offset, query.max) = (order, offset, max);
+            let page = page(channels.to_vec(), &query);
+            assert_eq!(
+                page.iter().map(|c| c.name.as_str()).collect::<String>(),
+                names,
+                "{query:?}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_port_on_all_interfaces_takes_the_advertised_host() {
+        for (bound, client_addr, address) in [
+            ("127.0.0.1:7403", "events1:7400", "127.0.0.1:7403"),
+            ("0.0.0.0:7403", "events1:7400", "events1:7403"),
+            ("[::]:7403", "[2001:db8::1]:7400", "[2001:db8::1]:7403"),
+        ] {
+            assert_eq!(reachable(bound.parse().unwrap(), client_addr), address);
+        }
+    }
+}

@@ -1,0 +1,145 @@
+//! Admin requests to other members, over their peer ports.
+
+use std::time::{Duration, Instant};
+
+use aqueduct_client::unstable::dial_admin_with;
+use futures::future::join_all;
+use tarpc::client::RpcError;
+use tarpc::context::Context;
+
+use super::context::AdminContext;
+use crate::client::admin::DialError;
+use crate::core::access::{Client, Principal, unknown_user};
+use crate::core::consensus::{Member, MemberInfo};
+use crate::transport::Net;
+use crate::types::{Code, Rejection};
+use crate::wire::admin::{AdminServiceClient, AdminServiceRequest, AdminServiceResponse};
+use crate::wire::{ClientOrigin, Hello, Service};
+
+/// The time limit for connecting to another member.
+const DIAL_WAIT: Duration = Duration::from_millis(800);
+
+impl<N: Net> AdminContext<N> {
+    /// Connects to a member's peer port and runs `ask` there. A lost answer is reported as
+    /// `TenureLost`, which tells the client that the outcome is unknown.
+    pub async fn ask<T, Asked>(
+        &self,
+        member: &Member,
+        deadline: Instant,
+        ask: impl FnOnce(AdminServiceClient, Context) -> Asked,
+    ) -> Result<T, Rejection>
+    where
+        Asked: Future<Output = Result<Result<T, Rejection>, RpcError>>,
+    {
+        let (service, _) = self.dial(member, None).await?;
+        ask(service, context_until(deadline)).await.map_err(|error| answer_lost(member, &error))?
+    }
+
+    /// Forwards a client's request to the leader, unless that is too old to understand it.
+    pub(super) async fn forward(
+        &self,
+        leader: &Member,
+        client: &Client,
+        deadline: Instant,
+        request: AdminServiceRequest,
+    ) -> Result<AdminServiceResponse, Rejection> {
+        let client = Some(client).filter(|client| client.principal != Principal::Node);
+        let (service, version) = self.dial(leader, client).await?;
+        if client.is_some_and(|client| matches!(client.principal, Principal::User(_))) {
+            // An older leader would execute the request without knowing whose it is.
+            AdminServiceRequest::Whoami {}.check_version("the leader", version)?;
+        }
+        request.check_version(&format!("the leader, node {},", leader.id), version)?;
+        let response = service.send(context_until(deadline), request).await;
+        response.map_err(|error| answer_lost(leader, &error))
+    }
+
+    /// Connects to a member's peer port, as this node or for a client. Also returns the negotiated
+    /// protocol version.
+    pub(super) async fn dial(
+        &self,
+        member: &Member,
+        client: Option<&Client>,
+    ) -> Result<(AdminServiceClient, u16), Rejection> {
+        let options = self.options();
+        let hello = Hello {
+            version_max: options.replica.protocol_version(),
+            cluster: Some(options.cluster),
+            node: Some(options.replica.me()),
+            incarnation: options.incarnation,
+            token: options.replica.token(),
+            member: client.and_then(|client| client.token),
+            ..Hello::new(Service::RelayAdmin, format!("node {}", options.replica.me()))
+        };
+        let origin = client.map(|client| ClientOrigin::new(&client.addr, &client.adapter));
+        let hello = hello.encode_with_origin(origin.as_ref());
+        let dialled = dial_admin_with(&options.net, &member.peer_addr, hello, DIAL_WAIT).await;
+        let (service, welcome) = dialled.map_err(|error| match error {
+            DialError::Refused { rejection, .. } if rejection.code == Code::UnknownCluster => {
+                match client.map(|client| &client.principal) {
+                    Some(Principal::User(_)) => unknown_user(),
+                    _ => rejection,
+                }
+            }
+            DialError::Refused { rejection, .. } if rejection.code.retryable() => rejection,
+            other => unreachable_member(other.to_string()),
+        })?;
+        if welcome.node != member.id {
+            return Err(unreachable_member(format!(
+                "node {} answers at {} of node {}",
+                welcome.node, member.peer_addr, member.id
+            )));
+        }
+        Ok((service, welcome.version))
+    }
+
+    /// Asks all other members in parallel, while `here` answers for this node. The results are
+    /// sorted by node id.
+    pub async fn ask_all<T, Here, Asked>(
+        &self,
+        wait: Duration,
+        here: Here,
+        ask: impl Fn(AdminServiceClient, Context) -> Asked,
+    ) -> Vec<(MemberInfo, Result<T, Rejection>)>
+    where
+        Here: Future<Output = Result<T, Rejection>>,
+        Asked: Future<Output = Result<Result<T, Rejection>, RpcError>>,
+    {
+        let deadline = Instant::now() + wait;
+        let (mine, others): (Vec<_>, Vec<_>) = self
+            .replica()
+            .members()
+            .into_iter()
+            .partition(|info| info.member.id == self.replica().me());
+        let asked = others.into_iter().map(|info| {
+            let ask = &ask;
+            async move {
+                let answer = tokio::time::timeout(wait, self.ask(&info.member, deadline, ask));
+                let late = |_| Err(unreachable_member(format!("no answer within {wait:?}")));
+                let answer = answer.await.unwrap_or_else(late);
+                (info, answer)
+            }
+        });
+        let (here, mut answers) = futures::join!(here, join_all(asked));
+        answers.extend(mine.into_iter().next().map(|info| (info, here)));
+        answers.sort_by_key(|(info, _)| info.member.id);
+        answers
+    }
+}
+
+fn context_until(deadline: Instant) -> Context {
+    let mut context = Context::current();
+    context.deadline = deadline;
+    context
+}
+
+/// The rejection for a request to a member that may have arrived.
+fn answer_lost(member: &Member, error: &RpcError) -> Rejection {
+    let message = format!("the request was forwarded to {member}, whose answer was lost: {error}");
+    Rejection::new(Code::TenureLost, message)
+        .hint("check whether it took effect before trying again")
+}
+
+fn unreachable_member(why: String) -> Rejection {
+    Rejection::new(Code::NoLeader, why).hint("try again in a moment, or through another node")
+}

@@ -1,0 +1,323 @@
+//! Admin operations on QoS properties, admins and proxies.
+
+mod target;
+
+use self::target::unknown_admin;
+pub(super) use self::target::{ResolvedTarget, find_channel};
+use super::context::{AdminContext, after_change};
+use super::rejections::unexpected_reply;
+use super::report;
+use crate::core::filter;
+use crate::core::machine::{self, Channel, Command, Machine, Proxy, Reply};
+use crate::transport::Net;
+use crate::types::{
+    Code, EventType, Level, Name, Qos, QosKey, QosSetting, Rejection, Side, Subscription,
+    TypePattern, Webhook,
+};
+use crate::wire::FILTERS_SINCE;
+use crate::wire::admin::{
+    AdminChanged, AdminList, AdminReport, ChannelReport, Cut, OfferedType, OfferedTypes,
+    PropertyReport, PropertyValue, ProxyCreated, ProxySpec, QosFault, QosReport, QosSet, QosSpec,
+    QosValidation, Subscribed, Suspension, Target,
+};
+
+impl<N: Net> AdminContext<N> {
+    /// Reports a target's own and inherited properties, from this node's state machine.
+    pub async fn qos(&self, target: &Target) -> Result<QosReport, Rejection> {
+        self.replica().read(|machine| qos_report(machine, target))
+    }
+
+    /// Checks whether `requested` could be applied to the target in its current state, and lists the
+    /// properties of its level.
+    pub async fn validate_qos(
+        &self,
+        target: &Target,
+        requested: &QosSpec,
+    ) -> Result<QosValidation, Rejection> {
+        let (of, level) = (self.machine_target(target)?, target.level());
+        let mut answer = QosValidation::new(level, requested);
+        let settings = QosValidation::settings(level, requested).unwrap_or_default();
+        for ((name, value), setting) in requested.iter().zip(settings) {
+            let checked = self.check_known(setting.0).and_then(|()| {
+                self.replica().read(|machine| machine.check_settings(&of, &[setting]))
+            });
+            if let Err(rejection) = checked {
+                answer.errors.push(QosFault::for_now(name, value, &rejection));
+            }
+        }
+        answer.ok = answer.errors.is_empty();
+        Ok(answer)
+    }
+
+    /// Sets all properties of `requested`, or none.
+    pub async fn set_qos(&self, target: &Target, requested: &QosSpec) -> Result<QosSet, Rejection> {
+        let settings = self.settings(target.level(), requested, &target.to_string())?;
+        let of = self.machine_target(target)?;
+        let cut = cut(self.propose(set_command(of, settings)).await?)?;
+        Ok(QosSet { report: self.qos(target).await.map_err(after_change)?, cut })
+    }
+
+    /// Creates a channel with the given properties.
+    pub async fn create_channel(
+        &self,
+        name: &Name,
+        requested: &QosSpec,
+    ) -> Result<ChannelReport, Rejection> {
+        let settings = self.settings(Level::Channel, requested, &format!("channel '{name}'"))?;
+        let command = Command::CreateChannel { name: name.clone(), qos: Qos::from_iter(settings) };
+        match self.propose(command).await? {
+            Reply::ChannelCreated { .. } => self.channel(name).await.map_err(after_change),
+            other => Err(unexpected_reply(&other)),
+        }
+    }
+
+    /// Lists the consumer and supplier admins of a channel.
+    pub async fn admins(&self, channel: &Name) -> Result<AdminList, Rejection> {
+        self.replica().read(|machine| {
+            let found = find_channel(machine, channel)?;
+            Ok(AdminList { channel: channel.clone(), admins: report::admins(machine, found) })
+        })
+    }
+
+    /// Creates an admin.
+    pub async fn create_admin(
+        &self,
+        channel: &Name,
+        side: Side,
+        name: &Name,
+        requested: &QosSpec,
+        types: Subscription,
+    ) -> Result<AdminChanged, Rejection> {
+        let level = side.admin_level();
+        let settings = self.settings(level, requested, &format!("{level} '{name}'"))?;
+        self.check_filter_of(&types)?;
+        let id = self.replica().read(|machine| find_channel(machine, channel).map(Channel::id))?;
+        let (name, qos) = (name.clone(), Qos::from_iter(settings));
+        let command = Command::CreateAdmin { channel: id, side, name: name.clone(), qos, types };
+        let cut = cut(self.propose(command).await?)?;
+        let admin = self.admin(channel, side, &name).map_err(after_change)?;
+        Ok(AdminChanged { channel: channel.clone(), admin, cut })
+    }
+
+    /// Removes an admin with its proxies or lanes, and returns its last report.
+    pub async fn remove_admin(
+        &self,
+        channel: &Name,
+        side: Side,
+        name: &Name,
+    ) -> Result<AdminChanged, Rejection> {
+        let id = self.replica().read(|machine| find_channel(machine, channel).map(Channel::id))?;
+        let admin = self.admin(channel, side, name)?;
+        let command = Command::DeleteAdmin { channel: id, side, name: name.clone() };
+        let cut = cut(self.propose(command).await?)?;
+        Ok(AdminChanged { channel: channel.clone(), admin, cut })
+    }
+
+    fn admin(&self, channel: &Name, side: Side, name: &Name) -> Result<AdminReport, Rejection> {
+        self.replica().read(|machine| {
+            let found = find_channel(machine, channel)?;
+            let mut admins = report::admins(machine, found).into_iter();
+            let admin = admins.find(|admin| admin.side == side && admin.name == *name);
+            admin.ok_or_else(|| unknown_admin(channel, side, name))
+        })
+    }
+
+    /// Creates a durable proxy, or returns the existing one if it matches `requested`.
+    pub async fn create_proxy(
+        &self,
+        channel: &Name,
+        requested: ProxySpec,
+    ) -> Result<ProxyCreated, Rejection> {
+        self.create_proxy_with(channel, requested, None).await
+    }
+
+    /// Like [`Self::create_proxy`], optionally with a webhook and whether an existing one may have
+    /// another secret.
+    pub(super) async fn create_proxy_with(
+        &self,
+        channel: &Name,
+        requested: ProxySpec,
+        webhook: Option<(Webhook, bool)>,
+    ) -> Result<ProxyCreated, Rejection> {
+        let ProxySpec { name, start, admin, qos, types } = requested;
+        let settings = self.settings(Level::Proxy, &qos, &format!("proxy '{name}'"))?;
+        self.check_filter_of(&types)?;
+        let id = self.replica().read(|machine| find_channel(machine, channel).map(Channel::id))?;
+        // A proxy that exists keeps its position.
+        if self
+            .replica()
+            .read(|machine| machine.channel(id).is_some_and(|c| c.proxy(&name).is_none()))
+        {
+            let next_seq = self
+                .read_state(|machines| machines.of(id).channel(id).map_or(1, Channel::next_seq));
+            start.check(channel, next_seq, self.replica().now())?;
+        }
+        let existing = self.replica().read(|machine| {
+            let proxy = machine.proxy(machine.channel(id)?.proxy(&name)?)?;
+            proxy.types().filter().map(str::to_string)
+        });
+        let types = filter::with_existing_text(types, existing.as_deref());
+        let (qos, known) = (Qos::from_iter(settings), name.clone());
+        let command = match webhook {
+            None => Command::CreateProxy { channel: id, name, start, admin, qos, types },
+            Some((webhook, any_secret)) => Command::CreateWebhookProxy {
+                channel: id,
+                name,
+                start,
+                admin,
+                qos,
+                types,
+                webhook: Box::new(webhook),
+                any_secret,
+            },
+        };
+        match self.propose(command).await? {
+            Reply::ProxyReady { start_seq, created, .. } => {
+                let proxy = self.proxy_report(channel, &known).await.map_err(after_change)?;
+                Ok(ProxyCreated { channel: channel.clone(), created, start_seq, proxy })
+            }
+            other => Err(unexpected_reply(&other)),
+        }
+    }
+
+    /// Suspends or resumes an admin, a proxy or a lane.
+    pub async fn suspend(&self, target: &Target, suspended: bool) -> Result<Suspension, Rejection> {
+        let of = self.machine_target(target)?;
+        let cut = cut(self.propose(Command::Suspend { target: of, suspended }).await?)?;
+        let (channel, level, name) = (target.channel().clone(), target.level(), target.name());
+        Ok(Suspension { channel, level, name: name.clone(), suspended, cut })
+    }
+
+    /// Changes the event types that an admin or a proxy receives.
+    pub async fn subscribe(
+        &self,
+        target: &Target,
+        add: Vec<TypePattern>,
+        remove: Vec<TypePattern>,
+    ) -> Result<Subscribed, Rejection> {
+        let of = self.machine_target(target)?;
+        let cut = cut(self.propose(Command::Subscribe { target: of, add, remove }).await?)?;
+        let types = self.replica().read(|machine| {
+            let found = ResolvedTarget::new(machine, target)?;
+            let admin = found.admin.as_ref().map(|(_, _, admin)| &admin.types);
+            let types = found.proxy.map(Proxy::types).or(admin);
+            Ok::<_, Rejection>(types.map(Subscription::without_filter).unwrap_or_default())
+        });
+        let types = types.map_err(after_change)?;
+        let (channel, level, name) = (target.channel().clone(), target.level(), target.name());
+        Ok(Subscribed { channel, level, name: name.clone(), types, cut })
+    }
+
+    /// The types of a channel's retained events.
+    pub async fn offered_types(&self, channel: &Name) -> Result<OfferedTypes, Rejection> {
+        self.read_state(|machines| {
+            let id = find_channel(machines.replicated(), channel)?.id();
+            let offered = find_channel(machines.of(id), channel)?.offered_types();
+            let offered = offered.map(|(_, name, events)| OfferedType {
+                event_type: EventType::clone(name),
+                events,
+            });
+            let mut types: Vec<OfferedType> = offered.collect();
+            types.sort_by(|a, b| a.event_type.cmp(&b.event_type));
+            Ok(OfferedTypes { channel: channel.clone(), types })
+        })
+    }
+
+    /// Parses `requested`, and checks that every member knows its properties.
+    fn settings(
+        &self,
+        level: Level,
+        requested: &QosSpec,
+        what: &str,
+    ) -> Result<Vec<QosSetting>, Rejection> {
+        let settings = parse_settings(level, requested, what)?;
+        settings.iter().try_for_each(|(key, _)| self.check_known(*key))?;
+        Ok(settings)
+    }
+
+    fn check_known(&self, key: QosKey) -> Result<(), Rejection> {
+        match key.since() {
+            0 => Ok(()),
+            since => self.replica().check_version(since, key.definition().name),
+        }
+    }
+
+    /// Checks that a filter, if there is one, is valid, and that every member can store it.
+    fn check_filter_of(&self, subscription: &Subscription) -> Result<(), Rejection> {
+        if subscription.filter().is_none() {
+            return Ok(());
+        }
+        filter::check(subscription)?;
+        self.replica().check_version(FILTERS_SINCE, "filters")
+    }
+
+    /// The state machine's name for a target.
+    pub(super) fn machine_target(&self, target: &Target) -> Result<machine::Target, Rejection> {
+        self.replica()
+            .read(|machine| ResolvedTarget::new(machine, target).map(|found| found.target()))
+    }
+}
+
+fn qos_report(machine: &Machine, target: &Target) -> Result<QosReport, Rejection> {
+    let found = ResolvedTarget::new(machine, target)?;
+    let levels = found.levels();
+    let settable = QosKey::at(found.level).filter_map(QosKey::property);
+    let mut properties: Vec<PropertyReport> =
+        settable.map(|property| PropertyReport::new(property, &levels)).collect();
+    let admission = found.channel.admission();
+    let best_effort = admission.best_effort;
+    for line in properties.iter_mut().filter(|_| best_effort) {
+        // A best-effort channel is capped by the leader's memory, whatever the properties say.
+        let holds = match (line.property.into(), &line.effective) {
+            (QosKey::MAX_QUEUE_BYTES, _) => admission.max_queue_bytes,
+            (QosKey::MAX_QUEUE_LENGTH, PropertyValue::Number(0)) => admission.events_max(),
+            (QosKey::MAX_QUEUE_LENGTH, PropertyValue::Number(set)) => {
+                admission.events_max().min(set.unsigned_abs())
+            }
+            _ => continue,
+        };
+        line.effective = PropertyValue::of(line.property.into(), holds as i64);
+    }
+    Ok(QosReport {
+        channel: found.channel.name().clone(),
+        level: found.level,
+        admin: found.admin.as_ref().map(|(_, name, _)| name.clone()),
+        proxy: found.proxy.map(|proxy| proxy.name().clone()),
+        lane: found.lane.and_then(|lane| lane.name().cloned()),
+        best_effort,
+        qos: levels.first().map(|(_, own)| (*own).clone()).unwrap_or_default(),
+        properties,
+    })
+}
+
+/// Parses `requested`. The rejection lists every invalid entry.
+fn parse_settings(
+    level: Level,
+    requested: &QosSpec,
+    what: &str,
+) -> Result<Vec<QosSetting>, Rejection> {
+    QosValidation::settings(level, requested).map_err(|faults| {
+        let faults: Vec<String> = faults.into_iter().map(|fault| fault.message).collect();
+        Rejection::new(Code::InvalidQos, format!("{what}: {}", faults.join("; ")))
+            .hint("`aqueduct qos properties` lists names, levels and ranges")
+    })
+}
+
+/// The command for `settings`: if possible the one that nodes of protocol 12 can read.
+fn set_command(target: machine::Target, settings: Vec<QosSetting>) -> Command {
+    match settings.iter().map(|(key, value)| Some((key.property()?, *value))).collect() {
+        Some(changes) => Command::SetQos { target, changes },
+        None => Command::ChangeQos { target, settings },
+    }
+}
+
+/// The place in the log of the change that `reply` confirms.
+pub(super) fn cut(reply: Reply) -> Result<Cut, Rejection> {
+    match reply {
+        Reply::Changed { index, next_seq } => Ok(Cut { index, next_seq }),
+        other => Err(unexpected_reply(&other)),
+    }
+}
+
+#[cfg(test)]
+mod tests;

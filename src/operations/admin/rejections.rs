@@ -1,0 +1,41 @@
+//! Rejections that several admin operations share.
+
+use crate::core::machine::{Channel, Machine, Proxy, Reply};
+use crate::types::{Code, Name, Rejection};
+use crate::wire::admin::UnreadableEvent;
+
+/// The rejection for a channel that does not exist.
+pub fn unknown_channel(name: &Name) -> Rejection {
+    Rejection::new(Code::UnknownChannel, format!("there is no channel '{name}'"))
+        .hint("list them with `aqueduct channel ls`")
+}
+
+/// The rejection for a proxy that does not exist.
+pub fn unknown_proxy(channel: &Name, proxy: &Name) -> Rejection {
+    let message = format!("channel '{channel}' has no durable consumer '{proxy}'");
+    Rejection::new(Code::UnknownProxy, message)
+        .hint(format!("list them with `aqueduct proxy ls {channel}`"))
+}
+
+/// Finds a channel's proxy, or rejects its name.
+pub(super) fn find_proxy<'a>(
+    machine: &'a Machine,
+    channel: &Channel,
+    name: &Name,
+) -> Result<&'a Proxy, Rejection> {
+    let found = channel.proxy(name).and_then(|id| machine.proxy(id));
+    found.ok_or_else(|| unknown_proxy(channel.name(), name))
+}
+
+/// The rejection for a retained event whose payload cannot be read.
+pub(super) fn unreadable_event(channel: &Name, event: &UnreadableEvent) -> Rejection {
+    let message =
+        format!("event {} of channel '{channel}' cannot be read: {}", event.seq, event.reason);
+    Rejection::new(Code::StorageFailed, message)
+        .hint("try again: damaged events are fetched from another member")
+}
+
+/// The error for a state machine reply that does not belong to its command.
+pub(super) fn unexpected_reply(reply: &Reply) -> Rejection {
+    Rejection::new(Code::BadRequest, format!("unexpected reply to the command: {reply:?}"))
+}

@@ -1,0 +1,147 @@
+//! Admin operations that purge a proxy's pending events, or move the proxy.
+
+use super::context::{AdminContext, after_change};
+use super::events::position;
+use super::qos::find_channel;
+use super::rejections::{find_proxy, unexpected_reply};
+use super::report;
+use super::scan::{Candidates, Criteria, Selected};
+use crate::core::machine::{Channel, Command, Machine, Proxy, Reply};
+use crate::transport::Net;
+use crate::types::{Code, Name, Rejection, Seq, SeqRange, SeqRanges, Start, limits};
+use crate::wire::FILTERS_SINCE;
+use crate::wire::admin::{ProxyMoved, PurgeCursor, Purged};
+
+impl<N: Net> AdminContext<N> {
+    /// Purges one page of a proxy's pending events: the first, or the one at `cursor`.
+    pub async fn purge(
+        &self,
+        channel: &Name,
+        name: &Name,
+        filter: Option<&str>,
+        cursor: Option<PurgeCursor>,
+    ) -> Result<Purged, Rejection> {
+        let criteria = Criteria::of_filter(filter)?;
+        self.replica().check_version(FILTERS_SINCE, "purges")?;
+        // A page that purges nothing proposes nothing, and would not notice a newer leader.
+        self.linearize().await?;
+        let (mut rest, candidates) =
+            self.read_proxy(channel, name, |machine, channel, proxy| {
+                let rest = rest_of_purge(machine, channel, proxy, cursor)?;
+                let (origin, range) = (self.origin(channel), rest.from..rest.end);
+                let page = |_| Candidates::new(machine, channel, origin, Some(proxy), range);
+                Ok((rest, filter.map(page)))
+            })?;
+        let (mut sequences, mut selected) = (SeqRanges::new(), Selected::default());
+        if let Some(candidates) = candidates {
+            selected = self.scan(candidates, criteria).await?;
+            selected.events.iter().for_each(|event| sequences.insert(event.seq));
+        } else if rest.from < rest.end {
+            selected.next = rest.end.min(rest.from.saturating_add(limits::SETTLE_EVENTS_MAX));
+            sequences.insert_range(SeqRange { first: rest.from, last: selected.next - 1 });
+        }
+        rest.from = rest.from.max(selected.next);
+        let count = self.skip(&rest, sequences).await?;
+        let proxy = self.proxy_report(channel, name).await.map_err(after_change)?;
+        let mut purged = Purged::new(channel.clone(), proxy, count);
+        (purged.filter_errors, purged.unreadable) = (selected.filter_errors, selected.unreadable);
+        purged.next = (rest.from < rest.end).then_some(rest);
+        Ok(purged)
+    }
+
+    /// Settles those of `sequences` that are pending as `skipped`, and returns their number.
+    async fn skip(&self, of: &PurgeCursor, sequences: SeqRanges) -> Result<u64, Rejection> {
+        if sequences.is_empty() {
+            return Ok(0);
+        }
+        // In a task of its own, so that delivery is told even if the caller disconnects.
+        let (admin, proxy) = (self.clone(), of.proxy);
+        let skipping = tokio::spawn(async move {
+            let reply = admin.submit(Command::Purge { proxy, sequences }).await?;
+            admin.delivery().purged(proxy).await;
+            match reply {
+                Reply::Settled(answer) => Ok(answer.settled),
+                other => Err(unexpected_reply(&other)),
+            }
+        });
+        skipping.await.unwrap_or_else(|_| {
+            Err(Rejection::new(Code::TenureLost, "the node stopped during the purge"))
+        })
+    }
+
+    /// Moves a proxy to `start`.
+    pub async fn seek(
+        &self,
+        channel: &Name,
+        name: &Name,
+        start: Start,
+    ) -> Result<ProxyMoved, Rejection> {
+        self.replica().check_version(FILTERS_SINCE, "seeks")?;
+        let now = self.replica().now();
+        let (before, warning) = self.read_proxy(channel, name, |machine, channel, proxy| {
+            start.check(channel.name(), channel.next_seq(), now)?;
+            Ok((report::proxy(machine, proxy), not_retained(channel, start)))
+        })?;
+        match self.propose(Command::Seek { proxy: before.id, start }).await? {
+            Reply::ProxyReady { .. } => {}
+            other => return Err(unexpected_reply(&other)),
+        }
+        let after = self.read_proxy(channel, name, |machine, _, proxy| {
+            Ok((report::proxy(machine, proxy), proxy.floor()))
+        });
+        let (proxy, position) = after.map_err(after_change)?;
+        let mut moved = ProxyMoved::new(channel.clone(), before, proxy, position);
+        moved.warning = warning;
+        Ok(moved)
+    }
+
+    /// Reads a proxy from the machine that has its channel's events.
+    fn read_proxy<T>(
+        &self,
+        channel: &Name,
+        proxy: &Name,
+        read: impl FnOnce(&Machine, &Channel, &Proxy) -> Result<T, Rejection>,
+    ) -> Result<T, Rejection> {
+        self.read_state(|machines| {
+            let machine = machines.of(find_channel(machines.replicated(), channel)?.id());
+            let channel = find_channel(machine, channel)?;
+            read(machine, channel, find_proxy(machine, channel, proxy)?)
+        })
+    }
+}
+
+/// The events that a purge has yet to consider, from the first pending one on.
+fn rest_of_purge(
+    machine: &Machine,
+    channel: &Channel,
+    proxy: &Proxy,
+    cursor: Option<PurgeCursor>,
+) -> Result<PurgeCursor, Rejection> {
+    let all = PurgeCursor::new(proxy.id(), proxy.floor(), channel.next_seq());
+    let cursor = cursor.unwrap_or(all);
+    if cursor.proxy != proxy.id() {
+        let message = format!("proxy '{}' was moved or replaced during the purge", proxy.name());
+        return Err(Rejection::new(Code::UnknownProxy, message).hint("purge it again"));
+    }
+    let end = cursor.end.min(all.end);
+    let from = machine.next_unsettled(proxy.id(), cursor.from.max(all.from));
+    Ok(PurgeCursor::new(proxy.id(), from.unwrap_or(end), end))
+}
+
+/// A warning if events that `start` asks for are no longer retained.
+fn not_retained(channel: &Channel, start: Start) -> Option<String> {
+    let found = position(channel, start);
+    let is_gone = |seq: Seq| seq >= channel.first_seq() && channel.slot(seq).is_none();
+    match start {
+        Start::Seq(seq) if seq.max(channel.first_seq()) < found => Some(format!(
+            "The channel no longer retains event {}, so the proxy continues at event {found}.",
+            seq.max(1)
+        )),
+        Start::Time(_) if is_gone(found.saturating_sub(1)) => Some(format!(
+            "The channel no longer retains event {}. Events from the requested time on may be \
+             missing, and the proxy continues at event {found}.",
+            found - 1
+        )),
+        _ => None,
+    }
+}

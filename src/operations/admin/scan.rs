@@ -1,0 +1,240 @@
+//! Reads one bounded page of a channel's retained events, and selects those that match. Only the
+//! positions are read under the state machine's lock.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use super::context::AdminContext;
+use crate::core::delivery::Cluster;
+use crate::core::filter::{Cause, Exclusion, Filter, Origin, Selector, Subject};
+use crate::core::machine::{Channel, Machine, Proxy, Slot};
+use crate::transport::Net;
+use crate::types::{
+    ChannelId, Code, EventType, FilterError, FilterErrors, OnFilterError, Payload, Rejection, Seq,
+    Subscription, limits,
+};
+use crate::wire::DeadLetter;
+use crate::wire::admin::{RetainedEvent, UnreadableEvent};
+
+/// The most events that one page considers.
+const PAGE_EVENTS_MAX: usize = 4096;
+/// A page ends with the event that brings it to this size.
+const PAGE_BYTES_TARGET: u64 = 4 << 20;
+/// A page ends with the event whose evaluation passes this time.
+const PAGE_TIME_TARGET: Duration = Duration::from_millis(250);
+
+/// What a scan looks for.
+#[derive(Default)]
+pub(super) struct Criteria {
+    /// Type patterns; its filter is not used.
+    pub types: Subscription,
+    pub filter: Option<Filter>,
+    /// The subscription of a proxy, and the sequence from which its filter is yet to be evaluated.
+    pub subscription: Option<(Selector, Seq)>,
+    /// The most events to select.
+    pub max: Option<u64>,
+}
+
+impl Criteria {
+    /// Criteria with only a filter. Refused if the expression is invalid.
+    pub fn of_filter(expression: Option<&str>) -> Result<Criteria, Rejection> {
+        let filter = expression.map(|text| text.trim().parse()).transpose()?;
+        Ok(Criteria { filter, ..Criteria::default() })
+    }
+
+    fn wants_type(&self, of: &EventType) -> bool {
+        let interest = self.subscription.as_ref().map(|(selector, _)| selector.interest());
+        self.types.wants(of.borrow()) && interest.is_none_or(|interest| interest.wants(of.borrow()))
+    }
+
+    /// Whether the event matches the filters. A failure of `self.filter` is added to `errors`.
+    fn matches(&self, subject: &Subject, seq: Seq, errors: &mut FilterErrors) -> bool {
+        if let Some((selector, _)) = self.subscription.as_ref().filter(|(_, from)| seq >= *from) {
+            // A filter that does not parse settles nothing, so the event stays pending.
+            let exclusion = selector.explain(subject).ok().flatten();
+            if exclusion.is_some_and(|found| !is_delivered(&found, selector.on_error())) {
+                return false;
+            }
+        }
+        let Some(filter) = &self.filter else { return true };
+        let evaluation = filter.evaluate(subject);
+        if let Some(error) = &evaluation.error {
+            let mut message = error.to_string();
+            message.truncate(message.floor_char_boundary(limits::REASON_BYTES_MAX));
+            errors.count += 1;
+            errors.latest = Some(FilterError { seq, kind: error.kind().into(), message });
+        }
+        evaluation.passes()
+    }
+}
+
+/// Whether `on_filter_error` delivers an event in spite of this exclusion.
+pub(super) fn is_delivered(exclusion: &Exclusion, on_error: OnFilterError) -> bool {
+    let failed = matches!(&exclusion.cause, Cause::Filter(mismatch) if mismatch.error.is_some());
+    failed && on_error == OnFilterError::Deliver
+}
+
+/// The events that one page considers, as the state machine knows them.
+pub(super) struct Candidates {
+    channel: ChannelId,
+    origin: Origin,
+    events: Vec<Candidate>,
+    /// Where the next page begins if all of them are considered.
+    next: Seq,
+}
+
+struct Candidate {
+    seq: Seq,
+    slot: Slot,
+    event_type: Option<Arc<EventType>>,
+    dead_letter: Option<DeadLetter>,
+    /// The first sequence of a replayed dead letter.
+    first_seq: Option<Seq>,
+}
+
+impl Candidates {
+    /// The first page of the events in `range` that are retained or, with `proxy`, pending for it.
+    pub fn new(
+        machine: &Machine,
+        channel: &Channel,
+        origin: Origin,
+        proxy: Option<&Proxy>,
+        range: std::ops::Range<Seq>,
+    ) -> Candidates {
+        let after = |from: Seq| match proxy {
+            Some(proxy) => machine.next_unsettled(proxy.id(), from.max(proxy.start_seq())),
+            None => channel.next_retained(from),
+        };
+        let (mut events, mut bytes) = (Vec::new(), 0);
+        let mut next = after(range.start).unwrap_or(range.end);
+        while next < range.end && events.len() < PAGE_EVENTS_MAX && bytes < PAGE_BYTES_TARGET {
+            if let Some(slot) = channel.slot(next) {
+                let event_type = channel.event_type(slot.kind).cloned();
+                let dead_letter = dead_letter(machine, channel, next);
+                let first_seq = channel.first_seq_of_replay(next);
+                events.push(Candidate { seq: next, slot, event_type, dead_letter, first_seq });
+                bytes += u64::from(slot.size);
+            }
+            next = after(next + 1).unwrap_or(range.end);
+        }
+        Candidates { channel: channel.id(), origin, events, next: next.min(range.end) }
+    }
+
+    /// Drops the events that need not be read: those of other types, and those beyond `max`.
+    fn narrow(&mut self, criteria: &Criteria) {
+        let untyped = EventType::default();
+        self.events
+            .retain(|event| criteria.wants_type(event.event_type.as_deref().unwrap_or(&untyped)));
+        let evaluates = criteria.filter.is_some()
+            || criteria.subscription.as_ref().is_some_and(|(_, from)| *from < self.next);
+        let max = criteria.max.filter(|_| !evaluates).and_then(|max| usize::try_from(max).ok());
+        if let Some(max) = max.filter(|max| *max < self.events.len()) {
+            self.next = self.events[max].seq;
+            self.events.truncate(max);
+        }
+    }
+}
+
+/// The origin of an event in a dead-letter channel.
+fn dead_letter(machine: &Machine, channel: &Channel, seq: Seq) -> Option<DeadLetter> {
+    let letter = channel.dead_letter(seq)?;
+    Some(DeadLetter {
+        // As in a delivery, the dead-letter channel stands in for an origin that was deleted.
+        channel: machine.channel(letter.channel).unwrap_or(channel).name().clone(),
+        proxy: letter.proxy_name.clone(),
+        seq: letter.seq,
+        attempts: letter.attempts,
+        reason: letter.reason.clone(),
+    })
+}
+
+/// The result of one page.
+#[derive(Default)]
+pub(super) struct Selected {
+    pub events: Vec<RetainedEvent>,
+    pub unreadable: Vec<UnreadableEvent>,
+    pub filter_errors: FilterErrors,
+    /// Where the next page begins.
+    pub next: Seq,
+}
+
+impl<N: Net> AdminContext<N> {
+    /// Reads the candidates, and selects those that match.
+    pub(super) async fn scan(
+        &self,
+        mut candidates: Candidates,
+        criteria: Criteria,
+    ) -> Result<Selected, Rejection> {
+        let (candidates, criteria) = off_runtime(move || {
+            candidates.narrow(&criteria);
+            (candidates, criteria)
+        })
+        .await?;
+        let (channel, keys) = (candidates.channel, candidates.events.iter().map(|e| e.slot.key()));
+        let payloads = self.events_cluster().payloads(keys.collect()).await;
+        let mut selected = off_runtime(move || select(candidates, payloads, &criteria)).await?;
+        // An event that was dropped while the page was read is not damaged.
+        self.read_state(|machines| {
+            let channel = machines.of(channel).channel(channel);
+            selected.unreadable.retain(|event| channel.and_then(|c| c.slot(event.seq)).is_some());
+        });
+        Ok(selected)
+    }
+}
+
+fn select(
+    candidates: Candidates,
+    payloads: Vec<Result<Payload, String>>,
+    criteria: &Criteria,
+) -> Selected {
+    let began = Instant::now();
+    let mut selected = Selected { next: candidates.next, ..Selected::default() };
+    for (nth, (candidate, payload)) in candidates.events.into_iter().zip(payloads).enumerate() {
+        let seq = candidate.seq;
+        let is_full = criteria.max.is_some_and(|max| selected.events.len() as u64 >= max);
+        if is_full || (nth > 0 && began.elapsed() > PAGE_TIME_TARGET) {
+            selected.next = seq;
+            break;
+        }
+        match payload {
+            Ok(payload) => {
+                let subject = Subject::new(&payload.event, &candidates.origin, seq);
+                if criteria.matches(&subject, seq, &mut selected.filter_errors) {
+                    selected.events.push(as_delivered(
+                        candidate,
+                        payload.clone(),
+                        &candidates.origin,
+                    ));
+                }
+            }
+            Err(reason) => selected.unreadable.push(UnreadableEvent::new(seq, reason)),
+        }
+    }
+    selected
+}
+
+/// The event as a consumer receives it: replays and dead letters lose the times of their original.
+fn as_delivered(candidate: Candidate, payload: Payload, origin: &Origin) -> RetainedEvent {
+    let event = match (candidate.slot.mark.again, &candidate.dead_letter) {
+        (true, _) => payload.event.untimed().undated(),
+        (false, Some(_)) => payload.event.undated(),
+        (false, None) => payload.event,
+    };
+    let event = match candidate.first_seq {
+        Some(first) => origin.identified(event, first),
+        None => event,
+    };
+    let payload = Payload { accepted: candidate.slot.accepted, event, ..payload };
+    let mut retained = RetainedEvent::new(candidate.seq, payload);
+    retained.dead_letter = candidate.dead_letter;
+    retained
+}
+
+/// Runs `work` on a blocking thread: filters may take too long for one that sends heartbeats.
+pub(super) async fn off_runtime<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, Rejection> {
+    tokio::task::spawn_blocking(work).await.map_err(|error| {
+        Rejection::new(Code::ShuttingDown, format!("the events were not evaluated: {error}"))
+    })
+}

@@ -1,0 +1,107 @@
+//! The status of this node, and that of the cluster from the answers of all members.
+
+use std::time::Duration;
+
+use super::context::AdminContext;
+use super::report;
+use crate::core::consensus::MemberInfo;
+use crate::support::version;
+use crate::transport::Net;
+use crate::types::{Code, Rejection};
+use crate::wire::admin::{AdminServiceClient, ClusterStatus, NodeReport, Role, SnapshotReport};
+
+/// The time limit for another member's status report.
+pub(super) const MEMBER_WAIT: Duration = Duration::from_millis(800);
+
+impl<N: Net> AdminContext<N> {
+    /// This node's status report.
+    pub fn node_report(&self) -> NodeReport {
+        let status = self.replica().status();
+        let role = report::role(status.role);
+        let receiving = status.snapshots.receiving;
+        let state = match (status.failure, receiving, role) {
+            (Some(failure), _, _) => format!("failed: {failure}"),
+            (None, Some(percent), _) => format!("catching up: receiving a snapshot, {percent} %"),
+            (None, None, Role::Learner) => "catching up".to_string(),
+            (None, None, _) => match (self.local().state(), status.damage.describe()) {
+                (state, Some(damage)) if state == "healthy" => format!("damaged: {damage}"),
+                (state, _) => state,
+            },
+        };
+        NodeReport {
+            id: self.replica().me(),
+            addr: self.replica().member().client_addr.clone(),
+            role,
+            state,
+            term: status.term,
+            leader: status.leader,
+            tenure: status.tenure,
+            applied: status.applied,
+            committed: status.committed,
+            snapshot_index: status.snapshot_index,
+            log_bytes: status.log_bytes,
+            store_bytes: status.store_bytes,
+            rss_bytes: self.local().rss_bytes(),
+            free_bytes: status.room.free,
+            release: version::RELEASE.into(),
+            protocol: self.replica().protocol_version(),
+            snapshots: report::snapshots(status.snapshots),
+        }
+    }
+
+    /// The status reports of all members.
+    pub(super) async fn nodes(&self) -> Vec<NodeReport> {
+        let here = std::future::ready(Ok(self.node_report()));
+        let ask = |s: AdminServiceClient, c| async move { s.node_status(c).await };
+        let answers = self.ask_all(MEMBER_WAIT, here, ask).await;
+        let nodes = answers.into_iter().map(|(info, answer)| match answer {
+            Ok(report) => report,
+            Err(rejection) => unreachable_report(&info, &rejection),
+        });
+        nodes.collect()
+    }
+
+    /// The cluster's status, with the channels as this node's state machine has them.
+    pub async fn cluster_status(&self) -> ClusterStatus {
+        let channels = self.channel_reports().await;
+        let nodes = self.nodes().await;
+        let leadership = self.leadership();
+        ClusterStatus {
+            cluster_id: self.cluster(),
+            leader: leadership.leader.map(|leader| leader.id),
+            term: leadership.term,
+            nodes,
+            channels,
+            bridges: self.bridges().bridges,
+        }
+    }
+}
+
+/// The report for a member that did not answer.
+pub(super) fn unreachable_report(info: &MemberInfo, rejection: &Rejection) -> NodeReport {
+    let state = match rejection.code {
+        Code::Quarantined | Code::StorageFailed => rejection.message.clone(),
+        Code::ShuttingDown => "stopping".to_string(),
+        _ => "unreachable".to_string(),
+    };
+    NodeReport {
+        id: info.member.id,
+        addr: info.member.client_addr.clone(),
+        role: Role::Down,
+        state,
+        term: 0,
+        leader: None,
+        tenure: None,
+        // `committed` is the last index that the leader knows the member to have.
+        applied: 0,
+        committed: info.matched.unwrap_or(0),
+        snapshot_index: 0,
+        log_bytes: 0,
+        store_bytes: 0,
+        rss_bytes: 0,
+        free_bytes: 0,
+        release: String::new(),
+        protocol: 0,
+        snapshots: SnapshotReport::default(),
+    }
+}

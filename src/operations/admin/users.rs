@@ -1,0 +1,80 @@
+//! Admin operations on users. The state machine checks names, tokens and limits.
+
+use super::context::AdminContext;
+use crate::core::machine::{Command, RightsChange, unknown_user};
+use crate::transport::Net;
+use crate::types::{Name, Rejection, Rights, TokenDigest};
+use crate::wire::USERS_SINCE;
+use crate::wire::admin::{UserChange, UserList, UserReport};
+
+impl<N: Net> AdminContext<N> {
+    /// Lists the users, sorted by name.
+    pub fn users(&self) -> UserList {
+        let users: Vec<_> = self.replica().read(|machine| machine.users().cloned().collect());
+        let now = self.replica().now();
+        UserList::new(users.iter().map(|user| UserReport::new(user, now)).collect())
+    }
+
+    /// Adds a user whose token has this digest.
+    pub async fn add_user(
+        &self,
+        name: Name,
+        rights: Rights,
+        token: TokenDigest,
+    ) -> Result<UserReport, Rejection> {
+        self.propose_for_user(Command::AddUser { name: name.clone(), rights, token }).await?;
+        self.user(&name)
+    }
+
+    /// Changes a user's rights.
+    pub async fn change_user(
+        &self,
+        name: Name,
+        change: UserChange,
+    ) -> Result<UserReport, Rejection> {
+        let UserChange { publish, consume, manage, role, max_connections, hosts, .. } = change;
+        let change = RightsChange { publish, consume, manage, role, max_connections };
+        let command = match hosts {
+            Some(hosts) => Command::ChangeUserWithHosts { name: name.clone(), change, hosts },
+            None => Command::ChangeUser { name: name.clone(), change },
+        };
+        self.propose_for_user(command).await?;
+        self.user(&name)
+    }
+
+    /// Gives a user a new token. Its current one keeps working for `overlap_ms`.
+    pub async fn rotate_user(
+        &self,
+        name: Name,
+        token: TokenDigest,
+        overlap_ms: u64,
+    ) -> Result<UserReport, Rejection> {
+        self.propose_for_user(Command::RotateUser { name: name.clone(), token, overlap_ms })
+            .await?;
+        self.user(&name)
+    }
+
+    /// Removes a user, and returns its last report.
+    pub async fn remove_user(&self, name: Name) -> Result<UserReport, Rejection> {
+        // A deposed leader must not answer that a user does not exist.
+        self.linearize().await?;
+        let mut report = self.user(&name)?;
+        self.propose_for_user(Command::RemoveUser { name }).await?;
+        report.previous_token_until_ms = None;
+        Ok(report)
+    }
+
+    fn user(&self, name: &Name) -> Result<UserReport, Rejection> {
+        let user = self.replica().read(|machine| machine.user(name).cloned());
+        let user = user.ok_or_else(|| unknown_user(name))?;
+        Ok(UserReport::new(&user, self.replica().now()))
+    }
+
+    async fn propose_for_user(&self, command: Command) -> Result<(), Rejection> {
+        self.replica().check_version(USERS_SINCE, "users")?;
+        self.propose(command).await?;
+        // A webhook runs only while its owner may consume.
+        self.webhook_handle().notify_changed();
+        Ok(())
+    }
+}

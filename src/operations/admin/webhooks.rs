@@ -1,0 +1,195 @@
+//! Admin operations that define, change and report webhooks.
+
+use std::collections::BTreeMap;
+
+use super::context::{AdminContext, after_change};
+use super::qos::find_channel;
+use super::rejections::find_proxy;
+use crate::adapters::webhook::{self, State};
+use crate::core::access::Principal;
+use crate::core::machine::{Command, Machine, Proxy, WebhookUpdate, no_webhook};
+use crate::transport::Net;
+use crate::types::{Name, ProxyId, Rejection, Seq, Timestamp, Webhook, WebhookUrl};
+use crate::wire::WEBHOOKS_SINCE;
+use crate::wire::admin::{
+    ProxySpec, WebhookAnswer, WebhookChange, WebhookCreated, WebhookList, WebhookReport,
+    WebhookSpec,
+};
+
+/// How the label of a webhook's own consumer begins.
+const OWN_CONSUMER: &str = "webhook at ";
+
+impl<N: Net> AdminContext<N> {
+    /// Creates a durable proxy with a webhook that `caller` owns, or returns the existing one if it
+    /// matches the request.
+    pub async fn create_webhook(
+        &self,
+        caller: &Principal,
+        channel: &Name,
+        proxy: ProxySpec,
+        spec: WebhookSpec,
+    ) -> Result<WebhookCreated, Rejection> {
+        self.check_webhook(Some(&spec.url)).await?;
+        let mut webhook = Webhook::new(spec.url, spec.secret.clone(), owner(caller));
+        webhook.mode = spec.mode;
+        let made = self.create_proxy_with(channel, proxy, Some((webhook, spec.any_secret))).await?;
+        self.webhook_handle().notify_changed();
+        let report = self.webhook(channel, &made.proxy.name).await.map_err(after_change)?;
+        let has_secret = self.replica().read(|machine| {
+            machine.webhook(made.proxy.id).is_some_and(|found| found.secret == spec.secret)
+        });
+        let has_secret = has_secret || made.created;
+        Ok(WebhookCreated::new(made, report, has_secret))
+    }
+
+    /// Changes the webhook of a proxy, or gives it one. `caller` becomes its owner.
+    pub async fn set_webhook(
+        &self,
+        caller: &Principal,
+        channel: &Name,
+        proxy: &Name,
+        change: WebhookChange,
+    ) -> Result<WebhookReport, Rejection> {
+        let WebhookChange { url, secret, mode, .. } = change;
+        self.check_webhook(url.as_ref()).await?;
+        let update = Box::new(WebhookUpdate { url, secret, mode, owner: owner(caller) });
+        self.propose(Command::SetWebhook { proxy: self.proxy_id(channel, proxy)?, update }).await?;
+        self.webhook_handle().notify_changed();
+        let mut report = self.webhook(channel, proxy).await.map_err(after_change)?;
+        // The worker may not have seen the change yet, which can be the end of its obstacle.
+        if report.state == State::Blocked.as_str() {
+            (report.state, report.reason) = ("starting".into(), None);
+        }
+        Ok(report)
+    }
+
+    /// Removes the webhook of a proxy, and returns its last report.
+    pub async fn remove_webhook(
+        &self,
+        channel: &Name,
+        proxy: &Name,
+    ) -> Result<WebhookReport, Rejection> {
+        // A deposed leader must not answer that there is no webhook.
+        self.linearize().await?;
+        let id = self.proxy_id(channel, proxy)?;
+        let report = self.webhook(channel, proxy).await?;
+        self.propose(Command::RemoveWebhook { proxy: id }).await?;
+        self.webhook_handle().notify_changed();
+        Ok(report)
+    }
+
+    /// Reports the webhooks of a channel.
+    pub async fn webhooks(&self, channel: &Name) -> Result<WebhookList, Rejection> {
+        let reports = self.webhook_reports(channel, None).await?;
+        Ok(WebhookList::new(channel.clone(), reports.into_values().collect()))
+    }
+
+    async fn webhook(&self, channel: &Name, proxy: &Name) -> Result<WebhookReport, Rejection> {
+        let mut reports = self.webhook_reports(channel, Some(proxy)).await?;
+        reports.remove(proxy).ok_or_else(|| no_webhook(proxy))
+    }
+
+    /// Reports the webhooks of a channel, or only that of one proxy, by the names of their proxies.
+    pub(super) async fn webhook_reports(
+        &self,
+        channel: &Name,
+        only: Option<&Name>,
+    ) -> Result<BTreeMap<Name, WebhookReport>, Rejection> {
+        let now = self.replica().now();
+        let mut reports: BTreeMap<ProxyId, WebhookReport> = self.replica().read(|machine| {
+            let id = find_channel(machine, channel)?.id();
+            let asked = machine.webhooks().filter(|(proxy, _)| {
+                proxy.channel() == id && only.is_none_or(|name| name == proxy.name())
+            });
+            let reports = asked.map(|(proxy, webhook)| {
+                let mut report = WebhookReport::new(channel.clone(), proxy.name().clone(), webhook);
+                if let Some(status) = self.webhook_handle().status(proxy.first_id()) {
+                    add_status(&mut report, status, now);
+                }
+                add_obstacle(&mut report, machine, proxy, webhook);
+                (proxy.id(), report)
+            });
+            Ok::<_, Rejection>(reports.collect())
+        })?;
+        if !reports.is_empty() {
+            let live = self.delivery().explain(reports.keys().copied().collect(), None).await;
+            for (id, report) in &mut reports {
+                let consumers = live.get(id).into_iter().flat_map(|live| &live.consumers);
+                let others = consumers.filter(|label| !label.starts_with(OWN_CONSUMER));
+                report.other_consumers = others.count() as u64;
+            }
+        }
+        Ok(reports.into_values().map(|report| (report.proxy.clone(), report)).collect())
+    }
+
+    /// The last failed request for a pending event of a proxy, if this leader remembers one.
+    pub(super) fn last_webhook_failure(
+        &self,
+        channel: &Name,
+        proxy: &Name,
+        seq: Seq,
+    ) -> Option<WebhookAnswer> {
+        let id = self.proxy_id(channel, proxy).ok()?;
+        let first_id = self.replica().read(|machine| machine.proxy(id).map(Proxy::first_id))?;
+        self.webhook_handle().last_failure_of(first_id, seq).map(answer)
+    }
+
+    /// Checks that every member can store a webhook, and that this node would call `url`.
+    async fn check_webhook(&self, url: Option<&WebhookUrl>) -> Result<(), Rejection> {
+        self.replica().check_version(WEBHOOKS_SINCE, "webhooks")?;
+        let Some(url) = url else { return Ok(()) };
+        self.webhook_handle().check(url).await
+    }
+
+    fn proxy_id(&self, channel: &Name, proxy: &Name) -> Result<ProxyId, Rejection> {
+        self.replica().read(|machine| {
+            find_proxy(machine, find_channel(machine, channel)?, proxy).map(Proxy::id)
+        })
+    }
+}
+
+/// The name under which a principal owns a webhook. A node has all rights, like `root`.
+fn owner(caller: &Principal) -> Name {
+    match caller {
+        Principal::Node => Principal::Root.name(),
+        _ => caller.name(),
+    }
+}
+
+fn add_status(report: &mut WebhookReport, status: webhook::Status, now: Timestamp) {
+    (report.state, report.reason) = (status.state.as_str().into(), status.reason);
+    report.next_attempt_us = status.next_attempt.filter(|at| *at > now).map(|at| at.0);
+    report.last_answer = status.last_answer.map(answer);
+    report.last_failure = status.last_failure.map(answer);
+    (report.delivered, report.failed) = (status.delivered, status.failed);
+}
+
+/// Reports what the replicated state says against running a webhook. Its worker learns of that a
+/// moment later.
+fn add_obstacle(report: &mut WebhookReport, machine: &Machine, proxy: &Proxy, webhook: &Webhook) {
+    let (channel, name, owner) = (&report.channel, proxy.name(), &webhook.owner);
+    let (state, reason) = if !machine.may_run_webhook(proxy, webhook) {
+        let lacks = match machine.user(owner) {
+            Some(_) => format!("lacks the right `consume` on channel '{channel}'"),
+            None => "was removed".into(),
+        };
+        let remedy = format!("`aqueduct webhook set {channel} {name}` makes the caller its owner");
+        (State::Blocked, format!("its owner, user '{owner}', {lacks}; {remedy}"))
+    } else if proxy.is_suspended() {
+        (State::Suspended, format!("`aqueduct proxy resume {channel} {name}` resumes it"))
+    } else if proxy.is_delivery_suspended() {
+        let admin = proxy.admin();
+        (State::Suspended, format!("`aqueduct admin resume {channel} {admin}` resumes it"))
+    } else {
+        return;
+    };
+    (report.state, report.reason) = (state.as_str().into(), Some(reason));
+    report.next_attempt_us = None;
+}
+
+fn answer(from: webhook::Answer) -> WebhookAnswer {
+    let mut answer = WebhookAnswer::default();
+    (answer.at_us, answer.seq, answer.took_ms) = (from.at.0, from.seq, from.took_ms);
+    (answer.status, answer.text) = (from.status, from.text);
+    answer
+}
