@@ -12,7 +12,11 @@
 //! `report` depend on `history`, `workloads` use the Aqueduct client, and `sim`, `scenarios` and
 //! `global` are on top.
 
+// These macros panic at a closed pipe; see `print`.
+#![cfg_attr(not(test), deny(clippy::print_stdout, clippy::print_stderr))]
+
 pub mod history;
+mod print;
 mod table;
 
 pub mod invariants;

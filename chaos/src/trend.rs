@@ -8,6 +8,9 @@
 //! windows. Each window has a low and a high level, which do not depend on the phase of a sawtooth,
 //! or on a short peak. A series is flat if neither level rises by more than an allowance from the
 //! early window to the late one.
+//!
+//! A leader uses more than a follower, so levels are taken from the samples of one role. The windows
+//! are those of the whole series, so that the same rate of growth fails in each role.
 
 use serde::{Deserialize, Serialize};
 
@@ -18,8 +21,39 @@ const SAMPLES_MIN: usize = 10;
 /// The number of values in a summary of the samples.
 const SUMMARY: usize = 60;
 
-/// A time in microseconds, and the value then.
-pub type Sample = (u64, u64);
+/// One measurement of a resource.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Sample {
+    /// The time in microseconds.
+    pub at: u64,
+    /// `None` while the node changes its role.
+    pub role: Option<Role>,
+    pub value: u64,
+}
+
+/// What a node was doing when it was measured.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Role {
+    /// It serves a tenure.
+    Leader,
+    /// It serves none.
+    Follower,
+    /// Nobody asks for its status, as with the only node of a second cluster.
+    #[default]
+    Unobserved,
+}
+
+impl Role {
+    /// Its name, for messages.
+    pub fn name(self) -> &'static str {
+        match self {
+            Role::Leader => "leader",
+            Role::Follower => "follower",
+            Role::Unobserved => "unobserved",
+        }
+    }
+}
 
 /// What is measured of a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -60,9 +94,10 @@ pub struct Levels {
 }
 
 impl Levels {
-    fn of(samples: &[Sample], from: u64, to: u64) -> Option<Levels> {
-        let within = samples.iter().filter(|(at, _)| (from..=to).contains(at));
-        let mut values: Vec<u64> = within.map(|(_, value)| *value).collect();
+    fn of(samples: &[Sample], role: Role, from: u64, to: u64) -> Option<Levels> {
+        let within =
+            samples.iter().filter(|one| one.role == Some(role) && (from..=to).contains(&one.at));
+        let mut values: Vec<u64> = within.map(|one| one.value).collect();
         values.sort_unstable();
         let (count, tenth) = (values.len(), values.len() / 10);
         (count >= SAMPLES_MIN)
@@ -70,30 +105,34 @@ impl Levels {
     }
 }
 
-/// How one resource of a node developed during a run.
+/// How one resource of a node developed in one role during a run.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Trend {
     pub resource: Resource,
+    #[serde(default)]
+    pub role: Role,
     pub early: Levels,
     pub late: Levels,
     /// The largest rise of a level that counts as flat.
     pub allowed: u64,
-    /// The largest sample of each of up to 60 equal parts of the series, with the warm-up.
+    /// The largest sample of each of up to 60 equal parts of the series, with the warm-up and all
+    /// roles.
     pub samples: Vec<u64>,
 }
 
 impl Trend {
-    /// The trend of samples in order of time; `None` if too few follow the warm-up.
-    pub fn of(resource: Resource, samples: &[Sample]) -> Option<Trend> {
-        let (first, last) = (samples.first()?.0, samples.last()?.0);
+    /// The trend of samples in order of time; `None` if the early or the late window has too few
+    /// in this role.
+    pub fn of(resource: Resource, role: Role, samples: &[Sample]) -> Option<Trend> {
+        let (first, last) = (samples.first()?.at, samples.last()?.at);
         let warm = first + WARM_UP_MIN.max((last - first) / 4);
         let window = last.checked_sub(warm)? / 3;
-        let early = Levels::of(samples, warm, warm + window)?;
-        let late = Levels::of(samples, last - window, last)?;
+        let early = Levels::of(samples, role, warm, warm + window)?;
+        let late = Levels::of(samples, role, last - window, last)?;
         let parts = samples.chunks(samples.len().div_ceil(SUMMARY));
-        let samples = parts.filter_map(|part| part.iter().map(|(_, value)| *value).max()).collect();
+        let samples = parts.filter_map(|part| part.iter().map(|one| one.value).max()).collect();
         let allowed = resource.allowance(early.high);
-        Some(Trend { resource, early, late, allowed, samples })
+        Some(Trend { resource, role, early, late, allowed, samples })
     }
 
     /// The larger rise of the two levels; 0 if neither rose.
@@ -144,8 +183,10 @@ mod tests {
     #[test]
     fn growth_is_told_from_warm_up_and_noise() {
         for (name, resource, seconds, value, flat) in CASES {
-            let samples: Vec<Sample> = (0..*seconds).map(|s| (s * 1_000_000, value(s))).collect();
-            let trend = Trend::of(*resource, &samples);
+            let sample =
+                |s| Sample { at: s * 1_000_000, role: Some(Role::Leader), value: value(s) };
+            let samples: Vec<Sample> = (0..*seconds).map(sample).collect();
+            let trend = Trend::of(*resource, Role::Leader, &samples);
             assert_eq!(trend.as_ref().map(Trend::is_flat), *flat, "{name}: {trend:?}");
             assert!(trend.is_none_or(|trend| trend.samples.len() == SUMMARY), "{name}");
         }

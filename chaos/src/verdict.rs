@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use crate::history::{DropReason, Ending, Outcome, Record, Stage, What};
-use crate::trend::Trend;
+use crate::trend::{Role, Trend};
 
 /// A violation of an invariant.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -23,6 +23,9 @@ pub struct NodeTrends {
     /// How often its process was started again meanwhile.
     pub restarts: u64,
     pub trends: Vec<Trend>,
+    /// The roles that it had, but with too few samples in the early or the late window.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub not_compared: Vec<Role>,
 }
 
 /// The overall result of a run.
@@ -115,6 +118,14 @@ impl Verdict {
             }));
         }
         doubts
+    }
+
+    /// The nodes and roles whose resources had too few samples to be compared.
+    pub fn not_compared(&self) -> Vec<String> {
+        let roles = self.resources.iter().flat_map(|NodeTrends { node, not_compared, .. }| {
+            not_compared.iter().map(move |role| format!("node {node} as {}", role.name()))
+        });
+        roles.collect()
     }
 
     /// Records a problem of the run itself, which prevents a pass.

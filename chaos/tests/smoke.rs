@@ -1,5 +1,8 @@
 //! Short scenarios on real processes, run as `aqueduct-chaos run` does. They need no root.
 
+use std::path::Path;
+use std::process::Command;
+
 use aqueduct_chaos::scenarios::{self, Options, Scenario, StartError, TestbedNeeds};
 use aqueduct_chaos::testbed::{NetworkKind, binary};
 use aqueduct_chaos::verdict::RunResult;
@@ -107,4 +110,46 @@ async fn an_orchestrator_wipes_moves_and_restarts_nodes() {
     assert_eq!((verdict.verdict, verdict.lost), (RunResult::Pass, 0), "{verdict:#?}");
     let idle = |name: &str| verdict.nothing_to_judge.iter().any(|idle| idle == name);
     assert!(!idle("one-cluster") && !idle("voters-match"), "{verdict:#?}");
+}
+
+/// The exit code of the program in `dir`, when nobody reads its stdout and stderr.
+fn exit_code_at_a_closed_pipe(dir: &Path, args: &[&str]) -> Option<i32> {
+    let (reader, writer) = std::io::pipe().unwrap();
+    drop(reader);
+    let mut command = Command::new(env!("CARGO_BIN_EXE_aqueduct-chaos"));
+    command.args(args).current_dir(dir).env_remove("RUST_LOG");
+    command.stdout(writer.try_clone().unwrap()).stderr(writer).status().unwrap().code()
+}
+
+#[test]
+fn a_closed_pipe_does_not_change_the_exit_code() {
+    let dir = tempfile::tempdir().unwrap();
+    let code = |args: &[&str]| exit_code_at_a_closed_pipe(dir.path(), args);
+    assert_eq!(code(&["list"]), Some(0));
+    assert_eq!(code(&["list", "--output", "json"]), Some(0));
+    assert_eq!(code(&["sim", "--seed", "1", "--show"]), Some(0));
+    assert_eq!(code(&["report", "missing"]), Some(64));
+}
+
+#[test]
+fn a_run_at_a_closed_pipe_cleans_up_and_exits_with_its_verdict() {
+    let _turn = BUSY.blocking_lock();
+    let dir = tempfile::tempdir().unwrap();
+    let code = |args: &[&str]| exit_code_at_a_closed_pipe(dir.path(), args);
+    let binary = binary::find_or_build().unwrap();
+    let (out, binary) = (dir.path().to_str().unwrap(), binary.to_str().unwrap());
+    let run = ["run", "leader-kills", "--seconds", "8", "--seed", "3"];
+    let ended = code(&[&run[..], &["--out", out, "--binary", binary]].concat());
+    assert_eq!(ended, Some(0), "{:#?}", scenarios::judge_again(dir.path()));
+    assert!(!dir.path().join("bed").exists());
+
+    let path = dir.path().join("history.jsonl");
+    let history = std::fs::read_to_string(&path).unwrap();
+    let read = |line: &&str| {
+        !(line.contains(r#""what":"delivered","consumer":"worker""#)
+            && line.contains(r#""seq":40,"#))
+    };
+    let forged: String = history.lines().filter(read).flat_map(|line| [line, "\n"]).collect();
+    std::fs::write(&path, forged).unwrap();
+    assert_eq!(code(&["report", out]), Some(1));
 }

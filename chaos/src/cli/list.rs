@@ -4,7 +4,7 @@ use anyhow::Result;
 use serde::Serialize;
 
 use super::Output;
-use crate::{global, scenarios};
+use crate::{global, print, scenarios};
 
 /// One scenario, as listed.
 #[derive(Debug, Serialize)]
@@ -38,15 +38,15 @@ pub fn list(output: Output) -> Result<u8> {
         }))
         .collect();
     if output == Output::Json {
-        println!("{}", serde_json::to_string(&listed)?);
+        print::out(serde_json::to_string(&listed)?)?;
         return Ok(0);
     }
     for one in listed {
         let mark = if one.smoke { ", smoke" } else { "" };
-        println!("{}  ({} nodes, {} s{mark})", one.name, one.nodes, one.seconds);
-        println!("    {}", one.guards);
+        print::out(format_args!("{}  ({} nodes, {} s{mark})", one.name, one.nodes, one.seconds))?;
+        print::out(format_args!("    {}", one.guards))?;
         if !one.needs.is_empty() {
-            println!("    needs: {}", one.needs);
+            print::out(format_args!("    needs: {}", one.needs))?;
         }
     }
     Ok(0)

@@ -10,6 +10,7 @@ use std::process::ExitCode;
 use anyhow::Result;
 use clap::{Parser, Subcommand, ValueEnum};
 
+use crate::print;
 use crate::scenarios::{self, StartError};
 use crate::sim::{SimArgs, UsageError, simulate};
 use crate::verdict::RunResult;
@@ -44,7 +45,7 @@ enum Command {
     Sim(SimArgs),
     /// Run one scenario on real processes
     Run(RunArgs),
-    /// Run all scenarios, one after the other, with at most 200 s of faults each by default
+    /// Run all scenarios, one after the other, with at most 300 s of faults each by default
     All(AllArgs),
     /// List the scenarios with their purpose and requirements
     List,
@@ -72,7 +73,7 @@ pub fn main() -> ExitCode {
     match cli.run() {
         Ok(word) => ExitCode::from(word),
         Err(error) => {
-            eprintln!("aqueduct-chaos: {error:#}");
+            print::err(format_args!("aqueduct-chaos: {error:#}"));
             ExitCode::from(exit_code(&error))
         }
     }
@@ -111,6 +112,8 @@ impl Cli {
         tracing_subscriber::fmt()
             .with_env_filter(filter.unwrap_or_else(|_| usual.into()))
             .with_writer(std::io::stderr)
+            // It would report a closed stderr with `eprintln!`, which panics.
+            .log_internal_errors(false)
             .with_target(false)
             .with_ansi(std::io::stderr().is_terminal())
             .init();
@@ -135,7 +138,7 @@ impl Cli {
 
 fn sim(args: &SimArgs, output: Output) -> Result<u8> {
     if let Some(plan) = crate::sim::shown(args)? {
-        println!("{plan}");
+        print::out(plan)?;
         return Ok(0);
     }
     if let Some(plan) = &args.plan {
@@ -143,8 +146,8 @@ fn sim(args: &SimArgs, output: Output) -> Result<u8> {
     }
     let summary = simulate(args)?;
     match output {
-        Output::Json => println!("{}", serde_json::to_string(&summary)?),
-        Output::Table => summary.lines().iter().for_each(|line| println!("{line}")),
+        Output::Json => print::out(serde_json::to_string(&summary)?)?,
+        Output::Table => summary.lines().iter().try_for_each(print::out)?,
     }
     Ok(summary.word().exit_code())
 }

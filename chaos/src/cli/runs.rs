@@ -11,6 +11,7 @@ use serde::Serialize;
 use super::Output;
 use crate::global;
 use crate::interrupt::{Interrupt, ReceivedSignal};
+use crate::print;
 use crate::scenarios::{self, Options, Scenario};
 use crate::verdict::{RunResult, Verdict};
 
@@ -64,8 +65,9 @@ pub struct AllArgs {
 
 /// The duration of the fault phase in smoke runs, in seconds.
 const SMOKE_SECONDS: u64 = 10;
-/// The longest default duration of a fault phase in `all`, in seconds.
-const ALL_SECONDS_MAX: u64 = 200;
+/// The longest default duration of a fault phase in `all`, in seconds. `endurance` needs this
+/// long for enough samples of a leader.
+const ALL_SECONDS_MAX: u64 = 300;
 
 /// A single-cluster or multi-cluster scenario.
 #[derive(Clone, Copy)]
@@ -188,8 +190,12 @@ pub fn all(args: &AllArgs, output: Output) -> Result<u8> {
         }
     }
     match output {
-        Output::Json => println!("{}", serde_json::to_string(&summary)?),
-        Output::Table => summary.left_out.iter().for_each(|what| println!("left out: {what}")),
+        Output::Json => print::out(serde_json::to_string(&summary)?)?,
+        Output::Table => {
+            for what in &summary.left_out {
+                print::out(format_args!("left out: {what}"))?;
+            }
+        }
     }
     if let Some(code) = interrupted {
         return Ok(code);
@@ -206,26 +212,32 @@ pub fn all(args: &AllArgs, output: Output) -> Result<u8> {
 /// Prints the verdict on the run in `dir`.
 pub fn print(verdict: &Verdict, dir: &Path, output: Output) -> Result<()> {
     if output == Output::Json {
-        println!("{}", serde_json::to_string(verdict)?);
-        return Ok(());
+        return print::out(serde_json::to_string(verdict)?);
     }
     let Verdict { scenario, seed, acked, lost, unknown, .. } = verdict;
-    println!(
+    print::out(format_args!(
         "{:<8}{scenario} (seed {seed}): {acked} acked, {lost} lost, {unknown} unknown; {}",
         verdict.verdict,
         dir.display()
-    );
+    ))?;
     for violation in &verdict.violations {
         let at = violation.at as f64 / 1e6;
-        println!("    {:.3} s  {}: {}", at, violation.invariant, violation.detail);
+        print::out(format_args!("    {:.3} s  {}: {}", at, violation.invariant, violation.detail))?;
     }
-    verdict.doubts().iter().for_each(|why| println!("    in doubt: {why}"));
-    verdict.left_out.iter().for_each(|what| println!("    left out: {what}"));
+    for why in verdict.doubts() {
+        print::out(format_args!("    in doubt: {why}"))?;
+    }
+    for what in &verdict.left_out {
+        print::out(format_args!("    left out: {what}"))?;
+    }
+    for what in verdict.not_compared() {
+        print::out(format_args!("    not compared: {what}"))?;
+    }
     if !verdict.nothing_to_judge.is_empty() {
-        println!("    nothing to judge: {}", verdict.nothing_to_judge.join(", "));
+        print::out(format_args!("    nothing to judge: {}", verdict.nothing_to_judge.join(", ")))?;
     }
     if verdict.verdict != RunResult::Pass {
-        println!("    again: {}", verdict.reproduce);
+        print::out(format_args!("    again: {}", verdict.reproduce))?;
     }
     Ok(())
 }

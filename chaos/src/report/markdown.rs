@@ -91,20 +91,25 @@ fn resources(text: &mut String, run: &Verdict) {
     }
     let _ = writeln!(
         text,
-        "## Resources\n\n| node | restarts | what | early | late | rise | allowed |"
+        "## Resources\n\n| node | restarts | role | what | early | late | rise | allowed |"
     );
-    let _ = writeln!(text, "|---|---:|---|---:|---:|---:|---:|");
+    let _ = writeln!(text, "|---|---:|---|---|---:|---:|---:|---:|");
     let range = |Levels { low, high }| format!("{} to {}", count(low), count(high));
-    for NodeTrends { node, restarts, trends } in &run.resources {
+    for NodeTrends { node, restarts, trends, .. } in &run.resources {
         for trend in trends {
             let (unit, early, late) =
                 (trend.resource.unit(), range(trend.early), range(trend.late));
+            let role = trend.role.name();
             let (rise, allowed) = (count(trend.rise()), count(trend.allowed));
             let _ = writeln!(
                 text,
-                "| {node} | {restarts} | {unit} | {early} | {late} | {rise} | {allowed} |"
+                "| {node} | {restarts} | {role} | {unit} | {early} | {late} | {rise} | {allowed} |"
             );
         }
+    }
+    let not_compared = run.not_compared();
+    if !not_compared.is_empty() {
+        let _ = writeln!(text, "\nToo few samples to compare: {}.", not_compared.join(", "));
     }
     text.push('\n');
 }

@@ -18,6 +18,7 @@ use super::plan;
 use super::plan_file::{self, UsageError};
 use super::run::{RunOutcome, Simulation, run, watch_panics};
 use super::shrink::shorten;
+use crate::print;
 use crate::verdict::{Coverage, RunResult, Violation};
 
 /// The most runs spent on shrinking a schedule.
@@ -74,6 +75,8 @@ pub struct Summary {
     pub coverage: Coverage,
     /// Required coverage that was not reached, which makes the result unknown.
     pub missed: Vec<String>,
+    /// A rare path that was not reached, and that only a larger batch must reach.
+    pub missed_rare: Option<String>,
     /// A hash of all runs in seed order. The same build gives the same hash for the same seeds.
     pub trace_hash: String,
 }
@@ -216,16 +219,16 @@ fn many<P: Simulation>(args: &SimArgs, draw: impl Fn(u64) -> P + Sync) -> Result
 
 fn progress(summary: &Summary, seeds: u64, started: Instant, failed: Option<u64>) {
     if let Some(seed) = failed {
-        eprintln!("sim: seed {seed} failed");
+        print::err(format_args!("sim: seed {seed} failed"));
     }
     if failed.is_some() || summary.seeds.is_multiple_of(50) || summary.seeds == seeds {
-        eprintln!(
+        print::err(format_args!(
             "sim: {} of {seeds} seeds, {} failed, {:.0} s simulated in {:.0} s",
             summary.seeds,
             summary.failed.len(),
             summary.simulated_seconds,
             started.elapsed().as_secs_f64(),
-        );
+        ));
     }
 }
 
@@ -252,6 +255,10 @@ impl Summary {
         if !self.missed.is_empty() {
             lines.push(format!("unknown: never happened: {}", self.missed.join(", ")));
         }
+        if let Some(path) = &self.missed_rare {
+            let seeds = coverage::EVERY_PATH_SEEDS;
+            lines.push(format!("note: never happened: {path}; required from {seeds} seeds on"));
+        }
         lines.extend(self.failed.iter().flat_map(Failure::lines));
         lines
     }
@@ -259,6 +266,7 @@ impl Summary {
     fn judge_coverage<P: Simulation>(&mut self) {
         let missed = P::COVERAGE.missed(&self.coverage, self.seeds);
         self.missed = missed.into_iter().map(String::from).collect();
+        self.missed_rare = P::COVERAGE.excused(&self.coverage, self.seeds).map(String::from);
     }
 
     fn add<P: Simulation>(&mut self, plan: &P, ran: RunOutcome, how: &str, shortening: bool) {
@@ -315,5 +323,47 @@ impl Failure {
             lines.extend(steps.map(|step| format!("    {step}")));
         }
         lines
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::sim::WorldPlan;
+    use crate::sim::plan::Plan;
+
+    /// A batch in which all seeds passed, and everything happened but `absent`.
+    fn batch<P: Simulation>(seeds: u64, absent: &[&str]) -> Summary {
+        let reached = P::COVERAGE.everything.iter().filter(|key| !absent.contains(key));
+        let coverage = reached.map(|key| (key.to_string(), 1)).collect();
+        let mut summary = Summary { seeds, passed: seeds, coverage, ..Summary::default() };
+        summary.judge_coverage::<P>();
+        summary
+    }
+
+    #[test]
+    fn a_hundred_seeds_pass_without_one_rare_path_and_name_it() {
+        let summary = batch::<Plan>(100, &["mended"]);
+        assert_eq!(summary.word(), RunResult::Pass);
+        assert_eq!(summary.lines()[2], "note: never happened: mended; required from 200 seeds on");
+        assert_eq!(batch::<WorldPlan>(100, &["crossed_again"]).word(), RunResult::Pass);
+        assert_eq!(batch::<Plan>(100, &[]).missed_rare, None);
+    }
+
+    #[test]
+    fn a_larger_batch_must_reach_every_path() {
+        assert_eq!(batch::<Plan>(199, &["mended"]).word(), RunResult::Pass);
+        let summary = batch::<Plan>(200, &["mended"]);
+        assert_eq!(summary.word(), RunResult::Unknown);
+        assert_eq!(summary.lines()[2..], ["unknown: never happened: mended"]);
+        assert_eq!(batch::<WorldPlan>(200, &["crossed_again"]).word(), RunResult::Unknown);
+        assert_eq!(batch::<Plan>(200, &[]).word(), RunResult::Pass);
+    }
+
+    #[test]
+    fn two_missed_paths_or_a_common_one_are_unknown() {
+        assert_eq!(batch::<Plan>(100, &["mended", "rotted"]).missed, ["mended", "rotted"]);
+        assert_eq!(batch::<Plan>(100, &["fault:kill"]).word(), RunResult::Unknown);
+        assert_eq!(batch::<Plan>(1, &["deliveries"]).word(), RunResult::Unknown);
     }
 }

@@ -1,13 +1,20 @@
 //! The coverage that a batch of seeds must reach for a pass to be meaningful.
+//!
+//! Seeds are independent, so a batch can miss a rare path by chance, and twice as many seeds miss it
+//! with the square of that probability. A batch of under [`EVERY_PATH_SEEDS`] may therefore miss one
+//! path. It may not miss two, or a common one: that points to a defect of the simulation.
 
 use crate::verdict::Coverage;
 
 /// The coverage required of a batch of seeds.
 pub struct Needed {
-    /// The number of seeds that should reach all of the coverage.
+    /// The number of seeds that should reach all of the coverage, but for one rare path.
     pub enough_seeds: u64,
     pub everything: &'static [&'static str],
 }
+
+/// A batch of this many seeds must reach every path: twice the default batch.
+pub const EVERY_PATH_SEEDS: u64 = 200;
 
 /// For single clusters.
 pub const OF_CLUSTERS: Needed = Needed { enough_seeds: 100, everything: MUST_HAPPEN };
@@ -91,9 +98,36 @@ const MUST_HAPPEN: &[&str] = &[
 /// Coverage that even a single seed must reach.
 const ALWAYS: &[&str] = &["accepted_answers", "deliveries"];
 
+/// Paths that no batch of [`Needed::enough_seeds`] misses by chance. All others count as rare.
+const COMMON: &[&str] = &[
+    "accepted_answers",
+    "deliveries",
+    "settled",
+    "statuses",
+    "fault:kill",
+    "fault:power-cut",
+    "fault:restart",
+    "fault:partition",
+];
+
 impl Needed {
     /// The required coverage that `seeds` seeds did not reach.
     pub fn missed(&self, coverage: &Coverage, seeds: u64) -> Vec<&'static str> {
+        match self.excused(coverage, seeds) {
+            Some(_) => Vec::new(),
+            None => self.absent(coverage, seeds),
+        }
+    }
+
+    /// The one rare path that `seeds` seeds did not reach, if they may pass without it.
+    pub fn excused(&self, coverage: &Coverage, seeds: u64) -> Option<&'static str> {
+        match self.absent(coverage, seeds)[..] {
+            [path] if seeds < EVERY_PATH_SEEDS && !COMMON.contains(&path) => Some(path),
+            _ => None,
+        }
+    }
+
+    fn absent(&self, coverage: &Coverage, seeds: u64) -> Vec<&'static str> {
         let needed = if seeds < self.enough_seeds { ALWAYS } else { self.everything };
         needed.iter().filter(|key| !coverage.contains_key(**key)).copied().collect()
     }

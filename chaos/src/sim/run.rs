@@ -23,6 +23,7 @@ use super::recorder::{Findings, SimRecorder};
 use super::site::Site;
 use crate::history::{Phase, What};
 use crate::invariants::Rules;
+use crate::print;
 use crate::verdict::Violation;
 use crate::workloads::{self, Running};
 
@@ -53,7 +54,7 @@ pub fn watch_panics() {
         let text = info.to_string();
         PANICS.with_borrow_mut(|panics| match panics {
             Some(panics) => panics.push(text),
-            None => eprintln!("{text}"),
+            None => print::err(text),
         });
     }));
 }
