@@ -10,7 +10,7 @@ const LAYERS: &[&[&str]] = &[
     &["schedule", "env", "filter", "system", "leases", "metrics", "version"],
     &["machine", "dispatch", "intake", "wire", "transport", "storage"],
     &["consensus", "client", "access", "tls"],
-    &["hosts", "delivery", "handover"],
+    &["hosts", "delivery", "handover", "reports"],
     &["session", "interface"],
     &["relay", "agent", "bridge", "http", "webhook", "datagram"],
     &["admin"],

@@ -3,13 +3,13 @@
 use serde::Serialize;
 use serde_json::json;
 
-use super::filter::report::lookup;
 use super::proxies::lane_name;
 use super::qos::{brief, values};
 use crate::cli::args::{Admin, AdminCreate, AdminName, AdminTypes, Common};
 use crate::cli::support::exit::{Exit, Failure};
 use crate::cli::support::output::Extended;
 use crate::cli::support::{connect, expression, output, values};
+use crate::support::reports::filters_of;
 use crate::types::{Code, Level, Name, PropertyValues, Rejection, Side};
 use crate::wire::admin::{
     AdminReport, Answer, ChannelFilters, LaneReport, ProxyReport, Subscribed, Target,
@@ -101,7 +101,7 @@ pub fn subscribed(answer: &Answer<Subscribed>) -> String {
 async fn list(common: &Common, channel: &Name) -> Result<(), Failure> {
     let admin_client = connect::admin(common)?;
     let answer = admin_client.admins(channel).await?;
-    let (admins, filters) = (&answer.value.admins, lookup(&admin_client, channel).await?);
+    let (admins, filters) = (&answer.value.admins, filters_of(&admin_client, channel).await?);
     let mut document = json!(answer);
     for (index, admin) in admins.iter().enumerate() {
         document["admins"][index]["filter"] = json!(filter_of(admin, &filters));
@@ -162,7 +162,7 @@ async fn show(common: &Common, of: &AdminName) -> Result<(), Failure> {
         Side::Consumer => (proxies.filter(|p| p.admin == of.name).cloned().collect(), Vec::new()),
         Side::Supplier => (Vec::new(), lanes.filter(|l| l.admin == of.name).cloned().collect()),
     };
-    let filters = lookup(&admin_client, &of.channel).await?;
+    let filters = filters_of(&admin_client, &of.channel).await?;
     let filter = filter_of(&admin, &filters).map(String::from);
     let detail = AdminDetail { admin, filter, properties, members: proxies, lanes };
     output::result(common.output, &detail, |detail| {

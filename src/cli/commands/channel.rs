@@ -3,11 +3,12 @@
 use std::time::Duration;
 
 use super::admins;
-use super::filter::report::{lookup, own_filters};
+use super::filter::report::own_filters;
 use super::qos::brief;
 use crate::cli::args::{Channel, ChannelCreate, Common};
 use crate::cli::support::exit::{Exit, Failure};
 use crate::cli::support::{confirm, connect, output, values};
+use crate::support::reports::filters_of;
 use crate::types::{EventType, Level, QosKey, QosSetting};
 use crate::wire::admin::{
     Answer, ChannelFilters, ChannelListing, ChannelReport, OfferedType, OfferedTypes,
@@ -24,7 +25,7 @@ pub async fn run(common: &Common, command: &Channel) -> Result<Exit, Failure> {
         }
         Channel::Ls => output::result(common.output, &admin.channel_listing().await?, list),
         Channel::Show { name } => {
-            let (answer, filters) = (admin.channel(name).await?, lookup(&admin, name).await?);
+            let (answer, filters) = (admin.channel(name).await?, filters_of(&admin, name).await?);
             let ids = super::dedup::line(&admin, name).await?;
             output::result(common.output, &answer, |answer| show(&answer.value, &filters, &ids));
         }

@@ -7,6 +7,7 @@ use self::report::{error_text, errors_text};
 use crate::cli::args::{Common, Filter, FilterTarget};
 use crate::cli::support::exit::{Exit, Failure};
 use crate::cli::support::{connect, expression, output};
+use crate::support::reports::filters_of;
 use crate::types::{Level, Side};
 use crate::wire::admin::{ChannelFilters, FilterChanged};
 
@@ -16,7 +17,7 @@ pub async fn run(common: &Common, command: &Filter) -> Result<Exit, Failure> {
         Filter::Set { target, expression } => change(common, target, Some(expression)).await?,
         Filter::Clear { target } => change(common, target, None).await?,
         Filter::Ls { channel } => {
-            let filters = report::lookup(&connect::admin(common)?, channel).await?;
+            let filters = filters_of(&connect::admin(common)?, channel).await?;
             output::result(common.output, &filters, list);
         }
         Filter::Test(flags) => test::run(common, flags).await?,

@@ -6,13 +6,14 @@ use serde::Serialize;
 
 use self::show::show;
 use super::admins::subscribed;
-use super::filter::report::{FilterFields, lookup, own_filters};
+use super::filter::report::own_filters;
 use super::qos::brief;
 use super::{repair, webhook};
 use crate::cli::args::{Common, Proxy, ProxyCreate, ProxyName, ProxyOrLane, ProxyTypes};
 use crate::cli::support::exit::{Exit, Failure};
 use crate::cli::support::output::Extended;
 use crate::cli::support::{connect, expression, output, values};
+use crate::support::reports::{FilterFields, filters_of, state_text};
 use crate::types::{Level, Name, QosKey, QosSetting, Side};
 use crate::wire::admin::{
     ChannelFilters, ChannelReport, LaneReport, ProxyReport, ProxySpec, Target, WebhookReport,
@@ -74,8 +75,8 @@ async fn create(common: &Common, flags: &ProxyCreate) -> Result<Exit, Failure> {
     let admin_client = connect::admin(common)?;
     let report = admin_client.create_proxy(&flags.of.channel, &spec).await?;
     // The proxy exists now, so a failed lookup must not fail the command.
-    let filters = lookup(&admin_client, &flags.of.channel).await.ok();
-    let added = filters.map(|filters| FilterFields::of(&filters, &spec.name));
+    let filters = filters_of(&admin_client, &flags.of.channel).await.ok();
+    let added = filters.map(|filters| FilterFields::of_proxy(&filters, &spec.name));
     output::result(common.output, &Extended { report, added }, |Extended { report, added }| {
         let head = webhook::report::created(&report.value);
         format!("{head}\n{}", added.as_ref().map(FilterFields::filter_lines).unwrap_or_default())
@@ -154,7 +155,7 @@ const SHARED: &str = "shared: push, default QoS";
 async fn list(common: &Common, channel: &Name) -> Result<(), Failure> {
     let admin_client = connect::admin(common)?;
     let report = admin_client.channel(channel).await?.value;
-    let filters = lookup(&admin_client, channel).await?;
+    let filters = filters_of(&admin_client, channel).await?;
     let head = match report.best_effort {
         true => format!("channel {channel}{}\n\n", output::best_effort_note(true)),
         false => String::new(),
@@ -167,7 +168,7 @@ async fn list(common: &Common, channel: &Name) -> Result<(), Failure> {
     let shared = ProxyLine::Shared { durable: false, why: SHARED, name: None, clients };
     let durable = |proxy: &ProxyReport| {
         let (why, state) = (own(proxy), state(&report, proxy));
-        let filters = FilterFields::of(&filters, &proxy.name);
+        let filters = FilterFields::of_proxy(&filters, &proxy.name);
         let webhook = webhook::report::find(&webhooks, &proxy.name).cloned().map(Box::new);
         let proxy = Box::new(proxy.clone());
         ProxyLine::Durable { durable: true, why, state, proxy, filters, webhook }
@@ -206,14 +207,6 @@ fn why(lane: &LaneReport) -> String {
 /// A lane's name, or its id if it has none.
 pub fn lane_name(lane: &LaneReport) -> String {
     lane.name.as_ref().map_or_else(|| lane.lane.clone(), Name::to_string)
-}
-
-fn state_text(itself: bool, admin: bool) -> &'static str {
-    match (itself, admin) {
-        (true, _) => "suspended",
-        (false, true) => "suspended by admin",
-        (false, false) => "active",
-    }
 }
 
 fn admin_suspended(channel: &ChannelReport, side: Side, admin: &Name) -> bool {

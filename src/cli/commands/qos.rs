@@ -5,15 +5,14 @@ use serde::Serialize;
 use crate::cli::args::{Common, Qos};
 use crate::cli::support::exit::{Exit, Failure};
 use crate::cli::support::{connect, output, values};
-use crate::types::{
-    self, Domain, Level, PropertyValue, PropertyValues, QosKey, QosSetting, QosValues,
-};
+use crate::support::reports::PropertyList;
+use crate::types::{self, Level, PropertyValue, PropertyValues, QosKey, QosSetting, QosValues};
 use crate::wire::admin::{Answer, Cut, QosFault, QosSpec, QosValidation};
 
 /// Runs a `qos` command.
 pub async fn run(common: &Common, command: &Qos) -> Result<Exit, Failure> {
     match command {
-        Qos::Properties => output::result(common.output, &Properties::all(), properties),
+        Qos::Properties => output::result(common.output, &PropertyList::all(), properties),
         Qos::Get { target } => {
             let answer = connect::admin(common)?.qos_values(&target.target()).await?;
             output::result(common.output, &answer, |a| report(&a.value));
@@ -73,58 +72,7 @@ impl Validation {
     }
 }
 
-/// The table of properties in JSON.
-#[derive(Serialize)]
-struct Properties {
-    properties: Vec<PropertyLine>,
-}
-
-#[derive(Serialize)]
-struct PropertyLine {
-    property: QosKey,
-    /// Its name in the OMG specification.
-    omg: &'static str,
-    levels: &'static [Level],
-    allowed: String,
-    /// The allowed values of an enumeration.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    words: Option<&'static [&'static str]>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    min: Option<i64>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    max: Option<i64>,
-    unit: &'static str,
-    default: PropertyValue,
-    meaning: &'static str,
-}
-
-impl Properties {
-    fn all() -> Properties {
-        let line = |key: QosKey| {
-            let spec = key.definition();
-            let (min, max, words) = match spec.domain {
-                Domain::Number { min, max, .. } => (Some(min), Some(max), None),
-                Domain::Word(words) => (None, None, Some(words)),
-                Domain::Flag | Domain::Backoff => (None, None, None),
-            };
-            PropertyLine {
-                property: key,
-                omg: spec.omg,
-                levels: spec.levels,
-                allowed: spec.domain.to_string(),
-                words,
-                min,
-                max,
-                unit: spec.domain.unit(),
-                default: PropertyValue::of(key, spec.default),
-                meaning: spec.meaning,
-            }
-        };
-        Properties { properties: QosKey::all().map(line).collect() }
-    }
-}
-
-fn properties(all: &Properties) -> String {
+fn properties(all: &PropertyList) -> String {
     let mut table = output::table(&["property", "levels", "values", "default", "meaning"]);
     for line in &all.properties {
         let levels: Vec<String> = line.levels.iter().map(ToString::to_string).collect();

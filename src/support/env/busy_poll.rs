@@ -10,6 +10,8 @@
 //! - that entry was small, since large entries keep the CPUs busy anyway; and
 //! - no other thread wants the CPU. Each poll yields, and a long yield suspends polling for a
 //!   while, because a sleeping thread would have been scheduled sooner.
+//!
+//! The thresholds come from one machine, which is why `busy_poll` is `"never"` by default.
 
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;

@@ -1,5 +1,7 @@
 //! Runs long computations on a blocking thread, one after the other. A node often has a single
 //! runtime thread, and no event moves while that one computes.
+//!
+//! Long reports and `/metrics` are made this way, from a clone of the machine.
 
 use std::sync::Arc;
 

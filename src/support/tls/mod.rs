@@ -107,13 +107,13 @@ impl NodeTls {
     }
 
     /// Dials peers as the mode says, with this node's certificate.
-    pub fn peer_network(&self) -> Network {
+    pub(crate) fn peer_network(&self) -> Network {
         Network::with_dialer(Arc::new(dial::PeerDialer(self.clone())))
     }
 
     /// Dials other clusters: as the scheme of the address says, and in plain without one.
     /// `rpc://` is over TLS if this node requires TLS or has a `tls_bridge_ca_file`.
-    pub fn bridge_network(&self) -> Network {
+    pub(crate) fn bridge_network(&self) -> Network {
         Network::with_dialer(Arc::new(dial::BridgeDialer(self.clone())))
     }
 

@@ -29,7 +29,7 @@ impl ResolvesServerCert for CurrentCertificate {
 
 impl NodeTls {
     /// The TLS settings of a QUIC endpoint. They follow reloads.
-    pub fn quic_config(&self) -> io::Result<QuicServerConfig> {
+    pub(crate) fn quic_config(&self) -> io::Result<QuicServerConfig> {
         let certificate = Arc::new(CurrentCertificate(self.clone()));
         let mut config =
             server_config(certificate, Arc::new(NoClientAuth)).map_err(io::Error::other)?;
@@ -38,7 +38,7 @@ impl NodeTls {
     }
 
     /// Words a failed QUIC handshake. `None` if the caller merely left.
-    pub fn explain_quic(&self, error: &ConnectionError) -> Option<TlsError> {
+    pub(crate) fn explain_quic(&self, error: &ConnectionError) -> Option<TlsError> {
         match error {
             ConnectionError::ConnectionClosed(close) => {
                 let alert = u64::from(close.error_code).checked_sub(ALERT_CODES_START)?;

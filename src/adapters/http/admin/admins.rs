@@ -6,10 +6,11 @@ use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use super::input::{QosInput, other_qos, subscription};
-use super::{Admin, Reply, filters, has_code, made, ok, repeated, split, with};
+use super::{Admin, Reply, has_code, made, ok, repeated, split, with};
 use crate::adapters::http::extract::{Json, Path};
 use crate::adapters::http::{Api, ApiError, Caller};
 use crate::core::filter::with_existing_text;
+use crate::support::reports::filters_of;
 use crate::types::{Code, Name, Qos, Rejection, Side, Subscription, TypePattern};
 use crate::wire::admin::{AdminChanged, AdminReport, Answer, ChannelFilters};
 
@@ -49,7 +50,7 @@ struct AdminViews {
 async fn list_admins(caller: Caller, Path(channel): Path<Name>) -> Reply {
     let admin = caller.admin();
     let (head, list) = split(admin.admins(&channel).await?);
-    let filters = filters::lookup(&admin, &channel).await?;
+    let filters = filters_of(&admin, &channel).await?;
     let admins = list.admins.into_iter().map(|report| AdminView::new(report, &filters)).collect();
     ok(&with(&head, AdminViews { channel, admins }))
 }
@@ -74,7 +75,7 @@ async fn find(
         Rejection::new(Code::UnknownAdmin, message)
             .hint(format!("/v1/channels/{channel}/admins lists them"))
     })?;
-    let view = AdminView::new(found, &filters::lookup(admin, channel).await?);
+    let view = AdminView::new(found, &filters_of(admin, channel).await?);
     Ok((with(&head, view), report.qos))
 }
 

@@ -8,10 +8,11 @@ use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use super::input::{QosInput, subscription};
-use super::{Admin, Reply, if_supported, made, ok, split, with};
+use super::{Admin, Reply, made, ok, split, with};
 use crate::adapters::http::extract::{Json, Path};
 use crate::adapters::http::{Api, ApiError, Caller};
 use crate::client::AdminError;
+use crate::support::reports::if_supported;
 use crate::types::{BridgeSpec, Code, Direction, Leg, Level, Name, Rejection, TypePattern, parse};
 use crate::wire::admin::{Answer, BridgeChange, BridgeRemoved, BridgeReport, LegFilter};
 

@@ -6,10 +6,9 @@ use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use super::target::{ADMIN, Named, PROXY, below};
-use super::{Admin, Reply, if_supported, listing, ok};
+use super::{Reply, listing, ok};
 use crate::adapters::http::extract::{Json, Path};
 use crate::adapters::http::{Api, Caller};
-use crate::client::AdminError;
 use crate::core::filter::{Filter, ParseError};
 use crate::types::{Name, TypePattern};
 use crate::wire::admin::{Answer, ChannelFilters, FilterChanged, Subscribed};
@@ -20,12 +19,6 @@ pub fn routes() -> OpenApiRouter<Api> {
         .routes(routes!(check_filter))
         .routes(below(&[PROXY, ADMIN], routes!(set_target_filter, clear_target_filter)))
         .routes(below(&[PROXY, ADMIN], routes!(change_target_types)))
-}
-
-/// The filters of a channel. There are none in a cluster whose protocol version lacks them.
-pub async fn lookup(admin: &Admin, channel: &Name) -> Result<ChannelFilters, AdminError> {
-    let filters = if_supported(admin.filters(channel).await)?;
-    Ok(filters.unwrap_or_else(|| ChannelFilters::new(channel.clone())))
 }
 
 /// List the filters of a channel's admins and proxies, with their errors

@@ -108,14 +108,6 @@ fn has_code(error: &AdminError, code: Code) -> bool {
     matches!(error, AdminError::Refused(rejection) if rejection.code == code)
 }
 
-/// `None` if the cluster's protocol version lacks the operation, and so has nothing to report.
-fn if_supported<T>(answer: Result<Answer<T>, AdminError>) -> Result<Option<T>, AdminError> {
-    match answer {
-        Err(error) if has_code(&error, Code::VersionMismatch) => Ok(None),
-        answer => Ok(Some(answer?.value)),
-    }
-}
-
 /// Gives 404 to a refusal with `code`, where the cluster has no code of its own for what is missing.
 fn not_found_if(code: Code, error: AdminError) -> ApiError {
     match has_code(&error, code) {

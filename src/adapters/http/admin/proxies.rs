@@ -9,17 +9,15 @@ use utoipa_axum::routes;
 
 use super::input::{Position, QosInput, subscription};
 use super::webhooks::WebhookInput;
-use super::{Admin, Reply, filters, if_supported, listing, made, ok, split, uncached, with};
+use super::{Admin, Reply, listing, made, ok, split, uncached, with};
 use crate::adapters::http::extract::{Json, Path};
 use crate::adapters::http::{Api, Caller};
 use crate::client::AdminError;
-use crate::types::{
-    Code, FilterError, Level, Name, OnFilterError, PropertyValues, Rejection, Side, Subscription,
-    TypePattern,
-};
+use crate::support::reports::{FilterFields, filters_of, if_supported, state_text};
+use crate::types::{Code, Level, Name, PropertyValues, Rejection, Side, Subscription, TypePattern};
 use crate::wire::admin::{
-    Answer, ChannelReport, ProxyCreated, ProxyFilter, ProxyMoved, ProxyReport, ProxySpec, Purged,
-    Target, WebhookReport,
+    Answer, ChannelReport, ProxyCreated, ProxyMoved, ProxyReport, ProxySpec, Purged, Target,
+    WebhookReport,
 };
 
 pub fn routes() -> OpenApiRouter<Api> {
@@ -28,30 +26,6 @@ pub fn routes() -> OpenApiRouter<Api> {
         .routes(routes!(get_proxy, create_proxy, remove_proxy))
         .routes(routes!(purge_proxy))
         .routes(routes!(seek_proxy))
-}
-
-/// The filters that apply to a proxy, and their errors.
-#[derive(Default, Serialize, ToSchema)]
-struct FilterFields {
-    filter: Option<String>,
-    /// The filter of its admin, which an event must pass as well.
-    admin_filter: Option<String>,
-    on_filter_error: OnFilterError,
-    /// The number of events whose evaluation failed.
-    filter_errors: u64,
-    last_filter_error: Option<FilterError>,
-}
-
-impl FilterFields {
-    fn of(proxy: &ProxyFilter) -> FilterFields {
-        FilterFields {
-            filter: proxy.filter.clone(),
-            admin_filter: proxy.admin_filter.clone(),
-            on_filter_error: proxy.on_filter_error,
-            filter_errors: proxy.errors.count,
-            last_filter_error: proxy.errors.latest.clone(),
-        }
-    }
 }
 
 /// A durable proxy with its ledger, filters and webhook.
@@ -78,7 +52,7 @@ struct ProxyViews {
 
 async fn views(admin: &Admin, channel: Name) -> Result<Answer<ProxyViews>, AdminError> {
     let (head, mut report) = split(admin.channel(&channel).await?);
-    let filters = filters::lookup(admin, &channel).await?;
+    let filters = filters_of(admin, &channel).await?;
     let webhooks = if_supported(admin.webhooks(&channel).await)?;
     let webhooks = webhooks.map(|list| list.webhooks).unwrap_or_default();
     let webhooks: BTreeMap<_, _> = webhooks.iter().map(|found| (&found.proxy, found)).collect();
@@ -87,11 +61,7 @@ async fn views(admin: &Admin, channel: Name) -> Result<Answer<ProxyViews>, Admin
     let proxies = std::mem::take(&mut report.proxies).into_iter().map(|proxy| {
         let group = report.admin(Side::Consumer, &proxy.admin);
         ProxyView {
-            state: match (proxy.suspended, group.is_some_and(|group| group.suspended)) {
-                (true, _) => "suspended",
-                (false, true) => "suspended by admin",
-                (false, false) => "active",
-            },
+            state: state_text(proxy.suspended, group.is_some_and(|group| group.suspended)),
             admin_types: group.map(|group| group.types.clone()).unwrap_or_default(),
             filters: filters.get(&proxy.name).copied().map(FilterFields::of).unwrap_or_default(),
             webhook: webhooks.get(&proxy.name).copied().cloned(),
@@ -199,7 +169,7 @@ async fn create_proxy(
     };
     let (head, proxy) = split(answer);
     // The proxy exists now, so a failed lookup must not fail the request.
-    let filters = filters::lookup(&admin, &channel).await.ok();
+    let filters = filters_of(&admin, &channel).await.ok();
     let filters = filters.and_then(|all| all.proxy(&proxy.proxy.name).map(FilterFields::of));
     let filters = filters.unwrap_or(FilterFields { filter, ..FilterFields::default() });
     uncached(made(proxy.created, &with(&head, ProxyReady { proxy, filters, webhook, secret })))

@@ -10,7 +10,8 @@ use super::target::{ADMIN, CHANNEL, LANE, Named, PROXY, below};
 use super::{Reply, ok, repeated, split, with};
 use crate::adapters::http::extract::Json;
 use crate::adapters::http::{Api, Caller};
-use crate::types::{Domain, Level, PropertyValue, QosKey, QosValues};
+use crate::support::reports::{PropertyDefinition, PropertyList};
+use crate::types::{Level, QosKey, QosValues};
 use crate::wire::admin::{Answer, Cut, QosFault, Suspension, Target};
 
 pub fn routes() -> OpenApiRouter<Api> {
@@ -22,62 +23,11 @@ pub fn routes() -> OpenApiRouter<Api> {
         .routes(below(&[PROXY, ADMIN, LANE], routes!(resume_target)))
 }
 
-/// All QoS properties.
-#[derive(Serialize, ToSchema)]
-struct PropertyList {
-    properties: Vec<PropertyDefinition>,
-}
-
-/// What a QoS property means, and where and to what it can be set.
-#[derive(Serialize, ToSchema)]
-struct PropertyDefinition {
-    property: QosKey,
-    /// Its name in the OMG specification.
-    omg: &'static str,
-    levels: Vec<Level>,
-    /// A description of the allowed values.
-    allowed: String,
-    /// The allowed values of an enumeration.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    words: Option<Vec<&'static str>>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    min: Option<i64>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    max: Option<i64>,
-    /// The unit of a numeric value; may be empty.
-    unit: &'static str,
-    default: PropertyValue,
-    meaning: &'static str,
-}
-
-impl PropertyDefinition {
-    fn of(property: QosKey) -> PropertyDefinition {
-        let definition = property.definition();
-        let (min, max, words) = match definition.domain {
-            Domain::Number { min, max, .. } => (Some(min), Some(max), None),
-            Domain::Word(words) => (None, None, Some(words.to_vec())),
-            Domain::Flag | Domain::Backoff => (None, None, None),
-        };
-        PropertyDefinition {
-            property,
-            omg: definition.omg,
-            levels: definition.levels.to_vec(),
-            allowed: definition.domain.to_string(),
-            words,
-            min,
-            max,
-            unit: definition.domain.unit(),
-            default: PropertyValue::of(property, definition.default),
-            meaning: definition.meaning,
-        }
-    }
-}
-
 /// List all QoS properties with their levels, ranges and defaults
 #[utoipa::path(get, path = "/v1/qos/properties", tag = "qos",
     responses((status = 200, description = "The properties.", body = PropertyList)))]
 async fn list_qos_properties(_: Caller) -> Reply {
-    ok(&PropertyList { properties: QosKey::all().map(PropertyDefinition::of).collect() })
+    ok(&PropertyList::all())
 }
 
 /// Report the target's own, inherited and effective QoS properties

@@ -1,31 +1,15 @@
 //! Filters and their errors in the output of any command.
 
-use serde::Serialize;
-
 use crate::cli::support::connect::Admin;
 use crate::cli::support::exit::Failure;
 use crate::cli::support::output::{self, escape};
-use crate::client::AdminError;
-use crate::types::{Code, FilterError, FilterErrors, Name, OnFilterError};
-use crate::wire::admin::{Answer, BridgeFilters, ChannelFilters, ProxyReport};
-
-/// The filters of a channel.
-pub async fn lookup(admin: &Admin, channel: &Name) -> Result<ChannelFilters, Failure> {
-    let filters = if_supported(admin.filters(channel).await)?;
-    Ok(filters.unwrap_or_else(|| ChannelFilters::new(channel.clone())))
-}
+use crate::support::reports::{FilterFields, if_supported};
+use crate::types::{FilterError, FilterErrors, Name, OnFilterError};
+use crate::wire::admin::{BridgeFilters, ChannelFilters, ProxyReport};
 
 /// The filters of all bridges.
 pub async fn lookup_bridges(admin: &Admin) -> Result<BridgeFilters, Failure> {
     Ok(if_supported(admin.bridge_filters().await)?.unwrap_or_default())
-}
-
-/// `None` if the cluster's protocol version does not have the request.
-pub fn if_supported<T>(answer: Result<Answer<T>, AdminError>) -> Result<Option<T>, AdminError> {
-    match answer {
-        Err(AdminError::Refused(rejection)) if rejection.code == Code::VersionMismatch => Ok(None),
-        answer => Ok(Some(answer?.value)),
-    }
 }
 
 /// The filter of each of these proxies, without that of its admin.
@@ -33,28 +17,10 @@ pub fn own_filters<'a>(filters: &'a ChannelFilters, of: &[ProxyReport]) -> Vec<O
     of.iter().map(|proxy| filters.proxy(&proxy.name)?.filter.as_deref()).collect()
 }
 
-/// The JSON fields about filters that are added to the report of a proxy.
-#[derive(Default, Serialize)]
-pub struct FilterFields {
-    filter: Option<String>,
-    admin_filter: Option<String>,
-    on_filter_error: OnFilterError,
-    /// The number of events whose evaluation failed.
-    filter_errors: u64,
-    last_filter_error: Option<FilterError>,
-}
-
 impl FilterFields {
     /// The fields for the proxy `name`.
-    pub fn of(filters: &ChannelFilters, name: &Name) -> FilterFields {
-        let Some(proxy) = filters.proxy(name).cloned() else { return FilterFields::default() };
-        FilterFields {
-            filter: proxy.filter,
-            admin_filter: proxy.admin_filter,
-            on_filter_error: proxy.on_filter_error,
-            filter_errors: proxy.errors.count,
-            last_filter_error: proxy.errors.latest,
-        }
+    pub fn of_proxy(filters: &ChannelFilters, name: &Name) -> FilterFields {
+        filters.proxy(name).map(FilterFields::of).unwrap_or_default()
     }
 
     /// A line for each filter that applies, with its line end.

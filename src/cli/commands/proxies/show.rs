@@ -4,11 +4,11 @@ use serde::Serialize;
 
 use super::{duration_text, state, target};
 use crate::cli::args::{Common, ProxyName};
-use crate::cli::commands::filter::report::{FilterFields, lookup};
 use crate::cli::commands::qos::values;
 use crate::cli::commands::webhook::report as webhooks;
 use crate::cli::support::exit::Failure;
 use crate::cli::support::{connect, output};
+use crate::support::reports::{FilterFields, filters_of};
 use crate::types::{Code, Name, PropertyValues, Rejection, Subscription};
 use crate::wire::admin::{ProxyReport, WebhookReport};
 
@@ -44,7 +44,7 @@ pub async fn show(common: &Common, of: &ProxyName) -> Result<(), Failure> {
     let admin = channel.admins.iter().find(|admin| admin.name == proxy.admin);
     let admin_types = admin.map(|admin| admin.types.clone()).unwrap_or_default();
     let (name, best_effort) = (of.channel.clone(), channel.best_effort);
-    let filters = FilterFields::of(&lookup(&admin_client, &of.channel).await?, &of.name);
+    let filters = FilterFields::of_proxy(&filters_of(&admin_client, &of.channel).await?, &of.name);
     let of_channel = webhooks::lookup(&admin_client, &of.channel).await?;
     let webhook = webhooks::find(&of_channel, &of.name).cloned();
     let shown = ProxyDetail {

@@ -1,0 +1,116 @@
+//! What the command line and the HTTP API both derive from the admin service's answers.
+
+use serde::Serialize;
+use utoipa::ToSchema;
+
+use crate::client::{AdminClient, AdminError};
+use crate::transport::Network;
+use crate::types::{Code, Domain, FilterError, Level, Name, OnFilterError, PropertyValue, QosKey};
+use crate::wire::admin::{Answer, ChannelFilters, ProxyFilter};
+
+/// `None` if the cluster's protocol version lacks the operation, and so has nothing to report.
+pub fn if_supported<T>(answer: Result<Answer<T>, AdminError>) -> Result<Option<T>, AdminError> {
+    match answer {
+        Err(AdminError::Refused(rejection)) if rejection.code == Code::VersionMismatch => Ok(None),
+        answer => Ok(Some(answer?.value)),
+    }
+}
+
+/// The filters of a channel. There are none in a cluster whose protocol version lacks them.
+pub async fn filters_of(
+    admin: &AdminClient<Network>,
+    channel: &Name,
+) -> Result<ChannelFilters, AdminError> {
+    let filters = if_supported(admin.filters(channel).await)?;
+    Ok(filters.unwrap_or_else(|| ChannelFilters::new(channel.clone())))
+}
+
+/// The state of a proxy or lane, given whether it and its admin are suspended.
+pub fn state_text(itself: bool, admin: bool) -> &'static str {
+    match (itself, admin) {
+        (true, _) => "suspended",
+        (false, true) => "suspended by admin",
+        (false, false) => "active",
+    }
+}
+
+/// The filters that apply to a proxy, and their errors.
+#[derive(Default, Serialize, ToSchema)]
+pub struct FilterFields {
+    pub filter: Option<String>,
+    /// The filter of its admin, which an event must pass as well.
+    pub admin_filter: Option<String>,
+    pub on_filter_error: OnFilterError,
+    /// The number of events whose evaluation failed.
+    pub filter_errors: u64,
+    pub last_filter_error: Option<FilterError>,
+}
+
+impl FilterFields {
+    pub fn of(proxy: &ProxyFilter) -> FilterFields {
+        FilterFields {
+            filter: proxy.filter.clone(),
+            admin_filter: proxy.admin_filter.clone(),
+            on_filter_error: proxy.on_filter_error,
+            filter_errors: proxy.errors.count,
+            last_filter_error: proxy.errors.latest.clone(),
+        }
+    }
+}
+
+/// All QoS properties.
+#[derive(Serialize, ToSchema)]
+pub struct PropertyList {
+    pub properties: Vec<PropertyDefinition>,
+}
+
+impl PropertyList {
+    pub fn all() -> PropertyList {
+        PropertyList { properties: QosKey::all().map(PropertyDefinition::of).collect() }
+    }
+}
+
+/// What a QoS property means, and where and to what it can be set.
+#[derive(Serialize, ToSchema)]
+pub struct PropertyDefinition {
+    pub property: QosKey,
+    /// Its name in the OMG specification.
+    pub omg: &'static str,
+    pub levels: Vec<Level>,
+    /// A description of the allowed values.
+    pub allowed: String,
+    /// The allowed values of an enumeration.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub words: Option<Vec<&'static str>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub min: Option<i64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub max: Option<i64>,
+    /// The unit of a numeric value; may be empty.
+    pub unit: &'static str,
+    pub default: PropertyValue,
+    pub meaning: &'static str,
+}
+
+impl PropertyDefinition {
+    pub fn of(property: QosKey) -> PropertyDefinition {
+        let definition = property.definition();
+        let (min, max, words) = match definition.domain {
+            Domain::Number { min, max, .. } => (Some(min), Some(max), None),
+            Domain::Word(words) => (None, None, Some(words.to_vec())),
+            Domain::Flag | Domain::Backoff => (None, None, None),
+        };
+        PropertyDefinition {
+            property,
+            omg: definition.omg,
+            levels: definition.levels.to_vec(),
+            allowed: definition.domain.to_string(),
+            words,
+            min,
+            max,
+            unit: definition.domain.unit(),
+            default: PropertyValue::of(property, definition.default),
+            meaning: definition.meaning,
+        }
+    }
+}
