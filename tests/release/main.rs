@@ -1,5 +1,5 @@
-//! The two promises of release 11c9717: programs written against it keep working, and what it stored
-//! keeps opening.
+//! The two promises of releases 11c9717 and 92f3b9c7: programs written against them keep working, and
+//! what they stored keeps opening. `scripts/exports` checks `exports.txt`.
 //!
 //! These files stand for programs and data that are out of our hands. When one of them fails, mend the
 //! product (keep the old name as an alias) and leave the file as it is.

@@ -1,6 +1,6 @@
-//! A data directory and a backup that release 11c9717 wrote; `scripts/release-samples` made them.
+//! A data directory and a backup that each release wrote; `scripts/release-samples` made them.
 //!
-//! The archive also holds a transcript: commands, each followed by what the release answered for this
+//! Each archive also holds a transcript: commands, each followed by what the release answered for this
 //! state. Every build must give the same answers, to which it may add fields.
 
 use std::path::Path;
@@ -11,6 +11,8 @@ use serde_json::Value;
 use tempfile::TempDir;
 
 use crate::node::{Node, SOON, aqueduct, json_lines};
+
+const RELEASES: [&str; 2] = ["11c9717", "92f3b9c7"];
 
 /// Fields that describe the running node or the moment of asking, and not what was stored.
 const NOT_STORED: &[&str] = &[
@@ -28,15 +30,17 @@ const NOT_STORED: &[&str] = &[
     "maybe_redelivered",
     // Follows the tenure on a best-effort channel.
     "first_retained",
+    // Every start publishes in `@system`.
+    "system",
     // The catalog of all properties, which may grow. What was set is in `qos`.
     "properties",
 ];
 
-fn unpack() -> TempDir {
-    let dir = tempfile::tempdir().unwrap();
-    let archive = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/release/11c9717.tar.gz");
+fn unpack(release: &str) -> TempDir {
+    let dir = TempDir::with_prefix(release).unwrap();
+    let archive = format!("{}/tests/release/{release}.tar.gz", env!("CARGO_MANIFEST_DIR"));
     let mut tar = std::process::Command::new("tar");
-    assert!(tar.args(["-xzf", archive, "-C"]).arg(dir.path()).status().unwrap().success());
+    assert!(tar.args(["-xzf", &archive, "-C"]).arg(dir.path()).status().unwrap().success());
     dir
 }
 
@@ -86,7 +90,8 @@ async fn assert_whole(sample: &Path, data_dir: &Path, ids: ProxyIds) {
             }
             answer
         });
-        assert_contains(&ask(words).await.into(), &released.collect(), words);
+        let place = format!("{}: {words}", sample.display());
+        assert_contains(&ask(words).await.into(), &released.collect(), &place);
     }
 
     // Every byte value: one event from a segment of the snapshot, one from the log's tail.
@@ -103,24 +108,27 @@ async fn assert_whole(sample: &Path, data_dir: &Path, ids: ProxyIds) {
 
 #[tokio::test]
 async fn a_released_data_directory_opens_whole() {
-    let sample = unpack();
-    assert_whole(sample.path(), &sample.path().join("data"), ProxyIds::Kept).await;
+    for sample in RELEASES.map(unpack) {
+        assert_whole(sample.path(), &sample.path().join("data"), ProxyIds::Kept).await;
+    }
 }
 
 #[tokio::test]
 async fn a_released_backup_restores_whole() {
-    let sample = unpack();
-    let mut restore = aqueduct();
-    restore.args(["restore", "backup", "--data-dir", "restored"]).current_dir(sample.path());
-    json_lines(&mut restore).await;
-    assert_whole(sample.path(), &sample.path().join("restored"), ProxyIds::New).await;
+    for sample in RELEASES.map(unpack) {
+        let mut restore = aqueduct();
+        restore.args(["restore", "backup", "--data-dir", "restored"]).current_dir(sample.path());
+        json_lines(&mut restore).await;
+        assert_whole(sample.path(), &sample.path().join("restored"), ProxyIds::New).await;
+    }
 }
 
 #[tokio::test]
 async fn a_released_data_directory_recovers_whole() {
-    let sample = unpack();
-    let mut recover = aqueduct();
-    recover.args(["recover", "data", "--yes-data-may-be-lost"]).current_dir(sample.path());
-    json_lines(&mut recover).await;
-    assert_whole(sample.path(), &sample.path().join("data"), ProxyIds::New).await;
+    for sample in RELEASES.map(unpack) {
+        let mut recover = aqueduct();
+        recover.args(["recover", "data", "--yes-data-may-be-lost"]).current_dir(sample.path());
+        json_lines(&mut recover).await;
+        assert_whole(sample.path(), &sample.path().join("data"), ProxyIds::New).await;
+    }
 }

@@ -64,5 +64,6 @@ macro_rules! constants {
 mod admin;
 mod client;
 mod conversation;
+mod since_92f3b9c7;
 mod types;
 mod wire;
