@@ -4,6 +4,9 @@
 //! and sled's segment. The first touch of a page costs several times as much as filling it, and
 //! delays the acknowledgement. A heap that coalesces free blocks serves all these buffers from the
 //! same pages (`docs/BENCHMARKS.md`).
+//!
+//! Free pages are returned every 10 s, and blocks of 2 MB or more are mappings of their own. Other
+//! systems use their allocator as it is.
 
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::ffi::{c_int, c_void};

@@ -122,7 +122,7 @@ impl LocalCluster {
     }
 
     /// Gives this configuration (TOML) to the nodes that are added from now on.
-    pub fn configure(&mut self, settings: &str) -> Result<()> {
+    pub(crate) fn configure(&mut self, settings: &str) -> Result<()> {
         let path = self.write_private("node.toml", settings)?;
         let path = path.to_str().with_context(|| format!("{} is not UTF-8", path.display()))?;
         self.extra.extend(["--config".into(), path.into()]);

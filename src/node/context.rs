@@ -2,6 +2,7 @@
 
 use std::convert::Infallible;
 use std::os::fd::AsFd;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::{BoxFuture, join_all};
@@ -16,11 +17,14 @@ use super::error::NodeError;
 use super::listeners::Serves;
 use super::local;
 use super::ports::Ports;
+use super::router::unavailable_router;
 use super::sockets::{self, Addresses, Sockets};
 use crate::adapters::interface::{InService, LocalDialer};
 use crate::client;
+use crate::core::storage::Identity;
 use crate::support::env::{Runtime, TokioRuntime, Watch, WatchSender, watch};
-use crate::types::limits;
+use crate::transport::Listener;
+use crate::types::{Rejection, limits};
 use crate::wire::Service;
 
 /// File descriptors reserved for the data directory.
@@ -239,8 +243,17 @@ impl NodeContext {
         })
     }
 
-    /// Serves all ports but HTTP of a node that is out of service.
-    pub async fn serve_unavailable(&self, sockets: Sockets, handler: Handler) {
+    /// Serves all ports but HTTP of a node that is out of service. Its status shows the message of
+    /// `reason`, with which all other requests are refused.
+    pub async fn serve_unavailable(
+        &self,
+        sockets: Sockets,
+        reason: Rejection,
+        identity: Option<Identity>,
+    ) {
+        let (addr, protocol) =
+            (Listener::local_addr(&sockets.client), self.settings.config.protocol_version_max);
+        let handler: Handler = Arc::new(unavailable_router(reason, identity, addr, protocol));
         let loops = self.loops(sockets, &handler, false, &self.stopping, &self.stopping);
         tokio::join!(loops.client, loops.peer, loops.admin, loops.adapters);
     }

@@ -15,7 +15,6 @@ use super::error::NodeError;
 use super::health::{DISK_FULL, Health};
 use super::http;
 use super::ready::Announcement;
-use super::router::unavailable_router;
 use super::system::announce_outage;
 use crate::core::storage::{self, Ballast, StorageError};
 use crate::core::system::Kind;
@@ -47,15 +46,7 @@ pub async fn serve(
     let identity = storage::peek(&context.settings.config.data_dir).ok().flatten();
     let reason = Rejection::new(Code::StorageFailed, &state)
         .hint("use another node; this one goes on by itself when there is room on its disk");
-    let addr = Listener::local_addr(&sockets.client);
-    let router = unavailable_router(
-        state,
-        reason,
-        identity,
-        addr,
-        context.settings.config.protocol_version_max,
-    );
-    let serving = context.serve_unavailable(sockets, Arc::new(router));
+    let serving = context.serve_unavailable(sockets, reason, identity);
     let outage = async {
         let data = json!({ "full": true, "reason": full.to_string() });
         announce_outage(context, identity, Kind::NodeDiskShort, data).await;

@@ -3,6 +3,8 @@
 //! All connections to one node share a window. When it is used up, they wait for a round trip to that
 //! node. The round trip passes the network's queue behind their bytes, so it shows that the queue is
 //! empty, and its delay sets the next window. On a fast link the window soon has megabytes.
+//!
+//! The simulation has no such pacing.
 
 use std::collections::BTreeMap;
 use std::io::{self, IoSlice};

@@ -1,4 +1,7 @@
 //! What a node's ports share: credentials, the access log, limits, and the counts of open connections.
+//!
+//! The client, admin and HTTP ports share their file descriptors, and HTTP takes at most half. So a
+//! low limit on open files costs the native ports nothing while HTTP is unused.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -2,7 +2,6 @@
 //! state. With `rejoin = "auto"` it also has itself removed from the cluster ([`super::rejoin`]) and
 //! then moves its data aside, so that the next run joins under a new id.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use futures::FutureExt;
@@ -15,7 +14,6 @@ use super::error::NodeError;
 use super::known_peers;
 use super::ready::Announcement;
 use super::rejoin::remove_self;
-use super::router::unavailable_router;
 use super::sockets::Sockets;
 use super::system::announce_outage;
 use crate::core::storage::{self, Identity, StorageError};
@@ -51,18 +49,9 @@ pub async fn serve(
         http_addr: http_addr.to_string(),
         pid: std::process::id(),
     });
-    let state = format!("quarantined: {reason}");
-    let refusal = Rejection::new(Code::Quarantined, &state)
+    let refusal = Rejection::new(Code::Quarantined, format!("quarantined: {reason}"))
         .hint("use another node; see 'Quarantine' in docs/OPERATING.md");
-    let addr = Listener::local_addr(&listeners.client);
-    let router = unavailable_router(
-        state,
-        refusal,
-        identity,
-        addr,
-        context.settings.config.protocol_version_max,
-    );
-    let serving = context.serve_unavailable(listeners, Arc::new(router));
+    let serving = context.serve_unavailable(listeners, refusal, identity);
     let removed = async {
         // The event should come before `node.left`, but must not hold up the removal.
         let _ = tokio::time::timeout(ANNOUNCE_MAX, &mut outage).await;

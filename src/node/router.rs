@@ -359,10 +359,8 @@ impl ConnectionHandler for UnavailableRouter {
     }
 }
 
-/// Builds the handler of a node that is out of service. Its status shows `state`, and all other
-/// requests are refused with `reason`.
+/// Builds the handler of a node that is out of service.
 pub fn unavailable_router(
-    state: String,
     reason: Rejection,
     identity: Option<Identity>,
     addr: String,
@@ -372,7 +370,7 @@ pub fn unavailable_router(
         id: identity.map_or(NodeId(0), |identity| identity.node),
         addr,
         role: Role::Down,
-        state,
+        state: reason.message.clone(),
         term: 0,
         leader: None,
         tenure: None,

@@ -250,3 +250,20 @@ async fn a_quarantined_node_tells_member_clusters_nothing_and_is_not_restarted()
     let refused = greet(addr, "aqm_mistyped").await.unwrap_err();
     assert!(refused.code.retryable() && !refused.to_string().contains("quarantined"), "{refused}");
 }
+
+#[tokio::test]
+async fn the_program_and_the_status_name_the_version_and_the_commit() {
+    let printed = Command::new(binary()).arg("--version").output().await.unwrap().stdout;
+    let printed = String::from_utf8(printed).unwrap();
+    let version = env!("CARGO_PKG_VERSION");
+    let commit = printed.strip_prefix(&format!("aqueduct {version}")).expect(&printed);
+    let commit = commit.trim().trim_matches(['(', ')']);
+    // A copy of the sources without git has no commit to name.
+    if Path::new(env!("CARGO_MANIFEST_DIR")).join(".git").exists() {
+        assert!(commit.len() >= 7 && commit.chars().all(|c| c.is_ascii_hexdigit()), "{printed}");
+    }
+
+    let status = cluster(1, &[]).await.lines(&["status"]).await.remove(0);
+    let release = format!("{version}+{commit}");
+    assert_eq!(status["nodes"][0]["release"], release.trim_end_matches('+'), "{status}");
+}

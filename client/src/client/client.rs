@@ -6,6 +6,7 @@ use tokio::sync::mpsc;
 
 use super::conversation::{Conversation, Key, Mode, Settlements, Verdict};
 use super::driver::Driver;
+use super::settle_tokens::Queued;
 use super::shared::{Shared, State};
 use super::switch;
 use super::{
@@ -14,7 +15,7 @@ use super::{
 };
 use crate::runtime::{Runtime, TokioRuntime};
 use crate::transport::{Net, Network};
-use crate::types::{ClusterId, Code, Name, Rejection};
+use crate::types::{ClusterId, Code, Name, Rejection, Seq};
 use crate::wire::{Welcome, newest_version};
 
 /// A connection to a cluster that reconnects automatically.
@@ -218,26 +219,8 @@ impl Client {
         token: DeliveryToken,
         verdict: Verdict,
     ) -> Result<Settlements, Rejection> {
-        let shared = &self.client_guard.shared;
-        let (key, notify) = {
-            let mut state = shared.lock();
-            let key = state.conversation.settle_elsewhere(token, verdict);
-            (key, state.register(key))
-        };
-        let left = SettleGuard { shared, key };
-        shared.wake.notify_one();
-        let outcome = shared.wait(&notify, |state| {
-            let ended = state.conversation.ended().cloned();
-            let settling = state.conversation.settled_elsewhere(key)?;
-            let done = settling.is_idle().then(|| settling.totals().clone());
-            done.map(Ok).or(ended.map(Err))
-        });
-        let settlements = outcome.await?;
-        drop(left);
-        match settlements.last_refusal.clone() {
-            Some(rejection) => Err(rejection),
-            None => Ok(settlements),
-        }
+        let queue = |conversation: &mut Conversation| conversation.settle_elsewhere(token, verdict);
+        Ok(Queued::new(&self.client_guard.shared, queue).confirmed().await?.0)
     }
 
     /// The handshake answer of the connected server, or `None` while disconnected.
@@ -279,20 +262,6 @@ impl Client {
     }
 }
 
-/// Removes a settlement by token from the conversation, even if its future is dropped.
-struct SettleGuard<'a> {
-    shared: &'a Shared,
-    key: Key,
-}
-
-impl Drop for SettleGuard<'_> {
-    fn drop(&mut self) {
-        let mut state = self.shared.lock();
-        state.conversation.leave_settlement(self.key);
-        state.forget(self.key);
-    }
-}
-
 /// Keeps a consumer registered in the conversation, and releases it on drop.
 pub(super) struct Attachment {
     pub client_guard: Arc<ClientGuard>,
@@ -301,17 +270,22 @@ pub(super) struct Attachment {
 }
 
 impl Attachment {
-    /// Attaches a consumer and waits for the server's confirmation.
+    /// Attaches a consumer, which may continue after the event `seen`, and waits for the server's
+    /// confirmation.
     pub async fn open(
         client_guard: Arc<ClientGuard>,
         channel: Name,
         options: SubscribeOptions,
         mode: Mode,
+        seen: Option<Seq>,
     ) -> Result<Attachment, Rejection> {
         let (key, notify) = {
             let shared = &client_guard.shared;
             let mut state = shared.lock();
             let key = state.conversation.subscribe(channel, options, mode, shared.now());
+            if let (Some(seen), Some(consumer)) = (seen, state.conversation.consumer(key)) {
+                consumer.resume_after(seen);
+            }
             (key, state.register(key))
         };
         let attachment = Attachment { client_guard, key, notify };

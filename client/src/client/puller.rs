@@ -28,7 +28,7 @@ impl Puller {
     ) -> Result<Puller, Rejection> {
         let bytes_max = options.credit_bytes.clamp(1, limits::CREDIT_BYTES_MAX);
         let attachment =
-            Attachment::open(client_guard, channel.clone(), options, Mode::Pull).await?;
+            Attachment::open(client_guard, channel.clone(), options, Mode::Pull, None).await?;
         Ok(Puller { settler: Settler { attachment: Arc::new(attachment) }, channel, bytes_max })
     }
 

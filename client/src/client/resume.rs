@@ -23,21 +23,9 @@ impl Client {
         seen: Seq,
     ) -> Result<Subscriber, Rejection> {
         let client_guard = self.client_guard.clone();
-        let (key, notify) = {
-            let shared = &client_guard.shared;
-            let mut state = shared.lock();
-            let key =
-                state.conversation.subscribe(channel.clone(), options, Mode::Push, shared.now());
-            state.conversation.consumer(key).into_iter().for_each(|c| c.resume_after(seen));
-            (key, state.register(key))
-        };
-        let attachment = Attachment { client_guard, key, notify };
-        attachment.client_guard.shared.wake.notify_one();
-        let attached = attachment.wait(|consumer| match consumer.failed() {
-            Some(rejection) => Some(Err(rejection.clone())),
-            None => consumer.ever_attached().then_some(Ok(())),
-        });
-        attached.await?;
+        let attachment =
+            Attachment::open(client_guard, channel.clone(), options, Mode::Push, Some(seen))
+                .await?;
         Ok(Subscriber::of(attachment, channel))
     }
 }

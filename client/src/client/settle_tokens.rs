@@ -151,21 +151,21 @@ fn effect(seq: Seq, verdict: &Verdict, totals: &Settlements) -> Result<(), Rejec
 }
 
 /// A settlement in the conversation. It is removed on drop, even if it is not confirmed.
-struct Queued<'a> {
+pub(super) struct Queued<'a> {
     shared: &'a Shared,
     key: Key,
     notify: Arc<Notify>,
 }
 
 impl<'a> Queued<'a> {
-    fn new(shared: &'a Shared, queue: impl FnOnce(&mut Conversation) -> Key) -> Queued<'a> {
+    pub fn new(shared: &'a Shared, queue: impl FnOnce(&mut Conversation) -> Key) -> Queued<'a> {
         let mut state = shared.lock();
         let key = queue(&mut state.conversation);
         shared.wake.notify_one();
         Queued { shared, key, notify: state.register(key) }
     }
 
-    async fn confirmed(self) -> Result<(Settlements, SeqRanges), Rejection> {
+    pub async fn confirmed(self) -> Result<(Settlements, SeqRanges), Rejection> {
         let confirmed = self.shared.wait(&self.notify, |state| {
             let ended = state.conversation.ended().cloned();
             let settling = state.conversation.settled_elsewhere(self.key)?;

@@ -67,7 +67,7 @@ impl Subscriber {
         options: SubscribeOptions,
     ) -> Result<Subscriber, Rejection> {
         let attachment =
-            Attachment::open(client_guard, channel.clone(), options, Mode::Push).await?;
+            Attachment::open(client_guard, channel.clone(), options, Mode::Push, None).await?;
         Ok(Subscriber::of(attachment, channel))
     }
 

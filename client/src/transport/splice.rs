@@ -9,6 +9,7 @@ use bytes::{Buf, Bytes, BytesMut};
 use futures::future::{Either, join, select};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadBuf, ReadHalf, WriteHalf};
 
+use super::stream::write_to_inner;
 use super::{ByteStream, FrameError, FrameOut, FrameWriter, Reader, Writer};
 
 /// The copy buffer size for each direction.
@@ -118,7 +119,7 @@ pub fn reunite<S: ByteStream>(reader: Reader<S>, writer: Writer<S>) -> io::Resul
         return Err(io::Error::other("the writer has unflushed frames: flush before reuniting"));
     }
     let (read, buffered) = reader.into_parts();
-    Ok(Rejoined { first: BytesMut::freeze(buffered), read, write })
+    Ok(Rejoined { first: BytesMut::freeze(buffered), read, inner: write })
 }
 
 /// The byte stream that [`reunite`] returns.
@@ -126,7 +127,7 @@ pub fn reunite<S: ByteStream>(reader: Reader<S>, writer: Writer<S>) -> io::Resul
 pub struct Rejoined<S> {
     first: Bytes,
     read: ReadHalf<S>,
-    write: WriteHalf<S>,
+    inner: WriteHalf<S>,
 }
 
 impl<S: ByteStream> AsyncRead for Rejoined<S> {
@@ -145,32 +146,4 @@ impl<S: ByteStream> AsyncRead for Rejoined<S> {
     }
 }
 
-impl<S: ByteStream> AsyncWrite for Rejoined<S> {
-    fn poll_write(
-        mut self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-        bytes: &[u8],
-    ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.write).poll_write(cx, bytes)
-    }
-
-    fn poll_write_vectored(
-        mut self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-        slices: &[IoSlice<'_>],
-    ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.write).poll_write_vectored(cx, slices)
-    }
-
-    fn is_write_vectored(&self) -> bool {
-        self.write.is_write_vectored()
-    }
-
-    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.write).poll_flush(cx)
-    }
-
-    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.write).poll_shutdown(cx)
-    }
-}
+write_to_inner!(Rejoined<S>, S);

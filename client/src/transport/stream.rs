@@ -63,8 +63,8 @@ impl AsyncRead for Stream {
 
 /// Implements `AsyncWrite` for a type by passing every call on to its field `inner`.
 macro_rules! write_to_inner {
-    ($wrapper:ty) => {
-        impl AsyncWrite for $wrapper {
+    ($wrapper:ty $(, $stream:ident)?) => {
+        impl$(<$stream: ByteStream>)? AsyncWrite for $wrapper {
             fn poll_write(
                 mut self: Pin<&mut Self>,
                 cx: &mut Context<'_>,
@@ -99,7 +99,6 @@ macro_rules! write_to_inner {
     };
 }
 
-#[cfg(any(feature = "tls", feature = "rpc"))]
 pub(super) use write_to_inner;
 
 write_to_inner!(Stream);

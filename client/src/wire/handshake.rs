@@ -222,14 +222,9 @@ impl Hello {
         Ok(Hello::parse(kind, body, PROTOCOL_VERSION)?.0)
     }
 
-    /// Like [`Hello::decode`], for a server that speaks no version above `newest`. Lowers
-    /// `version_max` to `newest`, so [`Hello::version`] respects the limit wherever the hello goes.
-    #[doc(hidden)]
-    pub fn decode_at_most(kind: u8, body: Bytes, newest: u16) -> Result<Hello, WireError> {
-        Ok(Hello::decode_with_origin(kind, body, newest)?.0)
-    }
-
-    /// Like [`Hello::decode_at_most`], with the origin of a relayed client if the hello has one.
+    /// Like [`Hello::decode`], with the origin of a relayed client, for a server that speaks no
+    /// version above `newest`. Lowers `version_max` to `newest`, so [`Hello::version`] respects the
+    /// limit wherever the hello goes.
     #[doc(hidden)]
     pub fn decode_with_origin(
         kind: u8,

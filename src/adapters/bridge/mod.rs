@@ -18,6 +18,15 @@
 //!   same address.
 //!
 //! Rates, batch sizes and queue limits are not handled here: they are QoS properties of the proxies.
+//!
+//! Design:
+//! - A bridge sets leases of a day, no delivery limit and no expiry on its proxies, so that a long
+//!   outage makes no dead letters.
+//! - An import records its remote proxy before it consumes. If that proxy is lost, the next one
+//!   begins at the time when the import began, and events are skipped by sequence and time; a
+//!   re-created channel reuses sequences.
+//! - A standby bridge consumes from the same exclusive proxies as the primary, so one of them
+//!   carries at a time.
 
 mod connection;
 mod leg;

@@ -68,7 +68,7 @@ impl Handle {
     }
 
     /// Tells the supervisor that a bridge's definition has changed.
-    pub fn notify_changed(&self) {
+    pub(crate) fn notify_changed(&self) {
         self.changed.notify_one();
     }
 }

@@ -14,6 +14,17 @@
 //! | `extract`, `error`, `limits` | reading requests, and refusing them |
 //! | `publish`, `pull`, `settle`, `browse`, `stream`, `admin` | the routes |
 //! | `event`, `openapi` | events in answers; the OpenAPI document |
+//!
+//! Design:
+//! - The requests with one token share an *account*: in-process clients, and a lane for each
+//!   channel. So concurrent requests share log entries, and only the first costs the commit that
+//!   opens a lane.
+//! - An administrative request gets an in-process connection of its own, so that the access log has
+//!   its address.
+//! - A handler checks the caller's right before it reads the body, and the leader checks again.
+//!   Before a follower refuses, it applies the entries that it has, because the right may be new.
+//! - A connection counts against the API's limit only after an authenticated request. Until then it
+//!   is closed within seconds.
 
 mod accounts;
 mod admin;

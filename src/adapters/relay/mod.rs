@@ -60,7 +60,7 @@ impl<N: Net> Relay<N> {
     }
 
     /// Like [`Relay::carry`], and tells the leader where the client is.
-    pub async fn carry_from<S: ByteStream, E: Runtime>(
+    pub(crate) async fn carry_from<S: ByteStream, E: Runtime>(
         &self,
         env: &E,
         leadership: &Watch<Leadership>,

@@ -1,4 +1,7 @@
 //! `serve`: a pull supplier, which the cluster polls for events.
+//!
+//! `serve` keeps no checkpoint file. It compares its input with events that it reads back, which
+//! works from any host.
 
 mod resume;
 

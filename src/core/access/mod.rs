@@ -16,6 +16,19 @@
 //! - A decision uses names and not state, so a refusal is the same whether a channel exists or not.
 //! - A connection whose principal has lost a right or its token is closed ([`Connections::review`]).
 //!   So a message about a lane or consumer that the connection has opened needs no further check.
+//!
+//! Design:
+//! - A right is checked when a lane or consumer is opened, and for each settlement. A publish needs
+//!   no check, because each node compares its connections with the users every 200 ms and closes
+//!   those that have lost a right.
+//! - A follower takes a user that it knows, so a monitor gets in while there is no majority. It
+//!   leaves unknown tokens and refusals to the leader, because it may be behind.
+//! - A token is 32 random bytes, so one round of SHA-256 protects it. The client that adds a user
+//!   makes the token and sends the digest, so a lost answer loses no token.
+//! - A lane's owner is replicated, because opening a lane fences its previous supplier. The user of
+//!   a delivery is soft state, so after a failover any consumer of the channel can settle it.
+//! - An event with a route can make a channel drop a bridge's real events as repeats. So a user
+//!   needs `manage` to publish one.
 
 mod answers;
 mod connections;

@@ -23,6 +23,13 @@
 //!   openraft's, and connections come from a `Net`.
 //!
 //! Reads never rely on the leader's lease: [`Replica::linearize`] asks a majority.
+//!
+//! Timing and memory
+//! - Settlements wait up to 5 ms for the next entry of events.
+//! - A new leader probes its followers with entry ids only, and reads entries from the disk only
+//!   for a follower that lacks them.
+//! - The log's tail in memory grows to eight times `log_tail_bytes` for a lagging follower, because
+//!   the disk serves it more slowly than the log grows at full load.
 
 mod changes;
 mod disk;

@@ -319,7 +319,7 @@ impl<E: RaftRuntime> Replica<E> {
     }
 
     /// Replaces the cluster token for all later connections. Open connections stay.
-    pub fn set_token(&self, token: impl Into<String>) {
+    pub(crate) fn set_token(&self, token: impl Into<String>) {
         self.0.token.set(token.into());
     }
 
@@ -387,7 +387,7 @@ impl<E: RaftRuntime> Replica<E> {
     }
 
     /// The newest protocol version that this node speaks.
-    pub fn protocol_version(&self) -> u16 {
+    pub(crate) fn protocol_version(&self) -> u16 {
         self.0.versions.own()
     }
 
@@ -407,7 +407,7 @@ impl<E: RaftRuntime> Replica<E> {
 
     /// Refuses `feature`, with the reason, while a member that this node has met speaks less than
     /// protocol version `since`.
-    pub fn check_version(&self, since: u16, feature: &str) -> Result<(), Rejection> {
+    pub(crate) fn check_version(&self, since: u16, feature: &str) -> Result<(), Rejection> {
         let membership = self.membership();
         let members = membership.nodes().map(|(id, _)| NodeId(*id));
         self.0.versions.check((self.me(), members), since, feature)
@@ -549,7 +549,7 @@ impl<E: RaftRuntime> Replica<E> {
     }
 
     /// Where this node's scheduling delay is recorded.
-    pub fn timings_recorder(&self) -> &TimingsRecorder {
+    pub(crate) fn timings_recorder(&self) -> &TimingsRecorder {
         &self.0.timings
     }
 

@@ -73,7 +73,7 @@ impl TimingsRecorder {
 
 impl<E: RaftRuntime> Replica<E> {
     /// This node's current measurements.
-    pub fn timings(&self) -> Timings {
+    pub(crate) fn timings(&self) -> Timings {
         let (syncs, recorded) = (self.log().sync_times(), *self.timings_recorder().0.lock());
         let cooldown = recorded.cooldown.and_then(|(length, end)| {
             Some(Cooldown { length, left: end.checked_sub(self.env().monotonic())? })
@@ -90,7 +90,7 @@ impl<E: RaftRuntime> Replica<E> {
     }
 
     /// Reports a [`Cooldown`] of this length from now on.
-    pub fn begin_cooldown(&self, length: Duration) {
+    pub(crate) fn begin_cooldown(&self, length: Duration) {
         let end = self.env().monotonic().saturating_add(length);
         self.timings_recorder().0.lock().cooldown = Some((length, end));
     }

@@ -28,7 +28,7 @@ impl<C: Cluster> BestEffort<C> {
     }
 
     /// Wraps `cluster`, with the in-memory state of another wrapper of it.
-    pub fn sharing(cluster: C, transient: Transient) -> BestEffort<C> {
+    pub(crate) fn sharing(cluster: C, transient: Transient) -> BestEffort<C> {
         BestEffort { cluster, transient }
     }
 

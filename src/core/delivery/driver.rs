@@ -233,7 +233,7 @@ impl Driver {
     }
 
     /// Notes that an administrator has settled events of this proxy.
-    pub fn purged(&mut self, state: &impl StateView, proxy: ProxyId) {
+    pub(crate) fn purged(&mut self, state: &impl StateView, proxy: ProxyId) {
         self.dispatcher.purged(state, proxy);
     }
 

@@ -155,7 +155,7 @@ impl Handle {
 
     /// The delivery state of these proxies, and of the event `seq` or else their oldest pending one.
     /// Empty on a node that does not serve.
-    pub async fn explain(
+    pub(crate) async fn explain(
         &self,
         proxies: Vec<ProxyId>,
         seq: Option<Seq>,
@@ -166,7 +166,7 @@ impl Handle {
     }
 
     /// The filter errors of plain subscribers in this tenure, for the channels that had any.
-    pub async fn subscriber_filter_errors(&self) -> BTreeMap<ChannelId, FilterErrors> {
+    pub(crate) async fn subscriber_filter_errors(&self) -> BTreeMap<ChannelId, FilterErrors> {
         let (answer, errors) = oneshot::channel();
         let _ = self.queued.send(QueuedInput::FilterErrors(answer)).await;
         errors.await.unwrap_or_default()
@@ -218,14 +218,14 @@ impl Connection {
     }
 
     /// Sets the user that the session's deliveries go to. Call it before the first request.
-    pub fn set_user(&self, user: Name) {
+    pub(crate) fn set_user(&self, user: Name) {
         let user = SessionUser { name: user, restricted: false };
         let _ = self.handle.urgent.send(UrgentInput::User(self.session, user));
     }
 
     /// Like [`Connection::set_user`], and keeps the session from settling events whose latest
     /// delivery went to another user.
-    pub fn restrict_to(&self, user: Name) {
+    pub(crate) fn restrict_to(&self, user: Name) {
         let user = SessionUser { name: user, restricted: true };
         let _ = self.handle.urgent.send(UrgentInput::User(self.session, user));
     }

@@ -28,6 +28,8 @@
 //!
 //! Filters are evaluated in tasks of their own (`filter_job`). Loading the payloads of deliveries and
 //! writing frames is the job of `session`.
+//!
+//! A filter that exceeds its share of the steps of a job continues in jobs of its own.
 
 mod best_effort;
 mod cluster;

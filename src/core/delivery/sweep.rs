@@ -1,5 +1,7 @@
 //! The leader's periodic housekeeping: proposes commands that expire idle lanes, inactive proxies
 //! and old history. The machine checks each item again against the timestamp of the batch.
+//!
+//! A batch that appends or defines something trims history itself, so only idle channels need it.
 
 use std::collections::{BTreeMap, BTreeSet};
 

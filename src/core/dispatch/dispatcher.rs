@@ -392,7 +392,7 @@ impl Dispatcher {
     }
 
     /// Reports that an administrator settled events of a proxy, so that they leave its window.
-    pub fn purged(&mut self, view: &impl StateView, proxy: ProxyId) {
+    pub(crate) fn purged(&mut self, view: &impl StateView, proxy: ProxyId) {
         self.report(proxy, |queue| queue.forget_purged(view));
     }
 
@@ -538,7 +538,7 @@ impl Dispatcher {
     }
 
     /// How many consumers are attached to a durable proxy.
-    pub fn clients(&self, proxy: ProxyId) -> u64 {
+    pub(crate) fn clients(&self, proxy: ProxyId) -> u64 {
         self.queues.get(&proxy).map_or(0, |queue| queue.attached.len() as u64)
     }
 

@@ -104,7 +104,7 @@ impl<C> Explanation<C> {
 
 impl Dispatcher {
     /// Explains a proxy and one of its events. `None` if there is no such proxy.
-    pub fn explain(
+    pub(crate) fn explain(
         &mut self,
         view: &impl StateView,
         proxy: ProxyId,

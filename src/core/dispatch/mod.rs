@@ -44,6 +44,19 @@
 //! Not handled here: payloads (an event is a key, a size, a type and delivery attributes). The
 //! driver therefore evaluates filters; `content` has the rules for their results.
 //!
+//! Design:
+//! - A delivery is marked as a possible repeat if its event's log index is below the tenure's. That
+//!   needs no memory and survives any number of failovers.
+//! - A delivery token names tenure and delivery number. The leader can tell whether it is the
+//!   latest without writing anything.
+//! - Pulled events stay leased when their client leaves, because another process may settle them by
+//!   token. Pushed events are released at once.
+//! - A planned hand-over counts no failed attempts. Attempts are replicated only where
+//!   `max_deliveries` is set.
+//! - Redelivery delays are replicated, or a failover would end all backoff at once.
+//! - With `order_by_key` the next event of a key waits for the *commit* of the previous ack. An ack
+//!   that is lost with the leader would otherwise let an event come again after its successor.
+//!
 //! [`limits::WAITING_FOR_KEYS_MAX`]: crate::types::limits::WAITING_FOR_KEYS_MAX
 //! [`limits::DISPATCH_EVENTS_MAX`]: crate::types::limits::DISPATCH_EVENTS_MAX
 #![deny(clippy::disallowed_types, clippy::disallowed_methods)]

@@ -55,7 +55,7 @@ impl Machine {
     }
 
     /// Refuses a host that neither exists nor can be added.
-    pub fn admit_host(&self, name: &Name) -> Result<(), Rejection> {
+    pub(crate) fn admit_host(&self, name: &Name) -> Result<(), Rejection> {
         if is_host_of_node(name) {
             let message = format!("the name '{name}' is reserved for a node of the cluster");
             return Err(Rejection::new(Code::BadRequest, message)

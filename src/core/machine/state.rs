@@ -181,7 +181,7 @@ impl Machine {
     }
 
     /// The filter of a lane's supplier admin, which the lane's events must pass.
-    pub fn supplier_filter(&self, lane: LaneId) -> Option<&str> {
+    pub(crate) fn supplier_filter(&self, lane: LaneId) -> Option<&str> {
         let lane = self.lane(lane)?;
         self.channel(lane.channel())?.admins.written(Side::Supplier, lane.admin())?.types.filter()
     }
@@ -197,12 +197,14 @@ impl Machine {
     }
 
     /// The latest stored report of each cluster.
-    pub fn cluster_reports(&self) -> impl Iterator<Item = (&ReporterId, &ClusterReportRecord)> {
+    pub(crate) fn cluster_reports(
+        &self,
+    ) -> impl Iterator<Item = (&ReporterId, &ClusterReportRecord)> {
         self.cluster_reports.iter()
     }
 
     /// The latest stored report of one cluster.
-    pub fn cluster_report(&self, reporter: &ReporterId) -> Option<&ClusterReportRecord> {
+    pub(crate) fn cluster_report(&self, reporter: &ReporterId) -> Option<&ClusterReportRecord> {
         self.cluster_reports.get(reporter)
     }
 
@@ -217,18 +219,18 @@ impl Machine {
     }
 
     /// The user of this name.
-    pub fn user(&self, name: &Name) -> Option<&Arc<User>> {
+    pub(crate) fn user(&self, name: &Name) -> Option<&Arc<User>> {
         self.users.get(name)
     }
 
     /// All users, by name.
-    pub fn users(&self) -> impl Iterator<Item = &Arc<User>> {
+    pub(crate) fn users(&self) -> impl Iterator<Item = &Arc<User>> {
         self.users.iter()
     }
 
     /// The user whose current or previous token has this digest. [`User::has_token`] tells whether
     /// a previous token still works.
-    pub fn user_by_token(&self, token: &TokenDigest) -> Option<&Arc<User>> {
+    pub(crate) fn user_by_token(&self, token: &TokenDigest) -> Option<&Arc<User>> {
         self.users.by_token(token)
     }
 

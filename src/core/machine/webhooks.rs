@@ -26,17 +26,17 @@ pub struct WebhookUpdate {
 
 impl Machine {
     /// All webhooks with their proxies, by proxy id.
-    pub fn webhooks(&self) -> impl Iterator<Item = (&Proxy, &Arc<Webhook>)> {
+    pub(crate) fn webhooks(&self) -> impl Iterator<Item = (&Proxy, &Arc<Webhook>)> {
         self.webhooks.iter().filter_map(|(id, webhook)| Some((self.proxy(*id)?, webhook)))
     }
 
     /// The webhook of a proxy, if it has one.
-    pub fn webhook(&self, proxy: ProxyId) -> Option<&Arc<Webhook>> {
+    pub(crate) fn webhook(&self, proxy: ProxyId) -> Option<&Arc<Webhook>> {
         self.webhooks.get(&proxy)
     }
 
     /// Whether the owner of a proxy's webhook exists and may consume from the proxy's channel.
-    pub fn may_run_webhook(&self, proxy: &Proxy, webhook: &Webhook) -> bool {
+    pub(crate) fn may_run_webhook(&self, proxy: &Proxy, webhook: &Webhook) -> bool {
         let owner = self.user(&webhook.owner).zip(self.channel(proxy.channel()));
         webhook.is_of_root()
             || owner

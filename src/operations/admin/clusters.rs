@@ -112,7 +112,7 @@ impl<N: Net> AdminContext<N> {
 
     /// Records a cluster's report. `member` is the token's digest if the sender is a member
     /// cluster.
-    pub async fn record_cluster_report(
+    pub(crate) async fn record_cluster_report(
         &self,
         mut report: ClusterReport,
         member: Option<TokenDigest>,

@@ -60,7 +60,7 @@ impl fmt::Display for ConnectionId {
 
 impl<N: Net> AdminContext<N> {
     /// Lists the connections of all nodes, which are asked in parallel.
-    pub async fn connections(&self, deadline: Instant) -> Result<ConnectionList, Rejection> {
+    pub(crate) async fn connections(&self, deadline: Instant) -> Result<ConnectionList, Rejection> {
         let wait = MEMBER_WAIT.min(deadline.saturating_duration_since(Instant::now()) / 2);
         let ask = |service: AdminServiceClient, context| async move {
             match check_version(&service, context).await? {
@@ -79,12 +79,12 @@ impl<N: Net> AdminContext<N> {
     }
 
     /// Lists the connections that this node serves.
-    pub async fn node_connections(&self) -> Result<Vec<ConnectionReport>, Rejection> {
+    pub(crate) async fn node_connections(&self) -> Result<Vec<ConnectionReport>, Rejection> {
         Ok(self.connection_reports(self.served_connections().collect()).await)
     }
 
     /// Closes a connection of any node, and returns its last report.
-    pub async fn close_connection(
+    pub(crate) async fn close_connection(
         &self,
         id: String,
         deadline: Instant,
@@ -105,7 +105,10 @@ impl<N: Net> AdminContext<N> {
     }
 
     /// Closes a connection of this node, and returns its last report.
-    pub async fn close_node_connection(&self, id: String) -> Result<ConnectionReport, Rejection> {
+    pub(crate) async fn close_node_connection(
+        &self,
+        id: String,
+    ) -> Result<ConnectionReport, Rejection> {
         let id = ConnectionId::parse(&id)?;
         let found = self.served_connections().find(|open| self.connection_id(open) == id);
         let report = self.connection_reports(vec![found.ok_or_else(|| id.unknown())?]).await.pop();

@@ -168,7 +168,7 @@ impl<N: Net> AdminContext<N> {
     }
 
     /// The webhooks that run here, while this node leads.
-    pub fn webhook_handle(&self) -> &webhook::Handle {
+    pub(crate) fn webhook_handle(&self) -> &webhook::Handle {
         &self.0.webhooks
     }
 
@@ -185,7 +185,7 @@ impl<N: Net> AdminContext<N> {
     }
 
     /// The user or member cluster that has this token now, by this node's state.
-    pub fn principal(&self, token: &TokenDigest) -> Option<Principal> {
+    pub(crate) fn principal(&self, token: &TokenDigest) -> Option<Principal> {
         let now = match self.leadership().tenure {
             Some(_) => self.replica().now(),
             None => Timestamp(self.env().wall().as_micros() as u64),
@@ -346,7 +346,7 @@ impl<N: Net> AdminContext<N> {
 
     /// Reads the replicated state together with the leader's in-memory state of best-effort
     /// channels. Keep the closure short: no entries are applied while it runs.
-    pub fn read_state<T>(&self, read: impl FnOnce(MachinePair<'_>) -> T) -> T {
+    pub(crate) fn read_state<T>(&self, read: impl FnOnce(MachinePair<'_>) -> T) -> T {
         let moment = || (self.leadership().tenure, self.replica().now());
         self.replica().read(|machine| self.0.options.transient.read_pair(machine, moment, read))
     }

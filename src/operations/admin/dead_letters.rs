@@ -19,7 +19,7 @@ use crate::wire::admin::{
 
 impl<N: Net> AdminContext<N> {
     /// Lists dead letters from sequence `from` on, from this node's state machine.
-    pub async fn dead_letters(
+    pub(crate) async fn dead_letters(
         &self,
         name: &Name,
         from: Seq,
@@ -41,7 +41,11 @@ impl<N: Net> AdminContext<N> {
     }
 
     /// Returns a dead letter with its event.
-    pub async fn dead_letter(&self, name: &Name, seq: Seq) -> Result<DeadLetterDetail, Rejection> {
+    pub(crate) async fn dead_letter(
+        &self,
+        name: &Name,
+        seq: Seq,
+    ) -> Result<DeadLetterDetail, Rejection> {
         let now_us = self.now_us();
         let (letter, key) = self.replica().read(|machine| {
             let channel = find_existing(machine, name)?;

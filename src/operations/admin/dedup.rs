@@ -8,7 +8,7 @@ use crate::wire::admin::DedupReport;
 
 impl<N: Net> AdminContext<N> {
     /// Reports how much of its `dedup_window` a channel remembers.
-    pub fn dedup(&self, name: &Name) -> Result<DedupReport, Rejection> {
+    pub(crate) fn dedup(&self, name: &Name) -> Result<DedupReport, Rejection> {
         self.read_state(|machines| {
             let defined = find_channel(machines.replicated(), name)?;
             let channel = machines.of(defined.id()).channel(defined.id()).unwrap_or(defined);

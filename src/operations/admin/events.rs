@@ -12,7 +12,11 @@ use crate::wire::admin::{EventPage, EventQuery, RetainedEvent};
 
 impl<N: Net> AdminContext<N> {
     /// Returns one page of the retained events that `query` selects.
-    pub async fn events(&self, name: &Name, query: &EventQuery) -> Result<EventPage, Rejection> {
+    pub(crate) async fn events(
+        &self,
+        name: &Name,
+        query: &EventQuery,
+    ) -> Result<EventPage, Rejection> {
         let mut criteria = criteria(query)?;
         let (mut page, candidates) = self.read_state(|machines| {
             let machine = machines.of(find_channel(machines.replicated(), name)?.id());
@@ -34,7 +38,7 @@ impl<N: Net> AdminContext<N> {
     }
 
     /// Returns one retained event.
-    pub async fn event(&self, name: &Name, seq: Seq) -> Result<RetainedEvent, Rejection> {
+    pub(crate) async fn event(&self, name: &Name, seq: Seq) -> Result<RetainedEvent, Rejection> {
         let mut query = EventQuery::default();
         (query.from, query.end) = (Start::Seq(seq), Some(seq.saturating_add(1)));
         let mut page = self.events(name, &query).await?;

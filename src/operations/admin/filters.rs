@@ -16,7 +16,7 @@ const RUNS_MAX: usize = 256;
 
 impl<N: Net> AdminContext<N> {
     /// Replaces or removes the filter of a proxy or an admin.
-    pub async fn set_filter(
+    pub(crate) async fn set_filter(
         &self,
         target: &Target,
         expression: Option<&str>,
@@ -36,7 +36,7 @@ impl<N: Net> AdminContext<N> {
     }
 
     /// Reports the filters of a channel's admins and proxies.
-    pub async fn filters(&self, name: &Name) -> Result<ChannelFilters, Rejection> {
+    pub(crate) async fn filters(&self, name: &Name) -> Result<ChannelFilters, Rejection> {
         let (id, mut report) = self.read_state(|machines| {
             let channel = find_channel(machines.replicated(), name)?;
             let machine = machines.of(channel.id());
@@ -52,7 +52,7 @@ impl<N: Net> AdminContext<N> {
     }
 
     /// Reports the filters of the legs of all bridges.
-    pub fn bridge_filters(&self) -> BridgeFilters {
+    pub(crate) fn bridge_filters(&self) -> BridgeFilters {
         let mut report = BridgeFilters::default();
         self.read_state(|machines| {
             for bridge in machines.replicated().bridges() {

@@ -21,7 +21,7 @@ const LEADER_WAIT: Duration = Duration::from_millis(800);
 
 impl<N: Net> AdminContext<N> {
     /// Records an agent's report, and answers when the facts agree with it.
-    pub async fn report_host(&self, report: HostReport) -> Result<HostReported, Rejection> {
+    pub(crate) async fn report_host(&self, report: HostReport) -> Result<HostReported, Rejection> {
         let report = hosts::checked(report)?;
         self.replica().check_version(HOSTS_SINCE, "hosts")?;
         if let Some(command) = self.with_watch(|watch, view| watch.report(&report, view))?? {
@@ -33,7 +33,7 @@ impl<N: Net> AdminContext<N> {
     }
 
     /// Records a member's report, and returns the list for its copy.
-    pub fn report_node(&self, node: NodeId, load: HostLoad) -> Result<HostList, Rejection> {
+    pub(crate) fn report_node(&self, node: NodeId, load: HostLoad) -> Result<HostList, Rejection> {
         hosts::check_load(load)?;
         self.with_watch(|watch, view| {
             watch.report_node(node, load, view);
@@ -42,21 +42,25 @@ impl<N: Net> AdminContext<N> {
     }
 
     /// Lists the nodes and the hosts with an agent. Only the leader can.
-    pub fn hosts(&self) -> Result<HostList, Rejection> {
+    pub(crate) fn hosts(&self) -> Result<HostList, Rejection> {
         // An older node does not report, and would be listed as down.
         self.replica().check_version(HOSTS_SINCE, "hosts")?;
         self.with_watch(|watch, view| watch.list(view))
     }
 
     /// Drains a host, or ends its drain.
-    pub async fn drain_host(&self, name: Name, drained: bool) -> Result<HostEntry, Rejection> {
+    pub(crate) async fn drain_host(
+        &self,
+        name: Name,
+        drained: bool,
+    ) -> Result<HostEntry, Rejection> {
         self.confirmed_host(&name).await?;
         self.propose_for_hosts(Command::DrainHost { name: name.clone(), drained }).await?;
         self.host(&name).map_err(after_change)
     }
 
     /// Forgets a host, and returns its last entry.
-    pub async fn forget_host(&self, name: Name) -> Result<HostEntry, Rejection> {
+    pub(crate) async fn forget_host(&self, name: Name) -> Result<HostEntry, Rejection> {
         let entry = self.confirmed_host(&name).await?;
         self.propose_for_hosts(Command::ForgetHost { name }).await?;
         Ok(entry)
@@ -64,7 +68,7 @@ impl<N: Net> AdminContext<N> {
 
     /// The weights of a pool: the leader's, or else the last ones that this node had from a leader.
     /// With `for_node`, another node has asked, which has last ones of its own.
-    pub async fn traffic(
+    pub(crate) async fn traffic(
         &self,
         pool: &Name,
         for_node: bool,
@@ -89,7 +93,7 @@ impl<N: Net> AdminContext<N> {
     }
 
     /// Reports this node's load to the leader, and keeps the list of hosts that it answers with.
-    pub async fn report_own_load(&self, load: HostLoad) -> Result<(), Rejection> {
+    pub(crate) async fn report_own_load(&self, load: HostLoad) -> Result<(), Rejection> {
         let (asked, node) = (Instant::now(), self.replica().me());
         let list = match self.other_leader() {
             None => self.report_node(node, load)?,
@@ -105,7 +109,7 @@ impl<N: Net> AdminContext<N> {
     }
 
     /// On the leader, marks silent hosts as down and forgets those that have been for long.
-    pub async fn review_hosts(&self) -> Result<(), Rejection> {
+    pub(crate) async fn review_hosts(&self) -> Result<(), Rejection> {
         for command in self.with_watch(|watch, view| watch.review(view))? {
             self.propose(command).await?;
         }

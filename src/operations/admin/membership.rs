@@ -28,7 +28,7 @@ impl<N: Net> AdminContext<N> {
 
     /// Notes the addresses that a member announces. This node can then reach it at once, which may
     /// be necessary before the new addresses can be committed.
-    pub fn note_addresses(&self, member: &Member) {
+    pub(crate) fn note_addresses(&self, member: &Member) {
         self.replica().hear(&report::to_consensus(member.clone()));
     }
 

@@ -28,7 +28,7 @@ const TIMES_SINCE: u16 = 14;
 
 impl<N: Net> AdminContext<N> {
     /// Reports the totals and one page of the channels that `principal` may see.
-    pub async fn overview(&self, principal: &Principal, query: &OverviewQuery) -> Overview {
+    pub(crate) async fn overview(&self, principal: &Principal, query: &OverviewQuery) -> Overview {
         if query.times_only {
             return self.times();
         }
@@ -51,7 +51,7 @@ impl<N: Net> AdminContext<N> {
     }
 
     /// Reports all members and their clocks. They are asked in parallel.
-    pub async fn node_list(&self) -> NodeList {
+    pub(crate) async fn node_list(&self) -> NodeList {
         let began = Instant::now();
         let reading = Reading::new(&self.times(), began, began);
         let here = NodeEntry::new(self.node_report(), self.http_url());
@@ -95,7 +95,7 @@ impl<N: Net> AdminContext<N> {
     }
 
     /// Where this node serves HTTP.
-    pub fn http_url(&self) -> Option<String> {
+    pub(crate) fn http_url(&self) -> Option<String> {
         let (scheme, bound) = self.local().http_port()?;
         let address = match &self.deployment().advertise_host {
             Some(host) => format!("{host}:{}", bound.port()),

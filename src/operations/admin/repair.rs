@@ -14,7 +14,7 @@ use crate::wire::admin::{ProxyMoved, PurgeCursor, Purged};
 
 impl<N: Net> AdminContext<N> {
     /// Purges one page of a proxy's pending events: the first, or the one at `cursor`.
-    pub async fn purge(
+    pub(crate) async fn purge(
         &self,
         channel: &Name,
         name: &Name,
@@ -70,7 +70,7 @@ impl<N: Net> AdminContext<N> {
     }
 
     /// Moves a proxy to `start`.
-    pub async fn seek(
+    pub(crate) async fn seek(
         &self,
         channel: &Name,
         name: &Name,

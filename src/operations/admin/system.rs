@@ -16,7 +16,7 @@ use crate::wire::admin::{AdminServiceRequest, SYSTEM_SINCE, SystemEvent, SystemR
 
 impl<N: Net> AdminContext<N> {
     /// Whether this node's state has the channel.
-    pub fn has_system_channel(&self) -> bool {
+    pub(crate) fn has_system_channel(&self) -> bool {
         self.replica().read(|machine| machine.system_channel().is_some())
     }
 
@@ -59,7 +59,7 @@ impl<N: Net> AdminContext<N> {
 
     /// Publishes events on the leader, and before them its election if that is not in the channel yet.
     /// The first call creates the channel, if the cluster is formed and every member is known to read it.
-    pub async fn announce(&self, events: &[SystemEvent]) -> Result<(), Rejection> {
+    pub(crate) async fn announce(&self, events: &[SystemEvent]) -> Result<(), Rejection> {
         if events.len() > BATCH_MAX {
             let message = format!("a node announces at most {BATCH_MAX} events at once");
             return Err(Rejection::new(Code::BadRequest, message));

@@ -9,14 +9,14 @@ use crate::wire::admin::{UserChange, UserList, UserReport};
 
 impl<N: Net> AdminContext<N> {
     /// Lists the users, sorted by name.
-    pub fn users(&self) -> UserList {
+    pub(crate) fn users(&self) -> UserList {
         let users: Vec<_> = self.replica().read(|machine| machine.users().cloned().collect());
         let now = self.replica().now();
         UserList::new(users.iter().map(|user| UserReport::new(user, now)).collect())
     }
 
     /// Adds a user whose token has this digest.
-    pub async fn add_user(
+    pub(crate) async fn add_user(
         &self,
         name: Name,
         rights: Rights,
@@ -27,7 +27,7 @@ impl<N: Net> AdminContext<N> {
     }
 
     /// Changes a user's rights.
-    pub async fn change_user(
+    pub(crate) async fn change_user(
         &self,
         name: Name,
         change: UserChange,
@@ -43,7 +43,7 @@ impl<N: Net> AdminContext<N> {
     }
 
     /// Gives a user a new token. Its current one keeps working for `overlap_ms`.
-    pub async fn rotate_user(
+    pub(crate) async fn rotate_user(
         &self,
         name: Name,
         token: TokenDigest,
@@ -55,7 +55,7 @@ impl<N: Net> AdminContext<N> {
     }
 
     /// Removes a user, and returns its last report.
-    pub async fn remove_user(&self, name: Name) -> Result<UserReport, Rejection> {
+    pub(crate) async fn remove_user(&self, name: Name) -> Result<UserReport, Rejection> {
         // A deposed leader must not answer that a user does not exist.
         self.linearize().await?;
         let mut report = self.user(&name)?;

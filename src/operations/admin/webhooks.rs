@@ -22,7 +22,7 @@ const OWN_CONSUMER: &str = "webhook at ";
 impl<N: Net> AdminContext<N> {
     /// Creates a durable proxy with a webhook that `caller` owns, or returns the existing one if it
     /// matches the request.
-    pub async fn create_webhook(
+    pub(crate) async fn create_webhook(
         &self,
         caller: &Principal,
         channel: &Name,
@@ -43,7 +43,7 @@ impl<N: Net> AdminContext<N> {
     }
 
     /// Changes the webhook of a proxy, or gives it one. `caller` becomes its owner.
-    pub async fn set_webhook(
+    pub(crate) async fn set_webhook(
         &self,
         caller: &Principal,
         channel: &Name,
@@ -64,7 +64,7 @@ impl<N: Net> AdminContext<N> {
     }
 
     /// Removes the webhook of a proxy, and returns its last report.
-    pub async fn remove_webhook(
+    pub(crate) async fn remove_webhook(
         &self,
         channel: &Name,
         proxy: &Name,
@@ -79,7 +79,7 @@ impl<N: Net> AdminContext<N> {
     }
 
     /// Reports the webhooks of a channel.
-    pub async fn webhooks(&self, channel: &Name) -> Result<WebhookList, Rejection> {
+    pub(crate) async fn webhooks(&self, channel: &Name) -> Result<WebhookList, Rejection> {
         let reports = self.webhook_reports(channel, None).await?;
         Ok(WebhookList::new(channel.clone(), reports.into_values().collect()))
     }

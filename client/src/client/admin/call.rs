@@ -1,5 +1,9 @@
 //! The retry loop of an admin request: which server gets it, when it is repeated, and what a lost
 //! answer means.
+//!
+//! A change is sent only over a connection that has just answered, because tarpc does not tell a
+//! connection that was closed before from one that closed during the request. Any later loss is an
+//! unknown outcome.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};

@@ -6,6 +6,9 @@
 //!
 //! A request also names the newest protocol version that its client knows. The answer leaves out
 //! the QoS properties of later versions, which that client could not parse.
+//!
+//! A page has 1 MiB. The node holds the whole answer in memory until the last page, about 480 bytes
+//! for each proxy.
 
 use std::collections::BTreeSet;
 use std::io;

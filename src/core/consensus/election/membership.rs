@@ -3,6 +3,9 @@
 //! The leader assigns node ids ([`Replica::admit`]): one more than the greatest id in any
 //! configuration so far. The state machine keeps that number and stores it in snapshots, so an id
 //! is never given to a second disk.
+//!
+//! A leader that is to be removed hands over first. A node that was down for long asks whether it
+//! is still a member.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

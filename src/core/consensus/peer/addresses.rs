@@ -4,6 +4,8 @@
 //! A member that restarts at a new address announces it before the configuration records it, since
 //! committing that change may need this very member. The announced address is used until the
 //! configured one changes.
+//!
+//! Members pass announcements on, so a cluster that comes back at new addresses elects a leader.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -9,6 +9,10 @@
 //! everything new in one request and syncs once. The fastest majority thus sets the pace, and the
 //! other followers cost little. This is decided anew with each answer, so a slow or dead member of
 //! the majority is replaced within one pause.
+//!
+//! A peer before protocol 14 gets every request whole. So a large one (over 64 KiB) may take twice
+//! as long as the previous one: at least a second, and at most what a fifth of 1 Mbit/s needs. A
+//! slow follower's dead connection may therefore be noticed only after minutes.
 
 use std::time::Duration;
 

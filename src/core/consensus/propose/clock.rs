@@ -4,6 +4,10 @@
 //! 10 %. It never runs backwards along the log, and a wrong wall clock does little harm. It jumps
 //! only when it is far behind and a majority's clocks agree ([`super::clock_sync`]). A new cluster
 //! starts at wall time.
+//!
+//! A new leader continues from the log's time, at most a second ahead of it. If its own clock is
+//! further ahead, or it has applied nothing yet, it takes the median of the voters' clocks. Leases
+//! and timers use these timestamps.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,6 @@
 //! Reads the channels' scheduling settings, which decide which lane enters the log next.
+//!
+//! Lanes are scheduled when an entry is formed, so a change of policy needs no message.
 
 use crate::core::machine::{Command, Machine, events};
 use crate::core::schedule::{Claim, Policy};

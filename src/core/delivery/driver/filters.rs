@@ -10,17 +10,22 @@ use crate::wire::FilterFailed;
 
 impl Driver {
     /// Takes the filter jobs of the polls so far. Hand each result to [`Driver::evaluated`].
-    pub fn take_filter_jobs(&mut self) -> Vec<FilterJob> {
+    pub(crate) fn take_filter_jobs(&mut self) -> Vec<FilterJob> {
         std::mem::take(&mut self.filter_jobs)
     }
 
     /// Handles the result of a filter job of this tenure.
-    pub fn evaluated(&mut self, state: &impl StateView, result: FilterJobResult, now: Timestamp) {
+    pub(crate) fn evaluated(
+        &mut self,
+        state: &impl StateView,
+        result: FilterJobResult,
+        now: Timestamp,
+    ) {
         self.dispatcher.evaluated(state, result, now);
     }
 
     /// The filter errors of plain subscribers in this tenure, by channel.
-    pub fn subscriber_filter_errors(&self) -> BTreeMap<ChannelId, FilterErrors> {
+    pub(crate) fn subscriber_filter_errors(&self) -> BTreeMap<ChannelId, FilterErrors> {
         self.dispatcher.subscriber_filter_errors()
     }
 

@@ -11,7 +11,7 @@ use crate::types::{ChannelId, ProxyId, Seq, Timestamp};
 
 impl Driver {
     /// Explains a proxy and one of its events, with each consumer identified by its session.
-    pub fn explain(
+    pub(crate) fn explain(
         &mut self,
         state: &impl StateView,
         proxy: ProxyId,

@@ -16,6 +16,14 @@
 //! - A channel has at most two jobs at a time: one for the consumers that keep up, and one for those
 //!   that are behind. So a backlog, a costly filter or an unreadable payload delays only its own
 //!   consumers.
+//!
+//! Design:
+//! - In priority or deadline order any event can be the next, so a delivery waits until all events
+//!   accepted before the demand are evaluated.
+//! - Limits on pending events count only events that have passed. Otherwise a burst of unwanted
+//!   events would discard wanted ones.
+//! - An unreadable payload stops the watermark of the consumers that wait for it, until it is
+//!   repaired or purged. Whether it would pass cannot be known.
 
 pub mod channel;
 mod dispatch;

@@ -3,6 +3,9 @@
 //!
 //! An inherited lease is in the window like any other, at a consumer that is not attached. So it counts
 //! towards `max_in_flight`, holds its key, and ends by the same timer.
+//!
+//! The wait for claims is 5 s, because a client needs over 3 s to leave a paused leader. It also
+//! applies when a relaying node dies; a relay sends `hangup` if it is the client that went.
 
 use std::collections::BTreeMap;
 

@@ -5,6 +5,12 @@
 //! its state is recorded, until it is settled.
 //!
 //! Changes are proposed in numbered batches, one batch at a time, so they are applied in order.
+//!
+//! Design:
+//! - Records are runs of events with equal leases, so a large prefetch costs a few runs. A record
+//!   stays after its lease has ended, for the delivery number, until the event is settled.
+//! - A pushed event's record has no end. Its claim renews the lease, so the library's renewals
+//!   write nothing. A touch by token is confirmed after its record is committed.
 
 use std::collections::{BTreeMap, BTreeSet};
 

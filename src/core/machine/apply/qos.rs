@@ -99,7 +99,11 @@ impl Machine {
     ///
     /// # Errors
     /// The rejection that the change would get now.
-    pub fn check_settings(&self, target: &Target, changes: &[QosSetting]) -> Result<(), Rejection> {
+    pub(crate) fn check_settings(
+        &self,
+        target: &Target,
+        changes: &[QosSetting],
+    ) -> Result<(), Rejection> {
         let found = self.find(target)?;
         super::system::check_settings(target, changes)?;
         let asked = changes.iter().copied().collect();

@@ -24,7 +24,7 @@ const FIXED: [QosKey; 4] =
 
 impl Machine {
     /// The channel `@system`, once the cluster has announced something.
-    pub fn system_channel(&self) -> Option<&Channel> {
+    pub(crate) fn system_channel(&self) -> Option<&Channel> {
         self.channel(ChannelId::SYSTEM)
     }
 

@@ -121,7 +121,7 @@ impl Channel {
     }
 
     /// Whether it is `@system`.
-    pub fn is_system(&self) -> bool {
+    pub(crate) fn is_system(&self) -> bool {
         self.id == ChannelId::SYSTEM
     }
 
@@ -204,7 +204,7 @@ impl Channel {
     }
 
     /// Counts of the dead letters that are no longer kept.
-    pub fn dead_letter_counts(&self) -> &DeadLetterCounts {
+    pub(crate) fn dead_letter_counts(&self) -> &DeadLetterCounts {
         &self.letters.counts
     }
 
@@ -319,7 +319,7 @@ impl Channel {
     }
 
     /// The effective value of the QoS property `dedup_ids`.
-    pub fn dedup_ids(&self) -> u64 {
+    pub(crate) fn dedup_ids(&self) -> u64 {
         QosKey::DEDUP_IDS.resolve(&[&self.qos]).unsigned_abs()
     }
 

@@ -53,12 +53,12 @@ impl Bridge {
     }
 
     /// The two clusters that it connects; `None` before first contact and after a reseed.
-    pub fn pinned_clusters(&self) -> Option<PinnedClusters> {
+    pub(crate) fn pinned_clusters(&self) -> Option<PinnedClusters> {
         self.bond
     }
 
     /// The addresses of the peer's other members, which it has learned.
-    pub fn learned_servers(&self) -> &[String] {
+    pub(crate) fn learned_servers(&self) -> &[String] {
         &self.learned_servers
     }
 

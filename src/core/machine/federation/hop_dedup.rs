@@ -4,6 +4,9 @@
 //! unanswered events, on other lanes and after any failure of either side, so the accepted
 //! sequences are replicated state. Every sequence below a floor is done: the sender's proxy has
 //! settled it, or it was accepted here.
+//!
+//! A cluster whose disks were rolled back reuses sequences. A known sequence with a later timestamp
+//! therefore begins a new history, and is not refused.
 
 use std::collections::BTreeMap;
 

@@ -67,7 +67,7 @@ impl Marks {
 
 impl Proxy {
     /// The state of its filters; `None` if neither it nor its admin has one.
-    pub fn content_filter(&self) -> Option<ContentFilter> {
+    pub(crate) fn content_filter(&self) -> Option<ContentFilter> {
         let Marks { revision, watermark, .. } = self.filter.marks?;
         Some(ContentFilter { revision, watermark, on_error: self.on_filter_error() })
     }
@@ -78,7 +78,7 @@ impl Proxy {
     }
 
     /// The effective value of the QoS property `on_filter_error`.
-    pub fn on_filter_error(&self) -> OnFilterError {
+    pub(crate) fn on_filter_error(&self) -> OnFilterError {
         self.selection.on_error
     }
 

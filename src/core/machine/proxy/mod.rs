@@ -125,7 +125,7 @@ impl Proxy {
     }
 
     /// The id that it was created with. A seek changes [`Proxy::id`], but not this one.
-    pub fn first_id(&self) -> ProxyId {
+    pub(crate) fn first_id(&self) -> ProxyId {
         self.first_id.unwrap_or(self.id)
     }
 
@@ -158,7 +158,7 @@ impl Proxy {
     }
 
     /// Whether the proxy or its admin is suspended.
-    pub fn is_delivery_suspended(&self) -> bool {
+    pub(crate) fn is_delivery_suspended(&self) -> bool {
         self.delivery_suspended
     }
 
@@ -169,7 +169,7 @@ impl Proxy {
 
     /// Whether the proxy or its admin has type patterns. For filters, see
     /// [`Proxy::content_filter`].
-    pub fn has_patterns(&self) -> bool {
+    pub(crate) fn has_patterns(&self) -> bool {
         let interest = &self.selection.interest;
         interest.own.has_patterns() || interest.admin.has_patterns()
     }

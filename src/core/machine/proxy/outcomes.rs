@@ -163,7 +163,7 @@ impl Proxy {
 impl Machine {
     /// What is known for certain about the outcome of an event. `Unknown` also if the event is
     /// pending, or was never offered to the proxy.
-    pub fn recorded_outcome(&self, proxy: &Proxy, seq: Seq) -> RecordedOutcome {
+    pub(crate) fn recorded_outcome(&self, proxy: &Proxy, seq: Seq) -> RecordedOutcome {
         let settled = &proxy.settled;
         if seq < proxy.start_seq() || !settled.is_settled(seq) {
             return RecordedOutcome::Unknown;

@@ -16,6 +16,9 @@
 //!   it is rewritten ([`EventStore::examine`], [`EventStore::heal`]).
 //!
 //! All calls block. Consensus and the state machine interpret a snapshot's content.
+//!
+//! Once the event store exceeds 128 MiB, new segments are evicted from the page cache. Fresh pages
+//! cost a virtual machine up to a third of its processor time.
 
 mod compaction;
 mod damage;

@@ -199,7 +199,7 @@ impl LogStore {
     }
 
     /// How long its syncs take.
-    pub fn sync_times(&self) -> SyncTimes {
+    pub(crate) fn sync_times(&self) -> SyncTimes {
         self.0.shared.syncs.times()
     }
 

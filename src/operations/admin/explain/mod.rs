@@ -31,7 +31,7 @@ use crate::wire::admin::{EventState, ExplainReport, ProxyExplanation};
 
 impl<N: Net> AdminContext<N> {
     /// Explains the event `seq`, or else the proxies themselves, for all proxies or only for one.
-    pub async fn explain(
+    pub(crate) async fn explain(
         &self,
         name: &Name,
         seq: Option<Seq>,
