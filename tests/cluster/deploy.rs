@@ -121,8 +121,9 @@ async fn a_stateful_set_keeps_its_events_through_updates_and_lost_volumes() {
             }
             pods.insert(ordinal, site.start(manifest.pod(ordinal)).await);
             if ordinal == 0 {
-                // The others still dial its old address.
-                pods[0].unready("but does not reach this node").await;
+                // The others still dial its old address. Without a log it knows no voter to ask.
+                let why = if is_lost { "no leader has reached" } else { "but does not reach" };
+                pods[0].unready(&format!("{why} this node at {}", manifest.pod(0).name)).await;
                 site.cache_names(false);
             }
             pods[ordinal].ready().await;
