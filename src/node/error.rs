@@ -12,7 +12,7 @@ use crate::types::{ClusterId, NodeId};
 /// Why a node did not start, or stopped. The messages tell the operator what to do.
 #[derive(Debug, Error)]
 pub enum NodeError {
-    #[error("the configuration is not usable:{}", lines(.0))]
+    #[error("the configuration is not usable: {}", one_line(.0))]
     Config(Vec<Finding>),
     #[error(transparent)]
     Token(#[from] SecretError),
@@ -74,6 +74,7 @@ pub(super) fn bad_setting(key: &str, why: impl ToString) -> NodeError {
     NodeError::Config(vec![Finding { level: Level::Error, key: key.into(), message }])
 }
 
-fn lines(findings: &[Finding]) -> String {
-    findings.iter().map(|finding| format!("\n  {finding}")).collect()
+/// The program escapes line breaks in an error, because it may quote a user's text.
+fn one_line(findings: &[Finding]) -> String {
+    findings.iter().map(Finding::to_string).collect::<Vec<_>>().join("; also ")
 }

@@ -267,3 +267,22 @@ async fn the_program_and_the_status_name_the_version_and_the_commit() {
     let release = format!("{version}+{commit}");
     assert_eq!(status["nodes"][0]["release"], release.trim_end_matches('+'), "{status}");
 }
+
+#[tokio::test]
+async fn a_port_that_is_named_twice_is_refused_in_plain_words() {
+    let dir = tempfile::tempdir().unwrap();
+    let (file, data) = (dir.path().join("node.toml"), dir.path().join("data"));
+    let ports = format!("listen = '127.0.0.1:1'\nadmin = '127.0.0.1:1'\npeer = '{ANY_PORT}'");
+    let rest = format!("http = '{ANY_PORT}'\nbootstrap = true\ndata_dir = '{}'", data.display());
+    std::fs::write(&file, format!("{ports}\n{rest}\n")).unwrap();
+    let run = async |words: &[&str]| {
+        let output = Command::new(binary()).args(words).arg(&file).output().await.unwrap();
+        assert!(!output.status.success());
+        String::from_utf8([output.stdout, output.stderr].concat()).unwrap()
+    };
+    let said = run(&["node", "--config"]).await;
+    assert!(said.contains("not usable: admin: 127.0.0.1:1 is taken by 'listen'"), "{said}");
+    let said = run(&["config", "check"]).await;
+    assert!(said.contains("is taken by 'listen'"), "{said}");
+    assert_eq!(said.matches("listens on 127.0.0.1:1").count(), 1, "{said}");
+}

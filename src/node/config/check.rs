@@ -106,18 +106,16 @@ fn check_listeners(settings: &Settings, findings: &mut Findings) {
     let enabled: Vec<_> = listeners::enabled(settings).collect();
     for (i, &(listener, address)) in enabled.iter().enumerate() {
         let key = listener.key;
-        match address.to_socket_addrs() {
-            Err(e) => findings.error(
-                key,
-                format!("'{address}' is not an address to listen on ({e}): write HOST:PORT"),
-            ),
-            Ok(_) => findings.ok(key, format!("listens on {address}")),
-        }
         let same = |(other, at): &&(&Listener, &str)| {
             *at == address && !address.ends_with(":0") && other.protocol == listener.protocol
         };
-        if let Some((Listener { key: first, .. }, _)) = enabled[..i].iter().find(same) {
+        if let Err(e) = address.to_socket_addrs() {
+            let why = format!("'{address}' is not an address to listen on ({e}): write HOST:PORT");
+            findings.error(key, why);
+        } else if let Some((Listener { key: first, .. }, _)) = enabled[..i].iter().find(same) {
             findings.error(key, format!("{address} is taken by '{first}': give each its own port"));
+        } else {
+            findings.ok(key, format!("listens on {address}"));
         }
         if let Some(why) = listener.missing_feature() {
             findings.error(key, why);
