@@ -88,7 +88,7 @@ pub use admin::{AdminClient, AdminError, AdminOptions};
 pub use client::Client;
 #[doc(inline)]
 pub use conversation::{Settlements, Verdict};
-use members::{KnownMembers, LearnedServer};
+use members::KnownMembers;
 pub use options::{Backoff, LaneChoice, Options, PublishOptions, SubscribeOptions};
 pub use outcome::{Ack, AckRange, ConnectionEvent, PublishError, PublishOutcome};
 pub use publisher::{Publisher, Receipt};

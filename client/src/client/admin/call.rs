@@ -15,9 +15,10 @@ use tarpc::context::Context;
 
 use super::following::{Refresher, is_for_any_member};
 use super::{AdminClient, AdminError, AdminOptions, DialError, dial};
+use crate::client::Backoff;
+use crate::client::members::LearnedServer;
 use crate::client::search::Search;
 use crate::client::tls_failures::{Attempt, TlsFailures};
-use crate::client::{Backoff, LearnedServer};
 use crate::runtime::TokioRuntime;
 use crate::transport::{Net, Network, dial_each};
 use crate::types::{Code, Rejection, limits};
