@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use super::limits::EVALUATION_STEPS_MAX;
 use super::number::Number;
 use super::subject::Subject;
-use super::syntax::{Arithmetic, Comparison, Expr, Kind, List, Logic};
+use super::syntax::{Arithmetic, Comparison, Expr, Kind, List, Logic, Place, Reference};
 use super::value::{Scalar, Type, Value};
 
 /// The steps of any operator, name or literal.
@@ -29,6 +29,7 @@ pub(super) enum Problem {
     NotBoolean,
     NotNumber,
     NotInteger,
+    NotList,
     DivisionByZero,
     OutOfRange,
     /// `ABS` of the lowest integer of 32 bits.
@@ -107,6 +108,9 @@ impl<'s, 'e> Evaluator<'s, 'e> {
                 Ok(pattern.matches(&text) != *negated)
             }
             Kind::In { operand, list, negated } => Ok(self.is_in(operand, list)? != *negated),
+            Kind::InData { operand, list, negated } => {
+                Ok(self.is_in_data(operand, list)? != *negated)
+            }
             Kind::Literal(_)
             | Kind::Read(_)
             | Kind::Negate(_)
@@ -251,6 +255,19 @@ impl<'s, 'e> Evaluator<'s, 'e> {
             }
         }
         Ok(false)
+    }
+
+    fn is_in_data<'f: 's>(&mut self, operand: &'f Expr, list: &'f Expr) -> Result<bool, Fault<'f>> {
+        let wanted = self.value(operand)?;
+        let json = match &list.kind {
+            Kind::Read(Reference { place: Place::Data(path), .. }) => {
+                self.subject.find(path, &mut self.steps)
+            }
+            _ => None,
+        };
+        let found = json.ok_or(Problem::Missing.at(list))?.contains(&wanted, &mut self.steps);
+        self.charge(NODE_STEPS, list)?;
+        found.ok_or(Problem::NotList.at(list))
     }
 }
 

@@ -17,8 +17,6 @@ const VALUES_MAX: usize = 8;
 const PART_BYTES_MAX: usize = 240;
 /// The bytes of an expression that an [`EvalError`] quotes.
 const QUOTE_BYTES_MAX: usize = 100;
-/// The largest body that is searched for a name that the author of a filter may have meant.
-const SUGGESTION_BODY_BYTES_MAX: usize = 4096;
 
 /// The error that ended an evaluation. `Display` gives its cause.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -156,6 +154,7 @@ impl Filter {
             Problem::NotBoolean => is_not("true or false"),
             Problem::NotNumber => is_not("a number"),
             Problem::NotInteger => is_not("an integer of 32 bits"),
+            Problem::NotList => is_not("a list"),
             Problem::BinaryBody => ("cast", "the body is neither JSON nor text in UTF-8".into()),
             Problem::DivisionByZero => ("math", format!("{quote} divides by zero")),
             Problem::OutOfRange => ("math", format!("the result of {quote} is out of range")),
@@ -201,7 +200,7 @@ fn missing(quote: &str, read: &Expr, root: &Expr, subject: &Subject) -> String {
             let in_body = || Place::Data(vec![Segment::Key(written.clone())]);
             let instead = if exists(Place::Header(written.clone())) {
                 format!(", but it has header['{name}']")
-            } else if subject.body().len() <= SUGGESTION_BODY_BYTES_MAX && exists(in_body()) {
+            } else if exists(in_body()) {
                 format!(", but it has data.{name}")
             } else if stands_for_a_literal(root, read) {
                 format!("; if you mean a text, put it in quotes: '{name}'")
@@ -209,6 +208,16 @@ fn missing(quote: &str, read: &Expr, root: &Expr, subject: &Subject) -> String {
                 String::new()
             };
             format!("the event has no attribute '{name}'{instead}")
+        }
+        Place::Field(name) | Place::Header(name) => {
+            // The HTTP API keeps a request's header under this name.
+            let attribute = name.replace(|c: char| !c.is_ascii_alphanumeric(), "").to_lowercase();
+            match exists(Place::Field(attribute.as_str().into())) {
+                true => {
+                    format!("the event has no {quote}, but it has {}", hints::brief(&attribute))
+                }
+                false => format!("the event has no {quote}"),
+            }
         }
         _ => format!("the event has no {quote}"),
     }

@@ -11,10 +11,14 @@ pub(super) const AFTER_VALUE: &str =
     "join conditions with AND or OR, and put a text in quotes: city = 'New York'";
 pub(super) const SEGMENT: &str = "write data.items[0].sku, or data['unit price'] for any key";
 pub(super) const NULL: &str = "write EXISTS x or NOT EXISTS x: null counts as missing";
+pub(super) const MEMBERSHIP: &str =
+    "put the values in parentheses, or name a list: region IN ('eu', 'uk'), 'vip' IN data.tags";
 const LIKE: &str = "write x LIKE '%text%', where % is any text and _ any character";
+const CONTAINS: &str =
+    "write x LIKE '%text%' for a part of a text, or 'vip' IN data.tags for a list";
 
 /// What other languages write, and the hint for it.
-const FOREIGN: [(&[&str], &str); 19] = [
+const FOREIGN: [(&[&str], &str); 20] = [
     (&["==", "===", "EQ", "EQUALS"], "write = to compare"),
     (&["!==", "NE"], "write != or <>"),
     (&["=>"], "write >="),
@@ -27,7 +31,8 @@ const FOREIGN: [(&[&str], &str); 19] = [
     (&["IS"], NULL),
     (&["BETWEEN"], "write x >= 1 AND x <= 5"),
     (&["ILIKE"], "write LOWER(x) LIKE 'pattern'"),
-    (&["=~", "!~", "~", "CONTAINS", "MATCHES", "REGEXP", "RLIKE", "STARTSWITH", "ENDSWITH"], LIKE),
+    (&["CONTAINS"], CONTAINS),
+    (&["=~", "!~", "~", "MATCHES", "REGEXP", "RLIKE", "STARTSWITH", "ENDSWITH"], LIKE),
     (&["ESCAPE"], "leave it out: write \\% and \\_ in the pattern"),
     (&["$", "@"], "write a path into the body as data.customer.tier"),
     (&[";"], "leave it out"),
@@ -37,8 +42,9 @@ const FOREIGN: [(&[&str], &str); 19] = [
 ];
 
 /// Functions of other languages, and the hint for them.
-const FOREIGN_FUNCTIONS: [(&[&str], &str); 6] = [
-    (&["CONTAINS", "STARTSWITH", "ENDSWITH", "STARTS_WITH", "ENDS_WITH", "MATCHES"], LIKE),
+const FOREIGN_FUNCTIONS: [(&[&str], &str); 7] = [
+    (&["CONTAINS", "ARRAY_CONTAINS", "INCLUDES", "ANY"], CONTAINS),
+    (&["STARTSWITH", "ENDSWITH", "STARTS_WITH", "ENDS_WITH", "MATCHES"], LIKE),
     (&["LEN", "SIZE", "COUNT", "STRLEN", "CHAR_LENGTH"], "did you mean LENGTH(text)?"),
     (&["SUBSTR", "MID"], "did you mean SUBSTRING(text, position, count)?"),
     (&["HAS", "ISNULL", "IFNULL", "COALESCE"], NULL),
@@ -86,9 +92,7 @@ pub(super) fn unexpected(
             "leave out SELECT and WHERE: a filter is only the condition".into()
         }
         _ if found.starts_with('"') && follows("EXISTS") => unquoted(found.trim_matches('"')),
-        _ if found.starts_with("data") && follows("IN") => {
-            "IN takes a list of values; search an array as text: data.tags LIKE '%\"vip\"%'".into()
-        }
+        "*" if follows("[") => "search a list with IN: 'vip' IN data.tags".into(),
         _ if expected == "a value" && found.starts_with(char::is_alphabetic) => {
             format!("write a value before it; a name with the keyword {found} is fields['…']")
         }

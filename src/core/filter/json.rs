@@ -83,6 +83,20 @@ impl<'d> Json<'d> {
         Some(count)
     }
 
+    /// Whether an element has the type and the value of `wanted`, if this is an array.
+    pub fn contains(self, wanted: &Scalar, steps: &mut usize) -> Option<bool> {
+        let is_wanted = |element: Json| {
+            *steps += 4 * NODE_STEPS + wanted.text_len().min(element.text().len()) / 8;
+            let has_same_type = match element.first_byte() {
+                b'"' => matches!(wanted, Scalar::Text(_)),
+                b'[' | b'{' | b'n' => false,
+                _ => !matches!(wanted, Scalar::Text(_)),
+            };
+            has_same_type && element.scalar(steps) == *wanted
+        };
+        (self.first_byte() == b'[').then(|| self.children().any(is_wanted))
+    }
+
     /// Of two members with the same key the last counts, as in most JSON parsers.
     fn member(self, key: &str, steps: &mut usize) -> Option<Json<'d>> {
         if self.first_byte() != b'{' {

@@ -7,8 +7,8 @@ pub use crate::types::limits::FILTER_BYTES_MAX;
 /// Levels of parentheses, calls and operators inside each other. A chain of `AND`, `OR` and `XOR`,
 /// a sum, a product and a list are one level each. A deeper expression is refused.
 pub const DEPTH_MAX: usize = 64;
-/// Operations that may read a whole text: function calls, and `LIKE` with something between two
-/// `%`. An expression with more is refused.
+/// Operations that may read a whole text: function calls, `IN` with a list of the body, and `LIKE`
+/// with something between two `%`. An expression with more is refused.
 pub const TEXT_SCANS_MAX: usize = 256;
 /// Characters between two `%` of a pattern, if one of them is the wildcard `_`. A pattern with more
 /// is refused.

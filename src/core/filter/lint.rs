@@ -59,6 +59,11 @@ impl Lint<'_> {
                     self.check_number(right);
                 }
             }
+            Kind::InData { operand, .. } => self.check_left_of_test(operand, expr),
+            Kind::In { list, .. } if matches!(&list.items[..], [only] if reads_body(only)) => {
+                let cause = "in parentheses, a list of the body is one value: its JSON text";
+                self.warn(expr.span, cause, "to search a list, write 'vip' IN data.tags");
+            }
             Kind::In { list, .. } if list.items.iter().any(|item| item.literal().is_none()) => {}
             Kind::Like { operand, .. } | Kind::In { operand, .. } => {
                 self.check_quoted_name(operand);
@@ -158,7 +163,9 @@ impl Lint<'_> {
         self.check_number(first);
         for (_, operand) in rest {
             self.check_number(operand);
-            if let Kind::In { operand: left, .. } | Kind::Like { operand: left, .. } = &operand.kind
+            if let Kind::In { operand: left, .. }
+            | Kind::InData { operand: left, .. }
+            | Kind::Like { operand: left, .. } = &operand.kind
                 && !operand.in_parentheses
             {
                 let cause = format!("IN and LIKE apply only to {}", brief(left.span.of(self.text)));
@@ -229,4 +236,8 @@ impl Lint<'_> {
             self.found.push(ParseError::new(self.text, span, cause, hint));
         }
     }
+}
+
+fn reads_body(expr: &Expr) -> bool {
+    matches!(expr.kind, Kind::Read(Reference { place: Place::Data(_), .. }))
 }

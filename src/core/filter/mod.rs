@@ -50,9 +50,12 @@ pub use self::parse_error::ParseError;
 pub use self::selector::{Cause, Exclusion, Selector};
 pub use self::set::{Matches, Members, SelectorSet, is_error_reason};
 pub use self::subject::{Origin, Subject};
-use self::syntax::Expr;
+use self::syntax::{Expr, Kind};
 pub use self::value::Value;
 use crate::types::{Rejection, Subscription};
+
+/// The protocol version since which `IN` takes a list of the body.
+const LISTS_SINCE: u16 = 14;
 
 /// A parsed expression. `Display` gives its text.
 ///
@@ -128,6 +131,19 @@ impl fmt::Display for Filter {
 pub fn check(subscription: &Subscription) -> Result<(), Rejection> {
     subscription.filter().map(Filter::from_str).transpose()?;
     Ok(())
+}
+
+/// Calls `check_version` for what a subscription's filter has that the first nodes with filters
+/// cannot parse. Such a node would deliver nothing when it leads.
+pub fn check_versions(
+    subscription: &Subscription,
+    check_version: &dyn Fn(u16, &str) -> Result<(), Rejection>,
+) -> Result<(), Rejection> {
+    let mut searches_list = false;
+    if let Some(Ok(root)) = subscription.filter().map(parser::parse) {
+        root.walk(&mut |expr| searches_list |= matches!(expr.kind, Kind::InData { .. }));
+    }
+    if searches_list { check_version(LISTS_SINCE, "IN with a list of the body") } else { Ok(()) }
 }
 
 /// Gives `asked` the text of an `existing` filter if both parse to the same tree. The state machine

@@ -5,7 +5,7 @@
 //! comparison = sum { (= | != | <> | < | <= | > | >=) sum }
 //! sum        = product { (+ | -) product }
 //! product    = test { (* | / | %) test }
-//! test       = unary { [NOT] LIKE text | [NOT] IN list }
+//! test       = unary { [NOT] LIKE text | [NOT] IN list | [NOT] IN place }
 //! unary      = NOT unary | - unary | EXISTS place | literal | name list | place | ( logic )
 //! place      = name { . name | [ text ] | [ integer ] }
 //! ```
@@ -110,8 +110,7 @@ impl<'a> Parser<'a> {
             let kind = if self.take("LIKE") {
                 Kind::Like { operand: operand.into(), pattern: self.pattern()?, negated }
             } else if self.take("IN") {
-                self.expect("(", "put the values in parentheses: region IN ('eu', 'uk')")?;
-                Kind::In { operand: operand.into(), list: List::new(self.list()?), negated }
+                self.membership(operand.into(), negated)?
             } else if negated {
                 return Err(self.unexpected("LIKE or IN", "write x != y, or NOT (…)"));
             } else {
@@ -119,6 +118,18 @@ impl<'a> Parser<'a> {
             };
             operand = self.node(kind, start)?;
         }
+    }
+
+    /// What follows `IN`: values in parentheses, or a path into the body.
+    fn membership(&mut self, operand: Box<Expr>, negated: bool) -> Parsed<Kind> {
+        let start = self.span();
+        if self.source(self.at).eq_ignore_ascii_case("data") {
+            self.count_scan(start)?;
+            let path = Kind::Read(self.reference("a path", hints::MEMBERSHIP)?);
+            return Ok(Kind::InData { operand, list: self.node(path, start)?.into(), negated });
+        }
+        self.expect("(", hints::MEMBERSHIP)?;
+        Ok(Kind::In { operand, list: List::new(self.list()?), negated })
     }
 
     fn pattern(&mut self) -> Parsed<Box<Pattern>> {
@@ -283,8 +294,8 @@ impl<'a> Parser<'a> {
             return Ok(());
         }
         let cause = format!(
-            "the filter costs too much: it has more than {TEXT_SCANS_MAX} function calls and \
-             patterns such as '%text%'"
+            "the filter costs too much: it has more than {TEXT_SCANS_MAX} function calls, lists of \
+             the body and patterns such as '%text%'"
         );
         Err(self.error(span, &cause, "use IN for a list of values, or split it among proxies"))
     }

@@ -59,6 +59,12 @@ pub(super) enum Kind {
         list: List,
         negated: bool,
     },
+    /// `IN` with a list of the body. `list` reads a path.
+    InData {
+        operand: Box<Expr>,
+        list: Box<Expr>,
+        negated: bool,
+    },
     /// Without a function if none has this name and number of arguments.
     Call {
         function: Option<Function>,
@@ -89,7 +95,8 @@ impl Kind {
             (Kind::Like { pattern: a, negated, .. }, Kind::Like { pattern: b, negated: n, .. }) => {
                 a == b && negated == n
             }
-            (Kind::In { negated: a, .. }, Kind::In { negated: b, .. }) => a == b,
+            (Kind::In { negated: a, .. }, Kind::In { negated: b, .. })
+            | (Kind::InData { negated: a, .. }, Kind::InData { negated: b, .. }) => a == b,
             (Kind::Call { function: a, .. }, Kind::Call { function: b, .. }) => {
                 a.is_some() && a == b
             }
@@ -266,7 +273,9 @@ impl Expr {
             }
             Kind::Logic(first, rest) => chain(first, rest),
             Kind::Arithmetic(first, rest) => chain(first, rest),
-            Kind::Compare(left, _, right) => vec![left, right],
+            Kind::Compare(left, _, right) | Kind::InData { operand: left, list: right, .. } => {
+                vec![left, right]
+            }
             Kind::In { operand, list, .. } => [&**operand].into_iter().chain(&list.items).collect(),
             Kind::Call { arguments, .. } => arguments.iter().collect(),
         }

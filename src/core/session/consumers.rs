@@ -140,7 +140,8 @@ impl Session {
                 check_version(self.params.version, since, feature)?;
             }
         }
-        filter::check(types)
+        filter::check(types)?;
+        filter::check_versions(types, &|since, feature| view.check_version(since, feature))
     }
 
     /// Enforces `max_consumers`. A resuming subscriber is always admitted, because its previous

@@ -2,7 +2,6 @@
 
 use super::context::AdminContext;
 use super::qos::{ResolvedTarget, cut, find_channel};
-use crate::core::filter;
 use crate::core::machine::{Bridge, Channel, Command, Machine, Proxy};
 use crate::transport::Net;
 use crate::types::{Direction, Leg, Name, Rejection, Side, Subscription};
@@ -22,7 +21,7 @@ impl<N: Net> AdminContext<N> {
         expression: Option<&str>,
     ) -> Result<FilterChanged, Rejection> {
         let subscription = Subscription::default().with_filter(expression);
-        filter::check(&subscription)?;
+        self.check_filter_of(&subscription)?;
         self.replica().check_version(FILTERS_SINCE, "filters")?;
         let of = self.machine_target(target)?;
         let old = self.replica().read(|machine| {

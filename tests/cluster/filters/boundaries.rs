@@ -93,3 +93,25 @@ async fn filters_are_refused_until_every_member_speaks_protocol_13() {
     }
     cluster.audit().await;
 }
+
+#[tokio::test]
+async fn a_list_is_searched_only_when_every_member_speaks_protocol_14() {
+    let mut cluster = cluster(1, &["--protocol-version-max", "13"]).await;
+    run(&cluster, "proxy create default old").await;
+    let definitions = [
+        "proxy create default p --filter \"1 IN data\"",
+        "admin create default s --supplier --filter \"1 IN data\"",
+        "filter set default \"1 IN data\" --proxy old",
+        "pull default --name q --filter \"1 IN data\"",
+    ];
+    for line in definitions {
+        fails(&cluster, line, 3, "protocol version 14").await;
+    }
+    let node = cluster.local.node(1).expect("a member");
+    node.terminate().await.expect("terminate");
+    node.extra.drain(..2);
+    cluster.restart(1).await;
+    for line in definitions {
+        run(&cluster, line).await;
+    }
+}

@@ -91,6 +91,8 @@ fn deep_and_long_json_is_read() {
     check_results(&event(&[], "[".repeat(10_000)), "data[0] → missingAttribute");
     let long = event(&[], format!("[{}1]", "0,".repeat(20_000)));
     let again = ["data[-1]"; 600].join(" AND ");
+    let searches = ["2 IN data"; TEXT_SCANS_MAX].join(" OR ");
+    check_results(&long, &format!("1 IN data\n{searches} → generic"));
     check_results(&long, &format!("data[-1] = 1\n{again} → generic"));
 }
 

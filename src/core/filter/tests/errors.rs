@@ -42,7 +42,8 @@ fn a_syntax_error_points_at_the_place_and_suggests_the_fix() {
         region IN ['eu'] → [ → parentheses
         region IN () → ) → a text in quotes
         region IN ('eu' 'uk') → 'uk' → ','
-        'vip' IN data.tags → data → LIKE
+        'vip' IN tags → tags → 'vip' IN data.tags
+        data.tags CONTAINS 'vip' → CONTAINS → 'vip' IN data.tags
         a LIKE b → b → quotes
         customer.tier = 1 → customer.tier → data.customer.tier
         body.total = 1 → body.total → data.total
@@ -50,7 +51,7 @@ fn a_syntax_error_points_at_the_place_and_suggests_the_fix() {
         $.total > 1 → $ → data.customer.tier
         data.items.0 = 1 → 0 → data.items[0]
         data."unit price" = 1 → "unit price" → data['unit price']
-        data.items[*] = 1 → * → data.items[0]
+        data.items[*] = 1 → * → 'vip' IN data.tags
         (a = 1 →  → close each
         a = 1) → ) → remove it
         a = 1 AND →  → write a name
@@ -81,6 +82,7 @@ fn a_valid_expression_that_cannot_work_as_meant_is_refused() {
         data.a.unit-price > 1 → data.a.unit-price → data.a['unit-price']
         NOT region = 'eu' → NOT region → NOT (region = 'eu')
         NOT region IN ('eu') → NOT region → NOT (region IN ('eu'))
+        NOT 'a' IN data.tags → NOT 'a' → NOT ('a' IN data.tags)
         1 < n < 5 → 1 < n < 5 → AND
         n % 2 IN (0) → 2 IN (0) → parentheses
         region != NULL → NULL → EXISTS
@@ -117,6 +119,12 @@ fn expressions_that_resemble_mistakes_are_taken_without_a_warning() {
 fn an_order_that_differs_from_sql_is_a_warning() {
     let filter: Filter = "a OR b AND c".parse().unwrap();
     assert!(filter.warnings()[0].to_string().contains("(a OR b) AND c"));
+}
+
+#[test]
+fn a_list_in_parentheses_is_a_warning() {
+    let filter: Filter = "'vip' IN (data.tags)".parse().unwrap();
+    assert!(filter.warnings()[0].hint().ends_with("'vip' IN data.tags"));
 }
 
 #[test]

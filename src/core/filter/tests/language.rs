@@ -253,3 +253,34 @@ fn an_expression_with_the_same_tree_takes_the_existing_text() {
     }
     assert_eq!(with_existing_text(Subscription::default(), Some("a")).filter(), None);
 }
+
+#[test]
+fn a_list_of_the_body_is_searched_by_value() {
+    let body = r#"{"tags": ["caf\u00e9", "a\/b", "7", 2.50, 1e2, true, null, ["x"], {"y": 1}],
+        "none": [], "name": "café"}"#;
+    let table = r#"
+        'café' IN data.tags AND "a/b" in DATA['tags'] AND region IN data.tags
+        'caf' IN data.tags → false
+        'caf' NOT IN data.tags AND 'x' IN data.tags[7]
+        2.5 IN data.tags AND 100 IN data.tags AND TRUE IN data.tags AND '7' IN data.tags
+        7 IN data.tags OR '2.50' IN data.tags OR 1 IN data.tags OR FALSE IN data.tags → false
+        'x' IN data.tags OR '["x"]' IN data.tags OR 'null' IN data.tags → false
+        1 IN data.none → false
+        'café' IN data.name → cast
+        'a' NOT IN data.absent → missingAttribute
+        absent IN data.tags → missingAttribute
+    "#;
+    check_results(&event(&[("region", text("café"))], body), table);
+    check_results(&event(&[], "[1]"), "1 IN data");
+    check_results(&event(&[], "text"), "1 IN data → missingAttribute");
+}
+
+#[test]
+fn a_missing_name_is_found_in_a_large_body_and_among_kept_headers() {
+    let body = format!(r#"{{"note": "{}", "total": 1}}"#, "x".repeat(100_000));
+    let (event, origin) = (event(&[("xkind", text("a"))], body), origin());
+    for (expression, said) in [("total > 0", "data.total"), ("header['X-Kind'] = 'a'", "xkind")] {
+        let error = filter(expression).evaluate(&Subject::new(&event, &origin, 1)).error.unwrap();
+        assert!(error.to_string().ends_with(&format!("but it has {said}")), "{error}");
+    }
+}
