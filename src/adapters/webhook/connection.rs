@@ -13,8 +13,11 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::task::AbortHandle;
 use tokio::time::timeout;
 
-use super::limits::{ANSWER_BODY_TIME_MAX, ANSWER_BYTES_MAX};
+use super::limits::{
+    ANSWER_BODY_TIME_MAX, ANSWER_BYTES_MAX, ANSWER_HEAD_BYTES_MAX, ANSWER_HEADERS_MAX,
+};
 use super::outcome::Outcome;
+use crate::types::WebhookUrl;
 
 /// Dropping it closes the socket.
 pub(super) struct Connection {
@@ -33,7 +36,11 @@ impl Connection {
         stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
     ) -> hyper::Result<Connection> {
         let mut builder = http1::Builder::new();
-        builder.max_buf_size(ANSWER_BYTES_MAX);
+        builder.max_buf_size(ANSWER_HEAD_BYTES_MAX).max_headers(ANSWER_HEADERS_MAX);
+        // The status says whether the event was taken, however sloppy the headers are.
+        builder.allow_spaces_after_header_name_in_responses(true);
+        builder.allow_obsolete_multiline_headers_in_responses(true);
+        builder.ignore_invalid_headers_in_responses(true);
         let (sender, driver) = builder.handshake(TokioIo::new(stream)).await?;
         Ok(Connection { sender, task: tokio::spawn(driver).abort_handle() })
     }
@@ -51,14 +58,18 @@ impl Connection {
         self.sender.send_request(request).await
     }
 
-    /// Reads the rest of an answer. Returns the connection if it can carry another request.
-    pub async fn finish(mut self, answer: Response<Incoming>) -> (Outcome, Option<Connection>) {
+    /// Reads the rest of an answer from `url`. Returns the connection if it can carry another request.
+    pub async fn finish(
+        mut self,
+        answer: Response<Incoming>,
+        url: &WebhookUrl,
+    ) -> (Outcome, Option<Connection>) {
         let (head, body) = answer.into_parts();
         let mut read = Vec::new();
         let finish =
             async { read_body(body, &mut read).await && self.sender.ready().await.is_ok() };
         let is_reusable = timeout(ANSWER_BODY_TIME_MAX, finish).await == Ok(true);
-        let outcome = Outcome::of(head.status, &head.headers, &read, SystemTime::now());
+        let outcome = Outcome::of(url, head.status, &head.headers, &read, SystemTime::now());
         (outcome, is_reusable.then_some(self))
     }
 }

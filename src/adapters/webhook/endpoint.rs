@@ -39,7 +39,7 @@ impl Endpoint {
         let mut step = NO_ANSWER;
         let exchanged = timeout(time_limit, self.exchange(message, idle, &mut step)).await;
         match exchanged {
-            Ok(Ok((connection, answer))) => connection.finish(answer).await,
+            Ok(Ok((connection, answer))) => connection.finish(answer, &self.webhook.url).await,
             Ok(Err(outcome)) => (outcome, None),
             Err(_) => {
                 let limit = humantime::format_duration(time_limit);

@@ -23,8 +23,10 @@ pub const IDLE_TIME_MAX: Duration = Duration::from_secs(30);
 /// The longest wait that `Retry-After` can ask for.
 pub const RETRY_AFTER_MAX: Duration = Duration::from_secs(3600);
 
-/// Bytes of an answer's head, and of its body. A longer head is a failure. A longer body is not read,
-/// and its connection is closed.
+/// Bytes of an answer's head, and its headers. An answer with more is a failure.
+pub const ANSWER_HEAD_BYTES_MAX: usize = 128 << 10;
+pub const ANSWER_HEADERS_MAX: usize = 4096;
+/// Bytes of an answer's body. The rest is not read, and its connection is closed.
 pub const ANSWER_BYTES_MAX: usize = 32 << 10;
 /// How long an answer's body may take after its head. The status counts even if it takes longer.
 pub const ANSWER_BODY_TIME_MAX: Duration = Duration::from_secs(1);

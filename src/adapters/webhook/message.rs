@@ -12,11 +12,12 @@ use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
 use http_body_util::Full;
 use hyper::Request;
-use hyper::header::{AUTHORIZATION, CACHE_CONTROL, CONTENT_TYPE, HOST, USER_AGENT};
+use hyper::header::{AUTHORIZATION, CACHE_CONTROL, CONTENT_LENGTH, CONTENT_TYPE, HOST, USER_AGENT};
 use ring::hmac;
 
+use crate::support::trace_context;
 use crate::types::{
-    ChannelId, CloudDefaults, ClusterId, Name, Seq, Timestamp, Webhook, WebhookMode,
+    ChannelId, CloudDefaults, ClusterId, Header, Name, Seq, Timestamp, Value, Webhook, WebhookMode,
 };
 use crate::wire::Delivery;
 
@@ -74,6 +75,7 @@ impl Message {
         if !headers.iter().any(|(name, _)| CONTENT_TYPE == name.as_str()) {
             headers.push((CONTENT_TYPE.to_string(), "application/octet-stream".into()));
         }
+        headers.extend(trace_headers(&event.header));
         // The time tells events apart where sequences are reused, as after disks were rolled back.
         let id = format!("msg_{cluster}_{channel_id}_{}_{}", first.seq, first.accepted);
         Ok(Message { id, seq, delivery: delivery.delivery, maybe_redelivered, headers, body })
@@ -97,6 +99,8 @@ impl Message {
             .header(HOST, url.authority())
             .header(USER_AGENT, concat!("aqueduct/", env!("CARGO_PKG_VERSION")))
             .header(CACHE_CONTROL, "no-store")
+            // Also for an empty body: some servers answer 411 without it.
+            .header(CONTENT_LENGTH, self.body.len())
             .header("webhook-id", &self.id)
             .header("webhook-timestamp", timestamp)
             .header("webhook-signature", signature(secret.key(), &self.id, timestamp, &self.body))
@@ -111,6 +115,22 @@ impl Message {
         }
         request.body(Full::new(self.body.clone()))
     }
+}
+
+/// The trace context of an event as headers, so that the endpoint's work joins the supplier's trace.
+fn trace_headers(header: &Header) -> Vec<(String, String)> {
+    let find = |wanted: &str, is_valid: fn(&str) -> bool| {
+        header.fields.iter().chain(&header.variable).find_map(|(name, value)| match value {
+            Value::Text(text) if name == wanted && is_valid(text) => {
+                Some((name.clone(), text.clone()))
+            }
+            _ => None,
+        })
+    };
+    let Some(parent) = find(trace_context::PARENT, trace_context::is_parent) else {
+        return Vec::new();
+    };
+    [parent].into_iter().chain(find(trace_context::STATE, trace_context::is_state)).collect()
 }
 
 /// The value of `webhook-signature`: HMAC-SHA256 of `ID.TIMESTAMP.BODY`.

@@ -28,6 +28,7 @@ mod outcome;
 mod pace;
 mod plan;
 mod policy;
+mod redact;
 mod requests;
 mod resolve;
 mod status;

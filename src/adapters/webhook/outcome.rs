@@ -6,7 +6,8 @@ use hyper::header::{DATE, HeaderName, LOCATION, RETRY_AFTER};
 use hyper::{HeaderMap, StatusCode};
 
 use super::limits::{ANSWER_TEXT_BYTES_MAX, RETRY_AFTER_MAX};
-use crate::types::Rejection;
+use super::redact::redacted;
+use crate::types::{Rejection, WebhookUrl};
 
 /// The result of one attempt to post an event.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -39,8 +40,14 @@ pub(super) enum Kind {
 }
 
 impl Outcome {
-    /// The outcome of an answer. `body` is as much as was read of it.
-    pub fn of(status: StatusCode, headers: &HeaderMap, body: &[u8], now: SystemTime) -> Outcome {
+    /// The outcome of an answer from `url`. `body` is as much as was read of it.
+    pub fn of(
+        url: &WebhookUrl,
+        status: StatusCode,
+        headers: &HeaderMap,
+        body: &[u8],
+        now: SystemTime,
+    ) -> Outcome {
         let kind = match status.as_u16() {
             200..=299 => Kind::Accepted,
             410 => Kind::Gone,
@@ -53,12 +60,13 @@ impl Outcome {
         let said = String::from_utf8_lossy(body);
         let text = match header(headers, LOCATION).filter(|_| status.is_redirection()) {
             Some(location) => {
-                // A redirect often repeats the URL's query, which may hold a token.
-                let location = location.split('?').next().unwrap_or_default();
-                one_line(&format!("{head}: redirects are not followed; it names {location}"))
+                // A redirect has the URL's path and query, or others that are as secret.
+                let origin = location.parse().map(|to: WebhookUrl| to.origin() + "/***");
+                let target = origin.unwrap_or_else(|_| "another path".into());
+                one_line(&format!("{head}: redirects are not followed; it names {target}"))
             }
             None if kind == Kind::Accepted || said.trim().is_empty() => head,
-            None => one_line(&format!("{head}: {said}")),
+            None => one_line(&format!("{head}: {}", redacted(&said, url))),
         };
         let retry_after = retry_after(headers, now).filter(|_| kind != Kind::Accepted);
         Outcome { kind, status: Some(status.as_u16()), was_sent: true, retry_after, text }

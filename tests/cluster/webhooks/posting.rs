@@ -53,6 +53,25 @@ async fn an_event_arrives_as_a_signed_cloud_event_in_either_mode() {
 }
 
 #[tokio::test]
+async fn a_request_has_its_length_and_the_trace_context_of_its_supplier() {
+    let (cluster, receiver) = (calling_cluster(1).await, Receiver::accepting().await);
+    create(&cluster, "hook", &receiver.url, &["--webhook-mode", "binary"]).await;
+    let [parent, own] = ["1a", "2b"].map(|id| format!("00-{}-{}-01", id.repeat(16), id.repeat(8)));
+    let traced = Http::new(&cluster.local.http_addrs()[0]).header("traceparent", &parent);
+    let traced = traced.header("tracestate", "a=1").header("tracestate", "b=2");
+    traced.send("POST", "/v1/channels/default/events", "").await.json(200);
+    let post = receiver.after(1).await.remove(0);
+    let headers = ["content-length", "traceparent", "tracestate"].map(|name| post.header(name));
+    assert_eq!(headers, ["0", &parent, "a=1, b=2"]);
+
+    let event =
+        json!({"specversion": "1.0", "id": "1", "source": "/", "type": "t", "traceparent": own});
+    traced.json("POST", "/v1/channels/default/events/batch", json!([event])).await.json(200);
+    let post = receiver.after(2).await.remove(1);
+    assert_eq!(["traceparent", "tracestate"].map(|name| post.header(name)), [&own, ""]);
+}
+
+#[tokio::test]
 async fn a_backlog_goes_over_few_connections_and_follows_a_seek_and_a_removal() {
     const EVENTS: usize = 1000;
     let (cluster, receiver) = (calling_cluster(1).await, Receiver::accepting().await);

@@ -14,7 +14,8 @@ fn answer(status: u16, headers: &[(&str, &str)], body: &str) -> Outcome {
     let headers = headers.iter().map(|(name, text)| (name.parse().unwrap(), text.parse().unwrap()));
     let now = httpdate::parse_http_date("Thu, 01 Jan 2026 12:00:00 GMT").unwrap();
     let status = StatusCode::from_u16(status).unwrap();
-    Outcome::of(status, &HeaderMap::from_iter(headers), body.as_bytes(), now)
+    let url = "http://shop.test/k3y".parse().unwrap();
+    Outcome::of(&url, status, &HeaderMap::from_iter(headers), body.as_bytes(), now)
 }
 
 #[test]
@@ -26,11 +27,19 @@ fn a_status_has_a_meaning_and_a_description() {
         (410, " ", Kind::Gone, "HTTP 410 Gone"),
         (429, "", Kind::Throttled, "HTTP 429 Too Many Requests"),
         (503, "later", Kind::Unavailable, "HTTP 503 Service Unavailable: later"),
-        (302, "", Kind::Refused, "HTTP 302 Found: redirects are not followed; it names /new"),
+        (404, "Cannot POST /k3y", Kind::Refused, "HTTP 404 Not Found: Cannot POST /***"),
+        (
+            302,
+            "",
+            Kind::Refused,
+            "HTTP 302 Found: redirects are not followed; it names another path",
+        ),
     ] {
         let outcome = answer(status, &[("location", "/new?token=secret")], body);
         assert_eq!((outcome.kind, outcome.text.as_str()), (kind, text));
     }
+    let moved = answer(308, &[("location", "https://ann:pw@shop.test/k3y")], "");
+    assert!(moved.text.ends_with("it names https://shop.test/***"), "{moved:?}");
 }
 
 #[test]

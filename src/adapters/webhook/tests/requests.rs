@@ -9,7 +9,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
 use crate::adapters::webhook::endpoint::Endpoint;
-use crate::adapters::webhook::limits::ANSWER_BYTES_MAX;
+use crate::adapters::webhook::limits::ANSWER_HEAD_BYTES_MAX;
 use crate::adapters::webhook::message::{Message, signature};
 use crate::adapters::webhook::outcome::Kind;
 use crate::adapters::webhook::resolve::Resolver;
@@ -61,9 +61,12 @@ fn the_signature_is_that_of_the_standard() {
 
 #[tokio::test]
 async fn an_odd_answer_is_read_within_limits() {
-    let long = "x".repeat(2 * ANSWER_BYTES_MAX);
+    let long = "x".repeat(2 * ANSWER_HEAD_BYTES_MAX);
+    let cookies = format!("set-cookie: a={}\r\n", "x".repeat(50)).repeat(1500);
     for (said, kind, text, is_kept) in [
         ("HTTP/1.1 204 OK\r\n\r\n".into(), Kind::Accepted, "HTTP 204", true),
+        (format!("HTTP/1.1 204 OK\r\n{cookies}\r\n"), Kind::Accepted, "204", true),
+        ("HTTP/1.1 204\r\na : 1\r\n 2\r\nb c\r\n\r\n".into(), Kind::Accepted, "204", true),
         ("HTTP/1.1 100 Go\r\n\r\nHTTP/1.1 204 OK\r\n\r\n".into(), Kind::Accepted, "204", true),
         ("HTTP/1.1 200 OK\r\ncontent-length: 9\r\n\r\nx".into(), Kind::Accepted, "200", false),
         (format!("HTTP/1.1 500 No\r\n\r\n{long}"), Kind::Refused, "Error: xxx", false),
